@@ -11,7 +11,7 @@
 #[rustfmt::skip]
 pub(crate) mod kv {
     pub use synod_engine::kv::{Access, Collection, Expiry, Garbage, HoldsCollection, Key, LeaseNumber, Lifetime, Notice,
-        Overlay, REVISION_GAP, Ran, Recorded, Run, SpaceCheck, State, Stored, Terms, Timeline, Tree, TreeRange, What,
+        Overlay, REVISION_GAP, Ran, Recorded, Run, SpaceCheck, State, Stored, Terms, Timeline, Tree, TreeRange, NoticeContent as What,
         key_usage};
     pub mod clients {
         pub use synod_engine::kv::clients::{CLIENTS_MAX, ClientRecords, Clients, REPLIES_BYTES_MAX, VALID_MS_MAX,
@@ -294,7 +294,7 @@ pub(crate) mod modules {
     pub mod trace {
         pub use synod_gateway::trace::{Event, Name, Recorder, Report, ReportError, Trace};
         pub use crate::cli::explain::sentences::explain;
-        pub mod event { pub use synod_gateway::trace::event::{Event, Frame, Place, Says, What}; }
+        pub mod event { pub use synod_gateway::trace::event::{Event, Frame, Place, Says, ProtocolEvent as What}; }
         pub mod explain { pub use crate::cli::explain::sentences::{explain, explain_request, short_time}; }
         pub mod joined {
             pub use synod_gateway::trace::joined::{Delivery, Link, Message, Micros, Node, Note, Progress, Request,

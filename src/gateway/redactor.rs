@@ -9,7 +9,7 @@
 use crate::access::{Grant, Right};
 use crate::monitor::status_rights;
 use crate::trace::Report;
-use crate::trace::event::{Event, Frame, Says, What};
+use crate::trace::event::{Event, Frame, ProtocolEvent, Says};
 use crate::trace::report::Request;
 use crate::views::top::{Backlog, ClientLoad, FailedSignIn, KeyLoad, SlowCommand, TopView};
 use serde_json::Value;
@@ -124,7 +124,7 @@ impl Redactor {
 /// The checksum of an entry could confirm a guess of its value.
 fn hide_checksum(Event { what, at_us: _ }: &mut Event) {
     match what {
-        What::Received(frame) | What::Sent(frame) | What::Dropped(frame, _) => {
+        ProtocolEvent::Received(frame) | ProtocolEvent::Sent(frame) | ProtocolEvent::Dropped(frame, _) => {
             let Frame { says, peer: _, kind: _, ballot: _, slot: _, last_slot: _, request: _, place: _, delayed_us: _ } =
                 frame;
             says.take_if(|says| {
@@ -133,13 +133,13 @@ fn hide_checksum(Event { what, at_us: _ }: &mut Event) {
                 checksum.is_some()
             });
         }
-        What::Request { connection: _, request: _, op: _ }
-        | What::Reply { connection: _, request: _, outcome: _ }
-        | What::Synced { records: _, up_to: _, took_us: _ }
-        | What::LinkUp(_)
-        | What::LinkDown(_)
-        | What::Died(_)
-        | What::Note(_)
-        | What::Unknown(_) => {}
+        ProtocolEvent::Request { connection: _, request: _, op: _ }
+        | ProtocolEvent::Reply { connection: _, request: _, outcome: _ }
+        | ProtocolEvent::Synced { records: _, up_to: _, took_us: _ }
+        | ProtocolEvent::LinkUp(_)
+        | ProtocolEvent::LinkDown(_)
+        | ProtocolEvent::Died(_)
+        | ProtocolEvent::Note(_)
+        | ProtocolEvent::Unknown(_) => {}
     }
 }

@@ -13,7 +13,7 @@ use super::count_exchange::Exchange;
 use super::notifications::{Choices, Event, Flags};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
-use synod_engine::kv::{Notice, Recorded, State, What};
+use synod_engine::kv::{Notice, NoticeContent, Recorded, State};
 use synod_paxos::Slot;
 use synod_redis::subscribers::Kind;
 
@@ -258,17 +258,17 @@ impl Subscribers {
         let is_new = |to: &Subscription| notice.slot > to.since.slot;
         self.work += 1;
         let (key, code) = match &notice.what {
-            What::Message { channel, message } => return self.publish(channel, message, &is_new),
-            What::ShardMessage { channel, message } => {
+            NoticeContent::Message { channel, message } => return self.publish(channel, message, &is_new),
+            NoticeContent::ShardMessage { channel, message } => {
                 return self.deliver(&Topic { kind: Kind::Shard, name: channel.clone() }, channel, message, &is_new);
             }
-            What::Event { key, code } => (key, *code),
+            NoticeContent::Event { key, code } => (key, *code),
         };
         let Some(event) = event_of(code) else { return };
         // SET with a TTL has two events. Unless notify-keyspace-events is set, subscribers get only one `set` for it.
         let follows_set = |previous: &Notice| match &previous.what {
-            What::Event { key: other, code } => other == key && event_of(*code) == Some(Event::SET),
-            What::Message { .. } | What::ShardMessage { .. } => false,
+            NoticeContent::Event { key: other, code } => other == key && event_of(*code) == Some(Event::SET),
+            NoticeContent::Message { .. } | NoticeContent::ShardMessage { .. } => false,
         };
         let is_same_program = |previous: &&Notice| previous.revision == notice.revision;
         let is_default = event.name != "expire" || !previous.filter(is_same_program).is_some_and(follows_set);

@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use synod_engine::kv::{State, What};
+use synod_engine::kv::{NoticeContent, State};
 use synod_paxos::Slot;
 use synod_redis::database;
 use synod_redis::event::Event;
@@ -138,7 +138,8 @@ impl Trackers {
 
     /// Whether the keys were flushed since the last call, or that cannot be ruled out.
     pub(super) fn take_flush(&mut self, state: &State) -> bool {
-        let is_flush = |what: &What| matches!(what, What::Event { code, .. } if *code == Event::Flush as u8);
+        let is_flush =
+            |what: &NoticeContent| matches!(what, NoticeContent::Event { code, .. } if *code == Event::Flush as u8);
         let notices = state.notices_after(std::mem::replace(&mut self.flushes_after, state.applied()));
         notices.is_none_or(|mut notices| notices.any(|notice| is_flush(&notice.what)))
     }

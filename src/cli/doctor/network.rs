@@ -113,7 +113,7 @@ fn micros(time: u64) -> Micros {
 mod tests {
     use super::*;
     use serde_json::json;
-    use synod_gateway::trace::event::{Event, Frame, Place, What};
+    use synod_gateway::trace::event::{Event, Frame, Place, ProtocolEvent};
     use synod_paxos::NodeId;
 
     /// A node whose process is `age_us` old, and that has exchanged a PING with `peer` in this time.
@@ -141,8 +141,12 @@ mod tests {
             events_from_us: 0,
             status: json!({ "has_quorum": true }),
             events: match node {
-                1 => vec![event(out_us, What::Sent(frame(1))), event(in_us, What::Received(frame(1)))],
-                _ => vec![event(in_us, What::Received(frame(1))), event(out_us, What::Sent(frame(1)))],
+                1 => {
+                    vec![event(out_us, ProtocolEvent::Sent(frame(1))), event(in_us, ProtocolEvent::Received(frame(1)))]
+                }
+                _ => {
+                    vec![event(in_us, ProtocolEvent::Received(frame(1))), event(out_us, ProtocolEvent::Sent(frame(1)))]
+                }
             },
             ..Report::default()
         }

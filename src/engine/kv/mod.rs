@@ -56,7 +56,7 @@ pub use data::mark::Mark;
 pub use data::stored::Stored;
 pub use data::timeline::{REVISION_GAP, Timeline};
 pub use history::changes::Recorded;
-pub use history::notices::{Notice, What};
+pub use history::notices::{Notice, NoticeContent};
 pub use history::old_values::HISTORY_BYTES;
 pub use programs::overlay::Overlay;
 pub(crate) use programs::room::{EntryRoom, UnitLimits, UnitMemory};

@@ -6,7 +6,7 @@
 //! Not here: the JSON of an event (`trace::event`).
 
 use crate::trace::Recorder;
-use crate::trace::event::{self, What};
+use crate::trace::event::{self, ProtocolEvent};
 use crate::trace::report::{at_us, micros};
 use std::borrow::Cow;
 use std::fmt;
@@ -147,22 +147,24 @@ impl LoggedEvent {
     /// The event as `json tail` and reports show it.
     pub fn report(&self) -> event::Event {
         let what = match &self.event {
-            Event::Received(peer, summary) => What::Received(report_frame(summary, *peer)),
-            Event::Sent(peer, summary) => What::Sent(report_frame(summary, *peer)),
-            Event::Dropped(peer, summary, why) => What::Dropped(report_frame(summary, *peer), Cow::Borrowed(why)),
+            Event::Received(peer, summary) => ProtocolEvent::Received(report_frame(summary, *peer)),
+            Event::Sent(peer, summary) => ProtocolEvent::Sent(report_frame(summary, *peer)),
+            Event::Dropped(peer, summary, why) => {
+                ProtocolEvent::Dropped(report_frame(summary, *peer), Cow::Borrowed(why))
+            }
             Event::Request { connection, request, name } => {
-                What::Request { connection: *connection, request: *request, op: Cow::Borrowed(name) }
+                ProtocolEvent::Request { connection: *connection, request: *request, op: Cow::Borrowed(name) }
             }
             Event::Reply { connection, request, outcome } => {
-                What::Reply { connection: *connection, request: *request, outcome: Cow::Borrowed(outcome) }
+                ProtocolEvent::Reply { connection: *connection, request: *request, outcome: Cow::Borrowed(outcome) }
             }
             Event::Synced { records, up_to, took } => {
-                What::Synced { records: *records as u64, up_to: *up_to, took_us: micros(*took) }
+                ProtocolEvent::Synced { records: *records as u64, up_to: *up_to, took_us: micros(*took) }
             }
-            Event::LinkUp(peer) => What::LinkUp(*peer),
-            Event::LinkDown(peer) => What::LinkDown(*peer),
-            Event::PeerDied(peer) => What::Died(*peer),
-            Event::Note(note) => What::Note(note.to_string()),
+            Event::LinkUp(peer) => ProtocolEvent::LinkUp(*peer),
+            Event::LinkDown(peer) => ProtocolEvent::LinkDown(*peer),
+            Event::PeerDied(peer) => ProtocolEvent::Died(*peer),
+            Event::Note(note) => ProtocolEvent::Note(note.to_string()),
         };
         event::Event { at_us: at_us(self.at), what }
     }

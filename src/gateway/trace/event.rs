@@ -18,13 +18,13 @@ pub struct Event {
     /// Microseconds since the start of the node.
     pub at_us: u64,
     /// What happened.
-    pub what: What,
+    pub what: ProtocolEvent,
 }
 
 /// What happened on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
-pub enum What {
+pub enum ProtocolEvent {
     /// A frame from a peer.
     Received(Frame),
     /// A frame to a peer.
@@ -183,34 +183,34 @@ impl Event {
     /// Reads an event. Of a kind that this build does not know, only the name and the time are read.
     pub fn from_json(value: &Value) -> Result<Event, ReportError> {
         let Head { at_us, event } = json::read("an event", value)?;
-        let what: fn(Flat) -> What = match event.as_str() {
-            "from" => |flat| What::Received(flat.into()),
-            "to" => |flat| What::Sent(flat.into()),
+        let what: fn(Flat) -> ProtocolEvent = match event.as_str() {
+            "from" => |flat| ProtocolEvent::Received(flat.into()),
+            "to" => |flat| ProtocolEvent::Sent(flat.into()),
             "dropped" => |mut flat| {
                 let reason = flat.reason.take().unwrap_or_default();
-                What::Dropped(flat.into(), reason)
+                ProtocolEvent::Dropped(flat.into(), reason)
             },
-            "request" => |flat| What::Request {
+            "request" => |flat| ProtocolEvent::Request {
                 connection: flat.connection.unwrap_or_default(),
                 request: flat.request.unwrap_or_default(),
                 op: flat.op.unwrap_or_default(),
             },
-            "reply" => |flat| What::Reply {
+            "reply" => |flat| ProtocolEvent::Reply {
                 connection: flat.connection.unwrap_or_default(),
                 request: flat.request.unwrap_or_default(),
                 outcome: flat.outcome.unwrap_or_default(),
             },
-            "synced" => |flat| What::Synced {
+            "synced" => |flat| ProtocolEvent::Synced {
                 records: flat.records.unwrap_or_default(),
                 up_to: flat.up_to.unwrap_or_default(),
                 took_us: flat.took_us.unwrap_or_default(),
             },
-            "link_up" => |flat| What::LinkUp(flat.peer.unwrap_or_default()),
-            "link_down" => |flat| What::LinkDown(flat.peer.unwrap_or_default()),
-            "died" => |flat| What::Died(flat.peer.unwrap_or_default()),
-            "note" => |flat| What::Note(flat.text.unwrap_or_default()),
+            "link_up" => |flat| ProtocolEvent::LinkUp(flat.peer.unwrap_or_default()),
+            "link_down" => |flat| ProtocolEvent::LinkDown(flat.peer.unwrap_or_default()),
+            "died" => |flat| ProtocolEvent::Died(flat.peer.unwrap_or_default()),
+            "note" => |flat| ProtocolEvent::Note(flat.text.unwrap_or_default()),
             _ => {
-                let what = What::Unknown(event);
+                let what = ProtocolEvent::Unknown(event);
                 return Ok(Event { at_us, what });
             }
         };
@@ -219,20 +219,20 @@ impl Event {
     }
 }
 
-impl What {
+impl ProtocolEvent {
     fn name(&self) -> Name {
         Name::Borrowed(match self {
-            What::Received(_) => "from",
-            What::Sent(_) => "to",
-            What::Dropped(..) => "dropped",
-            What::Request { .. } => "request",
-            What::Reply { .. } => "reply",
-            What::Synced { .. } => "synced",
-            What::LinkUp(_) => "link_up",
-            What::LinkDown(_) => "link_down",
-            What::Died(_) => "died",
-            What::Note(_) => "note",
-            What::Unknown(name) => return name.clone().into(),
+            ProtocolEvent::Received(_) => "from",
+            ProtocolEvent::Sent(_) => "to",
+            ProtocolEvent::Dropped(..) => "dropped",
+            ProtocolEvent::Request { .. } => "request",
+            ProtocolEvent::Reply { .. } => "reply",
+            ProtocolEvent::Synced { .. } => "synced",
+            ProtocolEvent::LinkUp(_) => "link_up",
+            ProtocolEvent::LinkDown(_) => "link_down",
+            ProtocolEvent::Died(_) => "died",
+            ProtocolEvent::Note(_) => "note",
+            ProtocolEvent::Unknown(name) => return name.clone().into(),
         })
     }
 }
@@ -242,29 +242,31 @@ impl From<Event> for Flat {
         let event = what.name();
         let mut flat = Flat::default();
         match what {
-            What::Received(frame) | What::Sent(frame) => flat = frame.into(),
-            What::Dropped(frame, reason) => {
+            ProtocolEvent::Received(frame) | ProtocolEvent::Sent(frame) => flat = frame.into(),
+            ProtocolEvent::Dropped(frame, reason) => {
                 flat = frame.into();
                 flat.reason = Some(reason);
             }
-            What::Request { connection, request, op } => {
+            ProtocolEvent::Request { connection, request, op } => {
                 flat.connection = Some(connection);
                 flat.request = Some(request);
                 flat.op = Some(op);
             }
-            What::Reply { connection, request, outcome } => {
+            ProtocolEvent::Reply { connection, request, outcome } => {
                 flat.connection = Some(connection);
                 flat.request = Some(request);
                 flat.outcome = Some(outcome);
             }
-            What::Synced { records, up_to, took_us } => {
+            ProtocolEvent::Synced { records, up_to, took_us } => {
                 flat.records = Some(records);
                 flat.up_to = Some(up_to);
                 flat.took_us = Some(took_us);
             }
-            What::LinkUp(peer) | What::LinkDown(peer) | What::Died(peer) => flat.peer = Some(peer),
-            What::Note(text) => flat.text = Some(text),
-            What::Unknown(_) => {}
+            ProtocolEvent::LinkUp(peer) | ProtocolEvent::LinkDown(peer) | ProtocolEvent::Died(peer) => {
+                flat.peer = Some(peer)
+            }
+            ProtocolEvent::Note(text) => flat.text = Some(text),
+            ProtocolEvent::Unknown(_) => {}
         }
         Flat { at_us, event, ..flat }
     }

@@ -3,7 +3,7 @@
 //! Not here: matching messages ([`messages`](super::messages)), clocks ([`clock`](super::clock)), collecting the reports.
 
 use super::clock::{Bounds, Clock};
-use super::event::What;
+use super::event::ProtocolEvent;
 use super::joined::{
     Link, Message, Micros, Node, Note, Progress, Request, SlotView, Stage, Step, Sync, Trace, UNKNOWN_ENTRY,
 };
@@ -131,7 +131,7 @@ impl<'a> Joiner<'a> {
         let mut syncs = Vec::new();
         for report in self.reports {
             syncs.extend(report.events.iter().filter_map(|event| match event.what {
-                What::Synced { records, took_us, .. } => Some(Sync {
+                ProtocolEvent::Synced { records, took_us, .. } => Some(Sync {
                     node: report.node,
                     from_us: self.time(report.node, event.at_us) - took_us as Micros,
                     to_us: self.time(report.node, event.at_us),
@@ -149,10 +149,10 @@ impl<'a> Joiner<'a> {
         for report in self.reports {
             notes.extend(report.events.iter().filter_map(|event| {
                 let text = match &event.what {
-                    What::Note(text) => text.clone(),
-                    What::LinkUp(peer) => format!("link to {peer} up"),
-                    What::LinkDown(peer) => format!("link to {peer} down"),
-                    What::Died(peer) => format!("{peer} is gone"),
+                    ProtocolEvent::Note(text) => text.clone(),
+                    ProtocolEvent::LinkUp(peer) => format!("link to {peer} up"),
+                    ProtocolEvent::LinkDown(peer) => format!("link to {peer} down"),
+                    ProtocolEvent::Died(peer) => format!("{peer} is gone"),
                     _ => return None,
                 };
                 let at_us = self.time(report.node, event.at_us);

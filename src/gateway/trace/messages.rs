@@ -12,7 +12,7 @@
 //! Not here: the offsets of the clocks ([`clock`](super::clock)).
 
 use super::clock::{Bounds, Clock, Pair};
-use super::event::{Frame, What};
+use super::event::{Frame, ProtocolEvent};
 use super::joined::{Delivery, Message, Micros};
 use super::json::Name;
 use super::report::Report;
@@ -68,14 +68,14 @@ impl<'a> Messages<'a> {
         for event in report.events.iter().rev() {
             let at_us = event.at_us as Micros;
             let (frame, is_sent, dropped) = match &event.what {
-                What::Sent(frame) => (frame, true, None),
-                What::Received(frame) => (frame, false, None),
-                What::Dropped(frame, reason) if frame.place.is_some() => (frame, false, Some(reason)),
-                What::Dropped(frame, reason) => {
+                ProtocolEvent::Sent(frame) => (frame, true, None),
+                ProtocolEvent::Received(frame) => (frame, false, None),
+                ProtocolEvent::Dropped(frame, reason) if frame.place.is_some() => (frame, false, Some(reason)),
+                ProtocolEvent::Dropped(frame, reason) => {
                     self.dropped.push((report.node, at_us, frame, reason));
                     continue;
                 }
-                What::LinkDown(peer) => {
+                ProtocolEvent::LinkDown(peer) => {
                     open.broke(report.node, *peer);
                     continue;
                 }

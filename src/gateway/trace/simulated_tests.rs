@@ -1,6 +1,6 @@
 //! Reports of a simulated run whose clocks are known: the joined trace must show the true times, within its own errors.
 
-use super::event::{Event, Frame, What};
+use super::event::{Event, Frame, ProtocolEvent};
 use super::joined::{Delivery, Micros};
 use super::{Report, Trace};
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ fn run(seed: u64, max_drift: Micros, events_max: usize) -> Run {
             drift: if max_drift == 0 { 0 } else { rng.i64(-max_drift..=max_drift) },
         })
         .collect();
-    let mut events: Vec<Vec<(Micros, What)>> = clocks.iter().map(|_| Vec::new()).collect();
+    let mut events: Vec<Vec<(Micros, ProtocolEvent)>> = clocks.iter().map(|_| Vec::new()).collect();
     let mut sent = BTreeMap::new();
     let mut slot = 0;
     for (from, to) in (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to))) {
@@ -81,14 +81,14 @@ fn run(seed: u64, max_drift: Micros, events_max: usize) -> Run {
                 delayed_us: 0,
                 says: None,
             };
-            events[usize::from(from)].push((at_us, What::Sent(frame(receiver))));
+            events[usize::from(from)].push((at_us, ProtocolEvent::Sent(frame(receiver))));
             if !is_lost && arrived_us < RUN_US {
-                events[usize::from(to)].push((arrived_us, What::Received(frame(sender))));
+                events[usize::from(to)].push((arrived_us, ProtocolEvent::Received(frame(sender))));
             }
             sent.insert((sender, receiver, Slot(slot)), Sent { at_us, is_lost });
             at_us += rng.i64(1..60_000);
             if at_us >= breaks_us {
-                events[usize::from(from)].push((breaks_us, What::LinkDown(receiver)));
+                events[usize::from(from)].push((breaks_us, ProtocolEvent::LinkDown(receiver)));
                 number = 0;
                 breaks_us = at_us + rng.i64(RUN_US / 4..RUN_US * 2);
             }

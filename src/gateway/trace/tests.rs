@@ -1,6 +1,6 @@
 //! Joins the reports of a real cluster of three nodes.
 
-use super::event::{Event, What};
+use super::event::{Event, ProtocolEvent};
 use super::joined::{Delivery, Message, Progress, Stage};
 use super::report::{Request, SlotTimes};
 use super::{Report, Trace};
@@ -97,7 +97,7 @@ fn a_report_of_another_build_is_read() {
     let expected = Report {
         node: NodeId(2),
         status: json!({ "leader": null }),
-        events: vec![event(5, What::Unknown("new".into())), event(0, What::Died(NodeId(3)))],
+        events: vec![event(5, ProtocolEvent::Unknown("new".into())), event(0, ProtocolEvent::Died(NodeId(3)))],
         requests: vec![binary_key, Request::default()],
         ..Report::default()
     };

@@ -24,13 +24,13 @@ pub struct Notice {
     /// The store's revision after its program.
     pub revision: u64,
     /// What it says.
-    pub what: What,
+    pub what: NoticeContent,
 }
 
 /// What a [`Notice`] says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
-pub enum What {
+pub enum NoticeContent {
     /// See [`Effect::Publish`].
     Message { channel: Bytes, message: Bytes },
     /// See [`Effect::Event`].
@@ -65,11 +65,13 @@ impl Notices {
     pub(in crate::kv) fn push(&mut self, slot: Slot, effect: Effect<'_>) {
         let copy = Bytes::copy_from_slice;
         let what = match effect {
-            Effect::Publish { channel, message } => What::Message { channel: copy(channel), message: copy(message) },
-            Effect::ShardPublish { channel, message } => {
-                What::ShardMessage { channel: copy(channel), message: copy(message) }
+            Effect::Publish { channel, message } => {
+                NoticeContent::Message { channel: copy(channel), message: copy(message) }
             }
-            Effect::Event { key, code } => What::Event { key: key.into(), code },
+            Effect::ShardPublish { channel, message } => {
+                NoticeContent::ShardMessage { channel: copy(channel), message: copy(message) }
+            }
+            Effect::Event { key, code } => NoticeContent::Event { key: key.into(), code },
             Effect::Put { .. }
             | Effect::Write { .. }
             | Effect::SetDeadline { .. }
@@ -137,10 +139,10 @@ impl Notice {
     fn bytes(&self) -> usize {
         size_of::<Notice>()
             + match &self.what {
-                What::Message { channel, message } | What::ShardMessage { channel, message } => {
+                NoticeContent::Message { channel, message } | NoticeContent::ShardMessage { channel, message } => {
                     channel.len() + message.len()
                 }
-                What::Event { key, .. } => key.len(),
+                NoticeContent::Event { key, .. } => key.len(),
             }
     }
 }

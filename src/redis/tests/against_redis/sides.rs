@@ -8,7 +8,7 @@ use crate::reply::Protocol;
 use crate::table;
 use crate::testing::{Connection, Server, Side, Store, Value, unix_ms, words};
 use bytes::Bytes;
-use synod_engine::kv::What;
+use synod_engine::kv::NoticeContent;
 use synod_proto::versions::Capability;
 
 pub(super) const RESP3: &str = "HELLO 3";
@@ -52,7 +52,9 @@ impl Synod {
         };
         let notices = self.store.log.state.notices_after(applied).unwrap();
         let events = notices.map(|notice| match &notice.what {
-            What::Event { key, code } => format!("{} {}", Event::from_code(*code).unwrap().name(), key.escape_ascii()),
+            NoticeContent::Event { key, code } => {
+                format!("{} {}", Event::from_code(*code).unwrap().name(), key.escape_ascii())
+            }
             other => panic!("{other:?}"),
         });
         (Value::parse(&reply).unwrap().0, events.collect())
