@@ -82,13 +82,13 @@ impl Complaints {
             let is_silent = silence * 3 / 4 >= self.patience;
             // If only the critic is slow from here, its own link is probably poor, and its idle connections hide that from the
             // other voters. They would notice a constant delay, though, so that one lies on the route between these two nodes.
-            let is_bad_route = delays.is_always_late(voter.node) && !voter.rank.lags;
+            let is_bad_route = delays.is_always_late(voter.node) && !voter.drawbacks.lags;
             // A poor link stalls both connections alike, so this holds less than half of the time, and `borne` does not grow.
             // At a leader that drops inbound traffic, it holds nearly always. A silent voter would bypass `borne`.
             let is_jammed_inbound = !silence.is_zero() && !is_silent && delays.is_prompt_now(voter.node);
-            let is_own_fault = voter.rank.was_slow && has_prompt_quorum && !is_bad_route && !is_jammed_inbound;
+            let is_own_fault = voter.drawbacks.was_slow && has_prompt_quorum && !is_bad_route && !is_jammed_inbound;
             let complains = !voter.vouches_for(planner.consensus.node) && !is_own_fault;
-            if (complains || is_silent && !voter.rank.is_slow) && !delays.is_loaded(voter.node) {
+            if (complains || is_silent && !voter.drawbacks.is_slow) && !delays.is_loaded(voter.node) {
                 critics.push(voter);
                 is_stuck |= is_silent;
             }

@@ -1,5 +1,5 @@
 //! The health of the other voters as a leader sees it, and the choice of its successor. Invariant:
-//! * `healthiest-voter-succeeds`: Unless an operator names one, the voter with the best [`Rank`] gets the leadership. A
+//! * `healthiest-voter-succeeds`: Unless an operator names one, the voter with the least [`Drawbacks`] gets the leadership. A
 //!   cause decides only which ailments are worse than no hand-over.
 //!
 //! Not here: a new leader that lacks chosen entries, which the replica replaces by a follower that has them.
@@ -31,9 +31,9 @@ pub(in crate::machine) enum Cause {
     Shutdown,
 }
 
-/// What counts against a voter as a successor, gravest first. The lowest rank is the best.
+/// What counts against a voter as a successor, gravest first. The voter that compares lowest is the best.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Rank {
+pub(super) struct Drawbacks {
     /// The voter would probably not take over: it is unconnected, silent or stopping, or its disk hangs.
     is_unresponsive: bool,
     lacks_space: bool,
@@ -55,7 +55,7 @@ pub(super) struct Rank {
 #[derive(Debug)]
 pub(super) struct Health<'a> {
     pub(super) node: NodeId,
-    pub(super) rank: Rank,
+    pub(super) drawbacks: Drawbacks,
     /// The end of the prefix that the voter knows as chosen.
     chosen_upto: Slot,
     /// The members that its last report lists as connected and prompt.
@@ -85,7 +85,7 @@ impl<'a> Voters<'a> {
                 reports.recent(node, now, reports.age_max)?;
             }
             let report = reports.of(node);
-            let rank = Rank {
+            let drawbacks = Drawbacks {
                 is_unresponsive: silence > silence_max
                     || report.is_some_and(|report| report.is_stalled || report.is_stopping)
                     || !identity.links.connected().contains(&node),
@@ -100,7 +100,7 @@ impl<'a> Voters<'a> {
                 was_slow: !delays.is_prompt_for(now, node, MEMORY),
             };
             let chosen_upto = answer.map_or(Slot(0), |answer| answer.chosen_upto);
-            Some(Health { node, rank, chosen_upto, prompt_peers: report.map_or(&[], |report| &report.connected) })
+            Some(Health { node, drawbacks, chosen_upto, prompt_peers: report.map_or(&[], |report| &report.connected) })
         };
         let others = replica.membership().voters().iter().copied().filter_map(health).collect();
         Voters { others, leader_lacks_space: replica.free_bytes() < reserve_bytes }
@@ -108,18 +108,19 @@ impl<'a> Voters<'a> {
 
     /// The best voter that `cause` accepts, among those that are `eligible`.
     pub(super) fn successor(&self, cause: &Cause, eligible: impl Fn(&Health<'_>) -> bool) -> Option<NodeId> {
-        let accepted = self.others.iter().filter(|voter| self.accepts(cause, voter.rank) && eligible(voter));
-        accepted.min_by_key(|voter| (voter.rank, Reverse(voter.chosen_upto))).map(|voter| voter.node)
+        let accepted = self.others.iter().filter(|voter| self.accepts(cause, voter.drawbacks) && eligible(voter));
+        accepted.min_by_key(|voter| (voter.drawbacks, Reverse(voter.chosen_upto))).map(|voter| voter.node)
     }
 
-    fn accepts(&self, cause: &Cause, rank: Rank) -> bool {
-        let would_hand_back = rank.has_slow_disk || rank.is_slow || rank.lacks_space && !self.leader_lacks_space;
-        let is_fit = !rank.is_unresponsive && !rank.lags && !would_hand_back;
+    fn accepts(&self, cause: &Cause, drawbacks: Drawbacks) -> bool {
+        let would_hand_back =
+            drawbacks.has_slow_disk || drawbacks.is_slow || drawbacks.lacks_space && !self.leader_lacks_space;
+        let is_fit = !drawbacks.is_unresponsive && !drawbacks.lags && !would_hand_back;
         match cause {
-            Cause::Preference => is_fit && !rank.lacks_memory && !rank.is_not_preferred,
+            Cause::Preference => is_fit && !drawbacks.lacks_memory && !drawbacks.is_not_preferred,
             Cause::Complaints(_) => is_fit,
-            Cause::FullDisk => !rank.is_unresponsive && !rank.lacks_space,
-            Cause::Shutdown => !rank.is_unresponsive,
+            Cause::FullDisk => !drawbacks.is_unresponsive && !drawbacks.lacks_space,
+            Cause::Shutdown => !drawbacks.is_unresponsive,
             // A leader whose disk hangs cannot count the answers of a voter that has restarted. The planner has checked the
             // voter that an operator names.
             Cause::SlowDisk { .. } | Cause::Request(..) => true,
@@ -138,14 +139,14 @@ impl Health<'_> {
 mod tests {
     use super::*;
 
-    fn successor(cause: &Cause, ranks: &[Rank], leader_lacks_space: bool) -> Option<u16> {
-        let health = |(id, rank): (u16, &Rank)| Health {
+    fn successor(cause: &Cause, drawbacks: &[Drawbacks], leader_lacks_space: bool) -> Option<u16> {
+        let health = |(id, drawbacks): (u16, &Drawbacks)| Health {
             node: NodeId(id),
-            rank: *rank,
+            drawbacks: *drawbacks,
             chosen_upto: Slot(0),
             prompt_peers: &[],
         };
-        let voters = Voters { others: (1..).zip(ranks).map(health).collect(), leader_lacks_space };
+        let voters = Voters { others: (1..).zip(drawbacks).map(health).collect(), leader_lacks_space };
         voters.successor(cause, |_| true).map(|node| node.0)
     }
 
@@ -158,26 +159,30 @@ mod tests {
             Cause::Shutdown,
             Cause::SlowDisk { hangs: false },
         ];
-        let sound = Rank::default();
+        let sound = Drawbacks::default();
         // Gravest first. The marks are the causes that accept such a voter.
         let table = [
-            (Rank { is_unresponsive: true, ..sound }, "----x"),
-            (Rank { lacks_space: true, ..sound }, "---xx"),
-            (Rank { lags: true, ..sound }, "--xxx"),
-            (Rank { has_slow_disk: true, ..sound }, "--xxx"),
-            (Rank { is_slow: true, ..sound }, "--xxx"),
-            (Rank { has_stepped_aside: true, ..sound }, "xxxxx"),
-            (Rank { lacks_memory: true, ..sound }, "-xxxx"),
-            (Rank { is_not_preferred: true, ..sound }, "-xxxx"),
-            (Rank { was_slow: true, ..sound }, "xxxxx"),
+            (Drawbacks { is_unresponsive: true, ..sound }, "----x"),
+            (Drawbacks { lacks_space: true, ..sound }, "---xx"),
+            (Drawbacks { lags: true, ..sound }, "--xxx"),
+            (Drawbacks { has_slow_disk: true, ..sound }, "--xxx"),
+            (Drawbacks { is_slow: true, ..sound }, "--xxx"),
+            (Drawbacks { has_stepped_aside: true, ..sound }, "xxxxx"),
+            (Drawbacks { lacks_memory: true, ..sound }, "-xxxx"),
+            (Drawbacks { is_not_preferred: true, ..sound }, "-xxxx"),
+            (Drawbacks { was_slow: true, ..sound }, "xxxxx"),
             (sound, "xxxxx"),
         ];
         for (column, cause) in causes.iter().enumerate() {
-            for (row, (rank, marks)) in table.iter().enumerate() {
+            for (row, (drawbacks, marks)) in table.iter().enumerate() {
                 let is_accepted = marks.as_bytes()[column] == b'x';
-                assert_eq!(successor(cause, &[*rank], false).is_some(), is_accepted, "{cause:?}, {rank:?}");
+                assert_eq!(successor(cause, &[*drawbacks], false).is_some(), is_accepted, "{cause:?}, {drawbacks:?}");
                 for (graver, _) in table[..row].iter().filter(|_| is_accepted) {
-                    assert_eq!(successor(cause, &[*graver, *rank], false), Some(2), "{cause:?}, {graver:?}, {rank:?}");
+                    assert_eq!(
+                        successor(cause, &[*graver, *drawbacks], false),
+                        Some(2),
+                        "{cause:?}, {graver:?}, {drawbacks:?}"
+                    );
                 }
             }
         }
@@ -185,7 +190,7 @@ mod tests {
 
     #[test]
     fn sick_leader_is_replaced_although_all_disks_are_full() {
-        let full = [Rank { lacks_space: true, ..Rank::default() }];
+        let full = [Drawbacks { lacks_space: true, ..Drawbacks::default() }];
         assert_eq!(successor(&Cause::Complaints(String::new()), &full, true), Some(1));
         assert_eq!(successor(&Cause::FullDisk, &full, true), None);
     }
