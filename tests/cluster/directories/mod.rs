@@ -307,7 +307,7 @@ fn copies_from_before_the_founding_found_a_cluster_with_another_id() {
     for seed in [1, 2] {
         let mut cluster = Scenario::unchecked(3, seed);
         let copies = Vec::from_iter(cluster.ids().into_iter().map(|id| {
-            for backup in &backup {
+            if let Some(backup) = &backup {
                 cluster.set_directory(id, backup.fork());
             }
             cluster.start(id);
