@@ -102,6 +102,7 @@ impl Acceptor {
         if ballot < self.promised {
             return Err(Refused { promised: self.promised });
         }
+
         let change = if ballot == self.promised { Change::Known } else { Change::New };
         self.promised = ballot;
         Ok(change)
@@ -119,6 +120,7 @@ impl Acceptor {
         if ballot < self.promised {
             return Err(Refused { promised: self.promised });
         }
+
         if let Some(vote) = self.accepted.get(&slot) {
             assert!(
                 vote.ballot <= ballot,
@@ -127,11 +129,14 @@ impl Acceptor {
             );
             if vote.ballot == ballot {
                 assert!(vote.entry == *entry, "one-entry-per-ballot: two entries for slot {slot} at ballot {ballot}");
+                // A repeated ACCEPT changes nothing. A copy of a peer's vote, however, becomes this node's own vote
+                // below.
                 if !vote.is_copy {
                     return Ok(Change::Known);
                 }
             }
         }
+
         self.promised = ballot;
         self.log_time = self.log_time.max(entry.stamp);
         self.hold(slot, Vote { ballot, entry: entry.clone(), is_copy: false });
@@ -162,6 +167,7 @@ impl Acceptor {
             }
             self.bytes -= first.remove().entry.body.len();
         }
+
         assert!(
             !self.accepted.is_empty() || self.bytes == 0,
             "totals-match-contents: {} bytes without a vote",
@@ -179,8 +185,7 @@ impl Acceptor {
     pub(crate) fn recover_accepted(&mut self, slot: Slot, ballot: Ballot, entry: Entry) {
         self.promised = self.promised.max(ballot);
         self.log_time = self.log_time.max(entry.stamp);
-        let is_copy = false;
-        self.hold(slot, Vote { ballot, entry, is_copy });
+        self.hold(slot, Vote { ballot, entry, is_copy: false });
     }
 
     /// Stores a copy of a peer's vote, so that promises report it. False if this node has a vote for the slot at that
@@ -189,16 +194,19 @@ impl Acceptor {
         if self.accepted.get(&slot).is_some_and(|vote| vote.ballot >= ballot) {
             return false;
         }
+
         self.promised = self.promised.max(ballot); // `accepting-raises-promise`
         self.log_time = self.log_time.max(entry.stamp);
         self.hold(slot, Vote { ballot, entry: entry.clone(), is_copy: true });
         true
     }
 
+    /// Stores a vote in place of the slot's previous one, and keeps the total size up to date.
     fn hold(&mut self, slot: Slot, vote: Vote) {
         let ballot = vote.ballot;
         let promised = self.promised;
         assert!(ballot <= promised, "accepting-raises-promise: slot {slot} accepted at {ballot}, promised {promised}");
+
         self.bytes += vote.entry.body.len();
         if let Some(before) = self.accepted.insert(slot, vote) {
             self.bytes -= before.entry.body.len();

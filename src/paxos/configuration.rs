@@ -146,7 +146,8 @@ impl Configurations {
 
     /// Applies the `Config` entry of `slot`. Returns whether it takes effect (`one-change-at-a-time`).
     pub fn apply(&mut self, slot: Slot, next: &Arc<Configuration>) -> bool {
-        let takes_effect = self.pending.is_none() && next.number == self.number() + 1 && next.first > slot.next();
+        let is_next = self.pending.is_none() && next.number == self.number() + 1;
+        let takes_effect = is_next && next.first > slot.next();
         if takes_effect {
             self.pending = Some(Arc::clone(next));
         }
@@ -169,9 +170,12 @@ impl Configurations {
 
     /// Takes the next configuration from a snapshot of `slot`. False if it cannot follow the previous one.
     pub fn load(&mut self, slot: Slot, next: Arc<Configuration>) -> bool {
+        // A configuration that has not begun at the snapshot's slot is the pending one.
         if next.first > slot.next() {
             return self.apply(slot, &next);
         }
+
+        // Otherwise it is the current configuration, which must be the first one that is loaded.
         let is_first = self.iter().next().is_none();
         self.current = Some(next);
         is_first
@@ -208,11 +212,17 @@ impl MemberRole {
 impl fmt::Display for Announcement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "configuration {} from slot {}: voters", self.number, self.first)?;
-        self.voters.iter().try_for_each(|node| write!(f, " {node}"))?;
+        for node in &self.voters {
+            write!(f, " {node}")?;
+        }
+
         if !self.learners.is_empty() {
             write!(f, ", learners")?;
         }
-        self.learners.iter().try_for_each(|node| write!(f, " {node}"))
+        for node in &self.learners {
+            write!(f, " {node}")?;
+        }
+        Ok(())
     }
 }
 

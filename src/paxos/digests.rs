@@ -73,15 +73,17 @@ pub struct Digests {
 }
 
 impl Digests {
+    /// Sets how many digests are kept, in place of [`DIGESTS_KEPT`].
     pub(crate) fn keep(&mut self, digests: usize) {
         self.recent_max = Some(digests);
     }
 
-    /// This node has applied `slot`.
+    /// Records this node's digest after it has applied `slot`, and compares the digests that waited for that slot.
     pub fn note(&mut self, slot: Slot, digest: u64) {
         if slot == self.last && !self.recent.is_empty() {
             return;
         }
+
         if slot != self.last.next() {
             self.recent.clear(); // the first slot, or a snapshot was installed
         }
@@ -90,6 +92,7 @@ impl Digests {
         while self.recent.len() > self.recent_max.unwrap_or(DIGESTS_KEPT) {
             self.recent.pop_front();
         }
+
         self.settle();
     }
 
@@ -105,7 +108,8 @@ impl Digests {
         }
     }
 
-    /// Keeps the lowest waiting slot. A node that is always slightly behind would otherwise never compare.
+    /// Compares a reported digest, or holds it until this node has applied `slot`. Only the lowest slot of each source
+    /// waits: a node that is always slightly behind would otherwise never compare.
     fn on_digest(&mut self, source: Source, slot: Slot, digest: u64) {
         if slot <= self.last {
             self.compare(source, slot, digest);
@@ -115,11 +119,13 @@ impl Digests {
         }
     }
 
+    /// Compares the waiting digests whose slots are applied by now.
     fn settle(&mut self) {
         let last = self.last;
         if self.waiting.values().all(|(slot, _)| *slot > last) {
             return;
         }
+
         let (due, waiting) =
             std::mem::take(&mut self.waiting).into_iter().partition::<Vec<_>, _>(|(_, (slot, _))| *slot <= last);
         self.waiting = waiting.into_iter().collect();
@@ -128,14 +134,17 @@ impl Digests {
         }
     }
 
+    /// Compares a reported digest with this node's own at the same slot, and records the result.
     fn compare(&mut self, source: Source, slot: Slot, digest: u64) {
         let Some(own) = self.digest_at(slot) else {
-            return; // too old
+            return; // this node no longer keeps the digest of that slot
         };
+
         self.has_news = true;
         self.compared += 1;
         let is_equal = own == digest;
         self.differing += u64::from(!is_equal);
+
         match source {
             Source::Quorum if is_equal => self.agreed = self.agreed.max((slot, digest)),
             Source::Quorum => {
@@ -157,16 +166,20 @@ impl Digests {
     /// A leader determines the highest slot at which a quorum agrees with it, and whether a quorum contradicts it.
     pub fn evaluate(&mut self, membership: &Membership, own: NodeId) {
         let others = membership.voters().iter().filter(|node| **node != own);
-        let mut equal: Vec<Slot> = others.map(|node| self.peer(*node).equal).collect();
-        equal.sort_unstable_by(|a, b| b.cmp(a));
-        // This node and `quorum - 1` peers are a quorum. A cluster of one has no peer to compare with.
-        let last = membership.quorum().checked_sub(2);
-        let agreed = last.and_then(|last| equal.get(last).copied()).unwrap_or_default();
+        let mut equal_upto: Vec<Slot> = others.map(|node| self.peer(*node).equal).collect();
+        equal_upto.sort_unstable_by(|a, b| b.cmp(a));
+
+        // This node and the `quorum - 1` peers that agree furthest are a quorum. A cluster of one has no peer to
+        // compare with.
+        let last_needed = membership.quorum().checked_sub(2);
+        let agreed = last_needed.and_then(|index| equal_upto.get(index).copied()).unwrap_or_default();
         if agreed > self.agreed.0
             && let Some(digest) = self.digest_at(agreed)
         {
             self.agreed = (agreed, digest);
         }
+
+        // If a quorum differs from this node, this node's state is the wrong one (`diverged-node-stops`).
         let disagreeing: Vec<Slot> = self.disagreeing().map(|(_, slot)| slot).collect();
         if membership.suffice(disagreeing.len()) {
             self.diverged = self.diverged.or(disagreeing.into_iter().min());
@@ -190,11 +203,15 @@ impl Digests {
         if self.differing == 0 {
             return Health::Sound; // the common case, needed for every request
         }
+
         if let Some(slot) = self.diverged {
             return Health::Diverged { slot };
         }
-        let first = self.disagreeing().min_by_key(|(_, slot)| *slot);
-        first.map_or(Health::Sound, |(peer, slot)| Health::Suspect { slot, peer })
+
+        match self.disagreeing().min_by_key(|(_, slot)| *slot) {
+            Some((peer, slot)) => Health::Suspect { slot, peer },
+            None => Health::Sound,
+        }
     }
 
     /// Whether this node's state is known to be wrong.

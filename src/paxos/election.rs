@@ -40,7 +40,7 @@ pub struct PreVote {
 }
 
 impl PreVote {
-    /// Takes an answer. True once a quorum has agreed.
+    /// Counts an answer, unless it refuses or belongs to another attempt. Returns true once a quorum has agreed.
     pub fn on_answer(&mut self, members: &Membership, from: NodeId, attempt: u32, granted: bool) -> bool {
         if attempt == self.attempt && granted {
             members.add(&mut self.granted, from);
@@ -118,7 +118,8 @@ impl Election {
 
     /// Whether a leader other than `asker` is alive. Then a pre-vote is refused.
     pub(crate) fn hears_leader_other_than(&self, asker: NodeId, now: Time) -> bool {
-        self.following.is_some_and(|ballot| ballot.node != asker) && now.since(self.heard.at()) < self.timeout()
+        let follows_another = self.following.is_some_and(|ballot| ballot.node != asker);
+        follows_another && now.since(self.heard.at()) < self.timeout()
     }
 
     /// A message of the leader at `ballot` arrived. True if this node did not follow it before.
@@ -131,8 +132,11 @@ impl Election {
             self.heard.hear(now);
         }
         self.timeout.on_contact(now);
+
+        // There is a leader, so the next backoff begins at its shortest again.
         self.tries = 0;
         self.ballot_sync = Duration::ZERO;
+
         self.wait_for_leader(self.heard.at());
         is_news
     }
@@ -206,6 +210,7 @@ impl Election {
     /// Begins a pre-vote. `own` is this node, if it may vote.
     pub(crate) fn begin_pre_vote(&mut self, members: &Membership, own: Option<NodeId>) -> PreVote {
         self.attempt += 1;
+
         let mut granted = VoterSet::EMPTY;
         if let Some(node) = own {
             members.add(&mut granted, node);
@@ -216,14 +221,17 @@ impl Election {
     /// An election was lost. Sets the deadline after a random backoff between zero and base · 2^tries, with a limit.
     pub fn back_off(&mut self, now: Time) -> Duration {
         self.tries += 1;
-        let ceiling = self.timing.backoff_base.saturating_mul(1 << self.tries.min(16)).min(self.timing.backoff_max);
+        let doubled = self.timing.backoff_base.saturating_mul(1 << self.tries.min(16));
+        let ceiling = doubled.min(self.timing.backoff_max);
+
         let backoff = if self.rules.backoff {
-            // A rival may need as long to sync its ballot as this node did. Without the extra wait, this node could
-            // outbid the rival before hearing from it. The same goes for its promises on overloaded links.
+            // A rival may need as long to sync its ballot as this node did, and on overloaded links its promises are
+            // late too. Without the extra wait, this node could outbid the rival before hearing from it.
             self.jitter(ceiling) + 2 * std::mem::take(&mut self.ballot_sync) + self.timeout.extension()
         } else {
             Duration::ZERO
         };
+
         self.set_deadline(now + backoff);
         backoff
     }
@@ -254,6 +262,7 @@ impl Election {
         self.was_extended = false;
     }
 
+    /// A random duration between zero and `span`.
     fn jitter(&mut self, span: Duration) -> Duration {
         if span.is_zero() {
             // Leave the random generator untouched. In a simulation without time, states that are otherwise equal must

@@ -48,38 +48,47 @@ impl ElectionTimeout {
         self.current
     }
 
-    /// By how much it exceeds the configured timeout.
+    /// By how much the timeout in force exceeds the configured one.
     pub(crate) fn extension(&self) -> Duration {
         self.current - self.configured
     }
 
-    /// A follower has heard its leader, or a leader a quorum.
+    /// A follower has heard its leader, or a leader has heard a quorum. After a calm period, the timeout shrinks.
     pub(crate) fn on_contact(&mut self, at: Time) {
         if let Some(strained_at) = self.strained_at {
-            if at.since(self.heard_at) > self.configured / 2 {
+            let was_long_silence = at.since(self.heard_at) > self.configured / 2;
+            if was_long_silence {
                 self.strained_at = Some(at);
             } else if at.since(strained_at) >= CALM * (self.configured + self.current) {
+                // Each step down needs a calm period of its own. One more at the configured timeout ends the strain.
                 self.strained_at = (self.current > self.configured).then_some(at);
                 self.current = self.configured.max(self.current / STEP);
             }
         }
+
         self.heard_at = at;
     }
 
-    /// An announced pause is no sign of overload.
+    /// Does not count the time until `end` as silence, because an announced pause is no sign of overload.
     pub(crate) fn excuse_until(&mut self, end: Time) {
         self.heard_at = end;
     }
 
-    /// This node begins a ballot, or promises a new one.
+    /// This node begins a ballot, or promises a new one. The timeout grows if silence keeps causing ballots.
     pub(crate) fn on_ballot(&mut self, now: Time) {
         self.heard_at = self.heard_at.min(now);
+        // A ballot that does not follow a silence, such as that of a hand-over, is no sign of overload.
         if now.since(self.heard_at) <= self.configured {
             return;
         }
-        if self.strained_at.replace(now).is_some_and(|at| self.heard_at.since(at) < REGULAR * self.configured) {
+
+        // A leader whose heartbeats were regular for a while before the silence has failed, and was not overloaded.
+        let last_strain = self.strained_at.replace(now);
+        let is_overloaded = last_strain.is_some_and(|at| self.heard_at.since(at) < REGULAR * self.configured);
+        if is_overloaded {
             self.current = (STEP * self.current).min(self.longest);
         }
+
         self.heard_at = now; // the ballots of rival candidates count once
     }
 }

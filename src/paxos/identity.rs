@@ -80,6 +80,7 @@ impl Incarnations {
         let known = BTreeMap::from([(node, incarnation)]);
         let newest = BTreeMap::from([(node, incarnation.generation)]);
         let generations = newest.iter().map(|(node, generation)| (*node, *generation)).collect();
+
         Incarnations {
             own: Voter { incarnation, generations },
             voters: vec![node],
@@ -116,14 +117,15 @@ impl Incarnations {
 
     /// `incarnation` is durable here. True if votes of an older one must be dropped.
     pub fn know(&mut self, node: NodeId, incarnation: Incarnation) -> bool {
-        let newer = self.known.insert(node, incarnation).is_some_and(|old| old != incarnation);
-        if newer {
+        let is_replaced = self.known.insert(node, incarnation).is_some_and(|old| old != incarnation);
+        if is_replaced {
             // The new incarnation's promises are not required to list the votes of the old one.
             self.highest_votes.remove(&node);
         }
+
         self.unproven.remove(&node);
         self.raise(node, incarnation.generation);
-        newer
+        is_replaced
     }
 
     /// Notes that this node has seen a newer incarnation or start of `node`, but has not stored it durably yet. Votes
@@ -142,6 +144,7 @@ impl Incarnations {
     /// Whether a vote of `from` counts. Adds to `outdated` the nodes of which the voter knows a newer incarnation;
     /// their earlier votes must be dropped.
     pub fn counts(&mut self, from: NodeId, voter: &Voter, outdated: &mut Vec<NodeId>) -> bool {
+        // The sender may know that another voter has lost its state before this node does (`drop-forgotten-votes`).
         if voter.generations != self.own.generations {
             for (node, generation) in voter.generations.iter() {
                 if self.voters.contains(node) && self.raise(*node, *generation) {
@@ -149,10 +152,18 @@ impl Incarnations {
                 }
             }
         }
-        self.known.get(&from) == Some(&voter.incarnation)
-            && !self.unproven.contains(&from)
-            && self.forgetful.get(&from) != Some(&voter.incarnation)
-            && self.newest.get(&from).is_none_or(|newest| voter.incarnation.generation >= *newest)
+
+        let is_stored = self.known.get(&from) == Some(&voter.incarnation) && !self.unproven.contains(&from);
+        if !is_stored {
+            return false;
+        }
+        let has_lost_a_vote = self.forgetful.get(&from) == Some(&voter.incarnation);
+        if has_lost_a_vote {
+            return false; // `missing-vote-is-state-loss`
+        }
+
+        // The vote is void if any node has reported a newer incarnation of its sender.
+        self.newest.get(&from).is_none_or(|newest| voter.incarnation.generation >= *newest)
     }
 
     /// `from` reported that it accepted slots up to `slot` at `ballot`.
@@ -174,16 +185,19 @@ impl Incarnations {
         Some(incarnation)
     }
 
+    /// Notes that `node` has reached `generation`. Returns true if that is newer than any generation known so far.
     fn raise(&mut self, node: NodeId, generation: u32) -> bool {
         let newest = self.newest.entry(node).or_insert(0);
         if generation <= *newest {
             return false;
         }
+
         *newest = generation;
         self.list_generations();
         true
     }
 
+    /// Rebuilds the list of generations that this node's votes carry.
     fn list_generations(&mut self) {
         let newest = self.newest.iter().map(|(node, generation)| (*node, *generation));
         self.own.generations = newest.filter(|(node, _)| self.voters.contains(node)).collect();

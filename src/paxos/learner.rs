@@ -90,8 +90,12 @@ impl Learner {
         if slot > self.chosen_upto {
             return self.after_gap.get(&slot);
         }
+
         let first = self.first_recent();
-        if slot < first { None } else { self.recent.get((slot.0 - first.0) as usize) }
+        if slot < first {
+            return None;
+        }
+        self.recent.get((slot.0 - first.0) as usize)
     }
 
     /// Bytes of the prefix in memory; within the limit once all entries are applied.
@@ -101,8 +105,10 @@ impl Learner {
 
     /// Bytes of the applied entries in memory; always within the limit.
     pub fn cached_bytes(&self) -> usize {
-        let unapplied = self.recent.iter().rev().take(self.chosen_upto.0.saturating_sub(self.applied.0) as usize);
-        self.recent_bytes - unapplied.map(|entry| entry.body.len()).sum::<usize>()
+        let unapplied_count = self.chosen_upto.0.saturating_sub(self.applied.0) as usize;
+        let unapplied = self.recent.iter().rev().take(unapplied_count);
+        let unapplied_bytes: usize = unapplied.map(|entry| entry.body.len()).sum();
+        self.recent_bytes - unapplied_bytes
     }
 
     /// Chosen entries after the first gap, from slot `from` on. Promises report them as chosen.
@@ -124,6 +130,8 @@ impl Learner {
         if self.knows(slot) {
             return false;
         }
+
+        // Every entry goes to `after_gap` first. If no gap precedes it, it moves on to the prefix at once.
         self.log_time = self.log_time.max(entry.stamp);
         self.after_gap.insert(slot, entry.clone());
         self.observe(slot);
@@ -140,10 +148,12 @@ impl Learner {
             self.recent_bytes -= entry.body.len();
         }
         self.after_gap = self.after_gap.split_off(&upto.next());
+
         self.chosen_upto = self.chosen_upto.max(upto);
         self.applied = self.applied.max(upto);
         self.log_time = self.log_time.max(log_time);
         self.observe(upto);
+        // The snapshot may have closed the gap before entries that are already known.
         self.extend_prefix();
     }
 
@@ -164,12 +174,18 @@ impl Learner {
 
     /// The next entry to apply.
     pub fn peek_to_apply(&self) -> Option<(Slot, Entry)> {
+        // An entry after a gap is applied only if `apply-without-holes` is broken on purpose.
         if !self.rules.apply_without_holes && self.applied >= self.chosen_upto {
             let (slot, entry) = self.after_gap.range(self.applied.next()..).next()?;
             return Some((*slot, entry.clone()));
         }
-        let slot = Some(self.applied.next()).filter(|slot| *slot <= self.chosen_upto)?;
-        Some((slot, self.entry(slot).expect("entries not yet applied are never dropped from memory").clone()))
+
+        let slot = self.applied.next();
+        if slot > self.chosen_upto {
+            return None;
+        }
+        let entry = self.entry(slot).expect("entries not yet applied are never dropped from memory");
+        Some((slot, entry.clone()))
     }
 
     /// The next entry to apply. It counts as applied from now on.
@@ -185,7 +201,7 @@ impl Learner {
         self.cache_bytes = bytes;
     }
 
-    /// The oldest entry in memory.
+    /// The slot of the oldest entry in memory.
     fn first_recent(&self) -> Slot {
         Slot(self.chosen_upto.0 + 1 - self.recent.len() as u64)
     }
@@ -196,6 +212,7 @@ impl Learner {
             let Some(entry) = self.recent.pop_front() else { break };
             self.recent_bytes -= entry.body.len();
         }
+
         assert!(
             !self.recent.is_empty() || self.recent_bytes == 0,
             "totals-match-contents: {} bytes without a chosen entry",
@@ -211,6 +228,7 @@ impl Learner {
             self.applied,
             self.chosen_upto
         );
+
         let hole = self.chosen_upto.next();
         assert!(!self.after_gap.contains_key(&hole), "apply-without-holes: slot {hole} is known and not in the prefix");
     }

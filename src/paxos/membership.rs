@@ -34,6 +34,7 @@ impl Membership {
         voters.sort_unstable();
         voters.dedup();
         assert!((1..=MEMBERS_MAX).contains(&voters.len()), "1..={MEMBERS_MAX} members, not {}", voters.len());
+
         Membership { number: 1, voters, learners: Vec::new(), rules: Rules::KEPT }
     }
 
@@ -110,6 +111,7 @@ impl Membership {
     /// Adds `node` to `votes`. False if it is no voter, or in the set already.
     pub fn add(&self, votes: &mut VoterSet, node: NodeId) -> bool {
         let Some(index) = self.index(node) else { return false };
+
         let before = votes.0;
         votes.0 |= 1 << index;
         votes.0 != before
@@ -150,7 +152,10 @@ impl VoterSet {
 impl fmt::Display for Membership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "config {}:", self.number)?;
-        self.voters.iter().try_for_each(|node| write!(f, " {node}"))
+        for node in &self.voters {
+            write!(f, " {node}")?;
+        }
+        Ok(())
     }
 }
 

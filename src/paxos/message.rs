@@ -394,6 +394,7 @@ impl fmt::Display for Promise {
             write!(f, " more")?;
         }
         write!(f, " chosen_upto={}", self.chosen_upto)?;
+
         for accepted in &self.accepted {
             let AcceptedEntry { slot, ballot, chosen, entry } = accepted;
             let known = if *chosen { " chosen" } else { "" };

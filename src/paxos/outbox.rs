@@ -238,12 +238,14 @@ pub struct Outbox {
 impl Outbox {
     /// Requests that a record be written.
     pub fn write(&mut self, write: Write) {
-        self.count_record(match &write {
+        let body_bytes = match &write {
             Write::Accepted { entry, .. } | Write::Learned { entry, .. } | Write::Copied { entry, .. } => {
                 entry.body.len()
             }
             Write::Promised(_) | Write::Used(_) | Write::ChosenUpto(_) | Write::Recovered { .. } => 0,
-        });
+        };
+
+        self.count_record(body_bytes);
         self.outputs.push(Output::Write(write));
     }
 
@@ -286,9 +288,11 @@ impl Outbox {
     /// All records up to number `up_to` are durable.
     pub fn note_synced(&mut self, up_to: u64) {
         assert!(up_to <= self.written(), "sync-covers-its-unit: synced {up_to} of {} records", self.written());
+
         let count = up_to.saturating_sub(self.synced);
         self.unsynced_bytes -= self.unsynced.drain(..count as usize).sum::<usize>();
         self.synced += count;
+
         assert!(
             !self.unsynced.is_empty() || self.unsynced_bytes == 0,
             "totals-match-contents: {} bytes without an unsynced record",

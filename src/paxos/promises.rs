@@ -47,19 +47,25 @@ impl Promises {
         if !members.contains(from) || members.has(self.whole, from) {
             return false;
         }
+
+        // A first part begins the promise again, so the parts of an earlier attempt are dropped.
         let parts = self.parts.entry(from).or_default();
         if part.first == self.from_slot {
             parts.clear();
         }
-        let follows = parts.last().map_or(part.first == self.from_slot, |before| {
-            (before.attempt, before.last.next()) == (part.attempt, part.first)
-        });
-        if !follows {
+
+        let continues_promise = match parts.last() {
+            Some(previous) => (previous.attempt, previous.last.next()) == (part.attempt, part.first),
+            None => part.first == self.from_slot,
+        };
+        if !continues_promise {
             return false; // an earlier part was lost, and the next attempt resends all parts
         }
+
         let is_last = part.is_last;
         let attempt = part.attempt;
         parts.push(part);
+
         if is_last {
             let began = parts[0].attempt;
             let first = parts[0].first;
@@ -93,15 +99,19 @@ impl Promises {
     pub(crate) fn show(&self, node: NodeId, ballot: Ballot, slot: Slot) -> bool {
         let parts = self.parts.get(&node).map(Vec::as_slice).unwrap_or_default();
         let reported = parts.iter().flat_map(|part| &part.accepted).find(|accepted| accepted.slot == slot);
-        slot < self.from_slot
-            || parts.iter().any(|part| slot <= part.chosen_upto)
-            || reported.is_some_and(|accepted| accepted.chosen || accepted.ballot >= ballot)
+
+        // A promise lists no votes for the slots that either node knows as chosen.
+        let is_in_chosen_prefix = slot < self.from_slot || parts.iter().any(|part| slot <= part.chosen_upto);
+        is_in_chosen_prefix || reported.is_some_and(|accepted| accepted.chosen || accepted.ballot >= ballot)
     }
 
     /// Joins the complete promises by the rule of the highest ballot.
     pub(crate) fn report(&self, members: &Membership, rules: Rules) -> QuorumReport {
         let mut report = QuorumReport::default();
-        for (node, parts) in self.parts.iter().filter(|(node, _)| members.has(self.whole, **node)) {
+
+        // An incomplete promise may lack a vote, so it does not count (`promise-is-one-moment`).
+        let complete = self.parts.iter().filter(|(node, _)| members.has(self.whole, **node));
+        for (node, parts) in complete {
             for part in parts {
                 report.promised = report.promised.max(part.ballot);
                 if part.chosen_upto > report.chosen_upto {
@@ -118,21 +128,27 @@ impl Promises {
 }
 
 impl QuorumReport {
+    /// Adds one reported vote. For each slot, the vote at the highest ballot stays (`highest-ballot-wins`).
     fn add(&mut self, reported: &message::AcceptedEntry, rules: Rules) {
         let message::AcceptedEntry { slot, ballot, chosen, entry } = reported;
         if *chosen {
             self.chosen.insert(*slot, entry.clone());
             return;
         }
-        let known = self.accepted.get(slot);
-        if known.is_none_or(|(highest, _)| rules.highest_ballot_wins && ballot > highest) {
+
+        let wins = match self.accepted.get(slot) {
+            Some((highest, _)) => rules.highest_ballot_wins && ballot > highest,
+            None => true,
+        };
+        if wins {
             self.accepted.insert(*slot, (*ballot, entry.clone()));
         }
     }
 
     /// The highest slot that is reported.
     pub fn highest(&self) -> Slot {
-        let last = |slot: Option<&Slot>| slot.copied().unwrap_or(Slot::ZERO);
-        self.chosen_upto.max(last(self.chosen.keys().next_back())).max(last(self.accepted.keys().next_back()))
+        let last_chosen = self.chosen.keys().next_back().copied().unwrap_or(Slot::ZERO);
+        let last_accepted = self.accepted.keys().next_back().copied().unwrap_or(Slot::ZERO);
+        self.chosen_upto.max(last_chosen).max(last_accepted)
     }
 }

@@ -46,11 +46,16 @@ impl Phase1 {
         Phase1 { ballot, attempt: 1, from_slot, is_durable: false, resend_at, promises: Promises::new(from_slot) }
     }
 
-    /// Takes one part of a promise. True once a quorum has promised completely. A part may answer an earlier attempt,
-    /// as it does over a slow link: the ballot is the same.
+    /// Adds one part of a promise. Returns true once a quorum has promised completely. The part may answer an earlier
+    /// attempt, as happens over a slow link. It still counts, because the ballot is the same.
     pub(crate) fn add(&mut self, members: &Membership, from: NodeId, part: message::Promise) -> bool {
         let is_ours = part.ballot == self.ballot && (1..=self.attempt).contains(&part.attempt);
-        is_ours && self.promises.add(members, from, part) && members.is_quorum(self.promises.whole_of())
+        if !is_ours {
+            return false;
+        }
+
+        let is_added = self.promises.add(members, from, part);
+        is_added && members.is_quorum(self.promises.whole_of())
     }
 
     /// Nodes whose promise is incomplete.
@@ -158,10 +163,12 @@ impl Phase2 {
             "never-propose-over-chosen: slot {slot} proposed, chosen up to {} at a promiser",
             self.phase1_chosen_upto
         );
+
         self.open_bytes += entry.body.len();
         let open = Open { entry, votes: VoterSet::EMPTY, repeated: 0, sent_at: now, round: 0, resent: BTreeMap::new() };
         let before = self.open.insert(slot, open);
         assert!(before.is_none(), "one-entry-per-ballot: slot {slot} proposed twice at ballot {}", self.ballot);
+
         self.next_slot = self.next_slot.max(slot.next());
     }
 
@@ -172,30 +179,37 @@ impl Phase2 {
         if *self.open.last_key_value()?.0 <= self.sent_upto {
             return None; // most calls end here, without a search
         }
+
         let (&slot, open) = self.open.range(self.sent_upto.next()..).next()?;
-        let sent_bytes = || self.iter_open().map(|(_, open)| open.entry.body.len()).sum::<usize>();
-        if slot > limit || (open.entry.kind == EntryKind::Part && sent_bytes() >= window_bytes) {
+        if slot > limit {
             return None;
         }
+        if open.entry.kind == EntryKind::Part {
+            let sent_bytes: usize = self.iter_open().map(|(_, open)| open.entry.body.len()).sum();
+            if sent_bytes >= window_bytes {
+                return None;
+            }
+        }
+
         let open = self.open.get_mut(&slot)?;
         self.sent_upto = slot;
         open.sent_at = now;
         Some((slot, open.entry.clone()))
     }
 
-    /// The first ACCEPT of `slot` leaves after the heartbeats of `round`.
+    /// Notes that the first ACCEPT of `slot` is sent after the heartbeats of `round`.
     pub(crate) fn on_sent(&mut self, slot: Slot, round: u64) {
         self.open.entry(slot).and_modify(|open| open.round = round);
     }
 
-    /// Another ACCEPT of `slot` leaves for `peer` after the heartbeats of `round`.
+    /// Notes that ACCEPT for `slot` is resent to `peer` after the heartbeats of `round`.
     pub(crate) fn on_resent(&mut self, slot: Slot, peer: NodeId, round: u64) {
         self.open.entry(slot).and_modify(|open| _ = open.resent.insert(peer, round));
     }
 
     /// Takes the vote of one node for `slot` at this ballot. Returns the entry once a quorum has voted: it is chosen.
     pub(crate) fn vote(&mut self, members: &Membership, slot: Slot, from: NodeId) -> Option<Entry> {
-        let open = self.open.get_mut(&slot)?; // closed already: more votes than needed change nothing
+        let open = self.open.get_mut(&slot)?; // the slot is already chosen, so further votes change nothing
         let is_new = members.add(&mut open.votes, from);
         if !is_new && !self.rules.count_votes_once {
             open.repeated += 1;
@@ -203,12 +217,14 @@ impl Phase2 {
         if !members.suffice(open.votes.len() + open.repeated) {
             return None;
         }
+
         let Open { entry, votes, .. } = self.open.remove(&slot)?;
         assert!(
             members.is_majority(votes) || !self.rules.count_votes_once,
             "chosen-needs-quorum: slot {slot} has {} votes in {members}",
             votes.len()
         );
+
         self.open_bytes -= entry.body.len();
         assert!(
             !self.open.is_empty() || self.open_bytes == 0,
@@ -256,13 +272,15 @@ impl Phase2 {
     /// highest vote may still be on its way, and each arriving vote restarts its timeout. A slot at or below that vote
     /// was probably lost, so its timeout counts from when it was sent.
     fn silent_since(voted: (Slot, Time), slot: Slot, sent_at: Time) -> Time {
-        if slot > voted.0 { sent_at.max(voted.1) } else { sent_at }
+        let (highest_voted, voted_at) = voted;
+        if slot > highest_voted { sent_at.max(voted_at) } else { sent_at }
     }
 
     /// Open slots without progress since `before`, to be sent again. They count as sent at `now`.
     pub(crate) fn overdue(&mut self, before: Time, now: Time) -> Vec<(Slot, Open)> {
         let voted = self.voted;
         let is_overdue = |slot, open: &Open| Self::silent_since(voted, slot, open.sent_at) <= before;
+
         let mut overdue = Vec::new();
         let sent = self.open.range_mut(..=self.sent_upto);
         for (slot, open) in sent.filter(|(slot, open)| is_overdue(**slot, open)) {

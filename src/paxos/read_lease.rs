@@ -102,6 +102,7 @@ impl Grants {
     /// Takes a reading of the clock that counts suspension. It never goes back.
     pub fn tick(&mut self, clock: Boottime) {
         self.clock = self.clock.max(Some(clock));
+        // The wait after a restart can begin only once the clock has been read (`wait-for-leases`).
         if self.bound_until.is_none() {
             self.restart();
         }
@@ -129,6 +130,7 @@ impl Grants {
             // The clock has not been read yet, so every PREPARE is blocked anyway.
             return false;
         };
+
         let until = clock + self.length;
         let before = self.to.insert(ballot.node, Grant { ballot, until });
         assert!(
@@ -151,14 +153,18 @@ impl Grants {
         self.to.clear();
     }
 
-    /// The lease that keeps this acceptor from answering a PREPARE of `asker`, if there is one; the longest.
+    /// The lease that keeps this acceptor from answering a PREPARE of `asker`, if there is one. Of several, it returns
+    /// the one that ends last.
     pub fn blocking(&self, asker: NodeId) -> Option<BlockingReadLease> {
         if self.length.is_zero() {
             return None;
         }
         let (Some(clock), Some(bound_until)) = (self.clock, self.bound_until) else {
+            // The clock has not been read yet, so the wait after the restart has not even begun (`wait-for-leases`).
             return Some(BlockingReadLease { holder: None, left: self.length });
         };
+
+        // A lease does not block its own holder. The wait after a restart blocks every node.
         let others = self.to.iter().filter(|(node, _)| **node != asker);
         let others = others.map(|(node, grant)| (grant.until, Some(*node)));
         let (until, holder) = others.fold((bound_until, None), |longest, other| longest.max(other));

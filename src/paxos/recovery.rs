@@ -95,7 +95,10 @@ impl Recovery {
     /// What the answers report together, once there are enough.
     pub fn report(&self, members: &Membership, rules: Rules) -> Option<QuorumReport> {
         let has_enough = self.answers.whole_of().len() >= members.witnesses();
-        (has_enough && self.stage == Stage::Asking).then(|| self.answers.report(members, rules))
+        if !has_enough || self.stage != Stage::Asking {
+            return None;
+        }
+        Some(self.answers.report(members, rules))
     }
 
     /// Nodes whose answer is incomplete, this node included.
@@ -106,11 +109,7 @@ impl Recovery {
     /// The recovery as it is shown to users.
     pub fn view(&self, members: &Membership) -> View {
         let whole = self.answers.whole_of();
-        let answered = members.voters().iter().copied();
-        View {
-            stage: self.stage,
-            answered: answered.filter(|node| members.has(whole, *node)).collect(),
-            needed: members.witnesses(),
-        }
+        let answered = members.voters().iter().copied().filter(|node| members.has(whole, *node)).collect();
+        View { stage: self.stage, answered, needed: members.witnesses() }
     }
 }

@@ -55,8 +55,8 @@ impl Rounds {
 
     /// `slot` is proposed for the first time. Its ACCEPT is sent after the beginning of all rounds so far.
     pub(crate) fn propose(&mut self, slot: Slot) {
-        let carries = self.carried.back().map_or(0, |(_, round)| *round);
-        if self.last > carries {
+        let last_carried = self.carried.back().map_or(0, |(_, round)| *round);
+        if self.last > last_carried {
             self.carried.push_back((slot, self.last));
         }
     }
@@ -106,6 +106,7 @@ impl Rounds {
     pub(crate) fn answer(&mut self, members: &Membership, from: NodeId, round: u64) {
         let highest = self.answered.entry(from).or_insert(0);
         *highest = (*highest).max(round.min(self.last));
+
         // The highest round that a quorum has reached is confirmed.
         let answered = |node| self.answered_by(node);
         let reached = reached_by_quorum(members, answered);
@@ -121,6 +122,7 @@ impl Rounds {
             );
             self.confirmed_by = quorum;
         }
+
         self.confirm(reached);
     }
 
@@ -129,6 +131,7 @@ impl Rounds {
         self.answered.remove(&node);
     }
 
+    /// Marks all rounds up to `round` as confirmed, and drops what was kept for them.
     fn confirm(&mut self, round: u64) {
         while let Some((number, begun)) = self.begun.front().copied() {
             if number > round {
@@ -139,9 +142,9 @@ impl Rounds {
             self.confirmed = number;
             self.confirmed_begun = Some(begun);
         }
-        let confirmed = self.confirmed;
-        // The last pair stays: later slots carry its round.
-        while self.carried.len() > 1 && self.carried[1].1 <= confirmed {
+
+        // The last pair always stays, because votes for later slots confirm its round.
+        while self.carried.len() > 1 && self.carried[1].1 <= self.confirmed {
             self.carried.pop_front();
         }
     }
@@ -248,6 +251,7 @@ fn reached_by_quorum<T: Copy + Default + Ord>(members: &Membership, of: impl Fn(
     for (place, node) in reached.iter_mut().zip(members.voters()) {
         *place = of(*node);
     }
+
     reached.sort_unstable_by(|a, b| b.cmp(a));
     reached[members.quorum() - 1]
 }
@@ -269,9 +273,11 @@ impl Freshness {
     /// `sent_after - confirmed`.
     pub(crate) fn heartbeat(&mut self, sent_after: Time, confirmed: Duration, chosen_upto: Slot, applied: Slot) {
         let at = sent_after - confirmed;
+
         // Keep an older pending slot until it is applied. A slow follower would otherwise wait for newer slots for
-        // ever.
-        if self.pending.is_none_or(|(slot, _)| slot <= applied) || applied >= chosen_upto {
+        // ever. The exception is a new slot that is already applied, because it needs no wait.
+        let is_waiting = self.pending.is_some_and(|(slot, _)| slot > applied);
+        if !is_waiting || applied >= chosen_upto {
             self.advance(applied);
             self.pending = Some((chosen_upto, at));
         }
@@ -284,6 +290,7 @@ impl Freshness {
         self.fresh_at.map(|at| now.since(at))
     }
 
+    /// Moves `fresh_at` forward if the pending slot has been applied.
     fn advance(&mut self, applied: Slot) {
         if let Some((slot, at)) = self.pending
             && slot <= applied

@@ -100,12 +100,14 @@ impl SuspendDetector {
         let Some((earlier, earlier_clock)) = self.last.replace((now, clock)) else {
             return false;
         };
+
         let awake = now.since(earlier);
         let passed = clock.since(earlier_clock);
         // Allow a quarter more, because the simulator runs the two clocks at different rates.
         if passed <= awake + awake / 4 + SUSPEND_MIN {
             return false;
         }
+
         self.slept += passed - awake + SUSPEND_ERROR;
         self.resumed = now;
         true

@@ -288,5 +288,7 @@ fn main() -> ExitCode {
 
 #[test]
 fn all_replicas_end_with_every_acknowledged_write() {
-    (0..100).for_each(run);
+    for seed in 0..100 {
+        run(seed);
+    }
 }

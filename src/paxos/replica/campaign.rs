@@ -22,8 +22,8 @@ use crate::time::Time;
 use crate::{Ballot, Message, NodeId, Voter};
 
 impl Replica {
-    /// No leader is heard, or a backoff has ended. A pre-vote comes first, so that a node which returns from a
-    /// partition deposes no leader.
+    /// Begins a campaign, because no leader is heard or a backoff has ended. A pre-vote comes first, so that a node
+    /// which returns from a partition does not depose a healthy leader.
     pub(super) fn start_pre_vote(&mut self, now: Time, out: &mut Outbox) {
         if !self.may_lead() || self.is_stalled(now) || now < self.aside_until {
             // This node cannot campaign: it is not a voter, its cluster is not founded yet, its state is lost or has
@@ -36,6 +36,7 @@ impl Replica {
             // can lead, this one could not serve either.
             return self.election.wait_for_leader(now);
         }
+
         let reason = if self.lose_silent_leader(out) {
             "the leader is silent"
         } else {
@@ -48,16 +49,20 @@ impl Replica {
         if !self.config.rules.pre_vote {
             return self.campaign(now, false, out);
         }
+
         let ask = self.send_pre_vote(now, out);
         out.note(Note::StartsPreVote { attempt: ask.attempt, reason });
         self.election.begin_attempt(now);
+
+        // In a cluster of one, this node's own answer is a quorum.
         if self.config.membership.is_quorum(ask.granted) {
-            return self.campaign(now, false, out); // a cluster of one
+            return self.campaign(now, false, out);
         }
         self.proposer = Proposer::PreCandidate(ask);
     }
 
-    /// A learner must notice that its leader is gone, too, or it would forward requests there for ever.
+    /// Stops following the silent leader, and returns whether there was one. A learner must do this too, or it would
+    /// forward requests there for ever.
     fn lose_silent_leader(&mut self, out: &mut Outbox) -> bool {
         let leader = self.election.lose_leader();
         if let Some(Ballot { node: leader, .. }) = leader {
@@ -71,6 +76,7 @@ impl Replica {
     pub(super) fn send_pre_vote(&mut self, _now: Time, out: &mut Outbox) -> PreVote {
         let own = self.votes().then_some(self.config.node);
         let ask = self.election.begin_pre_vote(&self.config.membership, own);
+
         let highest = self.highest_seen;
         for node in self.others() {
             out.send(node, Message::PreVote { attempt: ask.attempt, highest });
@@ -85,16 +91,18 @@ impl Replica {
         if !self.votes() {
             return;
         }
-        let hears_leader = match &self.proposer {
+
+        let refuses = match &self.proposer {
             Proposer::Leader(_) => true,
             _ => self.election.hears_leader_other_than(from, now) || self.grants.blocking(from).is_some(),
         };
         let answer =
-            Message::PreVoteAnswer { attempt, granted: !hears_leader, highest: self.highest_seen, voter: self.voter() };
+            Message::PreVoteAnswer { attempt, granted: !refuses, highest: self.highest_seen, voter: self.voter() };
         out.send(from, answer);
     }
 
-    /// An answer to this node's pre-vote, as a candidate or as a leader that was refused.
+    /// Counts an answer to this node's pre-vote, and starts phase 1 once a quorum has agreed. This node asked either as
+    /// a candidate, or as a leader that a peer has refused.
     #[expect(clippy::too_many_arguments, reason = "the fields of one message, in its order")]
     pub(super) fn on_pre_vote_answer(
         &mut self,
@@ -110,6 +118,7 @@ impl Replica {
         if !self.counts(from, voter) {
             return;
         }
+
         let (ask, keeps_clients) = match &mut self.proposer {
             Proposer::PreCandidate(ask) => (ask, false),
             Proposer::Leader(leader) => match &mut leader.challenge {
@@ -118,10 +127,12 @@ impl Replica {
             },
             Proposer::Follower | Proposer::Candidate { .. } => return,
         };
+
         if ask.on_answer(&self.config.membership, from, attempt, granted) {
             self.campaign(now, keeps_clients, out);
         } else if !granted && !keeps_clients {
-            // That node still hears a leader. If the leader is dead, the node will notice within a heartbeat or two.
+            // The peer still hears a leader. If that leader is dead, the peer will notice within a heartbeat or two, so
+            // this attempt ends early and can be repeated.
             self.election.fail_by(now + self.config.timing.heartbeat);
         }
     }
@@ -137,20 +148,26 @@ impl Replica {
     /// Begins or ends a duel, an injected fault in which this node keeps campaigning. The count of lost elections is
     /// reset, so that losses during the duel do not lengthen the backoff afterwards.
     pub fn set_duel(&mut self, now: Time, is_on: bool, out: &mut Outbox) {
-        if is_on != self.duel_at.is_some() {
-            self.duel_at = is_on.then_some(now);
-            self.election.forget_tries();
-            out.note(Note::Duels { is_on });
-            self.duel_ended_at = (!is_on).then_some(now);
-            self.note_end_of_duel(now, out);
+        if is_on == self.duel_at.is_some() {
+            return;
         }
+
+        self.duel_at = is_on.then_some(now);
+        self.election.forget_tries();
+        out.note(Note::Duels { is_on });
+
+        self.duel_ended_at = (!is_on).then_some(now);
+        self.note_end_of_duel(now, out);
     }
 
     /// Logs the first wait with which the loser of a duel lets its rival finish.
     fn note_end_of_duel(&mut self, now: Time, out: &mut Outbox) {
-        if matches!(self.proposer, Proposer::Follower)
-            && self.duel_ended_at.take().is_some_and(|at| now.since(at) < self.election.timeout())
-        {
+        if !matches!(self.proposer, Proposer::Follower) {
+            return;
+        }
+
+        let has_just_ended = self.duel_ended_at.take().is_some_and(|at| now.since(at) < self.election.timeout());
+        if has_just_ended {
             out.note(Note::BacksOff { wait: self.election.deadline().since(now) });
         }
     }
@@ -162,12 +179,14 @@ impl Replica {
             return;
         }
         self.duel_at = Some(now + self.election.duel_pause());
+
         let keeps_clients = match &self.proposer {
             Proposer::Follower | Proposer::PreCandidate(_) => false,
             // A peer has refused this leader, so the rival already has a higher ballot.
             Proposer::Leader(leader) if leader.challenge.is_some() => true,
             Proposer::Leader(_) | Proposer::Candidate { .. } => return,
         };
+
         if self.votes() && !self.is_installing() {
             self.campaign(now, keeps_clients, out);
         }
@@ -178,22 +197,28 @@ impl Replica {
         let rules = self.config.rules;
         let ballot = self.next_ballot();
         assert!(ballot > self.used || !rules.use_ballots_once, "use-ballots-once: ballot {ballot} after {}", self.used);
+
         self.used = ballot;
         self.observe(ballot);
         out.write(Write::Used(ballot));
+
+        // This node's own promise is synced together with the used ballot. A read lease binds this node's acceptor like
+        // any other, so it does not promise while one lasts.
         if self.votes() && self.own_lease_left().is_none() {
-            // This node's own promise is synced together with the used ballot.
             let promised = self.promise(ballot, out);
             assert!(
                 promised || !rules.use_ballots_once,
                 "use-ballots-once: the new ballot {ballot} is above every promise of this node"
             );
         }
+
         self.election.lose_leader();
         let from_slot = self.learner.chosen_upto().next();
         out.note(Note::StartsPhase1 { ballot, from_slot });
         self.proposer = Proposer::Candidate { phase1: Phase1::new(ballot, from_slot, Time(u64::MAX)), keeps_clients };
         self.election.begin_ballot(now);
+
+        // PREPARE waits for the sync. If it left earlier, this node could crash, forget the ballot and use it again.
         self.run_after_sync(DiskClaim::BallotUsed { ballot }, out);
     }
 
@@ -215,20 +240,24 @@ impl Replica {
         if phase1.ballot != ballot {
             return; // the ballot was left, and is never used again
         }
+
         phase1.is_durable = true;
         self.election.on_ballot_synced(now);
         if !self.switches.promises {
-            return self.become_leader(now, out);
+            return self.become_leader(now, out); // phase 1 is skipped on purpose, for a lesson
         }
+
         self.send_prepare(now, out);
         self.add_own_promise(now, ballot, out);
     }
 
+    /// Sends PREPARE to the peers whose promise is incomplete, and schedules the next attempt.
     fn send_prepare(&mut self, now: Time, out: &mut Outbox) {
         let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
             return;
         };
         assert!(phase1.is_durable, "sync-before-promise: PREPARE of {} before its sync", phase1.ballot);
+
         // Each PREPARE costs a copy of the peer's open entries, so it is repeated later on overloaded links.
         phase1.resend_at = now + self.config.timing.heartbeat * 2 + self.election.timeout.extension();
         let missing: Vec<NodeId> = phase1.missing(&self.config.membership).collect();
@@ -257,6 +286,7 @@ impl Replica {
         }
     }
 
+    /// Counts this node's own promise of `ballot`, if it gave one. It reports its votes in the same form as a peer.
     fn add_own_promise(&mut self, now: Time, ballot: Ballot, out: &mut Outbox) {
         if !self.votes() || self.promised() != ballot {
             return;
@@ -264,6 +294,7 @@ impl Replica {
         let Proposer::Candidate { phase1, .. } = &self.proposer else {
             return;
         };
+
         let attempt = phase1.attempt;
         let from_slot = phase1.from_slot;
         for part in self.promise_parts(ballot, attempt, from_slot) {
@@ -274,28 +305,31 @@ impl Replica {
     /// Handles one part of a peer's promise.
     pub(super) fn on_promise(&mut self, now: Time, from: NodeId, promise: Promise, out: &mut Outbox) {
         self.observe(promise.ballot);
-        let far = promise.accepted.iter().find(|accepted| {
-            let chosen = promise.chosen_upto.max(self.learner.chosen_upto());
-            accepted.slot.0 > chosen.0.saturating_add(REACH_SLOTS)
-        });
-        if let Some(accepted) = far {
+
+        // No correct acceptor votes this far ahead. As leader, this node would have to fill every slot up to that vote.
+        let chosen_upto = promise.chosen_upto.max(self.learner.chosen_upto());
+        let last_in_reach = chosen_upto.0.saturating_add(REACH_SLOTS);
+        if let Some(accepted) = promise.accepted.iter().find(|accepted| accepted.slot.0 > last_in_reach) {
             return self.refuse(from, PeerFault::OutOfReach { slot: accepted.slot }, out);
         }
+
         if self.counts(from, &promise.voter) {
             self.add_promise(now, from, promise, out);
         }
     }
 
+    /// Adds one part of a promise to phase 1. This node leads once a quorum has promised completely.
     fn add_promise(&mut self, now: Time, from: NodeId, promise: Promise, out: &mut Outbox) {
         let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
             return;
         };
         if !phase1.is_durable {
-            return;
+            return; // no PREPARE has been sent for this campaign yet
         }
+
         let is_quorum = phase1.add(&self.config.membership, from, promise);
         if self.reject_forgetful(from, out) {
-            return;
+            return; // the dropped promise must not complete a quorum
         }
         if is_quorum {
             self.become_leader(now, out);
@@ -311,10 +345,13 @@ impl Replica {
         let Some((ballot, slot)) = self.incarnations.highest_vote(from) else {
             return false;
         };
+
+        // Only a complete promise can show that a vote is missing.
         let is_whole = self.config.membership.has(phase1.promised_by(), from);
         if !is_whole || phase1.remembers(from, ballot, slot) {
             return false;
         }
+
         phase1.forget(&self.config.membership, from);
         if let Some(incarnation) = self.incarnations.note_forgetful(from) {
             let message = Message::Forgotten { incarnation, ballot, slot };
@@ -329,18 +366,22 @@ impl Replica {
         let Proposer::Candidate { phase1, keeps_clients } = &mut self.proposer else {
             return;
         };
+
         if now >= self.election.deadline() {
             if phase1.is_durable {
                 return self.lose_election(now, "no quorum promised in time".into(), out);
             }
-            // The next ballot would wait for the same disk. Clients are better off at another node.
+            // The ballot is not synced yet, and a new one would wait for the same disk. So the campaign goes on, but
+            // its clients are better off at another node.
             *keeps_clients = false;
             self.election.begin_attempt(now);
         }
+
         if phase1.is_durable && now >= phase1.resend_at {
             phase1.next_attempt();
             let ballot = phase1.ballot;
             self.send_prepare(now, out);
+
             // Retry this node's own promise, too: its acceptor may have been down, and have restarted since.
             if let Proposer::Candidate { phase1, .. } = &self.proposer
                 && phase1.missing(&self.config.membership).any(|node| node == self.config.node)
@@ -358,6 +399,7 @@ impl Replica {
         };
         let in_pre_vote = matches!(self.proposer, Proposer::PreCandidate(_));
         self.proposer = Proposer::Follower;
+
         let mut backoff = self.election.back_off(now);
         if let Some(due) = self.duel_at {
             backoff = backoff.min(due.since(now));
@@ -369,16 +411,21 @@ impl Replica {
     /// A leader hands over to this node, which campaigns without a pre-vote.
     pub(super) fn on_hand_over(&mut self, now: Time, from: NodeId, ballot: Ballot, out: &mut Outbox) {
         let is_from_leader = self.election.following() == Some(ballot) && ballot.node == from;
-        if is_from_leader {
-            self.grants.release(ballot);
+        if !is_from_leader {
+            return;
         }
+
+        // A leader releases its read lease before it hands over, so this node need not wait for the lease to expire.
+        self.grants.release(ballot);
+
         let can_campaign = self.votes() && !self.is_installing() && !self.is_stalled(now);
-        if is_from_leader && can_campaign && matches!(self.proposer, Proposer::Follower) {
+        if can_campaign && matches!(self.proposer, Proposer::Follower) {
             self.campaign(now, false, out);
         }
     }
 
-    /// A message of the leader of `ballot`. False if this node has promised or follows a higher ballot.
+    /// Follows the leader of `ballot`, from which a message has arrived. Returns false if the message must be ignored,
+    /// because this node has promised, follows or campaigns for a higher ballot.
     pub(super) fn on_leader_contact(&mut self, now: Time, ballot: Ballot, out: &mut Outbox) -> bool {
         let promised = self.promised();
         if ballot < promised {
@@ -390,8 +437,9 @@ impl Replica {
         if self.election.following().is_some_and(|followed| ballot < followed) {
             return false; // a late message of an older leader, while this node's acceptor is down and cannot refuse it
         }
+
         match &self.proposer {
-            // A leader follows its own ballot, so this one is higher.
+            // A leader follows its own ballot, so the sender's ballot is higher.
             Proposer::Leader(_) => self.step_down(now, format!("{} leads at {ballot}", ballot.node), out),
             // The leader is older than this candidate. This node's acceptor is down, or it would have refused above.
             Proposer::Candidate { phase1, .. } if phase1.ballot > ballot => return false,
@@ -399,6 +447,7 @@ impl Replica {
                 self.proposer = Proposer::Follower;
             }
         }
+
         if self.election.follow(ballot, now) {
             out.note(Note::Follows { ballot });
             self.note_end_of_duel(now, out);

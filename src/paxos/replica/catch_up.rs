@@ -60,7 +60,8 @@ impl CatchUp {
     /// `node` is in a later configuration. It is asked instead of a member of this one, which may be gone for good.
     pub(super) fn add_source(&mut self, node: NodeId, config: u64) {
         self.ahead.insert(node, config);
-        if self.request.is_none_or(|asked| !self.ahead.contains_key(&asked.peer)) {
+        let is_asking_one_ahead = self.request.is_some_and(|asked| self.ahead.contains_key(&asked.peer));
+        if !is_asking_one_ahead {
             self.request = None;
             self.preferred = Some(node);
         }
@@ -78,7 +79,7 @@ impl CatchUp {
         }
     }
 
-    /// Sends the next request without waiting. The answer may have been lost with its link.
+    /// Allows the next request without waiting for the open one, whose answer may have been lost with its link.
     pub(super) fn retry_now(&mut self) {
         self.request = None;
     }
@@ -99,20 +100,27 @@ impl Replica {
             agreed_digest,
             log_time: _,
         } = heartbeat;
+
         self.observe(ballot);
         if ballot.node != from || !self.on_leader_contact(now, ballot, out) {
             return;
         }
+
         self.on_watermark(now, from, ballot, chosen_upto, out);
         self.digests.on_peer_digest(from, applied, digest);
         self.digests.on_quorum_digest(agreed, agreed_digest);
+
+        // The echo of this node's clock bounds the age of its state (`stale-reads-state-their-age`).
         let sent_after = Time::from_millis(echo_ms);
         let confirmed = Duration::from_millis(confirmed_ms.into());
         let clock = self.suspends.with_suspends(now);
+        let has_timing = confirmed_ms != u32::MAX && echo_ms != 0;
         // An echo from the future comes from before a restart, when this node's clock had a different origin.
-        if confirmed_ms != u32::MAX && echo_ms != 0 && sent_after <= clock {
+        if has_timing && sent_after <= clock {
             self.freshness.heartbeat(sent_after, confirmed, chosen_upto, self.learner.applied());
         }
+
+        // The answer confirms the leader, so it must also grant a lease (`lease-binds-quorum`).
         if self.votes() {
             self.grant(ballot, out);
             let (applied, digest) = self.digests.newest();
@@ -131,7 +139,7 @@ impl Replica {
         }
     }
 
-    /// A watermark that this node requested for its reads.
+    /// Learns from a watermark that this node has requested for its reads.
     pub(super) fn on_position(&mut self, now: Time, from: NodeId, ballot: Ballot, upto: Slot, out: &mut Outbox) {
         self.observe(ballot);
         if ballot.node == from && self.on_leader_contact(now, ballot, out) {
@@ -157,15 +165,18 @@ impl Replica {
         let AcceptorState::Up(acceptor) = &self.acceptor else {
             return;
         };
+
         let learner = &mut self.learner;
         let is_proven = |vote: &Vote| vote.ballot == ballot || !self.config.rules.compare_ballots;
+
         while let next = learner.chosen_upto().next()
             && let Some(vote) = acceptor.vote(next).filter(|vote| next <= upto && is_proven(vote))
         {
             learner.learn(next, &vote.entry);
         }
+
         for (slot, vote) in acceptor.votes_down_from(upto) {
-            // `learn` also checks that a known slot has this entry.
+            // A slot that is already known goes to `learn`, too, which asserts that the entries are equal.
             if is_proven(vote) && !learner.learn(slot, &vote.entry) {
                 break;
             }
@@ -185,8 +196,11 @@ impl Replica {
         if self.catch_up.request.is_none_or(|asked| asked.peer != from) {
             return false;
         }
+
         self.catch_up.request = None;
         self.catch_up.is_installing = true;
+
+        // A node must not lead while it fetches a snapshot (`no-leader-while-installing`).
         match &self.proposer {
             Proposer::Leader(_) => self.step_down(now, "it is so far behind that it needs a snapshot".into(), out),
             Proposer::Candidate { .. } | Proposer::PreCandidate(_) => {
@@ -206,6 +220,8 @@ impl Replica {
     /// peers.
     pub fn end_install(&mut self, now: Time, from: Option<NodeId>) {
         self.catch_up.is_installing = false;
+
+        // A request that has already timed out makes the next one go to another peer.
         let first = self.learner.chosen_upto().next();
         self.catch_up.request = from.map(|peer| FetchRequest { peer, first, since: now, until: now });
     }
@@ -215,10 +231,11 @@ impl Replica {
         if self.catch_up.is_installing {
             return;
         }
+
         // A leader fetches nothing above `fetch_limit`. It has proposed those slots itself, and learns them from votes.
-        let want = self.learner.observed_upto().min(self.fetch_limit());
-        let have = self.learner.chosen_upto();
-        if have >= want {
+        let wanted_upto = self.learner.observed_upto().min(self.fetch_limit());
+        let chosen_upto = self.learner.chosen_upto();
+        if chosen_upto >= wanted_upto {
             self.catch_up.request = None;
             self.catch_up.is_logged = false;
             self.catch_up.answer_time = Duration::ZERO;
@@ -228,21 +245,31 @@ impl Replica {
             self.catch_up.request = None; // the next watermark tries again
             return;
         }
-        let last = match self.catch_up.request {
+
+        let silent_peer = match self.catch_up.request {
             Some(asked) if now < asked.until => return,
-            Some(silent) => Some(silent.peer),
+            Some(timed_out) => Some(timed_out.peer),
             None => None,
         };
-        let Some(peer) = self.catch_up_peer(last) else { return };
-        let first = have.next();
-        // Entries after the gap are known already.
-        let to = self.learner.chosen_after_gap(first).next().map_or(want, |(island, _)| want.min(island.prev()));
-        if !std::mem::replace(&mut self.catch_up.is_logged, true) {
-            out.note(Note::CatchesUp { from: peer, first, last: want });
+        let Some(peer) = self.catch_up_peer(silent_peer) else { return };
+
+        // Only the first gap is requested, because the entry that follows it is known already.
+        let first = chosen_upto.next();
+        let to = match self.learner.chosen_after_gap(first).next() {
+            Some((first_known, _)) => wanted_upto.min(first_known.prev()),
+            None => wanted_upto,
+        };
+        if !self.catch_up.is_logged {
+            self.catch_up.is_logged = true;
+            out.note(Note::CatchesUp { from: peer, first, last: wanted_upto });
         }
+
+        // The timeout grows on a slow link, where a needless repeat would delay the answer
+        // (`fetch-waits-for-slow-link`).
         let since = self.catch_up.request.filter(|asked| asked.first == first).map_or(now, |asked| asked.since);
         let wait = now.since(since).max(2 * self.catch_up.answer_time);
         let until = now + wait.clamp(self.election.timeout(), WAIT_TIMEOUTS_MAX * self.election.timeout());
+
         self.catch_up.request = Some(FetchRequest { peer, first, since, until });
         out.send(peer, Message::Fetch { from: first, to });
     }
@@ -256,6 +283,7 @@ impl Replica {
             self.catch_up.empty_answers = 0;
             pause = self.config.timing.heartbeat;
         }
+
         if let Some(asked) = &mut self.catch_up.request {
             asked.since = now;
             asked.until = now + pause;
@@ -275,10 +303,12 @@ impl Replica {
     fn catch_up_peer(&mut self, silent: Option<NodeId>) -> Option<NodeId> {
         let others = self.sources();
         let Some(silent) = silent else {
-            let leader = self.election.following().map(|ballot| ballot.node);
-            let is_other = |node: &NodeId| others.contains(node);
-            return self.catch_up.preferred.filter(is_other).or(leader.filter(is_other)).or(others.first().copied());
+            let is_source = |node: &NodeId| others.contains(node);
+            let preferred = self.catch_up.preferred.filter(is_source);
+            let leader = self.election.following().map(|ballot| ballot.node).filter(is_source);
+            return preferred.or(leader).or(others.first().copied());
         };
+
         self.catch_up.preferred = None;
         others.iter().find(|node| **node > silent).or(others.first()).copied()
     }
@@ -289,8 +319,9 @@ impl Replica {
         if first == Slot::ZERO || first > last {
             return self.send_chosen(from, first, Vec::new(), out);
         }
+
         if self.learner.entry(first).is_none() {
-            return out.push(Output::ReadChosen { to: from, first, last });
+            return out.push(Output::ReadChosen { to: from, first, last }); // the entry is no longer in memory
         }
         self.send_chosen(from, first, self.entries_in_memory(first, last), out);
     }
@@ -334,6 +365,7 @@ impl Replica {
             }
             return;
         }
+
         if self.named.is_none() && first > self.learner.chosen_upto().next() {
             // This node is a non-voting member that is behind. It drops entries after a gap and fetches them later.
             // Otherwise it would hold in memory everything that the leader sends while it catches up.
@@ -341,26 +373,34 @@ impl Replica {
             self.catch_up.prefer(from);
             return self.tick_catch_up(now, out);
         }
+
         let mut slot = first;
         for entry in &entries {
             if self.was_chosen_by_higher_ballot(slot, entry) {
                 return self.step_down(now, format!("{from} shows what a higher ballot chose in slot {slot}"), out);
             }
-            // A slot that this leader has open is chosen only by votes at its ballot.
-            if self.open_entry(slot).is_none() && (!self.is_in_reach(slot) || !self.learn_from_peer(slot, entry, out)) {
-                // The rest is dropped like a lost message. The open request waits for its deadline, but the next one no longer.
-                if let Some(asked) = &mut self.catch_up.request {
-                    asked.since = asked.until;
+
+            // A slot that this leader has open is skipped, because only votes at its own ballot close it.
+            if self.open_entry(slot).is_none() {
+                let is_learned = self.is_in_reach(slot) && self.learn_from_peer(slot, entry, out);
+                if !is_learned {
+                    // The rest is dropped like a lost message. The open request still waits for its deadline, but that
+                    // time does not lengthen the timeout of the next request.
+                    if let Some(asked) = &mut self.catch_up.request {
+                        asked.since = asked.until;
+                    }
+                    return self.after_learning(now, out);
                 }
-                return self.after_learning(now, out);
             }
             slot = slot.next();
         }
+
         if !matches!(self.proposer, Proposer::Leader(_)) {
             self.learner.observe(chosen_upto);
         }
+
+        // The answer closes the request, even if it comes late from a peer that was asked earlier.
         self.catch_up.empty_answers = 0;
-        // The late answer of a peer that was asked earlier counts, too.
         if let Some(asked) = asked {
             self.catch_up.answer_time = now.since(asked.since);
             self.catch_up.request = None;

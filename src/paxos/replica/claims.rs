@@ -53,6 +53,7 @@ impl DiskClaim {
         let (DiskClaim::Send { to, message }, DiskClaim::Send { to: next_to, message: next }) = (self, next) else {
             return false;
         };
+
         match (message, next) {
             (
                 Message::Accepted { ballot, last, voter, .. },
@@ -81,8 +82,13 @@ impl DiskClaims {
         Some(claim)
     }
 
+    /// Removes the first claim if its records are among the first `synced` and `is_taken` accepts it.
     fn pop_if(&mut self, synced: u64, is_taken: impl FnOnce(&DiskClaim) -> bool) -> Option<DiskClaim> {
-        self.queue.front().filter(|(record, claim)| *record <= synced && is_taken(claim))?;
+        let (record, first) = self.queue.front()?;
+        if *record > synced || !is_taken(first) {
+            return None;
+        }
+
         let (_, claim) = self.queue.pop_front()?;
         self.bytes -= claim.bytes();
         assert!(

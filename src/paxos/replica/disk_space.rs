@@ -46,9 +46,12 @@ impl DiskSpace {
         if self.left_bytes == u64::MAX {
             return true; // no disk was measured
         }
-        let left = self.left_bytes.checked_sub(record_bytes(entry));
-        self.left_bytes = left.unwrap_or(self.left_bytes);
-        left.is_some() || entry.is_unstamped() || entry.kind == EntryKind::Version
+        if let Some(left_bytes) = self.left_bytes.checked_sub(record_bytes(entry)) {
+            self.left_bytes = left_bytes;
+            return true;
+        }
+
+        entry.is_unstamped() || entry.kind == EntryKind::Version
     }
 
     /// Counts an entry that is written whether or not it fits.

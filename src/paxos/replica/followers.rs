@@ -69,15 +69,19 @@ impl Proposed {
         if self.marks.len() == self.marks_max.unwrap_or(MARKS_MAX) {
             self.marks.pop_front();
         }
-        self.marks.push_back(Mark { round, bytes: self.bytes - std::mem::take(&mut self.applied_bytes) });
+
+        // A follower may answer this round before it applies the newest entries, so the mark leaves out their bytes.
+        let bytes = self.bytes - std::mem::take(&mut self.applied_bytes);
+        self.marks.push_back(Mark { round, bytes });
     }
 
-    /// The newest mark that was made at or before `round`.
+    /// The newest mark that was made at or before `round`. If that one has been dropped, the oldest mark stands in.
     fn mark_of(&self, round: u64) -> Mark {
-        match self.marks.partition_point(|mark| mark.round <= round) {
-            0 if self.marks.len() < self.marks_max.unwrap_or(MARKS_MAX) => Mark::default(),
-            later => self.marks[later.saturating_sub(1)],
+        let first_later = self.marks.partition_point(|mark| mark.round <= round);
+        if first_later == 0 && self.marks.len() < self.marks_max.unwrap_or(MARKS_MAX) {
+            return Mark::default(); // no mark was dropped, so the round began before the first one
         }
+        self.marks[first_later.saturating_sub(1)]
     }
 }
 
@@ -104,9 +108,11 @@ impl Followers {
         self.proposed.mark(round);
     }
 
+    /// Records a follower's answer to a heartbeat: its progress, its free space and its clock.
     pub(super) fn on_ack(&mut self, now: Time, from: NodeId, ack: &HeartbeatAck) {
         let peer = self.peers.entry(from).or_default();
         let mark = self.proposed.mark_of(ack.round);
+
         // Extra heartbeats between large entries repeat the round's number. Their answers account for entries that the
         // mark does not, and so underestimate the capacity. Until the next mark, the estimate may therefore only rise.
         let known_bytes = if mark.round > peer.marked_round { 0 } else { peer.capacity_bytes };
@@ -118,6 +124,7 @@ impl Followers {
             marked_round: mark.round.max(peer.marked_round),
             ..*peer
         };
+
         self.heard_at = now;
         self.note_clock(from, ack.clock_ms);
     }
@@ -152,10 +159,11 @@ impl Followers {
     /// The follower with the longest chosen prefix among those that have answered since `heard_since`, have enough disk
     /// space and are not stalled. The lowest id wins a tie.
     pub(super) fn successor(&self, heard_since: Time, free_bytes_min: u64) -> Option<NodeId> {
-        let fit = self
+        let candidates = self
             .progress()
             .filter(|(_, peer)| peer.heard_at >= heard_since && peer.free_bytes >= free_bytes_min && !peer.is_stalled);
-        fit.max_by_key(|(node, peer)| (peer.chosen_upto, Reverse(*node))).map(|(node, _)| node)
+        let (node, _) = candidates.max_by_key(|(node, peer)| (peer.chosen_upto, Reverse(*node)))?;
+        Some(node)
     }
 
     /// Whether `node` has reported all slots up to `slot` as chosen.

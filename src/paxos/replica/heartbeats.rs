@@ -8,7 +8,7 @@ use super::{PeerProgress, Proposer, Replica, Role};
 use crate::message::{Confirmation, Heartbeat, HeartbeatAck};
 use crate::outbox::Outbox;
 use crate::time::Time;
-use crate::{Ballot, Message, NodeId, VoterSet};
+use crate::{Message, NodeId, VoterSet};
 
 impl Replica {
     /// Begins a round of confirmation with a heartbeat to all peers. Returns its number, or `None` if this node does
@@ -26,11 +26,13 @@ impl Replica {
         let Proposer::Leader(leader) = &mut self.proposer else {
             return None;
         };
-        let asked = leader.schedule.begin_read_round(now, &leader.rounds, leader.phase2.open_size().0 > 0);
+
+        let has_open_slots = leader.phase2.open_size().0 > 0;
+        let asked = leader.schedule.begin_read_round(now, &leader.rounds, has_open_slots);
         self.begin_round_with(now, asked, out)
     }
 
-    /// `asked`: the members that get a heartbeat; `None`: all.
+    /// Begins a round, and sends its heartbeat to the members in `asked`, or to all if that is `None`.
     fn begin_round_with(&mut self, now: Time, asked: Option<VoterSet>, out: &mut Outbox) -> Option<u64> {
         let votes = self.votes();
         let clock = self.grants.clock();
@@ -38,7 +40,9 @@ impl Replica {
         let Proposer::Leader(leader) = &mut self.proposer else {
             return None;
         };
-        // Repeating the last round's number keeps the followers from campaigning, but confirms no new read.
+
+        // If this leader may confirm no reads, it repeats the last round's number. That keeps the followers from
+        // campaigning, but confirms no new read.
         let begun = may_confirm.then(|| leader.rounds.begin(now, clock));
         let round = leader.rounds.last();
         let ballot = leader.phase2.ballot;
@@ -48,12 +52,15 @@ impl Replica {
                 leader.followers.on_full_round(begun);
             }
         }
+
+        // This node's acceptor answers the round like any other, and so grants a lease (`lease-binds-quorum`).
         if votes {
             leader.heard.hear(self.config.node, now);
             leader.rounds.answer(&self.config.membership, self.config.node, round);
             self.grant(ballot, out);
-            self.renew_lease(); // a cluster of one
+            self.renew_lease(); // in a cluster of one, this answer is a quorum
         }
+
         let is_asked = |node: &NodeId| asked.is_none_or(|asked| self.config.membership.has(asked, *node));
         for node in self.other_members().into_iter().filter(is_asked) {
             self.send_heartbeat_to(now, node, out);
@@ -61,15 +68,18 @@ impl Replica {
         begun
     }
 
+    /// Sends a heartbeat of the last round to `node`, if this node leads.
     pub(super) fn send_heartbeat_to(&self, now: Time, node: NodeId, out: &mut Outbox) {
         let Proposer::Leader(leader) = &self.proposer else {
             return;
         };
+
         // Until everything that phase 1 reported is chosen, the watermark may lack writes that the previous leader
-        // acknowledged.
+        // acknowledged. The heartbeat then reports no confirmation, so that followers do not take their state as fresh.
         let is_recovered = self.learner.chosen_upto() >= leader.phase2.recovery_upto;
         let begun = if is_recovered { leader.rounds.confirmed_begun() } else { None };
         let confirmed = begun.map(|begun| now.since(begun).as_millis());
+
         let (applied, digest) = self.digests.newest();
         let (agreed, agreed_digest) = self.digests.agreed();
         let heartbeat = Heartbeat {
@@ -96,11 +106,14 @@ impl Replica {
         let Proposer::Leader(leader) = &mut self.proposer else {
             return;
         };
+
         leader.heard.hear(from, now);
         leader.rounds.answer(&self.config.membership, from, ack.round);
         leader.followers.on_ack(now, from, &ack);
         self.renew_lease();
+
         self.digests.on_peer_digest(from, ack.applied, ack.digest);
+
         // A follower may know slots as chosen that this leader misses.
         self.learner.observe(ack.chosen_upto.min(self.fetch_limit()));
         self.tick_catch_up(now, out);
@@ -117,25 +130,31 @@ impl Replica {
     /// The leader's ballot, if this node could answer its heartbeat now. A follower sends this with its request for a read
     /// index, which can save the leader a round.
     pub fn confirmation(&self) -> Option<Confirmation> {
+        let ballot = self.leader()?;
+        if !self.votes() {
+            return None;
+        }
+
         // After a change of configuration, a node still follows the leader's old ballot until it hears the new one. It
         // must not confirm the old ballot.
-        let is_current =
-            |ballot: &Ballot| ballot.config() == self.config.membership.number && *ballot >= self.promised();
-        let ballot = self.leader().filter(|ballot| self.votes() && is_current(ballot))?;
-        let voter = self.voter();
-        Some(Confirmation { ballot, voter })
+        let is_current = ballot.config() == self.config.membership.number && ballot >= self.promised();
+        if !is_current {
+            return None;
+        }
+        Some(Confirmation { ballot, voter: self.voter() })
     }
 
     /// `confirm-reads`: whether this leader and the voter `from` are a quorum that has promised no higher ballot. That
     /// holds only for reads that had arrived at `from` when it sent `confirmation`, and grants no lease.
     pub fn is_confirmed_by(&mut self, from: NodeId, confirmation: &Confirmation) -> bool {
+        let confirms_itself = self.role() == Role::Leader(confirmation.ballot) && self.votes();
+        if !confirms_itself {
+            return false;
+        }
+
         let members = &self.config.membership;
-        self.role() == Role::Leader(confirmation.ballot)
-            && self.votes()
-            && members.contains(from)
-            && members.suffice(2)
-            && self.may_confirm_reads()
-            && self.counts(from, &confirmation.voter)
+        let are_quorum = members.contains(from) && members.suffice(2);
+        are_quorum && self.may_confirm_reads() && self.counts(from, &confirmation.voter)
     }
 
     /// A new link to `peer` may lead to a new process with another clock. Its clock is echoed again after its next
@@ -159,18 +178,24 @@ impl Replica {
         self.quorum_reports(bytes, |has_room| has_room != Some(false))
     }
 
-    /// Whether a quorum has reported that much. A voter that is down would otherwise stand in for one that is full, and that
-    /// the quorum needs. Until a quorum has answered, this node's own disk decides.
+    /// Whether a quorum has reported at least `bytes` free. Unlike in [`Replica::has_room_at_quorum`], a silent voter
+    /// does not count: a voter that is down would otherwise stand in for a full one that the quorum needs.
     pub fn has_reported_room(&self, bytes: u64) -> bool {
-        self.quorum_reports(bytes, |has_room| has_room == Some(true))
-            || self.space.left_bytes() >= bytes && !self.quorum_reports(bytes, |has_room| has_room.is_some())
+        if self.quorum_reports(bytes, |has_room| has_room == Some(true)) {
+            return true;
+        }
+
+        // Until a quorum has answered, this node's own disk decides.
+        self.space.left_bytes() >= bytes && !self.quorum_reports(bytes, |has_room| has_room.is_some())
     }
 
-    /// Whether the voters suffice whose report `counts`. A report is whether the voter has `bytes` free; `None`: unknown.
+    /// Whether the voters whose report `counts` are a quorum. A report says whether the voter has `bytes` free, and is
+    /// `None` if that is unknown.
     fn quorum_reports(&self, bytes: u64, counts: impl Fn(Option<bool>) -> bool) -> bool {
         let Proposer::Leader(leader) = &self.proposer else {
             return true;
         };
+
         let has_room = |node: &NodeId| {
             if *node == self.config.node {
                 Some(self.space.left_bytes() >= bytes)
@@ -178,6 +203,7 @@ impl Replica {
                 leader.followers.has_room(*node, bytes, self.config.timing.election_timeout)
             }
         };
+
         let membership = &self.config.membership;
         membership.suffice(membership.voters().iter().filter(|node| counts(has_room(node))).count())
     }

@@ -86,6 +86,7 @@ enum Proposer {
 }
 
 impl Proposer {
+    /// The leader's state, if this node leads at `ballot`.
     fn leader_of(&mut self, ballot: Ballot) -> Option<&mut Leader> {
         match self {
             Proposer::Leader(leader) if leader.phase2.ballot == ballot => Some(leader),
@@ -182,6 +183,7 @@ impl Replica {
     pub fn new(config: Config) -> Replica {
         let mut incarnations = Incarnations::new(config.node, config.incarnation);
         incarnations.set_voters(config.membership.voters());
+
         Replica {
             switches: Switches::default(),
             thresholds: Thresholds::REAL,
@@ -298,7 +300,7 @@ impl Replica {
         out.push(Output::Refuse { peer, fault });
     }
 
-    /// The digest of the state as of `applied`.
+    /// Records the digest of the state as of `applied`.
     pub fn note_digest(&mut self, applied: Slot, digest: u64) {
         self.digests.note(applied, digest);
     }
@@ -328,6 +330,7 @@ impl Replica {
         if !self.accepts_message(from, &message) || self.drops_for_backlog(&message) {
             return;
         }
+
         match message {
             Message::Prepare { ballot, attempt, from_slot, .. } => {
                 self.on_prepare(now, from, ballot, attempt, from_slot, out);
@@ -370,17 +373,22 @@ impl Replica {
         if !self.digests.take_news() {
             return;
         }
+
         if let Proposer::Leader(_) = &self.proposer {
             self.digests.evaluate(&self.config.membership, self.config.node);
         }
+
         let health = self.digests.health();
-        if std::mem::replace(&mut self.health, health) == health {
+        let previous = std::mem::replace(&mut self.health, health);
+        if health == previous {
             return;
         }
+
         match health {
             Health::Sound => out.note(Note::DigestsAgree { slot: self.digests.agreed().0 }),
             Health::Suspect { slot, peer } => {
                 out.note(Note::DigestsDiffer { slot, peer });
+                // A leader asks for its followers' digests at once, so that a quorum shows which state is wrong.
                 self.begin_round(now, out);
             }
             Health::Diverged { slot } => {
@@ -395,6 +403,7 @@ impl Replica {
     pub fn release(&mut self, now: Time, out: &mut Outbox) {
         self.finish_recovery(out);
         self.use_window(now, out);
+
         while let Some(claim) = self.claims.pop_durable(out.synced()) {
             match claim {
                 DiskClaim::Send { to, message } => {
@@ -406,6 +415,7 @@ impl Replica {
                 DiskClaim::Recovered => self.on_recovered(out),
             }
         }
+
         self.update_backlog(now, out);
     }
 
@@ -438,6 +448,7 @@ impl Replica {
             Proposer::Follower if now >= self.election.deadline() => self.start_pre_vote(now, out),
             Proposer::PreCandidate(_) | Proposer::Follower => {}
         }
+
         self.tick_duel(now, out);
         self.tick_catch_up(now, out);
         self.tick_recovery(now, out);
@@ -451,8 +462,9 @@ impl Replica {
             Proposer::Candidate { phase1, .. } => next = next.min(phase1.resend_at),
             _ => {}
         }
-        let others = [self.catch_up.deadline(), self.recovery_deadline(), self.duel_at];
-        next = others.into_iter().flatten().fold(next, Time::min);
+
+        let other_timers = [self.catch_up.deadline(), self.recovery_deadline(), self.duel_at];
+        next = other_timers.into_iter().flatten().fold(next, Time::min);
         (next != Time(u64::MAX)).then_some(next)
     }
 
@@ -462,11 +474,13 @@ impl Replica {
     fn allow_for_own_delay(&mut self, now: Time) {
         let Some(due) = self.deadline() else { return };
         let late = now.since(due);
-        if late > self.config.timing.heartbeat / 2 {
-            self.election.extend_deadline(late);
-            if let Proposer::Leader(leader) = &mut self.proposer {
-                leader.extend_deadline(late.min(self.config.timing.election_timeout));
-            }
+        if late <= self.config.timing.heartbeat / 2 {
+            return;
+        }
+
+        self.election.extend_deadline(late);
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            leader.extend_deadline(late.min(self.config.timing.election_timeout));
         }
     }
 
@@ -475,9 +489,11 @@ impl Replica {
     pub fn on_link_up(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
         self.forget_clock_of(peer);
         self.resend_to(now, peer, out);
+
         if matches!(self.proposer, Proposer::Follower) && self.election.following().is_none() {
             self.election.campaign_soon(now);
         }
+
         self.catch_up.retry_now();
         self.tick_catch_up(now, out);
     }
@@ -497,9 +513,9 @@ impl Replica {
     /// The process of `peer` has ended. If it led, this node campaigns without waiting for the election timeout.
     pub fn on_died(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
         self.catch_up.on_died(now, peer);
-        if self.election.following().is_some_and(|ballot| ballot.node == peer)
-            && !matches!(self.proposer, Proposer::Leader(_))
-        {
+
+        let was_leader = self.election.following().is_some_and(|ballot| ballot.node == peer);
+        if was_leader && !matches!(self.proposer, Proposer::Leader(_)) {
             self.election.lose_leader();
             self.election.campaign_soon(now);
             out.note(Note::LeaderLost { leader: peer, reason: "its process is gone" });
@@ -563,12 +579,14 @@ impl Replica {
             Proposer::Candidate { phase1, .. } => vec![("resend_prepare", phase1.resend_at)],
             Proposer::PreCandidate(_) | Proposer::Follower => Vec::new(),
         };
+
         let election = match &self.proposer {
             Proposer::Follower if self.election.following().is_some() => "leader_lost",
             Proposer::Follower => "stand_up",
             Proposer::PreCandidate(_) | Proposer::Candidate { .. } | Proposer::Leader(_) => "campaign_lost",
         };
         timers.push((election, self.election.deadline()));
+
         timers.extend(self.catch_up.deadline().map(|due| ("catch_up", due)));
         timers.extend(self.recovery_deadline().map(|due| ("ask_for_memory", due)));
         timers.extend(self.duel_at.map(|due| ("duel", due)));
@@ -614,6 +632,7 @@ impl Replica {
     /// The highest possible age of the applied state. `None`: unknown.
     pub fn age(&mut self, now: Time) -> Option<Duration> {
         match &self.proposer {
+            // Once a leader has applied all that phase 1 reported, its state is as recent as its last confirmed round.
             Proposer::Leader(leader) if self.learner.applied() >= leader.phase2.recovery_upto => {
                 let begun = leader.rounds.confirmed_begun();
                 begun.map(|begun| self.suspends.age(now, begun))
@@ -625,13 +644,16 @@ impl Replica {
     /// Asserts the invariants that are visible in the state of the three roles.
     pub fn check(&self) {
         self.learner.check();
+
         let chosen = self.learner.chosen_upto();
         let recorded = self.recorded_upto;
         assert!(chosen >= recorded, "watermarks-never-fall: chosen up to {chosen}, and the log says {recorded}");
+
         if let Proposer::Leader(leader) = &self.proposer {
             let ballot = leader.phase2.ballot;
             assert!(ballot <= self.used, "use-ballots-once: leads at {ballot}, used only {}", self.used);
         }
+
         if cfg!(debug_assertions)
             && let Some(acceptor) = self.acceptor()
         {
@@ -663,6 +685,7 @@ impl Replica {
         if !self.config.rules.drop_forgotten_votes {
             return true;
         }
+
         let mut outdated = Vec::new();
         let counts = self.incarnations.counts(from, voter, &mut outdated);
         for node in outdated {
@@ -671,11 +694,14 @@ impl Replica {
         counts
     }
 
+    /// Drops all that `node` has contributed to a quorum, because it has lost the state behind those answers
+    /// (`drop-forgotten-votes`).
     fn drop_votes_of(&mut self, node: NodeId) {
-        let members = &self.config.membership;
         if !self.config.rules.drop_forgotten_votes {
             return;
         }
+
+        let members = &self.config.membership;
         if let Some(recovery) = &mut self.recovery {
             recovery.forget(members, node);
         }
@@ -690,6 +716,8 @@ impl Replica {
         }
     }
 
+    /// Notes a ballot, so that this node's next one is higher. A ballot of a later configuration is ignored, because
+    /// the next ballot must belong to the current one (`ballot-has-one-configuration`).
     fn observe(&mut self, ballot: Ballot) {
         if ballot.config() <= self.config.membership.number {
             self.highest_seen = self.highest_seen.max(ballot);

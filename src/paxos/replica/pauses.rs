@@ -19,6 +19,8 @@ impl Replica {
     pub fn announce_pause(&mut self, now: Time, length: Duration, out: &mut Outbox) {
         let length = length.min(PAUSE_MAX);
         self.paused_until = now + length;
+
+        // This node reads no messages during its pause, so its peers' silence does not count either.
         let ms = length.as_micros().div_ceil(1_000) as u32;
         for node in self.other_members() {
             out.send(node, Message::Pause { ms });
@@ -31,6 +33,7 @@ impl Replica {
     pub(super) fn allow_silence(&mut self, now: Time, node: NodeId, pauser: Pauser, length: Duration) {
         let length = length.min(PAUSE_MAX);
         self.election.timeout.excuse_until(now + length);
+
         match &mut self.proposer {
             Proposer::Leader(leader) => {
                 leader.heard.allow_silence(node, pauser, now, length, self.election.timeout());

@@ -56,13 +56,17 @@ impl Replica {
     /// The time left on this leader's read lease. `Some` means that, when the clock was last read, no other leader
     /// could have had an entry chosen that this one does not know of.
     pub fn lease_left(&self) -> Option<Duration> {
-        self.config.read_lease_ppm?;
+        self.config.read_lease_ppm?; // without a bound on clock drift, this node does not read by a lease
         let Proposer::Leader(leader) = &self.proposer else {
             return None;
         };
+        let clock = self.grants.clock()?;
+
         let held = &leader.held;
-        let clock =
-            self.grants.clock().filter(|clock| *clock < held.until && !held.is_released && self.may_confirm_reads())?;
+        let is_valid = clock < held.until && !held.is_released && self.may_confirm_reads();
+        if !is_valid {
+            return None;
+        }
         Some(held.until.since(clock))
     }
 
@@ -76,6 +80,7 @@ impl Replica {
         if round <= leader.held.round || self.grants.length().is_zero() {
             return;
         }
+
         let from = if self.config.rules.lease_from_sending {
             leader.rounds.confirmed_clock()
         } else {
@@ -105,7 +110,10 @@ impl Replica {
         let Some(BlockingReadLease { holder, left }) = self.grants.blocking(ballot.node) else {
             return false;
         };
-        if std::mem::replace(&mut self.blocked_ballot, ballot) != ballot {
+
+        // A candidate repeats its PREPARE, but each ballot is logged only once.
+        if self.blocked_ballot != ballot {
+            self.blocked_ballot = ballot;
             out.note(Note::BoundByLease { ballot, holder, left });
         }
         true
@@ -123,9 +131,11 @@ impl Replica {
             return;
         };
         let Leader { held, phase2, .. } = &mut **leader;
-        if std::mem::replace(&mut held.is_released, true) || self.grants.length().is_zero() {
+        let was_released = std::mem::replace(&mut held.is_released, true);
+        if was_released || self.grants.length().is_zero() {
             return;
         }
+
         let ballot = phase2.ballot;
         self.grants.release(ballot);
         let others: Vec<NodeId> = self.others().collect();
@@ -140,12 +150,15 @@ impl Replica {
         let Proposer::Leader(leader) = &mut self.proposer else {
             return;
         };
-        let ballot = leader.phase2.ballot;
-        if std::mem::replace(&mut leader.held.is_told, left.is_some()) != left.is_some() {
-            out.note(match left {
-                Some(left) => Note::HoldsLease { ballot, left },
-                None => Note::LeaseRanOut { ballot },
-            });
+        if leader.held.is_told == left.is_some() {
+            return;
         }
+
+        leader.held.is_told = left.is_some();
+        let ballot = leader.phase2.ballot;
+        out.note(match left {
+            Some(left) => Note::HoldsLease { ballot, left },
+            None => Note::LeaseRanOut { ballot },
+        });
     }
 }

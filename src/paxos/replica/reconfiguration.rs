@@ -41,6 +41,7 @@ impl Replica {
         if let Some(next) = next {
             self.switch(now, next, out);
         }
+
         self.last_slot = configurations.pending().map(|pending| pending.first.prev());
         next.is_some()
     }
@@ -55,12 +56,15 @@ impl Replica {
         for node in self.other_members() {
             self.send_heartbeat_to(now, node, out);
         }
+
         let keeps_clients = self.role().keeps_clients();
         let membership = Membership::of(next).under(self.config.rules);
         self.named = next.member(self.config.node).and_then(|member| member.incarnation);
         self.incarnations.set_voters(membership.voters());
         self.config.membership = membership;
-        self.observe(Ballot::floor(next.number));
+        self.observe(Ballot::floor(next.number)); // this node's next ballot belongs to the new configuration
+
+        // Recoveries, comparisons of digests and read leases hold only among the old voters.
         self.recovery = None;
         self.claims.retain(|claim| !matches!(claim, DiskClaim::Recovered));
         self.digests.forget_peers();
@@ -71,17 +75,20 @@ impl Replica {
         if keeps_clients && self.may_lead() {
             return self.campaign(now, true, out);
         }
+
         self.step_down(now, "it does not vote in the next configuration".into(), out);
         self.proposer = Proposer::Follower;
         self.election.wait_for_leader(now);
-        let remains = |leader: Ballot| self.config.membership.contains(leader.node);
-        if !self.election.following().is_some_and(remains) {
+        let leader_remains =
+            self.election.following().is_some_and(|leader| self.config.membership.contains(leader.node));
+        if !leader_remains {
             self.election.lose_leader();
             self.election.campaign_soon(now);
         }
     }
 
-    /// A connected peer is in this configuration. `is_new`: it was in another one before.
+    /// Handles the announcement of a connected peer's configuration. `is_new` means that the peer was in another one
+    /// before.
     pub fn on_announcement(&mut self, now: Time, from: NodeId, peer: &Announcement, is_new: bool, out: &mut Outbox) {
         let own = self.config.membership.number;
         if peer.number == own && is_new {
@@ -89,10 +96,12 @@ impl Replica {
             // them.
             self.resend_to(now, from, out);
         }
+
         let last = peer.first.prev();
         if peer.number <= own || self.learner.chosen_upto() >= last {
             return;
         }
+
         // The peer is ahead, and this node must fetch the missing entries. A leader would not fetch slots that it has
         // proposed itself, so it steps down first.
         self.step_down(now, format!("{from} is in configuration {}", peer.number), out);
@@ -105,8 +114,8 @@ impl Replica {
     /// are the same in every configuration, so any peer may request or send them.
     pub fn accepts_message(&self, from: NodeId, message: &Message) -> bool {
         let members = &self.config.membership;
-        let is_own = |config| config == members.number && members.contains(from);
-        from != self.config.node && message.config().is_none_or(is_own)
+        let is_from_own_voter = |config| config == members.number && members.contains(from);
+        from != self.config.node && message.config().is_none_or(is_from_own_voter)
     }
 
     /// Whether this node is a voter that has not recovered in this configuration, and must.
@@ -128,8 +137,10 @@ impl Replica {
         if !self.config.rules.alpha_window {
             return Slot(u64::MAX);
         }
-        let ahead = Slot(self.learner.applied().0 + self.config.alpha);
-        self.last_slot.unwrap_or(ahead)
+
+        // Once the next configuration is known, this one ends at its last slot.
+        let alpha_ahead = Slot(self.learner.applied().0 + self.config.alpha);
+        self.last_slot.unwrap_or(alpha_ahead)
     }
 
     /// Whether an entry that this leader proposes now is sent at once. Otherwise it waits for the window, and is dropped
@@ -157,6 +168,7 @@ impl Replica {
         // Limit the parts of a large batch that are in flight to half the backlog limit, so that no follower has to
         // drop one.
         let window_bytes = if self.is_backlogged() { 0 } else { self.config.backlog_bytes / 2 };
+
         while let Proposer::Leader(leader) = &mut self.proposer {
             if let Some((slot, entry)) = leader.phase2.next_to_send(limit, window_bytes, now) {
                 self.send_accept(now, slot, entry, out);

@@ -45,6 +45,8 @@ impl Replica {
             Write::Copied { .. } => {}
             Write::Recovered { config } => self.recovered_in = Some(config),
         }
+
+        // The next ballot must be above all that this node used or promised before the restart (`use-ballots-once`).
         if self.config.rules.use_ballots_once {
             self.highest_seen = self.highest_seen.max(self.used).max(self.promised());
         }
@@ -55,10 +57,12 @@ impl Replica {
         while self.learner.chosen_upto() < upto {
             let slot = self.learner.chosen_upto().next();
             let entry = self.acceptor().and_then(|acceptor| acceptor.vote(slot)).map(|vote| vote.entry.clone());
-            // The record is missing, so the watermark proves nothing. The entry is fetched from a peer.
-            let Some(entry) = entry else { break };
+            let Some(entry) = entry else {
+                break; // the record is missing, so the watermark proves nothing, and the entry is fetched from a peer
+            };
             self.learner.learn(slot, &entry);
         }
+
         self.recorded_upto = self.learner.chosen_upto();
         self.forget_chosen();
     }
@@ -83,12 +87,12 @@ impl Replica {
             let entry = entry.clone();
             return Some(Write::Learned { slot, entry });
         }
-        let vote = self.acceptor()?.vote(slot)?.clone();
-        let Vote { ballot, entry, is_copy } = vote;
-        Some(if is_copy {
-            Write::Copied { slot, ballot, entry }
+
+        let Vote { ballot, entry, is_copy } = self.acceptor()?.vote(slot)?.clone();
+        if is_copy {
+            Some(Write::Copied { slot, ballot, entry })
         } else {
-            Write::Accepted { slot, ballot, entry }
-        })
+            Some(Write::Accepted { slot, ballot, entry })
+        }
     }
 }

@@ -73,6 +73,7 @@ impl VoteLag {
     /// time.
     pub(super) fn on_own_vote(&mut self, now: Time, members: &Membership, slot: Slot, tolerance: Duration) {
         self.synced = self.synced.max(slot);
+
         match self.probe {
             Some((probed, _)) if probed > self.synced => return,
             // One sync has released several votes.
@@ -80,15 +81,17 @@ impl VoteLag {
             Some((_, since)) if now.since(since) > tolerance => self.trailed += now.since(since),
             Some(_) | None => self.trailed = Duration::ZERO,
         }
+
         self.probe = None;
         self.begin_probe(now, members);
     }
 
-    /// The lag before `time` does not count.
+    /// Does not count the lag before `time`.
     pub(super) fn excuse_until(&mut self, time: Time) {
         self.probe = self.probe.map(|(slot, since)| (slot, since.max(time)));
     }
 
+    /// Starts to time this node's next vote, if a quorum of others has voted for that slot while it waits for the sync.
     fn begin_probe(&mut self, now: Time, members: &Membership) {
         let next = self.synced.next();
         let ahead = self.votes.values().filter(|(slot, _)| *slot >= next);
@@ -99,13 +102,18 @@ impl VoteLag {
 }
 
 impl Replica {
-    /// Called at the end of each step.
+    /// Measures what waits for the disk, and since when. Called at the end of each step.
     pub(super) fn update_backlog(&mut self, now: Time, out: &Outbox) {
-        let since = self.backlog.waiting.filter(|(synced, _)| *synced == out.synced());
-        self.backlog = Backlog {
-            bytes: out.unsynced_bytes() + self.claims.bytes(),
-            waiting: (out.written() > out.synced()).then(|| since.unwrap_or((out.synced(), now))),
+        let synced = out.synced();
+        let waiting = if out.written() > synced {
+            // The wait begins again whenever a sync has ended, because the disk is then making progress.
+            let unchanged = self.backlog.waiting.filter(|(last_synced, _)| *last_synced == synced);
+            Some(unchanged.unwrap_or((synced, now)))
+        } else {
+            None
         };
+
+        self.backlog = Backlog { bytes: out.unsynced_bytes() + self.claims.bytes(), waiting };
     }
 
     /// Bytes of records and claims that wait for the disk.
@@ -143,10 +151,17 @@ impl Replica {
             return None;
         };
         let VoteLag { votes, probe, trailed, .. } = &leader.lag;
-        let lag = now.since(probe.as_ref()?.1.max(self.paused_until));
-        if lag <= self.config.timing.heartbeat || *trailed + lag < TRAILING_MAX && !self.is_backlogged() {
+        let (_, trails_since) = (*probe)?;
+
+        // A vote within one heartbeat is on time. Later votes count once their delays add up, or the backlog is full.
+        let lag = now.since(trails_since.max(self.paused_until));
+        if lag <= self.config.timing.heartbeat {
             return None;
         }
+        if *trailed + lag < TRAILING_MAX && !self.is_backlogged() {
+            return None;
+        }
+
         let (fastest, _) = votes.iter().max_by_key(|(_, (slot, at))| (*slot, Reverse(*at)))?;
         Some(SlowLeader { fastest: *fastest, lag, hangs: lag >= TRAILING_MAX })
     }

@@ -53,6 +53,7 @@ impl Replica {
         self.may_vote = false;
         self.recovery = None;
         self.claims.retain(|_| false);
+
         match self.proposer {
             Proposer::Leader(_) => self.step_down(now, "its memory is lost".into(), out),
             Proposer::PreCandidate(_) | Proposer::Candidate { .. } => self.proposer = Proposer::Follower,
@@ -64,9 +65,11 @@ impl Replica {
     /// must be durable, and `nonce` must be new.
     pub fn begin_recovery(&mut self, now: Time, nonce: u64, out: &mut Outbox) {
         self.on_state_lost(now, out);
+
         let resend_at = now + self.config.timing.election_timeout;
         self.recovery = Some(Recovery::new(nonce, self.learner.chosen_upto().next(), resend_at));
         out.note(Note::Recovers { incarnation: self.incarnations.own(), needed: self.config.membership.witnesses() });
+
         if !self.config.rules.recover_before_votes {
             return self.close_recovery(out);
         }
@@ -77,10 +80,10 @@ impl Replica {
 
     /// Asks one peer, unless there are enough answers.
     pub(super) fn send_recover(&self, node: NodeId, out: &mut Outbox) {
-        let asking = self.recovery.as_ref();
-        let Some(recovery) = asking.filter(|recovery| recovery.stage == Stage::Asking) else {
+        let Some(recovery) = self.recovery.as_ref().filter(|recovery| recovery.stage == Stage::Asking) else {
             return;
         };
+
         let message = Message::Recover {
             incarnation: self.incarnations.own(),
             nonce: recovery.nonce,
@@ -104,10 +107,12 @@ impl Replica {
             return;
         }
         let Some(recovery) = &mut self.recovery else { return };
+
         recovery.attempt += 1;
         // Each request costs a copy of the peer's open entries, which a slow link may still be carrying.
-        recovery.resend_at =
-            now + self.config.timing.election_timeout * (recovery.attempt - 1).min(RESEND_TIMEOUTS_MAX);
+        let timeouts = (recovery.attempt - 1).min(RESEND_TIMEOUTS_MAX);
+        recovery.resend_at = now + self.config.timing.election_timeout * timeouts;
+
         let missing: Vec<NodeId> = recovery.missing(&self.config.membership).collect();
         for node in missing.into_iter().filter(|node| *node != self.config.node) {
             self.send_recover(node, out);
@@ -126,11 +131,14 @@ impl Replica {
         lives: &[(NodeId, PeerIdentity)],
         out: &mut Outbox,
     ) {
+        // Two nodes that have both lost their state would assure each other that there was nothing. So a recovering
+        // node answers only if that rule is broken on purpose.
         let is_recovering = self.may_vote && self.recovery.is_some() && self.acceptor().is_some();
         let answers_anyway = is_recovering && !self.config.rules.recover_from_the_whole;
         if !self.votes() && !answers_anyway {
             return; // `recover-from-the-whole`
         }
+
         for promise in self.promise_parts(self.promised(), attempt, from_slot) {
             let answer = RecoverAnswer { nonce, highest: self.highest_seen, lives: lives.to_vec(), promise };
             let message = Message::RecoverAnswer(answer);
@@ -144,6 +152,7 @@ impl Replica {
         if !self.counts(from, &answer.promise.voter) {
             return;
         }
+
         let members = &self.config.membership;
         if let Some(recovery) = &mut self.recovery {
             recovery.add(members, from, answer);
@@ -156,10 +165,14 @@ impl Replica {
     fn apply_answers(&mut self, now: Time, out: &mut Outbox) {
         let members = &self.config.membership;
         let rules = self.config.rules;
-        let report = self.recovery.as_ref().and_then(|recovery| recovery.report(members, rules));
-        let Some(report) = report.filter(|report| self.acceptor().is_some() && self.has_room_for_all(report)) else {
+        let Some(report) = self.recovery.as_ref().and_then(|recovery| recovery.report(members, rules)) else {
             return;
         };
+        if self.acceptor().is_none() || !self.has_room_for_all(&report) {
+            return;
+        }
+
+        // The lost state may have held any of these promises and votes, so this node takes them all over.
         if report.promised > self.promised() {
             let promised = self.promise(report.promised, out);
             assert!(promised, "promise-survives-restart: a higher promise than {} is granted", self.promised());
@@ -168,10 +181,13 @@ impl Replica {
             self.learn_from_peer(*slot, entry, out);
         }
         let copied = self.copy(&report, out);
+
         if let Some(recovery) = &mut self.recovery {
             recovery.stage = Stage::Learning { upto: report.chosen_upto };
         }
         out.note(Note::RecoveryLearns { promised: self.promised(), copied, chosen_upto: report.chosen_upto });
+
+        // The answers list no entries of the chosen prefix, so those are fetched before the recovery ends.
         self.learner.observe(report.chosen_upto);
         if let Some(node) = report.chosen_upto_at {
             self.catch_up.prefer(node);
@@ -179,11 +195,12 @@ impl Replica {
         self.after_learning(now, out);
     }
 
+    /// Whether all reported entries that this node does not know as chosen fit on its disk.
     fn has_room_for_all(&self, report: &QuorumReport) -> bool {
         let accepted = report.accepted.iter().map(|(slot, (_, entry))| (slot, entry));
         let entries = report.chosen.iter().chain(accepted);
-        let news = entries.filter(|(slot, _)| !self.learner.knows(**slot));
-        self.space.fits(news.map(|(_, entry)| entry))
+        let unknown = entries.filter(|(slot, _)| !self.learner.knows(**slot));
+        self.space.fits(unknown.map(|(_, entry)| entry))
     }
 
     /// Stores copies of the reported votes for slots that are not known as chosen. Returns their number.
@@ -191,6 +208,7 @@ impl Replica {
         let AcceptorState::Up(acceptor) = &mut self.acceptor else {
             return 0;
         };
+
         let mut copied = 0;
         for (&slot, &(ballot, ref entry)) in &report.accepted {
             if !self.learner.knows(slot) && acceptor.copy(slot, ballot, entry) {
@@ -222,6 +240,7 @@ impl Replica {
         if !self.space.fits(self.learner.chosen_after_gap(Slot::ZERO).map(|(_, entry)| entry)) {
             return false;
         }
+
         self.record_chosen_upto(out);
         for (slot, entry) in self.learner.chosen_after_gap(Slot::ZERO) {
             self.space.take_unchecked(entry);
@@ -230,6 +249,7 @@ impl Replica {
         true
     }
 
+    /// Writes the record that ends the recovery. This node votes again once that record is synced.
     fn close_recovery(&mut self, out: &mut Outbox) {
         if let Some(recovery) = &mut self.recovery {
             recovery.stage = Stage::Closing;
@@ -243,6 +263,7 @@ impl Replica {
     pub(super) fn on_recovered(&mut self, out: &mut Outbox) {
         let stage = self.recovery.as_ref().map(|recovery| recovery.stage);
         assert!(stage == Some(Stage::Closing), "recover-before-votes: a recovery ends at {stage:?}");
+
         self.recovery = None;
         self.recovered_in = Some(self.config.membership.number);
         self.grants.restart(); // an earlier incarnation may have granted leases

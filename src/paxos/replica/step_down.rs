@@ -50,6 +50,7 @@ impl Replica {
     /// a still higher ballot, so that one peer cannot depose it.
     pub(super) fn on_nack(&mut self, now: Time, ballot: Ballot, promised: Ballot, out: &mut Outbox) {
         self.observe(promised);
+
         match &self.proposer {
             Proposer::Candidate { phase1, .. } if phase1.ballot == ballot => {
                 self.lose_election(now, format!("refused, {promised} is promised"), out);
@@ -58,6 +59,7 @@ impl Replica {
                 if !self.config.rules.pre_vote {
                     return self.step_down(now, format!("refused, {promised} is promised"), out);
                 }
+
                 let ask = self.send_pre_vote(now, out);
                 out.note(Note::StartsPreVote {
                     attempt: ask.attempt,
@@ -107,9 +109,9 @@ impl Replica {
         self.hand_over_because(now, to, format!("hands over to {to}"), out);
     }
 
-    /// Hands over to the voter `to`, because this node is unfit to lead. The message may be stuck behind whatever made it
-    /// unfit. So it does not campaign until the others have had time to miss it, to wait for its read lease, and to elect
-    /// one of themselves.
+    /// Hands over to the voter `to`, because this node is unfit to lead. The HAND_OVER may be stuck behind whatever
+    /// made this node unfit. So this node does not campaign until the others have had time to notice its silence, to
+    /// wait for its read lease, and to elect one of themselves.
     pub fn step_aside(&mut self, now: Time, to: NodeId, why: &str, out: &mut Outbox) {
         self.aside_until = now + ASIDE_TIMEOUTS * self.config.timing.election_timeout + self.grants.length();
         self.hand_over_because(now, to, format!("hands over to {to}, because {why}"), out);
@@ -117,9 +119,11 @@ impl Replica {
 
     fn hand_over_because(&mut self, now: Time, to: NodeId, reason: String, out: &mut Outbox) {
         let Role::Leader(ballot) = self.role() else { return };
+
         // With the last watermark, the successor need not fetch entries that it has accepted.
         self.send_heartbeat_to(now, to, out);
         self.release_lease(out); // otherwise the lease would keep others from promising the successor's ballot
+
         out.send(to, Message::HandOver { ballot });
         out.note(Note::HandsOver { to });
         self.step_down(now, reason, out);

@@ -22,7 +22,8 @@ use crate::time::Time;
 use crate::{Ballot, Entry, LogTime, Message, NodeId, Slot};
 
 impl Replica {
-    /// Phase 1b.
+    /// Phase 1b: promises `ballot` and reports this node's votes from `from_slot` on, or refuses if a higher ballot is
+    /// promised.
     pub(super) fn on_prepare(
         &mut self,
         now: Time,
@@ -37,8 +38,9 @@ impl Replica {
             return; // a failed acceptor does not answer, and only its owner may prepare a ballot
         }
         if self.is_blocked_by_lease(ballot, out) {
-            return;
+            return; // the holder of the lease may still serve reads, so no other node may lead yet
         }
+
         if ballot > self.promised() {
             self.election.timeout.on_ballot(now);
         }
@@ -47,6 +49,9 @@ impl Replica {
             return out.send(from, Message::Nack { ballot, promised });
         }
         self.yield_to(now, ballot, out);
+
+        // The promise is sent after its sync. Otherwise this node could crash, forget it, and accept a lower ballot
+        // (`sync-before-promise`).
         for promise in self.promise_parts(ballot, attempt, from_slot) {
             let message = Message::Promise(promise);
             if self.config.rules.sync_before_promise {
@@ -86,7 +91,8 @@ impl Replica {
         }
     }
 
-    /// A promise of this acceptor, in parts (`promise-is-one-moment`).
+    /// A promise of this acceptor, split into parts that each fit one message. All parts are built at once, so that
+    /// they describe one moment (`promise-is-one-moment`).
     pub(super) fn promise_parts(&self, ballot: Ballot, attempt: u32, from_slot: Slot) -> Vec<Promise> {
         assert!(self.acceptor().is_some(), "promise-lists-votes: a failed acceptor promises {ballot}");
         assert!(
@@ -94,7 +100,8 @@ impl Replica {
             "promise-survives-restart: promises {ballot}, has stored {}",
             self.promised()
         );
-        let part = |first: Slot| Promise {
+
+        let empty_part = |first: Slot| Promise {
             ballot,
             attempt,
             first,
@@ -105,21 +112,28 @@ impl Replica {
             voter: self.voter(),
             accepted: Vec::new(),
         };
+
+        // Votes in the chosen prefix are forgotten. `chosen_upto` tells the proposer not to propose there.
+        let first_reported = from_slot.max(self.learner.chosen_upto().next());
+
         let mut parts = Vec::new();
-        let mut open = part(from_slot);
+        let mut part = empty_part(from_slot);
         let mut bytes = 0;
-        for reported in self.reported_from(from_slot.max(self.learner.chosen_upto().next())) {
-            if bytes > 0 && bytes + reported.entry.body.len() > self.config.part_bytes {
-                let next = part(open.last.next());
-                parts.push(std::mem::replace(&mut open, next));
+        for reported in self.reported_from(first_reported) {
+            // An entry above the limit gets a part of its own.
+            let is_full = bytes > 0 && bytes + reported.entry.body.len() > self.config.part_bytes;
+            if is_full {
+                let next = empty_part(part.last.next());
+                parts.push(std::mem::replace(&mut part, next));
                 bytes = 0;
             }
             bytes += reported.entry.body.len();
-            open.last = reported.slot;
-            open.accepted.push(reported);
+            part.last = reported.slot;
+            part.accepted.push(reported);
         }
-        open.is_last = true;
-        parts.push(open);
+
+        part.is_last = true;
+        parts.push(part);
         parts
     }
 
@@ -133,6 +147,7 @@ impl Replica {
                 (slot, AcceptedEntry { slot, ballot: vote.ballot, chosen: false, entry })
             })
             .collect();
+
         for (slot, entry) in self.learner.chosen_after_gap(from) {
             let ballot = reported.get(&slot).map_or(Ballot::ZERO, |vote| vote.ballot);
             reported.insert(slot, AcceptedEntry { slot, ballot, chosen: true, entry: entry.clone() });
@@ -145,7 +160,8 @@ impl Replica {
         self.learner.log_time().max(self.acceptor().map_or(LogTime(0), Acceptor::log_time))
     }
 
-    /// Phase 2b, and the watermark that every ACCEPT carries.
+    /// Phase 2b: votes for `entry` unless a higher ballot is promised, and learns from the watermark that every ACCEPT
+    /// carries.
     #[expect(clippy::too_many_arguments, reason = "the fields of one message, in its order")]
     pub(super) fn on_accept(
         &mut self,
@@ -159,7 +175,7 @@ impl Replica {
     ) {
         self.observe(ballot);
         if ballot.node != from {
-            return;
+            return; // only the owner of a ballot may propose at it
         }
         if self.contradicts(ballot, slot, entry) {
             return self.refuse(from, PeerFault::TwoEntries { ballot, slot }, out);
@@ -167,13 +183,18 @@ impl Replica {
         if self.keeps_first_vote(slot, entry) {
             return out.send(from, Message::Nack { ballot, promised: self.promised() });
         }
+
         if !self.on_leader_contact(now, ballot, out) {
             return;
         }
+
+        // A vote can confirm the leader's round, so it must also grant a lease (`lease-binds-quorum`).
         if self.votes() && self.accept(ballot, slot, entry, out) {
             self.grant(ballot, out);
             self.send_accepted(from, ballot, slot, out);
         }
+
+        // The watermark is true whether or not this node has voted.
         self.on_watermark(now, from, ballot, chosen_upto, out);
     }
 
@@ -195,8 +216,11 @@ impl Replica {
     /// Accepts `entry`, and writes the vote if it is new. False: this node does not vote for it.
     pub(super) fn accept(&mut self, ballot: Ballot, slot: Slot, entry: &Entry, out: &mut Outbox) -> bool {
         self.assert_may_vote(slot);
+
+        // The ACCEPT of an old leader may arrive after another entry was chosen. A vote would break
+        // `last-record-is-chosen`.
         if self.learner.knows(slot) && self.learner.entry(slot).is_some_and(|chosen| chosen != entry) {
-            return false; // a late message of an old leader; the log must end with the chosen entry of each slot
+            return false;
         }
         if slot <= self.learner.chosen_upto() {
             // The slot is chosen, and every promise says so. Only the promise and the watermark must be durable.
@@ -206,16 +230,21 @@ impl Replica {
         if self.keeps_first_vote(slot, entry) {
             return false;
         }
+
+        // A node that is far behind, or holds too many votes, must catch up first.
         let Thresholds { ahead_slots, ahead_bytes, .. } = self.thresholds;
         let is_full = |acceptor: &Acceptor| !acceptor.has_room_within(slot, ahead_slots, ahead_bytes);
         if !self.is_in_reach(slot) || self.acceptor().is_some_and(is_full) {
             return false;
         }
-        let is_held =
-            self.acceptor().and_then(|acceptor| acceptor.vote(slot)).is_some_and(|vote| vote.ballot == ballot);
+
+        // A repeated ACCEPT needs no more disk space. A new one that does not fit is dropped like a lost message.
+        let vote = self.acceptor().and_then(|acceptor| acceptor.vote(slot));
+        let is_held = vote.is_some_and(|vote| vote.ballot == ballot);
         if !is_held && !self.space.take(entry) {
-            return false; // like a lost message
+            return false;
         }
+
         match self.acceptor_mut().map(|acceptor| acceptor.accept(ballot, slot, entry)) {
             Some(Ok(Change::New)) => {
                 out.write(Write::Accepted { slot, ballot, entry: entry.clone() });
@@ -242,6 +271,7 @@ impl Replica {
             promised == ballot,
             "never-accept-below-promise: slot {slot} accepted at {ballot}, promised {promised}"
         );
+
         let voter = self.voter();
         let message = Message::Accepted { ballot, first: slot, last: slot, voter };
         self.run_after_sync(DiskClaim::Send { to, message }, out);
@@ -252,6 +282,7 @@ impl Replica {
         if matches!(self.acceptor, AcceptorState::Down) {
             return;
         }
+
         self.acceptor = AcceptorState::Down;
         // The claims of the failed acceptor are never sent. Used ballots belong to the proposer.
         self.claims.retain(|claim| matches!(claim, DiskClaim::BallotUsed { .. } | DiskClaim::Recovered));
@@ -269,11 +300,13 @@ impl Replica {
         }
     }
 
-    /// Takes some of the acceptor's records. `more`: others follow.
+    /// Restores a slice of the records of a restarted acceptor. `more` means that another slice follows. After the last
+    /// one, the acceptor is up again.
     pub fn on_reread(&mut self, writes: impl IntoIterator<Item = Write>, more: bool, out: &mut Outbox) {
         let AcceptorState::Rereading(acceptor) = &mut self.acceptor else {
             return;
         };
+
         let chosen_upto = self.learner.chosen_upto();
         for write in writes {
             match write {
@@ -297,15 +330,17 @@ impl Replica {
                 | Write::Recovered { .. } => {}
             }
         }
+
         if more {
             return out.push(Output::Reread { restart: false });
         }
+
         let AcceptorState::Rereading(acceptor) = std::mem::replace(&mut self.acceptor, AcceptorState::Down) else {
             return;
         };
         out.note(Note::AcceptorRestarted { promised: acceptor.promised(), accepted: acceptor.len() as u64 });
         self.acceptor = AcceptorState::Up(acceptor);
-        self.grants.restart();
+        self.grants.restart(); // the acceptor no longer knows which leases it granted (`wait-for-leases`)
         self.forget_chosen();
     }
 }

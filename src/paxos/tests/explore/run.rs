@@ -68,6 +68,7 @@ impl Run {
         let setup = Setup::draw(&mut random, rules);
         let mut world = World::new(&setup);
         let mut run = Run { setup, steps: Vec::new(), ends_with_healing: false };
+
         let outcome = catch(|| {
             schedule::play(&mut world, &mut random, &mut run.steps);
             if seed.is_multiple_of(HEALING_ONE_IN) {
@@ -75,7 +76,11 @@ impl Run {
                 healing::heal(&mut world);
             }
         });
-        (run, outcome.map(|()| world.coverage))
+
+        match outcome {
+            Ok(()) => (run, Ok(world.coverage)),
+            Err(violation) => (run, Err(violation)),
+        }
     }
 
     fn replay(&self, steps: &[(NodeId, Step)], is_traced: bool) -> Result<(), Violation> {

@@ -108,10 +108,15 @@ fn invariants_hold_in_every_reachable_state() {
             least = 20_000_000;
         }
         Ok(words) => {
-            let all = worlds.into_iter().chain(larger_worlds());
-            return all.filter(|world| world.name.contains(words)).for_each(|world| drop(visit(world)));
+            for world in worlds.into_iter().chain(larger_worlds()) {
+                if world.name.contains(words) {
+                    visit(world);
+                }
+            }
+            return;
         }
     }
+
     let mut all = 0;
     let mut met = Coverage::new();
     for world in worlds {
@@ -119,6 +124,7 @@ fn invariants_hold_in_every_reachable_state() {
         all += states;
         met.extend(coverage);
     }
+
     assert!(all >= least, "only {all} states: the worlds have become too small");
     let unmet: Vec<_> = Event::ALL.into_iter().filter(|event| !met.contains(event)).collect();
     assert!(unmet.is_empty(), "these events never occurred: {unmet:?}");

@@ -35,9 +35,14 @@ impl Receiver {
 
     /// Whether `message` can have no effect on this node.
     pub(crate) fn ignores(&self, message: &Message) -> bool {
+        if self.may_erase {
+            return false;
+        }
+        if message.config().is_some_and(|config| config < self.config) {
+            return true;
+        }
+
         match message {
-            _ if self.may_erase => false,
-            _ if message.config().is_some_and(|config| config < self.config) => true,
             // Refused forever: the promise on disk never falls, and nothing else in the message matters.
             Message::Prepare { ballot, .. } | Message::Accept { ballot, .. } => *ballot < self.promised,
             Message::Heartbeat(heartbeat) => heartbeat.ballot < self.promised,
