@@ -64,6 +64,7 @@ impl FromStr for Name {
         else {
             return Err(NameError);
         };
+
         let who = match kind {
             "node" => Who::Node(NodeId(who.parse().map_err(|_| NameError)?)),
             "user" => Who::User(decode(who)?),
@@ -72,7 +73,8 @@ impl FromStr for Name {
         let cluster = decode(cluster)?;
         let is_empty = cluster.is_empty() || matches!(&who, Who::User(user) if user.is_empty());
         let name = Name { cluster, who };
-        // Another spelling of the same name, such as `node/03`, is no name.
+
+        // Each name has only one spelling, so a variant such as `node/03` is refused.
         if is_empty || name.who == Who::Node(NodeId(0)) || name.to_string() != text {
             return Err(NameError);
         }

@@ -49,12 +49,14 @@ pub fn parse_size(text: &str) -> Result<u64, UnitError> {
     let digits_end = trimmed.find(|c: char| !c.is_ascii_digit()).unwrap_or(trimmed.len());
     let (digits, unit) = trimmed.split_at(digits_end);
     let unit = unit.trim_start();
+
     let bad = || UnitError::Size { text: text.into() };
     let scale = if unit.is_empty() {
         1
     } else {
         SIZE_UNITS.iter().find(|(name, _)| *name == unit).map(|(_, scale)| *scale).ok_or_else(bad)?
     };
+
     if digits.is_empty() {
         return Err(bad());
     }
@@ -88,7 +90,11 @@ pub fn parse_duration(text: &str) -> Result<Duration, UnitError> {
 /// A warning if a duration has the unit `M`, which means months and is easily meant as minutes.
 pub fn months_warning(text: &str) -> Option<String> {
     let has_months = text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M");
-    let days = parse_duration(text).ok().filter(|_| has_months)?.as_secs() / (24 * 60 * 60);
+    if !has_months {
+        return None;
+    }
+
+    let days = parse_duration(text).ok()?.as_secs() / (24 * 60 * 60);
     Some(format!("{text} is {days} days, since M means months; write m for minutes, or `months` to be sure"))
 }
 
@@ -116,11 +122,13 @@ pub fn format_time_left(ms: u64) -> String {
 /// Formats a duration for people, with at least two digits: `850 µs`, `1.2 ms`, `40 s`.
 pub fn round_duration(duration: Duration) -> String {
     let seconds = duration.as_secs_f64();
-    match seconds {
-        // The limits apply to the rounded number: 999.7 µs is shown as 1 ms.
-        _ if seconds < 999.5e-6 => format!("{:.0} µs", seconds * 1e6),
-        _ if seconds < 999.5e-3 => format!("{} ms", two_digits(seconds * 1e3)),
-        _ => format!("{} s", two_digits(seconds)),
+    // The limits apply to the rounded number: 999.7 µs is shown as 1 ms.
+    if seconds < 999.5e-6 {
+        format!("{:.0} µs", seconds * 1e6)
+    } else if seconds < 999.5e-3 {
+        format!("{} ms", two_digits(seconds * 1e3))
+    } else {
+        format!("{} s", two_digits(seconds))
     }
 }
 

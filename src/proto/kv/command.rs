@@ -421,6 +421,7 @@ impl<B> Op<B> {
             | Op::Program(_)
             | Op::Effects(_) => (self.key(), None),
         };
+
         let of_txn = txn.into_iter().flat_map(|txn| {
             let tested = txn.conditions.iter().filter(|condition| !matches!(condition.test, Test::Lease));
             let used = txn.actions().filter(|action| action.has_key()).map(Action::key);

@@ -22,7 +22,7 @@ pub fn add(one: &[u8], other: &[u8]) -> Result<String, ActionError> {
     }
 }
 
-/// A number such as `-12.5` or `3e-2`, in units of the last digit after the point.
+/// Parses a number such as `-12.5` or `3e-2`. The result is in units of 10^-`FRACTION_DIGITS_MAX`, so sums are exact.
 fn parse(text: &[u8]) -> Option<i128> {
     let text = std::str::from_utf8(text).ok().filter(|text| text.len() <= TEXT_BYTES_MAX)?;
     let (is_negative, text) = match text.strip_prefix('-') {
@@ -34,25 +34,30 @@ fn parse(text: &[u8]) -> Option<i128> {
         None => (text, 0),
     };
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+
     let are_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
-    if whole.len() + fraction.len() == 0 || !are_digits(whole) || !are_digits(fraction) || exponent.abs() > EXPONENT_MAX
-    {
+    let is_number = whole.len() + fraction.len() > 0 && are_digits(whole) && are_digits(fraction);
+    if !is_number || exponent.abs() > EXPONENT_MAX {
         return None;
     }
-    let all = format!("{whole}{fraction}");
-    let all = all.trim_start_matches('0');
-    // The number is `all` times ten to the power of `power` units.
+
+    // Without leading and trailing zeros, the result is `significant` times ten to the power of `power`.
+    let joined = format!("{whole}{fraction}");
+    let mantissa = joined.trim_start_matches('0');
+    let significant = mantissa.trim_end_matches('0');
     let mut power = exponent - fraction.len() as i32 + FRACTION_DIGITS_MAX as i32;
-    let trimmed = all.trim_end_matches('0');
-    power += (all.len() - trimmed.len()) as i32;
-    if trimmed.is_empty() {
+    power += (mantissa.len() - significant.len()) as i32;
+    if significant.is_empty() {
         return Some(0);
     }
-    let digits = trimmed.len() as i32 + power;
-    if power < 0 || digits > (WHOLE_DIGITS_MAX + FRACTION_DIGITS_MAX) as i32 {
+
+    // A negative power means too many digits after the point. Such a number is refused, not rounded.
+    let digit_count = significant.len() as i32 + power;
+    if power < 0 || digit_count > (WHOLE_DIGITS_MAX + FRACTION_DIGITS_MAX) as i32 {
         return None;
     }
-    let units = trimmed.parse::<i128>().ok()? * 10_i128.pow(power.unsigned_abs());
+
+    let units = significant.parse::<i128>().ok()? * 10_i128.pow(power.unsigned_abs());
     Some(if is_negative { -units } else { units })
 }
 

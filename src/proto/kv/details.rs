@@ -128,7 +128,7 @@ impl Details {
         }
     }
 
-    /// Appends their encoding.
+    /// Appends the encoded details to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match &self.provenance {
             None => out.put_u8(UNKNOWN),
@@ -144,6 +144,7 @@ impl Details {
                 out.put_slice(user.as_bytes());
             }
         }
+
         out.put_u8(match self.expires {
             None => UNKNOWN,
             Some(Expires::Never) => EXPIRES_NEVER,
@@ -176,6 +177,7 @@ impl Details {
             let user = Some(std::str::from_utf8(&name).ok()?).filter(|user| !user.is_empty());
             provenance = Some(Provenance::new(unix_ms, user, cause));
         }
+
         let take_id = |from: &mut Bytes| from.try_get_u16().ok().and_then(|length| take_bytes(from, length.into()));
         let expires = match from.try_get_u8().ok()? {
             UNKNOWN => None,

@@ -145,9 +145,15 @@ impl<'a> Effect<'a> {
     /// Checks the limits. The encoder and the decoder both do, so whatever is encoded can be decoded.
     #[inline(always)] // where the variant is known, little remains of it
     pub fn check(&self) -> Result<(), EffectError> {
-        self.changed_key().map_or(Ok(()), check_key)?;
+        if let Some(key) = self.changed_key() {
+            check_key(key)?;
+        }
+
         match *self {
-            Effect::Put { value, deadline, .. } => check_value(value.len()).and_then(|()| deadline.check()),
+            Effect::Put { value, deadline, .. } => {
+                check_value(value.len())?;
+                deadline.check()
+            }
             Effect::Write { offset, part, .. } => check_value(part.len().saturating_add(offset as usize)),
             Effect::SetDeadline { deadline, .. } => deadline.check(),
             Effect::Copy { from: key, .. } | Effect::Event { key, .. } => check_key(key),

@@ -59,21 +59,23 @@ impl FromStr for Point {
     }
 }
 
-/// `humantime` knows only UTC, so the offset is applied here. In a URL, its `+` arrives as a space. The web UI
-/// writes ` UTC` for `Z`.
+/// Parses a date with a time zone. `humantime` knows only UTC, so the offset is applied here. In a URL, the offset's
+/// `+` arrives as a space. The web UI writes ` UTC` for `Z`.
 fn parse_date(text: &str) -> Option<SystemTime> {
     let text = text.to_ascii_uppercase().replace(" UTC", "Z");
     let (local, zone) = text.split_at(text.rfind(['Z', '+', '-', ' '])?);
     let local = humantime::parse_rfc3339(&format!("{}Z", local.replacen(' ', "T", 1))).ok()?;
+
     let [sign, h1, h2, m1, m2] = match *zone.as_bytes() {
         [sign, h1, h2, b':', m1, m2] | [sign, h1, h2, m1, m2] => [sign, h1, h2, m1, m2],
         [sign, h1, h2] => [sign, h1, h2, b'0', b'0'],
         _ => return (zone == "Z").then_some(local),
     };
     let number = |high: u8, low: u8| Some(char::from(high).to_digit(10)? * 10 + char::from(low).to_digit(10)?);
-    let hours = number(h1, h2).filter(|it| *it < 24)?;
-    let minutes = number(m1, m2).filter(|it| *it < 60)?;
+    let hours = number(h1, h2).filter(|hours| *hours < 24)?;
+    let minutes = number(m1, m2).filter(|minutes| *minutes < 60)?;
     let offset = Duration::from_secs(u64::from(hours * 60 + minutes) * 60);
+
     match sign {
         b'+' | b' ' => local.checked_sub(offset),
         b'-' => local.checked_add(offset),

@@ -276,11 +276,13 @@ impl<B> Txn<B> {
             };
             size_of::<Condition<B>>() + key.as_ref().len() + value
         });
+
         let actions = self.actions().map(|action| {
             let value = action.value().map_or(0, |value| value.as_ref().len());
             let lease = action.lease().map_or(0, |lease| lease.as_ref().len());
             size_of::<Action<B>>() + action.key().as_ref().len() + value + lease
         });
+
         size_of::<Txn<B>>() + conditions.sum::<usize>() + actions.sum::<usize>()
     }
 
@@ -313,6 +315,7 @@ impl<B> Txn<B> {
             Test::Lease => Capability::Leases,
             Test::Number { .. } => Capability::NumericConditions,
         });
+
         let actions = self.actions().map(|action| match action {
             Action::Get { .. }
             | Action::Put { .. }
@@ -328,6 +331,7 @@ impl<B> Txn<B> {
             | Action::PutWithLease { .. }
             | Action::Attach { .. } => Capability::Leases,
         });
+
         tests.chain(actions).fold(Capability::Transactions, Capability::max)
     }
 }
@@ -340,6 +344,7 @@ impl<B> Action<B> {
         let of = |name, target, operation| Description { name, target, operation, lease: None, value: None, ttl: None };
         let write = |name, key, written, value| Description { value, ..of(name, key, Operation::WriteValue(written)) };
         let of_lease = |name, id, operation| Description { lease: Some(id), ..of(name, id, operation) };
+
         match self {
             Action::Get { key } => of("get", key, Operation::ReadKey),
             Action::Put { key, value, ttl } => {

@@ -203,6 +203,7 @@ fn put_promise(promise: &Promise, out: &mut Writer<'_>) {
     promise.chosen_upto.put(out);
     promise.log_time.put(out);
     promise.voter.put(out);
+
     out.length32(promise.accepted.len());
     for accepted in &promise.accepted {
         accepted.slot.put(out);
@@ -221,6 +222,7 @@ fn take_promise(from: &mut Reader<'_>) -> Result<Promise, DecodeError> {
     let chosen_upto = Slot::take(from, "chosen_upto")?;
     let log_time = LogTime::take(from, "log_time")?;
     let voter = Voter::take(from, "voter")?;
+
     let count = from.u32("accepted count")? as usize;
     let count = from.items(count, ACCEPTED_ENTRY_HEAD_BYTES, "accepted count")?;
     let mut accepted: Vec<AcceptedEntry> = Vec::with_capacity(count);
@@ -234,6 +236,7 @@ fn take_promise(from: &mut Reader<'_>) -> Result<Promise, DecodeError> {
         }
         accepted.push(next);
     }
+
     Ok(Promise { ballot, attempt, first, last, is_last, chosen_upto, log_time, voter, accepted })
 }
 
@@ -261,6 +264,7 @@ fn put_recover_answer(answer: &RecoverAnswer, out: &mut Writer<'_>) {
 fn take_recover_answer(from: &mut Reader<'_>) -> Result<RecoverAnswer, DecodeError> {
     let nonce = from.u64("nonce")?;
     let highest = Ballot::take(from, "highest")?;
+
     let count = take_member_count(from, INCARNATION_ENTRY_BYTES, "life count")?;
     let mut lives: Vec<(NodeId, PeerIdentity)> = Vec::with_capacity(count);
     for _ in 0..count {
@@ -272,6 +276,7 @@ fn take_recover_answer(from: &mut Reader<'_>) -> Result<RecoverAnswer, DecodeErr
         let start = Start::take(from, "life start")?;
         lives.push((node, PeerIdentity { incarnation, start }));
     }
+
     Ok(RecoverAnswer { nonce, highest, lives, promise: take_promise(from)? })
 }
 
@@ -422,17 +427,19 @@ impl Field for Voter {
 
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
         let incarnation = Incarnation::take(from, field)?;
+
         let count = take_member_count(from, GENERATION_ENTRY_BYTES, "generation count")?;
         let mut generations: Vec<(NodeId, u32)> = Vec::with_capacity(count);
         for _ in 0..count {
             let node = NodeId::take(from, "generation node")?;
             let generation = take_generation(from, "generation")?;
-            let above = generations.last().map_or(NodeId(0), |last| last.0);
-            if node <= above {
+            let previous = generations.last().map_or(NodeId(0), |last| last.0);
+            if node <= previous {
                 return Err(DecodeError::NotAscending { field: "generations" });
             }
             generations.push((node, generation));
         }
+
         Ok(Voter { incarnation, generations: generations.into() })
     }
 }

@@ -69,6 +69,7 @@ pub(super) fn put_reply(reply: &Reply, out: &mut Writer<'_>) {
             out.text8("");
         }
     }
+
     match &reply.outcome {
         Outcome::Done(served) => {
             out.u8(CLASS_DONE);
@@ -219,6 +220,7 @@ fn put_changes(changes: &KeyChanges, out: &mut Writer<'_>) {
 fn take_changes(from: &mut Reader<'_>) -> Result<KeyChanges, DecodeError> {
     let revision = from.count("revision")?;
     let age_ms = from.u32("age_ms")?;
+
     let count = from.u32("change count")? as usize;
     let count = from.items(count, CHANGE_BYTES_MIN, "change count")?;
     let mut changes = Vec::with_capacity(count);
@@ -320,10 +322,12 @@ fn put_page(page: &Page, out: &mut Writer<'_>) {
         put_versioned(value.view(), out);
         put_ttl_ms(*ttl_ms, out);
     }
+
     out.length32(page.removed.len());
     for key in &page.removed {
         put_key(key, out);
     }
+
     out.u64(page.count);
     out.flag(page.is_compacted);
     out.flag(page.next.is_some());
@@ -339,9 +343,11 @@ fn take_page(from: &mut Reader<'_>) -> Result<Page, DecodeError> {
     for _ in 0..count {
         entries.push(Entry { key: take_key(from)?, value: take_versioned(from)?, ttl_ms: take_ttl_ms(from)? });
     }
+
     let count = from.u32("removed count")? as usize;
     let count = from.items(count, 2, "removed count")?;
     let removed = (0..count).map(|_| take_key(from)).collect::<Result<_, _>>()?;
+
     Ok(Page {
         entries,
         removed,

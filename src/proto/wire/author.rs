@@ -54,7 +54,10 @@ impl Author {
         if principal.is_empty() {
             return None;
         }
+
         let mut from = Reader::copying(principal);
-        Author::take(&mut from, "principal").ok().filter(|_| from.finish().is_ok())
+        let author = Author::take(&mut from, "principal").ok()?;
+        from.finish().ok()?;
+        Some(author)
     }
 }

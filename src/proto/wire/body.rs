@@ -101,6 +101,7 @@ impl Batch {
             }
             Some(unix_ms) => put_head_with_ballot(&mut body, KIND_BATCH, stamp, unix_ms),
         }
+
         let count_at = body.len();
         Writer::new(&mut body).u32(0); // filled in by `seal`
         Batch { stamp: stamp.time, count: 0, count_at, body, authors: Vec::new(), authored: 0 }
@@ -304,6 +305,7 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
     let mut reader = Reader::new(&entry.body);
     let (kind, format, time) = take_head(&mut reader)?;
     let mut stamp = Stamp::from(time);
+
     let unix_ms = match (kind, format) {
         (EntryKind::Batch, FORMAT_WITH_TIME) => Some(reader.count("unix time")?),
         (
@@ -312,7 +314,8 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
         ) => Some(take_origin(&mut reader, &mut stamp)?),
         _ => None,
     };
-    let found = match (kind, format) {
+
+    let content = match (kind, format) {
         (EntryKind::Batch, FORMAT | FORMAT_WITH_TIME | FORMAT_WITH_BALLOT) => {
             EntryContent::Commands { unix_ms, commands: take_commands(&mut reader)? }
         }
@@ -334,8 +337,9 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
             return Err(DecodeError::Unknown { field, byte });
         }
     };
+
     reader.finish()?;
-    Ok((stamp, found))
+    Ok((stamp, content))
 }
 
 /// Reads the fields of format 3 into `stamp`, and returns the earliest date.
@@ -413,6 +417,7 @@ fn take_head(reader: &mut Reader<'_>) -> Result<(EntryKind, u8, LogTime), Decode
         KIND_PART => EntryKind::Part,
         other => EntryKind::Unknown(other),
     };
+
     let format = reader.u8("entry format")?;
     let stamp = LogTime::take(reader, "stamp")?;
     Ok((kind, format, stamp))

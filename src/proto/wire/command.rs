@@ -111,9 +111,17 @@ pub(super) fn put_command(command: &Command, out: &mut Writer<'_>) {
 pub(super) fn put_decodable(command: &Command, body: &mut Vec<u8>) -> Result<(), DecodeError> {
     let start = body.len();
     put_command(command, &mut Writer::new(body));
-    let mut from = Reader::copying(&body[start..]);
-    let decoded = Head::take(&mut from).and_then(|head| take_after::<&[u8]>(&head, &mut from).map(drop));
-    decoded.and_then(|()| from.finish()).inspect_err(|_| body.truncate(start))
+
+    check_decodable(&body[start..]).inspect_err(|_| body.truncate(start))
+}
+
+/// Checks that `bytes` decode as exactly one command.
+#[inline]
+fn check_decodable(bytes: &[u8]) -> Result<(), DecodeError> {
+    let mut from = Reader::copying(bytes);
+    let head = Head::take(&mut from)?;
+    take_after::<&[u8]>(&head, &mut from)?;
+    from.finish()
 }
 
 pub(super) fn take_command<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Result<Command<B>, DecodeError> {
@@ -197,7 +205,7 @@ fn op_bit(author: Author) -> u8 {
     }
 }
 
-/// `bit`: [`OP_OF_CLIENT`] or 0.
+/// Encodes the op of a write. `bit` is [`OP_OF_CLIENT`] or 0, and is set in the op's byte.
 fn put_op(op: &Op, bit: u8, out: &mut Writer<'_>) {
     match op {
         Op::Open => out.u8(bit | OP_OPEN),
@@ -247,7 +255,8 @@ pub(super) fn put_op_alone(op: &Op, is_of_client: bool, out: &mut Writer<'_>) {
 
 pub(super) fn take_op_alone(mut from: Reader<'_>) -> Result<Op, DecodeError> {
     let op = take_op(from.u8("op")?, &mut from)?;
-    from.finish().map(|()| op)
+    from.finish()?;
+    Ok(op)
 }
 
 fn put_write_part(part: &WritePart, out: &mut Writer<'_>) {
@@ -341,6 +350,7 @@ pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
     out.u32(request.deadline_ms);
     let author = request.writer().unwrap_or(request.session.into());
     put_author(author, request.number, request.low, out);
+
     match &request.op {
         RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => put_op(op, op_bit(author), out),
         RequestOp::Get { key } => {
@@ -402,11 +412,13 @@ pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
     }
 }
 
-/// `is_forwarded`: it comes from a node, and not from a client (`programs-come-from-nodes`).
+/// Decodes a request. `is_forwarded` means that it comes from a node and not from a client, and only then may it carry
+/// a program (`programs-come-from-nodes`).
 pub(super) fn take_request(from: &mut Reader<'_>, is_forwarded: bool) -> Result<Request, DecodeError> {
     let deadline_ms = from.u32("deadline_ms")?;
     let head = Head::take(from)?;
     let mut session = head.session();
+
     let op = match from.u8("op")? {
         OP_GET => RequestOp::Get { key: take_key(from)? },
         OP_GET_STALE => RequestOp::GetStale { at_least: Slot::take(from, "at_least")?, key: take_key(from)? },
@@ -426,17 +438,17 @@ pub(super) fn take_request(from: &mut Reader<'_>, is_forwarded: bool) -> Result<
         OP_REPLY_PART if is_forwarded => RequestOp::ReplyPart { offset: from.u32("offset")? },
         OP_WRITE_PART if is_forwarded => RequestOp::WritePart(Box::new(take_write_part(from)?)),
         byte if byte & OP_OF_CLIENT != 0 => {
+            // In a write without a session, the head holds the time limit in place of the slot that opened a session.
             session.opened = Slot::ZERO;
-            RequestOp::WriteOnce {
-                valid_until: LogTime(head.word),
-                op: match byte & !OP_OF_CLIENT {
-                    OP_PROGRAM if is_forwarded => Op::Program(take_value(from, "program")?),
-                    _ => take_op(byte, from)?,
-                },
-            }
+            let op = match byte & !OP_OF_CLIENT {
+                OP_PROGRAM if is_forwarded => Op::Program(take_value(from, "program")?),
+                _ => take_op(byte, from)?,
+            };
+            RequestOp::WriteOnce { valid_until: LogTime(head.word), op }
         }
         byte => RequestOp::Write(take_op(byte, from)?),
     };
+
     Ok(Request { deadline_ms, session, number: head.number, low: head.low, op })
 }
 

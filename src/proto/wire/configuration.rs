@@ -28,6 +28,7 @@ impl Field for Configuration {
     fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
         let number = take_number(from)?;
         let first = Slot::take(from, "first slot")?;
+
         let count = take_member_count(from, MEMBER_BYTES_MIN, "member count")?;
         let mut members: Vec<Member> = Vec::with_capacity(count);
         for _ in 0..count {
@@ -37,6 +38,7 @@ impl Field for Configuration {
             }
             members.push(member);
         }
+
         let will_vote = |member: &Member| member.target == Some(MemberRole::Voter);
         if !members.iter().any(Member::is_voter) || !members.iter().any(will_vote) {
             return Err(no_voters());
@@ -62,17 +64,21 @@ impl Field for Member {
         let address = from.text8(ADDRESS_BYTES_MAX, "address")?;
         let role = MemberRole::take(from, "role")?;
         let target = Field::take(from, "target role")?;
-        let flags = match from.u8("member flags")? {
-            flags if flags & !(FLAG_NEW | FLAG_PREFERRED) == 0 => flags,
-            byte => return Err(DecodeError::Unknown { field, byte }),
+        let flags = from.u8("member flags")?;
+        if flags & !(FLAG_NEW | FLAG_PREFERRED) != 0 {
+            return Err(DecodeError::Unknown { field, byte: flags });
+        }
+        let incarnation = match role {
+            MemberRole::Voter => Some(Incarnation::take(from, "incarnation")?),
+            MemberRole::Learner => None,
         };
-        let incarnation = (role == MemberRole::Voter).then(|| Incarnation::take(from, "incarnation"));
+
         Ok(Member {
             node,
             address,
             role,
             target,
-            incarnation: incarnation.transpose()?,
+            incarnation,
             is_new: flags & FLAG_NEW != 0,
             is_preferred: flags & FLAG_PREFERRED != 0,
         })

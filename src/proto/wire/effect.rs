@@ -80,6 +80,9 @@ impl EffectWriter {
     /// Appends an effect, unless it exceeds a limit.
     pub fn push(&mut self, effect: Effect<'_>) -> Result<(), EffectError> {
         effect.check()?;
+
+        // A large effect gets just the space that it needs. Doubling the buffer would leave capacity that no memory
+        // estimate counts.
         let bytes = match effect {
             Effect::Put { key, value, .. } | Effect::Write { key, part: value, .. } => key.len() + value.len(),
             Effect::Insert { key, subkey, value } => key.len() + subkey.len() + value.len(),
@@ -97,6 +100,7 @@ impl EffectWriter {
         if bytes > LARGE_BYTES {
             self.bytes.reserve_exact(bytes + TYPICAL_BYTES);
         }
+
         match effect {
             Effect::Put { key, value, deadline } => {
                 let mut out = self.begin(TAG_PUT, key);
@@ -124,12 +128,13 @@ impl EffectWriter {
                 out.u64(count);
             }
             Effect::Publish { channel, message } | Effect::ShardPublish { channel, message } => {
-                let mut out = Writer::new(&mut self.bytes);
-                out.u8(if matches!(effect, Effect::Publish { .. }) {
+                let tag = if matches!(effect, Effect::Publish { .. }) {
                     TAG_PUBLISH
                 } else {
                     TAG_SHARD_PUBLISH
-                });
+                };
+                let mut out = Writer::new(&mut self.bytes);
+                out.u8(tag);
                 put_value(channel, &mut out);
                 put_value(message, &mut out);
             }
@@ -171,12 +176,15 @@ impl<'a> EffectReader<'a> {
     fn take_effect(&mut self) -> Result<Effect<'a>, DecodeError> {
         let from = &mut self.from;
         let tag = from.u8("effect")?;
+
+        // An empty key stands for the key of the previous effect. Published messages have no key.
         if !matches!(tag, TAG_PUBLISH | TAG_SHARD_PUBLISH)
             && let key @ [_, ..] = take_key::<&[u8]>(from)?
         {
             self.last_key = key;
         }
         let key = self.last_key;
+
         match tag {
             TAG_PUT => {
                 checked(tag, Effect::Put { key, value: take_value(from, "value")?, deadline: take_deadline(from)? })
@@ -197,13 +205,11 @@ impl<'a> EffectReader<'a> {
             TAG_PUBLISH | TAG_SHARD_PUBLISH => {
                 let channel = take_value(from, "channel")?;
                 let message = take_value(from, "message")?;
-                checked(
-                    tag,
-                    match tag {
-                        TAG_PUBLISH => Effect::Publish { channel, message },
-                        _ => Effect::ShardPublish { channel, message },
-                    },
-                )
+                let effect = match tag {
+                    TAG_PUBLISH => Effect::Publish { channel, message },
+                    _ => Effect::ShardPublish { channel, message },
+                };
+                checked(tag, effect)
             }
             TAG_EVENT => checked(tag, Effect::Event { key, code: from.u8("event")? }),
             byte => Err(DecodeError::Unknown { field: "effect", byte }),

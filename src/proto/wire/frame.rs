@@ -110,6 +110,7 @@ pub fn encode(frame: &Frame, request_id: u64, out: &mut Vec<u8>) {
     BigEndian::write_u64(&mut header[PREFIX_BYTES + 4..], request_id);
     out.extend_from_slice(&header);
     put_body(frame, &mut Writer::new(out));
+
     let length = out.len() - start - PREFIX_BYTES;
     let limit = match frame {
         Frame::Request(_) => REQUEST_FRAME_BYTES_MAX,
@@ -117,6 +118,7 @@ pub fn encode(frame: &Frame, request_id: u64, out: &mut Vec<u8>) {
         _ => FRAME_BYTES_MAX,
     };
     assert!(length <= limit, "{} of {length} bytes, at most {limit} can be sent", frame.name());
+
     let bytes = &mut out[start..];
     BigEndian::write_u32(bytes, length as u32);
     let crc = checksum(bytes);
@@ -129,6 +131,7 @@ pub fn encode_to_bytes(frame: &Frame, request_id: u64) -> Bytes {
         Frame::Paxos(Message::Accept { entry, .. }) => entry.body.len(),
         _ => 0,
     };
+
     let mut out = Vec::with_capacity(body_bytes + SMALL_FRAME_BYTES);
     encode(frame, request_id, &mut out);
     Bytes::from(out)
@@ -143,20 +146,25 @@ pub fn encode_to_pieces(frame: &Frame, request_id: u64) -> [Bytes; 2] {
         }
         _ => return [encode_to_bytes(frame, request_id), Bytes::new()],
     };
+
+    // The head is encoded as an ACCEPT with an empty body, and then corrected for the real one.
     let Message::Accept { entry, .. } = &mut head else { unreachable!("it was matched above") };
     let body = std::mem::take(&mut entry.body);
     let body_crc = entry.crc;
     let mut out = Vec::with_capacity(SMALL_FRAME_BYTES);
     encode(&Frame::Paxos(head), request_id, &mut out);
-    // The head ends with the length and the crc of the body.
+
+    // Both the frame's length and the body's must include the body. The head ends with the body's length and crc.
     let length = out.len() - PREFIX_BYTES + body.len();
     let body_length_at = out.len() - 8;
     assert!(length <= FRAME_BYTES_MAX, "ACCEPT of {length} bytes");
     BigEndian::write_u32(&mut out, length as u32);
     BigEndian::write_u32(&mut out[body_length_at..], body.len() as u32);
+
     let mut hasher = crc32fast::Hasher::new_with_initial(checksum(&mut out));
     hasher.combine(&crc32fast::Hasher::new_with_initial_len(body_crc, body.len() as u64));
     BigEndian::write_u32(&mut out[4..], hasher.finalize());
+
     [out.into(), body]
 }
 
@@ -170,6 +178,7 @@ pub fn next_frame(buffer: &mut BytesMut, limit: usize) -> Result<Option<(Header,
     let Some(length_field) = buffer.get(..4) else {
         return Ok(None);
     };
+
     let length = BigEndian::read_u32(length_field);
     let length_bytes = length as usize;
     if length_bytes > limit {
@@ -179,14 +188,16 @@ pub fn next_frame(buffer: &mut BytesMut, limit: usize) -> Result<Option<(Header,
         return Err(FrameError::TooShort { length });
     }
     if buffer.len() < PREFIX_BYTES + length_bytes {
-        return Ok(None);
+        return Ok(None); // only a valid length is waited for (`check-length-first`)
     }
+
     let bytes = &mut buffer[..PREFIX_BYTES + length_bytes];
     let stated = BigEndian::read_u32(&bytes[4..]);
     let computed = checksum(bytes);
     if stated != computed {
         return Err(FrameError::Checksum { stated, computed });
     }
+
     let header = read_header(&bytes[PREFIX_BYTES..])?;
     buffer.advance(HEADER_BYTES);
     let body = buffer.split_to(length_bytes - FRAME_BYTES_MIN).freeze();
@@ -214,6 +225,7 @@ pub fn decode(header: Header, body: Bytes) -> Result<Frame, DecodeError> {
         // This version never sets the flag.
         return Err(DecodeError::Unknown { field: "flags", byte: FLAG_MORE });
     }
+
     let mut from = Reader::new(&body);
     let frame = take_body(header.frame_type, &mut from)?;
     from.finish()?;
@@ -337,17 +349,18 @@ fn take_body(frame_type: FrameType, from: &mut Reader<'_>) -> Result<Frame, Deco
 
 /// Bytes of this length, which is at most `max`.
 fn take_text(length: usize, max: usize, field: &'static str, from: &mut Reader<'_>) -> Result<Bytes, DecodeError> {
-    match length {
-        length if length <= max => from.bytes(length, field),
-        length => Err(DecodeError::OutOfRange { field, value: length as u64 }),
+    if length > max {
+        return Err(DecodeError::OutOfRange { field, value: length as u64 });
     }
+    from.bytes(length, field)
 }
 
 fn take_principal(from: &mut Reader<'_>) -> Result<Vec<u8>, DecodeError> {
-    match usize::from(from.u16("principal length")?) {
-        length if length <= PRINCIPAL_BYTES_MAX => Ok(from.slice(length, "principal")?.to_vec()),
-        length => Err(DecodeError::OutOfRange { field: "principal length", value: length as u64 }),
+    let length = usize::from(from.u16("principal length")?);
+    if length > PRINCIPAL_BYTES_MAX {
+        return Err(DecodeError::OutOfRange { field: "principal length", value: length as u64 });
     }
+    Ok(from.slice(length, "principal")?.to_vec())
 }
 
 /// Decodes the header at the start of `content`. The caller has checked the length.
@@ -362,6 +375,7 @@ fn read_header(content: &[u8]) -> Result<Header, FrameError> {
     if group != 0 {
         return Err(FrameError::UnknownGroup { group });
     }
+
     Ok(Header { frame_type, more: flags & FLAG_MORE != 0, request_id: BigEndian::read_u64(&content[4..]) })
 }
 
@@ -369,6 +383,7 @@ fn read_header(content: &[u8]) -> Result<Header, FrameError> {
 fn checksum(frame: &mut [u8]) -> u32 {
     /// Creating a hasher detects the CPU's features, so that is done once and the hasher is cloned.
     static FRESH: LazyLock<crc32fast::Hasher> = LazyLock::new(crc32fast::Hasher::new);
+
     frame.copy_within(..4, 4);
     let mut hasher = FRESH.clone();
     hasher.update(&frame[4..]);

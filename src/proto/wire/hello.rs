@@ -268,10 +268,13 @@ pub(super) fn put_hello(hello: &Hello, out: &mut Writer<'_>) {
     out.u64(hello.features);
     out.text8(&hello.cluster_name);
     out.u64(hello.cluster_id);
+
     match &hello.kind {
         HelloKind::Client { secret } => {
             out.u8(KIND_CLIENT);
-            if let Some(secret) = secret.as_ref().filter(|_| Capability::Users.is_in(hello.version_max)) {
+            if let Some(secret) = secret
+                && Capability::Users.is_in(hello.version_max)
+            {
                 out.text8(secret.text());
             }
         }
@@ -287,10 +290,12 @@ pub(super) fn take_hello(from: &mut Reader<'_>) -> Result<Hello, DecodeError> {
     if magic != MAGIC {
         return Err(DecodeError::BadMagic);
     }
+
     let version_min = from.u16("version_min")?;
     let version_max = from.u16("version_max")?;
     common_version(version_min, version_max)
         .map_err(|_| DecodeError::Version { min: version_min, max: version_max })?;
+
     let features = from.u64("features")?;
     let cluster_name = from.text8(CLUSTER_NAME_BYTES_MAX, "cluster name")?;
     let cluster_id = from.u64("cluster id")?;
@@ -299,6 +304,8 @@ pub(super) fn take_hello(from: &mut Reader<'_>) -> Result<Hello, DecodeError> {
         KIND_NODE => HelloKind::Node(Box::new(take_node_hello(features, version_max, from)?)),
         byte => return Err(DecodeError::Unknown { field: "kind", byte }),
     };
+
+    // A later build may append fields, which this one skips.
     if Capability::LongHello.is_in(version_max) {
         from.slice(from.left(), "later fields")?;
     }
@@ -325,12 +332,15 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
         incarnation.put(out);
         start.put(out);
     }
+
     out.flag(hello.founded);
     out.text8(&hello.advertise);
     out.text8(&hello.debug);
     put_nodes(&hello.listed, out);
     hello.base.put(out);
     put_roster(&hello.roster, out);
+
+    // Each of the following groups is present only if the HELLO names the feature or version that added it.
     if of.features & FEATURE_READ_LEASES != 0 {
         out.u32(hello.lease_ms);
     }
@@ -354,7 +364,8 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
     if node == NodeId(0) {
         return Err(DecodeError::OutOfRange { field: "node", value: 0 });
     }
-    let has_more = Capability::LongHello.is_in(version_max);
+
+    let is_long = Capability::LongHello.is_in(version_max);
     Ok(NodeHello {
         node,
         incarnation: Incarnation::take(from, "incarnation")?,
@@ -371,9 +382,9 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
         base: Base::take(from, "base")?,
         roster: take_roster(from)?,
         lease_ms: take_lease_ms(features, from)?,
-        version: if has_more { from.u16("version")? } else { 1 },
-        log_time: if has_more { LogTime::take(from, "log time")? } else { LogTime(0) },
-        redis: if has_more && from.left() > 0 {
+        version: if is_long { from.u16("version")? } else { 1 },
+        log_time: if is_long { LogTime::take(from, "log time")? } else { LogTime(0) },
+        redis: if is_long && from.left() > 0 {
             RedisAddresses {
                 store: from.text8(ADDRESS_BYTES_MAX, "redis")?,
                 sentinel: from.text8(ADDRESS_BYTES_MAX, "sentinel")?,

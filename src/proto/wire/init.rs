@@ -27,12 +27,15 @@ impl InitRequest {
         if !(1..=MEMBERS_MAX).contains(&self.founders.len()) {
             return Err(format!("a new cluster has 1 to {MEMBERS_MAX} nodes"));
         }
+
         let base = self.founders[0].0.base;
-        let mut above = NodeId(0);
+        let mut previous = NodeId(0);
         for (entry, address) in &self.founders {
-            if entry.node <= std::mem::replace(&mut above, entry.node) {
+            if entry.node <= previous {
                 return Err("node ids must be at least 1, and in ascending order".into());
             }
+            previous = entry.node;
+
             if entry.base != base {
                 return Err("all nodes of a new cluster must hold the same backup, or none".into());
             }

@@ -31,11 +31,16 @@ impl RequestOp {
             (_, Some(Op::Load(load))) => elements_bytes(&load.elements) > SMALL_ELEMENTS_BYTES_MAX,
             (_, Some(Op::Txn(txn))) => {
                 let bytes = super::txn::txn_bytes(txn);
+                if bytes > SMALL_TXN_BYTES_MAX {
+                    return true;
+                }
+                if bytes <= SMALL_VALUE_BYTES_MAX {
+                    return false; // too small to hold a large value
+                }
+
                 let mut tests = txn.conditions.iter().map(|condition| &condition.test);
-                bytes > SMALL_TXN_BYTES_MAX
-                    || bytes > SMALL_VALUE_BYTES_MAX
-                        && (tests.any(|test| matches!(test, Test::Value(value) if is_large(value)))
-                            || txn.actions().any(|action| action.value().is_some_and(is_large)))
+                let tests_large_value = tests.any(|test| matches!(test, Test::Value(value) if is_large(value)));
+                tests_large_value || txn.actions().any(|action| action.value().is_some_and(is_large))
             }
             (_, Some(Op::Open | Op::Close | Op::Del { .. } | Op::Settle | Op::Effects(_)) | None) => false,
         }
@@ -77,6 +82,7 @@ impl WriteBody {
             RequestOp::WriteOnce { valid_until, .. } => *valid_until,
             _ => LogTime(0),
         };
+
         let (is_program, bytes) = match op.write()? {
             Op::Program(program) => (true, program.clone()),
             write => {
@@ -85,6 +91,7 @@ impl WriteBody {
                 (false, bytes.into())
             }
         };
+
         let length = u32::try_from(bytes.len()).ok()?;
         Some((WriteBody { valid_until, is_program, length, crc: crc32fast::hash(&bytes) }, bytes))
     }
@@ -118,6 +125,7 @@ impl Reply {
     pub fn decode(bytes: &Bytes) -> Result<Reply, DecodeError> {
         let mut from = Reader::new(bytes);
         let reply = answer::take_reply(&mut from)?;
-        from.finish().map(|()| reply)
+        from.finish()?;
+        Ok(reply)
     }
 }

@@ -131,6 +131,7 @@ impl MembersRequest {
         if add.len().max(others.len()) > MEMBERS_MAX {
             return Err(format!("a cluster has at most {MEMBERS_MAX} members"));
         }
+
         let mut nodes: Vec<NodeId> = add.iter().map(|new| new.node).chain(others.iter().copied()).collect();
         nodes.sort_unstable();
         if nodes.first() == Some(&NodeId(0)) {
@@ -139,6 +140,7 @@ impl MembersRequest {
         if let Some(twice) = nodes.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(format!("{} is named twice", twice[0]));
         }
+
         let is_valid = |address: &str| address.len() <= ADDRESS_BYTES_MAX && split_port(address).is_some();
         match add.iter().find(|new| !is_valid(&new.address)) {
             Some(NewMember { node, address, .. }) => Err(format!("{address:?} of {node} is not host:port")),
@@ -151,6 +153,7 @@ impl fmt::Display for MembersOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let list =
             |f: &mut fmt::Formatter<'_>, nodes: &[NodeId]| nodes.iter().try_for_each(|node| write!(f, " {node}"));
+
         match self {
             MembersOp::List => write!(f, "list"),
             MembersOp::Cancel => write!(f, "cancel"),

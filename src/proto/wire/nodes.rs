@@ -87,6 +87,7 @@ pub(super) fn put_nodes(list: &NodeList, out: &mut Writer<'_>) {
     out.u16(list.version);
     list.log_time.put(out);
     out.u64(list.config);
+
     out.length8(list.nodes.len());
     for record in &list.nodes {
         let mut bytes = Vec::new();
@@ -105,6 +106,7 @@ pub(super) fn take_nodes(from: &mut Reader<'_>) -> Result<NodeList, DecodeError>
     let version = from.u16("version")?;
     let log_time = LogTime::take(from, "log time")?;
     let config = from.count("config")?;
+
     let count = take_member_count(from, RECORD_BYTES_MIN, "node count")?;
     let mut nodes: Vec<NodeRecord> = Vec::with_capacity(count);
     for _ in 0..count {
@@ -120,6 +122,7 @@ pub(super) fn take_nodes(from: &mut Reader<'_>) -> Result<NodeList, DecodeError>
 fn take_record(from: &mut Reader<'_>) -> Result<NodeRecord, DecodeError> {
     let length = usize::from(from.u16("record length")?);
     let mut fields = Reader::copying(from.slice(length, "record")?);
+
     let node = NodeId::take(&mut fields, "node")?;
     let byte = usize::from(fields.u8("role")?);
     Ok(NodeRecord {

@@ -114,10 +114,11 @@ pub(super) fn put_progress(progress: &Progress, out: &mut Writer<'_>) {
 pub(super) fn take_progress(from: &mut Reader<'_>) -> Result<Progress, DecodeError> {
     let applied = Slot::take(from, "applied")?;
     let free_bytes = from.u64("free_bytes")?;
-    let health = match from.u8("health")? {
-        health if health & !(RECOVERING | DIVERGED | STOPPING | STALLED) == 0 => health,
-        byte => return Err(DecodeError::Unknown { field: "health", byte }),
-    };
+    let health = from.u8("health")?;
+    if health & !(RECOVERING | DIVERGED | STOPPING | STALLED) != 0 {
+        return Err(DecodeError::Unknown { field: "health", byte: health });
+    }
+
     Ok(Progress {
         applied,
         free_bytes,

@@ -230,6 +230,7 @@ impl Record {
     pub fn decode(kind: RecordKind, head: &[u8], body: Option<Bytes>) -> Result<Record, DecodeError> {
         let mut from = Reader::copying(head);
         let mut body = body;
+
         let record = match kind {
             RecordKind::Promised => Record::Promised(Ballot::take(&mut from, "promised")?),
             RecordKind::Used => Record::Used(Ballot::take(&mut from, "used")?),
@@ -267,6 +268,8 @@ impl Record {
             RecordKind::Lease => Record::Lease(from.u32("lease_ms")?),
         };
         from.finish()?;
+
+        // A kind with an entry has taken the body, so one that is left was not expected.
         match body {
             None => Ok(record),
             Some(body) => Err(DecodeError::TrailingBytes { count: body.len() }),

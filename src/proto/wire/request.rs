@@ -331,20 +331,26 @@ impl Request {
         self.op.check()
     }
 
+    /// Checks the fields that identify a write without a session.
     fn check_client(&self, valid_until: LogTime, op: &Op) -> Result<(), (Code, String)> {
         let is_named = self.session.id != 0 && valid_until.0 > 0;
-        if op.is_numbered() && is_named && self.number >= 1 && self.low <= self.number {
-            return check_counter("write number", self.number).and_then(|()| check_counter("time", valid_until.0));
+        let has_valid_number = op.is_numbered() && self.number >= 1 && self.low <= self.number;
+        if !is_named || !has_valid_number {
+            let words = "a client without a session must send its id, a number, a low mark up to it, and a time limit";
+            return Err((Code::BadRequest, format!("{}: {words}", op.name())));
         }
-        let words = "a client without a session must send its id, a number, a low mark up to it, and a time limit";
-        Err((Code::BadRequest, format!("{}: {words}", op.name())))
+
+        check_counter("write number", self.number)?;
+        check_counter("time", valid_until.0)
     }
 
+    /// Checks the fields that identify a write within a session.
     fn check_session(&self, op: &Op) -> Result<(), (Code, String)> {
         let bad = |words: &str| Err((Code::BadRequest, format!("{}: {words}", op.name())));
         if self.session.id == 0 {
             return bad("no session id");
         }
+
         let is_open = matches!(op, Op::Open);
         if is_open != (self.session.opened == Slot::ZERO) {
             return bad(if is_open {
@@ -353,10 +359,12 @@ impl Request {
                 "names no slot that opened the session"
             });
         }
+
         let is_numbered = op.is_numbered();
         if is_numbered != (self.number != 0) {
             return bad(if is_numbered { "no number" } else { "has a number" });
         }
+
         let low_range = if is_numbered { 1..=self.number } else { 0..=0 };
         if !low_range.contains(&self.low) {
             return bad(if is_numbered {
@@ -383,13 +391,20 @@ impl RequestOp {
             RequestOp::Members(request) => request.check().map_err(|detail| (Code::BadRequest, detail)),
             RequestOp::Init(request) => request.check().map_err(|detail| (Code::BadRequest, detail)),
             RequestOp::Get { key } | RequestOp::Elements { key, .. } => check_key(key),
-            RequestOp::GetStale { key, at_least } => check_key(key).and_then(|()| check_counter("slot", at_least.0)),
+            RequestOp::GetStale { key, at_least } => {
+                check_key(key)?;
+                check_counter("slot", at_least.0)
+            }
             RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => check_op(op),
             RequestOp::Query(query) => check_query(query),
             RequestOp::QueryStale { query, at_least } => {
-                check_query(query).and_then(|()| check_counter("slot", at_least.0))
+                check_query(query)?;
+                check_counter("slot", at_least.0)
             }
-            RequestOp::Watch { range, after } => check_range(range).and_then(|()| check_counter("revision", *after)),
+            RequestOp::Watch { range, after } => {
+                check_range(range)?;
+                check_counter("revision", *after)
+            }
         }
     }
 }
@@ -401,7 +416,8 @@ fn check_query(query: &Query) -> Result<(), (Code, String)> {
             keys.iter().try_for_each(check_key)
         }
         Query::At { revision, query } if matches!(**query, Query::Keys(_) | Query::Range(_)) => {
-            check_query(query).and_then(|()| check_counter("revision", *revision))
+            check_query(query)?;
+            check_counter("revision", *revision)
         }
         Query::RevisionAt(_) => Ok(()),
         Query::At { .. } => Err((Code::BadRequest, "only keys and ranges can be read at a revision".into())),
@@ -411,8 +427,14 @@ fn check_query(query: &Query) -> Result<(), (Code, String)> {
             Err((Code::BadRequest, "only a watch can ask for previous values".into()))
         }
         Query::Range(range) | Query::Leases(LeaseQuery::Range(range)) => check_range(range),
-        Query::Leases(LeaseQuery::Keys { lease, start }) => check_lease(lease).and_then(|()| check_bound(start)),
-        Query::Changes { range, after } => check_range(range).and_then(|()| check_counter("revision", *after)),
+        Query::Leases(LeaseQuery::Keys { lease, start }) => {
+            check_lease(lease)?;
+            check_bound(start)
+        }
+        Query::Changes { range, after } => {
+            check_range(range)?;
+            check_counter("revision", *after)
+        }
     }
 }
 
@@ -425,7 +447,8 @@ fn check_counter(what: &str, value: u64) -> Result<(), (Code, String)> {
 }
 
 fn check_range(range: &Range) -> Result<(), (Code, String)> {
-    check_bound(&range.start).and_then(|()| check_bound(&range.end))
+    check_bound(&range.start)?;
+    check_bound(&range.end)
 }
 
 fn check_bound(bound: &Bytes) -> Result<(), (Code, String)> {
@@ -450,21 +473,28 @@ fn check_txn(txn: &Txn) -> Result<(), (Code, String)> {
     check_count("conditions", txn.conditions.len(), ACTIONS_MAX)?;
     check_count("actions", txn.actions().count(), ACTIONS_MAX)?;
     txn.leases().try_for_each(check_lease)?;
+
     for condition in &txn.conditions {
         check_key(&condition.key)?;
         if let Test::Value(value) = &condition.test {
             check_value(value)?;
         }
     }
+
     for action in txn.actions() {
         let Description { target, operation, value, ttl, .. } = action.describe();
         check_key(target)?;
-        value.map_or(Ok(()), check_value)?;
+        if let Some(value) = value {
+            check_value(value)?;
+        }
         if operation == Operation::CreateLease && ttl == Some(Ttl::After(0)) {
             return Err((Code::BadRequest, "a lease needs a TTL of at least 1 ms".into()));
         }
-        ttl.map_or(Ok(()), check_ttl)?;
+        if let Some(ttl) = ttl {
+            check_ttl(ttl)?;
+        }
     }
+
     let bytes = txn_bytes(txn);
     if bytes > TXN_BYTES_MAX {
         let words = format!("a transaction of {bytes} bytes, at most {TXN_BYTES_MAX}");
@@ -492,15 +522,23 @@ fn check_op(op: &Op) -> Result<(), (Code, String)> {
             check_key(&load.key)?;
             check_ttl(load.ttl)?;
             check_count("elements", load.elements.len(), ELEMENTS_MAX)?;
-            match load.elements.len() {
-                2 if elements_bytes(&load.elements) > ELEMENTS_BYTES_MAX => (load.elements.chunks(1))
-                    .try_for_each(|one| check_count("bytes of an element", elements_bytes(one), ELEMENT_BYTES_MAX)),
-                _ => check_count("bytes of elements", elements_bytes(&load.elements), ELEMENTS_BYTES_MAX),
+
+            // Exactly two elements may exceed the limit together, so that any element can be sent with its index.
+            let bytes = elements_bytes(&load.elements);
+            if load.elements.len() == 2 && bytes > ELEMENTS_BYTES_MAX {
+                for element in load.elements.chunks(1) {
+                    check_count("bytes of an element", elements_bytes(element), ELEMENT_BYTES_MAX)?;
+                }
+                return Ok(());
             }
+            check_count("bytes of elements", bytes, ELEMENTS_BYTES_MAX)
         }
         Op::Program(program) => check_program(program),
         Op::Effects(_) => Err((Code::BadRequest, "only a leader creates effects".into())),
-        Op::Put { key, value, .. } => check_key(key).and_then(|()| check_value(value)),
+        Op::Put { key, value, .. } => {
+            check_key(key)?;
+            check_value(value)
+        }
         Op::Del { key, .. } => check_key(key),
         Op::Cas { key, expect, value, .. } => {
             check_key(key)?;

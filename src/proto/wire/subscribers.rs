@@ -69,15 +69,18 @@ pub(super) fn put_report(report: &SubscriberReport, out: &mut Writer<'_>) {
     for number in [run, stamp, heard_run, heard_stamp, held, base, version] {
         out.u64(number);
     }
+
     let flags = [(report.wants_answer, WANTS_ANSWER), (report.has_gap, HAS_GAP), (report.is_partial, IS_PARTIAL)];
     out.u8(flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, bit)| bit).sum());
     out.u32(report.lease_ms);
+
     out.length16(report.copies.len());
     for copy in &report.copies {
         copy.node.put(out);
         out.u64(copy.run);
         out.u64(copy.version);
     }
+
     out.length32(report.counts.len());
     for row in &report.counts {
         out.u8(row.kind);
@@ -95,11 +98,13 @@ pub(super) fn take_report(from: &mut Reader<'_>) -> Result<SubscriberReport, Dec
     let held = from.u64("held")?;
     let base = from.u64("base")?;
     let version = from.u64("version")?;
+
     let flags = from.u8("flags")?;
     if flags & !(WANTS_ANSWER | HAS_GAP | IS_PARTIAL) != 0 {
         return Err(DecodeError::Unknown { field: "flags", byte: flags });
     }
     let [wants_answer, has_gap, is_partial] = [WANTS_ANSWER, HAS_GAP, IS_PARTIAL].map(|bit| flags & bit != 0);
+
     Ok(SubscriberReport {
         run,
         stamp,

@@ -149,13 +149,16 @@ batch.push(command);
     ) {
         let bytes = frame::encode_to_bytes(&sent, 0);
         let mut body = bytes[frame::HEADER_BYTES..].to_vec();
-        for (at, byte) in changes.into_iter().filter(|_| !body.is_empty()).collect::<Vec<_>>() {
-            let at = at.index(body.len());
-            body[at] = byte;
+        if !body.is_empty() {
+            for (at, byte) in changes {
+                let at = at.index(body.len());
+                body[at] = byte;
+            }
+            if let Some(cut) = cut {
+                body.truncate(cut.index(body.len()));
+            }
         }
-        if let Some(cut) = cut.filter(|_| !body.is_empty()) {
-            body.truncate(cut.index(body.len()));
-        }
+
         let header = Header { frame_type: FrameType::of(&sent), more: false, request_id: 0 };
         if let Ok(decoded) = frame::decode(header, body.clone().into()) {
             prop_assert!(encodes_again(&decoded, header, &body), "{decoded:?}");

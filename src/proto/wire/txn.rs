@@ -56,6 +56,7 @@ pub(super) fn txn_bytes(txn: &Txn) -> usize {
         };
         ITEM_BYTES_MIN + condition.key.len() + test
     });
+
     let actions = txn.actions().map(|action| {
         let fields = match action {
             Action::Get { .. } | Action::Del { .. } | Action::KeepAlive { .. } | Action::Revoke { .. } => 0,
@@ -70,6 +71,7 @@ pub(super) fn txn_bytes(txn: &Txn) -> usize {
         };
         ITEM_BYTES_MIN + action.key().len() + fields
     });
+
     3 * 2 + conditions.sum::<usize>() + actions.sum::<usize>()
 }
 
@@ -118,6 +120,7 @@ fn put_condition(condition: &Condition, out: &mut Writer<'_>) {
         Test::Lease => TEST_LEASE,
     });
     put_key(&condition.key, out);
+
     match &condition.test {
         Test::Absent | Test::Exists | Test::Lease => {}
         Test::Value(value) => put_value(value, out),
@@ -171,6 +174,7 @@ fn put_action(action: &Action, out: &mut Writer<'_>) {
         Action::Attach { .. } => ACTION_ATTACH,
     });
     put_key(action.key(), out);
+
     match action {
         Action::Get { .. } | Action::Del { .. } | Action::KeepAlive { .. } | Action::Revoke { .. } => {}
         Action::Put { value, ttl, .. } => {
