@@ -40,7 +40,8 @@ pub fn print(bytes: &[u8]) -> io::Result<()> {
 /// Writing fails, also because the pipe is closed (`BrokenPipe`).
 pub fn print_all(bytes: &[u8]) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
-    stdout.write_all(bytes).and_then(|()| stdout.flush())
+    stdout.write_all(bytes)?;
+    stdout.flush()
 }
 
 /// Writes a long result to standard output, piece by piece. A closed pipe is not an error.

@@ -363,6 +363,7 @@ impl DataCommand {
             }
             Ok(())
         };
+
         match self {
             DataCommand::Put { key, value, ttl, lease, .. } => {
                 each(Part::Key, &mut [key].into_iter())?;
@@ -404,7 +405,10 @@ impl DataCommand {
                 each(Part::Number, &mut from.iter_mut())
             }
             DataCommand::Lease { command } => {
-                command.words_mut().into_iter().try_for_each(|(part, word)| visit(part, word))
+                for (part, word) in command.words_mut() {
+                    visit(part, word)?;
+                }
+                Ok(())
             }
             DataCommand::Txn { lines, .. } => lines.each_word(visit),
             DataCommand::Settle { .. } | DataCommand::FinishUpgrade => Ok(()),

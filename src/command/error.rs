@@ -70,21 +70,21 @@ impl From<clap::Error> for ParseError {
     /// Clap's error message as a single line, without usage and tips.
     fn from(error: clap::Error) -> ParseError {
         let text = error.to_string();
-        let said: Vec<&str> = text
+        let message_lines: Vec<&str> = text
             .lines()
             .map(str::trim)
             .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"))
             .filter(|line| !line.is_empty() && !line.starts_with("tip:"))
             .collect();
-        let message = said.join(" ");
+        let message = message_lines.join(" ");
         let message = message.strip_prefix("error: ").unwrap_or(&message);
-        ParseError::Usage {
-            message: match error.kind() {
-                ErrorKind::MissingRequiredArgument => {
-                    message.replace("the following required arguments were not provided", "missing")
-                }
-                _ => message.to_string(),
-            },
-        }
+
+        let message = match error.kind() {
+            ErrorKind::MissingRequiredArgument => {
+                message.replace("the following required arguments were not provided", "missing")
+            }
+            _ => message.to_string(),
+        };
+        ParseError::Usage { message }
     }
 }

@@ -108,6 +108,7 @@ impl FaultCommand {
             .iter()
             .map(|word| word.to_str().ok_or_else(|| wrong("the arguments of a fault must be text")))
             .collect::<Result<_, _>>()?;
+
         match words.as_slice() {
             ["acceptor", "down", rest @ ..] => Ok(FaultCommand::AcceptorDown { duration: duration_or_default(rest)? }),
             ["acceptor", "up"] => Ok(FaultCommand::AcceptorUp),
@@ -139,6 +140,7 @@ fn parse_drop(peer: &str, rest: &[&str]) -> Result<FaultCommand, ParseError> {
         Some((peer, "out")) => (peer, Direction::Out),
         Some(_) => return Err(wrong("the direction must be `:in` or `:out`")),
     };
+
     let (percent, rest) = match rest {
         [first, rest @ ..] if first.ends_with('%') => {
             let percent = first.trim_end_matches('%').parse().ok();
@@ -147,6 +149,7 @@ fn parse_drop(peer: &str, rest: &[&str]) -> Result<FaultCommand, ParseError> {
         }
         _ => (100, rest),
     };
+
     Ok(FaultCommand::Drop { peer: node(peer)?, direction, percent, duration: duration_or_default(rest)? })
 }
 
@@ -225,11 +228,12 @@ impl FromStr for AcceptorFailures {
         let mut mtbf = None;
         let mut mttr = None;
         let mut seed = None;
+
         for part in text.split(',') {
             let (name, value) = part
                 .split_once('=')
                 .ok_or_else(|| format!("`{part}` is not NAME=VALUE; write mtbf=10s,mttr=2s,seed=7"))?;
-            let twice = match name.trim() {
+            let is_repeated = match name.trim() {
                 "mtbf" => mtbf.replace(parse_positive_duration(value).map_err(|e| e.to_string())?).is_some(),
                 "mttr" => mttr.replace(parse_positive_duration(value).map_err(|e| e.to_string())?).is_some(),
                 "seed" => {
@@ -238,10 +242,11 @@ impl FromStr for AcceptorFailures {
                 }
                 other => return Err(format!("`{other}` is not one of mtbf, mttr, seed")),
             };
-            if twice {
+            if is_repeated {
                 return Err(format!("`{}` is given twice", name.trim()));
             }
         }
+
         Ok(AcceptorFailures {
             mtbf: mtbf.ok_or("mtbf is missing; write mtbf=10s,mttr=2s,seed=7")?,
             mttr: mttr.ok_or("mttr is missing; write mtbf=10s,mttr=2s,seed=7")?,

@@ -105,6 +105,7 @@ impl LeaseCommand {
             }
             Run { ttl, prefix, .. } => vec![(Part::Time, Some(ttl)), (Part::Bound, prefix.as_mut())],
         };
+
         let given = words.into_iter().filter_map(|(part, word)| Some((part, word?)));
         given.collect()
     }

@@ -166,19 +166,25 @@ impl Lexer {
 
     /// Like `feed`, where the line before ended with `line_end`. An open quote keeps that byte.
     pub fn feed_after(&mut self, line_end: u8, line: &[u8]) -> Result<Option<Vec<Token>>, WordError> {
+        // A word that is still open contains the line end, unless a backslash escaped it.
         if self.backslash.take().is_none()
             && let Some(word) = &mut self.word
         {
             word.bytes.push(line_end);
         }
+
         self.scan(line)?;
         let Some(error) = self.open_error() else {
             self.end_word();
             return Ok(Some(std::mem::take(&mut self.tokens)));
         };
+
         // A backslash at the end of a word, as in `C:\`, would join the word with the next command.
         let may_continue = |word: &Token| self.quote.is_some() && word.may_span_lines();
-        if self.word.as_ref().is_none_or(may_continue) { Ok(None) } else { Err(error) }
+        if self.word.as_ref().is_none_or(may_continue) {
+            return Ok(None);
+        }
+        Err(error)
     }
 
     /// Checks that the input may end here.
@@ -214,6 +220,7 @@ impl Lexer {
         self.line = self.line.saturating_add(1);
         self.column = 0;
         self.is_in_comment = false;
+
         while !rest.is_empty() && !self.is_in_comment {
             let character = self.take(&mut rest);
             match self.quote {
@@ -281,21 +288,27 @@ impl Lexer {
         let Some(character) = first_char(character) else {
             return Ok(false);
         };
+
+        if character.is_whitespace() {
+            let is_line_break = matches!(character, '\u{b}' | '\u{c}' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}');
+            let follows_a_word = self.word.is_some() || !self.tokens.is_empty();
+            if is_line_break && follows_a_word && !rest.trim_ascii().is_empty() {
+                return Err(self.error(WordFault::Invisible { character }));
+            }
+            return Ok(true);
+        }
+
+        if matches!(character, '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}') || character.is_control() {
+            return Err(self.error(WordFault::Invisible { character }));
+        }
+
+        // A typographic quote at the start of a word or a value was probably meant as a plain one.
+        let is_typographic_quote = matches!(character, '“' | '”' | '„' | '‟' | '‘' | '’' | '‚' | '‛' | '«' | '»');
         let is_at_start = |word: &Token| word.bytes.is_empty() || word.bytes.ends_with(b"=");
-        let is_between_words = || (self.word.is_some() || !self.tokens.is_empty()) && !rest.trim_ascii().is_empty();
-        let fault = match character {
-            '\u{b}' | '\u{c}' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}' if is_between_words() => {
-                WordFault::Invisible { character }
-            }
-            _ if character.is_whitespace() => return Ok(true),
-            '\u{ad}' | '\u{200b}' | '\u{2060}' | '\u{feff}' => WordFault::Invisible { character },
-            _ if character.is_control() => WordFault::Invisible { character },
-            '“' | '”' | '„' | '‟' | '‘' | '’' | '‚' | '‛' | '«' | '»' if self.word.as_ref().is_none_or(is_at_start) => {
-                WordFault::TypographicQuote { character }
-            }
-            _ => return Ok(false),
-        };
-        Err(self.error(fault))
+        if is_typographic_quote && self.word.as_ref().is_none_or(is_at_start) {
+            return Err(self.error(WordFault::TypographicQuote { character }));
+        }
+        Ok(false)
     }
 
     /// Reads what follows a backslash within double quotes. Before anything else than these, it stands for itself.
@@ -313,6 +326,7 @@ impl Lexer {
             },
             _ => (b'\\', 0),
         };
+
         *rest = &rest[usize::from(length)..];
         self.column = self.column.saturating_add(u32::from(length));
         let word = self.word()?;
@@ -326,6 +340,7 @@ impl Lexer {
         if self.tokens.len() == WORDS_MAX {
             return Err(self.error(WordFault::TooManyWords));
         }
+
         Ok(self.word.get_or_insert_with(|| Token {
             bytes: Vec::new(),
             line: self.line,

@@ -49,12 +49,14 @@ fn ttl_ms(word: &[u8], (if_zero, if_too_long): (&str, &str)) -> Result<u64, Pars
         UnitError::ZeroDuration => ParseError::usage(format!("a TTL must be above zero; {if_zero}")),
         error => ParseError::usage(error.to_string()),
     })?;
-    let most = Duration::from_millis(TTL_MS_MAX);
-    if time > most {
-        let days = most.as_secs() / DAY_SECONDS;
+
+    let ttl_max = Duration::from_millis(TTL_MS_MAX);
+    if time > ttl_max {
+        let days = ttl_max.as_secs() / DAY_SECONDS;
         let words = format!("{text} exceeds the maximum TTL of {days} days; {if_too_long}");
         return Err(ParseError::usage(words));
     }
+
     // A fraction of a millisecond counts as a whole one.
     let ms = time.as_nanos().div_ceil(1_000_000);
     Ok(u64::try_from(ms).unwrap_or(TTL_MS_MAX).min(TTL_MS_MAX))

@@ -68,6 +68,7 @@ impl Form {
         if let Some(shape) = self.lease_shape(&answer).or_else(|| self.failure(&answer)) {
             return (answer, shape);
         }
+
         let answer = match (self, answer) {
             (Form::Put { prev }, Answer::Txn(answer)) => put_answer(answer, *prev),
             (Form::Cas { prev }, Answer::Txn(answer)) => match put_answer(answer, *prev) {
@@ -124,12 +125,22 @@ impl Form {
         let Answer::Txn(TxnAnswer { held, answers }) = answer else {
             return None;
         };
+
+        if *self == Form::Plain {
+            return None;
+        }
+
         // A failed `get` of the current value does not mean that the key is absent.
-        let counts = *held || matches!(self, Form::Put { .. } | Form::Cas { .. });
-        let failed = answers.last().filter(|answer| counts && matches!(answer, ActionAnswer::Failed(_)));
-        failed.filter(|_| *self != Form::Plain).cloned().map(Shape::Action)
+        let last_action_counts = *held || matches!(self, Form::Put { .. } | Form::Cas { .. });
+        if !last_action_counts {
+            return None;
+        }
+
+        let failed = answers.last().filter(|answer| matches!(answer, ActionAnswer::Failed(_)))?;
+        Some(Shape::Action(failed.clone()))
     }
 
+    /// The kind of the answer if it is negative, such as a missing key or a condition that did not hold.
     fn no(&self, served: &Served, shape: &Shape) -> Option<AnswerKind> {
         if let Shape::Action(ActionAnswer::Failed(error)) = shape {
             return Some(AnswerKind::of_action_error(*error));
@@ -137,6 +148,7 @@ impl Form {
         let (Served::Done(done) | Served::StaleDone { done, .. }) = served else {
             return is_no(served).then(|| AnswerKind::of(served));
         };
+
         match (self, &done.answer) {
             (Form::Get(keys), Answer::Page(page)) => {
                 (page.next.is_none() && page.count < *keys).then_some(AnswerKind::NotFound)
@@ -175,6 +187,7 @@ impl Reply {
             Shape::Lease(LeaseReply::Found(lease)) => return Some(number(lease.remaining_ms)),
             Shape::Lease(LeaseReply::Page(..)) | Shape::Plain | Shape::Keys | Shape::Typed | Shape::Removed => {}
         }
+
         if let Served::Changes(changes) = &self.served {
             return changes.changes.last()?.value.clone();
         }
@@ -219,7 +232,7 @@ fn written(previous: Previous) -> Answer {
     Answer::Written { previous }
 }
 
-/// The answer of version 1 to the same `put`.
+/// Converts the answer of a `put` that was sent as a transaction to the answer that protocol version 1 gives.
 fn put_answer(answer: TxnAnswer, wants_previous: bool) -> Answer {
     // A previous value that is too large is omitted.
     let wants_previous = wants_previous && !matches!(answer.answers.first(), Some(ActionAnswer::Failed(_)));
@@ -227,6 +240,7 @@ fn put_answer(answer: TxnAnswer, wants_previous: bool) -> Answer {
         ActionAnswer::Found { value, .. } => Some(value),
         _ => None,
     });
+
     match (answer.held, found) {
         (false, Some(current)) => Answer::Exists { current },
         (false, None) => Answer::CasFailed { current: None },

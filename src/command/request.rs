@@ -93,6 +93,7 @@ impl DataCommand {
     /// [`ParseError`] if an argument is not valid, or if the command is more than one request.
     pub fn into_request(mut self) -> Result<(RequestOp, Form), ParseError> {
         self.each_word(&mut |part, word| part.check(word))?;
+
         let (op, form) = match self {
             DataCommand::Put { key, value, if_absent, prev, ttl: None, lease: None } => {
                 plain(Op::Put { key, value, if_absent, want_previous: prev })
@@ -155,6 +156,7 @@ impl DataCommand {
                 return Err(ParseError::usage(words));
             }
         };
+
         op.check().map_err(|(code, message)| match code {
             Code::TooLarge => ParseError::TooLarge { message },
             _ => ParseError::Usage { message },
@@ -217,6 +219,7 @@ fn put_for_a_time(put: Action, test: Option<Test>, prev: bool) -> RequestOp {
 
 fn lease_request(command: LeaseCommand) -> Result<(RequestOp, Form), ParseError> {
     let read = |query: LeaseQuery, form| Ok((RequestOp::Query(query.into()), form));
+
     let form = match command.clone() {
         LeaseCommand::Grant { id, .. } => Form::Grant { id: id.unwrap_or_default() },
         LeaseCommand::KeepAlive { .. } => Form::KeepAlive,
@@ -239,7 +242,11 @@ fn lease_request(command: LeaseCommand) -> Result<(RequestOp, Form), ParseError>
 }
 
 fn get(key: Bytes, more: Vec<Bytes>, stale: bool, at_least: Option<Bytes>) -> Result<(RequestOp, Form), ParseError> {
-    let at_least = at_least.map_or(Ok(0), |slot| whole_number(&slot)).map(Slot)?;
+    let at_least = match at_least {
+        Some(slot) => Slot(whole_number(&slot)?),
+        None => Slot(0),
+    };
+
     if more.is_empty() {
         let op = if stale {
             RequestOp::GetStale { key, at_least }
@@ -248,6 +255,7 @@ fn get(key: Bytes, more: Vec<Bytes>, stale: bool, at_least: Option<Bytes>) -> Re
         };
         return Ok((op, Form::Plain));
     }
+
     let keys: Vec<Bytes> = [key].into_iter().chain(more).collect();
     let form = Form::Get(keys.len() as u64);
     let query = Query::Keys(keys);
@@ -267,17 +275,16 @@ pub fn range_of(list: DataCommand) -> Result<Range, ParseError> {
     let DataCommand::List { prefix, from, to, values, limit, reverse, count } = list else {
         return Err(ParseError::usage("only list has a range"));
     };
-    Ok(Range {
-        content: match (count, values) {
-            (true, _) => RangeContent::Count,
-            (false, true) => RangeContent::Values,
-            (false, false) => RangeContent::Keys,
-        },
-        reverse,
-        ..bounded_range(prefix, from, to, limit)?
-    })
+
+    let content = match (count, values) {
+        (true, _) => RangeContent::Count,
+        (false, true) => RangeContent::Values,
+        (false, false) => RangeContent::Keys,
+    };
+    Ok(Range { content, reverse, ..bounded_range(prefix, from, to, limit)? })
 }
 
+/// The range of the keys that begin with `prefix` and lie between `from` and `to`.
 fn bounded_range(
     prefix: Option<Bytes>,
     from: Option<Bytes>,
@@ -291,12 +298,14 @@ fn bounded_range(
         let words = "--from is above --to, so no key is between them; --from is the lower bound, even with --reverse";
         return Err(ParseError::usage(words));
     }
+
     let limit = limit.map(|limit| whole_number(&limit)).transpose()?;
     if limit == Some(0) {
         return Err(ParseError::usage("a limit must be above zero; without it, all keys are shown"));
     }
+
     let prefix = prefix.unwrap_or_default();
-    // An empty end is no bound, so the least of the others counts.
+    // An empty end means no upper bound, so the range ends at the lowest end that is not empty.
     let ends = [end_of_prefix(&prefix), to.unwrap_or_default()];
     Ok(Range {
         start: from.unwrap_or_default().max(prefix),
@@ -306,7 +315,7 @@ fn bounded_range(
     })
 }
 
-/// The range of a `watch`, and the revision after which it begins. `None`: the present one.
+/// The range of a `watch`, and the revision after which it begins. `None` means the current revision.
 ///
 /// # Errors
 /// [`ParseError`] if the key, the prefix or the revision is not valid.
@@ -315,6 +324,7 @@ pub fn watched(mut watch: DataCommand) -> Result<(Range, Option<u64>), ParseErro
     let DataCommand::Watch { key, prefix, from, .. } = watch else {
         return Err(ParseError::usage("only watch has a range to watch"));
     };
+
     let range = match (key, prefix) {
         (Some(key), None) => Range::of_key(key),
         (None, Some(prefix)) => Range::of_prefix(prefix),
@@ -322,7 +332,9 @@ pub fn watched(mut watch: DataCommand) -> Result<(Range, Option<u64>), ParseErro
             return Err(ParseError::usage("watch needs one of KEY and --prefix PREFIX"));
         }
     };
-    Ok((range, from.map(|from| whole_number(&from)).transpose()?))
+
+    let after = from.map(|from| whole_number(&from)).transpose()?;
+    Ok((range, after))
 }
 
 /// The condition of a cas. Clap guarantees that exactly one is given, but a command can also be built by other code.

@@ -91,6 +91,7 @@ impl TxnLines {
                 (Some(_), _) => Err(ParseError::usage("a transaction can have only one `else`")),
             };
         }
+
         let command = DataCommand::parse(words).map_err(|error| match error {
             ParseError::UnknownCommand { .. } => {
                 let actions: Vec<_> = Verb::all().filter(|verb| verb.is_action()).map(Verb::name).collect();
@@ -100,6 +101,7 @@ impl TxnLines {
             error => error,
         })?;
         check_form(&command)?;
+
         self.actions += 1 + command.keys().1.len();
         check_count("actions", self.actions)?;
         self.otherwise.as_mut().unwrap_or(&mut self.then).push(command);
@@ -110,11 +112,13 @@ impl TxnLines {
         if !self.then.is_empty() || self.otherwise.is_some() {
             return Err(ParseError::usage("conditions come before all commands"));
         }
+
         let bytes = |word: &OsStr| Bytes::copy_from_slice(word.as_bytes());
         let unknown = || ParseError::usage(format!("unknown condition: write {IF_FORMS}"));
         let [key, test, rest @ ..] = words else {
             return Err(unknown());
         };
+
         let test = match (test.to_str(), rest) {
             (Some("absent"), []) => IfTest::Absent,
             (Some("exists"), []) => IfTest::Exists,
@@ -126,6 +130,7 @@ impl TxnLines {
             }
             _ => return Err(unknown()),
         };
+
         self.conditions.push(If { key: bytes(key), test });
         check_count("conditions", self.conditions.len())
     }
@@ -147,6 +152,7 @@ impl TxnLines {
         if self.conditions.is_empty() && self.otherwise.is_some() {
             return Err(ParseError::usage("`else` needs a condition: add an `if` line"));
         }
+
         let conditions: Result<_, _> = self.conditions.into_iter().map(If::into_condition).collect();
         let actions = |commands: Vec<DataCommand>| -> Result<Vec<Action>, ParseError> {
             let actions: Result<Vec<_>, _> = commands.into_iter().map(actions_of).collect();
@@ -157,6 +163,7 @@ impl TxnLines {
             then: actions(self.then)?,
             otherwise: actions(self.otherwise.unwrap_or_default())?,
         };
+
         if txn.conditions.is_empty() && txn.then.is_empty() {
             return Err(ParseError::usage("the transaction is empty"));
         }
@@ -255,7 +262,10 @@ pub(super) fn actions_of(mut command: DataCommand) -> Result<Vec<Action>, ParseE
         | DataCommand::Watch { .. }
         | DataCommand::Txn { .. }
         | DataCommand::Settle { .. }
-        | DataCommand::FinishUpgrade => return check_form(&command).map(|()| Vec::new()),
+        | DataCommand::FinishUpgrade => {
+            check_form(&command)?;
+            Vec::new()
+        }
     })
 }
 

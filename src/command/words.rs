@@ -89,13 +89,20 @@ impl DataCommand {
     /// a flag can stand, that is, those before `--`.
     pub fn check_flags(&self, words: &[OsString]) -> Result<(), ParseError> {
         let (key, more) = self.keys();
-        let words = || words.iter().take_while(|word| *word != "--");
-        let mut flags = key.into_iter().chain(more).filter(|key| looks_like_flag(key));
-        // Keys keep the order of the words: if the first such key follows `--`, all of them do.
-        let flag = flags.next().filter(|flag| words().any(|word| word.as_bytes() == *flag));
-        let Some(flag) = flag.filter(|_| !more.is_empty()) else {
+        if more.is_empty() {
+            return Ok(());
+        }
+
+        let Some(flag) = key.into_iter().chain(more).find(|key| looks_like_flag(key)) else {
             return Ok(());
         };
+
+        // Keys keep the order of the words: if the first such key follows `--`, all of them do.
+        let mut words_before_dashes = words.iter().take_while(|word| *word != "--");
+        if !words_before_dashes.any(|word| word.as_bytes() == flag) {
+            return Ok(());
+        }
+
         let verb = self.verb();
         Err(ParseError::usage(format!("{verb} has no flag {}; if it is a key, write `{verb} -- KEY…`", quote(flag))))
     }

@@ -53,6 +53,7 @@ pub fn clean_up_with(clean_up: impl FnOnce() + Send + 'static) -> io::Result<()>
         remember(signal)?;
         low_level::pipe::register(signal, writer.try_clone()?)?;
     }
+
     let wait = move || {
         if reader.read_exact(&mut [0]).is_ok() {
             clean_up();
@@ -65,9 +66,13 @@ pub fn clean_up_with(clean_up: impl FnOnce() + Send + 'static) -> io::Result<()>
 
 /// Calls `on_signal` for each of these signals, on a thread of its own. They no longer end the process. Signals that the
 /// process ignores since its start stay ignored.
-pub fn on_each(signals: &[i32], on_signal: impl FnMut(i32) + Send + 'static) -> io::Result<()> {
+pub fn on_each(signals: &[i32], mut on_signal: impl FnMut(i32) + Send + 'static) -> io::Result<()> {
     let mut received = Signals::new(signals.iter().filter(|signal| !is_signal_ignored(**signal)))?;
-    let wait = move || received.forever().for_each(on_signal);
+    let wait = move || {
+        for signal in received.forever() {
+            on_signal(signal);
+        }
+    };
     thread::Builder::new().name("signals".into()).spawn(wait)?;
     Ok(())
 }
@@ -94,15 +99,17 @@ impl Catcher {
     /// Installs the handlers; nothing is caught before [`Catcher::catch`]. Signals that the process ignores since its
     /// start stay ignored, also in its children. SIGCHLD does not: the system would discard their exit statuses.
     pub fn new(signals: &[i32]) -> io::Result<Catcher> {
-        let signals: Vec<i32> = signals.iter().copied().filter(|it| !is_signal_ignored(*it)).collect();
+        let signals: Vec<i32> = signals.iter().copied().filter(|signal| !is_signal_ignored(*signal)).collect();
         let is_fatal = Arc::new(AtomicBool::new(true));
         let has_caught = Arc::<AtomicBool>::default();
         let (reader, writer) = UnixStream::pair()?;
+
         for signal in &signals {
             flag::register_conditional_default(*signal, is_fatal.clone())?;
             flag::register(*signal, has_caught.clone())?;
         }
         flag::register(SIGCHLD, Arc::default())?;
+
         Ok(Catcher {
             delivery: SignalDelivery::with_pipe(reader, writer, WithRawSiginfo, signals)?,
             is_fatal,

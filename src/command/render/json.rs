@@ -26,9 +26,11 @@ pub fn reply_json(reply: &Reply) -> Value {
     let Served::Done(Done { slot, revision, answer }) = &reply.served else {
         return json(&reply.served);
     };
+
     let mut object = Map::new();
     object.insert("outcome".into(), "done".into());
     object.insert("answer".into(), reply.kind().name().into());
+
     match (&reply.shape, answer) {
         (Shape::Action(answer), _) => put_action(&mut object, answer),
         (Shape::Ttl(ttl_ms), _) => {
@@ -39,6 +41,7 @@ pub fn reply_json(reply: &Reply) -> Value {
         (Shape::Typed, Answer::Page(page)) => put_page(&mut object, page, typed_entry_json),
         (Shape::Plain | Shape::Keys | Shape::Typed | Shape::Removed, answer) => put_answer(&mut object, answer),
     }
+
     object.insert("slot".into(), slot.0.into());
     object.insert("revision".into(), (*revision).into());
     Value::Object(object)
@@ -49,6 +52,7 @@ pub fn json(served: &Served) -> Value {
     let mut object = Map::new();
     object.insert("outcome".into(), "done".into());
     object.insert("answer".into(), AnswerKind::of(served).name().into());
+
     match served {
         Served::Done(done) => {
             put_answer(&mut object, &done.answer);
@@ -91,6 +95,7 @@ pub fn json(served: &Served) -> Value {
         Served::Unwatched | Served::ReplyPart { .. } | Served::NextPart { .. } => {}
         Served::Status(text) => return serde_json::from_str(text).unwrap_or_else(|_| json!({ "text": text })),
     }
+
     Value::Object(object)
 }
 
@@ -218,6 +223,7 @@ fn entry_with(entry: &Entry, value: Option<TypedValue>) -> Value {
 fn put_page(object: &mut Map<String, Value>, page: &Page, row: fn(&Entry) -> Value) {
     object.insert("entries".into(), page.entries.iter().map(row).collect());
     object.insert("count".into(), page.count.into());
+
     if !page.removed.is_empty() {
         let removed = page.removed.iter().map(|key| {
             let mut object = Map::new();

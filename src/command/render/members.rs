@@ -19,7 +19,7 @@ pub fn role_name(role: MemberRole) -> &'static str {
 
 /// The members as a JSON object.
 pub fn members_json(view: &MembersView) -> Value {
-    let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+    let non_empty = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
     let members = view.members.iter().map(|member| {
         json!({
             "id": member.node.0,
@@ -28,16 +28,17 @@ pub fn members_json(view: &MembersView) -> Value {
             "target": member.target.map_or("removed", role_name),
             "preferred": member.is_preferred,
             "lag": member.lag,
-            "problem": text(&member.problem),
+            "problem": non_empty(&member.problem),
             "outdated_list": member.has_outdated_list,
         })
     });
+
     json!({
         "config": view.config,
         "complete": view.is_complete,
         "leader": view.leader.map(|node| node.0),
         "may_fail": may_fail(view),
-        "waits_for": text(&view.waits_for),
+        "waits_for": non_empty(&view.waits_for),
         "members": members.collect::<Vec<Value>>(),
     })
 }

@@ -32,6 +32,7 @@ pub fn reply_lines(reply: &Reply) -> Vec<String> {
     let Served::Done(Done { slot, revision, answer }) = &reply.served else {
         return lines(&reply.served);
     };
+
     let mut lines = match (&reply.shape, answer) {
         (Shape::Action(answer), _) => vec![action_line(answer)],
         (Shape::Ttl(None), _) => vec!["ttl_ms none".into()],
@@ -44,6 +45,7 @@ pub fn reply_lines(reply: &Reply) -> Vec<String> {
         }),
         (Shape::Plain | Shape::Keys | Shape::Typed | Shape::Removed, answer) => answer_lines(answer),
     };
+
     lines.push(format!("slot {slot}"));
     lines.push(format!("revision {revision}"));
     lines
@@ -132,6 +134,7 @@ fn node_lines(list: &NodeList) -> Vec<String> {
         };
         format!("node {} {role} {advertise} debug {debug}{redis}", node.node.0)
     });
+
     let head = [
         format!("protocol {}", list.version),
         format!("log_time_ms {}", list.log_time.0),
@@ -212,7 +215,7 @@ pub fn action_line(answer: &ActionAnswer) -> String {
     }
 }
 
-/// A row for each key. `value`: what follows the key.
+/// The lines of a page, with a row for each key. `value` formats the text that follows the key in its row.
 fn page_lines(page: &Page, value: fn(&Entry) -> String) -> Vec<String> {
     let row = |entry: &Entry| {
         let ttl = entry.ttl_ms.map(|ttl_ms| format!(" ttl_ms={ttl_ms}"));
@@ -225,6 +228,7 @@ fn page_lines(page: &Page, value: fn(&Entry) -> String) -> Vec<String> {
             ttl.unwrap_or_default()
         )
     };
+
     let count = [format!("count {}", page.count)];
     let next = page.next.iter().map(|next| format!("next {}", quote(next)));
     page.entries.iter().map(row).chain(count).chain(next).collect()

@@ -6,10 +6,11 @@ use std::fmt::{Display, Write};
 /// U+009B begins an escape sequence. They cannot occur outside of strings, so the value stays the same.
 pub fn json(json: impl Display) -> String {
     let json = json.to_string();
-    // In UTF-8, each of them begins with one of these bytes.
+    // In UTF-8, each of these characters begins with the byte 0x7f or 0xc2.
     if !json.as_bytes().contains(&0x7f) && !json.as_bytes().contains(&0xc2) {
         return json;
     }
+
     let mut escaped = String::with_capacity(json.len());
     for character in json.chars() {
         match character {

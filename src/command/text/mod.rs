@@ -55,6 +55,7 @@ pub fn read(file: &Path, bytes_max: u64) -> Result<String, TextError> {
     } else {
         File::open(file).and_then(|file| file.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes))
     };
+
     let text = match read {
         Err(error) => Err(TextFault::Io(error)),
         Ok(length) if length as u64 > bytes_max => Err(TextFault::TooLong { bytes_max }),
@@ -85,9 +86,11 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, TextFault> {
         [0, 1..=255, ..] => utf16(&bytes, u16::from_be_bytes)?,
         _ => utf8(bytes)?,
     };
+
     if text.contains('\r') {
         text = text.replace("\r\n", "\n").replace('\r', "\n");
     }
+
     match text.find('\0') {
         Some(at) => Err(TextFault::Nul { line: line_of(&text.as_bytes()[..at]) }),
         None => Ok(text),

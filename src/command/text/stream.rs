@@ -14,12 +14,14 @@ const BUFFER_BYTES: usize = 256 << 10;
 pub fn utf8<'a>(mut input: impl Read + 'a) -> io::Result<BufReader<Box<dyn Read + 'a>>> {
     let mut head = Vec::new();
     input.by_ref().take(2).read_to_end(&mut head)?;
-    let more = match *head {
+    // The byte-order marks of UTF-8 and UTF-32 are longer than two bytes. Read on only if one may have begun.
+    let extra_bytes = match *head {
         [0xef, 0xbb] => 1,
         [0xff, 0xfe] | [0, 0] => 2,
         _ => 0,
     };
-    input.by_ref().take(more).read_to_end(&mut head)?;
+    input.by_ref().take(extra_bytes).read_to_end(&mut head)?;
+
     let (mark, unit): (usize, Option<Unit>) = match *head {
         [0xff, 0xfe, 0, 0] | [0, 0, 0xfe, 0xff] => return Err(invalid(TextFault::Utf32)),
         [0xef, 0xbb, 0xbf] => (3, None),
@@ -29,6 +31,7 @@ pub fn utf8<'a>(mut input: impl Read + 'a) -> io::Result<BufReader<Box<dyn Read 
         [0, 1..=255] => (0, Some(u16::from_be_bytes)),
         _ => (0, None),
     };
+
     let input = Cursor::new(head.split_off(mark)).chain(input);
     let input: Box<dyn Read> = match unit {
         None => Box::new(input),
@@ -64,12 +67,16 @@ impl<R: Read> Read for Utf16<R> {
                 break;
             }
             self.rest.extend_from_slice(&bytes[..count]);
+
+            // A character may be split between two reads, so an odd byte or a high surrogate waits for the next read.
             let pairs = self.rest.as_chunks::<2>().0;
             let is_high_surrogate = |pair: &[u8; 2]| (0xd800..0xdc00).contains(&(self.unit)(*pair));
-            let complete = match count {
-                0 => self.rest.len(),
-                _ => 2 * (pairs.len() - usize::from(pairs.last().is_some_and(is_high_surrogate))),
+            let complete = if count == 0 {
+                self.rest.len()
+            } else {
+                2 * (pairs.len() - usize::from(pairs.last().is_some_and(is_high_surrogate)))
             };
+
             let text = utf16(&self.rest[..complete], self.unit).map_err(|fault| match fault {
                 TextFault::NotUtf16 { line } => invalid(TextFault::NotUtf16 { line: self.lines + line }),
                 fault => invalid(fault),
@@ -127,20 +134,26 @@ impl<R: BufRead> Lines<R> {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 buffer => buffer?,
             };
+
+            // The previous line ended at a CR without waiting for more input. An LF that follows is part of that line
+            // end.
             if std::mem::take(&mut self.is_after_cr) && buffer.first() == Some(&b'\n') {
                 self.input.consume(1);
                 follows = b'\n';
                 continue;
             }
+
             if buffer.is_empty() && self.line.is_empty() {
                 return Ok(None);
             }
+
             let end = buffer.iter().position(|byte| matches!(byte, b'\n' | b'\r'));
             self.line.extend_from_slice(&buffer[..end.unwrap_or(buffer.len())]);
             self.is_after_cr = end.is_some_and(|end| buffer[end] == b'\r');
             let is_complete = end.is_some() || buffer.is_empty();
             let taken = end.map_or(buffer.len(), |end| end + 1);
             self.input.consume(taken);
+
             if self.line.len() > LINE_BYTES_MAX {
                 let line = self.number + 1;
                 let words =
