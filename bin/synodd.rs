@@ -30,16 +30,20 @@ fn main() -> ExitCode {
         Ok(config) => config,
         Err(error) => return fail_usage(&error),
     };
-    let signals =
-        match Signals::install(config.survives_sighup()).and_then(|signals| logging::start().map(|()| signals)) {
-            Ok(signals) => signals,
-            Err(error) => {
-                return fail(EXIT_SYSTEM, &format!("cannot create a thread or file descriptor: {error}"));
-            }
-        };
+
+    let set_up = || -> std::io::Result<Signals> {
+        let signals = Signals::install(config.survives_sighup())?;
+        logging::start()?;
+        Ok(signals)
+    };
+    let signals = match set_up() {
+        Ok(signals) => signals,
+        Err(error) => return fail(EXIT_SYSTEM, &format!("cannot create a thread or file descriptor: {error}")),
+    };
     for warning in &flags::unknown_variables(std::env::vars_os()) {
         log::warn!("{warning}");
     }
+
     let mut node = match Node::open_when_there_is_space(&config) {
         Ok(Some(node)) => node,
         Ok(None) => {
@@ -51,6 +55,7 @@ fn main() -> ExitCode {
     if let Err(error) = node.take_signals(signals) {
         return fail(error.exit_code(), &error);
     }
+
     service_manager::announce_start(config.started_file.as_deref());
     let ended = node.run();
     match ended {

@@ -100,13 +100,16 @@ fn cgroup_memory(groups: &str, root: &Path) -> Option<u64> {
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else {
             continue;
         };
-        let (mount, names): (_, &[&str]) = match controllers {
-            "" => (root.to_owned(), &["memory.max", "memory.high"]),
-            _ if controllers.split(',').any(|name| name == "memory") => {
-                (root.join(controllers), &["memory.limit_in_bytes"])
-            }
-            _ => continue,
+
+        // Version 2 of cgroups names no controllers. Version 1 has a separate mount for the memory controller.
+        let (mount, names): (_, &[&str]) = if controllers.is_empty() {
+            (root.to_owned(), &["memory.max", "memory.high"])
+        } else if controllers.split(',').any(|name| name == "memory") {
+            (root.join(controllers), &["memory.limit_in_bytes"])
+        } else {
+            continue;
         };
+
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
             let directory = mount.join(group);
             // A group without a limit has the text "max".
@@ -117,6 +120,7 @@ fn cgroup_memory(groups: &str, root: &Path) -> Option<u64> {
             }
         }
     }
+
     limits.into_iter().flatten().min()
 }
 
@@ -249,6 +253,7 @@ fn parse_stat(stat: &[u8]) -> Option<Process> {
     let pid = stat.split_once(' ')?.0;
     let rest = stat.rsplit_once(") ")?.1;
     let fields: Vec<&str> = rest.split(' ').collect();
+
     // The numbers are those of `proc(5)`.
     let field = |number: usize| fields.get(number - 3).copied();
     let id = |text: &str| Pid::from_raw(text.parse::<i32>().ok()?.max(0));
