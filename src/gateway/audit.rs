@@ -51,6 +51,7 @@ fn deleted_range(op: &RequestOp) -> Option<String> {
     if !txn.conditions.is_empty() || !txn.then.windows(2).all(ascends) {
         return None;
     }
+
     let shown = |key: &[u8]| {
         if key.len() > KEY_BYTES_SHOWN {
             quote(&key[..KEY_BYTES_SHOWN]) + "…"

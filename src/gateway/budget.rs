@@ -207,17 +207,29 @@ impl Budget {
 
     /// How many bytes may be read from a client now. `None`: it waits for memory.
     pub(crate) fn read_allowance(&mut self, id: u64, begun: Begun) -> Option<usize> {
-        match begun {
-            _ if !self.is_nearly_full() => return Some(READ_BUDGET_BYTES),
-            Begun::Long { missing } if self.waits_for(id) => return Some(missing.max(SMALL_READ_BYTES)),
-            Begun::Long { .. } => drop(self.unfinished.insert(id)),
-            _ if !self.is_full() || self.waits_for(id) => return Some(SMALL_READ_BYTES),
-            Begun::Short => {
-                self.unfinished.insert(id);
-                self.stall(id);
-            }
-            Begun::Nothing => self.stall(id),
+        if !self.is_nearly_full() {
+            return Some(READ_BUDGET_BYTES);
         }
+
+        // One client at a time may complete a long request. Otherwise such requests could fill the memory, and none
+        // of them could be completed.
+        if let Begun::Long { missing } = begun {
+            if self.waits_for(id) {
+                return Some(missing.max(SMALL_READ_BYTES));
+            }
+            self.unfinished.insert(id);
+            return None;
+        }
+
+        if !self.is_full() || self.waits_for(id) {
+            return Some(SMALL_READ_BYTES);
+        }
+
+        // At the limit, the client waits. If it has begun a request, it also queues for a turn to complete it.
+        if matches!(begun, Begun::Short) {
+            self.unfinished.insert(id);
+        }
+        self.stall(id);
         None
     }
 
@@ -269,9 +281,11 @@ impl Budget {
             resumed.append(&mut self.stalled);
             self.unfinished.retain(|id| !resumed.contains(id));
         }
+
         if !self.is_nearly_full() {
             resumed.append(&mut self.unfinished);
         } else if self.may_favour_next() {
+            // The clients take turns in the order of their ids, so that none is starved.
             let mut later = self.unfinished.range((Bound::Excluded(self.favoured), Bound::Unbounded));
             if let Some(next) = later.next().or_else(|| self.unfinished.first()).copied() {
                 self.favoured = next;

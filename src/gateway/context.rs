@@ -108,8 +108,10 @@ impl Context<'_> {
     #[inline]
     fn pass_on(&mut self, request_id: u64, request: Request) {
         let id = self.request_id(request_id);
-        let users = self.shared.users.as_ref().filter(|_| request.op.write().is_some());
-        if let Some(user) = users.and_then(|users| users.user(&self.client.identity)) {
+        if let Some(users) = &self.shared.users
+            && request.op.write().is_some()
+            && let Some(user) = users.user(&self.client.identity)
+        {
             let author = Author::Name(user.name.as_str().into());
             self.shared.inputs.push(Input::AuthorOfWrite { id, author }.into());
         }
@@ -164,6 +166,7 @@ impl Context<'_> {
     fn accept(&mut self, request_id: u64, op: &RequestOp, cost: Cost) -> bool {
         let id = self.request_id(request_id);
         let at = self.now - cost.waited;
+
         if let Err(denied) = self.authorize_request(op) {
             self.shared.monitor.event_log.recorder.request(at, id, op);
             self.log_denial(&format!("{}: {denied}", op.name()));
@@ -172,23 +175,28 @@ impl Context<'_> {
             return false;
         }
         self.shared.monitor.request(at, id, op);
+
         // A watch reserves no memory. It can have any number of replies, which wait in the machine until there is space
         // for them.
         if let RequestOp::Watch { .. } | RequestOp::Unwatch { .. } = op {
             self.client.has_watched = true;
             return true;
         }
+
         let has_memory = cost.has_memory || self.shared.budget.has_room_for_answer(cost.reply_bytes);
         if !has_memory {
             self.shared.budget.refused_at = Some(self.now);
         }
+
         // After a long wait the deadline is near, and the requests of other clients are more likely to be in time.
         let is_accepted = cost.waited <= QUEUE_WAIT_MAX && has_memory;
         let reserved_bytes = if is_accepted { cost.reply_bytes } else { 0 };
         self.client.note_reply(reserved_bytes, &self.shared.budget);
+
         let kind = RequestKind::of(op);
         let is_read = !op.has_effect() || op.read_only_txn().is_some();
         self.client.in_flight.insert(request_id, reserved_bytes, is_read, Arrival { kind, at });
+
         if !is_accepted {
             self.answer(request_id, op, busy_for(cost.waited));
         }
@@ -213,6 +221,7 @@ impl Context<'_> {
     #[cold]
     fn advise(&self, op: &RequestOp, denied: Denied) -> Denied {
         let Some((user, id)) = self.user().zip(rights::granted_lease(op)) else { return denied };
+
         // The lease of a lock is `lock/NAME/…`, and the libraries offer no other prefix for it.
         if let Some(rest) = id.strip_prefix(lock::PREFIX.as_bytes())
             && let Some(end) = rest.iter().rposition(|byte| *byte == b'/')
@@ -221,6 +230,7 @@ impl Context<'_> {
             let [own, queue] = [lock::PREFIX, lock::QUEUE_PREFIX].map(right);
             return Denied(format!("{denied}, the lease of a lock: this lock needs the rights {own} and {queue}"));
         }
+
         match user.writable_prefix() {
             Some(prefix) => Denied(format!(
                 "{denied}, the id of the new lease: begin the id with a prefix that this user may write, such as {} \
@@ -334,6 +344,7 @@ impl Context<'_> {
     pub(crate) fn status(&self, node: &Node<'_>) -> serde_json::Value {
         let Shared { monitor, faults, .. } = &*self.shared;
         let usage = node.host.usage();
+
         let mut view = status::view(node.machine, &monitor.storage, &node.host.security(), self.now, faults);
         view.recent_elections = Some(monitor.metrics.elections.recent(self.now));
         view.cpu_us = Some(micros(usage.cpu_time));
@@ -342,6 +353,7 @@ impl Context<'_> {
         view.redis_redeliver = self.shared.config.redis_redeliver.iter().map(ToString::to_string).collect();
         view.plain_ports = Port::plaintext(&self.shared.config);
         view.redis_password_problem = self.shared.password_problem();
+
         let mut status = view.to_json();
         if let Some(redactor) = self.redactor() {
             redactor.status(&mut status);
@@ -375,10 +387,14 @@ impl Context<'_> {
         else {
             return false;
         };
+
         let line = Bytes::copy_from_slice(line);
         for id in nodes.iter().copied() {
+            if id == config.node {
+                queries.own_commands.push((question, line.clone()));
+                continue;
+            }
             match node.host.peers().get(&id).map_or(Err("no such node"), |peer| peer.debug_link()) {
-                _ if id == config.node => queries.own_commands.push((question, line.clone())),
                 Ok(link) => {
                     let frame = synod_proto::wire::Frame::Debug { line: line.clone() };
                     actions.push(Action::Send(link, question, Box::new(frame)));

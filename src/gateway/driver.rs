@@ -41,6 +41,7 @@ impl Driver<'_> {
             if taken > 0 && !self.session.must_pause(self.context.client, Pressure::Low) {
                 self.count_memory();
             }
+
             let Context { client, shared, now, .. } = &mut self.context;
             let pressure = shared.budget.pressure();
             client.is_paused = self.session.must_pause(client, pressure);
@@ -51,11 +52,14 @@ impl Driver<'_> {
                 }
                 return false;
             }
+
+            // A client that has used up its share of this turn is read again later, so that others are served too.
             if taken >= client.limits.requests_per_turn {
                 client.is_paused = true;
                 shared.actions.push(Action::Read(client.id));
                 return false;
             }
+
             taken += 1;
             let step = self.session.on_input(&mut self.context, node);
             self.deliver_local_answers(Some(node.machine));
@@ -70,6 +74,7 @@ impl Driver<'_> {
                 }
             }
         }
+
         self.context.client.is_paused = false;
         self.context.client.buffers.discard_input();
         true
@@ -92,6 +97,7 @@ impl Driver<'_> {
         let id = self.context.request_id(request);
         let now = self.context.now;
         let Context { client, shared, .. } = &mut self.context;
+
         let mut is_counted = matches!(reply.outcome, Outcome::NotDone { code: Code::Forbidden, .. });
         if let Some(open) = client.in_flight.remove(request) {
             is_counted |= open.arrival.kind.is_some();
@@ -106,11 +112,13 @@ impl Driver<'_> {
             } else {
                 client.note_reply(bytes, budget);
             }
+
             shared.monitor.metrics.answered(open.arrival, now);
             if matches!(reply.outcome, Outcome::NotDone { code: Code::Busy, .. }) && open.arrival.kind.is_some() {
                 shared.monitor.metrics.reads_writes_busy += 1;
             }
         }
+
         client.requests += u64::from(is_counted && client.port != Some(Port::Redis));
         shared.monitor.reply(now, id, &reply);
         self.session.on_reply(&mut self.context, request, reply);
@@ -128,10 +136,12 @@ impl Driver<'_> {
         while !self.context.answered.is_empty() {
             let answer = self.context.answered.remove(0);
             let is_denied = matches!(answer.outcome, Outcome::NotDone { code: Code::Forbidden, .. });
-            let reply = Reply {
-                outcome: answer.outcome,
-                leader: machine.filter(|_| !is_denied).and_then(|machine| machine.consensus().leader_hint()),
+            let leader = match machine {
+                Some(machine) if !is_denied => machine.consensus().leader_hint(),
+                _ => None,
             };
+            let reply = Reply { outcome: answer.outcome, leader };
+
             if answer.is_watch {
                 let id = self.context.request_id(answer.request);
                 let now = self.context.now;
@@ -158,6 +168,7 @@ impl Driver<'_> {
         if !self.context.client.is_paused {
             return;
         }
+
         // Ask at most about `Pressure::High`. At the memory limit the client is still served, which adds it to the
         // clients that wait for memory.
         if self.session.must_pause(self.context.client, Pressure::High) {
@@ -167,6 +178,7 @@ impl Driver<'_> {
                 return;
             }
         }
+
         let Context { client, shared, now, .. } = &mut self.context;
         // Most clients send their next request only after the reply. Serving them in between would cost a turn.
         if client.is_silent() && !client.has_input_ended && self.session.on_idle() {
@@ -208,13 +220,11 @@ impl Driver<'_> {
             let output = if client.port.is_some() { self.output_deadline() } else { None };
             return [output.or(Some(until)), None, None, None];
         }
+
         let request = client.buffers.frame_deadline();
-        [
-            self.session.deadline(),
-            client.authenticate_by,
-            self.output_deadline(),
-            request.filter(|_| !client.is_paused && self.is_request_timed()),
-        ]
+        let is_request_timed = request.is_some() && !client.is_paused && self.is_request_timed();
+        let request = if is_request_timed { request } else { None };
+        [self.session.deadline(), client.authenticate_by, self.output_deadline(), request]
     }
 
     /// When the socket must have accepted more output. The node sees a client read only when its TCP window opens, which
@@ -248,6 +258,7 @@ impl Driver<'_> {
     pub(crate) fn on_timer(&mut self, node: &Node<'_>) {
         let Context { client, shared, .. } = &mut self.context;
         shared.timers.disarm(client.id, &mut client.timer);
+
         let now = self.context.now;
         match self.deadlines().map(|deadline| deadline.is_some_and(|at| at <= now)) {
             [true, ..] => {
@@ -277,6 +288,7 @@ impl Driver<'_> {
         }
     }
 
+    /// Updates this connection's share of the memory budget.
     fn count_memory(&mut self) {
         let Context { client, shared, .. } = &mut self.context;
         let output = client.unsent_bytes();
@@ -284,6 +296,7 @@ impl Driver<'_> {
         let counted_max = shared.budget.counted_bytes_max();
         client.uncounted_bytes = client.uncounted_bytes.min((output + answers).saturating_sub(counted_max));
         let of_output = client.uncounted_bytes.min(output);
+
         let held = Held {
             input: client.buffers.held_bytes(),
             unused: client.buffers.unused_bytes(),
@@ -301,6 +314,7 @@ impl Driver<'_> {
         if self.context.client.state == State::Ending {
             self.end_session();
         }
+
         if self.context.client.state == State::Closed || self.is_over() {
             self.end_session();
             self.enter(None);
@@ -310,27 +324,31 @@ impl Driver<'_> {
             shared.actions.extend(client.remote.map(|_| Action::Close(client.id)));
             return false;
         }
+
         self.context.client.buffers.free_spent_input(); // a paused client is not settled
         self.count_memory();
         let mut deadline = earliest(self.deadlines());
+
         if self.context.shared.budget.waits_for(self.context.client.id) && !self.is_receiving() {
             self.context.shared.budget.end_favour();
         }
         let Context { client, shared, now, .. } = &mut self.context;
         forget_stalls(client, &**self.session, || shared.service_clock.read(*now));
+
         // With earlier output, the write is pending already, or the socket reports when it accepts more.
         if (!had_output || client.deferred_until.is_some()) && client.unsent_bytes() > 0 {
             let until = client.deferred_until.take();
-            if self.session.expects_reply_soon(client)
+            let may_defer = self.session.expects_reply_soon(client)
                 && until.is_none_or(|until| *now < until)
-                && shared.budget.pressure() == Pressure::Low
-            {
+                && shared.budget.pressure() == Pressure::Low;
+            if may_defer {
                 client.deferred_until = until.or(Some(*now + DEFERRED_WRITE_MAX));
                 deadline = earliest([deadline, client.deferred_until]);
             } else {
                 shared.actions.push(Action::Write(client.id));
             }
         }
+
         shared.timers.arm(client.id, &mut client.timer, deadline);
         true
     }
@@ -340,12 +358,14 @@ impl Driver<'_> {
     fn end_session(&mut self) {
         let mut ended = std::mem::replace(self.session, Box::new(Lingering));
         ended.on_close(&mut self.context);
+
         let Context { client, shared, now, .. } = &mut self.context;
         if let Some(cause) = ended.drop_cause().or(client.drop_cause.take()) {
             let backlog = traffic::backlog(client, &*ended, shared.users.as_ref());
             shared.monitor.drop_client(backlog, cause, shared.is_ending, *now);
         }
         shared.traffic.on_close(client, &*ended, shared.users.as_ref());
+
         let connection = client.id;
         if std::mem::take(&mut client.has_watched) {
             shared.inputs.push(Input::ClientGone { connection }.into());
@@ -353,13 +373,14 @@ impl Driver<'_> {
         shared.followers.remove(&connection);
         shared.queries.collector.forget(connection);
         shared.queries.joiner.forget(connection);
+
         if std::mem::take(&mut client.is_paused) {
             shared.actions.push(Action::Read(connection));
         }
         client.state = State::Lingering(*now + client.limits.linger);
         client.in_flight = Default::default();
         client.buffers.discard_input();
-        let port = client.port.filter(|_| client.limits.counts_while_lingering);
+        let port = if client.limits.counts_while_lingering { client.port } else { None };
         self.context.answered.clear();
         self.enter(port);
     }

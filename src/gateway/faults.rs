@@ -120,6 +120,7 @@ impl Faults {
             | FaultCommand::SlowSync { duration, .. } => {
                 let awaits_write = matches!(fault, FaultCommand::LoseVotes { .. });
                 let until = now + if awaits_write { WRITE_WAIT } else { *duration };
+
                 self.active.retain(|fault| fault.until > now);
                 if self.active.len() >= FAULTS_MAX {
                     return Err(TooManyFaults);
@@ -127,6 +128,7 @@ impl Faults {
                 self.active.push(ActiveFault { command: fault.clone(), until, awaits_write });
             }
         }
+
         log::warn!("injected: {fault}");
         Ok(())
     }
@@ -168,6 +170,7 @@ impl Faults {
                 _ => {}
             }
         }
+
         if late.is_zero() { Delivery::Pass } else { Delivery::Delay(late) }
     }
 
@@ -201,9 +204,11 @@ impl Faults {
             }
             goes_on
         });
+
         if std::mem::take(&mut self.corrupt_state) {
             inputs.push(Input::Corrupt);
         }
+
         if let Some(failures) = &mut self.failures {
             failures.advance(now);
         }
@@ -212,8 +217,8 @@ impl Faults {
         if std::mem::replace(&mut self.reported_down, is_down) != is_down {
             inputs.push(if is_down { Input::AcceptorDown } else { Input::AcceptorUp });
         }
-        let mut active = self.active.iter();
-        let duels = active.any(|fault| matches!(fault.command, FaultCommand::Duel { .. }));
+
+        let duels = self.active.iter().any(|fault| matches!(fault.command, FaultCommand::Duel { .. }));
         if std::mem::replace(&mut self.reported_duel, duels) != duels {
             inputs.push(Input::Duel { is_on: duels });
         }
@@ -228,6 +233,7 @@ impl Faults {
             format!("{},{state} {} left", name(&fault.command), left(fault.until))
         };
         let mut names: Vec<String> = manual.map(describe).collect();
+
         if let Some(duration) = self.pause {
             names.push(format!("pause {}, about to begin", format_duration(duration)));
         }

@@ -53,6 +53,7 @@ pub(crate) fn foreign(line: &[u8]) -> Option<Foreign> {
     if is_tls(line) {
         return Some(Foreign::Tls);
     }
+
     let line = line.trim_ascii();
     if line.ends_with(b"HTTP/1.1") || line.ends_with(b"HTTP/1.0") {
         let is_head = line.starts_with(b"HEAD ");
@@ -61,6 +62,7 @@ pub(crate) fn foreign(line: &[u8]) -> Option<Foreign> {
     if is_redis(line) {
         return Some(Foreign::Redis);
     }
+
     let is_header = line.split(|byte| *byte == b' ').next().is_some_and(|word| word.ends_with(b":"));
     (is_header || !may_begin_command(line)).then_some(Foreign::Other)
 }
@@ -70,6 +72,7 @@ pub(crate) fn foreign_beginning(part: &[u8]) -> Option<Foreign> {
     if is_tls(part) {
         return Some(Foreign::Tls);
     }
+
     let line = part.trim_ascii_start();
     if may_begin_command(line) || part == b"*" {
         return None;
@@ -77,6 +80,7 @@ pub(crate) fn foreign_beginning(part: &[u8]) -> Option<Foreign> {
     if is_redis(line) {
         return Some(Foreign::Redis);
     }
+
     // A line that begins with a capital letter may be an HTTP request. Wait for its end, or until it is too long to
     // wait for.
     if !line.first().is_some_and(u8::is_ascii_uppercase) {

@@ -107,6 +107,7 @@ impl Gateway {
     /// who were removed, and watches of keys that their users may not read any more.
     pub fn set_users(&mut self, users: Users, machine: &Machine, now: Time) {
         let users = users.with_password(self.shared.config.redis_password);
+
         let is_denied = |Connection { client, session }: &&Connection| {
             let before = self.shared.users.as_ref();
             before.is_some_and(|before| users.have_lost(before, &client.identity))
@@ -114,17 +115,20 @@ impl Gateway {
         };
         let closed = self.table.sorted().into_iter().filter(is_denied);
         let closed: Vec<u64> = closed.map(|connection| connection.client.id).collect();
+
         let watches = machine.watched().filter(|(id, range)| {
             let client = self.table.client(id.connection);
             client.is_some_and(|client| users.judge(&client.identity, Right::ReadRange(range)).is_err())
         });
         let watches: Vec<RequestId> = watches.map(|(id, _)| id).collect();
+
         for id in closed {
             self.drop_client(id, DropReason::Forbidden, "the new users file does not permit this connection", now);
         }
         if !watches.is_empty() {
             self.shared.inputs.push(Input::ForbidWatches { watches }.into());
         }
+
         self.shared.users = Some(users);
         self.front.on_event(Event::UsersChanged);
     }
@@ -197,6 +201,7 @@ impl Gateway {
             self.front.on_event(Event::Refused(port));
             return Err(refusal);
         }
+
         let mut client = Client { local, ..Client::new(id, Some(remote), Buffers::default()) };
         let (port, session) = protocols::open(&mut self.shared, &mut *self.front, port, &mut client, now);
         self.add(client, Some(port), session, now);
@@ -305,6 +310,7 @@ impl Gateway {
 
     /// Takes the requests in the input. Returns whether the socket may be read further now.
     pub fn process(&mut self, id: u64, node: &Node<'_>, now: Time) -> bool {
+        // Fast path: a session that only waits for input needs no step.
         if let Some(Connection { client, session }) = self.table.get_mut(id)
             && client.buffers.is_settled()
             && !(client.is_paused || client.has_input_ended)
@@ -313,6 +319,7 @@ impl Gateway {
         {
             return true;
         }
+
         let may_read = self.step(id, now, |driver| driver.process(node) && !driver.context.client.has_input_ended);
         self.run_own_commands(node, now);
         self.evict(id, now);
@@ -325,15 +332,22 @@ impl Gateway {
         let Connection { client, session } = self.table.get_mut(id)?;
         let (now, _) = self.shared.clock;
         client.buffers.resume(now);
+
+        // The memory for the rest of this request is allocated already, so the budget is not asked again.
         if client.buffers.has_space_for_rest() && client.buffers.unused_bytes() > 0 {
             return Some(client.buffers.missing().min(READ_BUDGET_BYTES));
         }
-        let begun = match client.buffers.held_bytes() {
-            0 => Begun::Nothing,
-            _ if !client.buffers.is_request_short() => Begun::Long { missing: client.buffers.missing() },
-            _ if session.holds_request() => Begun::Nothing, // reading ahead of a blocked command frees no memory
-            _ => Begun::Short,
+
+        let begun = if client.buffers.held_bytes() == 0 {
+            Begun::Nothing
+        } else if !client.buffers.is_request_short() {
+            Begun::Long { missing: client.buffers.missing() }
+        } else if session.holds_request() {
+            Begun::Nothing // reading ahead of a blocked command frees no memory
+        } else {
+            Begun::Short
         };
+
         let allowance = client.limits.reserved_read_bytes.or_else(|| self.shared.budget.read_allowance(id, begun));
         if allowance.is_none() {
             client.buffers.suspend(now);
@@ -400,10 +414,12 @@ impl Gateway {
     /// Called after each poll, before connections are read. `unix_us` is the Unix time of `now`.
     pub fn after_poll(&mut self, now: Time, unix_us: u64) {
         self.shared.clock = (now, unix_us);
+
         while self.shared.traffic.is_period_over(now) {
             self.shared.traffic.next_period(self.table.clients_mut(), now);
         }
         self.front.on_event(Event::Polled);
+
         if self.shared.budget.can_resume() {
             for id in self.shared.budget.resume() {
                 self.shared.actions.push(Action::Read(id));
@@ -430,37 +446,46 @@ impl Gateway {
         self.watch_waits_at = None;
         self.shared.service_clock = node.machine.clients().service_clock();
         self.shared.queries.commands_in_turn = 0;
+
         self.shared.monitor.metrics.elections.on_turn(node.machine.replica().promised(), now);
         self.quota_log.on_turn(node.machine, now);
         quota_log::count_evictions(node.machine, &mut self.shared.monitor.metrics.evicted_keys);
+
         for (port, is_open) in self.front.open_ports(&self.shared, node.machine, now) {
             self.keep_port(port, is_open, now);
         }
+
         let mut slow = None;
         for id in self.front.on_turn(&mut self.shared, node, now) {
-            // At the limit, a message would end the connection that gets it, however well that one reads.
-            if self.shared.budget.is_full() && self.table.get_mut(id).is_some_and(|it| it.session.gets_pushes()) {
+            // At the limit, a message would end the connection that gets it, however well that one reads. So free the
+            // memory of slow subscribers first.
+            if self.shared.budget.is_full() && self.table.get_mut(id).is_some_and(|open| open.session.gets_pushes()) {
                 self.drop_subscribers(&mut slow, Duration::ZERO, now);
             }
+
             if id == OWN_SESSION
                 && self.table.client(id).is_none()
                 && let Some(session) = self.front.own_session()
             {
                 self.add(Client::new(id, None, Buffers::default()), None, session, now);
             }
+
             self.step(id, now, |driver| {
                 driver.session.on_notice(&mut driver.context);
                 driver.resume();
             });
             self.front.on_event(Event::Noticed(id));
         }
+
         self.drop_subscribers(&mut slow, READING_GAP_MAX, now);
         let backlog_bytes = |age| slow.iter().flatten().filter(|slow| slow.stuck >= age).map(|slow| slow.bytes).sum();
         self.shared.budget.backlog_bytes = backlog_bytes(Duration::ZERO);
         self.shared.budget.stale_backlog_bytes = backlog_bytes(SLOW_READER_TIMEOUT / 2);
+
         for id in self.shared.timers.due(now) {
             self.step(id, now, |driver| driver.on_timer(node));
         }
+
         if let Some((id, trace)) = self.shared.queries.joiner.step(self.shared.config.node) {
             self.step(id, now, |driver| {
                 driver.session.on_trace(&mut driver.context, trace);
@@ -473,6 +498,7 @@ impl Gateway {
                 driver.resume();
             });
         }
+
         self.close_killed(now);
         let mut faults = Vec::new();
         self.shared.faults.end_due(now, &mut faults);
@@ -562,11 +588,13 @@ impl Gateway {
         if id.request == RELEASE_ID && !self.table.client(id.connection).is_some_and(is_awaited) {
             return;
         }
+
         if self.table.client(id.connection).is_none() {
             self.shared.monitor.reply(now, id, &reply);
             self.shared.monitor.metrics.replies_dropped += 1;
             return;
         }
+
         self.step(id.connection, now, |driver| {
             driver.reply(id.request, reply);
             driver.resume();

@@ -77,6 +77,8 @@ impl KeptReplies {
         };
         let (session, last) = self.last.take_if(|_| is_due)?;
         self.bytes = 0;
+
+        // A settle request whose time limit has long passed serves as the release.
         let valid_until = LogTime(1);
         let op = Op::Settle;
         Some(Request {

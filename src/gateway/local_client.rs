@@ -170,11 +170,13 @@ impl LocalClient {
         if !self.keeps_unknown_writes {
             client.release_unknown_writes();
         }
+
         self.refusal = None;
         self.lost = None;
         self.latest_end = None;
         self.has_lost_leader = false;
         self.is_extended = false;
+
         self.operations += 1;
         let token = self.operations;
         let deadline = now.service_time() + timeout;
@@ -182,6 +184,8 @@ impl LocalClient {
         self.ends_at = deadline;
         self.attempts_until = now.real + timeout + PAUSED_WRITE_MAX;
         self.paused = now.clock.paused(now.real);
+
+        // If it can, the first attempt of a request bypasses `client`, which takes over only if that attempt fails.
         let input = match task {
             Task::Request(op) => match client.begin_first(now.service_time(), token, op, deadline) {
                 Ok((first, request)) => {
@@ -234,7 +238,10 @@ impl LocalClient {
     /// When [`LocalClient::on_deadline`] is due, in real time.
     #[inline]
     pub fn deadline(&self) -> Option<Time> {
-        let client = self.client.as_ref().filter(|_| self.is_busy() && !self.is_asking)?;
+        let client = self.client.as_ref()?;
+        if !self.is_busy() || self.is_asking {
+            return None;
+        }
         Some(client.deadline()? + self.paused)
     }
 
@@ -254,10 +261,12 @@ impl LocalClient {
         if request_id != self.request_id || !self.is_busy() {
             return LocalStep::Wait; // the operation that it belongs to has ended
         }
+
         self.is_asking = false;
         if let Outcome::Done(_) = reply.outcome {
             self.kept.on_done(&reply);
         }
+
         if let (Some(client), Some(first)) = (&mut self.client, &self.first)
             && is_carried_out(&reply.outcome)
         {
@@ -265,6 +274,7 @@ impl LocalClient {
             self.first = None;
             return LocalStep::End(reply.outcome);
         }
+
         self.refusal = None;
         let mut final_code = None;
         match &reply.outcome {
@@ -279,6 +289,7 @@ impl LocalClient {
                 self.has_lost_leader |= *code == Code::LeaderLost;
             }
         }
+
         let next = self.step(now, Input::Frame { endpoint: 0, request_id, frame: Frame::Reply(reply) });
         match final_code {
             // An earlier attempt may have taken the last of the space. Settling it needs none, and has time of its own.
@@ -323,8 +334,10 @@ impl LocalClient {
         Some((self.request_id + 1, request))
     }
 
+    /// Passes an input to the client library, and returns what that leads to. A write that is too late is withheld.
     fn step(&mut self, now: Now, input: Input) -> LocalStep {
         self.paused = now.clock.paused(now.real + PAUSED_TIMER_EVERY);
+
         let mut effects = Vec::new();
         if let Some(client) = &mut self.client {
             if let Some(first) = self.first.take() {
@@ -335,6 +348,7 @@ impl LocalClient {
             }
             client.step(now.service_time(), input, &mut effects);
         }
+
         let is_late = now.real > self.attempts_until
             || self.latest_end.is_some_and(|latest| self.ends_at + now.clock.paused(now.real) > latest);
         match self.next(effects) {
@@ -344,9 +358,12 @@ impl LocalClient {
         }
     }
 
+    /// Shortens the deadline of a retried write, to leave time to settle an earlier attempt that may have run.
     fn leaving_time_to_settle(&self, now: Now, mut request: Request) -> Request {
         let settles_at = self.client.as_ref().and_then(ClientMachine::settles_at);
-        if let Some(settles_at) = settles_at.filter(|_| may_change_keys(&request.op)) {
+        if let Some(settles_at) = settles_at
+            && may_change_keys(&request.op)
+        {
             let ms = settles_at.since(now.service_time()).as_millis() + 1;
             request.deadline_ms = request.deadline_ms.min(u32::try_from(ms).unwrap_or(u32::MAX));
         }

@@ -79,13 +79,15 @@ impl Port {
     /// Checks that the port may listen on `address`, which `given` resolved to. Warns if that exposes the data, or
     /// hides the port by accident.
     pub fn check_exposure(self, given: &str, address: SocketAddr, config: &Config) -> Result<(), NotLoopback> {
+        if address.ip().is_loopback() {
+            if let Some(text) = &self.loopback_warning(given, address) {
+                log::warn!("{text}");
+            }
+            return Ok(());
+        }
+
         let requires_tls = config.tls.as_ref().is_some_and(|tls| tls.mode == TlsMode::Require);
         match self {
-            _ if address.ip().is_loopback() => {
-                if let Some(text) = &self.loopback_warning(given, address) {
-                    log::warn!("{text}");
-                }
-            }
             Port::Debug if !config.debug_allow_remote => return Err(NotLoopback(given.into())),
             Port::Binary | Port::Api | Port::Redis | Port::Sentinel if !requires_tls => log::warn!(
                 "listening beyond loopback, on {address}, where anyone can read and write all keys: restrict access with \
@@ -102,16 +104,20 @@ impl Port {
         if self == Port::Debug {
             return None;
         }
-        let flag = self.flag();
+
         let host = given.rsplit_once(':')?.0;
-        let (ip, port) = (address.ip(), address.port());
         let is_localhost = host.to_ascii_lowercase().contains("localhost");
-        (given.parse::<SocketAddr>().is_err() && !is_localhost).then(|| {
-            format!(
-                "{host} resolves to the loopback address {ip} here, so other machines cannot reach the {self} port: \
-                 correct the name in /etc/hosts, or give {flag} 0.0.0.0:{port}"
-            )
-        })
+        if given.parse::<SocketAddr>().is_ok() || is_localhost {
+            return None;
+        }
+
+        let flag = self.flag();
+        let ip = address.ip();
+        let port = address.port();
+        Some(format!(
+            "{host} resolves to the loopback address {ip} here, so other machines cannot reach the {self} port: \
+                     correct the name in /etc/hosts, or give {flag} 0.0.0.0:{port}"
+        ))
     }
 }
 

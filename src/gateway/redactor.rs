@@ -50,10 +50,12 @@ impl Redactor {
             sync_us: _,
             rates: _,
         } = report;
+
         self.status(status);
         if self.reads_all_keys() {
             return;
         }
+
         for request in requests.iter_mut().chain(slowest) {
             let Request {
                 key,
@@ -71,13 +73,16 @@ impl Redactor {
             } = request;
             self.hide_unreadable(key);
         }
-        events.iter_mut().for_each(hide_checksum);
+        for event in events {
+            hide_checksum(event);
+        }
     }
 
     pub(crate) fn top(&self, top: &mut TopView) {
         if self.reads_all_keys() {
             return;
         }
+
         let TopView {
             clients,
             client_sums,
@@ -89,7 +94,9 @@ impl Redactor {
             sample_us: _,
             sampled_requests: _,
         } = top;
+
         keys.retain(|KeyLoad { key, reads: _, writes: _ }| self.may(Right::Read(key)));
+
         for client in clients.iter_mut().chain(client_sums) {
             let ClientLoad {
                 last_key,
@@ -106,11 +113,13 @@ impl Redactor {
             } = client;
             self.hide_unreadable(last_key);
         }
+
         // The slow log does not record the database, so a prefix cannot be checked.
         for SlowCommand { script, key, address: _, user: _, command: _, runs: _, took_us: _ } in slow_commands {
             *script = None;
             *key = None;
         }
+
         // These rows have nothing to hide.
         for Backlog { address: _, user: _, name: _, unread_bytes: _, dropped_ms_ago: _ } in slow_readers {}
         for FailedSignIn { host: _, port: _, attempts: _, reason: _, last_ms_ago: _ } in failed_sign_ins {}

@@ -69,9 +69,13 @@ fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>
         Op::Txn(txn) => {
             let Txn { conditions, then, otherwise } = &**txn;
             // The answer shows whether the conditions hold.
-            let mut conditions = conditions.iter();
-            conditions.try_for_each(|Condition { key, test: _ }| check(Right::Read(key)))?;
-            then.iter().chain(otherwise).try_for_each(|action| of_action(action, check))
+            for Condition { key, test: _ } in conditions {
+                check(Right::Read(key))?;
+            }
+            for action in then.iter().chain(otherwise) {
+                of_action(action, check)?;
+            }
+            Ok(())
         }
     }
 }

@@ -118,12 +118,14 @@ impl Shared {
         self.connections(Port::Redis).len() + self.connections(Port::Sentinel).len()
     }
 
+    /// The current values of the gauges that the metrics show.
     pub(crate) fn gauges(&self, node: &Node<'_>, front: &dyn Front) -> Gauges {
         let machine = node.machine;
         let storage = &self.monitor.storage;
         let digests = machine.replica().digests();
         let sockets = node.host.sockets();
         let held = self.budget.held();
+
         Gauges {
             clients: self.connections(Port::Binary).len(),
             fresh: sockets.fresh,
@@ -134,10 +136,12 @@ impl Shared {
             redis: self.redis_connections(),
             redis_counts: *front.counts(),
             tls: sockets.tls,
+
             input_bytes: held.input,
             output_bytes: held.output,
             stalled: self.budget.stalled(),
             in_flight: held.requests,
+
             digests: digests.counts(),
             diverged: digests.health() != Health::Sound,
             votes: machine.replica().votes(),
@@ -146,6 +150,7 @@ impl Shared {
             damage_found: storage.damage.found(),
             damage_repaired: storage.damage.repaired(),
             damage: storage.damage.findings().len(),
+
             lease_reads: machine.clients().lease_reads(),
             positions: machine.clients().read_index_counts(),
             protocol_version: machine.state().version(),

@@ -50,6 +50,7 @@ impl SizesQuery {
         if self.limit.is_some_and(|limit| !(1..=PAGE_KEYS_MAX as u64).contains(&limit)) {
             return Err((Code::BadRequest, format!("the limit must be 1 to {PAGE_KEYS_MAX}")));
         }
+
         if let Err(denied) = context.authorize(Right::ReadRange(&Range::of_prefix(self.prefix.clone()))) {
             context.log_denial(&format!("du: {denied}"));
             return Err((Code::Forbidden, denied.0));
@@ -57,11 +58,13 @@ impl SizesQuery {
         if let Err(Outcome::NotDone { code, detail, .. }) = machine.check_own_state() {
             return Err((code, detail));
         }
+
         // A page does not wait in the machine's queues, so a pipeline of them would otherwise block the event loop.
         context.client.limits.requests_per_turn = 1;
         let mut page = self.page(machine.state());
         let quota = machine.limits().quota();
         let (bytes, node) = quota.lowest;
+
         // The quota of a read replica limits no write.
         let is_of_voter = machine.replica().membership().voters().contains(&node);
         if is_of_voter && context.authorize(Right::ReadRange(&Range::default())).is_ok() {
@@ -79,6 +82,7 @@ impl SizesQuery {
         let mut folders: Vec<(&[u8], Sum)> = Vec::new();
         for key in &keys {
             total = total.with(key);
+            // The keys are in order, so those of one folder follow each other.
             match folders.last_mut() {
                 Some((name, sum)) if key.name.starts_with(name) => *sum = sum.with(key),
                 _ => match folder_of(key.name, self.prefix.len()) {
@@ -87,6 +91,7 @@ impl SizesQuery {
                 },
             }
         }
+
         let (groups, example) = self.groups(&direct);
         SizesView {
             total,
@@ -117,6 +122,7 @@ impl SizesQuery {
     fn measure<'a>(&'a self, state: &'a State) -> (Vec<Key<'a>>, Option<&'a [u8]>) {
         let limit = self.limit.map_or(PAGE_KEYS_MAX, |limit| limit as usize);
         let start = std::cmp::max(&self.start, &self.prefix);
+
         let mut keys = Vec::new();
         let mut name_bytes = 0;
         for (name, stored) in state.stored_from(start).take_while(|(name, _)| name.starts_with(&self.prefix)) {

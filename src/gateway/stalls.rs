@@ -83,6 +83,7 @@ impl Stalls {
         if !self.is_on {
             return;
         }
+
         let at = clock.read(began);
         self.polled = Some((began, at));
         for port in Port::ALL {
@@ -164,18 +165,22 @@ fn forget_passed(client: &mut Client, session: &dyn ProtocolSession, service_tim
             }
         }
     }
+
     if session.is_waiting(client) {
         return;
     }
     // Some HTTP clients send a blank line after each body, which stays in the input.
     let is_blank = input.len() <= BLANK_BYTES_MAX && input.trim_ascii().is_empty();
     let taken = received.saturating_sub(input.len() as u64);
+
     // The earliest position at which the next request can end. Whole requests stay in the input only while the client
     // is paused.
-    let end = match session.holds_request() {
-        true => taken,
-        false if client.is_paused && !is_blank => taken + 1,
-        false => received + 1,
+    let end = if session.holds_request() {
+        taken
+    } else if client.is_paused && !is_blank {
+        taken + 1
+    } else {
+        received + 1
     };
     client.stalled.0.retain(|stall| end <= stall.until);
 }

@@ -127,12 +127,15 @@ impl Table {
         step: impl FnOnce(&mut Driver<'_>) -> T,
     ) -> Option<T> {
         let place = self.place(id)?;
+        // The connection leaves the table during its step, so that the session can look at the other connections.
         let mut connection = self.connections[place].take()?;
         let Connection { client, session } = &mut *connection;
         let had_output = client.unsent_bytes() > 0;
+
         let context = Context { now, client, shared, front, others: self, answered: Vec::new() };
         let mut driver = Driver { session, context };
         let result = step(&mut driver);
+
         if driver.finish_step(had_output) {
             self.connections[place] = Some(connection);
         } else {

@@ -112,6 +112,7 @@ impl Row {
         if client.state != State::Open {
             return None;
         }
+
         let tally = Tally::total(client).combine(client.traffic_marks[0], u64::saturating_sub);
         Some(Row {
             source: Source::of(client, user_name(&client.identity, users), client_name(session))?,

@@ -62,12 +62,14 @@ impl Grant {
         let text = self.to_string();
         let (verb, prefix) = text.split_once('=')?;
         let first = prefix.find(['*', '?', '['])?;
+
         // Only a pattern that ends with its only * means the same as a prefix.
         let advice = match (prefix[..first].trim_start_matches('~'), &prefix[first..]) {
             ("", "*") => format!("for all keys, use {verb} alone"),
             (meant, "*") => format!("you probably mean {}", shown(format!("{verb}={meant}").as_bytes())),
             _ => "give each prefix a right of its own".into(),
         };
+
         Some(format!(
             "{} covers only keys that begin with exactly {}, because a right has a prefix and not a pattern; {advice}",
             shown(text.as_bytes()),
@@ -91,6 +93,7 @@ impl FromStr for Grant {
             Some((verb, "")) => return Err(format!("{verb}= has no prefix; {verb} alone is for all keys")),
             Some((verb, prefix)) => (verb, prefix),
         };
+
         let keys = Range::of_prefix(Bytes::copy_from_slice(prefix.as_bytes()));
         match verb {
             "read" => Ok(Grant::Read(keys)),

@@ -134,6 +134,7 @@ impl Users {
         if needed == Right::Nothing {
             return Ok(());
         }
+
         match self.user(identity) {
             Some(user) if user.may(needed) => Ok(()),
             Some(user) => Err(Denied(format!("{} may not {needed}", user.name))),
@@ -183,10 +184,12 @@ impl FromStr for Users {
 pub(super) fn user_of_line(line: &str) -> Result<Option<UserLine>, String> {
     let words = lexer::words(line).map_err(|error| format!("column {}: {}", error.column, error.fault))?;
     let words: Vec<&str> = words.iter().map(|Word { text, .. }| text.as_str()).collect();
+
     let Some((name, rest)) = words.split_first() else {
         return Ok(None);
     };
     check_name(name)?;
+
     let Some((secret, grants)) = rest.split_first() else {
         return Err(format!("after {name} comes {HASH_BEGINNING}… or {NO_SECRET}"));
     };
@@ -196,6 +199,7 @@ pub(super) fn user_of_line(line: &str) -> Result<Option<UserLine>, String> {
         [Some(old), Some(new)] if old != new => (Some(old), Some(new)),
         _ => return Err(format!("{name} can have {NO_SECRET}, one hash, or two different hashes")),
     };
+
     let grants = grants.iter().map(|grant| grant.parse()).collect::<Result<Vec<Grant>, String>>()?;
     let user = User::new((*name).to_owned(), secret, grants)?;
     Ok(Some(UserLine { user, new_secret }))

@@ -57,10 +57,12 @@ impl Buffers {
                 self.begun_at = self.received;
             }
         }
-        // Memory for all of a long frame at once, so that its first bytes are not copied again with each read.
+
+        // Reserve all of a long frame at once, so that its first bytes are not copied again with each read.
         let expected = if self.missing > 0 { self.missing } else { self.kept_bytes };
         self.input.reserve(bytes.len().max(expected));
         self.allocated_bytes = self.allocated_bytes.max(self.input.capacity());
+
         self.input.extend_from_slice(bytes);
         self.missing = self.missing.saturating_sub(bytes.len());
         self.received += bytes.len() as u64;

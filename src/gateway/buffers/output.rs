@@ -125,6 +125,7 @@ impl Output {
             if written >= WRITE_BUDGET_BYTES {
                 return Ok((written, Flush::Budget));
             }
+
             match self.write_once(socket) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(count) => {
@@ -140,12 +141,14 @@ impl Output {
                 Err(error) => return Err(error),
             }
         }
+
         let pieces = self.pieces.len();
         let tail = self.tail.len();
         assert!(
             pieces + tail == 0,
             "totals-match-contents: {pieces} pieces and {tail} bytes of output are not counted"
         );
+
         // An encrypted connection may have accepted bytes that its socket has not.
         match socket.flush() {
             Ok(()) => Ok((written, Flush::Empty)),
@@ -163,6 +166,7 @@ impl Output {
             Some(piece) if self.pieces.len() == 1 && self.tail.is_empty() => return socket.write(piece),
             Some(_) => {}
         }
+
         let mut slices = [IoSlice::new(&[]); SLICES_PER_WRITE];
         let pieces = self.pieces.iter().map(|piece| &piece[..]);
         let mut used = 0;
@@ -176,6 +180,7 @@ impl Output {
     fn advance(&mut self, mut count: usize) {
         self.bytes -= count;
         self.written += count as u64;
+
         while count > 0 {
             let Some(front) = self.pieces.front_mut() else {
                 return self.seal(count);

@@ -78,6 +78,7 @@ impl Collector {
         if self.questions.values().filter(|open| open.purpose == purpose).count() >= limit {
             return None;
         }
+
         self.last += 1;
         let question = Question {
             purpose,

@@ -112,6 +112,7 @@ fn text_of(trace: &Trace) -> String {
     for node in &trace.nodes {
         push_line(&mut out, &node_line(node));
     }
+
     let messages = trace.messages.iter().map(|message| (message.at_us(), message_line(message)));
     let syncs = trace.syncs.iter().map(|sync| {
         let took = sync.to_us - sync.from_us;
@@ -120,6 +121,7 @@ fn text_of(trace: &Trace) -> String {
     let notes = trace.notes.iter().map(|note| (note.at_us, format!("{} {}", note.node, note.text)));
     let mut lines: Vec<(Micros, String)> = messages.chain(syncs).chain(notes).collect();
     lines.sort_by_key(|(at_us, _)| *at_us);
+
     for (at_us, line) in &lines[lines.len().saturating_sub(ROWS_MAX)..] {
         let seconds = at_us.div_euclid(1_000_000);
         let micros = at_us.rem_euclid(1_000_000);
@@ -149,6 +151,7 @@ fn message_line(message: &Message) -> String {
     if let Some(slot) = message.slot {
         let _ = write!(line, " slot={slot}");
     }
+
     let _ = match (message.sent_us, message.received_us, &message.reason) {
         (Some(sent), Some(received), _) => write!(line, " took={}us", received - sent),
         (.., Some(reason)) => write!(line, " {}: {reason}", message.state.name()),

@@ -58,6 +58,7 @@ impl Monitor {
             Level::Warn
         };
         self.log(level, kind, now, &format!("{}: {kind}: {detail}; dropped the client{name}{user}", client.address));
+
         self.count_drop(reason);
         if reason == DropReason::SlowReader {
             self.metrics.error(ErrorCode::SlowReader);

@@ -62,11 +62,13 @@ impl EventLog {
         // Keep the times from falling. Frames have their exact time, but other events only that of their phase of the
         // turn.
         self.newest = self.newest.max(at);
+
         if self.events.len() < EVENTS_MAX {
             self.events.reserve_exact(EVENTS_MAX - self.events.len()); // growing would copy a megabyte
             let event = Event::LinkUp(NodeId(0));
             self.events.push(LoggedEvent { at, event });
         }
+
         let logged = &mut self.events[self.count as usize % EVENTS_MAX];
         self.count += 1;
         logged.at = self.newest;

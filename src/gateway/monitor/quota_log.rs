@@ -32,7 +32,8 @@ impl QuotaLog {
         }
     }
 
-    /// `data_bytes` leaves out the cached replies, whose expiry frees no space for data.
+    /// The line to log if refusals have just begun or ended. `data_bytes` leaves out the cached replies, whose expiry
+    /// frees no space for data.
     fn line(&mut self, refusals: u64, quota: QuotaView, data_bytes: u64, now: Time) -> Option<(Level, String)> {
         let (limit, node) = quota.lowest;
         let free = limit.saturating_sub(data_bytes);
@@ -41,11 +42,15 @@ impl QuotaLog {
             let [used, limit] = [quota.usage, limit].map(round_size);
             format!("the data uses {used}, {percent}% of the {limit} memory quota of {node}")
         };
-        if std::mem::replace(&mut self.refusals, refusals) != refusals {
+
+        let has_refused = std::mem::replace(&mut self.refusals, refusals) != refusals;
+        if has_refused {
+            let is_first = self.last.replace((now, free)).is_none();
             let line = || format!("refuses writes at the quota: {}; `synod du` shows which keys use it", figure());
-            return self.last.replace((now, free)).is_none().then(|| (Level::Warn, line()));
+            return is_first.then(|| (Level::Warn, line()));
         }
-        // Silence alone is no end: the clients may have given up.
+
+        // A quiet period alone does not show that refusals have ended: the clients may have given up.
         let is_ample = free > limit / QUOTA_PER_AMPLE_SPACE;
         self.last.take_if(|(at, free_then)| now.since(*at) >= QUIET && (free > *free_then || is_ample))?;
         Some((Level::Info, format!("no longer refuses writes at the quota: {}", figure())))

@@ -37,6 +37,7 @@ impl Readiness {
         let obstacle = machine.write_obstacle(now);
         let join_obstacle = machine.standing().join_obstacle(now, machine.consensus(), machine.state());
         let quorum = machine.replica().membership().quorum();
+
         Readiness {
             alive: Part {
                 holds: !is_ending,
@@ -101,6 +102,7 @@ fn write_reason(status: &Status, obstacle: Option<Code>) -> String {
             _ => "it forwards to the leader".into(),
         };
     };
+
     let words = match code {
         Code::NotFounded => &status.voter_reason,
         Code::ShuttingDown if status.role == "removed" => "it is not a member",

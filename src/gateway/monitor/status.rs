@@ -79,12 +79,14 @@ fn add_standing(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.role = status.role.into();
     view.founded = status.founded;
     view.cluster_id = format!("{:016x}", status.cluster_id);
+
     view.voter = status.voter;
     view.voter_reason = status.voter_reason.clone();
     view.voter_code = Some(machine.voter_code());
     view.generation = status.generation;
     view.diverged = status.diverged.map(|slot| slot.0);
     view.diverged_reason = status.diverged_reason.clone();
+
     view.acceptor_up = status.acceptor_up;
     view.disk_stalled = status.disk_stalled;
     view.lagging = machine.standing().is_lagging();
@@ -93,6 +95,7 @@ fn add_standing(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.disk_capacity_bytes = Some(machine.disk().data_bytes);
     view.disk_relief_bytes = machine.disk().relief_bytes;
     view.disk_withheld_bytes = machine.disk().withheld_bytes;
+
     view.uptime_ms = millis(status.uptime);
     view.protocol_version = Some(status.version);
     view.protocol_version_max = Some(status.version_max);
@@ -106,14 +109,17 @@ fn add_agreement(view: &mut StatusView, status: &Status) {
     view.ballot = ballot(status.ballot);
     view.promised = ballot(status.promised);
     view.used = ballot(status.used);
+
     view.first_open = status.first_open.0;
     view.chosen = status.chosen.0;
     view.applied = status.applied.0;
+
     view.open_slots = status.open_slots as u64;
     view.open_bytes = status.open_bytes as u64;
     view.queued_writes = status.queued_writes as u64;
     view.queued_bytes = status.queued_bytes as u64;
     view.relays = status.relays as u64;
+
     let followers = status.followers.iter();
     view.followers = followers.map(|(node, chosen, heard)| Follower::new(node.0, chosen.0, millis(*heard))).collect();
 }
@@ -127,18 +133,22 @@ fn add_members(view: &mut StatusView, status: &Status, machine: &Machine, now: T
     });
     let addresses = join.iter().flatten();
     let peers = machine.consensus().known_peers();
+
     view.config = Some(status.config);
     view.voters = Some(ids(&status.voters));
     view.learners = ids(&status.learners);
     view.peers_up = ids(&status.peers_up);
     view.waits_for = ids(&status.waits_for);
+
     view.outdated_list = members.iter().any(|member| member.node == status.id && member.has_outdated_list);
     view.cluster_name = Some(machine.settings().cluster_name.as_str().into());
     view.election_timeout_ms = Some(millis(machine.settings().election_timeout));
+
     view.joins = join.is_some();
     view.join_addresses = addresses.map(|(node, at)| JoinAddress::new(node.map(|node| node.0), at.into())).collect();
     view.known_peers = peers.map(|(node, at)| KnownPeer::new(node.0, at.map(String::from))).collect();
     view.guessed_links = guessed.collect();
+
     let delays = machine.peer_delays();
     let rows = delays.means().map(|(node, delay)| PeerDelay::new(node.0, micros(delay), delays.is_slow(node)));
     view.peer_delays = rows.collect();
@@ -147,9 +157,11 @@ fn add_members(view: &mut StatusView, status: &Status, machine: &Machine, now: T
 fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
     let quota = &status.quota;
     let memory = machine.limits().memory();
+
     view.revision = status.revision;
     view.digest = Some(format!("{:016x}", status.digest));
     view.content = Some(format!("{:016x}", status.content));
+
     view.keys = Some(status.keys as u64);
     view.data_bytes = Some(status.bytes);
     view.sessions = Some(status.sessions as u64);
@@ -157,14 +169,17 @@ fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.expiring_keys = Some(status.expiring_keys as u64);
     view.leases = Some(status.leases as u64);
     view.client_records = Some(status.client_records as u64);
+
     view.oldest_revision = Some(machine.state().oldest_revision());
     view.history_used_bytes = Some(machine.state().history_bytes() as u64);
+
     view.quota_used_bytes = Some(quota.usage);
     view.quota_bytes = Some(quota.lowest.0);
     view.quota_node = Some(quota.lowest.1.0);
     view.quota_lowered = quota.lowest_limit().is_lowered();
     view.quota_enforced = quota.is_enforced;
     view.own_quota_bytes = Some(quota.own);
+
     view.evict = machine.evictor().prefixes().iter().map(ToString::to_string).collect();
     view.evicted_keys = Some(machine.evictor().evicted_keys());
     view.memory_used_bytes = memory.map(|memory| memory.used);
@@ -189,13 +204,16 @@ fn add_files(view: &mut StatusView, storage: &StorageStatus, now: Time) {
     let newest = snapshots.kept.first();
     let under_way = snapshots.under_way;
     view.damage = Some(damage(storage.damage.findings()));
+
     view.snapshot_slot = newest.map(|newest| newest.slot.0);
     view.snapshot_bytes = newest.map(|newest| newest.bytes);
     view.snapshot_age_ms = newest.and_then(|newest| newest.at).map(|at| millis(now.since(at)));
     view.snapshot_log_bytes = snapshots.log_bytes;
+
     view.snapshot_taking = under_way.map(|(slot, ..)| slot.0);
     view.snapshot_written = under_way.map(|(_, written, _)| written);
     view.snapshot_expected = under_way.map(|(.., expected)| expected);
+
     view.installing_slot = fetch.map(|fetch| fetch.slot.0);
     view.installing_received = fetch.map(|fetch| fetch.received);
     view.installing_bytes = fetch.map(|fetch| fetch.bytes);

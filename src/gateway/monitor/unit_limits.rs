@@ -33,11 +33,12 @@ pub(crate) struct Refusals {
 impl Refusal {
     /// The flag that an error reply names as that of its limit.
     pub fn flag_of(error: &[u8]) -> Option<usize> {
-        let text = str::from_utf8(error).ok().filter(|_| error.len() <= ERROR_BYTES_MAX)?;
-        text.strip_prefix(ERROR_PREFIX)?
-            .split("--")
-            .skip(1)
-            .find_map(|rest| FLAGS.iter().position(|flag| rest.starts_with(flag)))
+        if error.len() > ERROR_BYTES_MAX {
+            return None;
+        }
+
+        let text = str::from_utf8(error).ok()?.strip_prefix(ERROR_PREFIX)?;
+        text.split("--").skip(1).find_map(|rest| FLAGS.iter().position(|flag| rest.starts_with(flag)))
     }
 
     /// `None`: the error is not that of a limit.

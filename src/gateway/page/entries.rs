@@ -22,6 +22,8 @@ const SHOWN_BYTES: usize = 48;
 pub(crate) fn newest(machine: &Machine, count: usize, shows_values: bool) -> Value {
     let from = machine.consensus().last_slot().0.saturating_sub(count as u64) + 1;
     let slots = machine.slots(Slot(from), count);
+
+    // Go from the newest entry backwards, so that the limit on bytes cuts off the oldest.
     let mut rows = Vec::new();
     let mut bytes = 0;
     for view in slots.iter().rev() {
@@ -32,6 +34,7 @@ pub(crate) fn newest(machine: &Machine, count: usize, shows_values: bool) -> Val
             "commands": body::command_count(entry),
             "writes": writes(entry, shows_values),
         }));
+
         bytes += entry.body.len();
         if bytes >= READ_BYTES_MAX {
             break;
@@ -65,6 +68,7 @@ fn describe(op: &Op<&[u8]>, shows_values: bool) -> String {
         }
     };
     let other = |name: &str, key: &[u8]| format!("{name} {}", shown(key));
+
     match op {
         Op::Put { key, value, .. } => put(key, value),
         Op::Cas { key, value, .. } if shows_values => format!("cas {}", put(key, value)),

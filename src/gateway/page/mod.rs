@@ -99,6 +99,7 @@ impl Document {
         let style = [SHARED.style, own.style].concat();
         let script = format!("{}{{\n{}}}\n", SHARED.script, own.script);
         let hash = |text: &str| STANDARD.encode(digest(&SHA256, text.as_bytes()));
+
         Document {
             html: format!(
                 "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>Synod</title>\n\

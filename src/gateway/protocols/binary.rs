@@ -59,6 +59,7 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn ProtocolSessio
         client.identity = Identity::Secret(SecretHash::of(secret));
     }
     client.buffers.keep_input();
+
     Box::new(BinarySession {
         is_version_1: !Capability::Users.is_in(hello.version_max),
         version_3: (!Capability::LargeValues.is_in(hello.version_max)).then(Version3::default),
@@ -84,6 +85,7 @@ pub(crate) fn send(context: &mut Context<'_>, request_id: u64, frame: &Frame) {
 
 impl ProtocolSession for BinarySession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
+        // Discard the rest of a long request that was refused by its header.
         if self.unwanted_bytes > 0 {
             let input = &mut context.client.buffers.input;
             let dropped = self.unwanted_bytes.min(input.len());
@@ -93,6 +95,7 @@ impl ProtocolSession for BinarySession {
         if context.client.buffers.input.is_empty() {
             return await_rest(context);
         }
+
         let bytes_max = self.frame_bytes_max(context);
         let (header, body) = match Role::Client.next_frame_within(&mut context.client.buffers.input, bytes_max) {
             Ok(Some(next)) => next,
@@ -100,6 +103,7 @@ impl ProtocolSession for BinarySession {
             Err((code, detail)) => return Step::Refuse(code, detail),
         };
         context.client.buffers.frame_taken();
+
         let frame = match frame::decode(header, body) {
             Ok(frame) => frame,
             // The length and checksum are right, so the next frame is not in doubt.
@@ -109,6 +113,7 @@ impl ProtocolSession for BinarySession {
             }
             Err(error) => return Step::Refuse(error.code(), format!("{:?}: {error}", header.frame_type)),
         };
+
         context.shared.monitor.metrics.frame_in(frame.name());
         match frame {
             Frame::Request(request) => return self.on_request(context, node, header.request_id, request),
@@ -166,17 +171,21 @@ impl ProtocolSession for BinarySession {
         if let Some(settle) = self.version_zero.on_reply(request, &mut reply.outcome) {
             return context.admit(request, settle, Cost::SMALL);
         }
+
         if let Some(place) = self.pages.iter().position(|page| *page == request) {
             self.pages.swap_remove(place);
         }
         if let Some(client) = &mut self.version_3 {
             client.on_reply(request, &mut reply.outcome);
         }
+
+        // A client of version 1 does not know these codes.
         if self.is_version_1
             && let Outcome::NotDone { code: code @ (Code::Forbidden | Code::WrongType), .. } = &mut reply.outcome
         {
             *code = Code::BadRequest;
         }
+
         if self.backlog.is_empty() && context.client.unsent_bytes() <= CLIENT_OUTPUT_HIGH_BYTES {
             return send(context, request, &Frame::Reply(reply));
         }
@@ -196,6 +205,7 @@ impl ProtocolSession for BinarySession {
             }
             Some(Delivery::Drop) => return,
         }
+
         match reply.outcome {
             // Treat a refusal as an ordinary reply, which counts towards the client's limits. Otherwise a client could
             // pile up refusals by sending forbidden watches.
@@ -241,6 +251,7 @@ impl BinarySession {
         } else {
             Ok(())
         };
+
         match (checked, frame::peek_header(&buffers.input)) {
             (Err(refusal), Some(Ok(Header { frame_type: FrameType::Request, request_id, .. }))) => {
                 self.unwanted_bytes = bytes;
@@ -264,6 +275,7 @@ impl BinarySession {
             let detail = "a client's DEBUG must be empty, and cannot follow a watch, a transfer or an open request";
             return Step::Refuse(ErrorCode::NotAllowed, detail.into());
         }
+
         let reply = |text: String| Frame::DebugReply { text: text.into() };
         // As with `auth`, a wrong secret is reported even to commands that need no user.
         if let (Identity::Secret(_), Err(denied)) = (&context.client.identity, context.authorize(Right::User)) {
@@ -271,6 +283,7 @@ impl BinarySession {
             send(context, request_id, &reply(format!("ERR forbidden {denied}\n")));
             return Step::Taken;
         }
+
         send(context, request_id, &reply("OK\n".into()));
         Step::Become(Port::Binary, Box::<DebugSession>::default())
     }
@@ -283,15 +296,18 @@ impl BinarySession {
         Step::Taken
     }
 
+    /// Admits a request, after translating it from the client's protocol version. `status` is answered here.
     fn on_request(&mut self, context: &mut Context<'_>, node: &Node<'_>, id: u64, mut request: Request) -> Step {
         if context.client.in_flight.contains(id) {
             return id_in_flight(id);
         }
+
         if matches!(request.op, RequestOp::Status) {
             let status = |context: &Context<'_>| Outcome::Done(Served::Status(context.status(node).to_string()));
             context.admit_local(id, &request.op, status);
             return Step::Taken;
         }
+
         // Only the HTTP API may send requests with an idempotency key. Otherwise a client could plant the reply for the
         // key of another user.
         if request.is_keyed() {
@@ -303,6 +319,7 @@ impl BinarySession {
             context.admit_local(id, &request.op, refusal);
             return Step::Taken;
         }
+
         self.version_zero.on_request(id, &mut request);
         translate_leader_load(context, &mut request.op);
         if let Some(client) = &mut self.version_3 {
@@ -311,6 +328,7 @@ impl BinarySession {
         if is_page(&request.op) {
             self.pages.push(id);
         }
+
         let bytes = expected_bytes(&request.op, Some(node.machine.state()));
         let cost = Cost { waited: context.client.waited(context.service_time()), ..Cost::reserving(bytes) };
         audit::deletion(context, &request.op);

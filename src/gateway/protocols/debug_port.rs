@@ -25,6 +25,7 @@ impl ProtocolSession for FirstLine {
         let bytes_max = debug::line_bytes_max(context);
         let Client { buffers, has_input_ended, .. } = &mut *context.client;
         let input = &mut buffers.input;
+
         let foreign = match self.0.find_end(input) {
             Some(end) if input[..end].trim_ascii().is_empty() => {
                 self.0.take(input);
@@ -40,6 +41,7 @@ impl ProtocolSession for FirstLine {
                 foreign => foreign,
             },
         };
+
         let is_api = api::is_for_api(input);
         // Anyone on this machine may use the port, as long as no other machine can reach it.
         let is_allowed = if context.shared.is_debug_remote { context.check_channel() } else { Ok(()) };

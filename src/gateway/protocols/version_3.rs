@@ -57,6 +57,7 @@ impl Version3 {
             Some(Open::Reading { tag_bytes }) => tag_bytes,
             None => 0,
         };
+
         let unreadable = match outcome {
             Outcome::Done(Served::Done(done) | Served::StaleDone { done, .. }) => screen(&mut done.answer, tag_bytes),
             Outcome::Done(Served::Stale { found: Some(found), .. }) => large(&found.value, 0),
@@ -85,15 +86,16 @@ impl Version3 {
 /// Fails a transaction's reads of large values. For any other answer, returns what the client cannot read in it.
 fn screen(answer: &mut Answer, tag_bytes: usize) -> Option<String> {
     match answer {
-        Answer::Page(page) => page.entries.iter().find_map(|it| large(&it.value.value, tag_bytes)),
+        Answer::Page(page) => page.entries.iter().find_map(|entry| large(&entry.value.value, tag_bytes)),
         Answer::Elements(page) => {
             let bytes = elements_bytes(&page.elements);
             (bytes > SMALL_ELEMENTS_BYTES_MAX).then(|| format!("an element of about {bytes} bytes"))
         }
         Answer::Txn(txn) => {
-            let is_large = |it: &&mut ActionAnswer| it.carried().is_some_and(|it| large(&it.value, 0).is_some());
-            for it in txn.answers.iter_mut().filter(is_large) {
-                *it = ActionAnswer::Failed(ActionError::TooLarge);
+            for answer in &mut txn.answers {
+                if answer.carried().is_some_and(|carried| large(&carried.value, 0).is_some()) {
+                    *answer = ActionAnswer::Failed(ActionError::TooLarge);
+                }
             }
             None
         }

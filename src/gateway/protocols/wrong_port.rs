@@ -22,14 +22,17 @@ pub(super) fn dismiss_redis_client(context: &mut Context<'_>, port: Port) -> boo
 /// Counts and logs the mistake, and explains the port in the client's protocol.
 pub(crate) fn wrong_port(shared: &mut Shared, port: Port, remote: &str, foreign: Foreign, now: Time) -> Bytes {
     let redis = &shared.config.redis_advertise.store;
-    let hint = match &shared.config.debug {
-        _ if foreign == Foreign::Redis && redis.is_empty() => {
-            "it has no Redis port: start it with --redis-listen".into()
+    let hint = if foreign == Foreign::Redis && redis.is_empty() {
+        "it has no Redis port: start it with --redis-listen".into()
+    } else if foreign == Foreign::Redis {
+        format!("its Redis port is {redis}")
+    } else if port == Port::Debug {
+        "it takes lines of text in lower case, such as: help".into()
+    } else {
+        match &shared.config.debug {
+            DebugListen::At(address) => format!("the debug port for text is {address}"),
+            DebugListen::Off => "the debug port for text is off".into(),
         }
-        _ if foreign == Foreign::Redis => format!("its Redis port is {redis}"),
-        _ if port == Port::Debug => "it takes lines of text in lower case, such as: help".into(),
-        DebugListen::At(address) => format!("the debug port for text is {address}"),
-        DebugListen::Off => "the debug port for text is off".into(),
     };
     let api = match (foreign, &shared.config.api_listen) {
         (Foreign::Http { .. }, Some(address)) => format!("its HTTP API is at {address}; "),
@@ -37,6 +40,7 @@ pub(crate) fn wrong_port(shared: &mut Shared, port: Port, remote: &str, foreign:
         _ => String::new(),
     };
     let this = format!("this is the {port} port of synod node {}; {api}{hint}", shared.config.node.0);
+
     let (what, message) = match foreign {
         Foreign::Tls => {
             ("TLS", format!("ERR no_tls {this}; it speaks no TLS: start it with --tls-cert, --tls-key and --tls-ca\n"))
@@ -46,6 +50,7 @@ pub(crate) fn wrong_port(shared: &mut Shared, port: Port, remote: &str, foreign:
         Foreign::Other if port == Port::Debug => ("something else", format!("ERR unknown_command {this}\n")),
         Foreign::Other => ("text", format!("ERR binary_port {this}\n")),
     };
+
     shared.monitor.metrics.text += 1;
     shared.monitor.warn("text", now, &format!("{remote}: {what} on the {port} port"));
     message.into()

@@ -71,18 +71,20 @@ impl Bounds {
         nodes: &[NodeId],
         fallback: impl Fn(NodeId) -> Micros,
     ) -> BTreeMap<NodeId, Clock> {
+        // Dijkstra's algorithm, with the error as the distance.
         let mut clocks = BTreeMap::from([(viewpoint, (0, 0))]);
         loop {
             let ways = clocks.iter().flat_map(|(known, (offset, error))| {
                 let open = nodes.iter().filter(|node| !clocks.contains_key(node));
                 open.filter_map(move |node| {
-                    let (more, further) = self.offset(*known, *node)?;
-                    Some((error + further, *node, offset + more))
+                    let (added_offset, added_error) = self.offset(*known, *node)?;
+                    Some((error + added_error, *node, offset + added_offset))
                 })
             });
             let Some((error, node, offset)) = ways.min() else { break };
             clocks.insert(node, (offset, error));
         }
+
         let clock = |node: &NodeId| {
             let (offset_us, error_us) = match clocks.get(node) {
                 Some((offset, error)) => (*offset, Some(*error)),
@@ -104,6 +106,7 @@ impl Bounds {
             let (Some(error), Some(other)) = (a.error_us, b.error_us) else {
                 continue;
             };
+
             // The shortest way of a message between the two, on the clock of the viewpoint.
             let way = bound - (b.offset_us - a.offset_us);
             let early = if way < 0 { way.unsigned_abs() } else { 0 };

@@ -214,6 +214,7 @@ impl Event {
                 return Ok(Event { at_us, what });
             }
         };
+
         let what = what(json::read("an event", value)?);
         Ok(Event { at_us, what })
     }

@@ -24,6 +24,7 @@ impl Trace {
             let nodes = by_node.values().map(|report| missing(report)).collect();
             return Trace { nodes, ..Trace::default() };
         };
+
         let mut joiner = Joiner::new(&present, viewpoint);
         let messages = joiner.messages.join(&joiner.clocks, &joiner.covered_from());
         joiner.index_forwards(&messages);
@@ -38,6 +39,7 @@ impl Trace {
             slots: joiner.slots(),
             notes: joiner.notes(),
         };
+
         let from_us = trace.from_us;
         let is_whole = |sent: Option<Micros>, received: Option<Micros>| sent.is_some() && received.is_some();
         trace.messages.retain(|message| message.at_us() >= from_us || is_whole(message.sent_us, message.received_us));
@@ -98,6 +100,7 @@ impl<'a> Joiner<'a> {
         if report.problem.is_some() {
             return missing(report);
         }
+
         let up = report.status.get("peers_up").and_then(|peers| peers.as_array());
         let is_up = |peer: NodeId| up.is_some_and(|up| up.iter().any(|id| id.as_u64() == Some(peer.0.into())));
         let known = self.reports.iter().map(|other| other.node);
@@ -105,11 +108,13 @@ impl<'a> Joiner<'a> {
         let mut peers: Vec<NodeId> = known.chain(listed).filter(|peer| *peer != report.node).collect();
         peers.sort_unstable();
         peers.dedup();
+
         let links = peers.into_iter().map(|to| Link {
             to,
             up: is_up(to),
             round_trip_us: self.bounds.round_trip(report.node, to),
         });
+
         Node {
             id: report.node,
             problem: None,
@@ -194,16 +199,19 @@ impl<'a> Joiner<'a> {
         }
     }
 
+    /// The stages of a request at all nodes, in order of time. `node` has received the request.
     fn steps(&self, node: NodeId, request: &report::Request) -> Vec<Step> {
         let at_us = self.time(node, request.at_us);
         let answered_us = at_us + request.took_us as Micros;
         let step = |at_us, node, what| Step { at_us, node, what };
         let mut steps = vec![step(at_us, node, Stage::Received), step(answered_us, node, Stage::Answered)];
+
         if let Some((sent_us, received_us)) = request.relay.and_then(|relay| self.forwards.get(&(node, relay))) {
             steps.extend(sent_us.map(|at_us| step(at_us, node, Stage::Forwarded)));
             let leader = request.forwarded_to.zip(*received_us);
             steps.extend(leader.map(|(leader, at_us)| step(at_us, leader, Stage::ForwardReceived)));
         }
+
         for (place, times) in request.slot.into_iter().flat_map(|slot| self.slot_times(slot, node, request)) {
             let accept = if times.leader { Stage::AcceptSent } else { Stage::AcceptReceived };
             let own = [
@@ -216,6 +224,7 @@ impl<'a> Joiner<'a> {
             let votes = times.votes.iter().map(|(voter, at_us)| (*at_us, *voter, Stage::VoteReceived));
             steps.extend(own.chain(votes).map(|(at, node, what)| step(self.time(place, at), node, what)));
         }
+
         // A read, and a write that is repeated, name a slot whose first steps were earlier. A read waits only for its own
         // node.
         let is_read = report::is_read(&request.op);
@@ -232,13 +241,16 @@ impl<'a> Joiner<'a> {
         request: &'b report::Request,
     ) -> impl Iterator<Item = (NodeId, &'b SlotTimes)> {
         self.reports.iter().filter_map(move |report| {
-            let found = report.slots.binary_search_by_key(&slot, |times| times.slot);
-            let kept = request.slot_times.as_ref().filter(|_| report.node == node);
-            let times = found.map_or(kept, |place| Some(&report.slots[place]))?;
+            let times = match report.slots.binary_search_by_key(&slot, |times| times.slot) {
+                Ok(place) => &report.slots[place],
+                Err(_) if report.node == node => request.slot_times.as_ref()?,
+                Err(_) => return None,
+            };
             Some((report.node, times))
         })
     }
 
+    /// Each slot that a node remembers, with the entry of its highest ballot and its progress at each node.
     fn slots(&self) -> Vec<SlotView> {
         let mut slots: BTreeMap<Slot, SlotView> = BTreeMap::new();
         for report in self.reports {
@@ -255,6 +267,7 @@ impl<'a> Joiner<'a> {
                     view.entry = times.entry.clone();
                 }
                 view.taken_over |= times.taken_over;
+
                 let progress = match times {
                     SlotTimes { applied_us: Some(_), .. } => Progress::Applied,
                     SlotTimes { chosen_us: Some(_), .. } => Progress::Chosen,
@@ -263,6 +276,7 @@ impl<'a> Joiner<'a> {
                 view.nodes.insert(report.node, progress);
             }
         }
+
         // A node has no times for what it applied before its restart, or received in a snapshot.
         for report in self.reports {
             let applied = Slot(StatusView::from_json(&report.status).applied);

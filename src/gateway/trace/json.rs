@@ -62,6 +62,7 @@ pub(super) fn read<T: DeserializeOwned>(name: &str, value: &Value) -> Result<T, 
     if !value.is_object() {
         return Err(ReportError::new(name, "an object"));
     }
+
     // This build writes `null` only for an `Option`, so its reports need no copy.
     let result = serde_path_to_error::deserialize(value);
     result.or_else(|_| serde_path_to_error::deserialize(&without_nulls(value))).map_err(|error| {

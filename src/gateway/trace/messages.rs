@@ -81,12 +81,17 @@ impl<'a> Messages<'a> {
                 }
                 _ => continue,
             };
+
             let Some(place) = frame.place else { continue };
             let (from, to) = if is_sent { (report.node, frame.peer) } else { (frame.peer, report.node) };
             let end = End { at_us, frame, dropped, broke: is_sent && open.has_broken(frame.peer, place) };
             let identity = (from, to, place, &*frame.kind, frame.ballot, frame.slot, frame.request);
             let ends = self.ends.entry(identity).or_default();
-            if is_sent { &mut ends.sent } else { &mut ends.received }.push(end);
+            if is_sent {
+                ends.sent.push(end);
+            } else {
+                ends.received.push(end);
+            }
         }
     }
 
@@ -123,6 +128,7 @@ impl<'a> Messages<'a> {
         covered_from: &BTreeMap<NodeId, Micros>,
     ) -> Vec<Message> {
         let time = |node: &NodeId, at_us: Micros| at_us - clocks.get(node).map_or(0, |clock| clock.offset_us);
+
         let mut messages = Vec::new();
         for (identity, ends) in &self.ends {
             let (from, to, ..) = identity;
@@ -132,25 +138,31 @@ impl<'a> Messages<'a> {
                 };
                 let sent_us = sent.map(|end| time(from, end.at_us) - end.frame.delayed_us as Micros);
                 let received_us = received.map(|end| time(to, end.at_us) + end.frame.delayed_us as Micros);
+
                 let dropped = received.and_then(|end| end.dropped);
-                // The receiver must have seen it, if it arrived.
+                // If the receiver's events reach back to the sending, they would show that the message has arrived.
                 let is_covered = sent_us.zip(covered_from.get(to)).is_some_and(|(at, from)| at >= *from);
                 let has_broken = received.is_none() && is_covered && sent.is_some_and(|end| end.broke);
-                let (state, reason) = match (sent, received) {
-                    _ if dropped.is_some() => (Delivery::Lost, dropped.cloned()),
-                    (Some(_), Some(_)) => (Delivery::Ok, None),
-                    _ if has_broken => (Delivery::Lost, Some(Cow::Borrowed("the connection broke"))),
-                    _ => (Delivery::Unmatched, None),
+                let (state, reason) = if dropped.is_some() {
+                    (Delivery::Lost, dropped.cloned())
+                } else if sent.is_some() && received.is_some() {
+                    (Delivery::Ok, None)
+                } else if has_broken {
+                    (Delivery::Lost, Some(Cow::Borrowed("the connection broke")))
+                } else {
+                    (Delivery::Unmatched, None)
                 };
+
                 messages.push(Message {
                     sent_us,
-                    received_us: received_us.filter(|_| state != Delivery::Lost),
+                    received_us: if state == Delivery::Lost { None } else { received_us },
                     state,
                     reason,
                     ..message(*from, *to, frame)
                 });
             }
         }
+
         for (from, at_us, frame, reason) in &self.dropped {
             messages.push(Message {
                 sent_us: Some(time(from, *at_us)),
@@ -159,6 +171,7 @@ impl<'a> Messages<'a> {
                 ..message(*from, frame.peer, frame)
             });
         }
+
         messages.sort_by_key(Message::at_us);
         messages
     }
@@ -226,6 +239,7 @@ fn plausible(pairs: Vec<Pair>) -> Vec<Pair> {
             (direction, *ways.select_nth_unstable(middle).1)
         })
         .collect();
+
     let is_plausible = |pair: &Pair| {
         let there = medians.get(&(pair.from, pair.to));
         let back = medians.get(&(pair.to, pair.from));
@@ -243,6 +257,7 @@ fn fit<'a>(ends: &Ends<'a>, from: Option<&Clock>, to: Option<&Clock>) -> Vec<(Op
     let offset = |clock: Option<&Clock>| clock.map_or(0, |clock| clock.offset_us);
     let error = |clock: Option<&Clock>| clock.and_then(|clock| clock.error_us).map(|error| error as Micros);
     let slack = error(from).zip(error(to)).map(|(from, to)| from + to + SLACK_US);
+
     let mut fitted = Vec::with_capacity(ends.sent.len().max(ends.received.len()));
     // Both lists have the newest first.
     let mut sent = ends.sent.iter().copied().peekable();

@@ -35,6 +35,7 @@ impl<'a> Arguments<'a> {
             }
             parameters.push((name, percent_decoded(value, b' ')?));
         }
+
         Ok(Arguments { subject: percent_decoded(subject, b'+')?, headers, parameters })
     }
 
@@ -73,8 +74,12 @@ impl<'a> Arguments<'a> {
 
 /// A number that consists of digits only.
 pub(super) fn decimal(text: &[u8]) -> Option<u64> {
+    if text.is_empty() {
+        return None;
+    }
+
     let add = |number: u64, byte: &u8| number.checked_mul(10)?.checked_add(char::from(*byte).to_digit(10)?.into());
-    text.iter().try_fold(0, add).filter(|_| !text.is_empty())
+    text.iter().try_fold(0, add)
 }
 
 /// The beginning of a client's text, quoted, for a message.
@@ -82,11 +87,12 @@ pub(super) fn shown(text: &str) -> String {
     format!("{:?}", text.chars().take(64).collect::<String>())
 }
 
-/// `plus`: what `+` stands for.
+/// Decodes the percent escapes of a part of a URL. `plus` is the byte that `+` stands for.
 fn percent_decoded(text: &str, plus: u8) -> Result<Bytes, ApiError> {
     if !text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
         return Ok(Bytes::copy_from_slice(text.as_bytes()));
     }
+
     let mut decoded = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {

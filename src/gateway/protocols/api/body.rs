@@ -71,6 +71,7 @@ impl Body {
                 if !chunks.scan(encoded)? {
                     return Ok(None);
                 }
+
                 let mut body = Vec::with_capacity(chunks.content);
                 let mut at = 0;
                 while body.len() < chunks.content
@@ -79,6 +80,7 @@ impl Body {
                     body.extend_from_slice(&encoded[chunk.content]);
                     at = chunk.end;
                 }
+
                 input.advance(head_bytes + chunks.scanned);
                 Ok(Some(body.into()))
             }
@@ -101,6 +103,8 @@ impl Chunks {
             if self.scanned - self.content > FRAMING_BYTES_MAX {
                 return Err(ApiError::too_large("the body has too many chunks: send larger ones"));
             }
+
+            // After the last chunk come trailer lines, which end with an empty one.
             if self.has_last {
                 let Some(trailer) = line_at(encoded, self.scanned)? else {
                     return Ok(false);
@@ -111,13 +115,15 @@ impl Chunks {
                 }
                 continue;
             }
+
             let chunk = chunk_at(encoded, self.scanned, self.bytes_max)?;
-            if chunk.as_ref().is_some_and(|it| self.content + it.content.len() > self.bytes_max) {
+            if chunk.as_ref().is_some_and(|chunk| self.content + chunk.content.len() > self.bytes_max) {
                 return Err(too_large(self.bytes_max));
             }
             let Some(chunk) = chunk.filter(|chunk| chunk.end <= encoded.len()) else {
                 return Ok(false);
             };
+
             self.has_last = chunk.content.is_empty();
             if !self.has_last && &encoded[chunk.content.end..chunk.end] != b"\r\n" {
                 return Err(malformed());

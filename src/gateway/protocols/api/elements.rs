@@ -53,8 +53,10 @@ impl Call for Elements {
             _ => return Err(ApiError::unexpected()),
         };
         let revision = *self.revision.get_or_insert(done.revision);
+
         let unknown = || ApiError::of_code(Code::NotSupported, "only a newer build can read this type".into());
         let kind = visible_kind(page.kind).ok_or_else(unknown)?;
+        // `shown` holds the stored ranks of the elements that Redis clients see.
         let shown = match kind {
             Kind::Hash | Kind::Set | Kind::List => 0..page.total,
             Kind::SortedSet => page.total / 2..page.total,
@@ -63,16 +65,20 @@ impl Call for Elements {
                 None => 1..self.undecided.start,
             },
         };
+
+        // The wanted ranks depend on the type, so this read may not cover them. In that case, read again.
         let first = shown.start + self.start;
         let end = shown.end.min(first + self.limit);
         let read_end = self.rank + page.elements.len() as u64;
+        let is_covered = self.rank == first || (self.rank < first && end <= read_end);
         let elements = if first >= end {
             &[][..]
-        } else if self.rank == first || (self.rank < first && end <= read_end) {
+        } else if is_covered {
             &page.elements[(first - self.rank) as usize..(end.min(read_end) - self.rank) as usize]
         } else {
             return Ok(self.read(page.version, first));
         };
+
         let length = shown.end - shown.start;
         let next = self.start + elements.len() as u64;
         Ok(Progress::Respond(Response::json(|object| {
@@ -98,6 +104,7 @@ impl Elements {
     fn search_last_entry(&mut self, page: &ElementPage) -> Option<u64> {
         let Range { start: low, end: high } = &mut self.undecided;
         let entries = page.elements.partition_point(|(subkey, _)| subkey.first() <= Some(&stream::ENTRY));
+
         *high = page.total.min(*high);
         if entries > 0 {
             *low = (self.rank + entries as u64).max(*low);
@@ -105,6 +112,7 @@ impl Elements {
         if entries < page.elements.len() {
             *high = (self.rank + entries as u64).min(*high);
         }
+
         let next = if *high == page.total {
             high.saturating_sub(STREAM_TAIL)
         } else {
@@ -137,7 +145,7 @@ fn write_element(object: &mut Object<'_>, element: Element<'_>) {
             object.value("id", &id.to_string());
             object.array("fields", words.chunks_exact(2), |object, pair| write_field(object, pair[0], pair[1]));
         }
-        // They lie outside the ranks that are shown.
+        // These elements lie outside the ranks that are shown.
         Element::Counters(_) | Element::Group(..) | Element::Consumer(..) | Element::Pending(..) => {}
     }
 }

@@ -50,18 +50,22 @@ impl PartialName {
         if valid_ms.is_some() && (key.is_none() || head.headers.ticket.is_none()) {
             return Err(ApiError::bad_request("valid_ms needs the headers Idempotency-Key and Synod-Ticket"));
         }
-        let Some(key) = key.filter(|_| !matches!(head.method, "GET" | "HEAD")) else {
+        let Some(key) = key else { return Ok(None) };
+        if matches!(head.method, "GET" | "HEAD") {
             return Ok(None);
-        };
+        }
+
         // The IETF draft quotes the key, and most clients do not.
         let key = key.strip_prefix('"').and_then(|key| key.strip_suffix('"')).unwrap_or(key);
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
             let message = format!("an Idempotency-Key must have 1 to {KEY_BYTES_MAX} bytes");
             return Err(ApiError::bad_request(message));
         }
+
         if let Some((ticket, valid_ms)) = head.headers.ticket.zip(valid_ms) {
             return Ok(Some(PartialName::Ticketed(Ticket::parse(ticket)?.redeem(key, valid_ms)?)));
         }
+
         let [if_match, if_none_match] =
             [&head.headers.if_match, &head.headers.if_none_match].map(|tags| tags.as_deref().unwrap_or_default());
         let parts = [head.method, head.path, head.query, if_match, if_none_match];
@@ -75,7 +79,10 @@ impl PartialName {
                 // A number is positive, and far enough below 2^62 that nothing overflows.
                 number: (hash(&[&head_hash.to_be_bytes(), body]) >> 67) as u64 + 1,
             }),
-            PartialName::Ticketed(write) => ticket::check(write, cluster).map(|()| WriteName::Ticketed(write)),
+            PartialName::Ticketed(write) => {
+                ticket::check(write, cluster)?;
+                Ok(WriteName::Ticketed(write))
+            }
         }
     }
 }

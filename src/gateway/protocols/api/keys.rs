@@ -79,28 +79,39 @@ impl Tags {
     /// changes it. A weak tag still names exactly one version, so it matches, although RFC 9110 compares `If-Match`
     /// strongly. A tag that is no version matches nothing.
     fn parse(name: &str, header: Option<&str>) -> Result<Option<Tags>, ApiError> {
-        const SEPARATORS: [char; 3] = [',', ' ', '\t'];
-        let versions = |list: &str| {
-            let mut versions = Vec::new();
-            let mut rest = list.trim_start_matches(SEPARATORS);
-            while !rest.is_empty() {
-                let next = rest.strip_prefix("W/").unwrap_or(rest);
-                let (tag, after) = match next.strip_prefix('"') {
-                    Some(quoted) => quoted.split_once('"')?,
-                    None => next.split_once(',').unwrap_or((next, "")),
-                };
-                let version = decimal(tag.trim_end().as_bytes()).filter(|version| *version <= 1 << 62);
-                versions.push(version.or(next.starts_with('"').then_some(NO_VERSION))?);
-                rest = after.trim_start_matches(SEPARATORS);
-            }
-            Some(versions).filter(|versions| !versions.is_empty())
-        };
-        let tags = header.map(|header| match header {
-            "*" => Some(Tags::Any),
-            _ => versions(header).map(Tags::Versions),
-        });
+        let Some(header) = header else { return Ok(None) };
+        if header == "*" {
+            return Ok(Some(Tags::Any));
+        }
+
         let wrong = || ApiError::bad_request(format!("{name} must be * or an ETag of the key, such as \"17\""));
-        tags.map(|tags| tags.ok_or_else(wrong)).transpose()
+        let versions = Tags::parse_list(header).ok_or_else(wrong)?;
+        Ok(Some(Tags::Versions(versions)))
+    }
+
+    /// The versions in a list of tags. `None`: the list is empty or malformed.
+    fn parse_list(list: &str) -> Option<Vec<u64>> {
+        const SEPARATORS: [char; 3] = [',', ' ', '\t'];
+
+        let mut versions = Vec::new();
+        let mut rest = list.trim_start_matches(SEPARATORS);
+        while !rest.is_empty() {
+            let next = rest.strip_prefix("W/").unwrap_or(rest);
+            let (tag, after) = match next.strip_prefix('"') {
+                Some(quoted) => quoted.split_once('"')?,
+                None => next.split_once(',').unwrap_or((next, "")),
+            };
+
+            match decimal(tag.trim_end().as_bytes()) {
+                Some(version) if version <= 1 << 62 => versions.push(version),
+                // Any quoted tag is valid, but one that is no version matches nothing.
+                _ if next.starts_with('"') => versions.push(NO_VERSION),
+                _ => return None,
+            }
+            rest = after.trim_start_matches(SEPARATORS);
+        }
+
+        if versions.is_empty() { None } else { Some(versions) }
     }
 
     fn of(arguments: &Arguments<'_>) -> Result<[Option<Tags>; 2], ApiError> {
@@ -168,11 +179,13 @@ impl Call for Get {
         if self.at.receive(&done) {
             return Ok(self.read());
         }
+
         let entry = page_of(done.answer)?.entries.pop().ok_or_else(|| ApiError::not_found().at(done.revision))?;
         let version = entry.value.version;
         if self.if_match.as_ref().is_some_and(|tags| !tags.contain(version)) {
             return Err(ApiError::precondition_failed().at(done.revision));
         }
+
         let response = if self.if_none_match.as_ref().is_some_and(|tags| tags.contain(version)) {
             Response::not_modified()
         } else if self.is_raw {
@@ -212,9 +225,11 @@ pub(super) fn delete(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiErro
     write(arguments, None)
 }
 
+/// The call for a PUT, or for a DELETE if `expiry` is `None`. `If-Match` and `If-None-Match` become its conditions.
 fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Call>, ApiError> {
     let key = key_of(arguments)?;
     let [if_match, if_none_match] = Tags::of(arguments)?;
+
     let mut choices = None;
     let matches = match if_match {
         None => None,
@@ -230,6 +245,7 @@ fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Ca
         Some(Tags::Any) => Some(Test::Absent),
         Some(Tags::Versions(_)) => return Err(ApiError::bad_request("a write takes only * in If-None-Match")),
     };
+
     let condition = |test| Condition { key: key.clone(), test };
     let conditions = matches.into_iter().chain(is_absent).map(condition).collect();
     Ok(Box::new(Write { key, conditions, expiry, choices, value: Bytes::new() }))
@@ -241,6 +257,7 @@ impl Write {
         let conditions = std::mem::take(&mut self.conditions);
         let value = std::mem::take(&mut self.value);
         let want_previous = false;
+
         let op = match self.expiry.clone() {
             None if conditions.is_empty() => Op::Del { key, want_previous },
             Some(Expiry::Ttl(Ttl::Never)) if conditions.is_empty() => {
@@ -276,6 +293,7 @@ impl Call for Write {
             self.conditions.push(Condition { key: self.key.clone(), test: Test::of_version(version) });
             return Ok(self.send());
         }
+
         let revision = done.revision;
         let is_absent = match done.answer {
             Answer::Written { .. } => false,
@@ -285,11 +303,15 @@ impl Call for Write {
         if is_absent {
             return Err(ApiError::not_found().at(revision));
         }
+
         let version = self.expiry.is_some().then_some(revision);
         let response = Response::json(|object| {
             object.optional("version", version);
             object.value("revision", &revision);
         });
-        Ok(Progress::Respond(version.into_iter().fold(response, Response::with_version)))
+        Ok(Progress::Respond(match version {
+            Some(version) => response.with_version(version),
+            None => response,
+        }))
     }
 }

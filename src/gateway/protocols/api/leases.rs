@@ -75,6 +75,7 @@ impl Call for Change {
             (Some(Action::Revoke { lease }), ActionAnswer::Number(keys)) => (lease, "key_count", keys as u64),
             _ => return Err(ApiError::unexpected()),
         };
+
         let response = Response::json(|object| {
             object.bytes("id", lease);
             object.value(name, &number);
@@ -149,15 +150,18 @@ impl Call for Show {
 
     fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
         let page = page_of(done.answer)?;
+        // The first read finds the lease, and a second one lists its keys.
         let Some((lease, revision)) = &self.found else {
             let lease = page.entries.first().and_then(LeaseInfo::of_entry);
             let lease = lease.ok_or_else(|| ApiError::of_action(ActionError::NoLease).at(done.revision))?;
             self.found = Some((lease, done.revision));
+
             let lease = self.id.clone();
             let start = self.start.clone();
             let query = LeaseQuery::Keys { lease, start };
             return Ok(Progress::read(query.into(), Freshness::AtLeast(done.slot)));
         };
+
         Ok(Progress::Respond(Response::json(|object| {
             write_lease(object, lease);
             object.array("keys", &page.entries, |object, entry| object.bytes("key", &entry.key));

@@ -61,6 +61,7 @@ pub(super) fn limit_of(arguments: &Arguments<'_>) -> Result<usize, ApiError> {
     }
 }
 
+/// The call that lists, counts or searches keys. It refuses parameters that cannot be combined.
 pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
     let reverse = arguments.flag("reverse")?;
     let is_counting = arguments.flag("count_only")?;
@@ -72,6 +73,7 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
         let message = "count_only cannot be combined with delimiter, reverse or limit";
         return Err(ApiError::bad_request(message));
     }
+
     let search = Search::of(arguments)?;
     let content = match search {
         Some(_) if is_counting || delimiter.is_some() || reverse => {
@@ -81,6 +83,7 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
         None if is_counting => RangeContent::Count,
         None => RangeContent::Details,
     };
+
     Ok(Box::new(List {
         range: Range { content, reverse, ..arguments.range() },
         folders: Folders::new(
@@ -112,11 +115,13 @@ impl Call for List {
         if self.at.receive(&done) {
             return Ok(self.read());
         }
+
         let page = page_of(done.answer)?;
         let revision = *self.revision.get_or_insert(done.revision);
         self.freshness = Freshness::AtLeast(done.slot);
         self.read_bytes += page.memory_bytes();
         let next = self.take(page)?;
+
         let is_full = self.len() == self.limit
             || self.kept_bytes >= PAGE_BYTES
             || self.reads == READS_MAX
@@ -144,12 +149,17 @@ impl List {
     /// Starts the next read. It asks for one extra key, which shows whether and where the range continues.
     fn read(&mut self) -> Progress {
         self.reads += 1;
-        self.range.limit = match self.delimiter {
-            _ if self.is_counting() => 0,
-            _ if self.range.content == RangeContent::Keys => SEARCH_READ_KEYS + 1,
-            None if self.search.is_none() => self.limit + 1,
-            _ => SHORT_READ_KEYS + 1,
-        } as u32;
+        let limit = if self.is_counting() {
+            0
+        } else if self.range.content == RangeContent::Keys {
+            SEARCH_READ_KEYS + 1
+        } else if self.delimiter.is_none() && self.search.is_none() {
+            self.limit + 1
+        } else {
+            SHORT_READ_KEYS + 1
+        };
+        self.range.limit = limit as u32;
+
         Progress::read(Query::Range(self.range.clone()).at(self.at.revision()), self.freshness)
     }
 
@@ -159,11 +169,15 @@ impl List {
             self.counted += page.count;
             return Ok(page.next);
         }
+
+        // The read has asked for one extra key, which only shows where the range continues.
         if page.entries.len() == self.range.limit as usize {
             let beyond = page.entries.pop();
             let first_outside = if self.range.reverse { page.entries.last() } else { beyond.as_ref() };
             page.next = first_outside.map(|entry| entry.key.clone());
         }
+
+        // A search reads names alone until one matches. The next read then fetches the details, from that key on.
         if let Some(search) = &mut self.search
             && std::mem::replace(&mut self.range.content, RangeContent::Keys) == RangeContent::Keys
         {
@@ -173,6 +187,7 @@ impl List {
             self.range.content = RangeContent::Details;
             return Ok(Some(first_match.key.clone()));
         }
+
         for entry in page.entries {
             if self.folders.is_listed(&entry.key) {
                 continue;
@@ -186,6 +201,7 @@ impl List {
                     continue;
                 }
             }
+
             let mut item = match self.folders.child(entry) {
                 Child::Key(entry) => Item::of(&entry)?,
                 Child::Folder(group) => {
@@ -200,6 +216,7 @@ impl List {
             self.kept_bytes += item.entry.key.len() + item.entry.value.value.len();
             self.items.push(item);
         }
+
         Ok(page.next.and_then(|next| self.folders.skip(next, &self.range)))
     }
 

@@ -76,23 +76,25 @@ pub(super) fn lock(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
 pub(super) fn parse(key: &[u8], body: &[u8]) -> Result<Wanted, ApiError> {
     let body: LockBody = json::read(body)?;
     let lease = bytes_field("lease", body.lease, body.lease_base64).map_err(ApiError::bad_request)?;
+
     // A lease that served other purposes too would keep an abandoned place, and block the queue.
     let Some(lease) = lease.filter(|lease| lease.strip_prefix(key).is_some_and(|rest| rest.starts_with(b"/"))) else {
         let prefix = String::from_utf8_lossy(key);
         let message = format!("a lock needs a lease of its own: grant one with the prefix {prefix}/ at /v1/leases");
         return Err(ApiError::bad_request(message));
     };
-    match (body.holder.unwrap_or_default(), body.wait_ms.unwrap_or(0)) {
-        (holder, _) if holder.len() > HOLDER_BYTES_MAX => {
-            Err(ApiError::bad_request(format!("holder can have at most {HOLDER_BYTES_MAX} bytes")))
-        }
-        (holder, wait_ms @ ..=WAIT_MS_MAX) => {
-            Ok(Wanted { lease, holder, wait: Duration::from_millis(wait_ms), leaves: body.keep_place == Some(false) })
-        }
-        _ => Err(ApiError::bad_request(format!(
-            "wait_ms must be at most {WAIT_MS_MAX}: repeat the request to wait longer"
-        ))),
+
+    let holder = body.holder.unwrap_or_default();
+    if holder.len() > HOLDER_BYTES_MAX {
+        return Err(ApiError::bad_request(format!("holder can have at most {HOLDER_BYTES_MAX} bytes")));
     }
+    let wait_ms = body.wait_ms.unwrap_or(0);
+    if wait_ms > WAIT_MS_MAX {
+        let message = format!("wait_ms must be at most {WAIT_MS_MAX}: repeat the request to wait longer");
+        return Err(ApiError::bad_request(message));
+    }
+
+    Ok(Wanted { lease, holder, wait: Duration::from_millis(wait_ms), leaves: body.keep_place == Some(false) })
 }
 
 impl Call for Acquire {
@@ -113,6 +115,7 @@ impl Call for Acquire {
             return Err(ApiError::unexpected());
         };
         self.revision = done.revision;
+
         let answers = match &done.answer {
             Answer::Txn(txn) => &txn.answers[..],
             _ => &[],
@@ -122,6 +125,7 @@ impl Call for Acquire {
                 return Err(ApiError::of_action(*error).at(done.revision));
             }
         }
+
         if self.is_leaving {
             return Ok(self.respond(None));
         }
@@ -136,11 +140,14 @@ impl Call for Acquire {
     /// because another node may do better.
     fn on_refused(&mut self, code: Code, detail: String) -> Result<Progress, ApiError> {
         let end = End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: String::new() });
-        let claim = self.claim.as_mut().filter(|_| code == Code::Forbidden && !self.is_leaving);
-        match claim.map(|claim| claim.receive(self.sent, self.sent, end)) {
-            Some(Ok(())) => self.next(self.sent),
-            _ => Err(ApiError::of_code(code, detail)),
+        if let Some(claim) = &mut self.claim
+            && code == Code::Forbidden
+            && !self.is_leaving
+            && claim.receive(self.sent, self.sent, end).is_ok()
+        {
+            return self.next(self.sent);
         }
+        Err(ApiError::of_code(code, detail))
     }
 
     fn on_unknown(&mut self, code: Code) -> ApiError {
@@ -166,11 +173,13 @@ impl Acquire {
         let [ActionAnswer::Number(ttl_ms), lock] = answers else {
             return Err(ApiError::unexpected());
         };
+
         self.ttl = Duration::from_millis(ttl_ms.unsigned_abs());
         if self.ttl < TTL_MIN {
             let message = format!("the lease of a lock needs a ttl_ms of at least {}", TTL_MIN.as_millis());
             return Err(ApiError::bad_request(message));
         }
+
         let Wanted { lease, holder, .. } = &self.wanted;
         let claim = Claim::new(self.key.clone(), holder, self.claim_id(), self.ttl);
         match lock {
@@ -187,6 +196,7 @@ impl Acquire {
     fn next(&mut self, now: Time) -> Result<Progress, ApiError> {
         let claim = self.claim.as_mut().ok_or_else(ApiError::unexpected)?;
         self.sent = now;
+
         Ok(match claim.next(now) {
             Step::Done(hold) => self.respond(Some((hold.token(), hold.value()))),
             Step::Run(_) if now > self.until + WORK_TIME_MAX => {
@@ -194,7 +204,7 @@ impl Acquire {
             }
             Step::Run(op) => Progress::Ask(op),
             Step::Wait { .. } if now >= self.until => {
-                let leave = claim.leave().filter(|_| self.wanted.leaves);
+                let leave = if self.wanted.leaves { claim.leave() } else { None };
                 self.is_leaving = leave.is_some();
                 leave.map_or_else(|| self.respond(None), Progress::Ask)
             }

@@ -234,10 +234,16 @@ impl ProtocolSession for ApiSession {
                 self.follow(context, next);
             }
             Phase::Watching(stream) => stream.end(context, ApiError::of_code(Code::Busy, String::new())),
-            _ if context.client.buffers.is_suspended() => self.until = context.now + HTTP_TIMEOUT,
-            _ if context.client.buffers.input.is_empty() && context.client.buffers.is_flushed() => context.close(),
-            // A request or a response is on its way, with a deadline of its own.
-            Phase::Idle | Phase::Receiving(_) => self.until = context.now + HTTP_TIMEOUT,
+            Phase::Idle | Phase::Receiving(_) => {
+                let buffers = &context.client.buffers;
+                let is_silent = !buffers.is_suspended() && buffers.input.is_empty() && buffers.is_flushed();
+                if is_silent {
+                    context.close();
+                } else {
+                    // The client waits for memory, or a request or response is on its way, with a deadline of its own.
+                    self.until = context.now + HTTP_TIMEOUT;
+                }
+            }
         }
     }
 
@@ -267,6 +273,7 @@ pub(super) fn open(
     if is_surplus {
         shared.monitor.refuse_connection(&client.address(), &format!("the {} port is at its limit", Port::Api), now);
     }
+
     client.buffers.keep_input();
     let session = ApiSession {
         is_on_debug_port,
@@ -282,7 +289,24 @@ pub(super) fn open(
     (if is_surplus { Port::Http } else { Port::Api }, Box::new(session))
 }
 
+/// Refuses a request of `bytes` bytes before its body has arrived, if the node cannot take one so long now.
+/// `is_named`: the request has an idempotency key.
+fn check_long_body(node: &Node<'_>, bytes: usize, is_named: bool) -> Result<(), ApiError> {
+    match node.machine.clients().check_long_request(bytes) {
+        // Without the body, the node cannot tell whether this is a retry of a write that has run. So the outcome is
+        // unknown.
+        Err(Outcome::NotDone { code, detail, .. }) if is_named => {
+            let advice = "an earlier request with this Idempotency-Key may have run, so repeat it later or elsewhere";
+            Err(ApiError::unknown(code, &format!("{detail}; {advice}")))
+        }
+        Err(Outcome::NotDone { code, detail, .. }) => Err(ApiError::of_code(code, detail)),
+        _ => Ok(()),
+    }
+}
+
 impl ApiSession {
+    /// Parses the head of the next request, and goes on to its body or refuses it. A probe hands the connection over
+    /// to an [`HttpSession`].
     fn read_head(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         if context.client.buffers.input.is_empty() {
             return self.await_rest(context, 0);
@@ -290,6 +314,8 @@ impl ApiSession {
         if dismiss_redis_client(context, Port::Api) {
             return Step::NeedsInput;
         }
+
+        // The head borrows the input, and `accept` needs the whole context. So the input is taken out meanwhile.
         let input = std::mem::take(&mut context.client.buffers.input);
         let hosts = self.hosts.get_or_insert_with(|| known_hosts(context, node));
         let accepted = match request::parse(&input, hosts) {
@@ -305,6 +331,7 @@ impl ApiSession {
             }
         };
         context.client.buffers.input = input;
+
         match accepted {
             Ok(None) => self.await_rest(context, 0),
             Ok(Some(received)) => self.read_body(context, node, received),
@@ -333,6 +360,7 @@ impl ApiSession {
             self.delivery.is_last = true;
             return Err((ApiError::too_many_connections(), head.bytes));
         }
+
         let accepted = self.authenticate(context, head, input_bytes).and_then(|()| routes::resolve(head));
         match &accepted {
             Ok(_) if head.expects_continue => context.client.buffers.output.push_copy(response::CONTINUE),
@@ -352,9 +380,11 @@ impl ApiSession {
             self.delivery.is_last = true;
             return Err(ApiError::needs_tls(&why));
         }
+
         if context.shared.users.is_none() {
             return Ok(());
         }
+
         let identity = head.identity();
         let previous = std::mem::replace(&mut context.client.identity, identity.clone().unwrap_or_default());
         context.client.identify_by_certificate();
@@ -362,6 +392,7 @@ impl ApiSession {
             let Shared { traffic, users, .. } = &mut *context.shared;
             traffic.on_user_change(context.client, &previous, users.as_ref(), input_bytes, context.now);
         }
+
         let denied = match (identity, context.authorize(Right::User)) {
             (Some(_), Ok(())) => return Ok(()),
             (None, _) => "the bearer token is not a secret that `synod user add` has made".into(),
@@ -370,31 +401,25 @@ impl ApiSession {
             }
             (Some(_), Err(denied)) => denied.0,
         };
+
         context.log_denial(&format!("HTTP: {denied}"));
         self.delivery.is_last = true;
         Err(ApiError::unauthorized(denied))
     }
 
+    /// Begins the request if its body is complete, and otherwise waits for the rest.
     fn read_body(&mut self, context: &mut Context<'_>, node: &Node<'_>, mut received: Received) -> Step {
         let buffers = &mut context.client.buffers;
-        let taken = received.body.take(&mut buffers.input, received.head_bytes).and_then(|body| match body {
+        let taken = received.body.take(&mut buffers.input, received.head_bytes).and_then(|body| {
             // Check only once per body. When `missing` is set, the memory for a body of known length is already
             // reserved.
-            None if buffers.missing() == 0 => {
+            if body.is_none() && buffers.missing() == 0 {
                 let bytes = buffers.input.len() + received.body.missing(buffers.input.len() - received.head_bytes);
-                match node.machine.clients().check_long_request(bytes) {
-                    // Without the body, the node cannot tell whether this is a retry of a write that has run. So the
-                    // outcome is unknown.
-                    Err(Outcome::NotDone { code, detail, .. }) if received.name.is_some() => {
-                        let advice = "an earlier request with this Idempotency-Key may have run, so repeat it later or elsewhere";
-                        Err(ApiError::unknown(code, &format!("{detail}; {advice}")))
-                    }
-                    Err(Outcome::NotDone { code, detail, .. }) => Err(ApiError::of_code(code, detail)),
-                    _ => Ok(None),
-                }
+                check_long_body(node, bytes, received.name.is_some())?;
             }
-            body => Ok(body),
+            Ok(body)
         });
+
         match taken {
             Ok(Some(body)) => {
                 buffers.frame_taken();
@@ -422,16 +447,20 @@ impl ApiSession {
         Step::NeedsInput
     }
 
+    /// Begins the call of a complete request.
     fn begin(&mut self, context: &mut Context<'_>, node: &Node<'_>, received: Received, body: Bytes) {
         let Received { mut call, name, .. } = received;
         self.waited = context.client.waited(context.service_time());
+
         let users = context.shared.users.as_ref();
         let user = users.and_then(|users| users.user(&context.client.identity));
+        let user_name = user.map_or("", |user| &user.name);
         let cluster = ClusterView::of(node.machine, context.now);
-        let name = match name.map(|name| name.finish(user.map_or("", |user| &user.name), &body, &cluster)).transpose() {
+        let name = match name.map(|name| name.finish(user_name, &body, &cluster)).transpose() {
             Ok(name) => name,
             Err(error) => return self.respond(context, error.into()),
         };
+
         let facts = &mut Facts {
             version: node.machine.upgrade_view().cluster_version(),
             name,
@@ -441,11 +470,13 @@ impl ApiSession {
         };
         let progress = call.begin(body, facts);
         let name = facts.name;
+
         self.cluster.set_cluster(cluster_view(cluster, name));
         self.reply_bytes = match &progress {
             Ok(Progress::Ask(op)) => expected_bytes(op, Some(node.machine.state())),
             _ => 0,
         };
+
         let running = Running { call, name, is_write: false };
         self.advance(context, running, progress);
     }
@@ -503,7 +534,9 @@ impl ApiSession {
     fn follow(&mut self, context: &mut Context<'_>, next: LocalStep) {
         match (next, &mut self.phase) {
             (LocalStep::Ask(id, mut request), Phase::Running(running)) => {
-                if let Some(name) = running.name.filter(|_| running.is_write) {
+                if let Some(name) = running.name
+                    && running.is_write
+                {
                     name.apply(&mut request);
                 }
                 context.admit(id, request, Cost::reserving(self.reply_bytes));
@@ -527,6 +560,7 @@ impl ApiSession {
         let Phase::Running(mut running) = std::mem::replace(&mut self.phase, Phase::Idle) else {
             return;
         };
+
         let progress = match outcome {
             Outcome::Done(served) => running.call.on_served(served, context.now),
             Outcome::NotDone { code, detail, .. } => match running.refusal(code, &detail) {

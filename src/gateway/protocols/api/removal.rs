@@ -50,6 +50,7 @@ impl Call for DeletePrefix {
         };
         let revision = done.revision;
         self.removal.receive(served).map_err(|_| ApiError::unexpected())?;
+
         match self.removal.next_op() {
             Some(_) if now >= self.until => Err(self.on_unknown(Code::DeadlinePassed)),
             Some(op) => Ok(Progress::Ask(op)),

@@ -57,8 +57,8 @@ pub(in crate::protocols) fn is_for_api(input: &[u8]) -> bool {
 
 /// The head that `input` begins with. `None`: it is incomplete. After a refusal, the connection must close.
 pub(super) fn parse<'a>(input: &'a [u8], hosts: &Hosts) -> Result<Option<Head<'a>>, ApiError> {
-    let mut all = NO_HEADERS;
-    let parsed = head::Head::parse(input, hosts, &mut all).map_err(|error| match error {
+    let mut header_space = NO_HEADERS;
+    let parsed = head::Head::parse(input, hosts, &mut header_space).map_err(|error| match error {
         HeadError::Syntax(_) if crate::first_line::is_tls(input) => {
             ApiError::bad_request("this node has no TLS: use http://")
         }
@@ -72,12 +72,14 @@ pub(super) fn parse<'a>(input: &'a [u8], hosts: &Hosts) -> Result<Option<Head<'a
     let Some(head::Head { bytes, method, target: Target { path, query, .. }, is_http_1_1, headers }) = parsed? else {
         return Ok(None);
     };
+
     let headers = Headers::of(headers)?;
     // A foreign page sends no Origin for an image or a script, and could learn from the status whether a key exists.
     if headers.fetch_site.is_some_and(|site| !matches!(site, "same-origin" | "none")) {
         return Err(ApiError::foreign_site(HeadError::OriginForeign.message()));
     }
-    let expects_continue = headers.expect.is_some_and(|it| it.eq_ignore_ascii_case("100-continue"));
+
+    let expects_continue = headers.expect.is_some_and(|value| value.eq_ignore_ascii_case("100-continue"));
     Ok(Some(Head {
         bytes,
         method,
@@ -97,14 +99,16 @@ pub(super) fn parse<'a>(input: &'a [u8], hosts: &Hosts) -> Result<Option<Head<'a
 }
 
 impl<'a> Headers<'a> {
-    fn of(all: &[Header<'a>]) -> Result<Headers<'a>, ApiError> {
+    /// Picks out the headers that the API knows. Only those that are lists may be repeated.
+    fn of(received: &[Header<'a>]) -> Result<Headers<'a>, ApiError> {
         let mut headers = Headers::default();
-        for Header { name, value } in all {
+        for Header { name, value } in received {
             let is = |known: &str| name.eq_ignore_ascii_case(known);
             let text = || match std::str::from_utf8(value) {
                 Ok(text) => Ok(text.trim_ascii()),
                 Err(_) => Err(ApiError::bad_request(format!("the header {name} is not UTF-8"))),
             };
+
             let place = match () {
                 () if is("authorization") => &mut headers.authorization,
                 () if is("content-length") => &mut headers.content_length,
@@ -132,11 +136,12 @@ impl<'a> Headers<'a> {
                 () if is("accept") => {
                     let mut parts = value.split(|byte| matches!(byte, b',' | b';'));
                     headers.accepts_events |=
-                        parts.any(|it| it.trim_ascii().eq_ignore_ascii_case(b"text/event-stream"));
+                        parts.any(|part| part.trim_ascii().eq_ignore_ascii_case(b"text/event-stream"));
                     continue;
                 }
                 () => continue,
             };
+
             if place.replace(text()?).is_some() {
                 return Err(ApiError::bad_request(format!("the header {name} is repeated")));
             }

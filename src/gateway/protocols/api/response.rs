@@ -118,17 +118,22 @@ impl Response {
 
     /// Queues the response, and ends the session if it is the last.
     pub(super) fn send(mut self, context: &mut Context<'_>, mut delivery: Delivery) {
-        let may_pass = self.status.starts_with('5') && !self.status.starts_with("501");
-        if let Some(source) = delivery.event_source.filter(|_| may_pass) {
+        // An `EventSource` gives up after an error status, so a transient error is sent as an event.
+        let is_transient = self.status.starts_with('5') && !self.status.starts_with("501");
+        if let Some(source) = delivery.event_source
+            && is_transient
+        {
             self = self.into_end_event(source);
             delivery.is_last = true;
         }
+
         context.shared.monitor.metrics.http += 1;
         let date = DateHeader(context.unix_us());
         context.client.buffers.output.push_with(|out| self.write_head(out, delivery, Some(date)));
         if !delivery.is_head {
             context.write_shared(self.body);
         }
+
         if delivery.is_last {
             context.client.state = State::Ending;
         }
@@ -202,11 +207,12 @@ impl ApiError {
     /// The error for an operation that was refused, or whose outcome is unknown.
     pub(super) fn of_code(code: Code, detail: String) -> ApiError {
         let message = if detail.is_empty() { Cause::Code(code).words().into() } else { detail };
+        if code.is_unknown() {
+            let advice = "the write may have run, or may still run; repeat it only under its Idempotency-Key";
+            return ApiError::new(UNKNOWN, code.name(), format!("{message}: {advice}"));
+        }
+
         let status = match code {
-            _ if code.is_unknown() => {
-                let advice = "the write may have run, or may still run; repeat it only under its Idempotency-Key";
-                return ApiError::new(UNKNOWN, code.name(), format!("{message}: {advice}"));
-            }
             Code::BadRequest => "400 Bad Request",
             Code::Forbidden => "403 Forbidden",
             Code::WrongType => "409 Conflict",

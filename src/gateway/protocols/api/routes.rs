@@ -82,15 +82,15 @@ impl Route {
         }
     }
 
+    /// Refuses headers that this route cannot honour, and a JSON body without its content type.
     fn check_headers(&self, head: &Head<'_>) -> Result<(), ApiError> {
         let headers = &head.headers;
-        if !self.is_conditional
-            && self.method != "GET"
-            && (headers.if_match.is_some() || headers.if_none_match.is_some())
-        {
+        let has_condition = headers.if_match.is_some() || headers.if_none_match.is_some();
+        if has_condition && !self.is_conditional && self.method != "GET" {
             let message = "If-Match and If-None-Match apply only to /v1/keys/KEY: use the conditions of a transaction";
             return Err(ApiError::bad_request(message));
         }
+
         if self.content != Content::Nothing && head.is_partial() {
             let message = "an upload cannot be sent in parts or resumed: send the whole body, without Content-Range";
             return Err(ApiError::bad_request(message));
@@ -98,9 +98,10 @@ impl Route {
         if headers.content_encoding.is_some_and(|coding| !coding.eq_ignore_ascii_case("identity")) {
             return Err(ApiError::unsupported_type("the body must not have a Content-Encoding"));
         }
+
         let media_type = || headers.content_type?.split(';').next().map(str::trim);
-        if self.content == Content::Json && !media_type().is_some_and(|it| it.eq_ignore_ascii_case("application/json"))
-        {
+        let is_json = |media_type: &str| media_type.eq_ignore_ascii_case("application/json");
+        if self.content == Content::Json && !media_type().is_some_and(is_json) {
             return Err(ApiError::unsupported_type(
                 "send the header Content-Type: application/json, as `curl --json` does",
             ));
@@ -126,6 +127,7 @@ pub(super) fn resolve(head: &Head<'_>) -> Result<Received, ApiError> {
         return Err(no_route(head));
     };
     route.check_headers(head)?;
+
     let bytes_max = match route.content {
         Content::Nothing => 0,
         Content::Value => VALUE_BYTES_MAX,
@@ -163,12 +165,14 @@ pub fn check_request(input: &[u8]) -> Result<Option<usize>, Bytes> {
         let Some(head) = request::parse(input, &Hosts::new([]))? else {
             return Ok(None);
         };
+
         let mut body = resolve(&head)?.body;
         let mut rest = BytesMut::from(input);
         head.identity();
         let Some(body) = body.take(&mut rest, head.bytes)? else {
             return Ok(None);
         };
+
         if head.path == "/v1/txn" {
             txn::parse(&body)?;
         } else if let Some(name) = head.path.strip_prefix("/v1/locks/") {
@@ -190,6 +194,7 @@ impl Call for About {
     fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
         let shared = &facts.context.shared;
         let user = facts.context.user();
+
         Ok(Progress::Respond(match self {
             About::Api => Response::document(OPENAPI),
             About::Node => Response::json(|object| {

@@ -131,6 +131,7 @@ impl ConditionBody {
         let mut tests = tests.into_iter().flatten();
         let key = bytes_field("key", self.key, self.key_base64)?;
         let lease = bytes_field("lease", self.lease, self.lease_base64)?;
+
         match (key, lease, tests.next(), tests.next()) {
             (.., Some(Test::Version(version)), _) if version > 1 << 62 => Err("the version is too high".into()),
             (Some(key), None, Some(test), None) => Ok(Condition { key, test }),
@@ -142,7 +143,7 @@ impl ConditionBody {
 
 impl NumberTest {
     fn into_test(self) -> Result<Test, &'static str> {
-        let all = [
+        let comparisons = [
             (Comparison::Less, self.less),
             (Comparison::LessOrEqual, self.less_or_equal),
             (Comparison::Equal, self.equal),
@@ -150,7 +151,8 @@ impl NumberTest {
             (Comparison::GreaterOrEqual, self.greater_or_equal),
             (Comparison::Greater, self.greater),
         ];
-        let mut given = all.into_iter().filter_map(|(comparison, value)| Some((comparison, value?)));
+
+        let mut given = comparisons.into_iter().filter_map(|(comparison, value)| Some((comparison, value?)));
         match (given.next(), given.next()) {
             (Some((comparison, value)), None) => Ok(Test::Number { comparison, value }),
             _ => Err("number takes one comparison; use two conditions for a range"),
@@ -164,6 +166,7 @@ impl ActionBody {
         let mut key = bytes_field("key", self.key, self.key_base64)?;
         let mut value = bytes_field("value", self.value, self.value_base64)?;
         let mut lease = bytes_field("lease", self.lease, self.lease_base64)?;
+
         let action = match self.op {
             Verb::Get => Action::Get { key: required("key", &mut key)? },
             Verb::Delete => Action::Del { key: required("key", &mut key)? },
@@ -184,6 +187,7 @@ impl ActionBody {
             Verb::KeepAlive => Action::KeepAlive { lease: required("lease", &mut lease)? },
             Verb::Revoke => Action::Revoke { lease: required("lease", &mut lease)? },
         };
+
         let fields = [
             ("key", key.is_some()),
             ("value", value.is_some()),
@@ -232,6 +236,7 @@ impl Call for RunTxn {
             Answer::NotFound => (true, &[ActionAnswer::Absent]),
             _ => return Err(ApiError::unexpected()),
         };
+
         let response = Response::json(|object| {
             object.value("held", &held);
             object.array("answers", answers, write_answer);

@@ -34,6 +34,7 @@ struct Start {
     is_initial: bool,
 }
 
+/// The call that starts a watch. A client that resumes with `Last-Event-ID` does not get the initial values again.
 pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
     let mut range = match (arguments.bytes("key"), arguments.bytes("prefix")) {
         (Some(key), None) if !key.is_empty() => Range::of_key(key),
@@ -48,9 +49,11 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
     } else {
         RangeContent::Details
     };
+
     let wrong = || ApiError::bad_request("Last-Event-ID must be the id of an event, which is a revision");
     let last_id = arguments.headers.last_event_id.filter(|id| !id.is_empty());
     let last_id = last_id.map(|id| decimal(id.as_bytes()).ok_or_else(wrong)).transpose()?;
+
     let after = At::of(arguments, "after")?;
     let is_initial = arguments.flag("initial")?;
     if is_initial && after.is_given() {
@@ -62,6 +65,7 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
         }
         range = range.with_previous();
     }
+
     Ok(Box::new(Start { range, after, last_id, is_initial: is_initial && last_id.is_none() }))
 }
 
@@ -70,9 +74,12 @@ impl Call for Start {
         if self.is_initial {
             return Ok(Progress::Watch { range: self.range.clone(), after: None });
         }
-        if let Some(lookup) = self.after.lookup(Freshness::Linearizable).filter(|_| self.last_id.is_none()) {
+        if let Some(lookup) = self.after.lookup(Freshness::Linearizable)
+            && self.last_id.is_none()
+        {
             return Ok(lookup);
         }
+
         let range = Range { limit: 1, content: RangeContent::Count, ..self.range.clone() };
         Ok(Progress::read(Query::Range(range), Freshness::Linearizable))
     }
@@ -184,6 +191,7 @@ impl Stream {
         if !self.begin(context) {
             return;
         }
+
         let puts = page.entries.into_iter().map(|entry| (entry.key, Some(entry.value)));
         let changes = puts.chain(page.removed.into_iter().map(|key| (key, None)));
         let mut events = Vec::new();
@@ -194,6 +202,7 @@ impl Stream {
                 object.optional("version", version);
             });
         });
+
         if let Some(revision) = self.scan.as_ref().and_then(|scan| scan.revision()) {
             self.scan = None;
             self.position = revision;
@@ -202,15 +211,18 @@ impl Stream {
         self.send(context, events);
     }
 
+    /// Sends one event for each revision in the report, and the position where the client needs it.
     fn report(&mut self, context: &mut Context<'_>, report: &KeyChanges) {
-        let mut events = Vec::new();
         let is_first = !self.has_begun;
         if !self.begin(context) {
             return;
         }
+
+        let mut events = Vec::new();
         if is_first {
             push_progress(&mut events, self.position);
         }
+
         for changes in report.changes.chunk_by(|a, b| a.revision == b.revision) {
             self.position = changes[0].revision;
             push_event(&mut events, "change", Some(self.position), |object| {
@@ -218,6 +230,7 @@ impl Stream {
                 object.array("changes", changes, |object, change| self.write_change(object, change));
             });
         }
+
         // A quiet watch repeats its position, which also keeps proxies from closing it.
         let is_quiet = report.changes.is_empty() && (!is_first || report.revision > self.position);
         // A watch with `prev` also gets its position after changes, so that a client that reads the history knows when
@@ -226,9 +239,11 @@ impl Stream {
             self.position = self.position.max(report.revision);
             push_progress(&mut events, self.position);
         }
+
         self.send(context, events);
     }
 
+    /// Writes one change. Depending on what the watch has asked for, details and the previous entry are unpacked first.
     fn write_change(&self, object: &mut Object<'_>, change: &KeyChange) {
         let mut details = Details::default();
         let mut change = change.clone();
@@ -245,21 +260,26 @@ impl Stream {
         {
             (details, change) = split;
         }
+
         object.value("change", if change.value.is_some() { "put" } else { "delete" });
         object.bytes("key", &change.key);
-        match change.typed_value().filter(|_| self.range.content != RangeContent::Keys) {
-            Some(TypedValue::String(value)) => object.bytes("value", &value),
-            // A collection gets an empty value, because clients may rely on a value in every put.
-            Some(TypedValue::Collection(name)) => {
-                object.value("value", "");
-                object.value("type", name);
+        if self.range.content != RangeContent::Keys {
+            match change.typed_value() {
+                Some(TypedValue::String(value)) => object.bytes("value", &value),
+                // A collection gets an empty value, because clients may rely on a value in every put.
+                Some(TypedValue::Collection(name)) => {
+                    object.value("value", "");
+                    object.value("type", name);
+                }
+                None => {}
             }
-            None => {}
         }
+
         write_provenance(object, &details);
         if let Some(provenance) = details.provenance {
             object.value("cause", provenance.cause.name());
         }
+
         if let Some((created, previous)) = before {
             object.optional("created", created);
             if let Some(previous) = previous {
@@ -276,6 +296,7 @@ impl Stream {
             0 => String::new(),
             id => format!("Synod-Cluster: {id:016x}\r\n"),
         };
+
         let head = ResponseHead {
             status: "200 OK",
             date: Some(DateHeader(context.unix_us())),

@@ -126,7 +126,7 @@ impl Command {
     pub(crate) fn right(&self) -> Right<'static> {
         match self {
             Command::Help | Command::Ping | Command::Ready | Command::Auth { .. } | Command::Quit => Right::Nothing,
-            // They become requests, which are authorized by the keys that they name.
+            // Data commands become requests, which are authorized by the keys that they name.
             Command::Data(_) => Right::Nothing,
             Command::Status => Right::User,
             // The query checks the right to read its prefix.
@@ -221,6 +221,7 @@ pub(super) fn parse(line: &[u8]) -> Result<Option<Line>, ParseError> {
         None => return Ok(None),
         Some(first) => first == "json",
     };
+
     let (words, line) = if json {
         (&words[1..], line.trim_ascii_start().strip_prefix(b"json").unwrap_or(line))
     } else {
@@ -258,7 +259,7 @@ pub(crate) fn parse_for_page(line: &[u8]) -> Result<(), ParseError> {
     }
 }
 
-/// Parses a command. `line` is the same in one piece, for a transaction with its semicolons.
+/// Parses a command. `line` is the unsplit text of `words`, which a transaction needs for its semicolons.
 fn parse_words(words: &[OsString], line: &[u8]) -> Result<Command, ParseError> {
     let verb = words.first().ok_or(ParseError::Empty)?;
     if verb == "txn" {
@@ -270,6 +271,7 @@ fn parse_words(words: &[OsString], line: &[u8]) -> Result<Command, ParseError> {
     if verb == "fault" {
         return FaultCommand::from_words(&words[1..]).map(Command::Fault);
     }
+
     let text: Vec<&str> = words.iter().map(|word| word.to_str().unwrap_or_default()).collect();
     let (verb, rest) = text.split_first().ok_or(ParseError::Empty)?;
     match (*verb, rest) {

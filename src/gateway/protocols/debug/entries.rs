@@ -22,6 +22,7 @@ pub(super) fn show(out: &mut Vec<u8>, json: bool, context: &Context<'_>, node: &
     if digests.health() != Health::Sound {
         return reply::err(out, "diverged", "the state of this node differs from that of another");
     }
+
     let state = machine.state();
     let learner = machine.replica().learner();
     let fingerprint = |slot: Slot| {
@@ -40,6 +41,7 @@ pub(super) fn show(out: &mut Vec<u8>, json: bool, context: &Context<'_>, node: &
         "applied": fingerprint(state.applied()),
         "before": fingerprint(from.prev()),
     });
+
     match chosen_frame(machine.replica(), from, last.min(state.applied())) {
         Some(frame) => show_with_frame(out, json, &view, &STANDARD.encode(frame)),
         None => reply::show(out, json, &view),
@@ -75,9 +77,11 @@ fn chosen_frame(replica: &Replica, first: Slot, last: Slot) -> Option<Vec<u8>> {
         }
         entries.push(entry.clone());
     }
-    (!entries.is_empty()).then(|| {
-        let mut encoded = Vec::with_capacity(bytes + 2 * frame::HEADER_BYTES);
-        frame::encode(&Frame::Paxos(Message::Chosen { first, entries, chosen_upto: last }), 0, &mut encoded);
-        encoded
-    })
+    if entries.is_empty() {
+        return None;
+    }
+
+    let mut encoded = Vec::with_capacity(bytes + 2 * frame::HEADER_BYTES);
+    frame::encode(&Frame::Paxos(Message::Chosen { first, entries, chosen_upto: last }), 0, &mut encoded);
+    Some(encoded)
 }

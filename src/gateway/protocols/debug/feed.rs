@@ -22,6 +22,7 @@ pub(super) fn write_since(event_log: &EventLog, follower: Follower, out: &mut Ve
         };
         push_line(out, &line);
     }
+
     for event in events {
         let line = if follower.json {
             let mut line = String::new();

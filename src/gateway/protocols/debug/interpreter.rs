@@ -117,6 +117,7 @@ impl Interpreter {
                 "this command cannot be relayed: it needs a direct connection to the node",
             );
         }
+
         self.json = json;
         if self.authorize(context, command.right())
             && let Some(view) = self.run(context, node, command)
@@ -251,8 +252,12 @@ impl Interpreter {
     }
 
     fn inject(&mut self, context: &mut Context<'_>, node: &Node<'_>, fault: FaultCommand) -> Option<Value> {
+        if !context.shared.config.allow_faults {
+            reply::err(&mut self.out, "faults_off", "start the node with --allow-faults");
+            return None;
+        }
+
         let (code, message) = match fault {
-            _ if !context.shared.config.allow_faults => ("faults_off", "start the node with --allow-faults".into()),
             FaultCommand::Drop { peer, .. } | FaultCommand::Delay { peer, .. }
                 if !node.host.peers().contains_key(&peer) =>
             {
@@ -274,11 +279,13 @@ impl Interpreter {
             Ok(task) => task,
             Err(error) => return self.refuse(&error),
         };
+
         self.form = form;
         self.reply_bytes = match &task {
             Task::Request(op) => TEXT_FACTOR * expected_bytes(op, Some(node.machine.state())),
             Task::Settle(_) => ANSWER_HEAD_BYTES,
         };
+
         self.data.set_cluster(ClusterView::of(node.machine, context.now));
         self.data.keep_unknown_writes();
         let timeout = context.shared.config.request_timeout;
@@ -322,6 +329,7 @@ impl Interpreter {
                         push_line(out, line);
                     }
                 }
+
                 match answer.no {
                     Some(kind) => reply::err(out, kind.name(), ""),
                     None => reply::ok(out, ""),
@@ -363,6 +371,7 @@ impl Interpreter {
         if self.watch != Some(request) {
             return;
         }
+
         if let Outcome::Done(Served::Changes(changes)) = &reply.outcome {
             for change in &changes.changes {
                 let line = if self.json {
@@ -374,6 +383,7 @@ impl Interpreter {
             }
             return;
         }
+
         self.watch = None;
         match &reply.outcome {
             Outcome::Done(Served::Compacted { after }) => {

@@ -135,11 +135,13 @@ impl ProtocolSession for DebugSession {
                 self.flush(context);
                 return Step::NeedsInput;
             }
+            // The last line of the input needs no line end.
             None => {
                 self.lines = LineReader::default();
                 buffers.input.split()
             }
         };
+
         self.interpreter.end_follow(context);
         self.interpreter.execute(context, node, line.strip_suffix(b"\r").unwrap_or(&line));
         self.flush(context);

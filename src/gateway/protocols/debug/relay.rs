@@ -44,31 +44,37 @@ pub(super) fn begin(
         Some((redactor, (kind, json))) if kind != Diagnostic::Public => Relay::Redacted { redactor, kind, json },
         _ => Relay::Verbatim,
     };
+
+    // Only JSON can be redacted, so the peer is asked for JSON even if the client wants text.
     let prefix: &[u8] = if matches!(relay, Relay::Redacted { json: false, .. }) {
         b"json "
     } else {
         b""
     };
     let line = &[prefix, line].concat();
-    let own = context.shared.config.node;
     if line.len() > DEBUG_LINE_BYTES_MAX {
         let message = format!("a relayed command has at most {DEBUG_LINE_BYTES_MAX} bytes: connect to node {}", to.0);
         return Err((Code::TooLarge.name(), message));
     }
+
+    let own = context.shared.config.node;
     let link = node.host.peers().get(&to).map_or(Err("no such node"), |peer| peer.debug_link());
-    if let (Err(reason), false) = (link, to == own) {
+    if let Err(reason) = link
+        && to != own
+    {
         return Err(("unreachable", format!("node {} cannot reach node {}: {reason}", own.0, to.0)));
     }
-    // A question to a silent node takes one of the few places, so only commands that wait for consensus get long.
+
+    // A question to a silent node takes one of the few places, so only commands that wait for consensus get a long
+    // timeout.
     let timeout = match command::parse(line) {
         Ok(Some(Line { command: Command::Data(_), .. })) => RELAY_TIMEOUT + context.shared.config.request_timeout,
         _ => RELAY_TIMEOUT,
     };
-    if context.ask_nodes(node, &[to], line, (Purpose::Debug, timeout)) {
-        Ok(relay)
-    } else {
-        Err((Code::Busy.name(), TOO_MANY_QUESTIONS.into()))
+    if !context.ask_nodes(node, &[to], line, (Purpose::Debug, timeout)) {
+        return Err((Code::Busy.name(), TOO_MANY_QUESTIONS.into()));
     }
+    Ok(relay)
 }
 
 /// Writes the peer's reply, or why there is none.
@@ -80,6 +86,7 @@ pub(super) fn show(out: &mut Vec<u8>, relay: &Relay, answer: &Answer) {
         reply::show(out, *json, &view);
         return reply::ok(out, "");
     }
+
     match answer {
         Ok(text) => out.extend_from_slice(text),
         Err(reason) if reason == CONNECTION_LOST => reply::err(out, "peer_lost", reason),

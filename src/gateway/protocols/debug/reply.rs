@@ -49,6 +49,7 @@ fn show_field(out: &mut Vec<u8>, name: &str, value: &Value) {
         }
         _ => return push_line(out, &format!("{name} {}", word(value))),
     };
+
     if items.is_empty() {
         return push_line(out, &format!("{name} {NONE}"));
     }
@@ -56,6 +57,8 @@ fn show_field(out: &mut Vec<u8>, name: &str, value: &Value) {
         let words: Vec<String> = items.iter().map(word).collect();
         return push_line(out, &format!("{name} {}", words.join(" ")));
     }
+
+    // An array of objects is a table. Each row gets a line that begins with the singular of the name.
     let row_name = name.strip_suffix('s').unwrap_or(name);
     for row in items.iter().filter_map(Value::as_object) {
         push_line(out, &format!("{row_name} {}", row_text(row)));

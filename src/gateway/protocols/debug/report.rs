@@ -19,6 +19,7 @@ pub(crate) fn report(context: &Context<'_>, node: &Node<'_>, count: usize, rows:
         Value::Object(counters) => counters,
         _ => serde_json::Map::new(),
     };
+
     let mut report = Report {
         node: context.shared.config.node,
         problem: None,
@@ -36,6 +37,7 @@ pub(crate) fn report(context: &Context<'_>, node: &Node<'_>, count: usize, rows:
         sync_us: log.recorder.syncs(),
         rates,
     };
+
     if let Some(redactor) = context.redactor() {
         redactor.report(&mut report);
     }

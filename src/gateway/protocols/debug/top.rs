@@ -35,10 +35,13 @@ pub(super) fn view(context: &Context<'_>) -> TopView {
     let start_us = at_us(context.shared.traffic.window_start());
     let mut sample = context.shared.monitor.event_log.recorder.requests();
     sample.retain(|request| answered_us(request) >= start_us);
+    // A full sample may have lost older requests, so it covers only the time since its first one.
     let sample_start_us = if sample.len() == REQUESTS_MAX { answered_us(&sample[0]) } else { start_us };
+
     let mut connections = connections(context);
     let sums = sum_by_source(&connections);
     connections.retain(|row| row.tally != Tally::default());
+
     let mut view = TopView {
         window_us: now_us.saturating_sub(start_us),
         clients: busiest(connections, &MEASURES[..2], &sample),
@@ -50,6 +53,7 @@ pub(super) fn view(context: &Context<'_>) -> TopView {
         slow_readers: slow_readers(context),
         failed_sign_ins: context.shared.monitor.failed_sign_ins.recent(context.now),
     };
+
     if let Some(redactor) = context.redactor() {
         redactor.top(&mut view);
     }
@@ -66,7 +70,7 @@ fn is_for_lease(request: &Request) -> bool {
 }
 
 fn key_of(request: &Request) -> Option<&[u8]> {
-    request.key.as_deref().filter(|_| !is_for_lease(request))
+    if is_for_lease(request) { None } else { request.key.as_deref() }
 }
 
 /// All open connections and the sums of the closed ones, in descending order of requests.
@@ -104,6 +108,7 @@ fn client(row: Row, sample: &[Request]) -> ClientLoad {
         sample.iter().filter(|request| request.connection == row.connection && period.contains(&answered_us(request)));
     // A client may end with a request that only cleans up, so one with a key says more.
     let last = own.max_by_key(|request| (key_of(request).is_some(), is_for_lease(request)));
+
     ClientLoad {
         address: row.address,
         connections: row.open,
@@ -130,6 +135,7 @@ fn busiest_keys(sample: &[Request]) -> Vec<KeyLoad> {
             *writes += 1;
         }
     }
+
     let mut counts = Vec::from_iter(counts);
     counts.sort_by_key(|(_, (reads, writes))| Reverse(reads + writes));
     counts.into_iter().take(ROWS).map(|(key, (reads, writes))| KeyLoad { key: key.into(), reads, writes }).collect()
@@ -145,6 +151,7 @@ fn slow_commands(context: &Context<'_>) -> Vec<SlowCommand> {
         let is_call = command.starts_with("EVALSHA") || command.starts_with("FCALL");
         let script = if is_call { entry.words.get(1).map(|name| text(name)) } else { None };
         let keys = synod_redis::table::by_name(name).map(|spec| spec.keys(&entry.words)).unwrap_or_default();
+
         // The connections of a pool share one row, which shows the address of the newest run.
         let host = entry.client.map(|address| address.ip());
         let row =
@@ -160,6 +167,7 @@ fn slow_commands(context: &Context<'_>) -> Vec<SlowCommand> {
         row.runs += 1;
         row.took_us += entry.took_us;
     }
+
     let mut rows = Vec::from_iter(rows.into_values());
     rows.sort_by_key(|row| Reverse(row.took_us));
     rows.truncate(ROWS);
@@ -172,6 +180,8 @@ fn slow_readers(context: &Context<'_>) -> Vec<Backlog> {
     let mut rows = Vec::from_iter(open.map(|other| backlog(&other.client, &*other.session, users)));
     rows.sort_by_key(|row| Reverse(row.unread_bytes));
     rows.truncate(ROWS);
+
+    // Clients that were recently dropped for not reading follow the open connections.
     for (at, row) in &context.shared.monitor.slow_readers {
         let age = context.now.since(*at);
         if age < DROPPED_FOR {

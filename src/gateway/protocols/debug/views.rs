@@ -71,6 +71,7 @@ fn peer_row(context: &Context<'_>, node: &Node<'_>, peer: &Peer, status: &Status
     let links = [peer.outgoing, peer.incoming].into_iter().flatten();
     let mut members = node.machine.node_list(now).nodes.into_iter();
     let member = members.find(|member| member.node == peer.node);
+
     json!({
         "id": peer.node.0,
         "address": member.map(|member| member.advertise),
@@ -92,6 +93,7 @@ pub(super) fn ballots(node: &Node<'_>) -> Value {
         let votes = acceptor.votes_from(replica.learner().chosen_upto().next());
         votes.take(ACCEPTED_MAX).map(|(slot, vote)| json!({ "slot": slot.0, "ballot": ballot(vote.ballot) })).collect()
     });
+
     json!({
         "promised": ballot(replica.promised()),
         "used": ballot(replica.used()),
@@ -150,6 +152,7 @@ pub(super) fn digests(node: &Node<'_>, from: Option<u64>, count: usize) -> Value
     let (last, _) = digests.newest();
     let newest = (last.0 + 1).saturating_sub(count as u64);
     let begin = from.unwrap_or(newest).max(first.0);
+
     let rows = (begin..=last.0).take(count).filter_map(|slot| {
         let digest = digests.digest_at(Slot(slot))?;
         Some(json!({ "slot": slot, "digest": format!("{digest:016x}") }))
@@ -176,6 +179,7 @@ pub(super) fn sessions(node: &Node<'_>, count: usize) -> Value {
         })
     });
     let rows: Vec<Value> = rows.collect();
+
     let state = node.machine.state();
     json!({ "living": state.sessions(), "sessions": rows, "clients": state.clients().len() })
 }
@@ -190,6 +194,7 @@ pub(super) fn timers(context: &Context<'_>, node: &Node<'_>) -> Value {
     timers.extend(context.shared.faults.deadline().map(|due| ("fault".to_string(), due)));
     let connection = [node.host.deadline(), context.shared.timers.next()].into_iter().flatten().min();
     timers.extend(connection.map(|due| ("connection".to_string(), due)));
+
     timers.sort_by_key(|(_, due)| *due);
     let rows =
         timers.into_iter().map(|(name, due)| json!({ "name": name, "due_in_ms": millis(due.since(context.now)) }));
@@ -250,6 +255,7 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         exit_with_parent: _, // only for launchers
         fast_sync: _,        // only for tests
     } = &context.shared.config;
+
     let members = Vec::from_iter(members.iter().map(|member| format!("{}={}", member.node.0, member.address)));
     let debug = match debug {
         DebugListen::Off => "off",
@@ -258,6 +264,7 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
     let files = tls.as_ref().map(|tls| &tls.files);
     let own = files.and_then(|files| files.own.as_ref());
     let text = |path: &Path| path.to_string_lossy().into_owned();
+
     json!({
         "id": id.0,
         "version": env!("CARGO_PKG_VERSION"),
@@ -325,6 +332,7 @@ pub(super) fn scrub(context: &Context<'_>) -> Value {
         (_, Some(_)) => "reads",
         (_, None) => "rests",
     };
+
     json!({
         "state": state,
         "bytes_per_second": scrub.bytes_per_second,

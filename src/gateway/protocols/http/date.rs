@@ -16,8 +16,10 @@ impl DateHeader {
     pub(super) fn bytes(self) -> [u8; 37] {
         const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
         const MONTHS: [&str; 12] = ["Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Jan", "Feb"];
+
         let days = self.0 / 86_400_000_000;
         let second = self.0 / 1_000_000 % 86_400;
+
         // Years begin in March here, so that a leap day comes last. The calendar repeats after an era of 400 years.
         let era = (days + 719_468) / 146_097;
         let day_of_era = (days + 719_468) % 146_097;
@@ -26,6 +28,7 @@ impl DateHeader {
         let month = (5 * day_of_year + 2) / 153;
         let day = day_of_year - (153 * month + 2) / 5 + 1;
         let year = 400 * era + year_of_era + u64::from(month >= 10);
+
         let digits = |number: u64| [b'0' + (number / 10 % 10) as u8, b'0' + (number % 10) as u8];
         let mut text = *b"Date: Www, DD Mmm YYYY hh:mm:ss GMT\r\n";
         text[6..9].copy_from_slice(WEEKDAYS[(days % 7) as usize].as_bytes());

@@ -77,6 +77,7 @@ impl<'a> Target<'a> {
         if path.starts_with('/') {
             return Target { authority: None, path, query };
         }
+
         let is_http = |scheme: &str| scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
         let (authority, path) = match path.split_once("://") {
             Some((scheme, rest)) if is_http(scheme) => {
@@ -104,9 +105,11 @@ impl<'h, 'a> Head<'h, 'a> {
             Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => return Err(HeadError::TooLarge),
             Err(error) => return Err(HeadError::Syntax(error)),
         };
+
         let method = request.method.unwrap_or_default();
         let target = Target::of(request.path.unwrap_or_default());
         let head = Head { bytes, method, target, is_http_1_1: request.version == Some(1), headers: request.headers };
+
         let origin = head.single("origin")?;
         let is_probe =
             !head.is_http_1_1 && origin.is_none() && matches!(target.path, "/livez" | "/readyz" | "/metrics");
@@ -159,12 +162,14 @@ impl ResponseHead<'_> {
         for header in self.headers {
             out.extend_from_slice(header.as_bytes());
         }
+
         if let Some(content_type) = self.content_type {
             push_line(out, "Content-Type: ", content_type);
         }
         if let Some(length) = self.content_length {
             push_line(out, "Content-Length: ", itoa::Buffer::new().format(length));
         }
+
         push_line(out, "Content-Security-Policy: ", self.policy);
         out.extend_from_slice(b"Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n");
         if self.is_last {

@@ -77,7 +77,8 @@ impl ProtocolSession for HttpSession {
 
     fn on_answers(&mut self, context: &mut Context<'_>, node: &Node<'_>, answers: BTreeMap<NodeId, Answer>) {
         let is_command = self.waiting.as_ref().is_some_and(|request| request.page == Page::Command);
-        let response = match answers.first_key_value().filter(|_| is_command) {
+        let command_answer = if is_command { answers.first_key_value() } else { None };
+        let response = match command_answer {
             Some((id, Ok(text))) => Response::json(command_json(*id, text)),
             Some((id, Err(reason))) => Response::timeout(&format!("node {}: {reason}", id.0)),
             None => {
@@ -133,6 +134,7 @@ impl HttpSession {
         let Some(parsed) = request::parse(&context.client.buffers.input, has_ended, site) else {
             return false;
         };
+
         context.shared.monitor.metrics.http += 1;
         context.client.buffers.discard_input();
         match parsed {
@@ -160,6 +162,7 @@ impl HttpSession {
         if let Some(secret) = &request.secret {
             context.client.identity = Identity::Secret(SecretHash::of(secret));
         }
+
         let denied = context.authorize(request.page.right(self.is_public)).err()?;
         context.log_denial(&format!("HTTP: {denied}"));
         Some(match context.user() {
@@ -208,6 +211,7 @@ fn parse_command(context: &Context<'_>, node: &Node<'_>, body: &[u8]) -> Result<
         let message = "this page is read-only: start the node with --allow-faults to run commands";
         return Err(Response::forbidden(message));
     }
+
     let body = body.trim_ascii();
     let (id, command) = body.split_at(body.iter().position(|byte| *byte == b' ').unwrap_or(body.len()));
     let id = match std::str::from_utf8(id).unwrap_or_default() {
@@ -217,6 +221,7 @@ fn parse_command(context: &Context<'_>, node: &Node<'_>, body: &[u8]) -> Result<
         }
         id => parse_node(id).ok_or_else(|| Response::bad_request("write NODE COMMAND, such as: 2 put color blue"))?,
     };
+
     debug::parse_for_page(command).map_err(|error| Response::bad_request(&error.to_string()))?;
     Ok((id, [b"json", command].concat()))
 }
@@ -228,13 +233,15 @@ fn trace_form(context: &Context<'_>, node: &Node<'_>, redactor: Option<&Redactor
     let members = node.machine.node_list(context.now).nodes;
     let own = members.iter().find(|member| member.node == config.node);
     let address = |member: &NodeRecord| Some((member.node, page_address(member, own?)?.to_string()));
+
     let may_use_api = context.shared.users.is_some() || context.check_channel().is_ok();
-    let shows_values = config.allow_faults || config.api_listen.is_some() && may_use_api;
+    let shows_values = config.allow_faults || (config.api_listen.is_some() && may_use_api);
     let entries = if redactor.is_none_or(Redactor::reads_all_keys) {
         page::entries::newest(node.machine, PAGE_SLOTS, shows_values)
     } else {
         json!([])
     };
+
     TraceForm::Page {
         pages: members.iter().filter_map(address).collect(),
         more: vec![
@@ -265,12 +272,14 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
             usage: Some(node.host.usage()),
         }));
     }
+
     if let Page::Started { patience } = page
         && status.uptime < patience
         && let Some(reason) = missing_link(status.id, &status.voters, node.host.peers())
     {
         return Response::unavailable(&reason);
     }
+
     let (is_ok, part) = match page {
         Page::Live | Page::Started { .. } => (readiness.alive.holds, &readiness.alive),
         _ => (readiness.is_ready(), readiness.decisive()),

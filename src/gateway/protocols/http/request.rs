@@ -156,10 +156,12 @@ fn ask(head: &Head<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<HttpRe
         "/trace.json" if !site.is_public => Page::Trace { events: events(head.target.query) },
         _ => return Err(Response::text("404 Not Found", "no such page; / lists them")),
     };
+
     let length = body_length(head)?;
     if length > BODY_BYTES_MAX {
         return Err(HeadError::TooLarge.into());
     }
+
     let secret = secret_of(head.headers);
     let is_head = head.method == "HEAD";
     Ok(rest.get(..length).map(|body| HttpRequest { page, secret, is_head, body: body.to_vec() }))

@@ -96,6 +96,7 @@ impl RequestRecord {
             relay: self.forwarded.map(|(_, relay)| relay),
             slot_times: None,
         };
+
         if let Some(subject) = excerpt::subject(&self.excerpt, self.op == report::PROGRAM) {
             request.op = subject.spec.name.to_uppercase().replace('|', " ").into();
             request.key = subject.key;
@@ -106,6 +107,7 @@ impl RequestRecord {
 }
 
 impl Requests {
+    /// Opens the record of a request, unless it is not about keys, is open already, or too many are open.
     pub(super) fn begin(&mut self, at: Time, id: RequestId, op: &RequestOp) {
         let Some((mut key, keys)) = keys_of(op) else { return };
         let hash = hash(&self.hasher, id);
@@ -117,6 +119,7 @@ impl Requests {
                 key = txn.then[hash as usize % txn.then.len()].key();
             }
         }
+
         if self.places.len() == OPEN_MAX {
             return;
         }
@@ -124,6 +127,7 @@ impl Requests {
         let rehash = |place: &u32| hash_of(&self.hasher, records, *place);
         let entry = self.places.entry(hash, |place| records[*place as usize].id == id, rehash);
         let Entry::Vacant(entry) = entry else { return };
+
         if records.is_empty() {
             records.reserve(2 * REQUESTS_MAX); // the answered requests, and as many open ones
             records.resize_with(REQUESTS_MAX, RequestRecord::with_space_for_excerpt);
@@ -134,6 +138,7 @@ impl Requests {
             (records.len() - 1) as u32
         });
         entry.insert(place);
+
         // The reply sets the other fields.
         let record = &mut records[place as usize];
         record.id = id;
@@ -160,11 +165,13 @@ impl Requests {
         }
     }
 
+    /// Completes the record of a request with its reply. It displaces the oldest of the last requests.
     pub(super) fn end(&mut self, at: Time, id: RequestId, reply: &Reply, outcome: &'static str, slots: &Slots) {
         let records = &mut self.records;
         let found = self.places.find_entry(hash(&self.hasher, id), |place| records[*place as usize].id == id);
         let Ok(found) = found else { return };
         let (place, _) = found.remove();
+
         if self.last.len() == REQUESTS_MAX
             && let Some(oldest) = self.last.pop_front()
         {
@@ -179,10 +186,12 @@ impl Requests {
             }
         }
         self.last.push_back(place);
+
         let record = &mut records[place as usize];
         record.took = at.since(record.at);
         record.outcome = if is_program_without_space(reply) { Code::NoSpace.name() } else { outcome };
         record.slot = slot_of(reply);
+
         let is_slow = self.slowest.len() < SLOWEST_MAX || record.took > self.slow_from;
         if is_slow || at >= self.forget_at {
             let slot = record.slot.and_then(|slot| slots.get(slot));
@@ -197,12 +206,15 @@ impl Requests {
         if self.slowest.len() < SLOWEST_MAX {
             self.slowest.push(SlowRecord::default());
         }
+
         // Replace an expired record if there is one, and otherwise the fastest. A record that was just added took no
         // time, so it counts as the fastest.
         let rank = |slow: &SlowRecord| (!is_over(slow, now), slow.request.took);
         let Some(place) = self.slowest.iter_mut().min_by_key(|slow| rank(slow)) else {
             return;
         };
+
+        // Reuse the buffers of the record that is replaced.
         let mut key = std::mem::take(&mut place.request.key);
         key.clone_from(&request.key);
         let mut excerpt = std::mem::take(&mut place.request.excerpt);
@@ -212,6 +224,7 @@ impl Requests {
             (Some(kept), Some(slot)) => kept.copy_from(slot),
             (kept, slot) => *kept = slot.cloned(),
         }
+
         let slowest = self.slowest.iter().map(|slow| &slow.request);
         self.slow_from = slowest.clone().map(|request| request.took).min().unwrap_or_default();
         let oldest = slowest.map(|request| request.at + request.took).min();

@@ -72,6 +72,7 @@ impl SlotRecord {
             Some(EntryKind::Version) => "version",
             Some(EntryKind::Unknown(_)) | None => "unknown",
         };
+
         SlotTimes {
             slot: self.slot,
             ballot: Some(self.ballot).filter(|ballot| *ballot != Ballot::ZERO),
@@ -137,12 +138,14 @@ impl Slots {
                 let Some(record) = self.record(*slot) else { return };
                 record.raise(*ballot);
                 record.hold(entry);
+
                 // Another entry would be a new one: the old one had no majority.
                 if let Some((earlier, crc)) = record.stored.replace((*ballot, entry.crc))
                     && earlier < *ballot
                 {
                     record.taken_over = crc == entry.crc;
                 }
+
                 if self.unsynced.len() < SLOTS_MAX {
                     self.unsynced.push(*slot);
                 }
@@ -180,7 +183,9 @@ impl Slots {
     fn mark(&mut self, before: Slot, last: Slot, mark: impl Fn(&mut SlotRecord)) {
         if last.0.saturating_sub(before.0) <= SLOTS_MAX as u64 {
             for slot in before.0 + 1..=last.0 {
-                self.record(Slot(slot)).into_iter().for_each(&mark);
+                if let Some(record) = self.record(Slot(slot)) {
+                    mark(record);
+                }
             }
         }
     }

@@ -24,6 +24,7 @@ pub fn parse<'a>(
         HeadError::HostForeign => Response::forbidden("this Host is not known here: use an IP address or localhost"),
         other => other.into(),
     };
+
     read(input, has_ended, hosts, refuse, |head, rest| {
         let length = body_length(head)?;
         if length > body_bytes_max {
