@@ -24,17 +24,20 @@ impl UserFiles {
     /// The files in `directory`, which are made if there are none.
     pub(super) fn open(directory: &Path) -> io::Result<UserFiles> {
         let files = UserFiles { users: directory.join("users"), secret: directory.join("admin.secret") };
-        if !files.users.exists() {
-            fs::create_dir_all(directory)?;
-            let mut bits = [0; 20];
-            getrandom::fill(&mut bits).map_err(|error| io::Error::other(error.to_string()))?;
-            let secret = Secret::of_bits(bits);
-            let admin = User::new(NAME.into(), Some(SecretHash::of(&secret)), vec![Grant::Admin]);
-            let text = edit::with_user("", &admin.map_err(io::Error::other)?);
-            // The users come last: they show that both are whole.
-            write(&files.secret, 0o600, &format!("{}\n", secret.text()))?;
-            write(&files.users, 0o644, &text)?;
+        if files.users.exists() {
+            return Ok(files);
         }
+
+        fs::create_dir_all(directory)?;
+        let mut bits = [0; 20];
+        getrandom::fill(&mut bits).map_err(|error| io::Error::other(error.to_string()))?;
+        let secret = Secret::of_bits(bits);
+        let admin = User::new(NAME.into(), Some(SecretHash::of(&secret)), vec![Grant::Admin]);
+        let text = edit::with_user("", &admin.map_err(io::Error::other)?);
+
+        // The users file is written last, so its existence shows that the secret was written too.
+        write(&files.secret, 0o600, &format!("{}\n", secret.text()))?;
+        write(&files.users, 0o644, &text)?;
         Ok(files)
     }
 }

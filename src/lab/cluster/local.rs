@@ -190,6 +190,8 @@ impl LocalCluster {
             debug_timeout: DEBUG_TIMEOUT,
             options,
         };
+
+        // Check the ports of all nodes before any node starts.
         let has = |name| cluster.options.flags.iter().any(|flag| flag == name);
         let [has_redis, has_sentinel, has_api] = [REDIS_ADDRESS, SENTINEL_ADDRESS, API_ADDRESS].map(has);
         for id in cluster.ids() {
@@ -203,6 +205,7 @@ impl LocalCluster {
                 }
             }
         }
+
         if cluster.options.is_tls {
             cluster.certificates = Some(cluster.open_certificates().map_err(ClusterError::Certificates)?);
         }
@@ -362,7 +365,7 @@ impl LocalCluster {
 
     /// For a temporary cluster, hides the nodes' warning that their file system will lose the data.
     pub fn set_temporary(&mut self, is_temporary: bool) {
-        let file_system = volatile_file_system(&self.options.data_dir).filter(|_| is_temporary);
+        let file_system = if is_temporary { volatile_file_system(&self.options.data_dir) } else { None };
         self.hidden_warning = file_system.map(|(name, _)| name);
     }
 
@@ -397,10 +400,13 @@ impl LocalCluster {
             // Ctrl-C must reach only the launcher, which then stops the nodes in the right order.
             .process_group(0);
         let mut child = command.spawn().map_err(cannot_run)?;
+
         let log = child.stderr.take().expect("stderr is piped, see above");
         fcntl_getfl(&log)
             .and_then(|flags| fcntl_setfl(&log, flags | OFlags::NONBLOCK))
             .map_err(|error| ClusterError::Io(error.into()))?;
+
+        // Log lines of the node's earlier process that were not read yet are kept.
         let mut unread = Vec::new();
         if let Some(earlier) = self.nodes.get_mut(&id) {
             earlier.read_log(|line| unread.extend(line.bytes().chain([b'\n'])));
@@ -419,6 +425,8 @@ impl LocalCluster {
                 _ => flags.push(word),
             }
         }
+
+        // Paths become absolute, so that the command works from any directory.
         for index in 1..flags.len() {
             if PATH_FLAGS.contains(&flags[index - 1].as_str())
                 && let Ok(path) = std::path::absolute(&flags[index])
@@ -426,6 +434,7 @@ impl LocalCluster {
                 flags[index] = path.display().to_string();
             }
         }
+
         let words = iter::once(program.as_str()).chain(flags.iter().map(String::as_str));
         // Quoting fails only for a NUL byte, which no running program can have in its arguments.
         shlex::try_join(words).unwrap_or_default()
@@ -445,6 +454,7 @@ impl LocalCluster {
             flags.extend(["--cluster".into(), self.members(&self.listed)]);
         }
         flags.extend(["--data-dir".into(), self.data_dir(id).display().to_string()]);
+
         if let Some(folder) = &self.certificates {
             let Files { ca, own } = folder.files(&Holder::Node(NodeId(id)));
             let (certificate, key) = own.unzip();
@@ -452,6 +462,7 @@ impl LocalCluster {
                 flags.extend(file.into_iter().flat_map(|file| [name.into(), file.display().to_string()]));
             }
         }
+
         let addresses = [
             (REDIS_ADDRESS, self.redis_address(id).to_string()),
             (SENTINEL_ADDRESS, self.sentinel_address(id).to_string()),
@@ -460,8 +471,7 @@ impl LocalCluster {
         let id = id.to_string();
         let own = |flag: &String| {
             let flag = flag.replace("{id}", &id);
-            let replaced = addresses.iter();
-            replaced.fold(flag, |flag, (name, address)| flag.replace(name, address))
+            addresses.iter().fold(flag, |flag, (name, address)| flag.replace(name, address))
         };
         flags.extend(self.options.flags.iter().map(own));
         flags
@@ -493,6 +503,7 @@ impl LocalCluster {
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
+
         let mut ended = Vec::new();
         for (id, node) in &mut self.nodes {
             if let Some(child) = &mut node.child
@@ -501,7 +512,7 @@ impl LocalCluster {
                 node.child = None;
                 ended.push((*id, status));
             }
-            // In this order, the last lines of a node come before the news of its end.
+            // The log is read after the check for an exit, so that a node's last lines come before the news of its end.
             node.read_log(|text| {
                 if self.hidden_warning.is_none_or(|warning| !text.contains(warning)) {
                     line(*id, text);
@@ -569,6 +580,7 @@ impl LocalCluster {
         #[expect(clippy::disallowed_methods, reason = "the launcher is at the edge: it reads the clock")]
         let now = Instant::now;
         let until = now() + limit;
+
         while now() < until {
             if is_interrupted() {
                 return Err(ClusterError::Interrupted);
@@ -577,6 +589,7 @@ impl LocalCluster {
             {
                 return Err(ClusterError::Ended { id, status });
             }
+
             obstacle = match (self.leader(), ids.iter().find(|id| !self.is_ready(**id))) {
                 (Some(leader), None) => return Ok(leader),
                 (Some(_), Some(id)) => ClusterError::NotReady { id: *id },
@@ -662,11 +675,14 @@ impl NodeProcess {
                 Err(_) => break,
             }
         }
+
         while let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
             let rest = self.unread.split_off(end + 1);
             line(String::from_utf8_lossy(&self.unread[..end]).trim_end());
             self.unread = rest;
         }
+
+        // An unfinished line is passed on if it is too long, or if its end will never come.
         if self.unread.len() > LINE_BYTES_MAX || (self.log.is_none() && !self.unread.is_empty()) {
             line(&String::from_utf8_lossy(&self.unread));
             self.unread.clear();

@@ -130,6 +130,7 @@ pub fn options(args: &ClusterArgs) -> Result<Options, ClusterError> {
     let own = std::env::current_exe().map_err(ClusterError::Io)?;
     let mut flags = vec!["--allow-faults".to_string()];
     flags.extend(args.flags.iter().cloned());
+
     let mut options = Options {
         nodes: args.nodes,
         base_port: args.base_port,
@@ -190,6 +191,7 @@ pub fn wait_quietly(
             log.print(id, line);
         }
     });
+
     if !matches!(started, Ok(_) | Err(ClusterError::Interrupted)) {
         for (id, line) in &held {
             log.print(*id, line);
@@ -198,12 +200,14 @@ pub fn wait_quietly(
     started
 }
 
+/// Starts the cluster, prints its log until Ctrl-C, and stops it. Returns the exit code.
 fn run_until_interrupted(args: &ClusterArgs, is_temporary: bool) -> Result<u8, ClusterError> {
     let mut interrupts = Interrupts::listen().map_err(ClusterError::Io)?;
     let (mut cluster, users) = start(args, is_temporary)?;
     cluster.set_temporary(is_temporary);
     let is_quiet = is_temporary && !io::stdout().is_terminal();
     let mut log = LogPrinter { is_quiet, ..LogPrinter::default() };
+
     // With old data, a node may never become ready, and the user needs the others to repair it.
     match wait_quietly(&mut cluster, is_temporary, || interrupts.count() > 0) {
         Ok(leader) => {
@@ -213,6 +217,7 @@ fn run_until_interrupted(args: &ClusterArgs, is_temporary: bool) -> Result<u8, C
         Err(ClusterError::Interrupted) => {}
         Err(error) => return Err(error),
     }
+
     while interrupts.count() == 0 {
         for (id, status) in cluster.pump(POLL_INTERVAL, |id, line| log.print(id, line)).map_err(ClusterError::Io)? {
             log.print(id, &format!("ended: {status}; the others continue while they are a majority"));
@@ -223,6 +228,7 @@ fn run_until_interrupted(args: &ClusterArgs, is_temporary: bool) -> Result<u8, C
             return Ok(1);
         }
     }
+
     if !is_quiet {
         let nodes = console::counted(args.nodes.into(), "node");
         console::print_note(format_args!("\nstopping {nodes} (Ctrl-C again kills at once)"));
@@ -248,12 +254,14 @@ fn torture(args: &ClusterArgs, duration: Duration) -> Result<u8, ClusterError> {
         .unwrap_or_else(|| std::env::temp_dir().join(format!("synod-torture-{seed}-{}", std::process::id())));
     console::print_note(format_args!("torture of {} nodes for {duration:?}, seed {seed}", args.nodes));
     let mut interrupts = Interrupts::listen().map_err(ClusterError::Io)?;
+
     let options = Options { data_dir: directory.clone(), ..options(args)? };
     let settings = torture::Settings { seed, duration, directory: directory.clone(), is_verbose: true };
     // Another program that calls this function may have only `synodd` beside it.
     let synod = Some(options.synodd.with_file_name("synod")).filter(|synod| synod.exists());
     let minimum = torture::Operations::default();
     let report = torture::run_with_archiver(options, &settings, minimum, synod.as_deref(), || interrupts.count() > 0);
+
     let code = match &report {
         Ok((report, archive)) if archive.as_ref().is_none_or(|archive| archive.violation.is_none()) => report.code(),
         _ => 1,
@@ -263,12 +271,14 @@ fn torture(args: &ClusterArgs, duration: Duration) -> Result<u8, ClusterError> {
     } else {
         console::print_note(format_args!("data, logs and the remaining histories are in {}", directory.display()));
     }
+
     let (report, archive) = report?;
     let archive = archive.map_or("no archive was checked\n".into(), |archive| archive.to_string());
     console::print(format!("{archive}{report}").as_bytes()).map_err(ClusterError::Io)?;
     Ok(code)
 }
 
+/// The text that greets the user: the addresses of the nodes, and commands to try.
 fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>, is_temporary: bool) -> String {
     let node = |id: u16| {
         let role = if id == leader { "  leader" } else { "" };
@@ -281,12 +291,13 @@ fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>, is_te
         format!("node {id}  {address}  debug {debug}  redis {redis}{sentinel}  http {api}{role}\n")
     };
     let nodes: String = cluster.ids().into_iter().map(node).collect();
+
     let redis = cluster.redis_address(leader).port();
     let debug = cluster.debug_address(leader);
     let api = cluster.api_address(leader);
     let ip = debug.ip();
     let port = debug.port();
-    let more = match cluster.certificates() {
+    let examples = match cluster.certificates() {
         None => {
             format!(
                 "  printf 'status\\nquit\\n' | nc {ip} {port}
@@ -300,17 +311,19 @@ fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>, is_te
   curl --cacert \"$SYNOD_TLS_CA\" --cert \"$SYNOD_TLS_CERT\" --key \"$SYNOD_TLS_KEY\" https://{api}/v1/keys/color\n"
         ),
     };
+
     let page = cluster.debug_address(cluster.follower_of(leader));
     // In a terminal that stays open, REDIS_URL would also redirect programs that have nothing to do with Synod.
     let variables =
         cluster.address_variables(leader).into_iter().filter(|(name, _)| is_temporary || *name != "REDIS_URL");
     let exports: String = variables.map(|(name, value)| format!("  export {name}={value}\n")).collect();
     let data = if is_temporary { "is then deleted" } else { "stays" };
+
     format!(
         "\n{nodes}\nwatch the nodes agree: http://{page}/\n\ntry, in another terminal:
 {}{exports}{}  synod put color blue
   synod get color
-{more}{}Ctrl-C stops the cluster; its data {data}.\n\n",
+{examples}{}Ctrl-C stops the cluster; its data {data}.\n\n",
         path_line(),
         cluster.exports(),
         users.map(users_lines).unwrap_or_default(),
@@ -324,6 +337,7 @@ fn users_lines(files: &UserFiles) -> String {
         // Quoting fails only for a NUL byte, which no path has.
         shlex::try_quote(&file.to_string_lossy()).unwrap_or_default().into_owned()
     };
+
     format!(
         "these commands run as the user admin, whose secret is in {}.
 to add a user who may write only what begins with shop/, within 10 s:

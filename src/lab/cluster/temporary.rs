@@ -40,6 +40,7 @@ pub fn stop_when_abandoned() -> io::Result<()> {
     if synod_platform::is_session_leader() {
         return Ok(());
     }
+
     let parent = getppid();
     let watch = move || {
         while getppid() == parent || !is_output_closed() {
@@ -102,6 +103,7 @@ impl Directory {
         let created = tempfile::Builder::new().prefix("synod-cluster-").permissions(private).tempdir();
         let directory = created
             .map_err(|error| io::Error::other(format!("cannot create a temporary directory; check TMPDIR: {error}")))?;
+
         let cleaner = Command::new("/bin/sh")
             .args(["-c", CLEANER, "cleaner"])
             .arg(directory.path())

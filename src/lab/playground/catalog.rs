@@ -120,6 +120,7 @@ pub(super) fn to_json() -> Value {
         };
         Vec::from_iter(scripts.iter().map(outline))
     };
+
     json!({
         "story": story(),
         "exercises": outlines(EXERCISES),

@@ -62,6 +62,7 @@ impl Played {
             told += &wrapped(label, text);
         }
         told.push('\n');
+
         for (number, step) in self.script.steps.iter().enumerate() {
             if number > 0 {
                 told += &wrapped(&format!("{number:>2}. "), &step.comment.join(" "));
@@ -72,10 +73,12 @@ impl Played {
             let shown = step.output.iter().filter(|(_, line)| is_whole || is_answer(line));
             told.extend(shown.map(|(_, line)| format!("      {line}\n")));
         }
+
         told += &format!("\n{}", wrapped("VIOLATION  ", self.verdict()));
         told += &wrapped("why:       ", &self.script.conclusion.join(" "));
         let kept = self.kept.conflict().map_or("do no harm", |_| "FAIL, too, which is a defect");
         told += &format!("\nwith the rule kept, the same moves {kept}\n");
+
         told += &format!("to change them: synod playground --lesson {name}\n");
         if is_whole {
             told += &format!("the simulator finds it, too: {}\n", self.lesson.options(*seed).command());
@@ -144,6 +147,7 @@ fn diagram(journal: &Journal) -> String {
     for message in journal.messages.iter().filter(|message| is_heartbeat(message)) {
         heartbeats[step_of(message.sent)] += 1;
     }
+
     let arrows = journal.messages.iter().filter_map(|message| match message.fate {
         _ if is_heartbeat(message) && heartbeats[step_of(message.sent)] > HEARTBEATS_MAX => None,
         Fate::Flying => None,
@@ -163,6 +167,7 @@ fn diagram(journal: &Journal) -> String {
     for node in &nodes {
         out.participant(name(*node), None);
     }
+
     for (_, event) in events {
         match event {
             Event::Message(message @ MessageRecord { from, to, fate: Fate::Lost(_), .. }) => {
@@ -179,6 +184,10 @@ fn diagram(journal: &Journal) -> String {
 
 fn label(message: &MessageRecord) -> String {
     let ballot = message.ballot.map(|ballot| ballot.to_string());
-    let slot = message.slot.filter(|_| message.kind.starts_with("ACCEPT")).map(|slot| format!("slot {slot}"));
-    Vec::from_iter([Some(message.kind.clone()), ballot, slot, message.value.clone()].into_iter().flatten()).join(" ")
+    let slot = match message.slot {
+        Some(slot) if message.kind.starts_with("ACCEPT") => Some(format!("slot {slot}")),
+        _ => None,
+    };
+    let parts = [Some(message.kind.clone()), ballot, slot, message.value.clone()];
+    Vec::from_iter(parts.into_iter().flatten()).join(" ")
 }

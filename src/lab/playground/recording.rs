@@ -20,6 +20,7 @@ pub(super) fn of(script: &Script) -> Value {
         scenes.push(scene);
     });
     played.expect("a test plays it");
+
     let mut recorded = script.outline();
     recorded["scenes"] = as_changes(&scenes);
     recorded

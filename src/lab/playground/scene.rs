@@ -15,6 +15,7 @@ pub(super) fn of(stage: &Stage) -> Value {
             "from_us": time(journal, sync.from), "to_us": sync.to.map(|to| time(journal, to)),
         })
     });
+
     let notes = journal.notes.iter().enumerate().map(|(index, note)| {
         let tone = match note.tone {
             Tone::Plain => None,
@@ -26,6 +27,7 @@ pub(super) fn of(stage: &Stage) -> Value {
             "tone": tone, "mark": note.tone == Tone::Conflict,
         })
     });
+
     let waiting = stage
         .waiting()
         .into_iter()
@@ -39,6 +41,7 @@ pub(super) fn of(stage: &Stage) -> Value {
             "rows": Vec::from_iter(rows), "moves": stage.moves_of(card.id),
         })
     });
+
     json!({
         "messages": Vec::from_iter(messages.map(|(index, record)| message(journal, index, record))),
         "syncs": Vec::from_iter(syncs),

@@ -90,6 +90,7 @@ impl Script {
         if bytes.len() > BYTES_MAX {
             return Err(ScriptError::too_large());
         }
+
         let text = decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
         let mut steps = Vec::<Step>::new();
         let mut comment = Vec::new();
@@ -119,13 +120,15 @@ impl Script {
                 step.output.push((line, text.into()));
             }
         }
+
         match steps.first() {
             Some(first) if first.commands.starts_with("cluster") => {}
             Some(first) => return Err(ScriptError::at(first.line, "the first command must be `cluster`")),
             None => return Err(ScriptError::whole("the script has no commands, such as `> cluster 3`")),
         }
-        let conclusion = comment;
-        Ok(Script { steps, conclusion })
+
+        // The comments after the last command are the conclusion.
+        Ok(Script { steps, conclusion: comment })
     }
 
     /// The lines of commands. The first one creates the cluster.
@@ -153,6 +156,7 @@ impl Script {
         let mut stage = Stage::with_journal();
         let mut text = String::new();
         let comment = |lines: &[String]| String::from_iter(lines.iter().map(|line| format!("# {line}\n")));
+
         for step in &self.steps {
             // With a rule switched off, a node may contradict itself, and then it stops as a real one would.
             let played = catch_unwind(AssertUnwindSafe(|| stage.play(&step.commands))).unwrap_or_else(|panic| {
@@ -161,17 +165,20 @@ impl Script {
             });
             let output = played.map_err(|cause| ScriptError::at(step.line, cause))?;
             watch(&stage);
+
             // A value may contain line ends.
             let output = Vec::from_iter(output.iter().flat_map(|line| line.split(['\r', '\n'])));
             if is_recorded {
                 step.compare(&output)?;
             }
+
             text += &format!("{}> {}\n", comment(&step.comment), step.commands);
             text.extend(output.iter().flat_map(|line| [line, "\n"]));
             if text.len() > BYTES_MAX {
                 return Err(ScriptError::too_large());
             }
         }
+
         text += &comment(&self.conclusion);
         Ok(Run { stage, text })
     }
@@ -193,6 +200,7 @@ impl Step {
                 }
                 (None, played) => (self.line, format!("the output {} is missing", quoted(played.unwrap_or(&"")))),
             };
+
             let advice = "The file is damaged, or from another version of Synod. To run its commands anyway, keep only the \
                           lines that begin with > or #";
             return Err(ScriptError::at(line, format!("{difference}. {advice}")));
@@ -225,8 +233,12 @@ fn quoted(text: &str) -> String {
 fn decode(bytes: &[u8]) -> Result<String, ScriptError> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        String::from_utf16(&units).ok().filter(|_| bytes.len() == 2 * units.len())
+        if bytes.len() != 2 * units.len() {
+            return None;
+        }
+        String::from_utf16(&units).ok()
     };
+
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),

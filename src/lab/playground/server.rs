@@ -57,6 +57,7 @@ impl Server {
 
     /// Serves until the process ends. A connection that fails concerns only its client.
     pub fn serve(self) -> ! {
+        // Each thread holds a clone, so the reference count tracks the open connections.
         let connections = Arc::new(());
         loop {
             let Ok((mut stream, _)) = self.listener.accept() else {
@@ -68,6 +69,7 @@ impl Server {
                 let _ = stream.write_all(busy.encode(false).as_bytes());
                 continue;
             }
+
             let connection = Arc::clone(&connections);
             let _ = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
                 let _counted = connection;
@@ -77,12 +79,13 @@ impl Server {
     }
 }
 
+/// Reads one request, and writes its response.
 fn converse(mut stream: TcpStream) -> io::Result<()> {
     let mut input = Vec::new();
     let mut buffer = vec![0; 64 * 1024];
     let deadline = Deadline::start();
     let response = loop {
-        let count = deadline.wait_for(|left| stream.set_read_timeout(left).and_then(|()| stream.read(&mut buffer)))?;
+        let count = deadline.wait_for(|left| read_within(&mut stream, &mut buffer, left))?;
         input.extend_from_slice(&buffer[..count]);
         match standalone::parse(&input, count == 0, &Hosts::new([]), script::BYTES_MAX) {
             Some(Ok(request)) => break respond(&request).encode(request.method == "HEAD"),
@@ -91,16 +94,26 @@ fn converse(mut stream: TcpStream) -> io::Result<()> {
             None => {}
         }
     };
+
     let mut rest = response.as_bytes();
     let deadline = Deadline::start();
     while !rest.is_empty() {
-        let count = deadline.wait_for(|left| stream.set_write_timeout(left).and_then(|()| stream.write(rest)))?;
+        let count = deadline.wait_for(|left| {
+            stream.set_write_timeout(left)?;
+            stream.write(rest)
+        })?;
         rest = &rest[count..];
     }
+
     // Closing with unread input would reset the connection, and the client might miss a refusal.
     stream.shutdown(Shutdown::Write)?;
-    while deadline.wait_for(|left| stream.set_read_timeout(left).and_then(|()| stream.read(&mut buffer)))? > 0 {}
+    while deadline.wait_for(|left| read_within(&mut stream, &mut buffer, left))? > 0 {}
     Ok(())
+}
+
+fn read_within(stream: &mut TcpStream, buffer: &mut [u8], timeout: Option<Duration>) -> io::Result<usize> {
+    stream.set_read_timeout(timeout)?;
+    stream.read(buffer)
 }
 
 fn respond(request: &PageRequest<'_>) -> Response {

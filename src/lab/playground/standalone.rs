@@ -17,11 +17,13 @@ pub fn html() -> String {
     let list = |runs: Vec<Value>| Vec::from_iter(runs.iter().map(Value::to_string)).join(",\n");
     let story = list(catalog::story());
     let lessons = list(catalog::lessons(recording::of));
+
     // Only the kinds of message that occur, so that a new kind does not outdate the file.
     let mut words = words::to_json();
     if let Some(kinds) = words.as_object_mut() {
         kinds.retain(|kind, _| lessons.contains(&format!("\"{kind}\"")));
     }
+
     let recorded = format!("{{\"story\":[\n{story}\n],\"lessons\":[\n{lessons}\n],\"words\":{words}}}");
     let page = PAGE.html.replacen("<title>Synod</title>", HEAD, 1);
     let page = page.strip_suffix("</html>\n").expect("a page ends so");

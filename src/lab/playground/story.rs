@@ -57,6 +57,7 @@ pub(super) fn chapter(script: &Script, view: View) -> Value {
         pictures.dedup();
         ends.push(pictures.len() - 1);
     }
+
     let mut chapter = script.outline();
     chapter["pictures"] = recording::as_changes(&pictures);
     chapter["ends"] = ends.into();
@@ -89,6 +90,7 @@ fn seat_picture(stage: &Stage, view: View) -> Value {
         };
         json!({ "name": name, "node": id, "state": state })
     });
+
     let (messages, ballots) = match view {
         View::Ballots => (Vec::new(), terms.ballots(stage.journal(), &nodes)),
         _ => (arrows(stage.journal(), |message| terms.label(stage.journal(), message)), Vec::new()),
@@ -152,12 +154,14 @@ impl Terms {
             }
             Some((ballot, Progress::Chosen(value))) => vec![self.proposal(value, ballot), "chosen".into()],
         };
+
         let vote = match node.votes.last() {
             Some((ballot, value)) => format!("voted {}", self.proposal(value, ballot)),
             None => "no vote".into(),
         };
         let has_promise = self.switches.promises && node.promised != Ballot::ZERO;
         let acceptor = [Some(vote), has_promise.then(|| format!("promised {}", node.promised))];
+
         json!({
             "id": node.id.0, "is_up": node.is_up, "proposer": proposer,
             "acceptor": Vec::from_iter(acceptor.into_iter().flatten()),
@@ -168,15 +172,23 @@ impl Terms {
     /// For each proposer, the majority that it has reached last. Of three nodes, that is the proposer itself and the
     /// first one to answer it.
     fn majorities(&self, journal: &Journal, nodes: &[Roles]) -> Vec<Value> {
+        if !self.majority {
+            return Vec::new();
+        }
+
         let mut answers = BTreeMap::<u16, (Ballot, &MessageRecord)>::new();
-        for answer in journal.messages.iter().filter(|_| self.majority) {
+        for answer in &journal.messages {
             let is_answer = matches!(&*answer.kind, "PROMISE" | "NACK")
                 || (answer.kind == "ACCEPTED" && answer.slot == Some(FIRST_SLOT));
-            let Some(ballot) = answer.ballot.filter(|_| is_answer) else { continue };
+            if !is_answer {
+                continue;
+            }
+            let Some(ballot) = answer.ballot else { continue };
             if answers.get(&answer.to).is_none_or(|(at, earlier)| (*at, &earlier.kind) != (ballot, &answer.kind)) {
                 answers.insert(answer.to, (ballot, answer));
             }
         }
+
         let majority = |(ballot, answer): (Ballot, &MessageRecord)| {
             let members = [answer.from.min(answer.to), answer.from.max(answer.to)];
             let value = journal.proposed(ballot, FIRST_SLOT).unwrap_or_default();
@@ -195,11 +207,15 @@ impl Terms {
 
     /// What these nodes have reported with their promises of `ballot`, as further sentences.
     fn reports<'a>(&self, nodes: impl Iterator<Item = &'a Roles>, ballot: Ballot) -> String {
+        if !self.switches.adoption {
+            return String::new();
+        }
+
         let report = |node: &Roles| {
             let (voted_at, value) = reported(node, ballot)?;
             Some(format!(". Node {} reported {}", node.id.0, self.proposal(value, voted_at)))
         };
-        nodes.filter(|_| self.switches.adoption).filter_map(report).collect()
+        nodes.filter_map(report).collect()
     }
 
     /// A row for each ballot that a majority has promised, from the lowest. The highest report comes first.
@@ -209,6 +225,7 @@ impl Terms {
             let Some(ballot) = promise.ballot else { continue };
             promisers.entry(ballot).or_default().extend([promise.from, promise.to]);
         }
+
         let row = |(ballot, ids): (Ballot, BTreeSet<u16>)| {
             let asked = nodes.iter().filter(|node| ids.contains(&node.id.0));
             let reports = BTreeSet::from_iter(asked.filter_map(|node| reported(node, ballot)));
@@ -230,6 +247,7 @@ impl Terms {
         let value = journal.proposed(ballot, FIRST_SLOT);
         let has_watermark = message.fields.iter().any(|(field, slot)| field == "chosen_upto" && slot != "0");
         let is_named = self.view == View::NamedMessages;
+
         Some(match message.kind.as_str() {
             "PREPARE" | "PROMISE" if is_named => ("election", format!("{} {ballot}", message.kind)),
             "ACCEPT" if is_named => ("accept", format!("ACCEPT {}", self.proposal(value?, ballot))),

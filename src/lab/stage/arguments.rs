@@ -72,8 +72,13 @@ pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> Result<(
                 settings.quota = Quota { bytes: number(bytes, 1..=1 << 40)?, is_explicit: name == "quota" };
             }
             ("advertise", address) => settings.advertise = address.into(),
-            ("join", "on") => (settings.nodes, settings.addresses) = Default::default(),
-            (id, address) if node(id).is_ok() => drop(settings.addresses.insert(node(id)?, address.into())),
+            ("join", "on") => {
+                settings.nodes.clear();
+                settings.addresses.clear();
+            }
+            (id, address) if node(id).is_ok() => {
+                settings.addresses.insert(node(id)?, address.into());
+            }
             (rule, "off") => {
                 let rules = settings.rules.without(&rule.replace('_', "-"));
                 settings.rules = rules.map_err(|_| format!("there is no rule {rule:?}"))?;

@@ -39,6 +39,7 @@ impl Stage {
         };
         let last = self.nodes.values().filter_map(last_slot).max().map_or(0, |slot| slot.0);
         let first = last.saturating_sub(SLOTS_SHOWN - 1).max(1);
+
         let card = |(id, node): (&NodeId, &Node)| {
             let replica = node.machine.as_ref().map(|machine| machine.replica());
             let problems = [
@@ -119,6 +120,7 @@ fn timer(node: &Node, replica: Option<&Replica>) -> (&'static str, String) {
     let Some((name, due)) = timers.into_iter().min_by_key(|(_, due)| *due) else {
         return ("timer", "–".into());
     };
+
     let action = match name {
         "heartbeat" => "heartbeat",
         "leader_lost" | "stand_up" => "campaigns",
@@ -129,11 +131,13 @@ fn timer(node: &Node, replica: Option<&Replica>) -> (&'static str, String) {
     (action, format!("in {} ms", due.since(node.now).as_millis()))
 }
 
+/// One slot on a node's card: the entry that the node has learned or else voted for, and how far it has got.
 fn row(node: &Node, replica: Option<&Replica>, slot: Slot) -> Row {
     let unsynced = unsynced(node).get(&slot).copied();
     let vote = unsynced.or(node.disk.held().get(&slot).map(|(ballot, entry)| (*ballot, entry)));
     let learner = replica.map(Replica::learner).filter(|learner| learner.knows(slot));
     let entry = learner.and_then(|learner| learner.entry(slot));
+
     let text = match (entry.or(vote.map(|(_, entry)| entry)), vote) {
         (Some(entry), Some((ballot, voted))) if voted == entry && ballot != Ballot::ZERO => {
             format!("{} at {ballot}", value_of(entry))
@@ -142,6 +146,7 @@ fn row(node: &Node, replica: Option<&Replica>, slot: Slot) -> Row {
         (None, _) if learner.is_some() => "in a snapshot".into(),
         (None, _) => "–".into(),
     };
+
     let state = match (learner, unsynced, vote) {
         (Some(_), _, _) => "chosen",
         (None, Some(_), _) => "unsynced",

@@ -70,13 +70,15 @@ impl Stage {
     pub(super) fn on_reply(&mut self, id: NodeId, request: RequestId, reply: &Reply) {
         let asked = &self.requests[request.request as usize];
         let line = format!("{id} answers {}: {}", of_request(&asked.op), of_reply(reply));
+
         if let Outcome::Done(Served::Done(Done { answer: Answer::Opened { opened }, .. })) = &reply.outcome {
             self.session.opened = *opened;
         }
         if let Outcome::Done(Served::Changes(list)) = &reply.outcome {
             self.watched_upto = self.watched_upto.max(list.revision);
         }
-        let details = facts::of_reply(reply).filter(|_| self.shown.answers);
+
+        let details = if self.shown.answers { facts::of_reply(reply) } else { None };
         self.report(line + &details.map_or(String::new(), |details| format!(" ({details})")));
         self.journal_reply(id, reply);
         self.keep_for_contender(request.request as usize, reply);
@@ -99,15 +101,19 @@ impl Stage {
 
     /// The time limit of a new write. The client reads log time only when its last limit has passed.
     fn valid_until(&self, id: NodeId) -> LogTime {
-        let machine = self.nodes[&id].machine.as_ref();
-        let read_at = machine.filter(|_| !self.keeps_time_limit).map(|machine| {
-            if self.has_many_clients {
-                machine.log_time(self.nodes[&id].now).0
-            } else {
-                Some(machine.state().log_time().0).filter(|now| *now >= VALID_MS).unwrap_or(0)
+        let node = &self.nodes[&id];
+        let read_at = match &node.machine {
+            Some(machine) if !self.keeps_time_limit => {
+                if self.has_many_clients {
+                    machine.log_time(node.now).0
+                } else {
+                    let log_time = machine.state().log_time().0;
+                    if log_time >= VALID_MS { log_time } else { 0 }
+                }
             }
-        });
-        LogTime(read_at.unwrap_or(0) + VALID_MS)
+            _ => 0,
+        };
+        LogTime(read_at + VALID_MS)
     }
 
     /// Sends a request of the client to a node.
@@ -118,6 +124,7 @@ impl Stage {
         if self.has_many_clients {
             session.id += self.requests.len() as u128 + 1;
         }
+
         let op = match op {
             RequestOp::Write(op) if op != Op::Open && self.writes_without_session(node) => {
                 RequestOp::WriteOnce { valid_until: self.valid_until(node), op }
@@ -127,6 +134,7 @@ impl Stage {
         if matches!(op, RequestOp::Write(Op::Open) | RequestOp::WriteOnce { .. }) {
             session.opened = Slot::ZERO;
         }
+
         self.deliver_request(
             node,
             Request {

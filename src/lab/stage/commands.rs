@@ -96,10 +96,15 @@ impl Stage {
             if self.nodes.is_empty() != (*verb == "cluster") {
                 return Err("a script has one `cluster` command, at its beginning".into());
             }
+
             let result = self.command(verb, words);
             self.journal_losses(verb);
-            self.failure.clone().map_or(result, Err)?;
+            if let Some(failure) = &self.failure {
+                return Err(failure.clone());
+            }
+            result?;
         }
+
         self.check_output();
         self.journal_step();
         Ok(self.take_lines())
@@ -255,30 +260,38 @@ impl Stage {
         if self.is_plain {
             options.insert(0, "version=2");
         }
+
         for id in &ids {
             self.add(settings(*id, ids.clone(), &options)?);
         }
         if self.is_plain && (words == ["apart"] || self.nodes.values().any(|node| node.settings.version != 2)) {
             return Err("a plain cluster is already initialized, and has version 2 of the protocol".into());
         }
+
         let entry_bytes = options.iter().find_map(|option| option.strip_prefix("entry_bytes="));
         self.entry_bytes =
             entry_bytes.map(|bytes| number(bytes, 96..=1 << 20)).transpose()?.map(|bytes| bytes as usize);
         self.session.id = 1;
+
         let leader = match words[..] {
             [] => None,
             ["apart"] => return Ok(()),
             ["led", "by", leader] => Some(self.known(leader)?),
             _ => return Err(format!("there is no option {:?}", words.join(" "))),
         };
+
+        // The founding appears neither in the output nor in the journal.
         self.is_quiet = true;
         let journal = self.journal.take();
-        ids.iter().try_for_each(|id| self.start(*id))?;
+        for id in &ids {
+            self.start(*id)?;
+        }
         self.meet_all();
         self.settle();
         if let Some(machines) = options.iter().find_map(|option| option.strip_prefix("machines=")) {
             self.extend_lists(first_nodes(machines)?, &options)?;
         }
+
         if let Some(leader) = leader {
             // Acceptors with leases wait for their length after every start, including the first.
             let lease = self.nodes[&leader].settings.read_lease;
@@ -290,6 +303,7 @@ impl Stage {
             self.settle();
             self.advance_time(&[leader], Duration::from_millis(50), true);
         }
+
         self.is_quiet = false;
         self.resume_journal(journal);
         self.show_status();

@@ -20,6 +20,7 @@ impl Stage {
         let machine = node.machine.as_ref().expect("a node that runs");
         let status = machine.status(node.now);
         let state = machine.state();
+
         let fact = |name: &&str| {
             let fact = match (*name, machine.identity().hello_to(None).kind) {
                 ("version", _) => format!("{} known={}", status.version, machine.upgrade_view().cluster_version()),
@@ -42,6 +43,7 @@ impl Stage {
             };
             Ok(format!("{name}: {fact}"))
         };
+
         let facts = names.iter().map(fact).collect::<StageResult<Vec<_>>>()?;
         self.report(format!("{id} {}", facts.join("; ")));
         Ok(())
@@ -57,9 +59,10 @@ pub(super) fn of_reply(reply: &Reply) -> Option<String> {
         Outcome::Done(Served::Members(view)) => {
             list(view.members.iter().map(|member| format!("{} {}", member.address, member.problem)))
         }
-        Outcome::Done(Served::Nodes(all)) => {
-            let nodes = all.nodes.iter().map(|at| format!("{} {:?} {} {}", at.node, at.role, at.advertise, at.debug));
-            format!("version={} config={} {}", all.version, all.config, list(nodes))
+        Outcome::Done(Served::Nodes(cluster)) => {
+            let nodes =
+                cluster.nodes.iter().map(|at| format!("{} {:?} {} {}", at.node, at.role, at.advertise, at.debug));
+            format!("version={} config={} {}", cluster.version, cluster.config, list(nodes))
         }
         _ => return None,
     };

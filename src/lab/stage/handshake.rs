@@ -23,10 +23,12 @@ pub fn connect((from, dialler): (NodeId, &Machine), (to, acceptor): (NodeId, &Ma
     const ID: u64 = 1;
     let now = Time::ZERO;
     let [mut near, mut far] = [to, from].map(|peer| Connections::new([peer], usize::MAX, now, 0));
+
     let mut dialled = near.dialled(now, ID, to);
     let Some(Frame::Hello(hello)) = near.connected(now, &mut dialled, dialler.identity()) else {
         panic!("the first frame is HELLO");
     };
+
     let mut accepted = far.accepted(now, ID);
     let mut actions = Vec::new();
     let hello = (hello, false);

@@ -68,7 +68,7 @@ impl Journal {
             from: from.0,
             to: to.0,
             kind: kind.into(),
-            value: Some(value.into()).filter(|_| !value.is_empty()),
+            value: if value.is_empty() { None } else { Some(value.into()) },
             fields,
             sent,
             fate: Fate::Arrived(arrived),
@@ -179,6 +179,7 @@ impl Stage {
         if message.kind == "ROSTER" {
             return None;
         }
+
         let text = self.of_input(message.kind, &message.input);
         let journal = self.journal.as_mut()?;
         let mut record = MessageRecord {
@@ -189,6 +190,7 @@ impl Stage {
             fate: if is_lost { Fate::Lost("the link is cut") } else { Fate::Flying },
             ..MessageRecord::default()
         };
+
         if let Some(message) = paxos_message(&message.input) {
             record.ballot = message.ballot();
             record.slot = message.slot();
@@ -204,6 +206,7 @@ impl Stage {
             record.value = content.split(',').next().map(String::from);
             record.fields = vec![("content".into(), content.into())];
         }
+
         journal.messages.push(record);
         Some(journal.messages.len() - 1)
     }
@@ -215,9 +218,11 @@ impl Stage {
             return self.step(to, message.input);
         };
         journal.messages[index].fate = Fate::Arrived(journal.tick());
+
         let first_answer = journal.messages.len();
         let before = self.nodes[&to].machine.as_ref().map(|machine| machine.replica().clone());
         self.step(to, message.input.clone());
+
         let node = &self.nodes[&to];
         let (Some(journal), Some(before), Some(machine)) = (&mut self.journal, &before, &node.machine) else {
             return;
@@ -245,6 +250,7 @@ impl Stage {
             "crash" => "a crash closed its connection",
             _ => "its receiver is down or disconnected",
         };
+
         let waiting = self.network.iter().chain(&self.delayed);
         let waiting: BTreeSet<usize> = waiting.filter_map(|message| message.index).collect();
         for (index, message) in journal.messages.iter_mut().enumerate() {
@@ -256,17 +262,16 @@ impl Stage {
 
     /// A node has appended a record.
     pub(super) fn journal_written(&mut self, id: NodeId) {
-        let (Some(journal), true) = (&mut self.journal, self.nodes[&id].holds_sync) else {
+        let Some(journal) = &mut self.journal else { return };
+        if !self.nodes[&id].holds_sync {
             return;
-        };
+        }
+
         match journal.syncs.iter_mut().find(|sync| sync.node == id && sync.to.is_none()) {
             Some(sync) => sync.records += 1,
             None => {
-                let node = id;
                 let from = journal.tick();
-                let to = None;
-                let records = 1;
-                journal.syncs.push(SyncRecord { node, from, to, records });
+                journal.syncs.push(SyncRecord { node: id, from, to: None, records: 1 });
             }
         }
     }
@@ -279,11 +284,13 @@ impl Stage {
         if journal.end_sync(id) {
             journal.tick();
         }
+
         let majority = machine.replica().membership().voters().len() / 2 + 1;
         for record in records {
             let Record::Accepted { slot, ballot, entry } = record else {
                 continue;
             };
+
             let is_chosen = |votes: &BTreeMap<(Slot, Ballot), BTreeSet<NodeId>>| {
                 let mut ballots = votes.range((*slot, Ballot::ZERO)..(slot.next(), Ballot::ZERO));
                 ballots.any(|(_, voters)| voters.len() >= majority)
@@ -303,6 +310,7 @@ impl Stage {
             return;
         };
         let Some(machine) = &node.machine else { return };
+
         let learner = machine.replica().learner();
         let checked = std::mem::replace(&mut node.checked_upto, learner.chosen_upto());
         for slot in (checked.0 + 1..=learner.highest().0).map(Slot) {
@@ -315,6 +323,7 @@ impl Stage {
         }
     }
 
+    /// Records the notes among a node's effects that matter to a learner.
     pub(super) fn journal_notes(&mut self, id: NodeId, effects: &[Effect]) {
         let Some(journal) = &mut self.journal else { return };
         for effect in effects {

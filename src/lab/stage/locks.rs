@@ -33,6 +33,7 @@ impl Stage {
         if self.contenders.len() == CONTENDERS_MAX {
             return Err(format!("at most {CONTENDERS_MAX} processes ask for the lock"));
         }
+
         let node = &self.nodes[&id];
         let request = self.requests.len();
         let mut claim = Claim::new(KEY.into(), name, request as u64, ttl).under(node.settings.rules);
@@ -40,6 +41,7 @@ impl Stage {
         // to read, and works in a plain cluster.
         let refusal = End::NotDone(Failure { cause: Cause::Code(Code::NotSupported), tries: 1, detail: String::new() });
         claim.receive(node.now, node.now, refusal).expect("a claim does without its lease");
+
         let Step::Run(op) = claim.next(node.now) else { unreachable!("a claim begins with a request") };
         self.contenders.insert(name.into(), Contender { claim, node: id, request, sent: node.now, answer: None });
         self.send_request(id, op);
@@ -59,6 +61,7 @@ impl Stage {
         let answer = contender.answer.take().ok_or(format!("{name} has no answer to read"))?;
         let received = contender.claim.receive(contender.sent, self.nodes[&contender.node].now, End::Done(answer));
         received.map_err(|_| format!("the cluster has rejected the request of {name}"))?;
+
         let holders = self.contenders.iter_mut().filter_map(|(name, contender)| {
             let now = self.nodes[&contender.node].now;
             let holds = matches!(contender.claim.next(now), Step::Done(hold) if !hold.time_left(now).is_zero());

@@ -262,6 +262,7 @@ impl Stage {
             node.settings.past_starts.push(*start);
         }
         node.settings.start = next;
+
         let mut machine = Machine::new(node.settings.clone());
         machine.adjust(Adjustment::Executor(Box::<synod_redis::Executor>::default()));
         machine.adjust(Adjustment::Switches(self.switches));
@@ -273,6 +274,7 @@ impl Stage {
         if let Some(bytes) = self.entry_bytes {
             machine.adjust(Adjustment::EntryBytes(bytes));
         }
+
         if let Some(state) = self.restored(id)? {
             machine.restore(state);
         }
@@ -281,6 +283,7 @@ impl Stage {
             machine.recover(record.clone())?;
         }
         machine.begin_from(snapshots::origin(&node.files))?;
+
         let mut effects = Vec::new();
         machine.start(node.now, &mut effects);
         node.shown_applied = machine.state().applied();
@@ -288,6 +291,7 @@ impl Stage {
         node.machine = Some(machine);
         node.synced = 0;
         node.checked_upto = Slot::ZERO;
+
         self.perform(id, effects);
         self.end_turn(id);
         Ok(())
@@ -302,6 +306,7 @@ impl Stage {
         node.transfer = SnapshotTransfer::default();
         node.pending.clear();
         node.syncing = 0;
+
         self.network.retain(|message| message.to != id && (message.from != id || message.is_received));
         self.next_inputs.retain(|(node, _)| *node != id);
         for peer in self.ids() {
@@ -349,19 +354,21 @@ impl Stage {
             let (Some(dialler), Some(acceptor)) = (&self.nodes[&from].machine, &self.nodes[&to].machine) else {
                 continue;
             };
+
             let (at_dialler, at_acceptor) = handshake::connect((from, dialler), (to, acceptor));
             if at_dialler.refusal.is_none() && at_acceptor.refusal.is_none() {
                 self.links.insert((from, to));
             }
             for ((id, peer), side) in [((to, from), at_acceptor), ((from, to), at_dialler)] {
-                let refusal = side.refusal.iter();
-                refusals
-                    .extend(refusal.map(|(code, detail)| format!("{id} refuses {peer}: {}: {detail}", code.name())));
+                if let Some((code, detail)) = &side.refusal {
+                    refusals.push(format!("{id} refuses {peer}: {}: {detail}", code.name()));
+                }
                 if !side.inputs.is_empty() {
                     self.turn(id, side.inputs);
                 }
             }
         }
+
         refusals.sort();
         refusals.dedup();
         for line in refusals {
@@ -432,15 +439,18 @@ impl Stage {
         }
     }
 
+    /// Makes the records of the running sync durable, and tells the machine.
     fn end_sync(&mut self, id: NodeId) {
         let node = self.node(id);
         let unit = std::mem::take(&mut node.syncing);
         node.synced += unit as u64;
         let records: Vec<Record> = node.pending.drain(..unit).collect();
+
         // A real node checks `sync_covers_its_unit` in its `Turn`. The stage replaces the turn, so it checks the rule
         // here.
         let rules = node.settings.rules;
         let up_to = node.synced + if rules.sync_covers_its_unit { 0 } else { node.pending.len() as u64 };
+
         self.journal_synced(id, &records);
         let disk = &mut self.node(id).disk;
         for record in records {
@@ -461,6 +471,7 @@ impl Stage {
             TurnInput::Transfer { from: Remote::Peer(from), transfer } => return self.on_transfer(id, from, transfer),
             other => unreachable!("{other:?} is not sent to a node of the stage"),
         };
+
         match input {
             Input::LinkUp { peer } => {
                 self.step_machine(id, input);
@@ -481,6 +492,7 @@ impl Stage {
         let mut effects = Vec::new();
         machine.step(now, input, &mut effects);
         machine.apply(now, &mut effects);
+
         let first_open = effects.iter().find_map(|effect| match effect {
             Effect::Note(Note::Paxos(synod_paxos::Note::Leads { first_open, .. })) => Some(*first_open),
             _ => None,
@@ -491,11 +503,13 @@ impl Stage {
             // A new leader's first heartbeats are lost without a trace.
             effects.retain(|effect| !matches!(effect, Effect::Send { message: Message::Heartbeat(_), .. }));
         }
+
         self.show_applied(id);
         self.journal_chosen(id);
         self.perform(id, effects);
     }
 
+    /// Carries out the effects of a node's step, as its event loop would.
     fn perform(&mut self, id: NodeId, effects: Vec<Effect>) {
         let first_line = self.lines.len();
         self.journal_notes(id, &effects);

@@ -27,6 +27,7 @@ impl Stage {
         let Some(machine) = &node.machine else {
             return vec![("Restart", format!("start {id}")), link];
         };
+
         let acceptor = match machine.replica().acceptor() {
             Some(_) => ("Fail acceptor", format!("acceptor {id} down")),
             None => ("Restart acceptor", format!("acceptor {id} up")),
@@ -36,6 +37,7 @@ impl Stage {
             (true, false) => ("Finish sync", format!("finish-sync {id}")),
             (true, true) => ("Fast disk", format!("sync {id}")),
         };
+
         vec![
             ("Timeout", format!("timeout {id}")),
             ("Write", format!("put {id}")),
@@ -51,6 +53,7 @@ impl Stage {
     pub(crate) fn waiting(&self) -> Vec<Waiting> {
         const MOVES: [(&str, &str); 4] =
             [("Deliver", "deliver"), ("Drop", "drop"), ("Duplicate", "repeat"), ("Delay", "hold")];
+
         let mut waiting = Vec::new();
         for (messages, is_delayed) in [(&self.network, false), (&self.delayed, true)] {
             let verbs = if is_delayed { &[("Release", "release")] } else { &MOVES[..] };
@@ -67,11 +70,18 @@ impl Stage {
     /// What would happen next in a real cluster: the oldest message arrives, a sync ends, or time passes. In a plain one,
     /// the first leader gets a write, or it would have nothing to choose.
     pub(crate) fn next_move(&self) -> Option<String> {
-        let leads = |node: &Node| matches!(node.machine.as_ref().map(|it| it.replica().role()), Some(Role::Leader(_)));
+        let leads = |node: &Node| {
+            let role = node.machine.as_ref().map(|machine| machine.replica().role());
+            matches!(role, Some(Role::Leader(_)))
+        };
         let leader = self.nodes.iter().find(|(_, node)| leads(node));
-        if let Some((id, _)) = leader.filter(|_| self.is_plain && self.requests.is_empty()) {
+        if let Some((id, _)) = leader
+            && self.is_plain
+            && self.requests.is_empty()
+        {
             return Some(format!("put {id} x=1"));
         }
+
         if !self.network.is_empty() {
             return Some(format!("deliver {}", selection(&self.network, 0)));
         }

@@ -125,6 +125,7 @@ impl Stage {
         for message in messages.into_iter().filter(|message| self.is_up(message.to)) {
             inboxes.entry(message.to).or_default().push(message);
         }
+
         for (id, inbox) in inboxes {
             self.update_clock(id);
             for message in inbox {

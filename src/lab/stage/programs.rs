@@ -15,6 +15,7 @@ impl Stage {
     /// Sends one program. Commas separate its commands. `WATCH key revision` makes the others one transaction.
     pub(super) fn send_program(&mut self, node: NodeId, words: &[&str]) -> StageResult {
         self.charge(PROGRAM_STEPS);
+
         let text = words.join(" ");
         let words_of = |command: &str| command.split_whitespace().map(|word| Bytes::from(word.to_owned())).collect();
         let commands = text.split(',').map(words_of);
@@ -27,6 +28,7 @@ impl Stage {
             }
             _ => commands.map(Body::Command).collect(),
         };
+
         let units = bodies.into_iter().map(|body| RedisUnit { db: 0, body }).collect();
         let program = Program { units, ..Program::default() };
         self.send_request(node, RequestOp::Write(Op::Program(program.encode())));

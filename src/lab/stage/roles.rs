@@ -36,6 +36,7 @@ impl Stage {
                 Record::Accepted { slot: FIRST_SLOT, ballot, entry } => Some((*ballot, value_of(entry))),
                 _ => None,
             });
+
             Roles {
                 id: *id,
                 is_up: node.machine.is_some(),

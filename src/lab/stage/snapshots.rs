@@ -37,6 +37,7 @@ impl Stage {
             members: Vec::new(),
             taken_unix_ms: 0,
         };
+
         let mut writer = SnapshotWriter::begin(&node.files, &header).expect("the stage's disk works");
         while machine.snapshot_access().next_items(writer.room(), &mut |item| writer.add(item)).expect("memory is well")
         {
@@ -44,6 +45,7 @@ impl Stage {
         }
         writer.finish().expect("the stage's disk works");
         snapshot::publish(&node.files, summary.slot).expect("the stage's disk works");
+
         if !machine.snapshot_access().write_checkpoint(1, summary.slot, &mut effects) {
             return Err(format!("the acceptor of {id} is down"));
         }
@@ -112,6 +114,7 @@ impl Stage {
             outgoing: &mut outgoing,
         };
         let done = act(&mut node.transfer, &mut context);
+
         self.perform(id, effects);
         for (to, transfer) in outgoing {
             let Remote::Peer(to) = to else { unreachable!("no client of the stage makes a backup") };
@@ -149,6 +152,7 @@ impl Stage {
         if !self.is_up(id) {
             return;
         }
+
         self.with_transfer(id, |transfer, context| transfer.tick(context));
         while self.node(id).transfer.is_busy() && self.charge(1) {
             let kept = self.kept(id);
@@ -160,6 +164,7 @@ impl Stage {
                 self.install(id, slot, state);
             }
         }
+
         for _ in self.node(id).transfer.take_discarded() {
             self.say(format!("{id} throws away what it fetched"));
         }

@@ -19,6 +19,7 @@ impl Stage {
             let due = deadlines.into_iter().flatten().min()?;
             Some((due.since(begun[id]), *id))
         };
+
         while self.failure.is_none() {
             if delivers {
                 self.settle();
@@ -27,12 +28,14 @@ impl Stage {
             let Some((elapsed, id)) = next.filter(|(elapsed, _)| *elapsed <= span) else {
                 break;
             };
+
             for (id, begun) in &begun {
                 let node = self.node(*id);
                 node.now = node.now.max(*begun + elapsed);
             }
             self.turn(id, vec![Input::Deadline]);
         }
+
         for (id, begun) in &begun {
             self.node(*id).now = *begun + span;
         }

@@ -103,11 +103,13 @@ impl Reaction<'_> {
         if matches!(message, Some(Message::Promise(_) | Message::Accepted { .. } | Message::Nack { .. })) {
             return text;
         }
+
         match (self.before.role(), self.after.role()) {
             (Role::Leader(_), Role::Follower) => text += " It stops leading.",
             (Role::Candidate { .. }, Role::Follower) => text += " It gives up its own campaign.",
             _ => {}
         }
+
         let chosen_upto = self.after.learner().chosen_upto();
         if let Some(mistake) = message.and_then(|message| self.wrongly_learned(message)) {
             text += &mistake;
@@ -123,13 +125,18 @@ impl Reaction<'_> {
     /// An entry that the receiver takes as chosen by a watermark, although it voted for it at another ballot.
     fn wrongly_learned(&self, message: &Message) -> Option<String> {
         let has_watermark = matches!(message, Message::Accept { .. } | Message::Heartbeat(_));
-        let ballot = message.ballot().filter(|_| has_watermark && !self.rules.compare_ballots)?;
+        if !has_watermark || self.rules.compare_ballots {
+            return None;
+        }
+
+        let ballot = message.ballot()?;
         let before = self.before.learner();
         let after = self.after.learner();
         let mut votes = self.before.acceptor()?.votes_from(before.chosen_upto().next());
         let (slot, vote) = votes.find(|(slot, vote)| {
             vote.ballot != ballot && !before.knows(*slot) && after.entry(*slot) == Some(&vote.entry)
         })?;
+
         let value = named(&vote.entry);
         let voted_at = vote.ballot;
         Some(format!(
@@ -152,11 +159,13 @@ impl Reaction<'_> {
         if self.after.promised() != ballot {
             return "does not answer: a lease binds it to another leader, or the ballot is of other members.".into();
         }
+
         let reason = match promised {
             Ballot::ZERO => "it had promised nothing yet".into(),
             _ if promised == ballot => "it had promised that very ballot already".into(),
             _ => format!("that is higher than its promise {promised}"),
         };
+
         let votes = self.after.acceptor().into_iter();
         let votes = votes.flat_map(|acceptor| acceptor.votes_from(from_slot));
         let votes = votes.map(|(slot, vote)| format!("{} in slot {slot} at {}", named(&vote.entry), vote.ballot));
@@ -169,9 +178,11 @@ impl Reaction<'_> {
             }
             None => format!("It has accepted nothing from slot {from_slot} on."),
         };
+
         format!("promises {ballot}, because {reason}. {report}{}", self.sync_note("PROMISE"))
     }
 
+    /// Explains how a proposer reacts to a promise of `ballot`, and what it must propose if it now leads.
     fn on_promise(&self, ballot: Ballot) -> String {
         let Some((_, had)) = self.before.promise_count().filter(|(own, _)| *own == ballot) else {
             return if self.before.role() == Role::Leader(ballot) {
@@ -180,6 +191,7 @@ impl Reaction<'_> {
                 format!("ignores the promise: it no longer campaigns at {ballot}.")
             };
         };
+
         let quorum = self.quorum();
         match self.after.promise_count() {
             Some((_, has)) if has == had => return format!("still has {has} of the {quorum} promises that it needs."),
@@ -187,14 +199,17 @@ impl Reaction<'_> {
             None if self.after.role() != Role::Leader(ballot) => return "gives up its campaign.".into(),
             None => {}
         }
+
         let rescues = self.answers.iter().filter(|answer| answer.is_rescue);
         let rescues = rescues.filter_map(|answer| Some(format!("{} in slot {}", answer.value.as_ref()?, answer.slot?)));
         let mut rescues: Vec<String> = rescues.collect();
         rescues.dedup();
+
         let leads = format!("now has {quorum} promises, {}, and leads at {ballot}.", self.a_quorum());
         if let Some(mistake) = self.answers.iter().find_map(|accept| self.wrongly_adopted(accept)) {
             return format!("{leads} {mistake}");
         }
+
         let duty = match listed(rescues) {
             Some(rescues) => {
                 format!("In them it finds {rescues}. That may be chosen already, so it proposes it again.")
@@ -210,13 +225,20 @@ impl Reaction<'_> {
 
     /// A reported vote that speaks against what a new leader proposes with `accept`.
     fn wrongly_adopted(&self, accept: &MessageRecord) -> Option<String> {
-        let slot = accept.slot.filter(|_| accept.is_rescue)?;
+        if !accept.is_rescue {
+            return None;
+        }
+        let slot = accept.slot?;
         let proposed = accept.value.as_ref()?;
-        let is_received = |it: &&MessageRecord| it.ballot == accept.ballot && matches!(it.fate, Fate::Arrived(_));
+
+        // The votes in this slot that the leader knows of: those in the promises that it has received, and its own.
+        let is_received =
+            |message: &&MessageRecord| message.ballot == accept.ballot && matches!(message.fate, Fate::Arrived(_));
         let reported = self.earlier.iter().filter(is_received).flat_map(|promise| &promise.reported);
         let reported = reported.filter(|vote| vote.slot == slot).map(|vote| (vote.ballot, value_of(&vote.entry)));
         let own = self.before.acceptor().and_then(|acceptor| acceptor.vote(slot));
         let votes = reported.chain(own.map(|vote| (vote.ballot, value_of(&vote.entry))));
+
         let (same, others): (Vec<_>, Vec<_>) = votes.partition(|(_, value)| value == proposed);
         let (taken_at, _) = same.iter().max()?;
         let (other_at, other) = others.iter().max()?;
@@ -233,6 +255,7 @@ impl Reaction<'_> {
         }
     }
 
+    /// Explains why an acceptor has voted for `entry`, or why it has not.
     fn on_accept(&self, ballot: Ballot, slot: Slot, entry: &Entry) -> String {
         let value = named(entry);
         let vote = |replica: &'_ Replica| replica.acceptor().and_then(|acceptor| acceptor.vote(slot)).cloned();
@@ -241,12 +264,14 @@ impl Reaction<'_> {
             Some(chosen) => return format!("does not vote: it has learned {} for slot {slot}.", named(chosen)),
             None => {}
         }
+
         if vote(self.after).is_none_or(|vote| vote.ballot != ballot) && !self.after.learner().knows(slot) {
             return match self.before.leader().filter(|followed| *followed > ballot) {
                 Some(followed) => format!("ignores it: it follows the higher ballot {followed}."),
                 None => "does not vote: it cannot take this entry at the moment.".into(),
             };
         }
+
         let earlier = match vote(self.before) {
             Some(vote) if vote.ballot == ballot => return format!("had accepted {value} already, and votes again."),
             Some(vote) if vote.entry != *entry => format!(" That replaces {} of {}.", named(&vote.entry), vote.ballot),
@@ -261,15 +286,18 @@ impl Reaction<'_> {
         format!("accepts {value} in slot {slot}, {reason}.{earlier}{}", self.sync_note("ACCEPTED"))
     }
 
+    /// Explains what a vote means to the leader, by the first of its slots that was still open.
     fn on_accepted(&self, ballot: Ballot, first: Slot, last: Slot) -> String {
         if self.before.role() != Role::Leader(ballot) {
             return format!("ignores the vote: it no longer leads at {ballot}.");
         }
+
         let mut open = (first.0..=last.0).map(Slot);
         let open = open.find_map(|slot| Some((slot, self.before.open_votes(slot)?, self.before.open_entry(slot)?)));
         let Some((slot, voters, entry)) = open else {
             return format!("knows already that slot {last} is chosen. One more vote changes nothing.");
         };
+
         let value = named(entry);
         let quorum = self.quorum();
         let from = self.from.0;
@@ -363,6 +391,7 @@ pub(super) fn fields(message: &Message) -> Vec<(String, String)> {
             field("accepted", &accepted),
         ];
     }
+
     let text = message.to_string();
     // Entries come last, in brackets or with their size in parentheses.
     let head = text.split(['(', '[']).next().unwrap_or_default();

@@ -65,6 +65,7 @@ impl Stage {
         let node = &self.nodes[&id];
         let Some(machine) = &node.machine else { return };
         let state = machine.state();
+
         let mut highest = node.shown_ballot;
         let mut lines = Vec::new();
         for slot in (node.shown_applied.0 + 1..=state.applied().0).map(Slot) {
@@ -82,9 +83,12 @@ impl Stage {
             });
             lines.push(format!("{id} applies slot={slot} {words}"));
         }
-        let shown = (state.applied(), state.timeline().ballot);
+
+        let applied = state.applied();
+        let ballot = state.timeline().ballot;
         let node = self.node(id);
-        (node.shown_applied, node.shown_ballot) = shown;
+        node.shown_applied = applied;
+        node.shown_ballot = ballot;
         for line in lines {
             self.say(line);
         }
@@ -104,6 +108,7 @@ impl Stage {
         let Some(machine) = &node.machine else {
             return format!("{id} is down");
         };
+
         let status = machine.status(node.now);
         let leader = status.leader.map_or("nobody".into(), |leader| leader.to_string());
         let promised = if status.acceptor_up { status.promised.to_string() } else { "?".into() };
@@ -124,6 +129,7 @@ fn applied_entry(node: &Node, slot: Slot) -> Option<Entry> {
     if let Some(entry) = learner.and_then(|learner| learner.entry(slot)) {
         return Some(entry.clone());
     }
+
     let pending = node.pending.iter().rev().find_map(|record| match record {
         Record::Accepted { slot: at, entry, .. }
         | Record::Learned { slot: at, entry }
@@ -148,6 +154,7 @@ impl Stage {
             TurnInput::Transfer { transfer, .. } => return transfer.to_string(),
             other => unreachable!("{other:?} is no message"),
         };
+
         match input {
             Input::Paxos { message, .. } => self.of_message(message),
             Input::Roster { founded, .. } => format!("{kind} founded={founded}"),
@@ -176,6 +183,7 @@ impl Stage {
             }
             _ => Vec::new(),
         };
+
         let mut words = String::new();
         let mut rest = text.as_str();
         for (slot, entry) in entries {
@@ -197,12 +205,16 @@ impl Stage {
             EntryContent::Version(_) => entry.to_string(),
             EntryContent::Config(next) => return format!("[{}]", next.announcement()),
             EntryContent::Part(part) => of_part(slot, &part),
-            _ if entry.is_unstamped() && (has_ballot || self.barriers.contains(&slot)) => "barrier".into(),
-            _ if entry.is_unstamped() => "noop".into(),
-            _ if entry.kind == EntryKind::Noop => format!("noop time={}ms", stamp.time.0),
             EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => {
-                let commands: Vec<String> = commands.iter().map(|command| of_op(&command.op)).collect();
-                commands.join(", ")
+                if entry.is_unstamped() {
+                    let is_barrier = has_ballot || self.barriers.contains(&slot);
+                    if is_barrier { "barrier".into() } else { "noop".into() }
+                } else if entry.kind == EntryKind::Noop {
+                    format!("noop time={}ms", stamp.time.0)
+                } else {
+                    let commands: Vec<String> = commands.iter().map(|command| of_op(&command.op)).collect();
+                    commands.join(", ")
+                }
             }
         };
         if has_ballot { format!("{words} created={}", stamp.ballot) } else { words }

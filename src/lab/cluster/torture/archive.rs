@@ -82,9 +82,11 @@ impl ArchiveTest {
             digests: BTreeMap::new(),
             report: ArchiveReport::default(),
         };
+
         // Moments can be restored only from the first backup on, which the faults could put off for long.
         let archiver = run.start_archiver()?;
         run.wait_for_backup();
+
         let (finish, finished) = channel();
         let thread = thread::Builder::new().name("archive".into()).spawn(move || {
             run.report.violation = run.torture(archiver, seed, &finished).err().map(|error| error.to_string());
@@ -105,26 +107,31 @@ impl ArchiveTest {
 }
 
 impl Run {
+    /// Kills and restarts the archiver at random times, and samples moments, until the run is `finished`.
     fn torture(&mut self, mut archiver: Archiver, seed: u64, finished: &Receiver<()>) -> io::Result<()> {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut life = || Duration::from_millis(random.u64(LIFE_MS));
         let mut kill_at = now() + life().min(self.duration / 2);
         let mut sample_at = now();
+
         loop {
             match finished.recv_timeout(POLL_INTERVAL) {
                 Ok(()) => return self.verify(archiver),
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
                 Err(RecvTimeoutError::Timeout) => {}
             }
+
             if let Some(status) = archiver.0.try_wait()? {
                 return Err(io::Error::other(format!("the archiver has ended by itself: {status}")));
             }
+
             if now() >= kill_at {
                 drop(archiver);
                 self.report.kills += 1;
                 archiver = self.start_archiver()?;
                 kill_at = now() + life();
             }
+
             if now() >= sample_at && self.has_backup() && self.is_written() {
                 self.sample();
                 sample_at = now() + self.duration / MOMENTS;
@@ -194,15 +201,18 @@ impl Run {
         }
     }
 
+    /// Lets the archiver finish, checks the archive, and restores the sampled moments and the newest state from it.
     fn verify(&mut self, mut archiver: Archiver) -> io::Result<()> {
         self.collect_digests();
         let last = self.digests.last_key_value().map_or(0, |(slot, _)| *slot);
         self.wait_for_backup();
+
         // A third of the moments during the faults must be equal, and one more, which even the shortest run has.
         let required = self.moments.len() / 3 + 1;
         self.sample();
         archiver.0.wait()?; // this closes its standard input, and so it does a last round
         self.collect_digests();
+
         let checked = self.synod(&["archive", "archive", "--check", "--output", "json"]).output()?;
         let report: Value = serde_json::from_slice(&checked.stdout).map_err(|_| failure("--check", &checked))?;
         for finding in report["findings"].as_array().into_iter().flatten() {
@@ -212,16 +222,19 @@ impl Run {
                 _ => return Err(failure("--check", &checked)),
             }
         }
+
         for time in self.moments.clone().into_iter().map(format_date) {
-            let has_it = |range: &Value| {
+            let contains_time = |range: &Value| {
                 (range["from"]["time"].as_str()..=range["to"]["time"].as_str()).contains(&Some(time.as_str()))
             };
-            let is_in_gap = self.report.gaps > 0 && !report["ranges"].as_array().into_iter().flatten().any(has_it);
+            let is_in_gap =
+                self.report.gaps > 0 && !report["ranges"].as_array().into_iter().flatten().any(contains_time);
             self.restore(&["--at", &time], is_in_gap)?;
         }
         if (self.report.equal as usize) < required {
             return Err(io::Error::other("most moments are in gaps, or far from the slots that the nodes had then"));
         }
+
         match self.restore(&[], false)? {
             Some(slot) if slot >= last => Ok(()),
             _ => Err(io::Error::other(format!("it does not end with the nodes' state of slot {last}"))),
@@ -236,6 +249,7 @@ impl Run {
             Some(3 | 6) if is_in_gap => return Ok(None),
             _ => return Err(failure("salvage", &salvaged)),
         }
+
         let reader = SnapshotReader::over(File::open(self.directory.join("moment.snap"))?, "moment.snap");
         let summary = reader.map_err(|error| io::Error::other(error.to_string()))?.header().summary;
         let Some(expected) = self.digests.get(&summary.slot.0) else { return Ok(None) };
@@ -243,6 +257,7 @@ impl Run {
         if found != *expected {
             return Err(io::Error::other(format!("slot {} has the digest {found}, and not {expected}", summary.slot)));
         }
+
         self.report.equal += 1;
         Ok(Some(summary.slot.0))
     }

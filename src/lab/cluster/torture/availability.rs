@@ -84,6 +84,8 @@ impl Availability {
         let mut times: BTreeSet<Duration> = changes.filter(|time| *time < end).collect();
         times.insert(Duration::ZERO);
         let times: Vec<Duration> = times.into_iter().chain([end]).collect();
+
+        // Availability is constant between two of these times. Adjacent spans with a majority are merged.
         let mut spans: Vec<(Duration, Duration)> = Vec::new();
         for pair in times.windows(2) {
             if !self.has_majority(pair[0]) {

@@ -156,6 +156,7 @@ impl Load {
         let is_ending = Arc::new(AtomicBool::new(false));
         let done = Arc::new(AtomicUsize::new(0));
         let (rounds, finished) = channel();
+
         let mut streams = Vec::new();
         for number in 0..2 {
             let mut options = Options::random()?;
@@ -179,6 +180,7 @@ impl Load {
                 is_ending: Arc::clone(&is_ending),
                 interrupt: Arc::clone(&interrupt),
             };
+
             let has_failed = Arc::clone(&has_failed);
             streams.push(std::thread::spawn(move || {
                 let ended = stream.run();
@@ -186,9 +188,11 @@ impl Load {
                 ended
             }));
         }
+
         let counted = Arc::clone(&done);
         let failed = Arc::clone(&has_failed);
         let checker = std::thread::spawn(move || check_all(&finished, &counted, &failed));
+
         let flags = [&is_ending, &interrupt, &has_failed].map(Arc::clone);
         let start_redis = || RedisClients::start(cluster, seed, beginning, flags);
         let redis = cluster.has_redis_ports().then(start_redis).transpose()?;
@@ -256,6 +260,7 @@ impl Stream {
             if is_over || self.interrupt.load(Ordering::Relaxed) {
                 break;
             }
+
             let length = if left.is_zero() || (round > 0 && left < ROUND_MIN) {
                 EXTRA_ROUNDS[self.number as usize]
             } else if left < longest + ROUND_MIN {
@@ -277,11 +282,13 @@ impl Stream {
         self.settings.seed = self.settings.seed.wrapping_add(2);
         // Each round needs new sessions and a new prefix of the keys. Both come from the session id.
         self.settings.options.session_id = Options::random()?.session_id;
+
         let begun = now().duration_since(self.beginning);
         let report = runner::run(program, &self.settings, None, &self.interrupt)?;
         if let Some(error) = report.history_file_error {
             return Err(RunError::Record(RecordError::Io(error)));
         }
+
         // The receiver is gone if the checker failed, which it reports itself.
         let _ = self.rounds.send(Round { file, begun });
         Ok(())
@@ -296,6 +303,7 @@ fn check_all(rounds: &Receiver<Round>, done: &AtomicUsize, has_failed: &AtomicBo
             .map_err(|error| io::Error::other(format!("{}: {error}", file.display())))?;
         results.add(&history, begun);
         done.store(results.done, Ordering::Relaxed);
+
         let verdict = check::check(&history, CHECK_TIME);
         match &verdict {
             Verdict::Linearizable(_) => {
@@ -328,6 +336,7 @@ impl ClientResults {
                 End::Unknown => self.unknown += 1,
             }
         }
+
         self.writes.sort_unstable();
         self.writes.dedup(); // several writes may share a millisecond
     }

@@ -101,6 +101,7 @@ pub(super) fn run_with_archiver(
     let mut cluster = LocalCluster::start(options)?;
     cluster.set_debug_timeout(DEBUG_TIMEOUT);
     cluster.wait_for_leader_unless(LEADER_TIMEOUT, &mut is_interrupted, |id, line| log.take(id, line))?;
+
     let nodes = cluster.ids();
     let Settings { seed, duration, directory, .. } = settings;
     let archive = synod.map(|synod| ArchiveTest::start(synod, &cluster, directory, *seed, *duration));
@@ -115,6 +116,8 @@ pub(super) fn run_with_archiver(
         died: Vec::new(),
         is_interrupted: false,
     };
+
+    // Errors are held back for now, so that the faults end and the clients are told to stop in any case.
     let outcome = driver.inject_faults(settings, &load, &mut is_interrupted);
     let lasted = beginning.elapsed();
     let ended = driver.end_faults();
@@ -122,6 +125,7 @@ pub(super) fn run_with_archiver(
     let end = beginning.elapsed();
     load.end();
     ended.map_err(ClusterError::Io)?;
+
     if driver.is_interrupted || driver.has_failed() || load.has_failed() || outcome.is_err() {
         load.interrupt();
     }
@@ -129,10 +133,12 @@ pub(super) fn run_with_archiver(
     if agreed.is_err() {
         load.interrupt();
     }
+
     let is_healthy = matches!(agreed, Ok(None)) && !driver.is_cut_short(&load, &mut is_interrupted);
     let results = load.finish().map_err(ClusterError::Io)?;
     let archive = archive.and_then(|archive| archive.finish(is_healthy));
     driver.stop(&mut is_interrupted).map_err(ClusterError::Io)?;
+
     let report = Report {
         cycles: driver.nemesis.cycles().clone(),
         gap: driver.nemesis.availability().longest_gap(&results.writes, end),
@@ -172,6 +178,7 @@ impl Driver {
             if self.beginning.elapsed() >= limit {
                 break;
             }
+
             self.poll()?;
             let at = self.beginning.elapsed();
             let mut due = faults.iter().take_while(|fault| fault.at <= at);
@@ -246,10 +253,12 @@ impl Driver {
                 return Ok(None); // another failure is reported
             }
             self.poll()?;
+
             let is_late = now() >= until;
             if !load.has_ended() && !is_late {
                 continue;
             }
+
             let (are_equal, states) = self.states();
             if are_equal {
                 return Ok(None);

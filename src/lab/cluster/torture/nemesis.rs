@@ -97,6 +97,7 @@ impl Nemesis {
             let names: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
             console::print_note(format_args!("{:8.3} {fault}: {}", at.as_secs_f64(), names.join(" ")));
         }
+
         let until = at + fault.duration;
         let was_done = match fault.kind {
             FaultKind::KillAll => {
@@ -104,24 +105,21 @@ impl Nemesis {
                 true
             }
             FaultKind::Kill | FaultKind::Restart | FaultKind::Stop => {
-                let done: Vec<bool> = nodes.iter().map(|node| self.take_down(cluster, at, *node, fault)).collect();
-                done.contains(&true)
+                let mut was_done = false;
+                for node in &nodes {
+                    was_done |= self.take_down(cluster, at, *node, fault);
+                }
+                was_done
             }
             FaultKind::Acceptor => {
                 let duration = fault.duration;
-                let done: Vec<bool> = nodes
-                    .iter()
-                    .map(|node| {
-                        let was_done = self.send_fault(cluster, *node, &FaultCommand::AcceptorDown { duration });
-                        self.availability.record_outage(
-                            Component::Node(*node),
-                            at,
-                            Some(beginning.elapsed() + duration + SLACK),
-                        );
-                        was_done
-                    })
-                    .collect();
-                done.contains(&true)
+                let mut was_done = false;
+                for node in &nodes {
+                    was_done |= self.send_fault(cluster, *node, &FaultCommand::AcceptorDown { duration });
+                    let to = beginning.elapsed() + duration + SLACK;
+                    self.availability.record_outage(Component::Node(*node), at, Some(to));
+                }
+                was_done
             }
             FaultKind::Partition => self.partition(cluster, beginning, &nodes, fault.duration),
             FaultKind::Cut | FaultKind::CutOneWay | FaultKind::Loss => {
@@ -141,6 +139,7 @@ impl Nemesis {
                 self.send_fault(cluster, nodes[0], &command)
             }
         };
+
         *self.cycles.entry(fault.kind).or_default() += u32::from(was_done);
     }
 
@@ -170,6 +169,7 @@ impl Nemesis {
         if self.processes[&node] != Process::Running {
             return false; // the node was killed together with all others, and is not back yet
         }
+
         self.availability.record_outage(Component::Node(node), at, None);
         let until = at + fault.duration;
         let (was_done, becomes) = match fault.kind {

@@ -82,6 +82,7 @@ impl RedisClients {
             interrupt,
             has_failed,
         });
+
         let mut rng = Rng::with_seed(seed);
         let spawn = |client| {
             let shared = Arc::clone(&shared);
@@ -112,6 +113,7 @@ impl RedisClients {
         for thread in self.threads {
             thread.join().map_err(|_| io::Error::other("a Redis client panicked"))?;
         }
+
         let mut history = lock(&self.shared.history);
         let is_unserved = !history.is_checked() && !self.shared.is_stopped();
         let wrong = lock(&self.shared.wrong_reply).take().or_else(|| history.finish().err());
@@ -127,6 +129,7 @@ impl RedisClients {
 }
 
 impl Shared {
+    /// Runs the conversations of one client, at most one per [`BEAT`], until the run is over or a reply is wrong.
     fn run(&self, client: usize, mut rng: Rng) -> Result<(), WrongReply> {
         let mut connection = None;
         let mut ending_since = None;
@@ -138,12 +141,14 @@ impl Shared {
             if self.is_stopped() || (is_ending && history.is_checked()) || is_late {
                 break;
             }
+
             let mut conversation = match history.begin_audit(client, self.time(), is_ending, &mut rng) {
                 Some(audit) => audit,
                 None if is_ending => continue,
                 None => history.begin(client, number, STALL_MAX, &mut rng),
             };
             drop(history);
+
             if connection.is_none() {
                 let address = &self.addresses[rng.usize(0..self.addresses.len())];
                 connection = Stream::dial(address, TIMEOUT, &self.security).ok();
@@ -152,12 +157,15 @@ impl Shared {
             if let Some(stream) = &mut connection {
                 self.converse(&mut conversation, stream)?;
             }
+
             let stays = match conversation.outcome() {
                 Outcome::Served | Outcome::NeedsUpgrade => rng.u8(0..MOVES) > 0,
                 Outcome::Failed => rng.bool(),
                 Outcome::Broken => false,
             };
-            connection = connection.filter(|_| stays);
+            if !stays {
+                connection = None;
+            }
             lock(&self.history).end(conversation, self.time())?;
         }
         Ok(())
@@ -170,11 +178,12 @@ impl Shared {
             if let Some(pause) = conversation.pause() {
                 thread::sleep(pause);
                 let chunk = conversation.send(self.time());
-                if stream.write_all(&chunk).and_then(|()| stream.flush()).is_err() {
+                if stream.write_all(&chunk).is_err() || stream.flush().is_err() {
                     break;
                 }
                 continue;
             }
+
             match stream.read(&mut buffer) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Ok(0) | Err(_) => break,

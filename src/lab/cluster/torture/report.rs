@@ -40,12 +40,17 @@ impl Report {
             || self.disagreement.is_some()
             || !self.died.is_empty()
             || self.gap.0 > GAP_MAX;
-        match self {
-            _ if is_broken => 1,
-            Report { is_interrupted: true, .. } => 130,
-            _ if self.results.done == 0 || redis.is_some_and(|redis| redis.done == 0) => 3,
-            _ if !self.results.undecided.is_empty() || redis.is_some_and(|redis| redis.undecided > 0) => 4,
-            _ => 0,
+
+        if is_broken {
+            1
+        } else if self.is_interrupted {
+            130
+        } else if self.results.done == 0 || redis.is_some_and(|redis| redis.done == 0) {
+            3
+        } else if !self.results.undecided.is_empty() || redis.is_some_and(|redis| redis.undecided > 0) {
+            4
+        } else {
+            0
         }
     }
 }
@@ -73,10 +78,11 @@ impl fmt::Display for Report {
             let count = self.cycles.get(&kind).copied().unwrap_or_default();
             writeln!(f, "{count:6} {}", kind.name())?;
         }
-        let all = done + not_done + unknown;
+
+        let total = done + not_done + unknown;
         writeln!(
             f,
-            "{all} operations in {:.1?}: {done} done, {not_done} certainly not done, {unknown} unknown",
+            "{total} operations in {:.1?}: {done} done, {not_done} certainly not done, {unknown} unknown",
             self.lasted
         )?;
         let (gap, since) = self.gap;
@@ -84,6 +90,7 @@ impl fmt::Display for Report {
             f,
             "longest time without a write while a majority was available: {gap:.1?}, from {since:.1?} on; at most {GAP_MAX:?} is allowed"
         )?;
+
         for (id, status) in &self.died {
             writeln!(f, "NODE {id} ENDED UNEXPECTEDLY: {status}")?;
         }
@@ -96,6 +103,7 @@ impl fmt::Display for Report {
         for file in &self.results.undecided {
             writeln!(f, "undecided: {}", file.display())?;
         }
+
         match &self.results.redis {
             Some(redis) => write!(f, "{redis}")?,
             None => writeln!(f, "no Redis clients ran, because the flags moved the Redis ports")?,

@@ -155,6 +155,7 @@ impl Scheduler {
             self.rng.shuffle(&mut self.deck);
         }
         let kind = self.deck.pop().expect("a deck was just made, and a kill is always in it");
+
         let (at, places) = match kind {
             FaultKind::KillAll => (at, (0..self.nodes).collect()),
             _ if kind.affects_a_link() => (at, self.some(at, 2, true)),
@@ -169,6 +170,7 @@ impl Scheduler {
             duration: self.span(LASTS_MS),
             severity: self.rng.u8(0..100),
         };
+
         if kind.takes_nodes_down() {
             let until = at + fault.duration;
             self.down.extend(fault.places.iter().map(|place| (*place, until)));
@@ -182,6 +184,7 @@ impl Scheduler {
         let minority = (self.nodes - 1) / 2;
         let is_beyond = self.rng.u32(0..BEYOND_ONE_IN) == 0;
         let most = if is_beyond { self.nodes } else { minority.max(1) };
+
         loop {
             self.down.retain(|(_, until)| *until > at);
             let down: BTreeSet<usize> = self.down.iter().map(|(place, _)| *place).collect();

@@ -21,6 +21,7 @@ pub(super) fn nodes(stage: &Stage) -> Vec<Value> {
         if node.promised != Ballot::ZERO {
             acceptor.push(format!("promised {}", node.promised));
         }
+
         json!({
             "id": node.id.0, "is_up": node.is_up, "proposer": Vec::from_iter(proposer.into_iter().flatten()),
             "acceptor": acceptor, "learner": node.data.as_deref().unwrap_or("no data"),
