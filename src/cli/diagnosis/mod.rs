@@ -157,8 +157,10 @@ pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diag
     } else {
         Survey::begin(&[&global.endpoints[..], &further].concat(), timeout, global.security()?)?.statuses()?
     };
+
     drop_failed_aliases(&mut rows, &further);
     let mut nodes: Vec<Node> = rows.iter().map(Node::of).collect();
+
     // A survey does not ask a node of another cluster, or of none, that answers at the address of a member. But what that
     // node holds decides the next step.
     let is_taken = |row: &NodeStatus| row.answer.as_ref().is_err_and(NoStatus::leads_elsewhere);
@@ -170,9 +172,14 @@ pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diag
             node.set_occupant(&StatusView::from_json(&status));
         }
     }
+
     // The default endpoints only guess that there are three nodes, so the user has nothing to take out of them.
     let are_given = global.endpoints.join(",") != ENDPOINTS_DEFAULT;
-    Ok(rules::diagnose(&nodes).filter(|found| are_given || !matches!(found, Diagnosis::UnusedEndpoint { .. })))
+    let found = rules::diagnose(&nodes);
+    if !are_given && matches!(found, Some(Diagnosis::UnusedEndpoint { .. })) {
+        return Ok(None);
+    }
+    Ok(found)
 }
 
 /// Further nodes to ask, which the survey cannot find because nodes without a cluster report no members. They are the

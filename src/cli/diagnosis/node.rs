@@ -86,7 +86,7 @@ impl Node {
     pub(super) fn of(row: &NodeStatus) -> Node {
         Node {
             address: row.address.clone(),
-            member: row.id.filter(|_| row.stray.is_none()),
+            member: if row.stray.is_none() { row.id } else { None },
             is_second: row.is_second_process(),
             answer: row.view().map(|status| State::of(&status)),
         }
@@ -114,23 +114,30 @@ impl State {
         let code = status.voter_code;
         let has_roster = status.cluster_id.bytes().any(|digit| digit != b'0');
         let is_damaged = status.damage.as_ref().map(|files| !files.is_empty());
+
         let join_addresses = status.join_addresses.iter().map(|place| (place.id.map(NodeId), place.address.clone()));
         let known_peers = status.known_peers.iter().map(|peer| (NodeId(peer.id), peer.address.clone()));
         let tls_failures = status.tls_failures.iter().map(|failure| (NodeId(failure.id), failure.reason.clone()));
+
+        let holds = if has_lost_state {
+            Holds::Remains
+        } else if status.founded {
+            Holds::Data
+        } else if status.applied == 0 {
+            Holds::Nothing
+        } else {
+            Holds::Backup { slot: status.applied, digest: status.digest.clone() }
+        };
+
         State {
             id: NodeId(status.id),
-            holds: match (status.founded, status.applied) {
-                _ if has_lost_state => Holds::Remains,
-                (true, _) => Holds::Data,
-                (false, 0) => Holds::Nothing,
-                (false, slot) => Holds::Backup { slot, digest: status.digest.clone() },
-            },
+            holds,
             cluster: status.founded.then(|| status.cluster_id.clone()),
             founding: (has_roster && !status.founded && !has_lost_state).then(|| status.cluster_id.clone()),
             cluster_name: status.cluster_name.clone(),
             joins: status.joins,
             join_addresses: join_addresses.collect(),
-            heard_of: known_peers.filter(|_| has_lost_state).collect(),
+            heard_of: if has_lost_state { known_peers.collect() } else { Vec::new() },
             has_log_aside: code == Some(VoterCode::LogSetAside) || (has_lost_state && is_damaged == Some(true)),
             lease_ms: status.lease_ms,
             requires_tls: status.tls_mode.as_deref() == Some("require"),

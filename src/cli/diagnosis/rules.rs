@@ -12,23 +12,23 @@ pub(super) fn diagnose(nodes: &[Node]) -> Option<Diagnosis> {
         let refusal = nodes.iter().find_map(refusal).map(String::from);
         return Some(Diagnosis::NoAnswer { refusal });
     }
+
     // The other rules would take such a node for the member, and its data for lost.
     if let Some(found) = id_in_use(nodes, |state| state.is_id_in_use) {
         return Some(found);
     }
+
     let clusters = clusters(nodes);
     match &clusters[..] {
         [] => before_founding(nodes),
         [cluster] => Founded::of(nodes, cluster).diagnose(),
         [own, others @ ..] => {
-            let at_members = |other: &&Cluster| {
-                let members = answers(nodes).filter(|(node, _)| node.member.is_some());
-                members.into_iter().any(|(_, state)| state.is_of(other))
-            };
-            Some(match others.iter().find(at_members).cloned() {
-                Some(other) => Diagnosis::WrongDirectory { own: own.clone(), other },
-                None => Diagnosis::TwoClusters { clusters },
-            })
+            let is_at_a_member =
+                |other: &&Cluster| answers(nodes).any(|(node, state)| node.member.is_some() && state.is_of(other));
+            match others.iter().find(is_at_a_member).cloned() {
+                Some(other) => Some(Diagnosis::WrongDirectory { own: own.clone(), other }),
+                None => Some(Diagnosis::TwoClusters { clusters }),
+            }
         }
     }
 }
@@ -47,12 +47,9 @@ fn clusters(nodes: &[Node]) -> Vec<Cluster> {
     for (node, state) in members.into_iter().chain(others) {
         let Some(id) = &state.cluster else { continue };
         if !clusters.iter().any(|known| known.id == *id) {
-            let id = id.clone();
-            let nodes = Vec::new();
-            let keys = None;
-            let serves = false;
-            clusters.push(Cluster { id, nodes, keys, serves });
+            clusters.push(Cluster { id: id.clone(), nodes: Vec::new(), keys: None, serves: false });
         }
+
         for cluster in clusters.iter_mut().filter(|known| known.id == *id) {
             if !cluster.nodes.iter().any(|(known, _)| *known == state.id) {
                 cluster.nodes.push((state.id, node.address.clone()));
@@ -64,24 +61,14 @@ fn clusters(nodes: &[Node]) -> Vec<Cluster> {
     clusters
 }
 
-/// No node that answers belongs to a founded cluster.
+/// The diagnosis when no node that answers belongs to an initialized cluster.
 fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
     if let Some(found) = without_tls(nodes).or_else(|| unreachable(nodes.iter())) {
         return Some(found);
     }
-    let all = ids(states(nodes));
-    let silent = Vec::from_iter(nodes.iter().filter(|node| node.answer.is_err()));
-    let found = states(nodes).flat_map(|state| &state.join_addresses).flat_map(|(id, _)| id);
-    let unseen = states(nodes).flat_map(|state| &state.waits_for).chain(found).chain(heard_of(nodes));
-    let unseen = unseen.filter(|id| !all.contains(id)).map(NodeId::to_string);
-    let unasked = states(nodes).filter(|state| state.joins && state.join_addresses.is_empty());
-    let unseen = unseen.chain(unasked.map(|_| "the nodes in --join".into()));
-    // An awaited node without a known address is probably one of the silent endpoints.
-    let missing = if silent.is_empty() {
-        Vec::from_iter(BTreeSet::from_iter(unseen))
-    } else {
-        silent.into_iter().map(Node::name).collect()
-    };
+
+    let missing = missing_nodes(nodes);
+
     if states(nodes).any(|state| state.holds == Holds::Remains) {
         let copies = Copies { found: found_copies(nodes), ..Copies::default() };
         return Some(if missing.is_empty() {
@@ -90,41 +77,74 @@ fn before_founding(nodes: &[Node]) -> Option<Diagnosis> {
             Diagnosis::CopiesMissing { missing, copies }
         });
     }
+
     if !missing.is_empty() {
         let joins = states(nodes).any(|state| state.joins);
         let has_begun = states(nodes).any(|state| state.founding.is_some());
         return Some(Diagnosis::NodesMissing { missing, joins, has_begun });
     }
+
     if let Some(found) = founding_obstacle(nodes) {
         return Some(found);
     }
-    let has_digests = !states(nodes).any(|state| matches!(state.holds, Holds::Backup { digest: None, .. }));
-    let mut backups: BTreeMap<_, BTreeSet<NodeId>> = BTreeMap::new();
-    for state in states(nodes) {
-        if let Holds::Backup { slot, digest } = &state.holds {
-            let digest = digest.as_ref().filter(|_| has_digests);
-            backups.entry((*slot, digest)).or_default().insert(state.id);
-        }
-    }
-    let backups = backups.into_iter().rev();
-    let mut backups = Vec::from_iter(backups.map(|((slot, _), ids)| (Vec::from_iter(ids), slot)));
+
+    let mut backups = nodes_by_backup(nodes);
     if backups.len() > 1 {
         return Some(Diagnosis::DifferentBackups { backups });
     }
+
     let empty = ids(states(nodes).filter(|state| state.holds == Holds::Nothing));
     let addresses = BTreeMap::from_iter(answers(nodes).map(|(node, state)| (state.id, &node.address)));
     let list = Vec::from_iter(addresses.iter().map(|(id, address)| format!("{}={address}", id.0))).join(" ");
     let roster = states(nodes).find_map(|state| state.founding.as_ref());
     let has_begun = roster.is_some() && states(nodes).all(|state| state.founding.as_ref() == roster);
-    Some(match backups.pop() {
-        Some((restored, _)) if !empty.is_empty() => Diagnosis::PartialRestore { restored, empty },
-        // With `--cluster` or a roster, the nodes found the cluster as soon as they are connected.
+
+    match backups.pop() {
+        Some((restored, _)) if !empty.is_empty() => Some(Diagnosis::PartialRestore { restored, empty }),
+        // With `--cluster` or a roster, the nodes initialize the cluster as soon as they are connected.
         _ if has_begun || !states(nodes).any(|state| state.joins) => {
-            not_connected(&Vec::from_iter(states(nodes))).unwrap_or(Diagnosis::NoLeader)
+            Some(not_connected(&Vec::from_iter(states(nodes))).unwrap_or(Diagnosis::NoLeader))
         }
-        Some((_, slot)) => Diagnosis::WaitsForInitRestored { list, slot },
-        None => Diagnosis::WaitsForInit { list },
-    })
+        Some((_, slot)) => Some(Diagnosis::WaitsForInitRestored { list, slot }),
+        None => Some(Diagnosis::WaitsForInit { list }),
+    }
+}
+
+/// The names of the nodes that should answer but do not: the silent endpoints, or else the nodes that others know of.
+fn missing_nodes(nodes: &[Node]) -> Vec<String> {
+    // An awaited node without a known address is probably one of the silent endpoints.
+    let silent = Vec::from_iter(nodes.iter().filter(|node| node.answer.is_err()).map(Node::name));
+    if !silent.is_empty() {
+        return silent;
+    }
+
+    let answering = ids(states(nodes));
+    let awaited = states(nodes).flat_map(|state| &state.waits_for);
+    let found = states(nodes).flat_map(|state| &state.join_addresses).flat_map(|(id, _)| id);
+    let known = awaited.chain(found).chain(heard_of(nodes));
+    let mut unseen = BTreeSet::from_iter(known.filter(|id| !answering.contains(id)).map(NodeId::to_string));
+
+    // A node that has not yet probed its `--join` addresses cannot name the nodes there.
+    if states(nodes).any(|state| state.joins && state.join_addresses.is_empty()) {
+        unseen.insert("the nodes in --join".into());
+    }
+    Vec::from_iter(unseen)
+}
+
+/// For each distinct backup, the nodes that hold it and its slot. The highest slot comes first.
+fn nodes_by_backup(nodes: &[Node]) -> Vec<(Vec<NodeId>, u64)> {
+    // Only admins are told the digest. Unless every backup has one, only the slots are compared.
+    let has_digests = !states(nodes).any(|state| matches!(state.holds, Holds::Backup { digest: None, .. }));
+
+    let mut backups: BTreeMap<_, BTreeSet<NodeId>> = BTreeMap::new();
+    for state in states(nodes) {
+        if let Holds::Backup { slot, digest } = &state.holds {
+            let digest = if has_digests { digest.as_ref() } else { None };
+            backups.entry((*slot, digest)).or_default().insert(state.id);
+        }
+    }
+
+    backups.into_iter().rev().map(|((slot, _), ids)| (Vec::from_iter(ids), slot)).collect()
 }
 
 /// A mistake in the flags of nodes without a cluster, for which `synod init` would refuse them.
@@ -132,18 +152,23 @@ fn founding_obstacle(nodes: &[Node]) -> Option<Diagnosis> {
     if let Some((_, state)) = answers(nodes).find(|(node, _)| node.is_second) {
         return Some(Diagnosis::DuplicateId { node: state.id });
     }
+
     let listed = ids(states(nodes).filter(|state| !state.joins));
     if !listed.is_empty() && states(nodes).any(|state| state.joins) {
         return Some(Diagnosis::MixedFlags { listed });
     }
+
     let name = usual(states(nodes).filter_map(|state| state.cluster_name.as_ref()));
-    name.and_then(|name| misnamed(nodes, name)).or_else(|| {
-        let ms = usual(states(nodes).map(|state| state.lease_ms))?;
-        let node = states(nodes).find(|state| state.lease_ms != ms).map(|state| state.id);
-        let wrong_lease = node.map(|node| Diagnosis::WrongFlag { node, flag: Flag::ReadLease { ms } });
-        wrong_lease
-            .or_else(|| states(nodes).find_map(|state| states(nodes).find_map(|other| less_secure(state, other))))
-    })
+    if let Some(found) = name.and_then(|name| misnamed(nodes, name)) {
+        return Some(found);
+    }
+
+    let ms = usual(states(nodes).map(|state| state.lease_ms))?;
+    if let Some(state) = states(nodes).find(|state| state.lease_ms != ms) {
+        return Some(Diagnosis::WrongFlag { node: state.id, flag: Flag::ReadLease { ms } });
+    }
+
+    states(nodes).find_map(|state| states(nodes).find_map(|other| less_secure(state, other)))
 }
 
 /// The most frequent value; in a tie, the first.
@@ -198,11 +223,12 @@ impl<'a> Founded<'a> {
             // Before 0.3.0, all nodes are voters, and the status does not list them.
             None => {
                 let named = nodes.iter().filter_map(|node| node.member);
-                let silent = states(nodes);
-                let peers = silent.flat_map(|state| state.peers_up.iter().copied());
+                let peers = states(nodes).flat_map(|state| state.peers_up.iter().copied());
                 (Vec::from_iter(BTreeSet::from_iter(named.chain(peers))), Vec::new())
             }
         };
+
+        // If several processes answer with one id, the member is the one with data, and preferably of this cluster.
         let member = |id: &NodeId| {
             let with_id = states(nodes).filter(|state| state.id == *id);
             with_id.max_by_key(|state| (state.holds == Holds::Data, state.is_of(cluster)))
@@ -211,6 +237,7 @@ impl<'a> Founded<'a> {
         Founded { nodes, cluster, voters, learners, members }
     }
 
+    /// Returns the finding of the first rule that applies.
     fn diagnose(&self) -> Option<Diagnosis> {
         let rules = [
             Founded::duplicate_id,
@@ -307,24 +334,27 @@ impl<'a> Founded<'a> {
         Some(Diagnosis::Stranded { node, has_peers: self.has_sound_peers(node) })
     }
 
+    /// Finds that so many voters have lost their data that the others are too few to recover it.
     fn lost_majority(&self) -> Option<Diagnosis> {
         let lost = self.voters_with(|state| state.holds != Holds::Data);
         if self.voters.len() - lost.len() >= self.witnesses() {
             return None;
         }
+
         if self.cluster.serves {
             return Some(Diagnosis::Unreachable {
                 name: lost.first()?.to_string(),
                 reason: "the cluster still has a quorum, so the node that answers may not be the member".into(),
             });
         }
-        let has_backups = self.voters_with(|state| matches!(state.holds, Holds::Backup { .. })) == lost;
+
         let copies = self.copies_without(&[]);
-        Some(if copies == Copies::default() {
-            Diagnosis::AllDataLost { copies }
-        } else {
-            Diagnosis::LostMajority { lost, copies, has_backups }
-        })
+        if copies == Copies::default() {
+            return Some(Diagnosis::AllDataLost { copies });
+        }
+
+        let has_backups = self.voters_with(|state| matches!(state.holds, Holds::Backup { .. })) == lost;
+        Some(Diagnosis::LostMajority { lost, copies, has_backups })
     }
 
     fn no_majority(&self) -> Option<Diagnosis> {
@@ -361,21 +391,29 @@ impl<'a> Founded<'a> {
         })
     }
 
+    /// Finds a member whose data differs from another's, preferably one that no longer votes.
     fn diverged(&self) -> Option<Diagnosis> {
         let state = self.members.iter().filter(|state| state.differs).min_by_key(|state| state.votes)?;
         let node = state.id;
+        if !state.votes && self.can_recover(node) {
+            return Some(Diagnosis::Diverged { node, can_recover: true });
+        }
+
         let silent = self.silent(&self.voters);
-        let can_recover = !state.votes && self.can_recover(node);
-        let may_be_damaged = self.members.iter().any(|state| state.differs && state.is_damaged.is_none());
-        Some(match can_recover || silent.is_empty() {
-            true if !can_recover && may_be_damaged => Diagnosis::DivergedMaybeDamaged { node },
-            true => Diagnosis::Diverged { node, can_recover },
+        if !silent.is_empty() {
             // Only the silent voters can show who is right.
-            false => Diagnosis::NoMajority { salvage: Some(self.copies_without(&silent)), silent },
-        })
+            return Some(Diagnosis::NoMajority { salvage: Some(self.copies_without(&silent)), silent });
+        }
+
+        // Only admins are told of damaged files, with which the restart that `Diverged` advises can lose data.
+        let may_be_damaged = self.members.iter().any(|state| state.differs && state.is_damaged.is_none());
+        if may_be_damaged {
+            return Some(Diagnosis::DivergedMaybeDamaged { node });
+        }
+        Some(Diagnosis::Diverged { node, can_recover: false })
     }
 
-    /// Nodes without a cluster that this one refuses.
+    /// Finds a node without a cluster that this cluster refuses: for its backup, its cluster name or its flags.
     fn misfit(&self) -> Option<Diagnosis> {
         let others = states(self.nodes).filter(|state| !state.is_founding(self.cluster));
         let has_backup = |state: &&State| matches!(state.holds, Holds::Backup { .. }) && self.can_recover(state.id);
@@ -383,6 +421,7 @@ impl<'a> Founded<'a> {
         if !nodes.is_empty() {
             return Some(Diagnosis::StrayBackup { nodes });
         }
+
         let own = || states(self.nodes).filter(|state| state.is_of(self.cluster));
         let wrong_flag = |state: &State| {
             own().find_map(|member| match state.lease_ms {
@@ -391,6 +430,7 @@ impl<'a> Founded<'a> {
                 _ => Some(Diagnosis::WrongFlag { node: state.id, flag: Flag::ReadLease { ms: member.lease_ms } }),
             })
         };
+
         let mut refused =
             states(self.nodes).filter(|state| state.cluster.is_none() && !state.is_founding(self.cluster));
         let name = own().find_map(|state| state.cluster_name.as_ref());
@@ -409,15 +449,18 @@ impl<'a> Founded<'a> {
         if let Some(found) = unreachable(rows) {
             return Some(found);
         }
+
         // A silent member is only unreachable from here, not down, if another node is connected to it, or if the voters
         // that answer are too few to explain that the cluster serves.
         let is_connected = |id: &NodeId| self.members.iter().any(|state| state.peers_up.contains(id));
-        match nodes.iter().find(|id| is_connected(id) || !self.can_recover(**id)) {
-            Some(node) => {
-                Some(Diagnosis::Unreachable { name: node.to_string(), reason: "other nodes still count on it".into() })
-            }
-            None => (!nodes.is_empty()).then_some(Diagnosis::NodeDown { nodes }),
+        if let Some(node) = nodes.iter().find(|id| is_connected(id) || !self.can_recover(**id)) {
+            return Some(Diagnosis::Unreachable {
+                name: node.to_string(),
+                reason: "other nodes still count on it".into(),
+            });
         }
+
+        (!nodes.is_empty()).then_some(Diagnosis::NodeDown { nodes })
     }
 
     fn recovering(&self) -> Option<Diagnosis> {
@@ -425,6 +468,7 @@ impl<'a> Founded<'a> {
         (!nodes.is_empty()).then_some(Diagnosis::Recovering { nodes })
     }
 
+    /// Finds a node that answers but is not a member, or a silent endpoint at which no member is expected.
     fn outsider(&self) -> Option<Diagnosis> {
         let is_member = |state: &State| !state.is_removed && self.members.iter().any(|member| member.id == state.id);
         if let Some((node, state)) = answers(self.nodes).find(|(_, state)| !is_member(state)) {
@@ -434,11 +478,13 @@ impl<'a> Founded<'a> {
                 was_member: state.cluster.is_some(),
             });
         }
+
         let mut silent = self.nodes.iter().filter(|node| node.answer.is_err() && node.member.is_none());
-        unreachable(silent.clone()).or_else(|| {
-            let address = silent.next()?.address.clone();
-            Some(Diagnosis::UnusedEndpoint { address })
-        })
+        if let Some(found) = unreachable(silent.clone()) {
+            return Some(found);
+        }
+        let address = silent.next()?.address.clone();
+        Some(Diagnosis::UnusedEndpoint { address })
     }
 }
 

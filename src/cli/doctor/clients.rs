@@ -14,6 +14,7 @@ const SLOW_US_MIN: u64 = 10_000;
 pub(super) fn examine(global: &Global, now: &Observation) -> io::Result<Vec<Finding>> {
     let mut nodes = now.nodes.iter().flat_map(|node| &node.answer);
     let mut findings = Vec::new();
+
     for node in nodes.clone() {
         if let Some(count @ 1..) = node.counter("clients_dropped_slow_reader") {
             let text = format!("since its start, it has dropped {} that did not read", counted(count, "client"));
@@ -21,6 +22,7 @@ pub(super) fn examine(global: &Global, now: &Observation) -> io::Result<Vec<Find
             findings.push(Finding::hint("slow_readers", text, advice).at(node.status.id.into()));
         }
     }
+
     if nodes.any(|node| node.counter("redis_commands") > Some(0))
         && let Some(busiest) = Busiest::ask(global, now)?
         && let Some((node, slowest)) = busiest.slow_commands.first()
@@ -35,5 +37,6 @@ pub(super) fn examine(global: &Global, now: &Observation) -> io::Result<Vec<Find
         let advice = "split their work, or run them less often; `synod top` and SLOWLOG GET list them";
         findings.push(Finding::hint("slow_commands", text, advice).at((*node).into()));
     }
+
     Ok(findings)
 }

@@ -25,41 +25,50 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
     let nodes = &now.nodes;
     let facts: Vec<&Facts> = nodes.iter().flat_map(|node| &node.answer).collect();
     let mut findings = silent(nodes);
-    if !facts.is_empty() {
-        let members = only(&facts, is_member);
-        // A node with `--join` connects to no other until it has a cluster.
-        let linked = only(&facts, |node| !is_removed(node) && (is_member(node) || !node.status.joins));
-        findings.extend(leader(&facts));
-        findings.extend(elections(&members));
-        findings.extend(facts.iter().flat_map(|node| state(node)));
-        findings.extend(linked.iter().flat_map(|node| links(node, &linked)));
-        findings.extend(members.iter().flat_map(|node| guessed_links(node)));
-        let sick = sick_nodes::find(&Vec::from_iter(members.iter().map(|node| &node.status)));
-        findings
-            .extend(sick.iter().map(|node| Finding::hint("slow_node", node.text(), node.advice()).at(node.id.into())));
-        findings.extend(lag(&members));
-        // A node with a full disk may not have learned of the latest deletes.
-        let usage = members.iter().max_by_key(|node| node.status.applied).and_then(|node| node.status.quota_used_bytes);
-        findings.extend(
-            facts.iter().flat_map(|node| [sync(node, &sick), Some(space::free_space(&node.status, usage))]).flatten(),
-        );
-        findings.extend(memory(&members));
-        findings.extend(small_quota(&members));
-        findings.extend(members.iter().filter_map(|node| space::small_disk(&node.status)));
-        findings.extend(members.iter().filter_map(|node| space::full_replica(&node.status)));
-        findings.extend(eviction(&facts));
-        findings.extend(queues(&members));
-        findings.extend(differences(nodes, &facts));
-        findings.extend(now.problem.as_ref().map(|problem| {
-            let text = format!("sync times, round trips and clocks are missing: {problem}");
-            let advice =
-                "run `synod doctor` with the monitor right; for nodes of an older version, on the machine of one";
-            Finding::hint("debug_port", text, advice)
-        }));
-        let expected = nodes.len() - only(&facts, is_removed).len();
-        let rest = without_finding(&findings, &members, expected);
-        findings.splice(0..0, rest);
+    if facts.is_empty() {
+        return findings;
     }
+
+    let members = only(&facts, is_member);
+    findings.extend(leader(&facts));
+    findings.extend(elections(&members));
+    findings.extend(facts.iter().flat_map(|node| state(node)));
+
+    // A node with `--join` connects to no other until it has a cluster.
+    let linked = only(&facts, |node| !is_removed(node) && (is_member(node) || !node.status.joins));
+    findings.extend(linked.iter().flat_map(|node| links(node, &linked)));
+    findings.extend(members.iter().flat_map(|node| guessed_links(node)));
+
+    let sick = sick_nodes::find(&Vec::from_iter(members.iter().map(|node| &node.status)));
+    for node in &sick {
+        findings.push(Finding::hint("slow_node", node.text(), node.advice()).at(node.id.into()));
+    }
+    findings.extend(lag(&members));
+
+    // A node with a full disk may not have learned of the latest deletes, so take the most current node's usage.
+    let usage = members.iter().max_by_key(|node| node.status.applied).and_then(|node| node.status.quota_used_bytes);
+    for node in &facts {
+        findings.extend(sync(node, &sick));
+        findings.push(space::free_space(&node.status, usage));
+    }
+
+    findings.extend(memory(&members));
+    findings.extend(small_quota(&members));
+    findings.extend(members.iter().filter_map(|node| space::small_disk(&node.status)));
+    findings.extend(members.iter().filter_map(|node| space::full_replica(&node.status)));
+    findings.extend(eviction(&facts));
+    findings.extend(queues(&members));
+    findings.extend(differences(nodes, &facts));
+
+    if let Some(problem) = &now.problem {
+        let text = format!("sync times, round trips and clocks are missing: {problem}");
+        let advice = "run `synod doctor` with the monitor right; for nodes of an older version, on the machine of one";
+        findings.push(Finding::hint("debug_port", text, advice));
+    }
+
+    let expected = nodes.len() - only(&facts, is_removed).len();
+    let rest = without_finding(&findings, &members, expected);
+    findings.splice(0..0, rest);
     findings
 }
 
@@ -71,6 +80,7 @@ fn without_finding(findings: &[Finding], members: &[&Facts], expected: usize) ->
     let has_voter = members.iter().any(|node| node.status.voter);
     // Damage is shown only with the monitor right.
     let told = only(members, |node| node.status.damage.is_some());
+
     // The subject, its text, and for how many nodes it is known. Only members can name all nodes.
     let subjects = [
         ("nodes", "all nodes answer", if members.is_empty() { 0 } else { expected }),
@@ -80,20 +90,27 @@ fn without_finding(findings: &[Finding], members: &[&Facts], expected: usize) ->
         ("lag", "no node is far behind", count_if(can_compare)),
         ("data", "no node reports damage", told.len()),
     ];
+
     let mut rest = Vec::new();
     let mut unchecked = Vec::new();
     for (subject, text, checked) in subjects {
-        match checked {
-            _ if findings.iter().any(|finding| finding.subject == subject) => {}
-            0 => unchecked.push(subject),
-            _ => rest.push(Finding::fine(subject, text).within(checked, expected)),
+        if findings.iter().any(|finding| finding.subject == subject) {
+            continue;
+        }
+        if checked == 0 {
+            unchecked.push(subject);
+        } else {
+            rest.push(Finding::fine(subject, text).within(checked, expected));
         }
     }
+
     if !unchecked.is_empty() {
-        let why = match members.len() {
-            0 => "no member of an initialized cluster answers",
-            _ if unchecked == ["data"] => "the user lacks the monitor right",
-            _ => "too few members answer",
+        let why = if members.is_empty() {
+            "no member of an initialized cluster answers"
+        } else if unchecked == ["data"] {
+            "the user lacks the monitor right"
+        } else {
+            "too few members answer"
         };
         rest.push(Finding::hint("unchecked", format!("not checked, because {why}: {}", unchecked.join(", ")), ""));
     }
@@ -141,10 +158,12 @@ fn elections(facts: &[&Facts]) -> Option<Finding> {
 fn state(node: &Facts) -> Vec<Finding> {
     let status = &node.status;
     let mut findings = Vec::new();
+
     if status.outdated_list {
         let text = "its --cluster lacks a voter, so it may not find the cluster after a disk loss";
         findings.push(Finding::change("members", text, "restart it with all nodes of `synod members` in --cluster"));
     }
+
     if is_removed(node) {
         findings.push(Finding::hint("members", "it is not a member", ""));
     } else if !status.voter && !status.is_learner() {
@@ -155,20 +174,25 @@ fn state(node: &Facts) -> Vec<Finding> {
             Finding::symptom("votes", text)
         });
     }
+
     if status.disk_stalled {
         let text = "a sync of its log has run for an election timeout, so it cannot vote";
         findings.push(Finding::symptom("votes", text));
     }
-    let damage = verify::damage(status).into_iter();
-    findings.extend(damage.map(|found| Finding::symptom("data", format!("it reports damage: {found}"))));
+
+    for found in verify::damage(status) {
+        findings.push(Finding::symptom("data", format!("it reports damage: {found}")));
+    }
     if status.diverged.is_some() {
         let text = format!("its data differs: {}", status.diverged_reason);
         findings.push(Finding::symptom("data", text));
     }
+
     if !status.faults.is_empty() {
         let advice = "they expire, or you can clear them with `synod debug ID fault clear`";
         findings.push(Finding::change("faults", format!("faults: {}", status::cell(&status.faults)), advice));
     }
+
     if let Some(problem) = &status.certificate_problem {
         let advice = "correct or renew the files; the node reloads them automatically";
         findings.push(Finding::change("certificate_problem", format!("certificate problem: {problem}"), advice));
@@ -177,6 +201,7 @@ fn state(node: &Facts) -> Vec<Finding> {
         let advice = "correct the file; the old one remains in effect until then";
         findings.push(Finding::change("users_problem", format!("users problem: {problem}"), advice));
     }
+
     if !status.plain_ports.is_empty() {
         let text = format!("it accepts passwords and data without TLS on {}", status.plain_ports.join(" and "));
         findings.push(Finding::hint("redis_plaintext", text, "keep that traffic on a private network"));
@@ -184,11 +209,13 @@ fn state(node: &Facts) -> Vec<Finding> {
     if let Some(problem) = &status.redis_password_problem {
         findings.push(Finding::hint("redis_password", problem, ""));
     }
+
     if let Some(refusal) = status.redis_refusal.as_deref() {
         let advice =
             "if it keeps failing, split its work or raise the flag on all nodes; SLOWLOG GET lists slow commands";
         findings.push(Finding::hint("redis_limits", refusal, advice));
     }
+
     // `synod init` and changes of members get `busy` while they wait for other nodes. Older builds do not count them apart.
     let refused = node.counter("reads_writes_busy").or_else(|| node.counter("requests_busy")).unwrap_or(0);
     if refused > 0 {
@@ -200,6 +227,7 @@ fn state(node: &Facts) -> Vec<Finding> {
         let advice = "look for clients that leak connections; its log names the limit, usually --max-connections";
         findings.push(Finding::hint("connections", text, advice));
     }
+
     at(node, findings)
 }
 
@@ -240,13 +268,15 @@ fn lag(facts: &[&Facts]) -> Vec<Finding> {
     findings.collect()
 }
 
-/// A sync's time includes any wait for the CPU. A slow disk alone does not delay a node's answers to its peers.
+/// Rates a node's sync times, which include any wait for the CPU. A slow disk alone does not delay a node's answers to
+/// its peers, so late answers point to the CPU.
 fn sync(node: &Facts, sick: &[SickNode]) -> Option<Finding> {
     let (median, p99) = node.sync?;
     let mut finding = Finding::sync(median, p99).at(node.status.id.into());
     if finding.level == Level::Fine {
         return Some(finding);
     }
+
     if sick.iter().any(|sick| sick.id == node.status.id) {
         finding.advice = "look for a lack of CPU first, because the node also answers its peers late".into();
     } else {
@@ -265,13 +295,15 @@ fn memory(facts: &[&Facts]) -> Option<Finding> {
     })
 }
 
-/// Only a hint, because the data may well fit into the smallest voter.
+/// Finds a voter whose quota is far below another's. This is only a hint, because the data may well fit into the
+/// smallest voter.
 fn small_quota(facts: &[&Facts]) -> Option<Finding> {
     let voters = facts.iter().map(|node| &node.status).filter(|status| !status.is_learner());
     let quotas = voters.filter_map(|status| Some((status.own_quota_bytes?, status.id)));
     let (lowest, small) = quotas.clone().min()?;
     // A node that does not know its memory has no quota.
     let (highest, large) = quotas.filter(|(bytes, _)| *bytes < u64::MAX).max()?;
+
     let text = format!(
         "its memory quota of {} limits the whole cluster, although n{large} has {}",
         round_size(lowest),
@@ -300,16 +332,18 @@ fn queues(members: &[&Facts]) -> Option<Finding> {
             Vec::from_iter(prefixes).join(", ")
         }
     };
+
     if BTreeSet::<String>::from_iter(voters.clone().map(describe)).len() < 2 {
         return None;
     }
+
     let each = Vec::from_iter(voters.map(|status| format!("n{} has {}", status.id, describe(status))));
     let text = format!("the voters disagree on --redis-redeliver: {}", each.join("; "));
     let advice = "restart them with the same flag: a node protects only the queues that its own flag names";
     Some(Finding::change("redeliver", text, advice))
 }
 
-/// What should be equal on all nodes.
+/// Finds differences in what should be equal on all nodes: the build, the protocol version, TLS and the users.
 fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
     let builds: BTreeSet<&str> = facts.iter().filter_map(|node| node.build.as_deref()).collect();
     let mut findings = Vec::new();
@@ -318,6 +352,7 @@ fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
         let text = format!("the nodes run different versions: {}", builds.join(", "));
         findings.push(Finding::hint("versions", text, "continue the upgrade, one node at a time"));
     }
+
     let answers: Vec<status::Answer> = nodes
         .iter()
         .map(|node| {
@@ -550,7 +585,14 @@ mod tests {
         use Level::{Change, Hint};
         type Case = (fn(&mut Facts), Level, &'static str);
         let cases: [Case; 16] = [
-            (|node| (node.status.voter, node.status.voter_code) = (false, Some(VoterCode::Unconfirmed)), Hint, "votes"),
+            (
+                |node| {
+                    node.status.voter = false;
+                    node.status.voter_code = Some(VoterCode::Unconfirmed);
+                },
+                Hint,
+                "votes",
+            ),
             (|node| node.counters["connections_refused"] = json!(3), Hint, "connections"),
             (
                 |node| node.status.guessed_links = vec![GuessedLink::new(3, "a:1".into(), "b:1".into())],
@@ -574,10 +616,13 @@ mod tests {
         for (change, level, subject) in cases {
             assert_eq!(findings(|all| change(&mut all[1])), [(level, subject, Some(2))]);
         }
-        assert_eq!(
-            findings(|all| all.iter_mut().for_each(|node| node.status.has_quorum = false)),
-            [(Change, "leader", None)]
-        );
+
+        let lose_quorum = |all: &mut [Facts; 3]| {
+            for node in all {
+                node.status.has_quorum = false;
+            }
+        };
+        assert_eq!(findings(lose_quorum), [(Change, "leader", None)]);
         assert_eq!(findings(|all| all[2].build = Some("2.0".into())), [(Hint, "versions", None)]);
     }
 }

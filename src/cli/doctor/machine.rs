@@ -81,13 +81,16 @@ fn advice_for_write(error: &io::Error) -> &'static str {
     }
 }
 
-/// Times to write and sync, in ascending order. Like the log, the file has its full size before.
+/// Measures how long it takes to write and sync, and returns the times in ascending order. Like a log segment, the file
+/// has its full size before the first measured write.
 fn measure(directory: &Path) -> io::Result<Vec<Duration>> {
     #[expect(clippy::disallowed_methods, reason = "this measures a real disk")]
     let now = Instant::now;
+
     let file = tempfile::tempfile_in(directory)?;
     file.write_all_at(&vec![0; WRITES * WRITE_BYTES], 0)?;
     file.sync_all()?;
+
     let begin = now();
     let mut times = Vec::new();
     for number in 0..WRITES {
@@ -99,6 +102,7 @@ fn measure(directory: &Path) -> io::Result<Vec<Duration>> {
             break;
         }
     }
+
     times.sort_unstable();
     Ok(times)
 }
@@ -134,6 +138,7 @@ fn free_space(directory: &Path) -> Finding {
             return Finding::hint("free_space", text, "check it with df");
         }
     };
+
     let text = format!("{} are free on this disk", round_size(free));
     match free {
         ..FREE_BYTES_MIN => Finding::change("free_space", text, "free up space: an empty node needs 400 MiB"),
@@ -165,6 +170,7 @@ fn clock() -> Finding {
         let text = format!("the clock of this machine shows {now}");
         return Finding::change("clock", text, "set it and synchronize it with NTP, or certificates will be rejected");
     }
+
     match synod_platform::clock_source() {
         Some(source) if !FAST_CLOCKS.contains(&source.as_str()) => Finding::hint(
             "clock",

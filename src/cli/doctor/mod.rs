@@ -102,6 +102,7 @@ impl Finding {
     fn sync(median: Duration, p99: Duration) -> Finding {
         let text =
             format!("a sync takes {}; one in a hundred takes {} or more", round_duration(median), round_duration(p99));
+
         if p99 >= SYNC_TOO_SLOW {
             let advice =
                 "use a faster disk: each write waits for the syncs of a majority, and a slower leader hands over";
@@ -148,16 +149,20 @@ pub(super) fn execute(global: &Global, args: &DoctorArgs) -> CliResult {
             (examine(global, &now)?, now.is_any_up())
         }
     };
+
     let text = match global.output {
         Output::Json => escape::json_line(as_json(&findings)),
         Output::Text => as_text(findings.clone()),
     };
     print(text.as_bytes())?;
-    Ok(match findings.iter().any(|finding| finding.level == Level::Change) {
-        _ if !is_reached => Exit::Unreachable,
-        true => Exit::No,
-        false => Exit::Done,
-    })
+
+    if !is_reached {
+        Ok(Exit::Unreachable)
+    } else if findings.iter().any(|finding| finding.level == Level::Change) {
+        Ok(Exit::No)
+    } else {
+        Ok(Exit::Done)
+    }
 }
 
 /// The findings about a running cluster, as JSON.

@@ -31,13 +31,15 @@ pub(super) fn examine(reports: &[Report]) -> Vec<Finding> {
     round_trips(&trace).into_iter().chain(wrong_clocks(clocks.collect())).collect()
 }
 
-/// The slowest connection. Any voter may have to lead, and there may be no leader just because of the distance.
+/// Rates the slowest connection between any two nodes, because any voter may have to lead. The distance alone may be
+/// why there is no leader.
 fn round_trips(trace: &Trace) -> Option<Finding> {
     let links = trace.nodes.iter().flat_map(|node| node.links.iter().map(|link| (node.id, link)));
     let known = links.filter_map(|(from, link)| Some((link.round_trip_us?, from, link.to)));
     let (micros, to, from) = known.clone().max()?;
     let round_trip = Duration::from_micros(micros);
     let text = format!("round trips take up to {} (nodes {} and {})", round_duration(round_trip), from.0, to.0);
+
     let statuses = Vec::from_iter(trace.nodes.iter().map(|node| StatusView::from_json(&node.status)));
     let timeouts = statuses.iter().filter_map(|status| status.election_timeout_ms);
     let timeout = timeouts.min().map_or(ELECTION_TIMEOUT_DEFAULT, Duration::from_millis);
@@ -45,16 +47,17 @@ fn round_trips(trace: &Trace) -> Option<Finding> {
         let checked = BTreeSet::from_iter(known.map(|(_, from, _)| from));
         return Some(Finding::fine("round_trip", text).within(checked.len(), trace.nodes.len()));
     }
+
     let advice = format!(
         "start all nodes with an --election-timeout of at least ten round trips, such as {}s; each write takes one",
         micros.div_ceil(100_000)
     );
     let has_leader = statuses.iter().any(|status| status.has_quorum);
-    Some(if has_leader {
-        Finding::hint("round_trip", text, advice)
+    if has_leader {
+        Some(Finding::hint("round_trip", text, advice))
     } else {
-        Finding::change("round_trip", text, advice)
-    })
+        Some(Finding::change("round_trip", text, advice))
+    }
 }
 
 /// The wall clock of a node.
@@ -89,11 +92,13 @@ fn wrong_clocks(mut clocks: Vec<Clock>) -> Vec<Finding> {
     let Some(&median) = clocks.get(clocks.len() / 2) else { return Vec::new() };
     let wrong = Vec::from_iter(clocks.iter().filter_map(|clock| Some((clock.node, clock.distance(median)?))));
     let is_outvoted = 2 * wrong.len() < clocks.len();
+
     let findings = wrong.into_iter().map(|(node, apart)| {
         let level = if apart < CLOCKS_WRONG { Level::Hint } else { Level::Change };
         let advice = "synchronize the clocks of all machines with NTP: after an outage, expiry relies on them to 0.4 s";
         let apart = round_duration(apart);
         let other = median.node;
+
         if is_outvoted {
             let text = format!("its clock differs by {apart} from those of most nodes");
             return Finding::new(level, "clock", text, advice).at(node.into());

@@ -10,7 +10,8 @@ const FREE_BYTES_LOW: u64 = 1 << 30;
 /// A node that could not measure its disk reports more than this.
 const FREE_BYTES_UNKNOWN: u64 = 1 << 62;
 
-/// `usage` is that of the cluster's current data; `None`: the user may not see it.
+/// Rates a node's free disk space, and says how much to delete or add if it is short. `usage` is the size of the
+/// cluster's current data; `None` if the user may not see it.
 pub(super) fn free_space(status: &StatusView, usage: Option<u64>) -> Finding {
     let free = status.free_bytes;
     let reserve = disk_reserve(status);
@@ -23,6 +24,7 @@ pub(super) fn free_space(status: &StatusView, usage: Option<u64>) -> Finding {
         ..FREE_BYTES_LOW => Finding::hint("free_space", text, "free up space before writes are refused"),
         _ => Finding::fine("free_space", text),
     };
+
     let usage = usage.unwrap_or(0);
     // The usage at which the next snapshot fits, and the warning ends.
     let mut goal = if status.disk_relief_bytes > 0 { status.disk_relief_bytes } else { u64::MAX };
@@ -34,6 +36,7 @@ pub(super) fn free_space(status: &StatusView, usage: Option<u64>) -> Finding {
         let is_full = usage > capacity / 20 * 19 && free / 2 < usage.saturating_add(reserve);
         finding.level = if is_full || free < reserve { Level::Change } else { Level::Hint };
     }
+
     if usage > goal {
         // Each byte of data needs two on the disk, and a quarter should stay unused.
         let [delete, add] = [usage - goal, (usage - goal).saturating_mul(3).saturating_add(reserve)].map(round_size);
@@ -42,7 +45,8 @@ pub(super) fn free_space(status: &StatusView, usage: Option<u64>) -> Finding {
     finding.at(status.id.into())
 }
 
-/// Only a hint, because the data may never grow to the quota.
+/// Finds a voter whose disk holds less than the memory quota. This is only a hint, because the data may never grow to
+/// the quota.
 pub(super) fn small_disk(status: &StatusView) -> Option<Finding> {
     let capacity = status.disk_capacity_bytes?;
     let quota = status.quota_bytes?;
@@ -50,6 +54,7 @@ pub(super) fn small_disk(status: &StatusView) -> Option<Finding> {
     if status.is_learner() || capacity >= quota || quota == u64::MAX {
         return None;
     }
+
     let [held, quota] = [capacity, quota].map(round_size);
     let mut text = format!("its disk can hold about {held} of data, which is less than the memory quota of {quota}");
     if !status.evict.is_empty() {

@@ -126,6 +126,7 @@ pub fn explain_request(trace: &Trace, request: &Request) -> Vec<String> {
     let explainer = Explainer { trace, request };
     let mut lines = vec![explainer.summary()];
     lines.extend(explainer.earlier_attempts());
+
     let code = &*request.outcome;
     if let Some(sentences) = explainer.lack_of_space() {
         lines.extend(sentences);
@@ -144,6 +145,7 @@ pub fn explain_request(trace: &Trace, request: &Request) -> Vec<String> {
         lines.extend(explainer.majority());
         lines.extend(explainer.long_parts());
     }
+
     lines.extend(explainer.circumstances());
     lines
 }
@@ -194,52 +196,60 @@ impl Explainer<'_> {
     fn summary(&self) -> String {
         let Request { node, op, took_us, .. } = self.request;
         let key = self.request.key.as_ref().map_or(String::new(), |key| format!(" {}", quote(key)));
-        let more = match self.request.keys {
+        let more_keys = match self.request.keys {
             0 | 1 => String::new(),
             keys => format!(" (and {} more)", keys - 1),
         };
+
         let age = short_time(self.trace.now_us - self.request.at_us);
         let took = short_time(*took_us as Micros);
+
         let times = self.node(*node).map(|node| if is_read(op) { node.read_us } else { node.write_us });
         let usual = times.and_then(|times| times.p50).map_or(String::new(), |usual| {
             let kind = if is_read(op) { "reads" } else { "writes" };
             format!("; the median of {kind} there is {}", short_time(usual as Micros))
         });
-        format!("{op}{key}{more} reached node {} {age} ago, and was answered after {took}{usual}.", node.0)
+
+        format!("{op}{key}{more_keys} reached node {} {age} ago, and was answered after {took}{usual}.", node.0)
     }
 
     /// Explains `no_space`. The trace does not say whether memory or disk was short, so this goes by the current status.
     fn lack_of_space(&self) -> Option<[String; 2]> {
+        if self.request.outcome != "no_space" {
+            return None;
+        }
+
         let answering = self.trace.nodes.iter().filter(|node| node.problem.is_none());
         let statuses = Vec::from_iter(answering.map(|node| StatusView::from_json(&node.status)));
-        let usage = Usage::fullest(statuses.iter()).filter(|_| self.request.outcome == "no_space")?;
+        let usage = Usage::fullest(statuses.iter())?;
         let free_bytes = statuses.iter().map(|status| status.free_bytes).min()?;
+
         let is_disk_low = |status: &StatusView| status.offered_bytes() / 2 < status.disk_reserve_bytes.unwrap_or(0);
-        Some(if usage.is_high() && !statuses.iter().any(is_disk_low) {
-            [
+        if usage.is_high() && !statuses.iter().any(is_disk_low) {
+            return Some([
                 format!("Nothing was done, because the memory quota was full: {}.", usage.text()),
                 format!("What to do: {}.", usage.advice()),
-            ]
-        } else {
-            [
-                "Nothing was done, because it did not fit into the memory quota, or onto the disks of a majority."
-                    .into(),
-                format!("Now the fullest disk has {} free, and {}.", round_size(free_bytes), usage.text()),
-            ]
-        })
+            ]);
+        }
+        Some([
+            "Nothing was done, because it did not fit into the memory quota, or onto the disks of a majority.".into(),
+            format!("Now the fullest disk has {} free, and {}.", round_size(free_bytes), usage.text()),
+        ])
     }
 
-    /// The attempts of the client before this one.
+    /// Describes the failed attempts at the same operation and key that came shortly before this request.
     fn earlier_attempts(&self) -> Option<String> {
         let mut next_us = self.request.at_us;
         let mut codes: Vec<&str> = Vec::new();
         let is_same = |other: &&Request| other.op == self.request.op && other.key == self.request.key;
         let before = self.trace.requests.iter().rev().filter(is_same);
+
         for other in before.skip_while(|other| *other != self.request).skip(1) {
             let is_done = other.outcome == "done";
             if is_done && (other.node, other.connection) != (self.request.node, self.request.connection) {
-                continue; // of another client
+                continue; // another client's request
             }
+
             let answered_us = other.at_us + other.took_us as Micros;
             if is_done || next_us - answered_us > ATTEMPTS_WITHIN_US {
                 break;
@@ -247,6 +257,7 @@ impl Explainer<'_> {
             next_us = other.at_us;
             codes.push(&other.outcome);
         }
+
         let count = codes.len();
         codes.sort_unstable();
         codes.dedup();
@@ -295,6 +306,7 @@ impl Explainer<'_> {
         let (chosen_us, last) = self.decisive()?;
         let all = self.voters()?;
         let needed = self.voters()? / 2 + 1;
+
         let slot = self.request.slot.map_or(String::new(), |slot| format!(" in slot {slot}"));
         let proposed = short_time(proposed_us - self.request.at_us);
         let chosen = short_time(chosen_us - proposed_us);
@@ -303,6 +315,7 @@ impl Explainer<'_> {
         } else {
             format!("node {}", last.0)
         };
+
         Some(format!(
             "Node {} proposed it{slot} after {proposed}. {needed} of {all} nodes had to store it, which took {chosen}: the last \
              that was needed was {by}.",
@@ -310,7 +323,7 @@ impl Explainer<'_> {
         ))
     }
 
-    /// The parts of its time, in order.
+    /// Divides the request's time into parts, in order. The path goes through the voter that completed the majority.
     fn parts(&self) -> Vec<Part> {
         let mut parts = Vec::new();
         let mut part = |from: Option<Micros>, to: Option<Micros>, text: &dyn Fn(String) -> String| {
@@ -319,11 +332,13 @@ impl Explainer<'_> {
                 parts.push(Part { from_us, took_us, text: text(short_time(took_us)) });
             }
         };
+
         let Request { node, at_us, took_us, .. } = self.request;
         let answered_us = at_us + *took_us as Micros;
         let (Some((leader, proposed_us)), Some((chosen_us, voter))) = (self.leader(), self.decisive()) else {
             return parts;
         };
+
         let wait = |took| {
             if leader == *node {
                 format!("It waited {took} until node {} proposed it.", node.0)
@@ -335,6 +350,7 @@ impl Explainer<'_> {
             }
         };
         part(Some(*at_us), Some(proposed_us), &wait);
+
         let synced_us = self.when(voter, Stage::Synced);
         if voter == leader {
             part(Some(proposed_us), synced_us, &|took| self.sync(voter, &took));
@@ -353,23 +369,26 @@ impl Explainer<'_> {
                 });
             }
         }
+
         part(Some(chosen_us), Some(answered_us), &|took| {
             format!("After it was chosen, it took {took} to apply it and to answer the client.")
         });
         parts
     }
 
-    /// Since when a message lay unread because a sync blocked the loop of its receiver. Such a sync ends just before the
-    /// message is read, and no other message is read meanwhile.
+    /// Since when a message lay unread because a sync blocked the event loop of its receiver. Such a sync ends just
+    /// before the message is read, and no other message is read meanwhile.
     fn unread_since(&self, from: NodeId, to: NodeId, (sent_us, received_us): (Micros, Micros)) -> Option<Micros> {
         let syncs = self.trace.syncs.iter().filter(|sync| sync.node == to);
         // A request is remembered longer than the events around it.
         let proposed_us = self.when(to, Stage::AcceptSent);
         let own = proposed_us.zip(self.when(to, Stage::Synced));
         let mut syncs = syncs.map(|sync| (sync.from_us, sync.to_us)).chain(own);
+
         let (began_us, ended_us) = syncs.find(|(began_us, ended_us)| {
             *ended_us <= received_us && (received_us - ended_us).saturating_mul(PART_MIN) <= ended_us - began_us
         })?;
+
         let mut reads = self.trace.messages.iter().filter(|message| message.to == to);
         let was_reading = reads.any(|message| message.received_us.is_some_and(|at| began_us < at && at < ended_us));
         let arrived_us = sent_us + self.round_trip_us(from, to).unwrap_or(0) / 2;
@@ -410,6 +429,7 @@ impl Explainer<'_> {
         let from_us = self.request.at_us;
         let to_us = self.request.at_us + self.request.took_us as Micros;
         let mut lines = Vec::new();
+
         for node in &self.trace.nodes {
             if let Some(problem) = &node.problem {
                 lines.push(format!("Node {} gave no report: {problem}.", node.id.0));
@@ -418,32 +438,37 @@ impl Explainer<'_> {
                 lines.push(format!("Node {} has an injected fault now: {fault}.", node.id.0));
             }
         }
-        let about_it = self.trace.messages.iter().filter(|message| {
-            message.state == Delivery::Lost && message.slot.is_some() && message.slot == self.request.slot
+
+        let lost = self.trace.messages.iter().filter(|message| {
+            let is_about_request = message.slot.is_some() && message.slot == self.request.slot;
+            let is_phase_2 = message.kind == "ACCEPT" || message.kind == "ACCEPTED";
+            message.state == Delivery::Lost && is_about_request && is_phase_2
         });
-        for message in about_it.filter(|message| message.kind == "ACCEPT" || message.kind == "ACCEPTED").take(STEPS_MAX)
-        {
+        for message in lost.take(STEPS_MAX) {
             let reason = message.reason.as_ref().map_or(String::new(), |reason| format!(": {reason}"));
             lines.push(format!(
                 "{} from node {} to node {} was lost{reason}.",
                 message.kind, message.from.0, message.to.0
             ));
         }
+
         if self.leader().is_none() {
-            let long = self.trace.syncs.iter().filter(|sync| {
+            // A sync is named only if it covers more than half of the request's time.
+            let long_sync = self.trace.syncs.iter().find(|sync| {
                 let overlap = sync.to_us.min(to_us) - sync.from_us.max(from_us);
                 sync.node == self.request.node && overlap * 2 > to_us - from_us
             });
-            lines.extend(long.take(1).map(|sync| {
+            if let Some(sync) = long_sync {
                 let took = short_time(sync.to_us - sync.from_us);
-                format!("Node {} was busy with a sync of {took} at that time.", sync.node.0)
-            }));
+                lines.push(format!("Node {} was busy with a sync of {took} at that time.", sync.node.0));
+            }
         }
+
         let notes = self.trace.notes.iter().filter(|note| (from_us..=to_us).contains(&note.at_us));
-        lines.extend(notes.take(STEPS_MAX).map(|note| {
+        for note in notes.take(STEPS_MAX) {
             let after = short_time(note.at_us - from_us);
-            format!("After {after}, node {} reported: {}.", note.node.0, note.text)
-        }));
+            lines.push(format!("After {after}, node {} reported: {}.", note.node.0, note.text));
+        }
         lines
     }
 }

@@ -28,6 +28,7 @@ fn read_header(path: &Path, check: bool) -> CliResult<Header> {
         Exit::DAMAGED => CliError::new(Exit::No, error),
         _ => CliError::usage(error),
     })?;
+
     let header = if check {
         backup::prove(file, &name).map(|proven| proven.header)
     } else {

@@ -32,6 +32,7 @@ pub(super) fn show_hex(hex: &str, printer: &mut Printer) -> CliResult<()> {
     let Some(kind) = kind else {
         return show_message(file.0, printer);
     };
+
     printer.begin_file(PATH, kind.name())?;
     let give = &mut |path: &str, offset, part| printer.part(path, offset, part);
     let mut walk = LogWalk::default();
@@ -54,12 +55,14 @@ fn show_message(bytes: Vec<u8>, printer: &mut Printer) -> CliResult<()> {
         Ok(()) => return Ok(()),
         Err(unknown) => unknown,
     };
+
     let bytes = Bytes::from(bytes);
     if let Some(record) = as_record(&bytes) {
         printer.begin_file(PATH, "record")?;
         let (name, fields) = show::record(&record);
         return Ok(printer.fields(PATH, 0, name, fields)?);
     }
+
     let crc = crc32fast::hash(&bytes);
     if let Ok(entry) = body::parse(bytes, crc)
         && body::commands(&entry).is_ok()
@@ -67,6 +70,7 @@ fn show_message(bytes: Vec<u8>, printer: &mut Printer) -> CliResult<()> {
         printer.begin_file(PATH, "body")?;
         return Ok(printer.fields(PATH, 0, "ENTRY", show::entry(&entry))?);
     }
+
     Err(CliError::usage(format!("neither a frame ({unknown}) nor a record nor a body nor the beginning of a file")))
 }
 
@@ -82,6 +86,7 @@ fn show_frames(bytes: &[u8], printer: &mut Printer) -> CliResult<Result<(), Stri
             Ok(None) => Err(format!("{} bytes are missing", frame::bytes_missing(&buffer))),
             Err(error) => Err(error.to_string()),
         };
+
         match shown {
             Ok((header, frame)) => {
                 if offset == 0 {
@@ -98,6 +103,7 @@ fn show_frames(bytes: &[u8], printer: &mut Printer) -> CliResult<Result<(), Stri
         }
         offset = bytes.len() - buffer.len();
     }
+
     if offset == 0 {
         return Ok(Err("no bytes".into()));
     }
@@ -117,23 +123,19 @@ fn as_record(bytes: &Bytes) -> Option<Record> {
 fn parse(hex: &str) -> CliResult<Vec<u8>> {
     let mut bytes = Vec::new();
     for (number, line) in (1..).zip(hex.lines()) {
-        let line = line.trim_start();
-        let digits: Vec<u8> =
-            line.split("  ").next().unwrap_or_default().bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
+        // After two spaces, the rest of the line is a comment.
+        let before_comment = line.trim_start().split("  ").next().unwrap_or_default();
+        let digits: Vec<u8> = before_comment.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
         if !digits.len().is_multiple_of(2) {
             return Err(CliError::usage(format!("line {number}: odd number of hex digits")));
         }
+
         for pair in digits.chunks_exact(2) {
             let digit = |byte: u8| char::from(byte).to_digit(16);
-            match (digit(pair[0]), digit(pair[1])) {
-                (Some(high), Some(low)) => bytes.push((high << 4 | low) as u8),
-                _ => {
-                    return Err(CliError::usage(format!(
-                        "line {number}: {:?} is not hex",
-                        String::from_utf8_lossy(pair)
-                    )));
-                }
-            }
+            let (Some(high), Some(low)) = (digit(pair[0]), digit(pair[1])) else {
+                return Err(CliError::usage(format!("line {number}: {:?} is not hex", String::from_utf8_lossy(pair))));
+            };
+            bytes.push((high << 4 | low) as u8);
         }
     }
     Ok(bytes)

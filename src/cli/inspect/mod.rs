@@ -63,12 +63,17 @@ pub(super) fn execute(global: &Global, args: &InspectArgs) -> CliResult {
     if args.count {
         return count::run(&args.files, args.check, global.output);
     }
+
     let mut printer = Printer::new(global.output, args.check);
-    let shown = match &args.hex {
+    let mut shown = match &args.hex {
         Some(hex) => hex::show_hex(hex, &mut printer),
         None => args.files.iter().try_for_each(|path| show_path(path, &mut printer)),
     };
-    match shown.and_then(|()| printer.finish().map_err(CliError::Io)) {
+    if shown.is_ok() {
+        shown = printer.finish().map_err(CliError::Io);
+    }
+
+    match shown {
         Ok(()) if printer.damage > 0 => Ok(Exit::DAMAGED),
         Ok(()) => Ok(Exit::Done),
         Err(CliError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Exit::Done),
@@ -76,13 +81,15 @@ pub(super) fn execute(global: &Global, args: &InspectArgs) -> CliResult {
     }
 }
 
+/// Prints a data directory, a file, or standard input, which may also hold hex.
 fn show_path(path: &Path, printer: &mut Printer) -> CliResult<()> {
     if !data_file::is_stdin(path) && path.is_dir() {
         return show_directory(path, printer);
     }
+
     let input = match DataFile::open(path) {
         Ok(input) => input,
-        // Its first block may be unreadable, while its name still gives its kind.
+        // The file's first block may be unreadable, while its name still gives its kind.
         Err(words) => {
             return match path.is_file().then(|| open(path)) {
                 Some(Ok((file, Some(kind), name))) => show_file(&file, &name, kind, printer),
@@ -90,10 +97,12 @@ fn show_path(path: &Path, printer: &mut Printer) -> CliResult<()> {
             };
         }
     };
+
     let name = input.name.clone();
     if let Some(message) = input.foreign_format("synod inspect -") {
         return Err(CliError::usage(message));
     }
+
     let unknown = CliError::usage(if input.is_empty() {
         format!("{name} is empty")
     } else {
@@ -108,6 +117,7 @@ fn show_path(path: &Path, printer: &mut Printer) -> CliResult<()> {
             return Err(unknown);
         }
     }
+
     let damaged_backup = input.is_backup().then_some(Kind::Snapshot);
     let file = input.into_file().map_err(CliError::usage)?;
     let kind = Kind::of(&file, &name).map_err(CliError::usage)?;
@@ -158,6 +168,7 @@ fn show_directory(path: &Path, printer: &mut Printer) -> CliResult<()> {
         names.push(entry.map_err(failed)?.file_name());
     }
     names.sort();
+
     let mut log = LogWalk::default();
     for name in names {
         let path = path.join(&name);
@@ -170,6 +181,7 @@ fn show_directory(path: &Path, printer: &mut Printer) -> CliResult<()> {
             printer.note(&path.display().to_string(), "a restore did not finish; repeat it")?;
             continue;
         }
+
         let (file, kind, name) = open(&path)?;
         match kind {
             None => printer.note(&name, "neither a log file nor a snapshot")?,
@@ -180,6 +192,7 @@ fn show_directory(path: &Path, printer: &mut Printer) -> CliResult<()> {
             Some(kind) => show_file(&file, &name, kind, printer)?,
         }
     }
+
     log.finish(true, &mut |path, offset, part| printer.part(path, offset, part))?;
     Ok(())
 }

@@ -47,6 +47,7 @@ impl Printer {
             self.out.flush()?; // keep the order if both streams go to one terminal
             print_error(&format!("{path} is damaged at offset {offset} ({kind}): {what}"));
         }
+
         if self.is_brief {
             match (&part, self.output) {
                 (Part::Snapshot(header, _), Output::Text) => {
@@ -60,6 +61,7 @@ impl Printer {
                 }
             }
         }
+
         let (name, fields) = show::part(&part);
         self.print(path, offset, name, fields)
     }

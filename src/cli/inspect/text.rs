@@ -34,9 +34,8 @@ fn word(value: &Value) -> String {
     }
 }
 
-/// Simple words are written without quotes.
+/// Formats a string: shortened if it is long, and without quotes if it is a simple word.
 fn string(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._:-/+=@".contains(&byte);
     if text.len() > TEXT_BYTES_MAX {
         let mut cut = TEXT_BYTES_MAX;
         while !text.is_char_boundary(cut) {
@@ -44,6 +43,8 @@ fn string(text: &str) -> String {
         }
         return format!("{}… ({} bytes)", quote(&text.as_bytes()[..cut]), text.len());
     }
+
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._:-/+=@".contains(&byte);
     if !text.is_empty() && text.bytes().all(is_plain) {
         text.into()
     } else {

@@ -55,13 +55,16 @@ impl Busiest {
         if observation.reports.is_none() {
             return Ok(None);
         }
+
         let mut survey = global.survey(PROBE_TIMEOUT)?;
         let relays = survey.first_nodes();
         let mut busiest = Busiest::default();
         for node in observation.nodes.iter().flat_map(|node| &node.answer).map(|facts| facts.status.id) {
+            // A node that is not among the relays is asked through the first of them.
             let relay = relays.iter().find(|relay| relay.0 == node).or(relays.first());
             let Some(relay) = relay else { return Ok(None) };
             let command = if relay.0 == node { "top".into() } else { format!("on {node} top") };
+
             let answer = survey.open(*relay).and_then(|mut port| {
                 port.set_timeout(global.timeout)?;
                 port.json(&command)
@@ -73,12 +76,14 @@ impl Busiest {
         Ok(Some(busiest))
     }
 
+    /// Merges one node's answer to the debug command `top`.
     fn add(&mut self, node: u16, answer: Value) -> Result<(), String> {
         let view: TopView = serde_json::from_value(answer).map_err(|error| format!("malformed answer: {error}"))?;
         let window = Duration::from_micros(view.window_us.max(1));
         self.window = self.window.max(window);
         self.clients.add(node, window, view.clients, view.client_sums);
         self.failed_sign_ins.add(node, view.failed_sign_ins);
+
         self.slow_commands.extend(view.slow_commands.into_iter().map(|row| (node, row)));
         self.slow_commands.sort_by_key(|(_, row)| Reverse(row.took_us));
         self.slow_readers.extend(view.slow_readers.into_iter().map(|row| (node, row)));
@@ -104,22 +109,27 @@ impl Busiest {
 
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = self.problems.clone();
+
         // The rare tables come first, because a small terminal cuts off the end.
         lines.extend(titled("clients that fail to sign in", self.failed_sign_ins.lines()));
+
         if !self.slow_commands.is_empty() {
             lines.extend([String::new(), "slow commands of the last minute".into()]);
             let heads = ["total", "runs", "mean", "address", "user", "command"];
             let rows = self.slow_commands.iter().take(ROWS).map(|(_, row)| slow_command_cells(row));
             lines.extend(align(heads, NUMBER_COLUMNS, rows));
         }
+
         if !self.slow_readers.is_empty() {
             lines.extend([String::new(), "clients that do not read their replies or messages".into()]);
             let heads = ["unread", "dropped", "node", "address", "user", "name"];
             lines.extend(align(heads, NUMBER_COLUMNS, self.slow_readers.iter().take(ROWS).map(slow_reader_cells)));
         }
+
         let window = round_duration(self.window);
         let title = format!("busiest clients of the last {window}, by requests, bytes and connections");
         lines.extend(titled(&title, self.clients.lines()));
+
         if !self.keys.is_empty() {
             let sample = counted(self.sampled_requests, "request");
             lines.extend([String::new(), format!("busiest keys, in a sample of {sample}")]);
@@ -129,10 +139,11 @@ impl Busiest {
             });
             lines.extend(align(["share", "reads", "writes", "key"], NUMBER_COLUMNS, rows));
         }
+
         lines
     }
 
-    /// Adds its fields to the JSON output.
+    /// Adds the busiest clients and keys, and the other tables, to the JSON output.
     pub(super) fn add_to(&self, output: &mut Value) {
         let keys = self.sorted_keys().into_iter().map(|(key, load)| {
             let mut fields = Map::new();
@@ -142,6 +153,7 @@ impl Busiest {
             fields.insert("writes".into(), load.writes.into());
             fields
         });
+
         self.clients.add_to(output);
         output["keys"] = keys.collect();
         output["sampled_requests"] = self.sampled_requests.into();

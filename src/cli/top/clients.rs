@@ -90,6 +90,7 @@ impl Clients {
                 rows.extend(self.dominant_connections(id, sum).map(NodeRow::indented_cells));
             }
         }
+
         if rows.is_empty() {
             return Vec::new();
         }
@@ -218,6 +219,7 @@ impl Sum {
         } else {
             String::new()
         };
+
         [
             figure(self.rates.requests),
             size(self.rates.bytes_in),
@@ -238,6 +240,7 @@ impl Sum {
             "host": id.host, "user": id.user, "name": id.name, "port": id.port, "nodes": self.nodes,
             "connections": self.connections, "closed": self.closed, "last_op": load.last_op,
         });
+
         if let Value::Object(fields) = &mut row {
             if let Some(key) = &load.last_key {
                 put_bytes(fields, "last_key", key);

@@ -70,10 +70,12 @@ pub(super) fn execute(global: &Global, args: &TopArgs) -> CliResult {
 fn print_once(global: &Global, interval: Duration) -> CliResult {
     let mut before = None;
     let mut now = observe(global, NO_EVENTS)?;
+    // Rates are computed from the difference between two observations.
     if now.is_any_up() {
         thread::sleep(interval);
         before = Some(std::mem::replace(&mut now, observe(global, NO_EVENTS)?));
     }
+
     let table = Table::new(before.as_ref(), &now);
     let busiest = Busiest::ask(global, &now)?;
     let text = match global.output {
@@ -86,6 +88,7 @@ fn print_once(global: &Global, interval: Duration) -> CliResult {
         }
         Output::Text => lines(&table, busiest.as_ref()).join("\n"),
     };
+
     print(format!("{text}\n").as_bytes())?;
     Ok(code(&now))
 }
@@ -94,9 +97,11 @@ fn print_once(global: &Global, interval: Duration) -> CliResult {
 fn show(global: Global, interval: Duration) -> CliResult {
     let (sender, events) = mpsc::channel();
     let screen = Screen::open()?;
+
     let quit = sender.clone();
     thread::Builder::new().name("keys".into()).spawn(move || read_keys(&quit))?;
     thread::Builder::new().name("nodes".into()).spawn(move || observe_often(&global, interval, &sender))?;
+
     let mut before = None;
     while let Ok(Event::Observed(now)) = events.recv() {
         let (now, busiest) = *now?;
@@ -105,6 +110,7 @@ fn show(global: Global, interval: Duration) -> CliResult {
         screen.draw(&lines)?;
         before = Some(now);
     }
+
     Ok(before.as_ref().map_or(Exit::Done, code))
 }
 

@@ -25,15 +25,17 @@ struct State {
 }
 
 impl Screen {
-    /// Shows an empty picture.
+    /// Takes over the terminal and shows an empty screen. The terminal is restored on exit and during Ctrl-Z.
     ///
     /// # Errors
-    /// The terminal or a handler of signals refuses.
+    /// The terminal cannot be set up, or a signal handler cannot be installed.
     pub(super) fn open() -> io::Result<Screen> {
         let state = State { before: tcgetattr(io::stdin()).ok(), is_shown: false };
         let state = Arc::new(Mutex::new(state));
+
         let at_end = state.clone();
         signals::clean_up_with(move || lock(&at_end).leave())?;
+
         let at_stop = state.clone();
         signals::on_each(&[Signal::TSTP.as_raw()], move |_| {
             let mut state = lock(&at_stop);
@@ -41,6 +43,7 @@ impl Screen {
             let _ = kill_process(getpid(), Signal::STOP); // returns when the shell continues this process
             let _ = state.enter();
         })?;
+
         lock(&state).enter()?;
         Ok(Screen(state))
     }

@@ -20,6 +20,7 @@ impl FailedSignIns {
                 self.0.push((row, [node].into()));
                 continue;
             };
+
             nodes.insert(node);
             sum.attempts = sum.attempts.saturating_add(row.attempts);
             if row.last_ms_ago < sum.last_ms_ago {
@@ -27,6 +28,7 @@ impl FailedSignIns {
                 sum.reason = row.reason;
             }
         }
+
         self.0.sort_by_key(|(sum, _)| sum.last_ms_ago);
     }
 
@@ -35,6 +37,7 @@ impl FailedSignIns {
         if self.0.is_empty() {
             return Vec::new();
         }
+
         let rows = self.0.iter().take(ROWS).map(|(sum, nodes)| {
             [
                 sum.attempts.to_string(),

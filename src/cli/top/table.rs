@@ -37,26 +37,30 @@ struct Figures {
 }
 
 impl Figures {
+    /// Computes rates and mean times from the increase of a node's counters between two observations.
     fn between(before: &Facts, after: &Facts) -> Figures {
         let Some(elapsed_ms) = after.status.uptime_ms.checked_sub(before.status.uptime_ms) else {
             return Figures::default(); // the node has restarted
         };
         let seconds = elapsed_ms.max(1) as f64 / 1e3;
-        let more = |name: &str| {
+
+        let increase = |name: &str| {
             let before = before.counter(name).unwrap_or(0);
             Some(after.counter(name)?.saturating_sub(before))
         };
         let mean = |count: &str, micros: &str| {
-            let count = more(count)?;
-            let micros = more(micros)?;
+            let count = increase(count)?;
+            let micros = increase(micros)?;
             Some(Duration::from_micros(micros.checked_div(count)?))
         };
+
         let counters = after.counters.as_object();
         let outcomes = counters.into_iter().flat_map(|counters| counters.keys());
         let outcomes = outcomes.filter(|name| *name != NO_OUTCOME);
-        let outcomes = outcomes.filter_map(|name| Some((name.strip_prefix("requests_")?, more(name)?)));
+        let outcomes = outcomes.filter_map(|name| Some((name.strip_prefix("requests_")?, increase(name)?)));
         let per_s: BTreeMap<String, f64> =
             outcomes.map(|(outcome, count)| (outcome.to_owned(), count as f64 / seconds)).collect();
+
         let evicted = before.status.evicted_keys.zip(after.status.evicted_keys);
         Figures {
             requests_per_s: counters.map(|_| sum(per_s.values().copied())),
@@ -80,10 +84,13 @@ impl<'a> Table<'a> {
     pub(super) fn new(before: Option<&Observation>, now: &'a Observation) -> Table<'a> {
         let earlier = |node: &Node| before?.nodes.iter().find(|earlier| earlier.name == node.name);
         let figures = |node: &'a Node| {
-            let both = earlier(node).and_then(|earlier| earlier.answer.as_ref().ok());
-            let both = both.zip(node.answer.as_ref().ok());
-            (node, both.map_or_else(Figures::default, |(before, now)| Figures::between(before, now)))
+            let earlier_facts = earlier(node).and_then(|earlier| earlier.answer.as_ref().ok());
+            match (earlier_facts, &node.answer) {
+                (Some(before), Ok(now)) => (node, Figures::between(before, now)),
+                _ => (node, Figures::default()),
+            }
         };
+
         let facts = now.nodes.iter().flat_map(|node| &node.answer);
         Table {
             now,
@@ -101,8 +108,10 @@ impl<'a> Table<'a> {
             lines.extend(usage.is_high().then(|| usage.advice().to_string()));
         }
         lines.extend(self.evictions());
+
         lines.push(String::new());
         lines.extend(self.node_lines());
+
         let notes = self.notes();
         if !notes.is_empty() {
             lines.push(String::new());
@@ -121,6 +130,7 @@ impl<'a> Table<'a> {
         align(&rows, |column| column != ROLE_COLUMN)
     }
 
+    /// The first line: the leader, the request rate and the size of the store, or why there is no leader to ask.
     fn cluster(&self) -> String {
         let statuses = || self.nodes.iter().flat_map(|(node, _)| &node.answer).map(|facts| &facts.status);
         let Some(leader) = statuses().find(|status| status.is_leader() && status.has_quorum) else {
@@ -130,6 +140,7 @@ impl<'a> Table<'a> {
                 None => "no leader: the cluster cannot serve writes".into(),
             };
         };
+
         let rates = self.nodes.iter().filter_map(|(_, figures)| figures.requests_per_s);
         let total = rates.reduce(|sum, rate| sum + rate);
         let total = total.map(|total| format!("{total:.0} requests/s   ")).unwrap_or_default();
@@ -183,6 +194,7 @@ impl<'a> Table<'a> {
             notes.extend(refused.map(|(code, rate)| format!("node {id}: {rate:.0} requests/s end as {code}")));
             notes.extend(status::notes(&facts.status).iter().map(|note| format!("node {id}: {note}")));
         }
+
         if let Some(problem) = &self.now.problem {
             notes.push(format!("no rates, times, clients or keys: {problem}"));
         }
@@ -208,6 +220,7 @@ impl<'a> Table<'a> {
             }),
             Err(problem) => json!({ "name": node.name, "error": problem }),
         });
+
         json!({ "nodes": nodes.collect::<Vec<Value>>(), "quota": self.usage().map(|usage| usage.text()), "problems": self.now.problem.as_slice() })
     }
 }

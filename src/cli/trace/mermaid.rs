@@ -12,6 +12,7 @@ pub(super) fn diagram(scene: &Scene) -> String {
     for (lane, name) in scene.lanes().iter().enumerate().skip(usize::from(!has_clients)) {
         diagram.participant(id(lane), Some(name));
     }
+
     for event in &scene.events {
         let from = id(event.from);
         let to = id(event.to);
@@ -21,6 +22,7 @@ pub(super) fn diagram(scene: &Scene) -> String {
             Kind::Sync | Kind::Note => diagram.note(from, &[&event.label]),
         }
     }
+
     diagram.finish()
 }
 

@@ -82,33 +82,38 @@ pub(super) fn execute(global: &Global, args: &TraceArgs) -> CliResult {
             }
         },
     };
+
     if global.output == Output::Json {
         print(escape::json_line(part.to_json()).as_bytes())?;
         return Ok(Exit::Done);
     }
+
     let mut scene = Scene::of(&part);
     if args.svg.is_some() || args.mermaid {
         note_missing(&trace);
-        let spare = scene.events.len().saturating_sub(PICTURE_EVENTS_MAX);
-        if spare > 0 {
+        let excess = scene.events.len().saturating_sub(PICTURE_EVENTS_MAX);
+        if excess > 0 {
             print_note(format_args!("the picture shows the last {PICTURE_EVENTS_MAX} events; use a shorter --last"));
         }
-        scene.events.drain(..spare);
+        scene.events.drain(..excess);
     }
-    match &args.svg {
-        Some(file) => return write_picture(file, &svg::picture(&scene, &title(args))),
-        None if args.mermaid => print(mermaid::diagram(&scene).as_bytes())?,
-        None => {
-            let mut lines = text::lines(&scene);
-            lines.push(String::new());
-            if args.why {
-                lines.extend(text::reasons(&scene));
-                lines.push(String::new());
-            }
-            lines.extend(limits(&trace, hidden));
-            print(format!("{}\n", lines.join("\n")).as_bytes())?;
-        }
+
+    if let Some(file) = &args.svg {
+        return write_picture(file, &svg::picture(&scene, &title(args)));
     }
+    if args.mermaid {
+        print(mermaid::diagram(&scene).as_bytes())?;
+        return Ok(Exit::Done);
+    }
+
+    let mut lines = text::lines(&scene);
+    lines.push(String::new());
+    if args.why {
+        lines.extend(text::reasons(&scene));
+        lines.push(String::new());
+    }
+    lines.extend(limits(&trace, hidden));
+    print(format!("{}\n", lines.join("\n")).as_bytes())?;
     Ok(Exit::Done)
 }
 
@@ -136,15 +141,15 @@ fn limits(trace: &Trace, hidden: usize) -> Vec<String> {
         let error = Micros::try_from(error).unwrap_or(Micros::MAX);
         lines.push(format!("Times of different nodes may be off by {}.", time(error)));
     }
+
     for node in &trace.nodes {
-        match &node.problem {
-            Some(problem) => lines.push(format!("Node {} gave no report: {problem}.", node.id.0)),
-            None if node.clock_error_us.is_none() => {
-                lines.push(format!("The clock of node {} could only be aligned by the time of day.", node.id.0));
-            }
-            None => {}
+        if let Some(problem) = &node.problem {
+            lines.push(format!("Node {} gave no report: {problem}.", node.id.0));
+        } else if node.clock_error_us.is_none() {
+            lines.push(format!("The clock of node {} could only be aligned by the time of day.", node.id.0));
         }
     }
+
     if hidden > 0 {
         lines.push(format!("{hidden} heartbeats are not shown; --all shows them."));
     }

@@ -55,10 +55,12 @@ pub(super) enum Kind {
 }
 
 impl Scene {
+    /// Turns the requests, messages, syncs and notes of a trace into events, for the nodes that have a lane.
     pub(super) fn of(trace: &Trace) -> Scene {
         let nodes: Vec<NodeId> = trace.nodes.iter().map(|node| node.id).collect();
         let lane = |node: NodeId| nodes.iter().position(|id| *id == node).map(|place| place + 1);
         let mut events = Vec::new();
+
         for request in &trace.requests {
             let Some(node) = lane(request.node) else { continue };
             let at = |from, to, at_us, label| Event {
@@ -70,16 +72,19 @@ impl Scene {
                 label,
                 why: None,
             };
+
             let answered_us = request.at_us + micros(request.took_us);
             events.push(at(CLIENTS, node, request.at_us, name(request)));
             let label = format!("{} after {}", request.outcome, time(micros(request.took_us)));
             events.push(at(node, CLIENTS, answered_us, label));
         }
+
         for message in &trace.messages {
             if let Some((from, to)) = lane(message.from).zip(lane(message.to)) {
                 events.push(arrow(message, from, to));
             }
         }
+
         for sync in &trace.syncs {
             if let Some(node) = lane(sync.node) {
                 events.push(Event {
@@ -93,6 +98,7 @@ impl Scene {
                 });
             }
         }
+
         for note in &trace.notes {
             if let Some(node) = lane(note.node) {
                 events.push(Event {
@@ -106,6 +112,7 @@ impl Scene {
                 });
             }
         }
+
         events.sort_by_key(|event| event.shown_us());
         Scene { nodes, events }
     }
@@ -142,6 +149,7 @@ fn arrow(message: &Message, from: usize, to: usize) -> Event {
         (Some(slot), _) => label += &format!(" slot {slot}"),
         _ => {}
     }
+
     let kind = match message.state {
         Delivery::Lost => {
             let reason = message.reason.as_deref().unwrap_or("it did not arrive");
@@ -150,6 +158,7 @@ fn arrow(message: &Message, from: usize, to: usize) -> Event {
         }
         _ => Kind::Message,
     };
+
     Event {
         kind,
         from,
@@ -164,15 +173,17 @@ fn arrow(message: &Message, from: usize, to: usize) -> Event {
     }
 }
 
-/// Operation and key.
+/// A request's label: its operation and its key, shortened if necessary.
 fn name(request: &Request) -> String {
     let Some(key) = &request.key else {
         return request.op.to_string();
     };
+
     let mut key = quote(key);
     if key.chars().count() > KEY_CHARS_MAX {
         key = key.chars().take(KEY_CHARS_MAX - 1).chain(['…']).collect();
     }
+
     let more = match request.keys {
         0 | 1 => String::new(),
         keys => format!(" and {} more", keys - 1),

@@ -8,7 +8,7 @@ use synod_paxos::NodeId;
 
 /// Messages that come all the time, whatever clients do.
 const ROUTINE: [&str; 2] = ["HEARTBEAT", "HEARTBEAT_ACK"];
-/// Messages of somebody who looks.
+/// Messages of the diagnostic commands themselves.
 const DEBUG: [&str; 2] = ["DEBUG", "DEBUG_REPLY"];
 /// Messages whose slot is the first of many.
 const ELECTION: [&str; 2] = ["PREPARE", "PROMISE"];
@@ -39,15 +39,20 @@ pub(super) fn of_key(trace: &Trace, key: &[u8]) -> Option<Trace> {
     let mut requests = requests.filter(|request| request.key.as_deref() == Some(key));
     let write = requests.clone().find(|request| accept_sent(request).is_some());
     let request = write.or_else(|| requests.next())?;
+
     let forwarded = forwarded(trace, request);
     let belongs = |message: &&Message| {
         let is_forward = message.request.is_some() && message.request == forwarded;
-        is_forward && is_between(message, request)
-            || match accept_sent(request) {
-                Some(_) => is_about_slot(message, request),
-                None => is_one_of(&READ, message) && is_during(message, request),
-            }
+        if is_forward && is_between(message, request) {
+            return true;
+        }
+        // A write has a slot. A read has none, and waits for the messages that confirm the leader.
+        match accept_sent(request) {
+            Some(_) => is_about_slot(message, request),
+            None => is_one_of(&READ, message) && is_during(message, request),
+        }
     };
+
     Some(Trace {
         messages: trace.messages.iter().filter(belongs).cloned().collect(),
         syncs: syncs(trace, request),

@@ -28,6 +28,7 @@ pub(super) fn picture(scene: &Scene, title: &str) -> String {
     let heights = heights(&scene.events);
     let bottom = heights.values().copied().fold(TOP, f64::max) + 30.0;
     let width = MARGIN + LANE_WIDTH * (scene.nodes.len() + 1) as f64;
+
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {bottom}\" role=\"img\">\n\
          <title>{}</title>\n<style>{STYLE}</style>\n\
@@ -35,11 +36,13 @@ pub(super) fn picture(scene: &Scene, title: &str) -> String {
          orient=\"auto\"><path class=\"head\" d=\"M0 0 8 4 0 8z\"/></marker></defs>\n",
         escape::xml(title)
     );
+
     for (lane, name) in scene.lanes().iter().enumerate() {
         let x = place(lane);
         svg += &format!("<text x=\"{x}\" y=\"20\" text-anchor=\"middle\">{}</text>", escape::xml(name));
         svg += &format!("<line class=\"lane\" x1=\"{x}\" y1=\"30\" x2=\"{x}\" y2=\"{bottom}\"/>\n");
     }
+
     let begin_us = scene.begin_us();
     let moments: BTreeSet<Micros> = scene.events.iter().map(|event| event.from_us).collect();
     for moment in moments {
@@ -47,6 +50,7 @@ pub(super) fn picture(scene: &Scene, title: &str) -> String {
         let height = heights[&moment];
         svg += &format!("<text class=\"time\" x=\"4\" y=\"{height:.0}\">{ms:.2} ms</text>\n");
     }
+
     for event in &scene.events {
         let height = |at_us: Micros| heights.get(&at_us).copied().unwrap_or(TOP);
         let ms = (event.from_us - begin_us) as f64 / 1e3;
@@ -55,12 +59,14 @@ pub(super) fn picture(scene: &Scene, title: &str) -> String {
     svg + "</svg>\n"
 }
 
+/// Draws one event, from height `top` to `bottom`. `ms` is its time, for the tooltip.
 fn draw(event: &Event, top: f64, bottom: f64, ms: f64) -> String {
     let from = place(event.from);
     let to = place(event.to);
     let label = escape::xml(&event.label);
     let why = event.why.as_ref().map(|(_, why)| format!(". {}", escape::xml(why)));
     let time = format!("<title>{ms:.3} ms: {label}{}</title>", why.unwrap_or_default());
+
     match event.kind {
         Kind::Sync => {
             let x = from - 4.0;
@@ -86,6 +92,7 @@ fn draw(event: &Event, top: f64, bottom: f64, ms: f64) -> String {
                 Kind::Lost => format!("<text class=\"cross\" x=\"{end}\" y=\"{:.0}\">✕</text>", end_top + 4.0),
                 _ => String::new(),
             };
+
             // Labels are beside the sender, where fewer lines cross.
             let (x, anchor) = if from < to { (from + 10.0, "start") } else { (from - 10.0, "end") };
             format!(
@@ -102,11 +109,12 @@ fn place(lane: usize) -> f64 {
     MARGIN + LANE_WIDTH * (lane as f64 + 0.4)
 }
 
-/// The height of each moment.
+/// The vertical position of each moment. Gaps grow only logarithmically with time, so that short steps stay readable.
 fn heights(events: &[Event]) -> BTreeMap<Micros, f64> {
     let mut moments: Vec<Micros> = events.iter().flat_map(|event| [event.from_us, event.to_us]).collect();
     moments.sort_unstable();
     moments.dedup();
+
     let mut height = TOP;
     let mut before = moments.first().copied().unwrap_or_default();
     let heights = moments.into_iter().map(|moment| {

@@ -12,10 +12,11 @@ const LANES_WIDTH: usize = 40;
 /// Narrowest and widest lane.
 const LANE_WIDTH: (usize, usize) = (4, 9);
 
-/// The lines of the picture, with times in milliseconds since its begin.
+/// The lines of the picture, with times in milliseconds since its start.
 pub(super) fn lines(scene: &Scene) -> Vec<String> {
     let lanes = scene.nodes.len() + 1;
     let width = (LANES_WIDTH / lanes).clamp(LANE_WIDTH.0, LANE_WIDTH.1);
+
     let names = scene.lanes();
     let short_names = ["cl".into()].into_iter().chain(scene.nodes.iter().map(ToString::to_string));
     let names = names.into_iter().zip(short_names).map(|(name, short)| {
@@ -23,12 +24,13 @@ pub(super) fn lines(scene: &Scene) -> Vec<String> {
         format!("{name:^width$}")
     });
     let mut lines = vec![format!("{:>TIME_WIDTH$}  {}", "ms", names.collect::<String>()).trim_end().to_owned()];
+
     let from_us = scene.begin_us();
-    lines.extend(scene.events.iter().map(|event| {
+    for event in &scene.events {
         let ms = (event.shown_us() - from_us) as f64 / 1e3;
         let label: String = event.label.chars().filter(|char| !char.is_control()).collect();
-        format!("{ms:>TIME_WIDTH$.3}  {}  {label}", row(event, lanes, width))
-    }));
+        lines.push(format!("{ms:>TIME_WIDTH$.3}  {}  {label}", row(event, lanes, width)));
+    }
     lines
 }
 
@@ -47,6 +49,7 @@ fn row(event: &Event, lanes: usize, width: usize) -> String {
     for lane in 0..lanes {
         row[place(lane)] = '│';
     }
+
     let from = place(event.from);
     let to = place(event.to);
     match event.kind {
@@ -64,5 +67,6 @@ fn row(event: &Event, lanes: usize, width: usize) -> String {
             row[end] = head;
         }
     }
+
     row.into_iter().collect()
 }

@@ -21,9 +21,11 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
         EntryKind::Part => "part".to_owned(),
         EntryKind::Unknown(byte) => format!("unknown {byte}"),
     };
+
     let mut fields = as_object(json!({
         "kind": kind, "stamp_ms": of.stamp.0, "bytes": of.body.len(), "crc": format!("{:08x}", of.crc),
     }));
+
     match body::decode(of) {
         Ok((stamp, content @ (EntryContent::Commands { .. } | EntryContent::Authored { .. }))) => {
             if let Some(unix_ms) = content.unix_ms() {
@@ -98,6 +100,7 @@ fn op<B: AsRef<[u8]>>(of: &Op<B>) -> Map<String, Value> {
     if let Some(key) = of.key() {
         put_bytes(&mut fields, "key", key.as_ref());
     }
+
     match of {
         Op::Open | Op::Close | Op::Settle => {}
         Op::Program(program) => put_bytes(&mut fields, "program", program.as_ref()),
@@ -143,6 +146,7 @@ fn condition<B: AsRef<[u8]>>(of: &Condition<B>) -> Value {
     let mut fields = Map::new();
     let name = if matches!(of.test, Test::Lease) { "lease" } else { "key" };
     put_bytes(&mut fields, name, of.key.as_ref());
+
     match &of.test {
         Test::Absent => fields.insert("absent".into(), true.into()),
         Test::Number { comparison, value } => {
@@ -170,6 +174,7 @@ fn action<B: AsRef<[u8]>>(of: &Action<B>) -> Value {
     if let Some(value) = of.value() {
         put_bytes(&mut fields, "value", value.as_ref());
     }
+
     let Description { ttl, operation, .. } = of.describe();
     match ttl {
         None | Some(Ttl::Never) => {}
@@ -213,6 +218,7 @@ fn effect(of: Effect<'_>) -> Value {
         }
         Effect::Event { key, code } => ("event", vec![("key", key)], json!({ "code": code })),
     };
+
     let mut fields = as_object(json!({ "effect": name }));
     for (name, bytes) in strings {
         put_bytes(&mut fields, name, bytes);
@@ -240,9 +246,11 @@ pub(super) fn done_fields(done: &Done) -> Value {
         Answer::Elements(_) => ("elements", None),
         Answer::Version(_) => ("version", None),
     };
+
     let mut fields = as_object(json!({
         "slot": done.slot.0, "revision": done.revision, "answer": name,
     }));
+
     if let Some(carried) = carried {
         fields.insert("carries".into(), versioned(carried));
     }
@@ -259,6 +267,7 @@ pub(super) fn done_fields(done: &Done) -> Value {
 fn put_range(fields: &mut Map<String, Value>, range: &Range) {
     put_bytes(fields, "start", &range.start);
     put_bytes(fields, "end", &range.end);
+
     fields.insert("limit".into(), range.limit.into());
     let content = match range.content {
         RangeContent::Values => "values",
@@ -269,6 +278,7 @@ fn put_range(fields: &mut Map<String, Value>, range: &Range) {
         RangeContent::Details => "details",
         RangeContent::DetailedTransitions => "detailed_transitions",
     };
+
     fields.insert("content".into(), content.into());
     fields.insert("reverse".into(), range.reverse.into());
 }
@@ -278,6 +288,7 @@ fn query(name: &str, of: &Query) -> Map<String, Value> {
     if let Query::Leases(_) = of {
         fields.insert("leases".into(), true.into());
     }
+
     match of {
         Query::At { revision, query: inner } => {
             fields = query(name, inner);
@@ -359,6 +370,7 @@ pub(super) fn request(of: &Request) -> Value {
         }
         RequestOp::Status => as_object(json!({ "op": "status" })),
     };
+
     fields.insert("deadline_ms".into(), of.deadline_ms.into());
     fields.extend(writer(of.writer().unwrap_or(of.session.into())));
     fields.extend(as_object(json!({ "number": of.number, "low": of.low })));

@@ -62,6 +62,7 @@ pub(super) fn snapshot(header: &Header, format: u32) -> Value {
         "config": header.config,
         "members": ids(&header.members),
     });
+
     if Capability::Timeline.is_in(summary.version) {
         let timeline = &summary.timeline;
         shown["ballot"] = timeline.ballot.to_string().into();

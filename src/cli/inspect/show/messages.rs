@@ -32,6 +32,7 @@ pub(super) fn hello(of: &Hello) -> Value {
         "cluster_name": of.cluster_name,
         "cluster_id": hex(of.cluster_id),
     }));
+
     match &of.kind {
         HelloKind::Client { secret } => {
             fields.insert("kind".into(), "client".into());
@@ -164,6 +165,7 @@ fn promise(of: &Promise) -> Value {
             "entry": entry(&accepted.entry),
         })
     });
+
     json!({
         "ballot": of.ballot.to_string(),
         "attempt": of.attempt,

@@ -49,6 +49,7 @@ pub(super) fn frame(header: frame::Header, of: &Frame) -> Value {
     if header.request_id > 0 {
         fields.insert("request_id".into(), header.request_id.into());
     }
+
     fields.extend(as_object(match of {
         Frame::Hello(of) => hello(of),
         Frame::Paxos(of) => message(of),
