@@ -97,18 +97,22 @@ impl FaultRequests {
 fn wait_for_leader(endpoints: &[String], security: &Security) -> io::Result<NodeId> {
     #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
     let began = Instant::now();
+
     while began.elapsed() < LEADER_TIMEOUT {
         let answers = Survey::begin(endpoints, PROBE_TIMEOUT, security)?.statuses()?;
         let statuses = answers.iter().filter(|node| node.stray.is_none()).flat_map(NodeStatus::view);
         let mut leaders = statuses.filter(|status| status.is_leader() && status.has_quorum);
+
         // A deposed leader may claim its role for a moment, beside its successor.
         if let Some(leader) = leaders.next()
             && leaders.all(|other| other.id == leader.id)
         {
             return Ok(NodeId(leader.id));
         }
+
         thread::sleep(LEADER_INTERVAL);
     }
+
     Err(io::Error::other(format!("no leader was found within {LEADER_TIMEOUT:?}; is a majority of the nodes up?")))
 }
 

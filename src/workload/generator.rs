@@ -83,6 +83,7 @@ impl KeySpace {
             Distribution::Zipf { theta } | Distribution::Latest { theta } => Some(theta),
             Distribution::Uniform | Distribution::InOrder => None,
         };
+
         KeySpace {
             width: KEY_BYTES.saturating_sub(before + spec.prefix.len()),
             prefix: spec.prefix.clone(),
@@ -209,6 +210,7 @@ impl Values {
         push_number(writer, 36, 1, value);
         value.extend_from_slice(b".");
         push_number(number, 36, 1, value);
+
         if value.len() < self.bytes {
             // The dot separates the number from the padding, which may begin with digits.
             value.extend_from_slice(b".");

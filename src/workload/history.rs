@@ -190,6 +190,7 @@ impl Event {
             "type": self.kind.name(),
             "f": self.function.name(),
         });
+
         if self.function.has_key() {
             object["key"] = self.key.clone();
         }
@@ -255,11 +256,13 @@ impl HistoryBuilder {
         if *self.has_times.get_or_insert(time.is_some()) != time.is_some() {
             return Err(LineError::TimeOnSomeLines);
         }
+
         self.events += 1;
         event.time = time.unwrap_or(self.events);
         if event.protocol >= Some(TIMELINE_VERSION.into()) {
             self.exact_ttls_from.get_or_insert(event.time);
         }
+
         let process = self.processes.entry(event.process).or_insert(Process::Idle);
         match (event.kind, *process) {
             (_, Process::Retired { line }) => Err(LineError::UsedAfterInfo { since: line }),
@@ -289,6 +292,7 @@ impl HistoryBuilder {
                 if event.time < operation.invoked {
                     return Err(LineError::EndsBeforeItBegins { invoked: began });
                 }
+
                 *process = if kind == EventKind::Info { Process::Retired { line } } else { Process::Idle };
                 operation.end = match kind {
                     EventKind::Ok => End::Ok { value: event.value, time: event.time, place: event.place },
@@ -339,6 +343,7 @@ pub(super) fn for_each(
             bad.add(number, error);
         }
     }
+
     if bad.count > 0 {
         return Err(ReadError::Malformed(bad));
     }
@@ -369,11 +374,13 @@ pub(super) fn parse(value: Value) -> Result<Option<Timed>, LineError> {
         return Err(LineError::NotAnObject("it is another kind of value".to_owned()));
     };
     let mut take = |name| object.remove(name);
+
     let process = take("process").ok_or(LineError::Missing("process"))?;
     if process == "nemesis" {
         return Ok(None);
     }
     let process = whole(&process).ok_or_else(|| field("process", "a non-negative integer", &process))?;
+
     let kind = take("type").ok_or(LineError::Missing("type"))?;
     let kind =
         kind.as_str().and_then(EventKind::named).ok_or_else(|| field("type", "invoke, ok, fail or info", &kind))?;
@@ -382,21 +389,25 @@ pub(super) fn parse(value: Value) -> Result<Option<Timed>, LineError> {
         .as_str()
         .and_then(Function::named)
         .ok_or_else(|| field("f", "put, get, delete, cas, txn, range or watch", &function))?;
-    let key = match take("key") {
-        _ if !function.has_key() => Value::Null,
-        Some(key) => key,
-        None => return Err(LineError::Missing("key")),
+
+    let key = if function.has_key() {
+        take("key").ok_or(LineError::Missing("key"))?
+    } else {
+        Value::Null
     };
     let value = take("value").unwrap_or(Value::Null);
+
     let nanoseconds =
         |time: Value| whole(&time).ok_or_else(|| field("time", "a non-negative whole number of nanoseconds", &time));
     let time = take("time").map(nanoseconds).transpose()?;
+
     // Histories of other programs may use these names for something else, so anything but numbers is ignored.
     let mut number = |name| take(name).as_ref().and_then(whole);
     let place = match (number("slot"), number("revision"), number("version")) {
         (Some(slot), Some(revision), version) if kind == EventKind::Ok => Some(Place { slot, revision, version }),
         _ => None,
     };
+
     let event =
         Event { process, kind, function, key, value, time: time.unwrap_or(0), place, protocol: number("protocol") };
     Ok(Some((event, time)))
@@ -423,7 +434,11 @@ fn check_argument(function: Function, value: &Value) -> Result<(), LineError> {
             "for a watch an object with start, end and after",
         ),
     };
-    if is_right { Ok(()) } else { Err(field("value", expected, value)) }
+
+    if !is_right {
+        return Err(field("value", expected, value));
+    }
+    Ok(())
 }
 
 fn field(name: &'static str, expected: &'static str, found: &Value) -> LineError {

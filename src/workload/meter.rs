@@ -120,13 +120,19 @@ impl NodeCost {
         let has_answered = !last.is_null();
         let first = StatusView::from_json(first);
         let last = StatusView::from_json(last);
+
         let cpu = first.cpu_us.map(Duration::from_micros).zip(last.cpu_us.map(Duration::from_micros));
-        let uptime = (Duration::from_millis(first.uptime_ms), Duration::from_millis(last.uptime_ms));
-        let used = cpu.filter(|cpu| cpu.0 <= cpu.1 && uptime.0 < uptime.1);
+        let span = Duration::from_millis(last.uptime_ms.saturating_sub(first.uptime_ms));
+        let used = match cpu {
+            // Both figures start again at zero when a node restarts.
+            Some((before, after)) if before <= after && !span.is_zero() => Some(CpuUsage { cpu: after - before, span }),
+            _ => None,
+        };
+
         NodeCost {
             endpoint: endpoint.to_owned(),
             id: has_answered.then_some(last.id.into()),
-            used: used.map(|cpu| CpuUsage { cpu: cpu.1 - cpu.0, span: uptime.1 - uptime.0 }),
+            used,
             resident_bytes: last.resident_bytes,
         }
     }
@@ -162,6 +168,7 @@ impl Costs {
             "cpu_share": rounded(self.generator.share()),
             "cpu_s_per_million": rounded(per_million(self.generator.share(), ops_per_s)),
         });
+
         Map::from_iter([
             ("generator".to_owned(), generator),
             ("nodes".to_owned(), nodes.collect::<Vec<_>>().into()),
@@ -186,6 +193,7 @@ impl Costs {
             }
             text.push_str(&cost);
         }
+
         let million = |share| format!("{:.1}s", per_million(share, ops_per_s));
         let nodes = self.nodes_share().map_or("?".to_owned(), million);
         let generator = million(self.generator.share());

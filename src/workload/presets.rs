@@ -133,6 +133,7 @@ impl Preset {
     /// The text of the script.
     pub fn script(&self) -> String {
         let Preset { name, about, keys, value_bytes, loads, mix } = self;
+
         let load = if *loads { "load k v\n" } else { "" };
         let lengths = if mix.contains("$lengths") {
             "keys lengths uniform 100 prefix ''\n"
@@ -140,6 +141,7 @@ impl Preset {
             ""
         };
         let mix: String = mix.lines().map(|line| format!("      {line}\n")).collect();
+
         format!(
             "# {name}: {about}\n\
              param clients 16\n\

@@ -98,12 +98,15 @@ impl Recorder {
         let Some(open) = self.open.get_mut(worker).and_then(Option::take) else {
             return Ok(());
         };
+
         let (kind, value, place) = match ended {
             Ended::Done(served) => (EventKind::Ok, result(&open, served), place_of(served)),
             Ended::NotDone { .. } => (EventKind::Fail, open.argument.clone(), None),
             Ended::Unknown { .. } => (EventKind::Info, open.argument.clone(), None),
         };
         self.write(worker, (kind, place), &open, value, now)?;
+
+        // The operation may still take effect, so its process stays open and the worker continues as a new one.
         if kind == EventKind::Info {
             self.processes[worker] = self.fresh;
             self.fresh += 1;
@@ -144,11 +147,13 @@ impl Recorder {
             place,
             protocol: (!is_recorded).then_some(self.protocol.0.into()),
         };
+
         if let Some(file) = &mut self.file
             && self.file_error.is_none()
         {
             self.file_error = event.write(file).err();
         }
+
         self.lines += 1;
         match &mut self.kept {
             Some(kept) => kept.add(self.lines, event, Some(now.0)).map_err(RecordError::Line),
@@ -221,6 +226,7 @@ fn result(open: &Open, served: &Served) -> Value {
         Served::Changes(reported) => return forms::of_changes(reported),
         _ => return Value::Null,
     };
+
     match (open.function, &done.answer) {
         (Function::Get, Answer::Found(found)) => value_of(&found.value),
         (Function::Get, _) => Value::Null,

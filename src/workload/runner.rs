@@ -156,6 +156,7 @@ pub fn run<'n>(
 ) -> Result<Report, RunError> {
     let is_recorded = settings.history.is_some() || settings.is_checked;
     let run = if is_recorded { random_key_prefix(&settings.options) } else { String::new() };
+
     let mut pool = Pool::with_security(settings.security.clone())?;
     for client in 0..program.clients() {
         pool.add(new_client(settings, client));
@@ -179,14 +180,18 @@ pub fn run<'n>(
         open: Vec::new(),
         next_poll: Time::ZERO,
     };
+
     let result = runner.run_loop(interrupt);
     let costs = runner.meter.end(runner.pool.now());
     let closed = runner.close();
     runner.progress.end();
+
+    // The clients are closed even after an error of the loop, and that error takes precedence.
     result.and(closed).map_err(|error| match error {
         RunError::Io(error) => RunError::Broken(error),
         other => other,
     })?;
+
     let history_file_error = runner.recorder.as_mut().and_then(Recorder::close_file);
     let history = runner.recorder.map(Recorder::finish).transpose()?.flatten();
     Ok(Report {
@@ -201,6 +206,7 @@ pub fn run<'n>(
 }
 
 impl Runner<'_, '_> {
+    /// The event loop: carries out the plan's actions, waits for I/O, and reports completed operations to the plan.
     fn run_loop(&mut self, interrupt: &AtomicBool) -> Result<(), RunError> {
         let mut completions = Vec::new();
         while !interrupt.load(Ordering::Relaxed) {
@@ -209,6 +215,7 @@ impl Runner<'_, '_> {
                 self.poll(now)?;
                 now = self.pool.now();
             }
+
             while let Some(action) = self.plan.next(now) {
                 // All operations that begin in this round share one reading of the clock, because their bytes are sent
                 // together after it. Other actions may take long, so each gets a fresh one.
@@ -217,10 +224,12 @@ impl Runner<'_, '_> {
                 }
                 self.act(action, now)?;
             }
+
             // After a stop, open operations end when the clients are closed.
             if self.plan.is_over() || self.plan.stopped().is_some() {
                 return Ok(());
             }
+
             let until = self.plan.deadline().map_or(self.next_poll, |due| due.min(self.next_poll));
             self.pool.turn(Some(until), &mut completions)?;
             for completion in completions.drain(..) {
@@ -268,12 +277,14 @@ impl Runner<'_, '_> {
         for node in nodes.iter_mut().filter(|node| ***node == LEADER) {
             **node = leader;
         }
+
         // A script cannot know who wins an election, so this is no error.
         if matches!(&nodes[..], [node, peer] if node == peer) {
             self.print(&format!("node {} is the leader itself, so the fault on its link is skipped", leader.0));
             self.plan.on_action_done(worker, Ok(()));
             return Ok(());
         }
+
         if matches!(action, Action::Kill { .. } | Action::Fault { command: FaultCommand::Crash, .. }) {
             self.killed_leaders.push(leader);
         }
@@ -291,6 +302,7 @@ impl Runner<'_, '_> {
         if let Some(recorder) = &mut self.recorder {
             recorder.invoke(worker, &op, now)?;
         }
+
         let timeout = self.settings.options.timeout;
         self.pool.submit(now, client, worker as u64, op, timeout);
         if self.open.len() <= worker {
@@ -300,9 +312,11 @@ impl Runner<'_, '_> {
         Ok(())
     }
 
+    /// Reports a completed operation to the history, the summary and the plan. A watch ends with its first change.
     fn finish(&mut self, completion: Completion) -> Result<(), RunError> {
         let Completion { client, token, ended: now, mut end } = completion;
         let worker = usize::try_from(token).expect("a token is the number of a worker");
+
         if let End::Done(Served::Changes(changes)) = &mut end {
             if changes.changes.is_empty() || self.open[worker].is_none() {
                 return Ok(()); // the watch goes on, or has ended with an earlier change
@@ -310,16 +324,19 @@ impl Runner<'_, '_> {
             keep_first_revision(changes);
             self.pool.unwatch(client, token);
         }
+
         let ended = to_ended(end);
         if let Some(recorder) = &mut self.recorder {
             recorder.note_protocol(self.pool.protocol_version(client));
             recorder.end(worker, &ended, now)?;
         }
+
         let in_flight = self.open.get_mut(worker).and_then(Option::take);
         if let Some(InFlight { intended, begun, counted: Some(kind) }) = in_flight {
             self.summary.add_late(begun.since(intended));
             self.summary.add(kind, intended, now, &ended);
         }
+
         self.plan.on_operation_done(worker, now, ended);
         Ok(())
     }
@@ -351,9 +368,11 @@ impl Runner<'_, '_> {
                 Reply::Leader { worker, leader, action } => self.act_on_leader(worker, leader, *action, now)?,
             }
         }
+
         if let Some(nodes) = &mut self.nodes {
             nodes.poll().map_err(RunError::Nodes)?;
         }
+
         self.show_progress(now);
         let span = if self.fault_requests.is_open() { REPLY_POLL_INTERVAL } else { POLL_INTERVAL };
         self.next_poll = now + span;

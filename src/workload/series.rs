@@ -59,6 +59,7 @@ impl Series {
             self.failed = 0;
             self.latencies.reset();
         }
+
         if is_done {
             self.done += 1;
             // The histogram resizes itself; only a latency of centuries could fail.

@@ -161,6 +161,7 @@ impl Figures {
             latency.insert(name.into(), json!(rounded(self.quantile_us(quantile))));
         }
         latency.insert("max".into(), json!(rounded(self.max_us())));
+
         let mut object = Map::new();
         object.insert("ops".into(), json!(self.ops()));
         object.insert("ops_per_s".into(), json!(rounded(self.ops_per_s(elapsed))));
@@ -257,14 +258,19 @@ impl Summary {
                 None => &all,
             };
             let found = figures.metric(expectation.metric, self.elapsed());
-            if !expectation.comparison.holds(found, expectation.limit) {
-                let found = match expectation.metric {
-                    _ if found.is_nan() => "nothing, because no operation completed".to_owned(),
-                    Metric::Max | Metric::Quantile(_) => format_us(found),
-                    _ => rounded(found).to_string(),
-                };
-                unmet.push(format!("{at}: expected {}, but it was {found}", expectation.text));
+
+            if expectation.comparison.holds(found, expectation.limit) {
+                continue;
             }
+
+            let found = if found.is_nan() {
+                "nothing, because no operation completed".to_owned()
+            } else if matches!(expectation.metric, Metric::Max | Metric::Quantile(_)) {
+                format_us(found)
+            } else {
+                rounded(found).to_string()
+            };
+            unmet.push(format!("{at}: expected {}, but it was {found}", expectation.text));
         }
         unmet
     }
@@ -274,6 +280,7 @@ impl Summary {
         let titles = COUNT_COLUMNS.into_iter().map(|(title, _)| title);
         let mut text = row("", titles.chain(["p50", "p90", "p99", "p99.9", "max"]));
         text.push('\n');
+
         let elapsed = self.elapsed();
         for kind in shown_order() {
             if self.of(kind).ops() > 0 {
@@ -283,6 +290,7 @@ impl Summary {
         }
         text.push_str(&self.all().row("all", elapsed));
         text.push('\n');
+
         if !self.late.is_empty() {
             let [p50, p99, max] = [0.5, 0.99, 1.0].map(|quantile| format_us(self.late_us(quantile)));
             writeln!(text, "late  delay of starts: p50 {p50}, p99 {p99}, max {max}")
@@ -332,14 +340,17 @@ impl Summary {
         let all = self.all();
         let mut object = all.json(elapsed);
         object.insert("elapsed_s".into(), json!(rounded(elapsed.as_secs_f64())));
+
         let kinds = shown_order().filter(|kind| self.of(*kind).ops() > 0);
         let kinds = kinds.map(|kind| (kind.name().to_owned(), Value::Object(self.of(kind).json(elapsed))));
         object.insert("operations".into(), Value::Object(kinds.collect()));
+
         if !self.late.is_empty() {
             let late = [("p50", 0.5), ("p99", 0.99), ("max", 1.0)];
             let late = late.map(|(name, quantile)| (name.to_owned(), json!(rounded(self.late_us(quantile)))));
             object.insert("late_us".into(), Value::Object(late.into_iter().collect()));
         }
+
         let causes = self.causes.iter().map(|(cause, count, _)| (cause.name().to_owned(), json!(count)));
         object.insert("causes".into(), Value::Object(causes.collect()));
         object.insert("histogram_us".into(), json!(all.histogram()));

@@ -10,19 +10,26 @@ pub(super) fn is_linearizable(operations: &[Operation]) -> bool {
     explains(&Value::Null, &mut rest)
 }
 
+/// Whether some order of the operations in `rest` explains their results, starting from the value `current`. Operations
+/// with unknown outcomes may be left out.
 fn explains(current: &Value, rest: &mut Vec<&Operation>) -> bool {
     if rest.iter().all(|op| op.end == End::Unknown) {
         return true;
     }
+
     for at in 0..rest.len() {
         let op = rest[at];
+        // An operation cannot be next while another that ended before its call is still left.
         let too_early = rest.iter().any(|other| matches!(other.end, End::Ok { time, .. } if time < op.invoked));
         if too_early {
             continue;
         }
+
         if let Some(after) = run(op, current) {
             rest.swap_remove(at);
             let explained = explains(&after, rest);
+
+            // Undo the `swap_remove`, so that the loop sees the same order.
             rest.push(op);
             let last = rest.len() - 1;
             rest.swap(at, last);
@@ -41,6 +48,7 @@ fn run(op: &Operation, current: &Value) -> Option<Value> {
         End::Unknown => None,
         End::Fail => unreachable!("left out before"),
     };
+
     match op.function {
         Function::Put => Some(op.argument.clone()),
         Function::Get => match result {

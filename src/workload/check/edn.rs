@@ -87,6 +87,7 @@ fn forms(bytes: Vec<u8>) -> impl Iterator<Item = (u64, Result<Option<Timed>, Lin
     let mut broken = false;
     let is_json = has_json_objects(&bytes);
     let mut keys = Keys::Unknown;
+
     std::iter::from_fn(move || {
         let mut reader = FormReader { bytes: &bytes, at, line, is_json };
         // A vector around all forms is skipped.
@@ -96,6 +97,7 @@ fn forms(bytes: Vec<u8>) -> impl Iterator<Item = (u64, Result<Option<Timed>, Lin
         if broken || reader.next_byte().is_none() {
             return None;
         }
+
         let began = reader.line;
         let form = reader.form(0);
         at = reader.at;
@@ -128,6 +130,7 @@ fn from_jepsen(mut form: Value, keys: &mut Keys) -> Result<Value, LineError> {
     let Value::Object(object) = &mut form else {
         return Ok(form);
     };
+
     if let Some(Value::String(function)) = object.get_mut("f") {
         match function.as_str() {
             "read" => *function = "get".to_owned(),
@@ -135,6 +138,7 @@ fn from_jepsen(mut form: Value, keys: &mut Keys) -> Result<Value, LineError> {
             _ => {}
         }
     }
+
     if !object.contains_key("key") && object.get("process").is_some_and(|process| process != "nemesis") {
         split_value(object, keys)?;
         restore_reply(object);
@@ -155,6 +159,8 @@ fn split_value(object: &mut Map<String, Value>, keys: &mut Keys) -> Result<(), L
         }
         _ => None,
     };
+
+    // The first operation decides whether the values of this file contain keys.
     let found = if key.is_some() { Keys::InValues } else { Keys::None };
     if *keys == Keys::Unknown {
         *keys = found;
@@ -166,6 +172,7 @@ fn split_value(object: &mut Map<String, Value>, keys: &mut Keys) -> Result<(), L
             found: value.to_string(),
         });
     }
+
     object.insert("key".to_owned(), key.unwrap_or_default());
     Ok(())
 }
@@ -175,13 +182,17 @@ fn restore_reply(object: &mut Map<String, Value>) {
     if object.remove("delete") == Some(Value::Bool(true)) {
         object.insert("f".to_owned(), json!(Function::Delete.name()));
     }
+
     if let Some(result) = object.remove("result") {
         object.insert("type".to_owned(), json!(EventKind::Ok.name()));
         object.insert("value".to_owned(), result);
-    } else if object["value"].is_array()
-        && object.get("f") == Some(&json!("cas"))
-        && object.get("type") == Some(&json!("ok"))
-    {
+        return;
+    }
+
+    // An `ok` cas without a `result` has swapped.
+    let is_cas = object.get("f") == Some(&json!("cas"));
+    let is_ok = object.get("type") == Some(&json!("ok"));
+    if object["value"].is_array() && is_cas && is_ok {
         object.insert("value".to_owned(), Value::Bool(true));
     }
 }
@@ -199,6 +210,7 @@ fn to_jepsen(event: &Event, time: Option<u64>, index: u64, arguments: &mut BTree
         }
         _ => arguments.remove(&event.process).unwrap_or_default(),
     };
+
     let (kind, value) = match (event.kind, event.function) {
         (EventKind::Ok, Function::Get) => (EventKind::Ok, event.value.clone()),
         (EventKind::Ok, Function::Cas) => (cas_end(&event.value, &argument), argument),
@@ -215,6 +227,7 @@ fn to_jepsen(event: &Event, time: Option<u64>, index: u64, arguments: &mut BTree
         Function::Cas => Value::Bool(true),
         _ => value.clone(),
     };
+
     let mut operation = Map::new();
     operation.insert("index".to_owned(), json!(index));
     if let Some(time) = time {
@@ -224,6 +237,8 @@ fn to_jepsen(event: &Event, time: Option<u64>, index: u64, arguments: &mut BTree
     operation.insert("process".to_owned(), json!(event.process));
     operation.insert("f".to_owned(), json!(name));
     operation.insert("value".to_owned(), json!([event.key, value]));
+
+    // These extra fields let `restore_reply` recover what Jepsen's model cannot express.
     if event.function == Function::Delete {
         operation.insert("delete".to_owned(), json!(true));
     }
@@ -264,16 +279,21 @@ fn write_value(value: &Value, out: &mut impl Write) -> io::Result<()> {
         Value::Bool(_) | Value::Number(_) | Value::String(_) => write!(out, "{value}"),
         Value::Array(items) => {
             write!(out, "[")?;
-            for (item, gap) in items.iter().zip([""].into_iter().chain(std::iter::repeat(" "))) {
-                write!(out, "{gap}")?;
+            for (index, item) in items.iter().enumerate() {
+                if index > 0 {
+                    write!(out, " ")?;
+                }
                 write_value(item, out)?;
             }
             write!(out, "]")
         }
         Value::Object(fields) => {
             write!(out, "{{")?;
-            for ((name, value), gap) in fields.iter().zip([""].into_iter().chain(std::iter::repeat(", "))) {
-                write!(out, "{gap}{} ", Value::from(name.as_str()))?;
+            for (index, (name, value)) in fields.iter().enumerate() {
+                if index > 0 {
+                    write!(out, ", ")?;
+                }
+                write!(out, "{} ", Value::from(name.as_str()))?;
                 write_value(value, out)?;
             }
             write!(out, "}}")

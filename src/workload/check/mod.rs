@@ -92,6 +92,7 @@ pub fn check_by(method: Method, history: &History, max_time: Duration) -> Verdic
 fn check_by_replay(history: &History, out_of_time: &dyn Fn() -> bool) -> Verdict {
     let (outcome, keys) = replay::replay(history, out_of_time);
     let checked = count(history, Method::Replay, keys);
+
     match outcome {
         replay::Outcome::Explained => Verdict::Linearizable(checked),
         replay::Outcome::Undecided(keys) => Verdict::Undecided(checked, keys.iter().map(|key| value_of(key)).collect()),
@@ -110,15 +111,20 @@ fn check_by_replay(history: &History, out_of_time: &dyn Fn() -> bool) -> Verdict
     }
 }
 
+/// Searches for an order of each key's operations, in rounds with a growing limit on the steps.
 fn check_by_search(history: &History, out_of_time: &dyn Fn() -> bool) -> Verdict {
     let keys = model::split(history);
     let mut checked = count(history, Method::Search, keys.len());
+
+    // Some contradictions need no search, so all keys are checked for those first.
     for key in &keys {
         if let Some(group) = zones::contradiction(&key.ops) {
             let ops = shrink::weaken_except(&key.ops, &group);
             return violation(history, checked, key, &ops);
         }
     }
+
+    // With rounds, a hard key does not delay finding an easy contradiction on another.
     let mut open: Vec<&KeyHistory> = keys.iter().collect();
     let mut steps = FIRST_STEPS;
     while !open.is_empty() && !out_of_time() {
@@ -136,6 +142,7 @@ fn check_by_search(history: &History, out_of_time: &dyn Fn() -> bool) -> Verdict
         open = still_open;
         steps = steps.saturating_mul(4);
     }
+
     if open.is_empty() {
         return Verdict::Linearizable(checked);
     }
@@ -159,6 +166,7 @@ fn count(history: &History, method: Method, keys: usize) -> Checked {
 fn violation(history: &History, checked: Checked, key: &KeyHistory, ops: &[model::Op]) -> Verdict {
     let begun = Instant::now();
     let group = shrink::shrink(ops, &|| begun.elapsed() >= SHRINK_TIME);
+
     let of = |origins: &[usize]| origins.iter().map(|at| history.operations[*at].clone()).collect();
     let violation = Violation {
         key: key.key.clone(),

@@ -132,6 +132,7 @@ pub(super) fn split(history: &History) -> Vec<KeyHistory> {
             keys[*at].ops.push(op);
         }
     }
+
     for key in &mut keys {
         merge_unobserved(&mut key.ops);
         key.ops.sort_by_key(|op| (op.call, op.end.unwrap_or(u64::MAX), op.origin));
@@ -139,12 +140,14 @@ pub(super) fn split(history: &History) -> Vec<KeyHistory> {
     keys
 }
 
+/// What an operation means for its key's register. `None`: it says nothing to the search, as when it has failed.
 fn meaning(operation: &Operation, origin: usize, values: &mut Values) -> Option<Op> {
     let (result, end) = match &operation.end {
         End::Fail => return None,
         End::Ok { value, time, .. } => (Some(value), Some(*time)),
         End::Unknown => (None, None),
     };
+
     let mut op = Op {
         step: Transition { precondition: Precondition::Any, effect: Effect::Keep },
         call: operation.invoked,
@@ -164,15 +167,17 @@ fn meaning(operation: &Operation, origin: usize, values: &mut Values) -> Option<
             let expected = values.id_of(expected);
             let new = values.id_of(new);
             let swap = Transition { precondition: Precondition::Is(expected), effect: Effect::Set(new) };
+
             match result {
                 None => swap,
                 Some(result) => cas(result, &operation.argument, swap, values).unwrap_or_else(|| {
+                    // A result of an unknown form counts as an unknown outcome.
                     op.end = None;
                     swap
                 }),
             }
         }
-        // Only the replay judges them ([`super::replay`]).
+        // Only the replay checks these ([`super::replay`]).
         Function::Txn | Function::Range | Function::Watch => return None,
     };
     Some(op)
@@ -192,6 +197,7 @@ fn cas(result: &Value, argument: &Value, swap: Transition, values: &mut Values) 
     let Precondition::Is(expected) = swap.precondition else {
         return None;
     };
+
     let precondition = match result {
         Value::Null | Value::Bool(true) => return Some(swap),
         Value::Array(_) if canonical(result) == canonical(argument) => return Some(swap),
@@ -233,6 +239,7 @@ fn merge_unobserved(ops: &mut [Op]) {
         .chain([ABSENT])
         .collect();
     seen.sort_unstable();
+
     for op in ops {
         if let Effect::Set(value) = &mut op.step.effect
             && seen.binary_search(value).is_err()

@@ -56,12 +56,13 @@ pub fn verdict_text(verdict: &Verdict, max_time: Duration) -> String {
 
 /// The verdict as JSON.
 pub fn verdict_json(verdict: &Verdict) -> Value {
-    let (name, checked, more) = match verdict {
+    let (name, checked, detail) = match verdict {
         Verdict::Linearizable(checked) if checked.is_vacuous() => ("nothing", checked, Value::Null),
         Verdict::Linearizable(checked) => ("linearizable", checked, Value::Null),
         Verdict::Violation(checked, violation) => ("violation", checked, json!(violation.to_string())),
         Verdict::Undecided(checked, open) => ("undecided", checked, json!(open)),
     };
+
     let mut object = json!({
         "verdict": name,
         "method": checked.method.name(),
@@ -71,13 +72,14 @@ pub fn verdict_json(verdict: &Verdict) -> Value {
         "failed": checked.failed,
         "states": checked.states,
     });
+
     match verdict {
         Verdict::Linearizable(_) => {}
         Verdict::Violation(_, violation) => {
             object["key"] = violation.key.clone();
-            object["timeline"] = more;
+            object["timeline"] = detail;
         }
-        Verdict::Undecided(..) => object["open"] = more,
+        Verdict::Undecided(..) => object["open"] = detail,
     }
     object
 }

@@ -133,15 +133,10 @@ struct Search {
 impl Search {
     #[expect(clippy::disallowed_types, reason = "only looked up, never iterated: its order cannot matter")]
     fn new(ops: &[Op]) -> Search {
-        let completed: Vec<Completed> = ops
-            .iter()
-            .filter_map(|op| {
-                let step = op.step;
-                let call = op.call;
-                op.end.map(|end| Completed { step, call, end })
-            })
-            .collect();
+        let completed: Vec<Completed> =
+            ops.iter().filter_map(|op| Some(Completed { step: op.step, call: op.call, end: op.end? })).collect();
         assert!(completed.is_sorted_by_key(|op| op.call), "operations must come in the order of their calls");
+
         let count = completed.len();
         let values = ops.iter().map(|op| op.step.highest().0).max().map_or(1, |highest| highest as usize + 1);
         let mut search = Search {
@@ -162,6 +157,7 @@ impl Search {
             undo_log: Vec::new(),
             steps: 0,
         };
+
         search.count_readers_and_writers();
         search
     }
@@ -175,6 +171,7 @@ impl Search {
                 self.writers_left[value.0 as usize] += 1;
             }
         }
+
         for (class, number) in self.classes.iter().zip(0..) {
             if let Effect::Set(value) = class.step.effect {
                 self.writers_left[value.0 as usize] += class.calls.len() as u32;
@@ -183,22 +180,27 @@ impl Search {
         }
     }
 
+    /// A depth-first search with an explicit stack: each frame owns the moves and undo entries above its two marks.
     fn run(&mut self, limit: &Limit<'_>) -> Outcome {
         let mut frames = vec![Frame { moves_from: 0, undo_from: 0 }];
         if self.expand() {
             return Outcome::Linearizable;
         }
+
         while let Some(frame) = frames.last() {
             if self.moves.len() == frame.moves_from {
+                // Every move from this state has failed, so backtrack.
                 self.undo_to(frame.undo_from);
                 frames.pop();
                 continue;
             }
+
             self.steps += 1;
             let late = self.steps.is_multiple_of(STEPS_PER_CLOCK_CHECK) && (limit.out_of_time)();
             if late || self.steps > limit.steps || self.seen_bytes > MEMORY_BYTES_MAX {
                 return Outcome::Undecided;
             }
+
             let frame = Frame { undo_from: self.undo_log.len(), moves_from: self.moves.len() - 1 };
             let taken = self.moves.pop().expect("the frame has a move left");
             if !self.apply_move(&taken) {
@@ -223,14 +225,18 @@ impl Search {
         if !self.is_new() {
             return false;
         }
+
         let from = self.moves.len();
         let mut index = self.first();
         while index != self.sentinel() && self.completed[index].call <= earliest_end {
             self.add_moves(index, earliest_end);
             index = self.next[index];
         }
+
         // Moves are popped from the end: fewest unknown operations first, then earliest end.
-        self.moves[from..].sort_by_key(|it| std::cmp::Reverse((it.chain.len(), self.completed[it.index].end)));
+        self.moves[from..]
+            .sort_by_key(|candidate| std::cmp::Reverse((candidate.chain.len(), self.completed[candidate.index].end)));
+
         let mut tried: Vec<(Transition, usize)> = Vec::new();
         let completed = &self.completed;
         let mut kept: Vec<Move> = Vec::with_capacity(self.moves.len() - from);
@@ -246,6 +252,7 @@ impl Search {
                 }
             }
         }
+
         self.moves.extend(kept.into_iter().rev());
         false
     }
@@ -281,12 +288,15 @@ impl Search {
         true
     }
 
+    /// Pushes the moves that take the completed operation `index`: directly if its precondition is met, or else after a
+    /// chain of unknown operations that makes it so.
     fn add_moves(&mut self, index: Index, earliest_end: u64) {
         let precondition = self.completed[index].step.precondition;
         if precondition.is_met_by(self.current) {
             let chain = Vec::new();
             return self.moves.push(Move { chain, index });
         }
+
         match precondition {
             Precondition::Is(wanted) => {
                 self.add_chains(index, earliest_end, wanted, &mut Vec::new(), &mut vec![wanted]);
@@ -323,6 +333,7 @@ impl Search {
             if !class.is_open(earliest_end) {
                 continue;
             }
+
             suffix.push(number);
             match class.step.precondition {
                 Precondition::Is(before) if before != self.current => {

@@ -72,14 +72,15 @@ impl Shrinker<'_> {
                 if (self.out_of_time)() {
                     return false;
                 }
+
                 let to = (from + length).min(left.len());
                 let run = left[from..to].iter();
                 let weaker: Vec<Op> =
                     run.filter_map(|op| if may(op) { op.with_unknown_end() } else { Some(*op) }).collect();
                 let next = from + weaker.len();
+
                 let candidate = [&left[..from], &weaker, &left[to..]].concat();
-                let changed = candidate != *left;
-                if changed && self.is_violation(&candidate) {
+                if candidate != *left && self.is_violation(&candidate) {
                     *left = candidate;
                     weakened = true;
                     from = next;
@@ -87,6 +88,8 @@ impl Shrinker<'_> {
                     from = to;
                 }
             }
+
+            // At length one, passes are repeated until no operation can be weakened.
             if length > 1 {
                 length = length.div_ceil(2);
             } else if !weakened {
@@ -113,6 +116,7 @@ fn group(left: &[Op], minimal: bool) -> Group {
         };
         matches!(op.step.effect, Effect::Set(value) if met(value))
     };
+
     let other_writes = left.iter().filter(|op| op.end.is_none());
     let other_writes = other_writes.filter(|op| needed.iter().any(|dependent| helps(op, dependent)));
     Group {

@@ -35,10 +35,13 @@ impl<'a> Picture<'a> {
         let left_out = shown.len().saturating_sub(ROWS_MAX);
         shown.truncate(ROWS_MAX);
         shown.sort_by_key(|(operation, _)| operation.invoked);
+
+        // The picture is not to scale: a time is drawn at its rank among all times.
         let mut moments: Vec<u64> =
             shown.iter().flat_map(|(operation, _)| [Some(operation.invoked), ended(operation)]).flatten().collect();
         moments.sort_unstable();
         moments.dedup();
+
         let rank = |time| moments.partition_point(|moment| *moment < time);
         let rows = shown
             .iter()
@@ -71,6 +74,7 @@ impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let needed = self.needed.len();
         let all = self.operations;
+
         match &self.why {
             Some(why) if self.key.is_null() => writeln!(f, "{why}:")?,
             Some(why) => writeln!(f, "key {}: {why}:", short_value(&self.key))?,
@@ -78,6 +82,7 @@ impl fmt::Display for Violation {
                 writeln!(f, "key {}: {needed} of its {all} operations contradict each other:", short_value(&self.key))?;
             }
         }
+
         text(self, f)?;
         if !self.minimal {
             writeln!(f, " (there was no time to make this group smaller)")?;
@@ -93,15 +98,18 @@ fn text(violation: &Violation, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let columns = picture.moments * width + 2;
     let label = |row: &Row<'_>| format!("process {}", row.operation.process);
     let margin = picture.rows.iter().map(|row| label(row).len()).max().unwrap_or(0);
+
     for row in &picture.rows {
         let mut bar = " ".repeat(row.from * width);
         let length = row.to.map_or(columns, |to| to * width + 1) - bar.len();
         bar.push('|');
         bar.push_str(&"-".repeat(length.saturating_sub(2)));
         bar.push(if row.to.is_some() { '|' } else { '>' });
+
         let mark = if row.needed { ' ' } else { '?' };
         writeln!(f, " {mark}{:margin$}  {bar:columns$} {}", label(row), describe(row.operation))?;
     }
+
     if picture.rows.iter().any(|row| !row.needed) {
         writeln!(f, " ? marks writes of these values that cannot explain it, whenever they took effect")?;
     }
@@ -115,16 +123,19 @@ fn text(violation: &Violation, f: &mut fmt::Formatter<'_>) -> fmt::Result {
 fn svg(violation: &Violation) -> String {
     const ROW: usize = 26;
     const STEP: usize = 40;
+
     let picture = Picture::new(violation);
     let bars = picture.moments * STEP + 20;
     let width = 120 + bars + 520;
     let height = 60 + picture.rows.len() * ROW;
+
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" font-family=\"monospace\" \
          font-size=\"13\">\n<rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n\
          <text x=\"10\" y=\"24\">{}</text>\n",
         escape::xml(&format!("key {}: these operations contradict each other", short_value(&violation.key)))
     );
+
     for (row, at) in picture.rows.iter().zip(0..) {
         let y = 40 + at * ROW;
         let x = 120 + row.from * STEP;
@@ -132,6 +143,7 @@ fn svg(violation: &Violation) -> String {
         let fill = if row.needed { "#9ecae1" } else { "#dddddd" };
         let dash = if row.to.is_some() { "" } else { " stroke-dasharray=\"4\"" };
         let text = escape::xml(&describe(row.operation));
+
         // Writing into a string cannot fail.
         let _ = write!(
             out,
@@ -144,6 +156,7 @@ fn svg(violation: &Violation) -> String {
             130 + bars,
         );
     }
+
     out.push_str("</svg>\n");
     out
 }
@@ -163,6 +176,7 @@ fn describe(operation: &Operation) -> String {
             format!("{} {}", operation.function.name(), short_value(argument))
         }
     };
+
     match &operation.end {
         End::Ok { value, time, place } => {
             let result = match operation.function {

@@ -67,6 +67,7 @@ fn uses(ops: &[Op]) -> Vec<ValueUses> {
     let mut uses: Vec<ValueUses> = (0..=highest)
         .map(|value| ValueUses { value: ValueId(value), writers: Vec::new(), readers: Vec::new() })
         .collect();
+
     for (at, op) in ops.iter().enumerate() {
         if let Effect::Set(value) = op.step.effect {
             uses[value.0 as usize].writers.push(at);
@@ -79,6 +80,8 @@ fn uses(ops: &[Op]) -> Vec<ValueUses> {
 }
 
 impl ValueUses {
+    /// Finds a contradiction among the uses of a value with at most one writer, and returns the indexes of the readers
+    /// involved.
     fn contradiction(&self, ops: &[Op]) -> Option<Vec<usize>> {
         let first = self.readers.iter().copied().min_by_key(|at| ops[*at].end)?;
         let writer = match (self.value, self.writers.as_slice()) {
@@ -87,16 +90,22 @@ impl ValueUses {
             (_, []) => return Some(vec![first]),
             (_, [writer]) => Some(*writer),
         };
+
+        // The value cannot be read before its only writer is called.
         if writer.is_some_and(|writer| ops[first].end < Some(ops[writer].call)) {
             return Some(vec![first]);
         }
+
+        // The value is present only once, so two operations cannot both replace it.
         let mut replacing = self.readers.iter().copied().filter(|at| ops[*at].step.apply(self.value) != self.value);
-        let replacing = (replacing.next(), replacing.next());
-        if let (Some(one), Some(other)) = replacing {
+        let first_replacing = replacing.next();
+        if let (Some(one), Some(other)) = (first_replacing, replacing.next()) {
             return Some(vec![one, other]);
         }
+
+        // The value cannot be read after it was replaced.
         let last = self.readers.iter().copied().max_by_key(|at| ops[*at].call)?;
-        match replacing.0 {
+        match first_replacing {
             Some(replacing) if ops[replacing].end < Some(ops[last].call) => Some(vec![replacing, last]),
             _ => None,
         }
@@ -110,6 +119,7 @@ impl ValueUses {
         if !is_initial && !written_once {
             return None;
         }
+
         let uses = || self.readers.iter().chain(&self.writers).copied();
         let to = uses().map(|at| (ops[at].call, at)).max()?;
         let from = uses().filter_map(|at| ops[at].end.map(|end| (end, at))).min();

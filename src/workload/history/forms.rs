@@ -81,6 +81,7 @@ fn condition(value: &Value) -> Option<Condition> {
     if let Some(lease) = value.get("lease") {
         return bytes_of(lease).map(Condition::lease);
     }
+
     let key = bytes_of(value.get("key")?)?;
     let test = if let Some(exists) = value.get("exists") {
         if exists.as_bool()? { Test::Exists } else { Test::Absent }
@@ -102,6 +103,7 @@ fn of_action(action: &Action) -> Value {
     if let Some(lease) = action.lease() {
         object["lease"] = value_of(lease);
     }
+
     match action {
         Action::Get { .. } | Action::Del { .. } => {}
         Action::KeepAlive { .. } | Action::Revoke { .. } | Action::Attach { .. } => {}
@@ -126,6 +128,7 @@ fn of_action(action: &Action) -> Value {
 fn action(value: &Value) -> Option<Action> {
     let bytes = |name| bytes_of(value.get(name)?);
     let function = value.get("f")?.as_str()?;
+
     let Some(key) = bytes("key") else {
         let lease = bytes("lease")?;
         return match function {
@@ -135,6 +138,7 @@ fn action(value: &Value) -> Option<Action> {
             _ => None,
         };
     };
+
     Some(match function {
         "put_with_lease" => Action::put_with_lease(key, bytes("value")?, bytes("lease")?),
         "attach" => Action::attach(key, bytes("lease")?),
@@ -201,9 +205,11 @@ fn action_answer(value: &Value) -> Option<ActionAnswer> {
         Some("absent") => return Some(ActionAnswer::Absent),
         _ => {}
     }
+
     if let Some((value, ttl_ms)) = found(value) {
         return Some(ActionAnswer::Found { value, ttl_ms });
     }
+
     let (name, value) = value.as_object()?.iter().next()?;
     Some(match name.as_str() {
         "number" => ActionAnswer::Number(value.as_i64()?),
@@ -265,6 +271,7 @@ fn of_range(range: &Range) -> Value {
     if range.reverse {
         object["reverse"] = json!(true);
     }
+
     match range.content {
         RangeContent::Values
         | RangeContent::Tagged
@@ -285,6 +292,7 @@ pub(crate) fn query(value: &Value) -> Option<Query> {
     if let Some(ids) = value.get("leases") {
         return range(ids).map(|ids| LeaseQuery::Range(ids).into());
     }
+
     let range = range(value)?;
     Some(match (value.get("keys_of"), value.get("after")) {
         (Some(lease), _) => Query::Leases(LeaseQuery::Keys { lease: bytes_of(lease)?, start: range.start }),
@@ -315,6 +323,7 @@ pub(crate) fn of_page(page: &Page) -> Value {
         object.insert("key".into(), value_of(&entry.key));
         Value::Object(object)
     });
+
     let mut object = json!({ "entries": Value::from_iter(entries), "count": page.count });
     if !page.removed.is_empty() {
         object["removed"] = Value::from_iter(page.removed.iter().map(|key| value_of(key)));
@@ -353,6 +362,7 @@ pub(crate) fn page(value: &Value) -> Option<Page> {
         let (value, ttl_ms) = found(value)?;
         Some(Entry { key, value, ttl_ms })
     };
+
     Some(Page {
         entries: match value.get("leases") {
             Some(leases) => items(Some(leases), lease_entry)?,
@@ -386,6 +396,7 @@ pub(crate) fn changes(value: &Value) -> Option<KeyChanges> {
             value: value.get("value").map_or(Some(None), |value| bytes_of(value).map(Some))?,
         })
     };
+
     Some(KeyChanges {
         revision: value.get("revision")?.as_u64()?,
         age_ms: 0,

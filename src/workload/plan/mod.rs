@@ -75,7 +75,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// `run`: the prefix of every key, or empty.
+    /// Creates the workers, of which only the main one is ready to run. `run`: the prefix of every key, or empty.
     pub fn new(program: Program, seed: u64, run: &str) -> Plan {
         let mut rng = seeded(seed, u64::MAX);
         let mut workers = Vec::new();
@@ -90,9 +90,11 @@ impl Plan {
             }
             clients += group.copies;
         }
+
         let main = &mut workers[MAIN];
         main.variables = vec![Datum::Unset; program.variables.len()];
         groups[MAIN].begun = Some(Time::ZERO);
+
         Plan {
             generators: Generators {
                 run: run.to_owned(),
@@ -118,6 +120,7 @@ impl Plan {
         while let Some(worker) = self.timers.pop_due(now) {
             self.ready.push_back(worker);
         }
+
         let program = Rc::clone(&self.program);
         // Bounded, so that a script of loops without commands does not delay the sockets.
         for _ in 0..=self.workers.len() {
@@ -127,6 +130,7 @@ impl Plan {
                 return self.action.take();
             }
         }
+
         if self.ready.is_empty() && self.timers.is_empty() && self.open == 0 && !self.is_over() {
             self.stop(Stop::Stuck { waits: self.waiting_clients() });
         }
@@ -172,12 +176,14 @@ impl Plan {
         for (keys, number) in state.new_keys.drain(..) {
             self.generators.keys[keys].acknowledge(number);
         }
+
         let is_done = matches!(ended, Ended::Done(_));
-        let rests = matches!(ended, Ended::NotDone { .. });
+        let needs_pause = matches!(ended, Ended::NotDone { .. });
         state.set_result(ended);
         if self.stop.is_some() {
             return;
         }
+
         // Only a worker that is loading can be at a `Load` step; all others have moved on to the next step.
         if let Step::Load { .. } = program.code[state.pc] {
             if let Err(stop) = state.after_load(program.groups[state.group].workers()) {
@@ -186,7 +192,8 @@ impl Plan {
         } else if !is_done && !matches!(program.code[state.pc], Step::Expect(_)) {
             state.leave_arm();
         }
-        if rests {
+
+        if needs_pause {
             self.timers.push(now + NOT_DONE_PAUSE, worker);
         } else {
             self.ready.push_back(worker);
@@ -213,6 +220,7 @@ impl Plan {
                 Ok(flow) => flow,
                 Err(stop) => return self.stop(stop),
             };
+
             let worker = &mut self.workers[id];
             match flow {
                 Flow::Next => worker.pc += 1,
@@ -240,6 +248,7 @@ impl Plan {
                 }
             }
         }
+
         self.ready.push_back(id);
     }
 
@@ -274,7 +283,7 @@ impl Plan {
                 // A `for` that is the first statement of a body counts from the start of the group, so it ends at the
                 // same time for all its clients.
                 let is_first = worker.pc == program.groups[worker.group].entry;
-                let begun = self.groups[worker.group].begun.filter(|_| is_first);
+                let begun = if is_first { self.groups[worker.group].begun } else { None };
                 worker.enter(Loop::Until(begun.unwrap_or(now) + *duration), *end)
             }
             Step::Attempt { end } => worker.enter(Loop::Attempt, *end),
@@ -347,21 +356,18 @@ impl Plan {
                 return Ok(self.wait_for_start(id, intended));
             }
         }
+
         let worker = &mut self.workers[id];
         let client = worker.client;
         let op = match worker.fill_in(&mut self.generators, program, template) {
             Ok(command) => self.request(program, id, command)?,
             Err(why) => return Err(self.script_error(program, id, why)),
         };
-        Ok(self.act(Action::Submit(Submission {
-            worker: id,
-            client,
-            op,
-            intended,
-            counted: Some(template.pattern.verb())
-                .filter(|verb| is_measured(*verb))
-                .filter(|_| program.groups[group].counted && intended >= self.count_from),
-        })))
+
+        let verb = template.pattern.verb();
+        let is_counted = is_measured(verb) && program.groups[group].counted && intended >= self.count_from;
+        let counted = is_counted.then_some(verb);
+        Ok(self.act(Action::Submit(Submission { worker: id, client, op, intended, counted })))
     }
 
     /// The request of a command. The worker notes how to read its answer.
@@ -390,11 +396,13 @@ impl Plan {
         Flow::WaitThenRetry
     }
 
+    /// Writes the worker's next key of a `load`, or moves on if it has written all of its keys.
     fn load(&mut self, program: &Program, id: usize, keys: usize, values: usize, now: Time) -> Result<Flow, Stop> {
         let worker = &mut self.workers[id];
         if worker.load >= program.keys[keys].count {
             return Ok(Flow::Next);
         }
+
         let key = self.generators.keys[keys].key(worker.load);
         let command = DataCommand::Put {
             key: self.generators.with_run_prefix(key),
@@ -427,6 +435,7 @@ impl Plan {
                 self.ready.extend(at_barrier.drain(..));
             }
         }
+
         let groups = &self.groups;
         let has_ended = |group: Option<usize>| match group {
             Some(group) => groups[group].alive == 0,

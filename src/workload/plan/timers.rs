@@ -41,6 +41,7 @@ impl Timers {
         if due > now {
             return None;
         }
+
         if queued == Some((due, worker)) {
             self.queue.pop_front();
         } else {

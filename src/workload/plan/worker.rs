@@ -174,6 +174,7 @@ impl Worker {
             Some(Ended::NotDone { .. }) => false,
             Some(Ended::Unknown { .. }) | None => true,
         };
+
         let Some(frame) = self.frames.last_mut() else {
             return Flow::Next;
         };
@@ -186,6 +187,7 @@ impl Worker {
             Loop::Attempt => !is_settled,
             Loop::Arm => false,
         };
+
         if goes_on {
             frame.round += 1;
             return Flow::To(frame.start);
@@ -218,6 +220,7 @@ impl Worker {
             Ended::NotDone { cause, why } => Ended::NotDone { cause, why },
             Ended::Unknown { cause, why } => Ended::Unknown { cause, why },
         };
+
         let mut value = Datum::Absent;
         let mut version = Datum::Unset;
         if let Ended::Done(reply) = &ended {
@@ -230,6 +233,7 @@ impl Worker {
                 _ => Datum::Unset,
             };
         }
+
         self.variables[0] = value;
         self.variables[1] = version;
         self.result = Some(ended);
@@ -242,6 +246,7 @@ impl Worker {
             self.load_attempts = 0;
             return Ok(());
         };
+
         self.load_attempts += 1;
         // With no reachable endpoint or an incompatible one, further attempts are pointless.
         if self.load_attempts < LOAD_ATTEMPTS_MAX && !matches!(cause, Cause::NoEndpoint | Cause::Protocol) {
@@ -331,6 +336,7 @@ impl Worker {
     ) -> Result<DataCommand, String> {
         let expects_absent = self.expects_absent(template);
         let mut command = match &template.pattern {
+            // A `cas` that expects an absent key becomes a `put` if absent, which has no word for the old value.
             DataCommand::Cas { key, new, prev, ttl, lease, .. } if expects_absent => DataCommand::Put {
                 key: key.clone(),
                 value: new.clone(),
@@ -341,6 +347,7 @@ impl Worker {
             },
             pattern => pattern.clone(),
         };
+
         let words = template.words.iter().enumerate();
         let mut words = words.filter(|(index, _)| !(expects_absent && *index == OLD));
         command.each_word(&mut |role, word| {
@@ -352,6 +359,8 @@ impl Worker {
             };
             Ok::<(), String>(())
         })?;
+
+        // An empty prefix would also match the keys of other runs.
         let run = || Bytes::from(generators.run.clone());
         match &mut command {
             DataCommand::List { prefix, .. }
@@ -361,6 +370,7 @@ impl Worker {
             DataCommand::Watch { prefix: Some(prefix), .. } if prefix.is_empty() => *prefix = run(),
             _ => {}
         }
+
         command.name_lease(|| self.rng.u64(..));
         Ok(command)
     }
@@ -388,6 +398,7 @@ impl Worker {
             }
             return Ok(Datum::Bytes(self.render(generators, program, &expression.first)?));
         };
+
         let first = number(&self.render(generators, program, &expression.first)?)?;
         let second = number(&self.render(generators, program, second)?)?;
         let result = operator.apply(first, second);
@@ -407,6 +418,7 @@ impl Worker {
         let Some(result) = self.result.clone() else {
             return Err("no command comes before this line".to_owned());
         };
+
         let mut expected = expectation.name().to_owned();
         let holds = match (expectation, &result) {
             (Expectation::Class(class), result) => result.class() == *class,
@@ -428,6 +440,7 @@ impl Worker {
             }
             (_, Ended::Done(_) | Ended::NotDone { .. } | Ended::Unknown { .. }) => false,
         };
+
         Ok((!holds).then(|| (expected, shown(&result))))
     }
 }

@@ -73,5 +73,6 @@ pub(super) fn fault(mut words: Vec<OsString>) -> Result<FaultCommand, ParseError
         }
         return Ok(command);
     }
+
     FaultCommand::from_words(&words)
 }

@@ -169,10 +169,12 @@ pub(super) fn parse_run_condition(words: &[Word]) -> Result<Option<RunExpectatio
     let [metric, comparison, limit] = rest else {
         return Ok(None);
     };
+
     let found = METRICS.iter().find(|(name, _)| *name == metric.text);
     let (Some((_, kind)), Some(comparison)) = (found, Comparison::parse(&comparison.text)) else {
         return Ok(None);
     };
+
     let texts: Vec<&str> = words.iter().map(|word| word.text.as_str()).collect();
     Ok(Some(RunExpectation {
         operation,
@@ -204,6 +206,7 @@ pub(super) fn parse_result_condition(
         let word_text = word.text.clone();
         ScriptError::new(word.at, ScriptErrorKind::UnknownExpectation { word: word_text })
     };
+
     match words {
         [] => {
             let usage = "expect done, expect value TEXT, expect unknown < 20, …";
@@ -228,6 +231,7 @@ fn simple(word: &str) -> Option<Expectation> {
         "absent" => return Some(Expectation::Absent),
         _ => {}
     }
+
     let class = CLASSES.into_iter().find(|name| *name == word).map(Expectation::Class);
     let answer = || AnswerKind::parse(word).filter(|kind| is_expectable(*kind)).map(Expectation::Answer);
     let causes = [

@@ -96,16 +96,19 @@ fn name_at(from_dollar: &str) -> (Option<&str>, usize) {
     if rest.starts_with('$') {
         return (None, 2);
     }
+
     if let Some(inner) = rest.strip_prefix('{') {
         return match inner.find('}') {
             Some(end) => (Some(&inner[..end]), end + 3),
             None => (None, 1),
         };
     }
+
     let mut end = name_len(rest);
     if end == 0 {
         return (None, 1);
     }
+
     // `$k.next` is one name, whereas `$k.txt` is the name `k` and the text `.txt`.
     if let Some(suffix) = rest[end..].strip_prefix(".next")
         && name_len(suffix) == 0
@@ -143,6 +146,7 @@ fn pieces(word: &[u8]) -> Vec<Piece<'_>> {
         }
         pieces.extend([Piece::Text(rest.as_bytes()), Piece::Text(chunk.invalid())]);
     }
+
     pieces.retain(|piece| !matches!(piece, Piece::Text([])));
     pieces
 }

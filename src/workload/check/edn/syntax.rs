@@ -39,6 +39,7 @@ impl FormReader<'_> {
         if depth > DEPTH_MAX {
             return Err(format!("nested deeper than {DEPTH_MAX}"));
         }
+
         match self.next_byte().ok_or("the file ends in the middle of a form")? {
             b'{' => self.map(depth),
             b'[' => self.sequence(b']', depth),
@@ -66,6 +67,7 @@ impl FormReader<'_> {
     fn map(&mut self, depth: usize) -> Result<Value, String> {
         self.at += 1;
         let mut map = Map::new();
+
         while self.next_byte() != Some(b'}') {
             let key = match self.form(depth + 1)? {
                 Value::String(key) => key,
@@ -78,6 +80,7 @@ impl FormReader<'_> {
             }
             map.insert(key, self.form(depth + 1)?);
         }
+
         self.at += 1;
         Ok(Value::Object(map))
     }
@@ -99,6 +102,7 @@ impl FormReader<'_> {
     fn string(&mut self) -> Result<Value, String> {
         let from = self.at;
         self.at += 1;
+
         loop {
             match self.bytes.get(self.at) {
                 None => return Err("the file ends in the middle of a string".to_owned()),
@@ -110,6 +114,7 @@ impl FormReader<'_> {
             self.at += 1;
         }
         self.at += 1;
+
         let text = &self.bytes[from..self.at.min(self.bytes.len())];
         // EDN has the escapes of JSON, but its strings may contain line breaks.
         let text = std::str::from_utf8(text)

@@ -47,11 +47,12 @@ impl Endings {
 }
 
 impl Replay<'_> {
-    /// Runs the steps of an operation, and its events of leases between them.
+    /// Runs the steps of an operation, with its lease events in between.
     pub(super) fn advance_with_leases(&mut self, ordered: &Ordered, bound: u64) -> Result<(), Contradiction> {
         let is_revoke = |event| matches!(event, Event::Revoked { .. });
         let steps = &ordered.deed.steps;
         let mut begin = 0;
+
         // Only a revoke removes keys in the middle of a transaction.
         for part in ordered.deed.sightings.split_inclusive(|sighting| is_revoke(sighting.event)) {
             let revoke = part.last().filter(|sighting| is_revoke(sighting.event));
@@ -66,6 +67,7 @@ impl Replay<'_> {
             }
             begin = end;
         }
+
         self.reveal_ends(ordered, &steps[begin..], bound)?;
         self.advance(ordered, &steps[begin..], bound)?;
         self.compare_watch(ordered)
@@ -90,6 +92,7 @@ impl Replay<'_> {
         if self.leases.is_empty() {
             return Ok(());
         }
+
         let mut ended = BTreeSet::new();
         let limits = Limits::new(bound, &self.claimed, &self.leases);
         let moment = limits.moment(self.history, ordered);
@@ -99,14 +102,20 @@ impl Replay<'_> {
             let needed = state.leases().filter(|lease| !fits(lease, false) && fits(lease, true));
             ended.extend(needed.cloned());
         }
-        ended.iter().try_for_each(|lease| self.see(ordered, lease, Event::Absent, bound))
+
+        for lease in &ended {
+            self.see(ordered, lease, Event::Absent, bound)?;
+        }
+        Ok(())
     }
 
+    /// Applies what an answer shows of a lease, or returns the contradiction if that is impossible now.
     fn see(&mut self, ordered: &Ordered, id: &Bytes, event: Event, bound: u64) -> Result<(), Contradiction> {
         let lease = self.leases.entry(id.clone()).or_default();
         if lease.is_unchecked {
             return Ok(());
         }
+
         match event {
             Event::Absent | Event::Granted { .. } if lease.is_gone() => {}
             Event::Absent | Event::Granted { .. } if lease.may_end(bound) => self.end(ordered, id, None, bound),
@@ -122,6 +131,7 @@ impl Replay<'_> {
                 self.end(ordered, id, Some(ordered.place.revision), bound);
             }
         }
+
         if let Event::Granted { ttl_ms } | Event::Renewed { ttl_ms } = event {
             self.leases.entry(id.clone()).or_default().start(ordered, ttl_ms);
         }
@@ -132,20 +142,22 @@ impl Replay<'_> {
     fn end(&mut self, ordered: &Ordered, id: &Bytes, revision: Option<u64>, bound: u64) {
         let limits = Limits::new(bound, &self.claimed, &self.leases).assuming(id, false);
         // A key that a transaction creates and revokes need not appear in a watch.
-        let steps = ordered.deed.steps.iter().filter(|_| revision.is_some());
-        let written: BTreeSet<&Bytes> = steps.filter(|step| step.writes()).map(Step::key).collect();
+        let steps: &[Step] = if revision.is_some() { &ordered.deed.steps } else { &[] };
+        let written: BTreeSet<&Bytes> = steps.iter().filter(|step| step.writes()).map(Step::key).collect();
+
         let mut keys = Vec::new();
         for key in &self.leases[id].keys {
             let Some(state) = self.keys.get_mut(key) else { continue };
-            let (may, must) = state.is_attached(id, &limits);
-            if may {
+            let (may_be_attached, must_be_attached) = state.is_attached(id, &limits);
+            if may_be_attached {
                 state.remove_attached(id, ordered.origin, &limits);
             }
-            if must && !state.has_attempts() && !written.contains(key) {
+            if must_be_attached && !state.has_attempts() && !written.contains(key) {
                 self.endings.of_key.insert(key.clone(), self.endings.all.len());
                 keys.push(key.clone());
             }
         }
+
         self.endings.all.push(Ending { lease: id.clone(), keys, revision, watches: BTreeSet::new() });
         self.leases.entry(id.clone()).or_default().end(ordered);
     }
@@ -181,19 +193,24 @@ impl Replay<'_> {
         match query {
             LeaseQuery::Range(range) => {
                 let coverage = pages::coverage(&Query::Range(range.clone()), page, &self.leases);
+                if coverage.is_absurd {
+                    return Err(self.absurd(ordered));
+                }
                 let shown: Option<Vec<_>> = page.entries.iter().map(LeaseInfo::of_entry).collect();
-                let Some(shown) = shown.filter(|_| !coverage.is_absurd) else {
+                let Some(shown) = shown else {
                     return Err(self.absurd(ordered));
                 };
+
                 for step in &coverage.steps {
                     if let Step::Saw { key: id, shown: None } = step {
                         self.see(ordered, id, Event::Absent, bound)?;
                     }
                 }
-                shown.iter().try_for_each(|lease| {
+                for lease in &shown {
                     self.see(ordered, &lease.id, Event::Alive, bound)?;
-                    self.compare_count(ordered, &lease.id, lease.keys, bound)
-                })
+                    self.compare_count(ordered, &lease.id, lease.keys, bound)?;
+                }
+                Ok(())
             }
             LeaseQuery::Keys { lease, start } => self.read_keys(ordered, lease, start, page, bound),
             // Reading a history rejects this query, so it cannot occur here.
@@ -201,6 +218,7 @@ impl Replay<'_> {
         }
     }
 
+    /// Compares a page of a lease's keys with the keys that may or must be attached to it.
     fn read_keys(
         &mut self,
         ordered: &Ordered,
@@ -214,9 +232,12 @@ impl Replay<'_> {
         keys.retain(|key, _| *key >= start && page.next.as_ref().is_none_or(|next| *key < next));
         let lacks_one = keys.iter().any(|(key, must)| *must && !listed.contains(key));
         let has_other = listed.iter().any(|key| !keys.contains_key(key));
+
+        // An empty page that should have shown a key means that the lease has ended.
         if listed.is_empty() {
             return if lacks_one { self.see(ordered, id, Event::Absent, bound) } else { Ok(()) };
         }
+
         self.see(ordered, id, Event::Alive, bound)?;
         if has_other || (lacks_one && !self.leases[id].is_unchecked) {
             return Err(self.about_lease(ordered, id, "has other keys than were attached to it"));
@@ -233,11 +254,13 @@ impl Replay<'_> {
         let Some(ending) = self.endings.of_key.get(key).map(|at| &mut self.endings.all[*at]) else {
             return Ok(());
         };
+
         let revision = *ending.revision.get_or_insert(ordered.place.revision);
         let is_compared = !ending.watches.insert(ordered.origin);
         if revision == ordered.place.revision && (is_compared || watches::has_all(operation, &ending.keys, revision)) {
             return Ok(());
         }
+
         let id = ending.lease.clone();
         Err(self.about_lease(ordered, &id, "does not lose all of its keys in one revision"))
     }

@@ -62,6 +62,7 @@ impl Moment<'_> {
         possible
     }
 
+    /// What the key may hold after one step. The result is empty if the step contradicts `before`.
     fn step(&self, step: &Step, before: Content) -> Vec<Content> {
         match step {
             Step::Tested { condition, held } => match holds(condition, &before) {
@@ -78,7 +79,7 @@ impl Moment<'_> {
             }
             Step::Revoked { lease, .. } if lease_of(&before) == Some(lease) => vec![before, None],
             Step::Revoked { .. } => vec![before],
-            // It is unknown whether it has found its lease.
+            // Without an answer, it is unknown whether the action found its lease.
             Step::Ran { action, answer: None } if action.lease().is_some() => {
                 let lease = action.lease().and_then(|lease| self.leases.get(lease));
                 let may_exist = lease.is_some_and(|lease| !lease.is_gone());
@@ -88,7 +89,7 @@ impl Moment<'_> {
             Step::Ran { action, answer } => {
                 let (contents, expected) = self.act(action, before);
                 let is_right = answer.as_ref().is_none_or(|answer| {
-                    // How much of the answer was left for a value is not worth a model.
+                    // The model does not track the space left in the answer, so a `Get` may always fail.
                     *answer == expected || matches!((action, answer), (Action::Get { .. }, ActionAnswer::Failed(_)))
                 });
                 if is_right { contents } else { Vec::new() }
@@ -101,6 +102,7 @@ impl Moment<'_> {
         let (Some(mut cell), Some(shown)) = (before.clone(), shown) else {
             return (before.is_none() && shown.is_none()).then_some(None);
         };
+
         let has_value = shown.value.as_ref().is_none_or(|value| *value == cell.value);
         let has_ttl = shown.ttl_ms.is_none_or(|left| match (left, cell.expiry) {
             (left, None) => left.is_some() == cell.lease.is_some(),
@@ -111,6 +113,7 @@ impl Moment<'_> {
             Some(version) => version == shown,
             None => self.claimed.binary_search(&shown).is_err(),
         });
+
         cell.version = cell.version.or(shown.version);
         (has_value && has_ttl && has_version).then_some(Some(cell))
     }
@@ -148,6 +151,7 @@ impl Moment<'_> {
         vec![Some(Cell { value, version: self.revision, expiry: None, lease: Some(lease.clone()) })]
     }
 
+    /// What the key may hold after a write of `value`.
     fn set(&self, value: Bytes, ttl: Ttl, before: Option<&Cell>) -> Vec<Content> {
         let expiry = match ttl {
             Ttl::Never => None,
@@ -156,13 +160,12 @@ impl Moment<'_> {
             // The history's clock says nothing about the time of day.
             Ttl::At(_) => Some(Expiry { from: 0, ttl_ms: None }),
         };
-        let cell = Cell {
-            value,
-            version: self.revision,
-            expiry,
-            lease: before.filter(|_| ttl == Ttl::Keep).and_then(|cell| cell.lease.clone()),
-        };
+
+        let lease = if ttl == Ttl::Keep { before.and_then(|cell| cell.lease.clone()) } else { None };
+        let cell = Cell { value, version: self.revision, expiry, lease };
+
         match ttl {
+            // The date may already have passed.
             Ttl::At(_) => vec![Some(cell), None],
             _ => vec![Some(cell)],
         }
@@ -206,7 +209,7 @@ pub(super) fn holds(condition: &Condition, content: &Content) -> Option<bool> {
     })
 }
 
-/// The new value of a key whose old one counts, if it changes, and the answer.
+/// Runs an action that depends on the key's old value. Returns the new value, if there is one, and the answer.
 fn rewritten(action: &Action, old: Option<&[u8]>) -> Result<(Option<Vec<u8>>, ActionAnswer), ActionError> {
     let (value, answer) = match action {
         Action::Add { by, .. } => {
@@ -224,6 +227,7 @@ fn rewritten(action: &Action, old: Option<&[u8]>) -> Result<(Option<Vec<u8>>, Ac
             if part.is_empty() {
                 return Ok((None, ActionAnswer::Length(value.len() as u64)));
             }
+
             let from = *offset as usize;
             let to = from + part.len();
             if to > VALUE_BYTES_MAX {
@@ -245,6 +249,7 @@ fn rewritten(action: &Action, old: Option<&[u8]>) -> Result<(Option<Vec<u8>>, Ac
             unreachable!("{} does not depend on the old value", action.name())
         }
     };
+
     if value.len() > VALUE_BYTES_MAX {
         return Err(ActionError::TooLarge);
     }

@@ -83,8 +83,12 @@ pub(super) fn of(history: &History, order: &[Ordered], unknown: impl Iterator<It
             leases.entry(lease.clone()).or_default().keys.insert(key.clone());
         }
     }
+
     for operation in unknown.map(|origin| &history.operations[origin]) {
-        let txn = forms::txn(&operation.argument).filter(|_| operation.function == Function::Txn);
+        if operation.function != Function::Txn {
+            continue;
+        }
+        let txn = forms::txn(&operation.argument);
         for action in txn.iter().flat_map(|txn| txn.actions()) {
             let Some(id) = action.lease() else { continue };
             let lease = leases.entry(id.clone()).or_default();
@@ -101,9 +105,13 @@ pub(super) fn of(history: &History, order: &[Ordered], unknown: impl Iterator<It
             }
         }
     }
+
+    // If an id is granted several times and one grant has an unknown outcome, nobody knows where each lease begins.
     for lease in leases.values_mut() {
         lease.is_unchecked = lease.grants > 1 && lease.unknown_grant.is_some();
     }
+
+    // Tied operations have no order, so a reused id cannot be checked if they grant or revoke it more than once.
     for tie in order.chunk_by(is_tie).filter(|tie| tie.len() > 1) {
         let mut changed = BTreeSet::new();
         for Sighting { lease: id, event, .. } in tie.iter().flat_map(|ordered| &ordered.deed.sightings) {

@@ -80,6 +80,7 @@ pub(super) fn replay(history: &History, out_of_time: &dyn Fn() -> bool) -> (Outc
             attempts.push((origin, steps::attempt(operation)));
         }
     }
+
     // A read sees its whole slot, so operations sort by slot and revision. At the same revision, the change that
     // created it comes before the operations that change nothing.
     order.sort_by_key(|ordered| {
@@ -87,17 +88,18 @@ pub(super) fn replay(history: &History, out_of_time: &dyn Fn() -> bool) -> (Outc
         let deed = &ordered.deed;
         (slot, revision, !deed.has_changed, deed.sightings.is_empty(), ordered.call)
     });
+
     if let Err(found) = watches::add(history, &mut order) {
         return (Outcome::Contradiction(found), 0);
     }
-    match Replay::new(history, &order, attempts) {
-        Ok(replay) => {
-            let keys = replay.keys.len();
-            let outcome = replay.run(order, out_of_time);
-            (outcome.unwrap_or_else(Outcome::Contradiction), keys)
-        }
-        Err(found) => (Outcome::Contradiction(found), 0),
-    }
+
+    let replay = match Replay::new(history, &order, attempts) {
+        Ok(replay) => replay,
+        Err(found) => return (Outcome::Contradiction(found), 0),
+    };
+    let keys = replay.keys.len();
+    let outcome = replay.run(order, out_of_time);
+    (outcome.unwrap_or_else(Outcome::Contradiction), keys)
 }
 
 /// A running replay.
@@ -113,6 +115,8 @@ struct Replay<'h> {
 }
 
 impl<'h> Replay<'h> {
+    /// Checks the revisions, and sets up the state of every key and lease. `attempts` are the operations with unknown
+    /// outcomes.
     fn new(
         history: &'h History,
         order: &[Ordered],
@@ -121,6 +125,7 @@ impl<'h> Replay<'h> {
         let claimed = check_revisions(order)?;
         let leases = leases::of(history, order, attempts.iter().map(|(origin, _)| *origin));
         let pinned = pins::pinned(history, order, &claimed, &mut attempts)?;
+
         let mut keys: BTreeMap<Bytes, KeyState> = BTreeMap::new();
         for ordered in order.iter().chain(&pinned) {
             for step in &ordered.deed.steps {
@@ -130,6 +135,7 @@ impl<'h> Replay<'h> {
                 keys.entry(condition.key.clone()).or_default();
             }
         }
+
         attempts.sort_by_key(|(origin, _)| history.operations[*origin].invoked);
         for (origin, alternatives) in attempts {
             for (key, alternatives) in alternatives_by_key(&alternatives) {
@@ -143,14 +149,17 @@ impl<'h> Replay<'h> {
                 });
             }
         }
+
         Ok(Replay { history, claimed, keys, leases, endings: Endings::default(), pinned })
     }
 
+    /// Checks the order against real time, and then runs its operations on the model.
     fn run(mut self, mut order: Vec<Ordered>, out_of_time: &dyn Fn() -> bool) -> Result<Outcome, Contradiction> {
         for pinned in std::mem::take(&mut self.pinned) {
             let at = order.partition_point(|ordered| ordered.place.revision < pinned.place.revision);
             order.insert(at, pinned);
         }
+
         check_real_time(&order)?;
         let bounds = bounds(&order);
         let mut at = 0;
@@ -161,6 +170,7 @@ impl<'h> Replay<'h> {
             self.step(tie, bounds[at])?;
             at += tie.len();
         }
+
         let lost = self.keys.into_iter().filter(|(_, state)| state.is_lost);
         let lost: Vec<Bytes> = lost.map(|(key, _)| key).collect();
         Ok(if lost.is_empty() { Outcome::Explained } else { Outcome::Undecided(lost) })
@@ -174,9 +184,11 @@ impl<'h> Replay<'h> {
             }
             self.fail_one(ordered, bound)?;
         }
+
         let [ordered] = tie else {
             return self.advance_tie(tie, bound);
         };
+
         self.advance_with_leases(ordered, bound)?;
         let operation = &self.history.operations[ordered.origin];
         if let (Function::Range, End::Ok { value, .. }) = (operation.function, &operation.end) {
@@ -201,12 +213,13 @@ impl<'h> Replay<'h> {
         Ok(())
     }
 
-    /// At least one of several conditions did not hold.
+    /// Checks a transaction whose conditions did not all hold: at least one of them must be able to fail.
     fn fail_one(&mut self, ordered: &Ordered, bound: u64) -> Result<(), Contradiction> {
         let mut by_key: BTreeMap<&Bytes, Vec<&Condition>> = BTreeMap::new();
         for condition in &ordered.deed.not_all {
             by_key.entry(&condition.key).or_default().push(condition);
         }
+
         let fails = |conditions: &[&Condition], content: &cell::Content| {
             let mut held = conditions.iter().map(|condition| cell::holds(condition, content));
             held.any(|held| held != Some(true))
@@ -216,6 +229,7 @@ impl<'h> Replay<'h> {
             let mut state = self.keys.get(key).cloned().unwrap_or_default();
             state.is_lost || state.retain(&limits, |content| fails(conditions, content))
         };
+
         let failing: Vec<_> = by_key.iter().filter(|(key, conditions)| may_fail(key, conditions)).collect();
         match failing.as_slice() {
             [] => match by_key.first_key_value() {
@@ -223,17 +237,18 @@ impl<'h> Replay<'h> {
                 None => return Ok(()),
             },
             [(key, conditions)] => {
+                // Only this key can have failed, which narrows what it may hold.
                 if let Some(state) = self.keys.get_mut::<Bytes>(key) {
                     state.retain(&limits, |content| fails(conditions, content));
                 }
             }
-            // Any of them may be the one.
+            // Any of these keys may be the one that failed, so nothing is learned about them.
             [..] => {}
         }
         Ok(())
     }
 
-    /// Compares a page.
+    /// Compares the page that a query returned with what the keys may hold.
     fn read(
         &mut self,
         ordered: &Ordered,
@@ -247,13 +262,16 @@ impl<'h> Replay<'h> {
         if let Query::Leases(query) = &query {
             return self.read_leases(ordered, query, &page, bound);
         }
+
         let coverage = pages::coverage(&query, &page, &self.keys);
         if coverage.is_absurd {
             return Err(self.absurd(ordered));
         }
         self.reveal_ends(ordered, &coverage.steps, bound)?;
         self.advance(ordered, &coverage.steps, bound)?;
+
         let Some(counted) = coverage.counted else { return Ok(()) };
+        // Where it is uncertain whether a key is present, the right count lies between two bounds.
         let mut least = 0;
         let mut most = 0;
         for state in counted.keys.iter().filter_map(|key| self.keys.get(key)) {
@@ -261,10 +279,12 @@ impl<'h> Replay<'h> {
             least += u64::from(!absent);
             most += u64::from(present);
         }
+
         let is_right = counted.count <= most && (counted.is_cut || least <= counted.count);
         if is_right {
             return Ok(());
         }
+
         let why = format!(
             "{} counts {} keys, and in the order that the store reports there are {least}",
             place_text(ordered),
@@ -279,6 +299,7 @@ impl<'h> Replay<'h> {
         if let Some(lease) = self.endings.lease_of(key) {
             holds += &format!(", since its lease {} has ended,", quote(lease));
         }
+
         origins.retain(|origin| *origin != ordered.origin);
         origins.push(ordered.origin);
         Contradiction {

@@ -35,7 +35,7 @@ pub(super) fn is_tie(one: &Ordered, next: &Ordered) -> bool {
     (one.place.slot, one.place.revision) == (next.place.slot, next.place.revision) && is_open(one) && is_open(next)
 }
 
-/// The revisions of all changes, ascending.
+/// Checks that revisions never decrease and that no two changes share one. Returns those of all changes, ascending.
 pub(super) fn check_revisions(order: &[Ordered]) -> Result<Vec<u64>, Contradiction> {
     let mut claimed: Vec<u64> = Vec::new();
     let mut before: Option<&Ordered> = None;
@@ -50,6 +50,7 @@ pub(super) fn check_revisions(order: &[Ordered]) -> Result<Vec<u64>, Contradicti
             };
             return Err(two(order.len(), why, before, ordered));
         }
+
         if ordered.deed.has_changed {
             claimed.push(ordered.place.revision);
         }

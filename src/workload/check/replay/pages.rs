@@ -57,12 +57,14 @@ fn of_keys(keys: &[Bytes], page: &Page) -> Coverage {
     coverage
 }
 
+/// What a page shows of the `known` keys in its range. With `after`, it lists only changes after that revision.
 fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Option<u64>) -> Coverage {
     let mut start = Bound::Included(range.start.clone());
     let mut end = Bound::Unbounded;
     if !range.end.is_empty() {
         end = Bound::Excluded(range.end.clone());
     }
+
     let is_cut = range.limit > 0 && page.count >= u64::from(range.limit);
     let last = page.entries.last().map(|entry| entry.key.clone());
     // A page that is not the last one covers the keys up to the next page; one that reached the limit, up to its last
@@ -74,8 +76,14 @@ fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Op
         (None, _) => None,
     };
     if let Some(covered_to) = covered_to {
-        *(if range.reverse { &mut start } else { &mut end }) = covered_to;
+        if range.reverse {
+            start = covered_to;
+        } else {
+            end = covered_to;
+        }
     }
+
+    // `BTreeMap::range` panics if the start is above the end.
     let is_empty = match (&start, &end) {
         (Bound::Included(from), Bound::Included(to)) => from > to,
         (Bound::Included(from), Bound::Excluded(to)) => from >= to,
@@ -86,6 +94,7 @@ fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Op
     } else {
         known.range((start, end)).map(|(key, _)| key.clone()).collect()
     };
+
     if range.content == RangeContent::Count {
         let counted = Counted { keys: covered, count: page.count, is_cut };
         return Coverage {
@@ -94,6 +103,7 @@ fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Op
             ..Coverage::default()
         };
     }
+
     let in_order = |pair: &[Entry]| (pair[0].key < pair[1].key) != range.reverse && pair[0].key != pair[1].key;
     let mut entries: BTreeMap<&Bytes, &Entry> = page.entries.iter().map(|entry| (&entry.key, entry)).collect();
     let mut removed: BTreeSet<&Bytes> = page.removed.iter().collect();
@@ -106,6 +116,7 @@ fn of_range<K>(range: &Range, page: &Page, known: &BTreeMap<Bytes, K>, after: Op
         }
     });
     let steps = steps.collect();
+
     Coverage {
         steps,
         counted: None,

@@ -26,6 +26,8 @@ pub(super) fn pinned(
     if !attempts.iter().any(is_on_several_keys) {
         return Ok(Vec::new());
     }
+
+    // For each key, the actions that may have written it, with the indexes of their attempt and its alternative.
     let mut writers: BTreeMap<&Bytes, Vec<(usize, usize, &Action)>> = BTreeMap::new();
     for (attempt, (_, alternatives)) in attempts.iter().enumerate() {
         for (number, steps) in alternatives.iter().enumerate() {
@@ -37,6 +39,9 @@ pub(super) fn pinned(
             }
         }
     }
+
+    // A version that no completed operation claims pins an attempt to that revision, if no other action can have
+    // written it.
     let mut pins: BTreeMap<usize, (usize, u64)> = BTreeMap::new();
     for ordered in order {
         for step in ordered.deed.steps.iter().chain(&seen_in_page(history, ordered)) {
@@ -46,6 +51,7 @@ pub(super) fn pinned(
             let Some(version) = shown.version.filter(|version| claimed.binary_search(version).is_err()) else {
                 continue;
             };
+
             let possible = writers.get(key).into_iter().flatten();
             let mut possible = possible.filter(|(_, _, action)| may_leave(action, shown));
             let (Some((attempt, number, _)), None) = (possible.next(), possible.next()) else {
@@ -54,6 +60,7 @@ pub(super) fn pinned(
             if !is_on_several_keys(&attempts[*attempt]) {
                 continue;
             }
+
             let (_, earlier) = *pins.entry(*attempt).or_insert((*number, version));
             if earlier != version {
                 return Err(Contradiction {
@@ -65,7 +72,9 @@ pub(super) fn pinned(
             }
         }
     }
+
     let mut ran = Vec::with_capacity(pins.len());
+    // In descending order, so that `swap_remove` does not move an attempt that is still to be taken.
     for (attempt, (number, revision)) in pins.into_iter().rev() {
         let (origin, mut alternatives) = attempts.swap_remove(attempt);
         ran.push(Ordered {
@@ -95,6 +104,7 @@ fn seen_in_page(history: &History, ordered: &Ordered) -> Vec<Step> {
     let (Some(query), Some(page)) = (forms::query(&operation.argument), forms::page(value)) else {
         return Vec::new();
     };
+
     let content = match query {
         Query::Leases(_) | Query::At { .. } | Query::RevisionAt(_) => return Vec::new(),
         Query::Keys(_) => RangeContent::Values,

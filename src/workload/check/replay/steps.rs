@@ -128,6 +128,7 @@ impl Deed {
             (Action::Attach { .. }, Absent) => return self.steps.push(ran(action, answer)),
             _ => None,
         };
+
         match event {
             Some(event) => self.see(lease, event),
             None => self.is_absurd = true,
@@ -170,6 +171,7 @@ pub(super) fn deed(operation: &Operation) -> Option<(Deed, Place, u64)> {
     let End::Ok { value, time, place: Some(place) } = &operation.end else {
         return None;
     };
+
     let deed = match operation.function {
         Function::Put => write(operation, &operation.argument),
         Function::Get => Deed { steps: vec![saw(operation, value, place.version)], ..Deed::default() },
@@ -213,10 +215,12 @@ fn delete(operation: &Operation, was_present: Option<bool>) -> Deed {
     }
 }
 
+/// The steps of a compare-and-swap. `None`: its argument or result has an unknown form.
 fn cas(operation: &Operation, result: &Value, version: Option<u64>) -> Option<Deed> {
     let [expected, new] = operation.argument.as_array()?.as_slice() else {
         return None;
     };
+
     let tested = |held| Step::Tested {
         condition: Condition { key: key_of(operation), test: content_of(expected).map_or(Test::Absent, Test::Value) },
         held,
@@ -232,15 +236,19 @@ fn cas(operation: &Operation, result: &Value, version: Option<u64>) -> Option<De
         }
         _ => return None,
     }
+
     let mut deed = write(operation, new);
     deed.steps.insert(0, tested(true));
     Some(deed)
 }
 
+/// The steps of a transaction: its conditions, which `held` or not, and then the actions of the branch that ran.
 fn transaction(txn: &Txn, held: bool, answers: &[ActionAnswer]) -> Deed {
     let actions = if held { &txn.then } else { &txn.otherwise };
-    let mut deed =
-        Deed { is_absurd: actions.len() != answers.len() || (!held && txn.conditions.is_empty()), ..Deed::default() };
+    let is_absurd = actions.len() != answers.len() || (!held && txn.conditions.is_empty());
+    let mut deed = Deed { is_absurd, ..Deed::default() };
+
+    // If several conditions did not hold together, the answer does not say which of them failed.
     if held || txn.conditions.len() == 1 {
         for condition in &txn.conditions {
             if condition.test == Test::Lease {
@@ -253,6 +261,7 @@ fn transaction(txn: &Txn, held: bool, answers: &[ActionAnswer]) -> Deed {
     } else if txn.conditions.iter().all(is_on_key) {
         deed.not_all.clone_from(&txn.conditions);
     }
+
     for (action, answer) in actions.iter().zip(answers) {
         deed.has_changed |= has_changed(action, answer);
         match action.lease() {
@@ -305,6 +314,7 @@ pub(super) fn attempt(operation: &Operation) -> Vec<Vec<Step>> {
         }
         Function::Txn => forms::txn(&operation.argument).map_or_else(Vec::new, |txn| attempted(&txn)),
     };
+
     alternatives.retain(|steps| steps.iter().any(Step::writes));
     alternatives
 }

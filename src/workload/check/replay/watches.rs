@@ -24,6 +24,7 @@ pub(super) fn add(history: &History, order: &mut Vec<Ordered>) -> Result<(), Con
     if !order.is_sorted_by_key(|ordered| ordered.place.revision) {
         return Ok(()); // the replay reports it
     }
+
     let operations = history.operations.iter().enumerate();
     let mut shown = Vec::new();
     for reported in operations.filter_map(|(origin, operation)| reported(origin, operation)) {
@@ -35,9 +36,10 @@ pub(super) fn add(history: &History, order: &mut Vec<Ordered>) -> Result<(), Con
         })?;
         shown.extend(reported.list.changes.iter().map(|change| reported.shows(change)));
     }
+
     if !shown.is_empty() {
         order.append(&mut shown);
-        // After the change itself, and before other reads at its revision.
+        // A reported change comes after the change itself, and before other reads at its revision.
         order.sort_by_key(|ordered| {
             let is_shown_change = ordered.call == 0 && ordered.place.slot == 0;
             (ordered.place.revision, !ordered.deed.has_changed, !is_shown_change)
@@ -67,7 +69,7 @@ pub(super) fn has_all(watch: &Operation, keys: &[Bytes], revision: u64) -> bool 
     keys.iter().all(|key| !range.contains(key) || listed.contains(key))
 }
 
-/// Why a list is not the one of this order, if that is certain.
+/// Checks that a watch has reported exactly the changes of this order. Returns the reason if it certainly has not.
 fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
     let after = reported.after;
     let upto = reported.list.revision;
@@ -81,6 +83,8 @@ fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
         }
         last = *revision;
     }
+
+    // Each change in the watched revisions must be reported, and only with the keys that it changed.
     let first = order.partition_point(|ordered| ordered.place.revision <= after);
     let within = order[first..].iter().take_while(|ordered| ordered.place.revision <= upto);
     for ordered in within.filter(|ordered| ordered.deed.has_changed) {
@@ -89,15 +93,18 @@ fn check(reported: &Reported, order: &[Ordered]) -> Result<(), String> {
         // A revoke does not name the keys that it removes. `super::attached` compares them.
         let revokes =
             ordered.deed.sightings.iter().any(|sighting| matches!(sighting.event, Event::Revoked { keys: 1.. }));
-        let is_left_out = |(key, is_certain): &(&Bytes, bool)| {
-            *is_certain && !revokes && reported.range.contains(key) && !listed.contains(&(revision, *key))
-        };
-        if let Some((key, _)) = keys.iter().find(|(key, is_certain)| is_left_out(&(*key, **is_certain))) {
+
+        let is_reported = |key: &Bytes| listed.contains(&(revision, key));
+        let left_out = keys
+            .iter()
+            .find(|(key, is_certain)| **is_certain && !revokes && reported.range.contains(key) && !is_reported(key));
+        if let Some((key, _)) = left_out {
             let key = synod_command::render::quote(key);
             return Err(format!(
                 "a watch after revision {after} leaves out the change of {key} at revision {revision}"
             ));
         }
+
         let mut of_revision = reported
             .list
             .changes
@@ -120,6 +127,7 @@ fn changed_keys(deed: &Deed) -> BTreeMap<&Bytes, bool> {
         if !step.writes() || answer.as_ref().is_some_and(|answer| !has_changed(action, answer)) {
             continue;
         }
+
         let is_first = !keys.contains_key(action.key());
         let is_certain = match action {
             Action::Del { .. } => is_first && answer.is_some(),
@@ -140,6 +148,7 @@ impl Reported {
             version: Some(change.revision),
             ttl_ms: None,
         });
+
         let key = change.key.clone();
         Ordered {
             origin: self.origin,

@@ -133,6 +133,7 @@ impl KeyState {
         self.is_lost || !self.after(steps, None, moment, limits).is_ok_and(|next| next.is_empty())
     }
 
+    /// The worlds that are possible after these steps. Attempts and expiry may have changed the key before them.
     fn after(
         &self,
         steps: &[&Step],
@@ -148,6 +149,7 @@ impl KeyState {
             let contents = moment.run(steps, &world.content).into_iter();
             contents.map(move |content| World { content, writer, used: used.clone() }).collect::<Vec<_>>()
         };
+
         let mut next = Vec::new();
         for world in &self.worlds {
             let fitting = run(world);
@@ -157,6 +159,7 @@ impl KeyState {
                 }
                 continue;
             }
+
             let reachable = self.reachable(world, limits)?;
             let fitting = reachable.iter().flat_map(run);
             for world in fitting {
@@ -248,9 +251,11 @@ impl KeyState {
             }
             let world = reached[at].clone();
             at += 1;
+
             if limits.may_expire(&world.content) {
                 add(&mut reached, World { content: None, ..world.clone() });
             }
+
             let mut tried: Vec<&[Vec<Step>]> = Vec::new();
             for (index, attempt) in self.attempts.iter().enumerate() {
                 if attempt.call > limits.bound {
@@ -266,6 +271,7 @@ impl KeyState {
                 if at > 1 && attempt.overwrites() {
                     continue;
                 }
+
                 tried.push(&attempt.alternatives);
                 let moment = Moment {
                     revision: None,
@@ -294,6 +300,7 @@ impl KeyState {
         let mut writers: Vec<usize> = self.worlds.iter().filter_map(|world| world.writer).collect();
         writers.sort_unstable();
         writers.dedup();
+
         let first = self.worlds.first().and_then(|world| world.content.as_ref());
         let text = match (first, self.worlds.len()) {
             (_, 2..) => "one of several values".to_owned(),

@@ -33,6 +33,7 @@ impl Parser<'_> {
         let [name, distribution, count, options @ ..] = rest else {
             return Err(usage(at, USAGE));
         };
+
         let mut theta = THETA_DEFAULT;
         let mut prefix = name.text.clone();
         for option in options.chunks(2) {
@@ -48,6 +49,7 @@ impl Parser<'_> {
                 _ => return Err(usage(option[0].at, USAGE)),
             }
         }
+
         let spec = KeySpec {
             prefix,
             count: number(count, 1, KEYS_MAX)?,
@@ -59,6 +61,7 @@ impl Parser<'_> {
                 _ => return Err(usage(distribution.at, USAGE)),
             },
         };
+
         self.main_only("keys", at)?;
         self.name(name, Name::Keys(self.program.keys.len()))?;
         self.program.keys.push(spec);
@@ -72,12 +75,14 @@ impl Parser<'_> {
         if kind.text != "unique" {
             return Err(usage(kind.at, "values NAME unique SIZE"));
         }
+
         let bytes = parse_size(&size.text).map_err(|error| ScriptError::new(size.at, ScriptErrorKind::Unit(error)))?;
         let fits = usize::try_from(bytes).ok().filter(|bytes| *bytes <= VALUE_BYTES_MAX);
         let bytes = fits.ok_or_else(|| {
             let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
             ScriptError::new(size.at, ScriptErrorKind::Command(ParseError::ValueTooLong { bytes }))
         })?;
+
         self.main_only("values", at)?;
         self.name(name, Name::Values(self.program.values.len()))?;
         self.program.values.push(ValueSpec { bytes });
@@ -90,6 +95,7 @@ impl Parser<'_> {
             return Err(usage(at, "load KEYS VALUES"));
         };
         self.main_only("load", at)?;
+
         let keys = self.find(keys, "keys", |name| match name {
             Name::Keys(keys) => Some(keys),
             _ => None,
@@ -98,6 +104,7 @@ impl Parser<'_> {
             Name::Values(values) => Some(values),
             _ => None,
         })?;
+
         let count = usize::try_from(self.program.keys[keys].count).unwrap_or(usize::MAX);
         let group = self.program.groups.len();
         self.program.groups.push(Group {
@@ -108,6 +115,8 @@ impl Parser<'_> {
             entry: self.here() + 1,
             counted: false,
         });
+
+        // The main worker skips the group's body, which is the next two steps, and continues at the `Wait`.
         let end = self.here() + 3;
         self.emit(at, Step::Spawn { group, end });
         self.emit(at, Step::Load { keys, values });
@@ -116,11 +125,13 @@ impl Parser<'_> {
         Ok(())
     }
 
+    /// Opens the block of a `client`, or with a `count` that of `clients`.
     pub(super) fn client(&mut self, at: Position, count: Option<&Word>, rest: &[Word]) -> Result<(), ScriptError> {
         const USAGE: &str = "client NAME [pipeline N] [rate N/s], or clients COUNT NAME [pipeline N] [rate N/s]";
         let [name, options @ ..] = rest else {
             return Err(usage(at, USAGE));
         };
+
         let copies = count.map_or(Ok(1), |count| number(count, 1, CLIENTS_MAX))?;
         let mut pipeline = 1;
         let mut rate = 0;
@@ -134,6 +145,7 @@ impl Parser<'_> {
                 _ => return Err(usage(option[0].at, USAGE)),
             }
         }
+
         self.main_only(if count.is_some() { "clients" } else { "client" }, at)?;
         let group = self.program.groups.len();
         self.name(name, Name::Group(group))?;
@@ -146,7 +158,9 @@ impl Parser<'_> {
             entry,
             counted: true,
         });
+
         self.open(Kind::Client, "client", at);
+        // The jump target is set when the block ends.
         self.emit(at, Step::Spawn { group, end: 0 });
         self.group = group;
         Ok(())

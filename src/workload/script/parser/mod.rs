@@ -93,10 +93,12 @@ impl<'a> Parser<'a> {
             line: (1..).zip(before.split(|byte| *byte == b'\n')).last().map_or(1, |(line, _)| line),
             column: 1,
         };
+
         if let Err(error) = std::str::from_utf8(text) {
             let at = line_after(&text[..error.valid_up_to()]);
             return Err(ScriptError::new(at, ScriptErrorKind::NotText));
         }
+
         for words in statements(text) {
             let parameter = |name: &str| self.parameters.get(name).cloned();
             let substituted = |word: Word| Word::new(substitute(&word.bytes, parameter), word.at);
@@ -105,6 +107,7 @@ impl<'a> Parser<'a> {
                 self.line(verb, rest, &words)?;
             }
         }
+
         if let Some(block) = self.blocks.last() {
             return Err(ScriptError::new(block.at, ScriptErrorKind::NotEnded { verb: block.verb }));
         }
@@ -112,6 +115,7 @@ impl<'a> Parser<'a> {
             let kind = ScriptErrorKind::UnknownParameter { name: name.clone() };
             return Err(ScriptError::new(Position::default(), kind));
         }
+
         self.emit(line_after(text), Step::End);
         self.program.check_workers()?;
         Ok(self.program)
@@ -119,16 +123,18 @@ impl<'a> Parser<'a> {
 
     /// Parses a line that is not blank. Within a mix it begins with a weight.
     fn line(&mut self, verb: &Word, rest: &[Word], all: &[Word]) -> Result<(), ScriptError> {
-        let in_mix = matches!(self.blocks.last(), Some(Block { kind: Kind::Mix { .. }, .. }));
         if verb.text != "end"
             && let Some(Block { kind: Kind::Txn { lines, words }, .. }) = self.blocks.last_mut()
         {
             words.extend(all.iter().cloned());
             return add_clause(lines, all).map_err(|error| ScriptError::new(verb.at, ScriptErrorKind::Command(error)));
         }
+
+        let in_mix = matches!(self.blocks.last(), Some(Block { kind: Kind::Mix { .. }, .. }));
         if !in_mix || verb.text == "end" {
             return self.statement(verb, rest, all);
         }
+
         let weight = number(verb, 0, NUMBER_MAX / 1024)?;
         self.begin_arm(weight);
         match rest {
@@ -149,7 +155,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Dispatches on the verb.
+    /// Parses one statement, which is a data command or begins with a keyword.
     fn statement(&mut self, verb: &Word, rest: &[Word], all: &[Word]) -> Result<(), ScriptError> {
         let at = verb.at;
         match Verb::parse(&verb.bytes) {
@@ -167,6 +173,7 @@ impl<'a> Parser<'a> {
             }
             None => {}
         }
+
         let keyword = Keyword::from_str(&verb.text, false);
         match keyword.map_err(|_| ScriptError::new(at, ScriptErrorKind::UnknownVerb { verb: verb.text.clone() }))? {
             Keyword::Expect => self.expect(at, rest),
@@ -324,6 +331,7 @@ impl<'a> Parser<'a> {
                 barrier
             }
         };
+
         self.program.barriers[barrier].groups.insert(self.group);
         self.emit(at, Step::Barrier(barrier));
         Ok(())
@@ -335,6 +343,7 @@ impl<'a> Parser<'a> {
             [name, equals, first, more @ ..] if equals.text == "=" => (name, first, more),
             _ => return Err(usage(at, USAGE)),
         };
+
         let expression = Expression {
             first: self.template(first)?,
             rest: match more {
@@ -346,6 +355,7 @@ impl<'a> Parser<'a> {
                 [_, ..] => return Err(usage(more[0].at, USAGE)),
             },
         };
+
         let variable = match self.names.get(&name.text) {
             Some(Name::Variable(variable)) => *variable,
             _ => {
@@ -355,6 +365,7 @@ impl<'a> Parser<'a> {
                 variable
             }
         };
+
         self.emit(at, Step::Let { variable, expression });
         Ok(())
     }
@@ -388,6 +399,7 @@ impl<'a> Parser<'a> {
         pattern.watch_after("$revision");
         let checked = pattern.check_except(has_name);
         checked.map_err(|error| ScriptError::new(at, ScriptErrorKind::Command(error)))?;
+
         // Clap does not report columns, so a word is found by its text.
         let find = |bytes: &[u8]| {
             let found = words.iter().find(|word| word.bytes == bytes);
@@ -398,6 +410,7 @@ impl<'a> Parser<'a> {
             templates.push(self.template(&find(word))?);
             Ok::<(), ScriptError>(())
         })?;
+
         let template = CommandTemplate { pattern, words: templates };
         self.emit(at, Step::Command(Box::new(template)));
         Ok(())
@@ -422,10 +435,12 @@ impl<'a> Parser<'a> {
         }
     }
 
+    /// Closes the innermost block, and sets the jump target of its first step.
     fn end(&mut self, at: Position) -> Result<(), ScriptError> {
         let Some(block) = self.blocks.pop() else {
             return Err(ScriptError::new(at, ScriptErrorKind::NothingToEnd));
         };
+
         match block.kind {
             Kind::Client => {
                 self.emit(at, Step::End);
@@ -450,6 +465,7 @@ impl<'a> Parser<'a> {
                 }
             }
         }
+
         let here = self.here();
         if let Step::Spawn { end, .. }
         | Step::Repeat { end, .. }
