@@ -73,8 +73,12 @@ impl Cluster {
         let is_distant = !delays.round_trip.is_zero();
         let flags = [flags, if is_distant { &BEHIND_PROXY } else { &[] }].concat();
         let mut cluster = Cluster::launch(Wrapper::slow_syncs(synodd, delays.sync), (nodes, nodes), &flags);
-        let link = |id| Link::open(cluster.address(id), cluster.redis_address(id), delays.round_trip);
-        cluster.links = cluster.ids().into_iter().filter(|_| is_distant).map(link).collect();
+
+        if is_distant {
+            let link = |id| Link::open(cluster.address(id), cluster.redis_address(id), delays.round_trip);
+            cluster.links = cluster.ids().into_iter().map(link).collect();
+        }
+
         cluster.wait_for_leader();
         cluster
     }

@@ -57,7 +57,9 @@ impl Wrapper {
 
 /// Addresses on loopback that were free a moment ago, all different.
 pub(crate) fn free_addresses<const N: usize>() -> [SocketAddr; N] {
-    let listeners = [(); N].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free"));
+    // All listeners are open at once, so that no port is handed out twice.
+    let listeners: [TcpListener; N] =
+        std::array::from_fn(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free"));
     listeners.map(|listener| listener.local_addr().expect("it is bound"))
 }
 

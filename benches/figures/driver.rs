@@ -66,9 +66,11 @@ fn rounds(rounds: &[Figures], figure: &str) -> impl Iterator<Item = f64> {
 fn sync_ms() -> f64 {
     const SYNCS: usize = 200;
     let file = tempfile::tempfile().expect("the disk has space for a file");
+
     let sync = |_| {
         let begun = now();
-        file.write_all_at(&[7; 4096], 0).and_then(|()| file.sync_data()).expect("the disk syncs");
+        file.write_all_at(&[7; 4096], 0).expect("the disk syncs");
+        file.sync_data().expect("the disk syncs");
         millis(begun.elapsed())
     };
     (0..SYNCS).map(sync).collect::<Spread>().median()

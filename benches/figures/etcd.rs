@@ -51,10 +51,11 @@ impl Etcd {
         let wrapper = Wrapper::slow_syncs(program, delays.sync);
         let free: [SocketAddr; 9] = free_addresses();
         let [clients, peers, fronts] = [0, 3, 6].map(|first| [free[first], free[first + 1], free[first + 2]]);
+
         let is_distant = !delays.round_trip.is_zero();
         let advertised = if is_distant { fronts } else { peers };
-        let distant = (0..3).filter(|_| is_distant);
-        let links = distant.map(|node| Link::open(fronts[node], peers[node], delays.round_trip));
+        let link = |node: usize| Link::open(fronts[node], peers[node], delays.round_trip);
+
         let url = |address: SocketAddr| format!("http://{address}");
         let peer = |node: usize| url(advertised[node]);
         let cluster: Vec<String> = (0..3).map(|node| format!("n{node}={}", peer(node))).collect();
@@ -74,13 +75,15 @@ impl Etcd {
             let command = command.args(flags).stdout(Stdio::null()).stderr(Stdio::null());
             command.spawn().expect("the script runs")
         };
+
         let etcd = Etcd {
-            _links: links.collect(),
+            _links: if is_distant { (0..3).map(link).collect() } else { Vec::new() },
             nodes: (0..3).map(start).collect(),
             addresses: clients,
             _wrapper: wrapper,
             _directory: directory,
         };
+
         for _ in 0..START_TRIES {
             std::thread::sleep(Duration::from_millis(100));
             if etcd.client(Role::Leader).is_some_and(|mut leader| leader.put(b"ready", b"").is_some()) {

@@ -269,13 +269,18 @@ pub(crate) fn instructions(settings: &Settings, driver: &mut Driver) {
     for &tool in &settings.tools {
         let counts = builds.iter().map(|(build, synodd)| (*build, count(settings, tool, (build, synodd), &loads)));
         let mut counts: Vec<_> = counts.collect();
+
         let what = if tool == Tool::Strace { "system calls" } else { "instructions" };
         let rows = Vec::from_iter((0..loads.len()).map(|load| Row { name: loads[load].name(), load, targets: &[] }));
         driver.rows(1, &mut counts, &rows, |counts, &load| {
             let (leader, followers) = counts[load].split_at(1);
             Figures::of(what, total(&counts[load])).and("leader", total(leader)).and("followers", total(followers))
         });
-        for (build, counts) in counts.iter().filter(|_| tool == Tool::Strace) {
+
+        if tool != Tool::Strace {
+            return;
+        }
+        for (build, counts) in &counts {
             for (load, roles) in loads.iter().map(|load| load.name()).zip(counts) {
                 for (role, calls) in ["leader", "followers"].iter().zip(roles) {
                     let frequent = calls.iter().filter(|(_, count)| **count >= 0.01);

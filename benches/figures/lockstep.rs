@@ -55,19 +55,25 @@ impl Lockstep {
         let api = port_flag.into_iter().flat_map(|flag| [flag, API_ADDRESS]);
         let flags: Vec<&str> = FLAGS.split(' ').chain(port).chain(api).collect();
         let nodes = Cluster::launch(wrapper, (count, count), &settings.flags(&flags));
+
         let listen = |id| {
             let listener = TcpListener::bind(nodes.address(id)).expect("the port is still free");
             listener.set_nonblocking(true).expect("the socket is open");
             (listener, nodes.redis_address(id))
         };
         let mut cluster = Lockstep {
-            listeners: nodes.ids().into_iter().filter(|_| count > 1).map(listen).collect(),
+            listeners: if count > 1 {
+                nodes.ids().into_iter().map(listen).collect()
+            } else {
+                Vec::new()
+            },
             nodes,
             leader: 0,
             connections: Vec::new(),
             buffer: vec![0; 1 << 20],
             log: Vec::new(),
         };
+
         let began = now();
         cluster.leader = loop {
             // With the fake clocks of clock.c, work takes no time, so a timer fires only while the node is idle.

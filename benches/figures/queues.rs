@@ -127,7 +127,10 @@ impl Subject {
         while !is_over(&self.applications) {
             assert!(!INTERRUPT.load(Ordering::Relaxed), "interrupted");
             assert!(now() < until, "timed out: {what}");
-            self.applications.iter_mut().for_each(Application::supervise);
+
+            for application in &mut self.applications {
+                application.supervise();
+            }
             match &mut self.store {
                 Store::Synod(cluster, _) => cluster.rest(step),
                 Store::Redis(_) => thread::sleep(step),
@@ -172,7 +175,9 @@ impl Subject {
             self.store.set_failed(fault, leader, false);
             // A former master of Redis takes writes until a Sentinel has told it of the new one.
             self.store.wait_until_whole();
-            self.applications.iter().for_each(Application::stop_waiting);
+            for application in &self.applications {
+                application.stop_waiting();
+            }
         }
 
         // The turn of a load ends when it has sent and completed new jobs.
@@ -272,7 +277,9 @@ fn job_rate(address: SocketAddr, clients: usize, span: Duration) -> Figures {
                 (&socket).write_all(command.as_bytes()).expect("the node reads");
                 let line = replies.next().unwrap_or_default();
                 assert!(line.starts_with(first_line), "{line}");
-                replies.by_ref().take(lines - 1).for_each(drop);
+                for _ in 1..lines {
+                    replies.next();
+                }
             }
             jobs += 1;
         }

@@ -102,11 +102,12 @@ pub(crate) fn commands(settings: &Settings, driver: &mut Driver) {
 }
 
 fn replicas(settings: &Settings, primary: SocketAddr) -> [RedisServer; 2] {
-    let replicas = [(); 2].map(|()| {
+    let replicas = std::array::from_fn(|_| {
         let replica = RedisServer::start(&settings.redis_server, Duration::ZERO);
         ask(&connect(replica.address), &format!("REPLICAOF {} {}", primary.ip(), primary.port()));
         replica
     });
+
     wait_for("both replicas follow", || ask(&connect(primary), "INFO").matches("state=online").count() == 2);
     replicas
 }

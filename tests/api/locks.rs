@@ -19,7 +19,7 @@ fn revoke(api: &mut Api<'_>, lease: &str) {
 }
 
 pub(super) fn at_one_node(api: &mut Api<'_>) {
-    let [first, gives_up, second] = [(); 3].map(|()| grant(api, 600_000));
+    let [first, gives_up, second] = std::array::from_fn(|_| grant(api, 600_000));
     let claim = |lease: &str| json!({ "lease": lease, "holder": "db1", "wait_ms": 1 });
     let held = api.post(JOB, &[], &claim(&first)).ok();
     let key = api.get("/v1/keys/lock/job").ok();
@@ -59,7 +59,7 @@ fn http_and_rust_clients_share_one_queue_that_outlasts_the_node_of_a_waiter() {
     let leader = cluster.wait_for_leader();
     let addresses = cluster.addresses();
     let mut api = Api::connect(cluster.api_address(leader), &document);
-    let [holder, early, late] = [(); 3].map(|()| grant(&mut api, 600_000));
+    let [holder, early, late] = std::array::from_fn(|_| grant(&mut api, 600_000));
     let mut join = |lease: &str| api.post(JOB, &[], &json!({ "lease": lease })).ok()["token"].as_u64();
     let first = join(&holder);
     assert_eq!(join(&early), None);

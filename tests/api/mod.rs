@@ -119,9 +119,11 @@ fn conditions(api: &mut Api<'_>) {
     }
     let txn =
         json!({ "if": [{ "key": "zero", "version": 0 }], "then": [{ "op": "put", "key": "zero", "value": "v" }] });
-    assert_eq!([(); 2].map(|()| api.post("/v1/txn", &[], &txn).ok()["held"].take()), [true, false]);
+    assert_eq!(api.post("/v1/txn", &[], &txn).ok()["held"], true);
+    assert_eq!(api.post("/v1/txn", &[], &txn).ok()["held"], false);
     api.send("DELETE /v1/keys/zero", &[], "").ok();
-    assert_eq!([(); 2].map(|()| api.send("PUT /v1/keys/zero", &["If-Match: \"0\""], "v").status), [200, 412]);
+    assert_eq!(api.send("PUT /v1/keys/zero", &["If-Match: \"0\""], "v").status, 200);
+    assert_eq!(api.send("PUT /v1/keys/zero", &["If-Match: \"0\""], "v").status, 412);
     api.send("DELETE /v1/keys/zero", &[], "").ok();
     let version = api.put("/v1/keys/listed", "").ok()["version"].take();
     let one = format!("If-None-Match: \"{version}\"");

@@ -138,9 +138,12 @@ impl Document {
         let schema = self.resolve(schema);
         assert!(schema["type"].is_string(), "{at} has no schema");
         assert!(self.accepts(schema, value), "{at}: {value} does not fit {schema}");
-        for (name, field) in entries(value).filter(|_| schema["properties"].is_object()) {
-            self.see(format!("{at}.{name}"));
-            self.validate(&schema["properties"][name], field, &format!("{at}.{name}"));
+
+        if schema["properties"].is_object() {
+            for (name, field) in entries(value) {
+                self.see(format!("{at}.{name}"));
+                self.validate(&schema["properties"][name], field, &format!("{at}.{name}"));
+            }
         }
         for item in value.as_array().into_iter().flatten() {
             self.validate(&schema["items"], item, at);

@@ -277,7 +277,11 @@ mod slow {
     #[ignore = "make test-slow"]
     fn sparse_checkout_keeps_submodules_and_linked_folders() {
         let site = Site::with_files(&["rates/eu/tax", "rates/us/tax", "shop/web/port", "shop/live/.gitkeep"]);
-        let git = |lines: &str| lines.split("; ").for_each(|line| git(&site, line));
+        let git = |lines: &str| {
+            for line in lines.split("; ") {
+                git(&site, line);
+            }
+        };
         symlink("../web", site.folder.path().join("shop/live/web")).expect("the folder is writable");
         git("init rates; -C rates add .; -C rates commit -m first");
         git("init shop; -C shop submodule add ../rates shared/rates; -C shop add .; -C shop commit -m first");

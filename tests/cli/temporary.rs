@@ -136,7 +136,7 @@ mod slow {
         let line = r#"synod put k v --if-absent >&2 && echo "$SYNOD_ENDPOINTS" && cat"#;
         let mut command = place.cluster("3", &["--exec", line]);
         command.env("SYNOD_BASE_PORT", ignored.base.to_string()).stdin(Stdio::piped());
-        let mut launchers = [(); 8].map(|()| Process(command.start()));
+        let mut launchers: [Process; 8] = std::array::from_fn(|_| Process(command.start()));
         let endpoints = launchers.iter_mut().map(|it| read_to("\n", it.0.stdout.as_mut().unwrap()));
         assert_eq!(BTreeSet::from_iter(endpoints).len(), 8);
         assert!(launchers.iter_mut().all(|it| it.0.wait().unwrap().success()));

@@ -10,8 +10,12 @@ use synod_node::flags::unknown_variables;
 /// Adds every name such as `SYNOD_ID` in the files at or below `path`.
 fn collect_names(path: &Path, names: &mut BTreeSet<String>) {
     if let Ok(entries) = fs::read_dir(path) {
-        return entries.for_each(|entry| collect_names(&entry.expect("an entry").path(), names));
+        for entry in entries {
+            collect_names(&entry.expect("an entry").path(), names);
+        }
+        return;
     }
+
     let text = String::from_utf8_lossy(&fs::read(path).expect("a file")).into_owned();
     for (at, _) in text.match_indices("SYNOD_") {
         let name = text[at..].split(|letter: char| !letter.is_ascii_uppercase() && letter != '_').next();

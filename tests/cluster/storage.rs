@@ -219,7 +219,7 @@ fn a_node_whose_directory_is_renamed_writes_nothing_at_the_path_and_stays_up_unt
             let names = Disk::new(path).list().ok()?;
             Some(Vec::from_iter(names.into_iter().map(|name| (std::fs::read(path.join(&name)).ok(), name))))
         };
-        let expected = contents(&copy).filter(|_| is_replaced);
+        let expected = if is_replaced { contents(&copy) } else { None };
 
         std::fs::rename(&directory, &moved).expect("it is there");
         if is_replaced {

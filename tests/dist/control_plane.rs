@@ -140,7 +140,10 @@ impl ControlPlane {
 
 impl Drop for ControlPlane {
     fn drop(&mut self) {
-        for index in (0..self.servers.len()).filter(|_| std::thread::panicking()) {
+        if !std::thread::panicking() {
+            return;
+        }
+        for index in 0..self.servers.len() {
             let log = fs::read_to_string(self.directory().join(format!("server-{index}.log"))).unwrap_or_default();
             let lines: Vec<&str> = log.lines().collect();
             eprintln!("--- server {index}\n{}", lines[lines.len().saturating_sub(8)..].join("\n"));

@@ -165,7 +165,10 @@ impl<'a> Kubelet<'a> {
     pub(crate) fn directory_of(&self, claim: &str) -> Option<PathBuf> {
         let path = format!("/api/v1/namespaces/{NAMESPACE}/persistentvolumeclaims/{claim}");
         let metadata = &self.plane.request("GET", &path, &Value::Null).1["metadata"];
-        let id = metadata["uid"].as_str().filter(|_| metadata["deletionTimestamp"].is_null())?;
+        if !metadata["deletionTimestamp"].is_null() {
+            return None;
+        }
+        let id = metadata["uid"].as_str()?;
         Some(self.plane.directory().join("claims").join(id))
     }
 

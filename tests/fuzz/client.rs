@@ -145,10 +145,10 @@ fn play(scene: &mut Scene, stream: &[u8], deadline: Time) {
                 }
             },
             Err(error) => {
-                let detail = error.to_string();
-                return endpoint
-                    .into_iter()
-                    .for_each(|endpoint| scene.step(Input::Lost { endpoint, detail: detail.clone() }));
+                if let Some(endpoint) = endpoint {
+                    scene.step(Input::Lost { endpoint, detail: error.to_string() });
+                }
+                return;
             }
         }
         let before = scene.open.clone();

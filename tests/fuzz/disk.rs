@@ -217,7 +217,8 @@ fn write_snapshot(disk: &SimDisk) -> String {
     };
     let mut writer = SnapshotWriter::begin(disk, &header).expect("no faults");
     while state.next_of_snapshot(writer.room(), &mut |item| writer.add(item)).expect("the content is what it was") {}
-    writer.finish().and_then(|()| writer.sync()).expect("no faults");
+    writer.finish().expect("no faults");
+    writer.sync().expect("no faults");
     publish(disk, header.summary.slot).expect("no faults");
     snapshot_name(header.summary.slot)
 }

@@ -56,11 +56,14 @@ impl Fixture {
         let directory = tempfile::tempdir().expect("the system has room for a directory");
         let mut down = Vec::new();
         let mut member = |node| {
-            let address = two.filter(|_| node == 2).unwrap_or_else(|| {
-                let (socket, address) = address_of_node_that_is_down().expect("the system has a port");
-                down.push(socket);
-                address
-            });
+            let address = match two {
+                Some(address) if node == 2 => address,
+                _ => {
+                    let (socket, address) = address_of_node_that_is_down().expect("the system has a port");
+                    down.push(socket);
+                    address
+                }
+            };
             format!("{node}={address}")
         };
         let cluster = (1..=nodes).map(&mut member).collect::<Vec<_>>().join(",");

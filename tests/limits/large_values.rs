@@ -96,7 +96,7 @@ fn the_longest_value_is_written_watched_listed_and_kept_in_a_snapshot() {
 fn every_port_of_a_follower_takes_a_large_value_and_an_export_has_it() {
     let (cluster, follower) = started();
     let value = text(LARGE_BYTES);
-    let [mut redis, mut subscriber] = [(); 2].map(|()| connect(cluster.nodes.redis_address(follower)));
+    let [mut redis, mut subscriber] = std::array::from_fn(|_| connect(cluster.nodes.redis_address(follower)));
     expect(&mut subscriber, "SUBSCRIBE c\r\n", "*3\r\n$9\r\nsubscribe\r\n$1\r\nc\r\n:1\r\n");
     expect(&mut redis, &resp(&["PUBLISH", "c", &value]), ":1\r\n");
     expect(&mut subscriber, "", &resp(&["message", "c", &value]));

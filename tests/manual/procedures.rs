@@ -226,7 +226,11 @@ fn scheduled_backups_keep_the_last_intact_one_of_each_cluster_and_its_last_one_w
         change(&mut bytes);
         std::fs::write(file, bytes).expect("it can be written");
     };
-    let encrypt = |bytes: &mut Vec<u8>| bytes.iter_mut().for_each(|byte| *byte ^= 0x5a);
+    let encrypt = |bytes: &mut Vec<u8>| {
+        for byte in bytes {
+            *byte ^= 0x5a;
+        }
+    };
     change(take(&lost, "synod put a $(seq -s , 1000)", 1998), encrypt);
     change(take(&lost, "true", 1999), |bytes| bytes[..512].fill(0));
     cut(take(&lost, "true", 2000), 0);

@@ -338,7 +338,7 @@ fn top_names_a_busy_pool_and_an_outdated_secret() {
 #[test]
 fn top_names_a_connection_leak() {
     let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS, "--max-connections", "30"]);
-    let _leaked = [(); 30].map(|()| connect(cluster.redis_address(1)));
+    let _leaked: [_; 30] = std::array::from_fn(|_| connect(cluster.redis_address(1)));
     wait_for("top counts the idle connections", || {
         has_line(&on_call(&cluster, "top --once", &["--interval", "10ms"]), &[" 0.0 ", " 30  127.0.0.1 ", "redis"])
     });
@@ -347,7 +347,7 @@ fn top_names_a_connection_leak() {
 #[test]
 fn dropped_clients_are_reported() {
     let mut cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
-    let [mut leaving, mut killed, mut killer] = [(); 3].map(|()| Redis::connect(cluster.redis_address(1)));
+    let [mut leaving, mut killed, mut killer] = std::array::from_fn(|_| Redis::connect(cluster.redis_address(1)));
     leaving.ask("QUIT");
     killed.ask("PING");
     let address = killed.address();

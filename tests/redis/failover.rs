@@ -320,7 +320,7 @@ fn haproxy_moves_a_client_whose_node_is_killed_stopped_paused_or_cut_off() {
         wait_until_whole(&mut cluster);
         // HAProxy takes the node back within this time, but new connections must join the open ones.
         cluster.rest(Duration::from_millis(1_500));
-        let nodes = [(); 3].map(|()| connect_and_write(&mut cluster, proxy.address).1);
+        let nodes: [_; 3] = std::array::from_fn(|_| connect_and_write(&mut cluster, proxy.address).1);
         assert!(nodes == [next; 3] || ask_on(&moved, "PING").is_none(), "{nodes:?} instead of {next}");
     }
 }

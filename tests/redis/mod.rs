@@ -326,7 +326,7 @@ fn a_blocked_pop_that_waits_for_memory_can_time_out_be_unblocked_or_lose_its_cli
     let flags = ["--redis-listen", REDIS_ADDRESS, "--buffer-bytes", "16MiB", "--redis-timeout", "55s"];
     let mut cluster = start_cluster(1, &flags);
     cluster.wait_for_leader();
-    let [mut other, mut slow, mut worker] = [(); 3].map(|()| Redis::connect(cluster.redis_address(1)));
+    let [mut other, mut slow, mut worker] = std::array::from_fn(|_| Redis::connect(cluster.redis_address(1)));
     let job = "j".repeat(5 << 20);
     assert_eq!(other.exchange(&resp(&["RPUSH", "l", &job])), b":1\r\n");
     other.talk("SETRANGE k 4999999 x");

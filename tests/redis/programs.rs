@@ -77,7 +77,7 @@ fn lead_at_the_scripts_node(cluster: &mut TestCluster) -> u16 {
             String::from_utf8_lossy(&clients).lines().any(|line| parts.iter().all(|part| line.contains(part)))
         });
         let is_leader = used.is_some() && used == cluster.leader();
-        if let Some(id) = used.filter(|_| !is_leader) {
+        if !is_leader && let Some(id) = used {
             cluster.synod(["members", "leader", &id.to_string()]).run();
         }
         is_leader

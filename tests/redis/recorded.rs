@@ -141,7 +141,11 @@ impl Client<'_> {
             _ => self.is_watching |= request.starts_with("WATCH "),
         }
         self.may_use_resp3 |= request.starts_with("HELLO 3");
-        match (data_row(request).filter(|_| !was_in_multi), self.way) {
+
+        if was_in_multi {
+            return Way::Plain;
+        }
+        match (data_row(request), self.way) {
             (Some(spec), _) if spec.is_blocking() => Way::Transaction,
             (Some(_), Way::Transaction) if !self.is_watching => Way::Transaction,
             // Lua has no order for the maps of RESP3.
@@ -268,7 +272,7 @@ fn commands_on_keys_that_open_slots_have_changed_get_the_recorded_answers() {
     let cluster = Cluster::start();
     cluster.nodes.borrow_mut().set_latency(Duration::from_millis(10), Duration::from_millis(12));
     let leader = cluster.reset();
-    let sockets = [(); 32].map(|()| cluster.nodes.borrow_mut().connect(leader, Port::Redis));
+    let sockets: [_; 32] = std::array::from_fn(|_| cluster.nodes.borrow_mut().connect(leader, Port::Redis));
     let crowd = || {
         cluster.reset();
         Crowd { cluster: &cluster, sockets: &sockets, hello: "HELLO 2" }

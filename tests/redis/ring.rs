@@ -95,7 +95,7 @@ fn keys_of(cluster: &TestCluster) -> Vec<usize> {
 fn ring_keeps_keys_in_place_through_an_outage() {
     // The tests reserve no port for health checks, so these use that of the API.
     let flags = ["--redis-listen", REDIS_ADDRESS, "--http-listen", API_ADDRESS];
-    let mut clusters = [(); 2].map(|()| start_default_cluster(3, &flags));
+    let mut clusters: [_; 2] = std::array::from_fn(|_| start_default_cluster(3, &flags));
     let ports = Ports::reserve();
     let directory = directory();
     let _proxy = start_proxy(&clusters, &ports, directory.path());

@@ -74,7 +74,7 @@ fn read<'a>(address: SocketAddr, keys: impl Iterator<Item = &'a str>) -> Option<
 fn no_acknowledged_write_is_lost_or_repeated_behind_the_proxies_while_nodes_are_killed() {
     // The tests reserve no port for health checks, so these use that of the API.
     let flags = ["--redis-listen", REDIS_ADDRESS, "--http-listen", API_ADDRESS];
-    let mut clusters = [(); 2].map(|()| start_default_cluster(3, &flags));
+    let mut clusters: [_; 2] = std::array::from_fn(|_| start_default_cluster(3, &flags));
     let proxies = Proxies::start(&clusters);
 
     // Each key is incremented once, so its value shows how often that ran.

@@ -56,7 +56,7 @@ fn paused_subscriber_loses_nothing() {
 fn stalled_subscribers_make_space_for_a_burst() {
     let cluster = start_cluster(1, &FLAGS);
     let mut publisher = Redis::connect(cluster.redis_address(1));
-    let _stalled = [(); 3].map(|()| subscribe(cluster.redis_address(1), "news"));
+    let _stalled: [_; 3] = std::array::from_fn(|_| subscribe(cluster.redis_address(1), "news"));
     for _ in 0..90 {
         publish(&mut publisher, "news");
     }

@@ -129,8 +129,13 @@ fn missed_limits(counts: &Counts) -> Vec<&'static str> {
     if counts.marked("loses its majority") > 0 {
         return Vec::new();
     }
-    let of_links = LIMITS_OF_LINKS.iter().filter(|_| counts.marked("serves with one member") == 0);
-    let mut missed = Vec::from_iter(LIMITS.iter().chain(of_links).copied().filter(|event| counts.marked(event) == 0));
+
+    let mut limits = LIMITS.to_vec();
+    if counts.marked("serves with one member") == 0 {
+        limits.extend(LIMITS_OF_LINKS);
+    }
+
+    let mut missed = Vec::from_iter(limits.into_iter().filter(|event| counts.marked(event) == 0));
     if counts.marked("slow readers at the leader") + counts.marked("slow readers at a follower") == 0 {
         missed.push("full buffers");
     }

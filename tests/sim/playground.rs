@@ -311,9 +311,9 @@ fn random_clicks_keep_agreement_and_the_saved_run_loads() {
                 break run;
             }
             let scene = run.scene();
-            let command = match scene["next"].as_str().filter(|_| random.bool()) {
-                Some(next) => next.into(),
-                None => random.choice(moves(&scene)).expect("a move"),
+            let command = match scene["next"].as_str() {
+                Some(next) if random.bool() => next.into(),
+                _ => random.choice(moves(&scene)).expect("a move"),
             };
             commands.push(match &command[..3] {
                 "put" if !command.contains('=') => format!("{command} x={}", commands.len()),

@@ -231,7 +231,12 @@ impl Application {
         let library = self.library;
         let ledger = self.ledger.clone();
         let lines = BufReader::new(output).lines().map_while(Result::ok);
-        (process, thread::spawn(move || lines.for_each(|line| lock(&ledger).note(library, line))))
+        let reader = thread::spawn(move || {
+            for line in lines {
+                lock(&ledger).note(library, line);
+            }
+        });
+        (process, reader)
     }
 
     /// Starts the worker again if it has exited, as systemd would.

@@ -39,7 +39,11 @@ static TURN: Mutex<()> = Mutex::new(());
 fn each_release_upgrades_under_load() {
     match std::env::var("UPGRADE_FROM") {
         Ok(version) => upgrade(Release::named(&version)),
-        Err(_) => Release::all().for_each(upgrade),
+        Err(_) => {
+            for release in Release::all() {
+                upgrade(release);
+            }
+        }
     }
 }
 
@@ -112,8 +116,12 @@ fn upgrade(from: Release) {
         assert_refused(&present.synod(&endpoints, &["incr", "count"]), "runs an older build");
     }
     let mut check = || {
-        counter.iter_mut().for_each(Counter::step);
-        queue.iter_mut().for_each(Queue::step);
+        if let Some(counter) = &mut counter {
+            counter.step();
+        }
+        if let Some(queue) = &mut queue {
+            queue.step();
+        }
         verify(&present, &endpoints);
     };
     let loads = [("release", &release), ("present", &present)]
@@ -122,7 +130,9 @@ fn upgrade(from: Release) {
     restart(&mut cluster, 1, &present);
     check();
     restart(&mut cluster, 2, &present);
-    loads.iter().for_each(Load::expect_progress);
+    for load in &loads {
+        load.expect_progress();
+    }
     assert_trace_of_mixed_builds(&cluster, from);
     let is_older = from.protocol < NEWEST;
     if is_older {

@@ -99,7 +99,8 @@ impl Site {
             let is_halfway = |_: &mut _| bytes > read_bytes || client.revision().is_ok_and(|now| now > revision);
             if let Some(reach) = reach.take_if(is_halfway) {
                 let _ = reach.send(()); // the test may have failed
-                opened.iter().for_each(drop);
+                // Blocks until the test drops its end of the channel.
+                while opened.recv().is_ok() {}
             }
         });
         let errors = self.path(&format!("errors-{address}"));

@@ -41,7 +41,8 @@ fn waiters_get_the_lock_in_order_although_one_is_killed_and_a_redis_client_compe
         wait_for("it has joined the queue", || waiters(&mut client, "job") == index + 1);
     }
     let mut killed = children.remove(2);
-    killed.kill().and_then(|()| killed.wait()).expect("it is killed");
+    killed.kill().expect("it is killed");
+    killed.wait().expect("it is killed");
     Ran::end_of(start(&cluster, "lock job --wait 100ms --", "true")).reports(1, "is held by redis;");
     assert!(waiters(&mut client, "job") <= 5, "who gives up leaves the queue");
 

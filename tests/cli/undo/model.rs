@@ -142,7 +142,11 @@ fn an_undo_takes_back_what_the_model_does() {
         let planned_at = model.last();
         let (mut writes, mut skipped) = model.plan(&undone, prefix, is_forced);
         let meanwhile = if writes.is_empty() { 0 } else { rng.usize(..3) };
-        let ran = undo_beside(&cluster, &words, || (0..meanwhile).for_each(|_| model.write(&mut rng, &mut client)));
+        let ran = undo_beside(&cluster, &words, || {
+            for _ in 0..meanwhile {
+                model.write(&mut rng, &mut client);
+            }
+        });
         skipped.extend(writes.keys().filter(|key| model.has_new_version(planned_at, key)));
         writes.retain(|key, _| !skipped.contains(key));
         if !writes.is_empty() {

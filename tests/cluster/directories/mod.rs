@@ -314,7 +314,7 @@ fn copies_from_before_the_founding_found_a_cluster_with_another_id() {
             cluster.kill(id);
             (id, cluster.directory(id))
         }));
-        let [first, second] = [(); 2].map(|()| {
+        let [first, second] = std::array::from_fn(|_| {
             for (id, copy) in &copies {
                 cluster.set_directory(*id, copy.fork());
             }

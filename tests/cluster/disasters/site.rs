@@ -199,9 +199,15 @@ impl Site {
         // The text can still change while nodes start, so each command is compared with a status just before it.
         let advice = |shown: &str| {
             let status: Value = serde_json::from_str(shown.lines().next()?).ok()?;
-            status["nodes"].as_array()?.iter().filter_map(|node| node.get("status")).for_each(check_words);
+            for node_status in status["nodes"].as_array()?.iter().filter_map(|node| node.get("status")) {
+                check_words(node_status);
+            }
+
             let found = &status["diagnosis"];
-            let advice = found["advice"].as_str().filter(|_| found["name"] == name)?;
+            if found["name"] != name {
+                return None;
+            }
+            let advice = found["advice"].as_str()?;
             (advice.contains(&words) && shown.ends_with(&format!("-> {advice}\n"))).then(|| advice.to_owned())
         };
         let [.., last] = ["status", "doctor", "--timeout 300ms members"].map(|command| {
@@ -243,5 +249,6 @@ fn check_words(status: &Value) {
     let has_words =
         view.has_lost_state() || matches!(view.voter_code, Some(VoterCode::IdInUse | VoterCode::Unconfirmed));
     assert!(status["voter_code"].is_string(), "{status}");
-    assert_eq!(older::voter_code(&view.voter_reason), view.voter_code.filter(|_| has_words), "{status}");
+    let expected = if has_words { view.voter_code } else { None };
+    assert_eq!(older::voter_code(&view.voter_reason), expected, "{status}");
 }

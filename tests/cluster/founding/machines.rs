@@ -170,7 +170,11 @@ impl Node {
                 _ => {}
             }
         }
-        let Some(reply) = reply.filter(|_| !is_reply_lost) else { return };
+        if is_reply_lost {
+            return;
+        }
+        let Some(reply) = reply else { return };
+
         here.on_hello(NOW, (1, &mut outgoing), reply, self.machine.identity(), &mut actions);
         for action in actions {
             let Action::Deliver(input) = action else { continue };

@@ -115,6 +115,7 @@ impl Race {
             if let Err(violation) = search.check(&world).and_then(|()| search.check_repeat(&world)) {
                 panic!("{self:?}: {violation}, after {path:?}");
             }
+
             winners.extend(search.winners(&world));
             for next_move in search.moves(&world) {
                 let next = search.after(world.clone(), next_move);

@@ -292,7 +292,8 @@ fn a_node_takes_the_roster_of_a_founded_peer_only_with_its_directory_and_data() 
         node.step(Input::Roster { from: NodeId(2), founded: true, roster: roster.clone() });
         for node in [&mut node, &mut greeted] {
             node.sync();
-            assert_eq!(node.store(), store.filter(|_| is_taken), "{case}");
+            let expected = if is_taken { store } else { None };
+            assert_eq!(node.store(), expected, "{case}");
         }
     }
     let mut emptied = first.emptied();

@@ -98,7 +98,7 @@ fn nodes_that_advertise_a_wrong_address_keep_the_one_that_works() {
     let mut operator = Operator { cluster };
     operator.cluster.set_uses_join(true);
     // These ports refuse connections, and no other test can take them.
-    let decoys = [(); 3].map(|()| {
+    let decoys: [_; 3] = std::array::from_fn(|_| {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
         let bound = socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into());
         bound.expect("a port is free");

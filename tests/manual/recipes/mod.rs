@@ -326,7 +326,7 @@ fn election(language: Language) {
 
 fn job_that_runs_once(language: Language) {
     let mut scene = Scene::new(language);
-    let machines = [(); 3].map(|()| scene.start("nightly sh report"));
+    let machines: [_; 3] = std::array::from_fn(|_| scene.start("nightly sh report"));
     let runs = |scene: &Scene| scene.read("runs").lines().count();
     scene.wait_until("one machine begins", |scene| runs(scene) > 0);
     scene.kill_leader();
@@ -356,7 +356,7 @@ fn job_queue(language: Language) {
     }
     let dies = scene.start("work sh job");
     scene.wait_until("the oldest job begins", |scene| scene.directory.path().join("hangs").exists());
-    let workers = [(); 2].map(|()| scene.start("work sh job"));
+    let workers: [_; 2] = std::array::from_fn(|_| scene.start("work sh job"));
     let runs = |scene: &Scene| {
         let mut runs = Vec::from_iter(workers.map(|worker| scene.output(worker)).concat().lines().map(String::from));
         runs.sort();

@@ -126,7 +126,9 @@ fn check(cluster: &TestCluster, writes: &Mutex<Vec<(String, Kind, Outcome)>>) ->
             (_, Outcome::NotDone) => assert!(found.is_none(), "{key} ran, and was reported as not done"),
             (_, Outcome::Unknown) => {}
         }
-        hidden.extend(found.filter(|_| outcome == Outcome::Unknown).map(|_| kind));
+        if found.is_some() && outcome == Outcome::Unknown {
+            hidden.insert(kind);
+        }
     }
     hidden
 }

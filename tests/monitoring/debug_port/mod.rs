@@ -159,7 +159,8 @@ fn tail_help_ping_and_quit_answer() {
 fn a_lease_is_granted_used_and_revoked() {
     let (_cluster, _, mut nc) = at_leader_with_a_key();
 
-    let [id, other] = [(); 2].map(|()| nc.json("lease grant 1min --prefix svc/")["id"].as_str().unwrap().to_owned());
+    let [id, other] =
+        std::array::from_fn(|_| nc.json("lease grant 1min --prefix svc/")["id"].as_str().unwrap().to_owned());
     assert!(id.starts_with("svc/") && id.len() == 20 && id != other, "{id} {other}");
     nc.ok(&format!("put stock 1 --lease {id}"));
     nc.ok(&format!("lease attach {id} color"));
