@@ -53,12 +53,12 @@ pub(super) fn file_error(error: impl Into<OpenError>) -> CliError {
 pub(super) fn target(file: &Path, force: bool, command: &str) -> CliResult<Target> {
     let name = file.display();
     if file == Path::new(STDOUT) {
-        return if io::stdout().is_terminal() {
-            Err(CliError::not_done("a backup is binary: redirect the output to a file or a pipe"))
-        } else {
-            Ok(Target::Stdout)
-        };
+        if io::stdout().is_terminal() {
+            return Err(CliError::not_done("a backup is binary: redirect the output to a file or a pipe"));
+        }
+        return Ok(Target::Stdout);
     }
+
     let Ok(found) = fs::symlink_metadata(file) else {
         return Ok(Target::File(file.to_owned())); // it does not exist, or opening it will report the error
     };
@@ -73,11 +73,10 @@ pub(super) fn target(file: &Path, force: bool, command: &str) -> CliResult<Targe
             format!("{name} is not a regular file and is not replaced; `synod {command} - >{name}` writes into it");
         return Err(CliError::not_done(why));
     }
-    if force {
-        Ok(Target::File(file.to_owned()))
-    } else {
-        Err(CliError::not_done(format!("{name} exists; --force replaces it")))
+    if !force {
+        return Err(CliError::not_done(format!("{name} exists; --force replaces it")));
     }
+    Ok(Target::File(file.to_owned()))
 }
 
 /// Prints the report about a backup: to standard error if the backup itself went to standard output.
@@ -105,6 +104,7 @@ impl BackupFile {
         let directory = directory.filter(|directory| !directory.as_os_str().is_empty());
         let disk = Disk::new(directory.as_deref().unwrap_or(Path::new(".")));
         let path = disk.path(&temporary);
+
         let file = match target {
             Target::File(_) => take_temporary(&disk, &temporary),
             // Other users share this directory, so an existing file must not be opened. Without a name, the file
@@ -112,9 +112,13 @@ impl BackupFile {
             Target::Stdout => {
                 let mut options = OpenOptions::new();
                 options.read(true).write(true).create_new(true).mode(0o600);
-                options.open(&path).and_then(|file| fs::remove_file(&path).map(|()| file))
+                options.open(&path).and_then(|file| {
+                    fs::remove_file(&path)?;
+                    Ok(file)
+                })
             }
         };
+
         Ok(BackupFile {
             file: file.map_err(|source| file_error(Failure::new("create", path, source)))?,
             target,
@@ -154,8 +158,10 @@ impl BackupFile {
         let path = self.path();
         let failed = |op, source| Failure::new(op, path.clone(), source);
         let reopen = |file: &fs::File| file.try_clone().map_err(|source| failed("read", source));
+
         backup::set_date(reopen(&self.file)?, &path, unix_ms)?;
         self.file.sync().map_err(|source| failed("sync", source))?;
+
         let header = backup::prove(reopen(&self.file)?, &path)?.header;
         if (header.summary.slot, header.summary.content) != (slot, content) {
             let what = format!("it is not the expected snapshot of slot {slot} with digest {content:016x}");
@@ -196,7 +202,9 @@ fn take_temporary(disk: &Disk, name: &str) -> io::Result<fs::File> {
     if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) || !disk.is_named(name, &file) {
         return Err(io::Error::other("another command is writing a backup with this name"));
     }
-    file.set_len(0).map(|()| file)
+
+    file.set_len(0)?;
+    Ok(file)
 }
 
 impl Drop for BackupFile {

@@ -56,6 +56,7 @@ pub(super) fn execute(global: &Global, args: &RestoreArgs) -> CliResult {
             return Err(CliError::not_done(format!("{error}; nothing was created")));
         }
     }
+
     let mut targets = VecDeque::new();
     match restore(args, &mut targets) {
         Ok(header) => {
@@ -90,17 +91,22 @@ pub(super) fn open(path: &Path, command: &str) -> CliResult<(File, String)> {
         let message = format!("a backup is binary: name a file, or pipe one into `{command}`");
         return Err(CliError::usage(message));
     }
+
     let input = DataFile::open(path).map_err(CliError::not_done)?;
     let name = input.name.clone();
     if !input.is_backup() {
-        let message = input.foreign_format(command);
-        let message = message.unwrap_or_else(|| match (input.is_empty(), input.is_own()) {
-            (true, _) => format!("{name} is empty; check the command that wrote it"),
-            (_, true) => format!("{name} is a file of a data directory, not a backup; `synod backup` writes one"),
-            _ => format!("{name} is not a backup: it does not begin like a file that `synod backup` writes"),
-        });
+        let message = if let Some(message) = input.foreign_format(command) {
+            message
+        } else if input.is_empty() {
+            format!("{name} is empty; check the command that wrote it")
+        } else if input.is_own() {
+            format!("{name} is a file of a data directory, not a backup; `synod backup` writes one")
+        } else {
+            format!("{name} is not a backup: it does not begin like a file that `synod backup` writes")
+        };
         return Err(CliError::new(Exit::DAMAGED, message));
     }
+
     let file = input.into_file().map_err(CliError::not_done)?;
     Ok((file, name))
 }
@@ -108,6 +114,7 @@ pub(super) fn open(path: &Path, command: &str) -> CliResult<(File, String)> {
 /// After an error, `targets` has the directories that are not finished.
 fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> CliResult<Header> {
     begin_all(&args.data_dirs, targets).map_err(target_refusal)?;
+
     let (file, name) = open(&args.backup, "synod restore - --data-dir DIR")?;
     let reopen = || {
         let file = file.try_clone();
@@ -115,6 +122,7 @@ fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> Cli
     };
     let min_revision = args.min_revision.unwrap_or(0);
     let proven = backup::prove_with_min_revision(reopen()?, &name, min_revision).map_err(refusal)?;
+
     for target in targets.iter() {
         let written = target.restore.write(reopen()?, &name, &proven);
         written.map_err(target_refusal)?;
@@ -187,13 +195,17 @@ pub(super) fn refusal(error: OpenError) -> CliError {
 
 /// A warning if every restore of this backup begins at the same revision.
 fn revision_warning(backup: &Summary, min_revision: Option<u64>) -> Option<String> {
+    if Capability::Timeline.is_in(backup.version) {
+        return None;
+    }
+
     let start = backup.revision + REVISION_GAP;
     let cause = match min_revision {
-        _ if Capability::Timeline.is_in(backup.version) => return None,
         Some(min_revision) if min_revision >= start => return None,
         Some(min_revision) => format!("--min-revision {min_revision} changes nothing"),
         None => format!("this backup has protocol version {}", backup.version),
     };
+
     Some(format!(
         "warning: {cause}: every restore of it begins at revision {start}. If its cluster was restored before, revisions \
          and fencing tokens may repeat. To prevent that, restore all nodes with the same --min-revision N, above every \

@@ -23,6 +23,7 @@ impl Owner {
         if !rustix::process::geteuid().is_root() {
             return None;
         }
+
         let directory = std::path::absolute(directory).ok()?;
         let missing = directory.ancestors().take_while(|path| !path.exists());
         let created: Vec<PathBuf> = missing.map(Path::to_owned).collect();
@@ -30,6 +31,7 @@ impl Owner {
         if created.iter().any(|path| path.file_name().is_none()) {
             return None;
         }
+
         let existing = fs::metadata(directory.ancestors().nth(created.len())?).ok()?;
         (existing.uid() != 0).then_some(Owner { user: existing.uid(), group: existing.gid(), directory, created })
     }

@@ -83,12 +83,14 @@ pub(super) fn execute(global: &Global, args: &SalvageArgs) -> CliResult {
     args.data_dirs.iter().try_for_each(|directory| check_directory(directory))?;
     let mut output = create_output(args)?;
     output.remove_on_signal()?;
+
     let mut progress = global.progress();
     let target = args.at.map(target_of);
     let Report { text, mut json, reached, warnings } = match &args.archive {
         Some(folder) => from_archive(args, folder, target, &mut output, &mut progress)?,
         None => from_directories(args, target, &mut output, &mut progress)?,
     };
+
     json["time"] = (reached.unix_ms > 0).then(|| format_date(reached.unix_ms)).into();
     let words = match global.output {
         Output::Json => escape::json_line(json),
@@ -119,6 +121,7 @@ fn from_directories(
     {
         return Err(CliError::not_done(archive::misdated(salvaged.state.revision(), entry_ms)));
     }
+
     let summary = salvaged.state.summary();
     let reached = RestorePoint::of(&salvaged.state);
     let written = write(output, &summary, reached, progress, |file, path| salvaged.write(file, path))?;
@@ -143,12 +146,15 @@ fn from_archive(
     progress.end();
     let warnings = Vec::from_iter(findings.iter().map(|finding| finding.words.clone()));
     let Restored { mut state, origin, complete_unix_ms } = restored.inspect_err(|_| warn(&warnings))?;
+
     let reached = RestorePoint::of(&state);
     let written =
         write(output, &state.summary(), reached, progress, |file, path| write_backup(&mut state, &origin, file, path))?;
+
     let complete = complete_unix_ms.map(format_date);
     let mut text = format!("{}reached {reached}\n", written.as_line(&args.file));
     text.extend(complete.iter().map(|time| format!("the archive ends at {time}: any later writes are missing\n")));
+
     let mut json = written.as_json(&args.file);
     json["archive_end"] = complete.into();
     json["findings"] = findings.iter().map(Finding::as_json).collect();
@@ -181,6 +187,7 @@ pub(super) fn check_directory(path: &Path) -> CliResult<()> {
     if inside.iter().any(|path| path.ends_with(IDENTITY_NAME)) {
         return Ok(());
     }
+
     inside.sort();
     let hint = match inside.iter().find(|path| path.join(IDENTITY_NAME).exists()) {
         Some(found) => format!("; did you mean {}?", found.display()),
@@ -197,8 +204,9 @@ fn create_output(args: &SalvageArgs) -> CliResult<BackupFile> {
     if let backup_file::Target::File(path) = &target {
         let parent = std::path::absolute(path).ok().and_then(|path| path.parent()?.canonicalize().ok());
         let is_parent = |directory: &&PathBuf| parent.is_some() && directory.canonicalize().ok() == parent;
-        let is_above =
-            |folder: &&PathBuf| parent.iter().zip(folder.canonicalize()).any(|(it, top)| it.starts_with(top));
+        let is_above = |folder: &&PathBuf| {
+            folder.canonicalize().is_ok_and(|folder| parent.as_ref().is_some_and(|parent| parent.starts_with(folder)))
+        };
         if let Some(directory) = args.data_dirs.iter().find(is_parent).or(args.archive.iter().find(is_above)) {
             let why = format!("{} must not change: write the backup to another directory", directory.display());
             return Err(CliError::not_done(why));
@@ -230,6 +238,7 @@ fn read(
     };
     let on_damage = if args.past_damage { OnDamage::ReadPast } else { OnDamage::Refuse };
     let span = target.map_or(Span::Newest, Span::UpTo);
+
     progress.show_now("reading the data directories");
     let mut later_ms = None;
     let salvaged = salvage_span(&directories, &options, on_damage, span, &mut |_, replay| {
@@ -251,8 +260,10 @@ fn write(
     progress.show_now(&format!("writing and verifying {}", counted(summary.keys, "key")));
     let path = output.path();
     let file = output.file.try_clone().map_err(|source| Failure::new("write to", path.clone(), source));
-    let filled = file.and_then(|file| fill(file, &path)).map_err(file_error);
-    let written = filled.and_then(|()| output.finish(summary.slot, summary.content, reached.unix_ms));
+    let written = match file.and_then(|file| fill(file, &path)) {
+        Ok(()) => output.finish(summary.slot, summary.content, reached.unix_ms),
+        Err(failure) => Err(file_error(failure)),
+    };
     progress.end();
     written
 }
@@ -293,6 +304,7 @@ fn as_text(args: &SalvageArgs, salvaged: &Salvaged, written: &Written) -> String
         };
         format!("{node}: configuration {config}, chosen up to slot {upto}, {more} more accepted {entries}{role}\n")
     };
+
     let mut text: String = salvaged.sources.iter().map(line).collect();
     text += &written.as_line(&args.file);
     if args.at.is_some() {
@@ -316,6 +328,7 @@ fn as_json(args: &SalvageArgs, salvaged: &Salvaged, written: &Written) -> Value 
         })
     };
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect::<Value>();
+
     let mut object = written.as_json(&args.file);
     object["directories"] = salvaged.sources.iter().map(source).collect();
     object["configuration"] = salvaged.coverage.config.into();
@@ -342,6 +355,7 @@ fn voters_read(coverage: &Coverage) -> String {
     format!("read {} of {}{of_config}", voters - coverage.missing.len(), counted(voters as u64, "voter"))
 }
 
+/// Lists the damage that was found, and every reason why the backup may lack writes.
 fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
     let mut warnings = Vec::new();
     for source in &salvaged.sources {
@@ -357,8 +371,10 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
             ));
         }
     }
+
     let logs = salvaged.damaged_logs.iter();
     warnings.extend(logs.map(|directory| format!("{directory} has a damaged log, whose readable entries were used")));
+
     // Say that nothing is lost only if the coverage is complete. Otherwise a damaged or missing log may lack what a
     // damaged snapshot held.
     let is_replaced = salvaged.coverage.is_complete();
@@ -369,6 +385,7 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
     };
     let damage = salvaged.harmless_damage.iter().take(DAMAGE_SHOWN_MAX);
     warnings.extend(damage.map(|damage| format!("{damage}{effect}")));
+
     if !salvaged.gaps.is_empty() {
         let action = match args.after_gap {
             Some(GapAction::Keep) => "kept, so the result may be a state that never existed",
@@ -378,14 +395,17 @@ fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
         let entries = salvaged.entries_after_gap;
         warnings.push(format!("no directory has {gaps}; the later entries ({entries}) were {action}"));
     }
+
     for slot in &args.skip {
         warnings
             .push(format!("slot {slot} was skipped: its writes are missing, and later ones may have other results"));
     }
+
     let is_chosen = |source: &Source| source.chosen_upto >= salvaged.state.applied();
     if args.at.is_some() && salvaged.damaged_logs.is_empty() && salvaged.sources.iter().any(is_chosen) {
         return warnings; // the other voters could add only later writes
     }
+
     let Coverage { voters, missing, .. } = &salvaged.coverage;
     if voters == missing && (voters.is_empty() || !salvaged.damaged_logs.is_empty()) {
         warnings.push("read no voter with an intact log. The latest writes may be missing".into());

@@ -71,7 +71,8 @@ pub(super) fn run(
 ) -> CliResult {
     let _locks = writer::lock(root)?;
     let writer = Writer::resume(root)?;
-    let retention = Retention::start(root, keep, writer.as_ref().map_or(0, |writer| writer.stored.unix_ms))?;
+    let end_ms = writer.as_ref().map_or(0, |writer| writer.stored.unix_ms);
+    let retention = Retention::start(root, keep, end_ms)?;
     let mut archiver = Archiver {
         global,
         root,
@@ -86,6 +87,7 @@ pub(super) fn run(
         warned_of_clock_at: None,
         progress: global.progress(),
     };
+
     loop {
         let began = now();
         // One more round follows the signal, so that the archive has every write from before it.
@@ -96,6 +98,7 @@ pub(super) fn run(
         } else {
             RETRY_AFTER
         };
+
         if is_last {
             return archiver.end(stepped);
         }
@@ -105,28 +108,40 @@ pub(super) fn run(
 }
 
 impl Archiver<'_> {
+    /// Does a round, and then stores the log file, begins or finishes a backup, and begins a new folder as each is due.
     fn step(&mut self, is_last: bool) -> io::Result<()> {
         // A backup gets its name after a successful round that began later, so that the stored log reaches it.
         let has_new_backup = self.backups.has_ended();
         let is_urgent = is_last || has_new_backup || self.feed.is_none();
+
         self.catch_up()?;
         self.check_clock();
         let has_new_file = self.finish_file_if(|writer| is_urgent || writer.is_file_due())?;
         if has_new_backup {
             self.finish_backup();
         }
+
         let Some(writer) = &self.writer else { return Ok(()) };
         if !writer.has_backup() && !is_last {
             self.backups.begin(self.known_cluster(writer)?, writer)?;
         }
+
         let age = Duration::from_millis(writer.end.unix_ms.abs_diff(writer.began_unix_ms));
         // The alert must fire if no backup leads to the log's end, if backups keep failing, and for a while after a gap.
         let is_protected = writer.is_restorable && (writer.has_backup() || age < self.backup_every);
-        if has_new_file && is_protected && !has_recent_gap(&files::folders(self.root)?, writer.end.unix_ms) {
-            self.feed = self.feed.take().and_then(|mut feed| feed.confirm().ok().map(|()| feed));
+        let is_up_to_date =
+            has_new_file && is_protected && !has_recent_gap(&files::folders(self.root)?, writer.end.unix_ms);
+        if is_up_to_date
+            && let Some(feed) = &mut self.feed
+            && feed.confirm().is_err()
+        {
+            self.feed = None;
         }
-        if (age >= self.backup_every || !writer.is_restorable) && writer.has_backup() && !is_last {
-            let is_broken = !writer.is_restorable;
+
+        // Each folder has one backup, so the next backup needs a new folder.
+        let is_broken = !writer.is_restorable;
+        let is_backup_due = age >= self.backup_every || is_broken;
+        if is_backup_due && writer.has_backup() && !is_last {
             self.finish_file_if(|_| true)?;
             self.writer = self.writer.take().map(|old| old.continue_in_new_folder(self.root)).transpose()?;
             if is_broken {
@@ -164,15 +179,19 @@ impl Archiver<'_> {
                 Err(RoundError::Node(_) | RoundError::Break(_)) => self.finish_file_if(|_| true)?,
             };
         }
+
         if self.writer.is_none() {
             self.writer = Writer::resume(self.root)?;
         }
+
+        // If the given endpoints fail, a member that is not among them may still answer.
         let feed = self.search(self.global).or_else(|error| match &self.writer {
             Some(writer) if self.members.iter().any(|member| !self.global.endpoints.contains(member)) => {
                 self.search(&self.known_cluster(writer)?).map_err(|_| error)
             }
             _ => Err(error),
         })?;
+
         self.feed = Some(feed);
         self.gap_since = None;
         Ok(())
@@ -191,9 +210,12 @@ impl Archiver<'_> {
                 Err(RoundError::Break(link)) => breaks.push((link, feed)),
             }
         }
+
+        // A node that proves another kind of break is preferred to one that only lacks the entries.
         let Some((link, mut feed)) = breaks.into_iter().min_by_key(|(link, _)| *link == Link::Gap) else {
             return Err(io::Error::other(reasons.join("; ")));
         };
+
         // A member that has not answered may still have the entries.
         if link == Link::Gap && !reasons.is_empty() {
             let since = *self.gap_since.get_or_insert_with(now);
@@ -201,6 +223,7 @@ impl Archiver<'_> {
                 return Err(io::Error::other(reasons.join("; ")));
             }
         }
+
         self.begin_history(link, feed.head(Slot::ZERO)?)?;
         Ok(feed)
     }
@@ -210,15 +233,18 @@ impl Archiver<'_> {
     fn round(&mut self, feed: &mut Feed, unproven: Link) -> Result<(), RoundError> {
         let known = self.writer.as_ref().map_or(Slot::ZERO, |writer| writer.end.slot);
         let head = feed.head(known).map_err(RoundError::Node)?;
+
         // The age of folders counts from this answer and not from the last file, or a full disk would stop the time.
         if let Some(retention) = &mut self.retention {
             retention.advance(head.applied.unix_ms);
         }
+
         let writer = self.writer.as_mut().ok_or(RoundError::Break(Link::New))?;
         match head.link_to(writer.name.cluster_id, &writer.end).unwrap_or(unproven) {
             Link::Continued => self.members = head.members,
             link => return Err(RoundError::Break(link)),
         }
+
         let mut next = known.next();
         let mut bytes = 0;
         while next <= head.applied.slot {
@@ -232,6 +258,7 @@ impl Archiver<'_> {
             bytes += frame.len() as u64;
             next = after;
         }
+
         writer.advance(bytes, head.applied);
         Ok(())
     }

@@ -55,7 +55,11 @@ impl Backups {
             remove_all(&self.temporary)?;
             return Err(io::Error::other("the log was interrupted during the backup"));
         }
-        let published = written.and_then(|written| publish(&self.temporary, &path).map(|()| (written, path)));
+
+        let published = written.and_then(|written| {
+            publish(&self.temporary, &path)?;
+            Ok((written, path))
+        });
         if published.is_ok() {
             self.pause = PAUSE_MIN;
         } else {

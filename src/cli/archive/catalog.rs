@@ -71,8 +71,10 @@ impl Catalog {
             parent => parent.unwrap_or(path),
         };
         let folders = files::folders(root).map_err(|error| usage(error.to_string()))?;
-        let groups = folders.chunk_by(|one, next| next.link == Link::Continued && next.cluster_id == one.cluster_id);
-        let groups = groups.filter(|group| only.is_none_or(|only| group.contains(&only)));
+
+        let continues =
+            |one: &FolderName, next: &FolderName| next.link == Link::Continued && next.cluster_id == one.cluster_id;
+        let groups = folders.chunk_by(continues).filter(|group| only.is_none_or(|only| group.contains(&only)));
         let histories = groups.map(|group| History::read(root, group)).collect::<io::Result<Vec<_>>>()?;
         if histories.is_empty() {
             return Err(usage(format!(
@@ -115,16 +117,19 @@ impl History {
                 Err(finding) => self.unusable.push(finding),
             };
         }
+
         let is_overdue = self.log_end().is_some_and(|end| end.unix_ms >= folder.unix_ms + OVERDUE_MS);
         // The archiver continues a folder only once it has its backup.
-        let (kind, rest) = match (is_last, self.backups.is_empty()) {
-            (false, _) => (Kind::Missing, ""),
-            (true, true) => (Kind::Gap, " or was not finished, so the log of its folder restores nothing"),
-            (true, false) if is_overdue => {
-                (Kind::Missing, " or has failed for a day; an earlier backup serves instead")
-            }
-            (true, false) => (Kind::Pending, " or was not finished; an earlier backup serves instead"),
+        let (kind, rest) = if !is_last {
+            (Kind::Missing, "")
+        } else if self.backups.is_empty() {
+            (Kind::Gap, " or was not finished, so the log of its folder restores nothing")
+        } else if is_overdue {
+            (Kind::Missing, " or has failed for a day; an earlier backup serves instead")
+        } else {
+            (Kind::Pending, " or was not finished; an earlier backup serves instead")
         };
+
         self.unusable.push(Finding { kind, words: format!("{} is missing{rest}", path.display()) });
     }
 
@@ -142,6 +147,7 @@ impl History {
                 None => {}
             }
         }
+
         if self.logs.len() == before {
             let words = format!("all log files of {} are missing", folder.display());
             self.unusable.push(Finding { kind: Kind::Missing, words });
@@ -176,11 +182,13 @@ impl History {
     fn findings(&self) -> Vec<Finding> {
         let mut findings = self.unusable.clone();
         let (Some(first), Some(last)) = (self.backups.first(), self.backups.last()) else { return findings };
+
         let mut reached = first.slot();
         for log in &self.logs {
             findings.extend(log.check_follows(reached).err());
             reached = reached.max(log.name.end.slot);
         }
+
         if reached < last.slot() {
             let slots = describe_gaps(&[reached.next()..=last.slot()]);
             let words = format!("gap: the log ends before {}, and lacks {slots}", last.path.display());
@@ -195,12 +203,14 @@ impl Backup {
         let path = folder.path(root).join(BACKUP_NAME);
         let file = File::open(&path).map_err(|error| Finding::of_file(&path, &error))?;
         let header = SnapshotReader::over(file, &path.to_string_lossy())?.header().clone();
+
         if ![0, folder.cluster_id].contains(&header.cluster_id) {
             return Err(Finding {
                 kind: Kind::Damaged,
                 words: format!("{} belongs to another cluster", path.display()),
             });
         }
+
         let mut point = RestorePoint::of_snapshot(&header.summary);
         point.unix_ms = point.unix_ms.max(folder.unix_ms);
         Ok(Backup { path, header, point })

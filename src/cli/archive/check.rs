@@ -20,6 +20,7 @@ use synod_proto::wire::frame::CHOSEN_CHUNK_BYTES;
 pub(super) fn run(global: &Global, root: &Path) -> CliResult {
     let catalog = Catalog::read(root)?;
     let mut findings = catalog.findings();
+
     let mut progress = global.progress();
     let mut text = String::new();
     let mut ranges = Vec::new();
@@ -32,12 +33,14 @@ pub(super) fn run(global: &Global, root: &Path) -> CliResult {
         }
     }
     progress.end();
-    // A stalled archive has no gap yet. A copy lacks this directory, and needs no space.
-    if let Ok(Err(error)) =
-        File::open(root.join(UNFINISHED_NAME)).map(|directory| check_space(&directory, CHOSEN_CHUNK_BYTES as u64))
+
+    // A stalled archive has no gap yet. A copy of an archive lacks this directory, and needs no space.
+    if let Ok(directory) = File::open(root.join(UNFINISHED_NAME))
+        && let Err(error) = check_space(&directory, CHOSEN_CHUNK_BYTES as u64)
     {
         print_note(format_args!("warning: the archiver may have stalled: {error}"));
     }
+
     let code = if ranges.is_empty() { Exit::DAMAGED } else { Finding::code(&findings) };
     text.extend(findings.iter().map(|finding| format!("{}\n", finding.words)));
     if findings.iter().any(|finding| finding.kind == Kind::OtherCluster) {
@@ -46,6 +49,7 @@ pub(super) fn run(global: &Global, root: &Path) -> CliResult {
     if code == Exit::Done {
         text += "the archive has no gap and no damage\n";
     }
+
     if global.output == Output::Json {
         text = escape::json_line(
             json!({ "ranges": ranges, "findings": Value::from_iter(findings.iter().map(Finding::as_json)) }),
@@ -86,6 +90,7 @@ fn replay(history: &History, findings: &mut Vec<Finding>, progress: &mut Progres
         }
         ControlFlow::Continue(())
     });
+
     findings.extend(differing);
     stretches
 }

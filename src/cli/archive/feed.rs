@@ -34,6 +34,7 @@ impl Feed {
         let timeout = given.unwrap_or(REPLY_TIMEOUT);
         let mut survey = global.survey(given.unwrap_or(PROBE_TIMEOUT))?;
         survey.complete()?;
+
         let open = |node: NodeId| {
             let mut port = survey.open(node)?;
             port.end_relay(); // behind a load balancer, any node will do
@@ -46,6 +47,7 @@ impl Feed {
             let reasons = survey.silent_endpoints().into_iter().map(|reason| format!("; {reason}"));
             return Err(io::Error::other(format!("no member of a cluster answers{}", String::from_iter(reasons))));
         }
+
         feeds.sort_by_key(|feed| feed.as_ref().ok().map(|(rank, _)| *rank));
         Ok(feeds.into_iter().map(|feed| feed.map(|(_, feed)| feed).map_err(explain)).collect())
     }
@@ -54,6 +56,7 @@ impl Feed {
     pub(super) fn head(&mut self, known: Slot) -> io::Result<Head> {
         let began = now();
         let read = self.ask(READ)?["slot"].as_u64().ok_or_else(|| self.error("its reply to a read has no slot"))?;
+
         loop {
             let reply = self.ask(&format!("entries {} 0", known.next()))?;
             let head = parse_head(&reply, began.elapsed()).ok_or_else(|| self.error("its reply is malformed"))?;
@@ -62,6 +65,7 @@ impl Feed {
                 self.clock_lag = node_time.saturating_sub(UNIX_EPOCH.elapsed().unwrap_or_default());
                 return Ok(head);
             }
+
             if began.elapsed() > self.timeout {
                 return Err(self.error("it is behind the other nodes"));
             }
@@ -114,6 +118,7 @@ fn parse_head(reply: &Value, age: Duration) -> Option<Head> {
     let hex = |value: &Value| u64::from_str_radix(value.as_str()?, 16).ok();
     let crc = |value: &Value| u32::try_from(value.as_u64()?).ok();
     let count = |value: &Value| value.as_u64().filter(|count| *count < COUNT_MAX);
+
     Some(Head {
         cluster_id: hex(&reply["cluster_id"])?,
         members: reply["members"].as_array()?.iter().filter_map(Value::as_str).map(String::from).collect(),

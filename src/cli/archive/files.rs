@@ -37,6 +37,7 @@ pub(super) fn check_space(file: &fs::File, bytes: u64) -> io::Result<()> {
     if free >= reserve.saturating_add(bytes) {
         return Ok(());
     }
+
     let [free, reserve, bytes] = [free, reserve, bytes].map(round_size);
     let words = format!(
         "the disk is too full for {bytes} more: it has {free} free, of which the archiver leaves {reserve} to others; \

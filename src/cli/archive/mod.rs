@@ -70,6 +70,7 @@ pub(super) fn execute(global: &Global, args: &ArchiveArgs) -> CliResult {
     if args.check {
         return check::run(global, &args.folder);
     }
+
     global.security()?;
     let is_stopped = signals::interrupt_flag()?;
     if args.exit_with_parent {
@@ -79,5 +80,6 @@ pub(super) fn execute(global: &Global, args: &ArchiveArgs) -> CliResult {
             is_stopped.store(true, Ordering::Relaxed);
         })?;
     }
+
     archiver::run(global, &args.folder, args.keep.flatten(), args.backup_every, &is_stopped)
 }

@@ -46,6 +46,7 @@ fn check_earlier_clusters(histories: &[History], progress: &mut Progress) -> Cli
     };
     let mut others = histories.iter().filter(|history| history.name.cluster_id != newest.name.cluster_id);
     let Some(earlier) = others.rfind(has_keys) else { return Ok(()) };
+
     let words = format!(
         "the newest cluster is empty, but an earlier one has keys; choose one:\n  --archive {}   (the earlier one, up to {})\n  \
          --archive {}   (the empty one)",
@@ -56,6 +57,8 @@ fn check_earlier_clusters(histories: &[History], progress: &mut Progress) -> Cli
     Err(CliError::not_done(words))
 }
 
+/// Loads the newest usable backup before `target`, and replays the log up to it. `None` means the end of the archive.
+/// If the target is out of reach, the error names the nearest points that can be restored.
 fn restore_from(
     histories: &[History],
     target: Option<Target>,
@@ -65,24 +68,25 @@ fn restore_from(
     let index = choose(histories, target)?;
     let history = &histories[index];
     let loaded = load_before(history, target, findings, progress);
+
     // The first backup after the target and after `slot`, or else that of a later history.
     let next_backup = |slot: Slot| {
-        let own = history.backups.iter().filter(|backup| backup.slot() > slot);
         let is_later = |point: &RestorePoint| target.is_some_and(|target| target.precedes(*point));
-        let others = histories[index + 1..].iter().flat_map(|history| &history.backups);
-        own.map(|backup| backup.point).filter(is_later).chain(others.map(|backup| backup.point)).next()
+        let own = history.backups.iter().filter(|backup| backup.slot() > slot).map(|backup| backup.point);
+        let others = histories[index + 1..].iter().flat_map(|history| &history.backups).map(|backup| backup.point);
+        own.filter(is_later).chain(others).next()
     };
     let wanted = target.map_or("the end of the archive".into(), |target| target.to_string());
     let out_of_reach =
         |before, slot| format!("{wanted} is out of reach: {}", Nearest { before, after: next_backup(slot) });
+
     let Some((backup, state)) = loaded else {
         let before = histories[..index].iter().rfind(|history| !history.backups.is_empty()).map(History::end);
         let is_damaged = history.backups.is_empty() || findings.iter().any(|finding| finding.kind == Kind::Damaged);
-        return Err(CliError::new(
-            if is_damaged { Exit::DAMAGED } else { Exit::NotDone },
-            out_of_reach(before, Slot::ZERO),
-        ));
+        let exit = if is_damaged { Exit::DAMAGED } else { Exit::NotDone };
+        return Err(CliError::new(exit, out_of_reach(before, Slot::ZERO)));
     };
+
     let mut replay = Replay::new(state, target);
     match play(history, &mut replay, progress, &mut |_, _| ControlFlow::Continue(())) {
         Ok(()) | Err(Halt::Cancelled) => {}
@@ -95,16 +99,20 @@ fn restore_from(
             ));
         }
     }
+
     if let (Some(Target::Date(target_ms)), Some(entry_ms)) = (target, replay.later_ms) {
         let logs = Vec::from_iter(history.logs.iter().map(|log| log.name));
         if may_stop_too_early(&logs, replay.state.applied(), target_ms, entry_ms) {
             return Err(CliError::not_done(misdated(replay.state.revision(), entry_ms)));
         }
     }
+
     let end = history.end_from(backup);
-    if !replay.has_reached_target() && !matches!(target, Some(Target::Date(unix_ms)) if unix_ms <= end.unix_ms) {
+    let is_date_covered = matches!(target, Some(Target::Date(unix_ms)) if unix_ms <= end.unix_ms);
+    if !replay.has_reached_target() && !is_date_covered {
         return Err(CliError::not_done(out_of_reach(Some(end), replay.state.applied())));
     }
+
     let complete_unix_ms = target.is_none().then_some(end.unix_ms);
     Ok(Restored { state: replay.state, origin: backup.header.clone(), complete_unix_ms })
 }

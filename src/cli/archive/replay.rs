@@ -80,6 +80,7 @@ pub(super) fn play(
         progress.show(|| format!("replaying: {} of {last}", RestorePoint::of(&replay.state)));
         visit(replay, progress)
     };
+
     for log in &history.logs {
         let verified = RestorePoint::of(&replay.state);
         let end = log.name.end;
@@ -90,6 +91,7 @@ pub(super) fn play(
         if replay.is_done() {
             break;
         }
+
         let state = &replay.state;
         if end.slot == state.applied() && (end.digest, end.revision) != (state.digest(), state.revision()) {
             let words = format!("{} does not lead to the digest and revision in its name", log.path.display());
@@ -104,6 +106,7 @@ fn play_file(log: &LogFile, replay: &mut Replay, progress: &mut Progress, visit:
         |error, replay: &Replay| Halt::Damage(Finding::of_file(&log.path, &error), RestorePoint::of(&replay.state));
     let mut reader = log.open().map_err(|error| damage(error, replay))?;
     let known = replay.state.applied();
+
     while let Some(entries) = reader.next_frame().map_err(|error| damage(error, replay))? {
         for (slot, entry) in entries.filter(|(slot, _)| *slot > known) {
             let before = RestorePoint::of(&replay.state);
@@ -114,6 +117,7 @@ fn play_file(log: &LogFile, replay: &mut Replay, progress: &mut Progress, visit:
                 }
                 error => Halt::Passed(error),
             })?;
+
             if replay.is_done() {
                 return Ok(());
             }

@@ -32,6 +32,7 @@ impl Retention {
     /// `flag`: the value of `--keep`. `end_ms`: the Unix time at which the archive ends. `None`: this run deletes nothing.
     pub(super) fn start(root: &Path, flag: Option<Duration>, end_ms: u64) -> io::Result<Option<Retention>> {
         let Some(keep) = choose_keep(root, flag, end_ms)? else { return Ok(None) };
+
         let (times, received) = sync_channel(1);
         let root = root.to_owned();
         thread::Builder::new().name("retention".into()).spawn(move || {
@@ -42,6 +43,7 @@ impl Retention {
                 }
             }
         })?;
+
         let mut retention = Retention { times, sent_ms: 0 };
         if flag.is_some() {
             retention.advance(end_ms); // a lower --keep frees space even if no node answers
@@ -67,9 +69,11 @@ fn choose_keep(root: &Path, flag: Option<Duration>, end_ms: u64) -> io::Result<O
         }
         return Ok(flag);
     }
+
     let folders = files::folders(root)?;
     let end_ms = folders.last().map_or(0, |last| last.unix_ms).max(end_ms);
-    let keep = implied_keep(recorded.map(|it| it.keep), &folders, end_ms, |folder| backup_ms(root, folder));
+    let keep = implied_keep(recorded.map(|name| name.keep), &folders, end_ms, |folder| backup_ms(root, folder));
+
     match keep {
         Some(keep) if keep > KEEP_DEFAULT => {
             print_note(format_args!("keeping {} days, as the last run with --keep did", keep.as_secs() / DAY_SECONDS));
@@ -102,9 +106,11 @@ fn backup_ms(root: &Path, folder: &FolderName) -> Option<u64> {
 fn delete_old(root: &Path, now_ms: u64, keep: Duration) -> io::Result<()> {
     let doomed = root.join(UNFINISHED_NAME).join("old.tmp");
     for Expired { base, older } in expired(&files::folders(root)?, now_ms, keep, |folder| backup_ms(root, folder)) {
+        // The older folders are deleted only if the backup that replaces them is intact and durable.
         let verified = Backup::open(root, &base).and_then(|backup| backup.verify());
         verified.map_err(|finding| io::Error::other(finding.words))?;
         files::sync(&base.path(root))?; // the backup may have got its name just now
+
         for folder in older {
             let path = folder.path(root);
             remove_all(&doomed)?;

@@ -37,29 +37,36 @@ pub(super) struct Writer {
 /// Creates the archive if necessary, and keeps other archivers out while the result is open.
 pub(super) fn lock(root: &Path) -> io::Result<Vec<File>> {
     let name = root.display();
-    if root.join(IDENTITY_NAME).exists() || root.file_name().and_then(|it| FolderName::parse(it.to_str()?)).is_some() {
+    let has_folder_name = root.file_name().and_then(|name| FolderName::parse(name.to_str()?)).is_some();
+    if root.join(IDENTITY_NAME).exists() || has_folder_name {
         let words = format!("{name} is a data directory or a part of an archive; name another folder");
         return Err(io::Error::new(ErrorKind::InvalidInput, words));
     }
-    let directory =
-        Disk::new(root).create_directory().and_then(|()| File::open(root)).map_err(cannot("create", root))?;
+
+    Disk::new(root).create_directory().map_err(cannot("create", root))?;
+    let directory = File::open(root).map_err(cannot("create", root))?;
     let taken = || io::Error::other(format!("another archiver is writing to {name}"));
     directory.try_lock().map_err(|error| match error {
         TryLockError::WouldBlock => taken(),
         TryLockError::Error(error) => cannot("lock", root)(error),
     })?;
     let mut locks = vec![directory];
+
     let unfinished = root.join(UNFINISHED_NAME);
     create_directory(&unfinished)?;
     // Archivers of release 0.8.0 lock only the directory. On NFS, only the lock of a file reaches other machines.
-    let file = private_file().open(unfinished.join("lock")).map_err(TryLockError::Error);
-    match file.and_then(|file| file.try_lock().map(|()| file)) {
+    let locked = private_file().open(unfinished.join("lock")).map_err(TryLockError::Error).and_then(|file| {
+        file.try_lock()?;
+        Ok(file)
+    });
+    match locked {
         Ok(file) => locks.push(file),
         Err(TryLockError::WouldBlock) => return Err(taken()),
         Err(TryLockError::Error(error)) => {
             print_note(format_args!("warning: archivers on other machines are not kept out of {name}: {error}"));
         }
     }
+
     for name in files::names(&unfinished)?.iter().filter(|name| name.ends_with(".tmp")) {
         remove_all(&unfinished.join(name))?;
     }
@@ -160,6 +167,7 @@ impl Writer {
         });
         synced.map_err(cannot("write to", &self.temporary))?;
         self.file = None;
+
         let name = LogName { first: self.stored.slot.next(), end: self.end };
         publish(&self.temporary, &folder.join(name.to_string()))?;
         self.stored = self.end;

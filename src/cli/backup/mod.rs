@@ -100,11 +100,13 @@ type SpaceCheck = fn(&std::fs::File, u64) -> io::Result<()>;
 
 released!(pub fn run(global: &Global, args: &BackupArgs) => execute);
 
+/// Takes a backup that has every write acknowledged so far, or else the memory of a stranded node.
 pub(super) fn execute(global: &Global, args: &BackupArgs) -> CliResult {
     let target = backup_file::target(&args.file, args.force, "backup")?;
     let mut client = global.client()?;
     let end = last_slot(&mut client)?;
     client.close()?;
+
     let refuse = |words: String| Err(CliError::new(Exit::of(&end), words));
     let wanted = match (&end, end.failure().map(|failure| failure.cause)) {
         (End::Done(Served::Done(done)), _) => Wanted { floor: done.slot, stranded: None },
@@ -122,17 +124,21 @@ pub(super) fn execute(global: &Global, args: &BackupArgs) -> CliResult {
             None => return refuse(format!("the cluster is unavailable: {end}; if that lasts, {SALVAGE}")),
         },
     };
+
     let mut copy = PartialFile::new(BackupFile::create(target, args.force)?);
     copy.output.remove_on_signal()?;
     let (offer, endpoint) = match fetch(global, &mut copy, wanted)? {
         Ok(fetched) => fetched,
         Err(CopyError::Failed(failure)) => return Err(file_error(failure)),
         Err(CopyError::Source(reasons) | CopyError::Unable(reasons)) => {
-            reasons.lines().for_each(print_error);
+            for reason in reasons.lines() {
+                print_error(reason);
+            }
             return Err(CliError::new(Exit::Unreachable, format!("no node could provide a backup; {SALVAGE}")));
         }
     };
     let written = copy.finish(offer)?;
+
     if let Some(NodeId(id)) = wanted.stranded {
         print_error(&format!(
             "warning: the cluster is unavailable, so this is the memory of node {id}, which cannot write its files. \
@@ -143,6 +149,7 @@ pub(super) fn execute(global: &Global, args: &BackupArgs) -> CliResult {
             "warning: the backup is complete, but the metrics of {endpoint} may not show it: {error}"
         ));
     }
+
     let words = match global.output {
         Output::Json => escape::json_line(written.as_json(&args.file)),
         Output::Text => written.as_line(&args.file),
@@ -156,6 +163,7 @@ pub(super) fn store(global: &Global, floor: Slot, path: PathBuf, check_space: Sp
     let failed = |error: CliError| io::Error::other(error.to_string());
     let output = BackupFile::create(backup_file::Target::File(path), true).map_err(failed)?;
     let mut copy = PartialFile { check_space, ..PartialFile::new(output) };
+
     let (offer, endpoint) = match fetch(global, &mut copy, Wanted { floor, stranded: None })? {
         Ok(fetched) => fetched,
         Err(CopyError::Failed(failure)) => return Err(failed(file_error(failure))),
@@ -163,6 +171,7 @@ pub(super) fn store(global: &Global, floor: Slot, path: PathBuf, check_space: Sp
             return Err(io::Error::other(reasons.trim_end().replace('\n', "; ")));
         }
     };
+
     let written = copy.finish(offer).map_err(failed)?;
     let _ = send_receipt(global, &endpoint, offer.slot); // only a metric depends on it
     Ok(written)
@@ -207,7 +216,8 @@ fn fetch(global: &Global, copy: &mut PartialFile, wanted: Wanted) -> io::Result<
     let mut unable = BTreeMap::new();
     let mut rounds = 0;
     while rounds < ROUNDS_MAX {
-        let before = (copy.length, unable.len());
+        let length_before = copy.length;
+        let unable_before = unable.len();
         let endpoints = sources(global)?;
         for address in endpoints.iter().flat_map(|endpoint| addresses(global, endpoint)) {
             let is_able = |node| !unable.contains_key(&node) && wanted.stranded.is_none_or(|only| only == node);
@@ -219,6 +229,7 @@ fn fetch(global: &Global, copy: &mut PartialFile, wanted: Wanted) -> io::Result<
                     continue;
                 }
             };
+
             match copy_from(global, &mut source, copy, wanted.floor) {
                 Ok(offer) => return Ok(Ok((offer, address))),
                 Err(failed @ CopyError::Failed(_)) => return Ok(Err(failed)),
@@ -229,10 +240,13 @@ fn fetch(global: &Global, copy: &mut PartialFile, wanted: Wanted) -> io::Result<
                 }
             };
         }
-        let has_progress = copy.length > before.0 || unable.len() > before.1;
+
+        // Only consecutive rounds without progress count towards the limit.
+        let has_progress = copy.length > length_before || unable.len() > unable_before;
         rounds = if has_progress { 0 } else { rounds + 1 };
         std::thread::sleep(ASK_AGAIN);
     }
+
     let lines = reasons.iter().map(|(address, why)| format!("{address}: {why}\n"));
     Ok(Err(CopyError::Source(lines.chain(unable.into_values()).collect())))
 }
@@ -281,6 +295,7 @@ enum CopyError {
 fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, floor: Slot) -> Result<Offer, CopyError> {
     let mut offer = wait_for_offer(global, source, floor)?;
     copy.accept_offer(offer)?;
+
     let mut asked = copy.length;
     while copy.length < offer.bytes {
         while asked < offer.bytes && asked < copy.length + PIECES_AHEAD * CHUNK_BYTES as u64 {
@@ -288,6 +303,7 @@ fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, floor
             source.ask(offer.slot, asked, length as u32)?;
             asked += length;
         }
+
         match source.receive(global.timeout)? {
             None => return Err(CopyError::Source("it stopped sending".into())),
             Some(Transfer::Offer { slot, bytes, content }) => {
@@ -318,6 +334,7 @@ fn wait_for_offer(global: &Global, source: &mut Source, floor: Slot) -> Result<O
         if let Some(Transfer::Offer { slot, bytes, content }) = source.receive(ASK_AGAIN)? {
             return Ok(Offer { slot, bytes, content });
         }
+
         // Another connection to the same endpoint could reach another node.
         let status = source.status(global.timeout);
         let status = status.and_then(|text| Ok(serde_json::from_str(&text)?));
@@ -350,22 +367,25 @@ impl SnapshotWait {
         }
     }
 
-    /// `now`: the time since the wait began.
+    /// Fails if the snapshot is no longer worth waiting for. `now`: the time since the wait began.
     fn check(&mut self, status: &StatusView, now: Duration) -> Result<(), CopyError> {
         // Applying entries after `floor` does not count as progress. A node without space for a snapshot could keep
         // applying them forever.
         let applied = status.applied.min(self.floor.0);
         let [taking, written, newest] =
             [status.snapshot_taking, status.snapshot_written, status.snapshot_slot].map(Option::unwrap_or_default);
-        if self.progress != [applied, taking, written, newest] {
-            self.progress = [applied, taking, written, newest];
+        let progress = [applied, taking, written, newest];
+        if self.progress != progress {
+            self.progress = progress;
             self.progress_at = now;
         }
+
         let free_bytes = status.free_bytes;
         if free_bytes > self.free_bytes_max {
             self.free_bytes_max = free_bytes;
             self.freed_at = now;
         }
+
         let snapshot_bytes = status.snapshot_bytes.max(status.data_bytes).unwrap_or(0);
         let is_full = taking == 0 && free_bytes < snapshot_bytes;
         let is_overdue = now - self.progress_at > self.timeout;
@@ -373,6 +393,7 @@ impl SnapshotWait {
             let free = round_size(free_bytes);
             return Err(CopyError::Unable(format!("its disk is too full for a snapshot ({free} free)")));
         }
+
         if !is_overdue {
             return Ok(());
         }
@@ -408,6 +429,7 @@ impl PartialFile {
                 return Err(CopyError::Source(why.into()));
             }
         }
+
         self.offer = Some(offer);
         self.length = 0;
         self.output.file.truncate(0).map_err(|source| self.failed("cut", source))
@@ -420,6 +442,7 @@ impl PartialFile {
         if crc32fast::hash(bytes) != crc {
             return Err(CopyError::Source(format!("the piece at offset {offset} arrived damaged")));
         }
+
         let missing = self.offer.map_or(0, |offer| offer.bytes.saturating_sub(offset));
         (self.check_space)(&self.output.file, missing).map_err(|source| self.failed("write to", source))?;
         let written = self.output.file.write_all_at(&mut [IoSlice::new(bytes)], offset);
