@@ -60,15 +60,19 @@ impl Change {
             }
             return line(&object);
         }
+
         let head = |revision: u64, details: &Details, name: &str| {
-            let provenance = details.provenance.as_ref();
-            let (time, user) = provenance.map_or(("unknown".into(), "-".into()), |it| (it.time(), user_column(it)));
+            let (time, user) = match &details.provenance {
+                Some(provenance) => (provenance.time(), user_column(provenance)),
+                None => ("unknown".into(), "-".into()),
+            };
             if is_long {
                 format!("{revision}\t{time}\t{user}\t{name}\t").into_bytes()
             } else {
                 format!("{revision}\t{name}\t").into_bytes()
             }
         };
+
         let mut lines = Vec::new();
         if let Some((details, entry)) = previous {
             lines.extend(head(change.revision - 1, details, "was"));

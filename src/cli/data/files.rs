@@ -46,16 +46,17 @@ pub(super) fn fetch_transaction(command: &mut DataCommand, is_literal: bool) -> 
     };
     let path = Path::new(OsStr::from_bytes(file));
     let text = text::read(path, TXN_FILE_BYTES_MAX).map_err(CliError::usage)?;
+
     let mut bytes = 0;
     let mut read_value = |path: &[u8]| {
         let value = read_file(path, "in quotes it is text")?;
         bytes += value.len();
-        if bytes <= TXN_BYTES_MAX {
-            Ok(value)
-        } else {
-            Err(format!("the files have more than the {TXN_BYTES_MAX} bytes of a transaction"))
+        if bytes > TXN_BYTES_MAX {
+            return Err(format!("the files have more than the {TXN_BYTES_MAX} bytes of a transaction"));
         }
+        Ok(value)
     };
+
     let parsed = TxnLines::parse_text(&text, if is_literal { None } else { Some(&mut read_value) });
     *lines = parsed.map_err(|error| CliError::usage(format!("{}: {error}", text::name(path))))?;
     *file = Bytes::new();

@@ -28,6 +28,7 @@ impl MoreFlags {
                 .value_name("REV|TIME")
                 .value_parser(value_parser!(Point))
         };
+
         match command.get_name() {
             "get" => command.arg(at()),
             "watch" => command

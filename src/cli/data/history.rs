@@ -59,6 +59,7 @@ pub(in crate::cli) struct HistoryArgs {
     data_dirs: Vec<PathBuf>,
 }
 
+/// Prints the past changes of a key or a prefix, from the cluster, an archive or data directories.
 pub(in crate::cli) fn execute(global: &Global, args: &HistoryArgs) -> CliResult {
     let [key, prefix] = [&args.key, &args.prefix].map(|word| word.clone().map(|word| Bytes::from(word.into_vec())));
     let hint = prefix.as_deref().and_then(pattern_hint);
@@ -66,6 +67,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &HistoryArgs) -> CliResult 
     let prefix = prefix.or(key.is_none().then(Bytes::new));
     let watch = DataCommand::Watch { key, prefix, from: None, initial: false, debounce: None, command: Vec::new() };
     let (range, _) = watched(watch)?;
+
     if args.archive.is_some() || !args.data_dirs.is_empty() {
         let mut listing = Listing::new(global, range, args.from, args.user.clone(), args.long);
         let code = match &args.archive {
@@ -74,6 +76,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &HistoryArgs) -> CliResult 
         };
         return listing.finish(code, hint);
     }
+
     let mut client = global.client()?;
     let after = args.from.map_or(Ok(0), |from| revision_of(&mut client, from, false));
     let mut history = match after.and_then(|after| Ok((after, client.revision()?))) {
@@ -84,11 +87,16 @@ pub(in crate::cli) fn execute(global: &Global, args: &HistoryArgs) -> CliResult 
         let words = format!("--from {} is in the future: the revision of the store is {}", history.after, history.end);
         return Err(CliError::usage(words));
     }
+
     match history.print_from_oldest(&mut client, &range) {
         Ok(()) => {
             let History { after, end, printed, .. } = history;
             print_note(format_args!("{} after revision {after}, up to {end}", counted(printed, "change")));
-            hint.filter(|_| printed == 0).inspect(|hint| print_error(hint));
+            if printed == 0
+                && let Some(hint) = &hint
+            {
+                print_error(hint);
+            }
             Ok(Exit::Done)
         }
         Err(Error::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Exit::Done),
@@ -117,6 +125,7 @@ impl History<'_> {
                 self.printed += 1;
                 print_all(&change.lines(self.global.output, self.args.long))
             });
+
             match read {
                 Err(error) if self.printed == 0 && self.args.from.is_none() => {
                     self.after = next_start(&error, attempt, self.end).ok_or(error)?;
@@ -132,7 +141,10 @@ impl History<'_> {
 /// counts from 0. `None`: the error has another cause, or there were enough attempts.
 pub(super) fn next_start(error: &Error, attempt: u64, end: u64) -> Option<u64> {
     let Error::NotDone(failure) = error else { return None };
-    let oldest = failure.oldest_revision().filter(|_| attempt < ATTEMPTS_MAX)?.min(end);
+    if attempt >= ATTEMPTS_MAX {
+        return None;
+    }
+    let oldest = failure.oldest_revision()?.min(end);
     Some(oldest + (end - oldest) / ATTEMPTS_MAX * attempt)
 }
 
@@ -149,6 +161,7 @@ pub(super) fn each_change(
         let Err(error) = follow(global, client, &mut watch, end, visit) else { return Ok(()) };
         let Error::NotDone(failure) = &error else { return Err(error) };
         let Some(large) = failure.oldest_revision() else { return Err(error) };
+
         // A watch also fails as "compacted" if the changes of one revision do not fit into one reply. That was the
         // cause if the nodes can still show the revision before it. Then split the keys into two halves, and read each
         // separately.
@@ -158,6 +171,7 @@ pub(super) fn each_change(
             [] | [_] => return Err(error),
             keys => keys[keys.len() / 2].clone(),
         };
+
         for half in [Range { end: middle.clone(), ..range.clone() }, Range { start: middle, ..range.clone() }] {
             each_change(global, client, &half, span, visit)?;
         }
@@ -222,6 +236,7 @@ pub(super) fn get(global: &Global, client: &mut Client, (op, form): (RequestOp, 
         }
         query => (query, false),
     };
+
     let served = match run_pages(client, op.at(at))? {
         End::Done(Served::Compacted { after }) => return show_error(global, Error::NotDone(Failure::compacted(after))),
         End::Done(Served::Done(Done { slot, revision, answer: Answer::Page(mut page) })) if is_single => {
@@ -236,6 +251,7 @@ pub(super) fn get(global: &Global, client: &mut Client, (op, form): (RequestOp, 
         End::Done(served) => served,
         End::NotDone(failure) | End::Unknown(failure) => return show_error(global, Error::NotDone(failure)),
     };
+
     let (output, code) = show_reply(global, &form.read(served));
     print(&output)?;
     Ok(code)

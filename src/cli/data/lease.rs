@@ -40,6 +40,7 @@ pub(super) fn keep(global: &Global, client: &mut Client, id: &Bytes) -> CliResul
             thread::sleep(renewal.renew_at().since(sent).min(LOOK));
             continue;
         }
+
         let end = client.run(renewal.request())?;
         let was_failing = renewal.failure().is_some();
         renewal.on_answer(sent, now(), end.clone());
@@ -47,6 +48,7 @@ pub(super) fn keep(global: &Global, client: &mut Client, id: &Bytes) -> CliResul
         if renewal.is_gone() || (matches!(end, End::NotDone(_)) && !end.is_retryable()) {
             return Ok(show(global, end).1);
         }
+
         match renewal.failure() {
             Some(failure) if !was_failing => print_error(&format!("the lease was not renewed; retrying: {failure}")),
             None if was_failing => print_error("the lease is being renewed again"),
@@ -80,6 +82,7 @@ pub(super) fn run(global: &Global, client: &Client, ttl: &[u8], prefix: &[u8], w
     if ttl < RUN_TTL_MIN {
         return Err(CliError::usage(format!("lease run needs a TTL of at least {}", format_duration(RUN_TTL_MIN))));
     }
+
     let mut lease = match client.hold_lease(prefix, ttl) {
         Ok(lease) => lease,
         Err(Error::Unknown(failure)) => {
@@ -89,6 +92,7 @@ pub(super) fn run(global: &Global, client: &Client, ttl: &[u8], prefix: &[u8], w
         }
         Err(error) => return show_error(global, error),
     };
+
     let mut command = Command::new(OsStr::from_bytes(&words[0]));
     command
         .args(words[1..].iter().map(|word| OsStr::from_bytes(word)))

@@ -50,6 +50,7 @@ pub(super) fn run(
         Ok(revision) => revision,
         Err(end) => return fail(global, &end),
     };
+
     let mut is_empty = false;
     print_with(|out| lines.write(revision, out).map(|count| is_empty = count == 0))?;
     if is_empty {
@@ -74,6 +75,7 @@ pub(super) fn count(global: &Global, client: &mut Client, command: DataCommand, 
     if let Err(end) = counted {
         return fail(global, &end);
     }
+
     let (keys, revision) = count.into_count().expect("a task without a next operation is complete");
     if keys == 0 {
         explain_no_key(&prefix);
@@ -123,7 +125,11 @@ fn read_level(client: &mut Client, mut level: Level, at: Option<u64>, lines: &mu
             Ok(received)
         },
     )?;
-    Ok(read.map(|()| level.revision().unwrap_or_default()))
+
+    if let Err(end) = read {
+        return Ok(Err(end));
+    }
+    Ok(Ok(level.revision().unwrap_or_default()))
 }
 
 /// The keys in the form in which they are printed.
@@ -166,6 +172,7 @@ impl Lines {
         if self.form.output == Output::Text {
             return write_joined(self.spool, b"", out);
         }
+
         out.write_all(br#"{"outcome":"done","answer":"page","entries":["#)?;
         let count = write_joined(self.spool, b",", out)?;
         let mut folder_count = 0;

@@ -67,6 +67,7 @@ pub(super) fn run_with(global: &Global, client: &mut Client, command: &DataComma
         },
         _ => None,
     };
+
     let command = prepare(global, command)?;
     let is_stale = matches!(command, DataCommand::Get { stale: true, .. });
     match more.at.or(since).map(|point| history::revision_of(client, point, is_stale)).transpose() {
@@ -81,9 +82,12 @@ fn prepare(global: &Global, mut command: DataCommand) -> CliResult<DataCommand> 
         files::fetch_values(&mut command)?;
     }
     files::fetch_transaction(&mut command, global.literal)?;
+
     command.check()?;
     command.each_word(&mut |part, word| {
-        if let Some(warning) = (part == Part::Time).then(|| months_warning(&String::from_utf8_lossy(word))).flatten() {
+        if part == Part::Time
+            && let Some(warning) = months_warning(&String::from_utf8_lossy(word))
+        {
             print_error(&warning);
         }
         CliResult::Ok(())
@@ -105,6 +109,7 @@ fn run_prepared(
         let random = Options::random()?.seed;
         command.name_lease(|| random);
     }
+
     match command {
         DataCommand::List { count: true, .. } => list::count(global, client, command, at),
         DataCommand::List { .. } => list::run(global, client, command, (more, at)),
@@ -116,13 +121,15 @@ fn run_prepared(
             lease::run(global, client, &ttl, &prefix.unwrap_or_default(), &command)
         }
         command => {
-            let hint = prefix_hint(&command).filter(|_| !global.literal);
+            let hint = if global.literal { None } else { prefix_hint(&command) };
             let (op, form) = command.into_request()?;
             let code = match at {
                 Some(revision) => history::get(global, client, (op, &form), revision)?,
                 None => run_request(global, client, op, &form)?,
             };
-            for hint in hint.iter().filter(|_| code == Exit::No) {
+            if code == Exit::No
+                && let Some(hint) = &hint
+            {
                 print_error(hint);
             }
             Ok(code)
@@ -136,6 +143,7 @@ fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form)
     if op == RequestOp::FinishUpgrade {
         super::quota::warn_before_upgrade(global);
     }
+
     let end = match run_pages(client, op) {
         Ok(end) => end,
         Err(error) if is_write => {
@@ -143,6 +151,7 @@ fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form)
         }
         Err(error) => return Err(error.into()),
     };
+
     let (output, code) = match end {
         End::Done(served) => show_reply(global, &form.read(served)),
         end => {

@@ -32,6 +32,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
             "cannot ask for confirmation because standard input is not a terminal; use --yes to delete without asking",
         ));
     }
+
     let range = Range::of_prefix(prefix.clone());
     if !yes {
         match count(client, range.clone())? {
@@ -46,6 +47,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
             }
         }
     }
+
     let mut removal = Removal::new(range);
     let mut revisions = Vec::new();
     let ended = run_all(client, &mut removal, Removal::next_op, |removal, served| {
@@ -56,6 +58,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
         }
         Ok(removal.receive(served))
     });
+
     let removed = removal.removed();
     let code = match ended {
         Ok(Ok(())) => {
@@ -80,6 +83,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
             Exit::Unknown
         }
     };
+
     if code != Exit::Done && removed > 0 {
         print_error(&format!("{} removed so far; repeat the command to remove the rest", counted(removed, "key")));
     }
@@ -90,7 +94,10 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
 fn count(client: &mut Client, range: Range) -> io::Result<Result<u64, End>> {
     let mut count = Count::new(range);
     let counted = run_all(client, &mut count, Count::next_op, |count, served| Ok(count.receive(served)))?;
-    Ok(counted.map(|()| count.into_count().map_or(0, |(keys, _)| keys)))
+    if let Err(end) = counted {
+        return Ok(Err(end));
+    }
+    Ok(Ok(count.into_count().map_or(0, |(keys, _)| keys)))
 }
 
 /// The first keys of a range. None if they cannot be read: the question can do without them.

@@ -6,7 +6,7 @@ use synod_client::{End, Failure};
 use synod_proto::kv::Answer;
 use synod_proto::wire::{RequestOp, Served};
 
-/// Runs an operation. Of a read of several keys: all of its pages, as one.
+/// Runs an operation. For a read of several keys, it fetches all pages and returns them as one.
 pub(super) fn run_pages(client: &mut Client, mut op: RequestOp) -> io::Result<End> {
     let mut entries = Vec::new();
     loop {
@@ -17,6 +17,7 @@ pub(super) fn run_pages(client: &mut Client, mut op: RequestOp) -> io::Result<En
         let Answer::Page(page) = &mut done.answer else {
             return Ok(end);
         };
+
         let next = match &op {
             RequestOp::Query(query) => query.after(page).map(RequestOp::Query),
             RequestOp::QueryStale { query, at_least } => {
@@ -24,6 +25,7 @@ pub(super) fn run_pages(client: &mut Client, mut op: RequestOp) -> io::Result<En
             }
             _ => None,
         };
+
         entries.append(&mut page.entries);
         let Some(next) = next else {
             page.count = entries.len() as u64;

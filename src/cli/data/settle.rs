@@ -17,6 +17,7 @@ use synod_proto::wire::Served;
 pub(super) fn run(global: &Global, client: &mut Client, token: &[u8]) -> CliResult {
     let write = String::from_utf8_lossy(token).parse::<WriteId>();
     let write = write.map_err(|error| CliError::usage(format!("{}: {error}", render::quote(token))))?;
+
     let (output, code) = match client.settle(write) {
         Ok(Settled::Done(done)) => {
             let had_no_effect = had_no_effect(&done.answer);
@@ -37,6 +38,7 @@ pub(super) fn run(global: &Global, client: &mut Client, token: &[u8]) -> CliResu
             (show_undone(global, "unknown", "undecided", &words), Exit::Unknown)
         }
     };
+
     report(&output);
     Ok(code)
 }

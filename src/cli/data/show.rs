@@ -49,6 +49,7 @@ pub(super) fn show_undone(global: &Global, end: &End, write: Option<WriteId>) ->
     let Some(failure) = end.failure() else {
         return Vec::new();
     };
+
     if global.output == Output::Json {
         let mut object = json!({
             "outcome": end.class(),
@@ -62,15 +63,15 @@ pub(super) fn show_undone(global: &Global, end: &End, write: Option<WriteId>) ->
         }
         return line(&object);
     }
+
     print_error(&end.to_string());
     if let Some(write) = write {
         // Scripts take the token from the end of the line, so the flags come before the command.
-        let flags = match cluster_flags(global).join(" ") {
-            flags if flags.is_empty() => flags,
-            flags => format!(" (add {flags})"),
-        };
+        let flags = cluster_flags(global).join(" ");
+        let flags = if flags.is_empty() { flags } else { format!(" (add {flags})") };
         print_error(&format!("this command decides whether it was done{flags}: synod settle {write}"));
     }
+
     match failure.cause {
         Cause::NoEndpoint => print_error(exit::CHECK_ENDPOINTS),
         // The detail of a known cause names the remedy itself.

@@ -34,7 +34,7 @@ impl Spool {
     }
 
     /// Reads a range without a limit, now or `at` a revision. `render` makes the text for a key.
-    /// Returns the revision at which all is exact.
+    /// Returns the revision at which the whole output is consistent.
     ///
     /// # Errors
     /// The operating system failed this process, or there is no space for a temporary file.
@@ -53,15 +53,15 @@ impl Spool {
             |scan, served| {
                 match scan.receive(served) {
                     Ok(Update::Read(page)) => {
-                        let mut entries = page.entries.iter();
-                        entries.try_for_each(|entry| self.push(&entry.key, &render(entry)))?;
+                        for entry in &page.entries {
+                            self.push(&entry.key, &render(entry))?;
+                        }
                     }
                     Ok(Update::Changed(page)) => {
                         for key in page.removed {
                             self.change(key, None);
                         }
-                        let entries = page.entries.iter();
-                        for entry in entries {
+                        for entry in &page.entries {
                             self.change(entry.key.clone(), Some(render(entry)));
                         }
                     }
@@ -71,7 +71,11 @@ impl Spool {
                 Ok(Ok(()))
             },
         )?;
-        Ok(read.map(|()| scan.revision().unwrap_or_default()))
+
+        if let Err(end) = read {
+            return Ok(Err(end));
+        }
+        Ok(Ok(scan.revision().unwrap_or_default()))
     }
 
     /// Adds the next key.
@@ -102,6 +106,8 @@ impl Spool {
         let end = file.stream_position()?;
         file.rewind()?;
         let mut file = BufReader::new(file.take(end));
+
+        // The file and the changes are both in the order of the output, so they are merged in one pass.
         let mut changed: Box<dyn Iterator<Item = (Bytes, Option<Vec<u8>>)>> = if self.is_reverse {
             Box::new(self.changed.into_iter().rev())
         } else {
@@ -111,17 +117,24 @@ impl Spool {
         while let Some((key, text)) = next_text(&mut file)? {
             let is_before = |change: &Bytes| if self.is_reverse { *change > key } else { *change < key };
             while let Some((_, added)) = next_change.take_if(|(change, _)| is_before(change)) {
-                added.map_or(Ok(()), |text| pass(&text))?;
+                if let Some(text) = added {
+                    pass(&text)?;
+                }
                 next_change = changed.next();
             }
+
             match next_change.take_if(|(change, _)| *change == key) {
                 Some((_, replaced)) => {
-                    replaced.map_or(Ok(()), |text| pass(&text))?;
+                    if let Some(text) = replaced {
+                        pass(&text)?;
+                    }
                     next_change = changed.next();
                 }
                 None => pass(&text)?,
             }
         }
+
+        // The remaining changes come after the last key of the file.
         let mut added = next_change.into_iter().chain(changed).filter_map(|(_, text)| text);
         added.try_for_each(|text| pass(&text))
     }

@@ -31,6 +31,7 @@ pub(in crate::cli) struct StatArgs {
 pub(in crate::cli) fn execute(global: &Global, args: &StatArgs) -> CliResult {
     let key = Bytes::copy_from_slice(args.key.as_bytes());
     DataCommand::Ttl { key: key.clone() }.check()?;
+
     let mut client = global.client()?;
     let (done, entry) = match read(&mut client, Query::Range(Range::of_key(key).with_details())) {
         Ok(read) => read,
@@ -44,12 +45,14 @@ pub(in crate::cli) fn execute(global: &Global, args: &StatArgs) -> CliResult {
         print(&output)?;
         return Ok(code);
     };
+
     let (details, entry) = entry.split_details().ok_or_else(malformed)?;
     let lease = match lease_of(&mut client, &entry, &details) {
         Ok(lease) => lease,
         Err(error) => return show_error(global, error),
     };
     let sizes = sizes_of(global, &entry);
+
     print(&match global.output {
         Output::Text => text(&entry, &sizes, lease, &details),
         Output::Json => line(&with_provenance(json(&entry, &sizes, lease, done.revision), &details)),
@@ -104,12 +107,17 @@ fn text(entry: &Entry, sizes: &[(&str, u64)], lease: Option<Bytes>, details: &De
     text.extend(sizes.iter().map(|(name, size)| format!("{name} {size}\n")));
     let ttl = entry.ttl_ms.map_or("never".into(), format_time_left);
     text += &format!("version {}\ncreated {}\nttl {ttl}\n", entry.value.version, entry.value.created);
+
     let provenance = details.provenance.as_ref();
-    let changed = provenance.map_or("unknown: written before protocol version 5".into(), |it| it.time());
-    let user = provenance.and_then(|it| it.user.as_deref()).map(str::as_bytes);
+    let changed =
+        provenance.map_or("unknown: written before protocol version 5".into(), |provenance| provenance.time());
+    let user = provenance.and_then(|provenance| provenance.user.as_deref()).map(str::as_bytes);
+
     let mut text = text.into_bytes();
     for (name, value) in [("lease", lease.as_deref()), ("changed", Some(changed.as_bytes())), ("user", user)] {
-        text.extend(value.into_iter().flat_map(|value| [name.as_bytes(), b" ", &render::field(value), b"\n"].concat()));
+        if let Some(value) = value {
+            text.extend([name.as_bytes(), b" ", &render::field(value), b"\n"].concat());
+        }
     }
     text
 }
@@ -121,12 +129,14 @@ fn json(entry: &Entry, sizes: &[(&str, u64)], lease: Option<Bytes>, revision: u6
     object.insert("answer".into(), "found".into());
     object.insert("type".into(), value.type_name().into());
     object.extend(sizes.iter().map(|&(name, size)| (name.into(), size.into())));
+
     if let Value::Object(fields) = render::entry_json(entry, false) {
         object.extend(fields);
     }
     if let Some(id) = lease {
         render::put_bytes(&mut object, "lease", &id);
     }
+
     object.insert("revision".into(), revision.into());
     object.into()
 }

@@ -55,6 +55,7 @@ impl<'a> Listing<'a> {
         let mut findings = catalog.findings();
         let mut progress = self.global.progress();
         self.note_beginning(catalog.histories[0].beginning());
+
         for history in &catalog.histories {
             self.end = Some(history.end());
             if self.output.is_ok() && self.is_wanted(history.end()) {
@@ -65,6 +66,7 @@ impl<'a> Listing<'a> {
             }
         }
         progress.end();
+
         for finding in &findings {
             warn(&finding.words);
         }
@@ -77,6 +79,7 @@ impl<'a> Listing<'a> {
         paths.iter().try_for_each(|path| salvage::check_directory(path))?;
         let disks = Vec::from_iter(paths.iter().map(Disk::read_only));
         let options = Options { after_gap: Some(AfterGap::Drop), ..Options::default() };
+
         let mut progress = self.global.progress();
         let mut since = self.from.unwrap_or(Target::Revision(0));
         let salvaged = loop {
@@ -86,6 +89,7 @@ impl<'a> Listing<'a> {
                 let _ = self.visit(replay, &mut progress); // a node's log is short enough to read to its end
             });
             progress.end();
+
             match read {
                 Ok(salvaged) => break salvaged,
                 Err(SalvageError::OutOfReach { nearest: Nearest { before, after: Some(after) }, .. }) => {
@@ -98,6 +102,7 @@ impl<'a> Listing<'a> {
                 Err(error) => return Err(error.into()),
             }
         };
+
         self.end = Some(RestorePoint::of(&salvaged.state));
         for directory in &salvaged.damaged_logs {
             warn(&format!("{directory} has a damaged log"));
@@ -114,9 +119,14 @@ impl<'a> Listing<'a> {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(Exit::Done),
             output => output?,
         }
+
         if let Some(end) = self.end {
             print_note(format_args!("{} up to {end}", counted(self.printed, "change")));
-            hint.filter(|_| self.printed == 0).inspect(|hint| print_error(hint));
+            if self.printed == 0
+                && let Some(hint) = &hint
+            {
+                print_error(hint);
+            }
         }
         Ok(code)
     }
@@ -149,6 +159,7 @@ impl<'a> Listing<'a> {
             warn(&format!("the changes of one entry, up to {point}, are too large to list"));
             return Ok(());
         };
+
         let mut lines = Vec::new();
         for change in changes {
             let is_wanted = self.is_wanted(RestorePoint { revision: change.revision, ..point });
@@ -158,6 +169,7 @@ impl<'a> Listing<'a> {
                 lines.extend(change.lines(self.global.output, self.is_long));
             }
         }
+
         if lines.is_empty() {
             return Ok(());
         }

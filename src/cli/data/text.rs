@@ -20,6 +20,7 @@ pub(super) fn reply(reply: &Reply, is_raw: bool) -> Vec<u8> {
         Shape::Lease(lease) => return lease_reply(lease),
         Shape::Plain | Shape::Keys | Shape::Typed | Shape::Removed => {}
     }
+
     match &reply.served {
         Served::Done(done) => answer(reply, &done.answer, done.revision, is_raw),
         Served::StaleDone { done, age_ms } => {
@@ -89,12 +90,10 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
             if !answer.held {
                 print_error("the conditions did not hold");
             }
-            let failed = answer.answers.iter().filter(|answer| matches!(answer, ActionAnswer::Failed(_)));
-            match failed.count() {
-                0 => {}
-                failed => {
-                    print_error(&format!("{} failed; the others were not undone", counted(failed as u64, "command")));
-                }
+
+            let failed = answer.answers.iter().filter(|answer| matches!(answer, ActionAnswer::Failed(_))).count();
+            if failed > 0 {
+                print_error(&format!("{} failed; the others were not undone", counted(failed as u64, "command")));
             }
             answer.answers.iter().flat_map(action_line).collect()
         }
@@ -124,11 +123,15 @@ fn not_written(reply: &Reply, why: &str, current: Option<&Versioned>) -> Vec<u8>
             print_error(line);
         }
     }
-    let current = current.filter(|_| is_terminal).map(|current| {
-        let value = render::quote(&current.value);
-        format!(", with version {} and value {value}", current.version)
-    });
-    print_error(&format!("not written: {why}{}", current.unwrap_or_default()));
+
+    let details = match current {
+        Some(current) if is_terminal => {
+            let value = render::quote(&current.value);
+            format!(", with version {} and value {value}", current.version)
+        }
+        _ => String::new(),
+    };
+    print_error(&format!("not written: {why}{details}"));
     Vec::new()
 }
 

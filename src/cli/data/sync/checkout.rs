@@ -26,6 +26,7 @@ pub(super) fn check_empty(folder: &EmptyFolder, deleted: &[&[u8]]) -> CliResult<
     if count == 0 {
         return Ok(());
     }
+
     let path = quote(folder.path.as_os_str().as_bytes());
     let keys = counted(count as u64, "key");
     if is_submodule(&folder.path) {
@@ -52,6 +53,7 @@ pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> C
              be deleted. Use a complete checkout. {OVERRIDE}"
         )));
     };
+
     for line in files.split(|byte| *byte == 0) {
         // A line is `TAG MODE OBJECT STAGE`, a tab, and the path.
         let Some(path) = line.splitn(2, |byte| *byte == b'\t').nth(1) else { continue };
@@ -61,9 +63,10 @@ pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> C
         let is_folder = [SUBMODULE_MODE, LINK_MODE].iter().any(|mode| line[1..].starts_with(mode));
         let inner_keys = if is_folder { with_prefix(deleted, &inner_prefix) } else { &[] };
         let path = folder.join(OsStr::from_bytes(path));
-        if line.starts_with(b"S")
-            && (deleted.binary_search(&&key[..]).is_ok() || !inner_keys.is_empty() && !path.is_dir())
-        {
+
+        let is_left_out = line.starts_with(b"S"); // git's tag for `skip-worktree`
+        let loses_keys = || deleted.binary_search(&&key[..]).is_ok() || (!inner_keys.is_empty() && !path.is_dir());
+        if is_left_out && loses_keys() {
             return Err(CliError::usage(format!(
                 "{} is in git but not in this sparse checkout, so its {} would be deleted. Run `git sparse-checkout disable` in \
                  its repository. {OVERRIDE}",
@@ -71,6 +74,7 @@ pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> C
                 counted(inner_keys.len().max(1) as u64, "key")
             )));
         }
+
         if !inner_keys.is_empty() && path.is_dir() {
             check_sparse(&path, &inner_prefix, inner_keys)?;
         }

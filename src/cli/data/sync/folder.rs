@@ -76,6 +76,7 @@ impl Walk {
         self.open.push(real.clone());
         let volume_link = path.join(VOLUME_LINK);
         let volume = volume_link.read_link().ok();
+
         let mut is_empty = true;
         for entry in fs::read_dir(path).map_err(|error| failure(path, error))? {
             let name = entry.map_err(|error| failure(path, error))?.file_name();
@@ -88,12 +89,14 @@ impl Walk {
             } else if !is_volume_internal {
                 self.read_entry(&path.join(name), key)?;
             }
+
             self.entries += 1;
             if self.entries > ENTRIES_MAX || self.bytes > FOLDER_BYTES_MAX {
                 let why = format!("the folder has more than {ENTRIES_MAX} entries or {} MiB", FOLDER_BYTES_MAX >> 20);
                 return Err(failure(&self.open[0], why));
             }
         }
+
         if volume_link.read_link().ok() != volume {
             return Err(failure(path, "Kubernetes updated this volume while it was being read; repeat the command"));
         }
@@ -127,6 +130,7 @@ impl Walk {
                 error.to_string()
             }
         })?;
+
         let target = match real.strip_prefix(&self.open[0]) {
             Err(_) => "out of the folder",
             // In a build job, `.git/config` often holds a token.

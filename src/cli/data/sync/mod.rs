@@ -72,6 +72,7 @@ enum Outcome {
     Differs(&'static str),
 }
 
+/// Compares the folder with the stored keys, prints the plan, and writes it unless there is a reason to stop.
 pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
     let prefix = args.prefix.as_bytes();
     // The prefix `app` would also cover `apple/`, and an unset shell variable would cover every key.
@@ -82,6 +83,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
     if args.diff && global.output == Output::Json {
         return Err(CliError::usage("--diff prints text only, so leave out --output json"));
     }
+
     let mut folder = folder::read(&args.folder, prefix)?;
     let empty_folders = std::mem::take(&mut folder.empty);
     let mut client = global.client()?;
@@ -89,9 +91,11 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
         Ok(stored) => plan::steps(folder, &stored.entries, prefix, args.delete),
         Err(error) => return show_error(global, error),
     };
+
     print_with(|out| steps.iter().try_for_each(|step| write_step(out, global, step, args.diff)))?;
     let writes = Vec::from_iter(steps.iter().filter(|step| step.is_write()));
     check(args, &empty_folders, &writes).map_err(|why| CliError::usage(format!("nothing was changed: {why}")))?;
+
     let planned = writes.len();
     let mut written = Written::default();
     let outcome = match reason_to_stop(args, &steps, planned)? {
@@ -104,6 +108,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
             }
         }),
     };
+
     let code = match outcome {
         Ok(outcome) => {
             summarize(global, args, &steps, outcome, &written.revisions);
@@ -115,6 +120,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
         }
         Err(error) => show_error(global, error)?,
     };
+
     if (1..planned).contains(&written.keys) {
         print_error(&format!("{} of {planned} keys were already written; another sync writes the rest", written.keys));
     }
@@ -130,12 +136,14 @@ fn check(args: &SyncArgs, empty_folders: &[EmptyFolder], writes: &[&Step]) -> Cl
         empty_folders.iter().try_for_each(|folder| checkout::check_empty(folder, &deleted))?;
         checkout::check_sparse(&args.folder, args.prefix.as_bytes(), &deleted)?;
     }
+
     if let Some(max) = args.max_delete.filter(|max| deleted.len() > *max) {
         let keys = counted(deleted.len() as u64, "key");
         return Err(CliError::usage(format!(
             "this sync would delete {keys}, but --max-delete is {max}. Check the folder and the prefix, or raise the limit"
         )));
     }
+
     if args.split { Ok(()) } else { writes::check_size(writes) }
 }
 
@@ -171,6 +179,7 @@ fn reason_to_stop(args: &SyncArgs, steps: &[Step], planned: usize) -> io::Result
 fn summarize(global: &Global, args: &SyncArgs, steps: &[Step], outcome: Outcome, revisions: &[u64]) {
     let count = |verdict| steps.iter().filter(|step| step.verdict == verdict).count();
     let [add, change, delete] = [Verdict::Add, Verdict::Change, Verdict::Delete].map(count);
+
     if global.output == Output::Json {
         let mut object = json!({
             "outcome": "done", "answer": "sync", "dry_run": args.dry_run,
@@ -184,6 +193,7 @@ fn summarize(global: &Global, args: &SyncArgs, steps: &[Step], outcome: Outcome,
         }
         return report(&line(&object));
     }
+
     match outcome {
         Outcome::Equal => print_note("there is nothing to change"),
         Outcome::Written => {

@@ -17,6 +17,9 @@ struct Pairing<'a> {
 pub(super) fn groups<'a>(writes: &[&'a Step]) -> Vec<Vec<&'a Step>> {
     let with = |verdict| Vec::from_iter(writes.iter().copied().filter(|step| step.verdict == verdict));
     let mut pairing = Pairing { deletes: with(Verdict::Delete), adds: with(Verdict::Add), pairs: Vec::new() };
+
+    // Pair by the strongest evidence first: the same file name and content, then the longest common end of the path,
+    // then the same content. Whatever is left is paired without evidence.
     pairing.pair_by(|step| (path_end(step, 1), content(step)));
     let depth = pairing.adds.iter().map(|step| step.key.split(|byte| *byte == b'/').count()).max().unwrap_or(0);
     for names in (1..=depth).rev() {
@@ -24,6 +27,7 @@ pub(super) fn groups<'a>(writes: &[&'a Step]) -> Vec<Vec<&'a Step>> {
     }
     pairing.pair_by(content);
     pairing.pair_by(|_| ());
+
     let Pairing { deletes, adds, mut pairs } = pairing;
     pairs.extend([deletes, adds, with(Verdict::Change)].concat().into_iter().map(|step| vec![step]));
     pairs

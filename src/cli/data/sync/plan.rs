@@ -55,6 +55,7 @@ pub(super) fn steps(mut folder: Folder, entries: &[Entry], prefix: &[u8], may_de
             steps.extend(compare(entry, folder.files.remove(&entry.key), may_delete));
         }
     }
+
     for (key, new) in folder.files {
         let step = Step::new(key, Verdict::Add, size(&new));
         steps.push(Step { new, ..step });
@@ -62,6 +63,7 @@ pub(super) fn steps(mut folder: Folder, entries: &[Entry], prefix: &[u8], may_de
     for key in folder.ignored {
         steps.push(Step::new(key, Verdict::Ignore, "version control or an editor uses this name".into()));
     }
+
     steps.sort_by(|one, other| one.key.cmp(&other.key));
     steps.dedup_by(|one, other| one.key == other.key);
     steps
@@ -74,6 +76,7 @@ fn compare(entry: &Entry, file: Option<Bytes>, may_delete: bool) -> Option<Step>
         Err(why) if file.is_some() => return Some(step(Verdict::Conflict, why)),
         Err(why) => return Some(step(Verdict::Keep, why)),
     };
+
     let write = match &file {
         Some(new) if *new == old && entry.ttl_ms.is_none() => return None,
         Some(new) => {
@@ -93,15 +96,21 @@ fn plain_value(entry: &Entry) -> Result<Bytes, String> {
     let (details, entry) = entry.split_details().ok_or("the node's description of it is malformed")?;
     let expires = entry.ttl_ms.is_some();
     let is_lock = [lock::PREFIX, lock::QUEUE_PREFIX].iter().any(|prefix| entry.key.starts_with(prefix.as_bytes()));
-    match entry.typed_value() {
-        TypedValue::Collection(name) => Err(format!("it is a {name}")),
-        _ if details.lease().is_some() => Err("it belongs to a lease".into()),
-        _ if expires && is_lock => Err("it belongs to a lock".into()),
-        _ if expires && details.expires.is_none() => {
-            Err("it may belong to a lease; this older node does not say".into())
-        }
-        TypedValue::String(value) => Ok(value),
+
+    let value = match entry.typed_value() {
+        TypedValue::String(value) => value,
+        TypedValue::Collection(name) => return Err(format!("it is a {name}")),
+    };
+    if details.lease().is_some() {
+        return Err("it belongs to a lease".into());
     }
+    if expires && is_lock {
+        return Err("it belongs to a lock".into());
+    }
+    if expires && details.expires.is_none() {
+        return Err("it may belong to a lease; this older node does not say".into());
+    }
+    Ok(value)
 }
 
 fn size(value: &[u8]) -> String {

@@ -41,6 +41,7 @@ pub(super) fn write(client: &mut Client, writes: &[&Step], written: &mut Written
         // A renamed file gets its new key before it loses the old one.
         groups.make_contiguous().sort_by_key(|group| group[0].verdict == Verdict::Delete);
     }
+
     let mut may_free_first = is_split && growth_bytes(writes) < 0;
     while !groups.is_empty() {
         let count = fitting_groups(&groups);
@@ -53,6 +54,7 @@ pub(super) fn write(client: &mut Client, writes: &[&Step], written: &mut Written
             }
             Ok(_) => return Ok(false),
             Err(Error::NotDone(failure)) if may_free_first && failure.cause == Cause::Code(Code::NoSpace) => {
+                // The sync shrinks the data overall, so it may fit if the writes that free space come first.
                 let left = groups.iter().flatten().map(|step| &step.key).collect();
                 groups = freeing_first(writes, &left);
                 may_free_first = false;

@@ -71,11 +71,13 @@ pub(in crate::cli) struct UndoArgs {
     yes: bool,
 }
 
+/// Plans the undo from the history, prints the plan, asks if necessary, and writes it.
 pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     let [key, prefix] = [&args.key, &args.prefix].map(|word| word.clone().map(|word| Bytes::from(word.into_vec())));
     let prefix = prefix.or(key.is_none().then(Bytes::new));
     let watch = DataCommand::Watch { key, prefix, from: None, initial: false, debounce: None, command: Vec::new() };
     let (range, _) = watched(watch)?;
+
     // A relative time means a later point on each run, so a second run could delete what the first has restored.
     if args.yes && !args.dry_run && matches!(args.to, Some(Point::Time(Moment::Ago(_)))) {
         let words = "--yes needs a revision or date, because a relative time drifts; --dry-run prints the revision";
@@ -87,6 +89,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
             "cannot ask for confirmation because standard input is not a terminal; use --dry-run, and then --yes";
         return Err(CliError::usage(words));
     }
+
     let mut client = global.client()?;
     let to = match args.to.map(|point| revision_of(&mut client, point, false)).transpose() {
         Ok(to) => to,
@@ -95,7 +98,8 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     let (steps, lost_up_to) = match read_steps(global, &mut client, (args, to), &range) {
         Ok(read) => read?,
         Err(error) => {
-            let is_forbidden = matches!(&error, Error::NotDone(it) if it.cause == Cause::Code(Code::Forbidden));
+            let is_forbidden =
+                matches!(&error, Error::NotDone(failure) if failure.cause == Cause::Code(Code::Forbidden));
             let code = show_read_error(global, error);
             if is_forbidden && args.key.is_none() {
                 print_error("name keys that you may read with --prefix or --key");
@@ -103,16 +107,19 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
             return code;
         }
     };
+
     steps.iter().try_for_each(|step| print(&step_line(global, step.name(), &step.key, &step.words)))?;
     let skipped = steps.iter().filter(|step| matches!(step.verdict, Verdict::Skip)).count() as u64;
     let writes = Vec::from_iter(steps.iter().filter_map(Write::of));
     let batches = batches(&writes);
+
     let keys = counted(writes.len() as u64, "key");
     let transactions = batches.len();
     announce(&steps, to, lost_up_to, transactions);
     if asks && !writes.is_empty() && !confirm(&format!("Change {keys}?"))? {
         return Err(CliError::new(Exit::No, "nothing was changed"));
     }
+
     let mut tally = Tally { skipped, ..Tally::default() };
     let on_skip = |key: &[u8], why: &str| report(&step_line(global, "skip", key, why));
     let mut writer = Writer { client: &mut client, tally: &mut tally, on_skip: &on_skip };
@@ -126,6 +133,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
             CliError::new(Exit::Unknown, format!("unknown, the last transaction may or may not take effect: {error}"))
         });
     }
+
     match global.output {
         Output::Json => report(&line(&json!({
             "outcome": "done", "answer": "undo", "dry_run": args.dry_run, "changed": tally.written,
@@ -158,13 +166,14 @@ fn read_steps(
     range: &Range,
 ) -> Result<CliResult<Steps>, Error> {
     let end = client.revision()?;
-    let wanted = to.or(args.revisions.iter().map(|it| it.first - 1).min()).unwrap_or(end);
-    let last = args.revisions.iter().map(|it| it.last).max().unwrap_or(end).max(wanted);
+    let wanted = to.or(args.revisions.iter().map(|span| span.first - 1).min()).unwrap_or(end);
+    let last = args.revisions.iter().map(|span| span.last).max().unwrap_or(end).max(wanted);
     if last > end {
         return Ok(Err(CliError::usage(format!(
             "revision {last} is in the future: the revision of the store is {end}"
         ))));
     }
+
     let mut after = wanted;
     let mut attempt = 0;
     loop {
@@ -188,17 +197,22 @@ fn plan_steps(
 ) -> Result<Vec<Step>, Error> {
     let mut plan = Plan::default();
     each_change(global, client, range, (after, last), &mut |change| {
-        let is_named = args.to.is_some() || args.revisions.iter().any(|it| it.contains(change.change.revision));
+        let is_named = args.to.is_some() || args.revisions.iter().any(|span| span.contains(change.change.revision));
         let is_undone = is_named && change.is_by(args.user.as_deref());
         plan.add(change, is_undone);
         Ok(())
     })?;
-    if let Some(range) = plan.range().filter(|_| last < end) {
+
+    // Later changes are not undone, but the plan must know them so that it does not overwrite them unasked.
+    if last < end
+        && let Some(range) = plan.range()
+    {
         each_change(global, client, &range, (last, end), &mut |change| {
             plan.add(change, false);
             Ok(())
         })?;
     }
+
     // This machine's clock may be wrong, so the time is taken from what is left of the longest TTL.
     let mut now_ms = 0;
     if let Some((key, revision, unix_ms)) = plan.last_expiry() {
@@ -213,17 +227,20 @@ fn announce(steps: &[Step], to: Option<u64>, lost_up_to: Option<u64>, transactio
     if let Some(to) = to {
         print_error(&format!("this returns to revision {to}; to run or repeat exactly this undo, use --to {to}"));
     }
+
     if let Some(lost) = lost_up_to {
         print_error(&format!(
             "the history no longer has the changes up to revision {lost}, so this takes back only the later ones; \
              {SALVAGE}"
         ));
     }
+
     let split = plan::split_revisions(steps);
     if !split.is_empty() {
         let list = Revisions::list(&split);
         print_error(&format!("this takes back only a part of revision {list}, whose keys were changed together"));
     }
+
     if transactions > 1 {
         print_note(format_args!("this takes {transactions} transactions, so others may see a part of it"));
     }

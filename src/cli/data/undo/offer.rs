@@ -28,9 +28,10 @@ pub(in crate::cli) fn print_command(
         return false;
     }
     revisions.sort_unstable();
+
     // If the cluster does not answer now, the user needs the revisions all the more.
-    if let Ok(Served::Compacted { after }) = client.call(RequestOp::Query(Query::Keys(Vec::new()).at(revisions[0] - 1)))
-    {
+    let read_before_first = RequestOp::Query(Query::Keys(Vec::new()).at(revisions[0] - 1));
+    if let Ok(Served::Compacted { after }) = client.call(read_before_first) {
         revisions.retain(|revision| *revision > after);
         let lost = if revisions.is_empty() {
             "it cannot be undone"
@@ -42,6 +43,7 @@ pub(in crate::cli) fn print_command(
             return false;
         }
     }
+
     let mut words = vec!["synod undo".into(), Revisions::list(&revisions)];
     words.extend(shlex::try_quote(printable_start(prefix)).map(|prefix| format!("--prefix {prefix}")));
     words.extend(cluster_flags(global));

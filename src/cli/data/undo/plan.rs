@@ -143,16 +143,20 @@ impl Plan {
 }
 
 impl Track {
+    /// Decides whether to restore, delete, skip or leave the key, and says why. `None`: the key is already as it was.
     fn decide(self, key: &Bytes, now_ms: u64, is_forced: bool, names_revisions: bool) -> Option<(Verdict, String)> {
         let Track { old, current, has_ended, later, between, .. } = self;
         if is_same(old.as_ref(), current.as_ref()) {
             return None;
         }
+
         let is_lock = [lock::PREFIX, lock::QUEUE_PREFIX].iter().any(|prefix| key.starts_with(prefix.as_bytes()));
         let expires = |state: &State| state.expires != Some(Expires::Never);
         if is_lock && old.iter().chain(&current).any(expires) {
             return Some((Verdict::Leave, "only its holder may take or release a lock".into()));
         }
+
+        // An old value that would have expired by now is not brought back.
         let gone = match old.as_ref().and_then(|old| old.expires.as_ref()) {
             Some(Expires::At(unix_ms)) if *unix_ms <= now_ms => {
                 Some(format!("its TTL ended at {}", format_date(*unix_ms)))
@@ -162,7 +166,8 @@ impl Track {
         };
         let (write, words) = match (old, gone) {
             (_, Some(why)) if current.is_none() => {
-                return Some((if has_ended && names_revisions { Verdict::Skip } else { Verdict::Leave }, why));
+                let verdict = if has_ended && names_revisions { Verdict::Skip } else { Verdict::Leave };
+                return Some((verdict, why));
             }
             (_, Some(why)) => (Action::del(key.clone()), why),
             (None, None) => (Action::del(key.clone()), "it did not exist".into()),
@@ -171,15 +176,18 @@ impl Track {
                 Err(why) => return Some((Verdict::Skip, why)),
             },
         };
+
         let loss = current.as_ref().and_then(|current| match &current.value {
             TypedValue::Collection(name) => Some(format!("it is now a {name}, whose elements no undo can bring back")),
             TypedValue::String(_) => None,
         });
-        let words = match Vec::from_iter(later.or(between).into_iter().chain(loss)).join(", and ") {
-            risks if risks.is_empty() => words,
-            risks if is_forced => format!("{words}; {risks}"),
-            risks => return Some((Verdict::Skip, format!("{risks}; --force overwrites that"))),
-        };
+        let risks = Vec::from_iter(later.or(between).into_iter().chain(loss)).join(", and ");
+        if !risks.is_empty() && !is_forced {
+            return Some((Verdict::Skip, format!("{risks}; --force overwrites that")));
+        }
+        let words = if risks.is_empty() { words } else { format!("{words}; {risks}") };
+
+        // The write must fail if the key changes between the plan and the transaction.
         let test = current.map_or(Test::Absent, |current| Test::Version(current.version));
         let mut conditions = vec![Condition { key: key.clone(), test }];
         if let Action::PutWithLease { lease, .. } = &write {
@@ -198,12 +206,14 @@ impl State {
                 return Err(format!("it was a {name}, and the history keeps no elements; {SALVAGE}"));
             }
         };
+
         let shown = if value.len() <= SHOWN_BYTES_MAX {
             quote(&value)
         } else {
             format!("{} bytes", value.len())
         };
         let words = format!("{shown} of version {}", self.version);
+
         Ok(match self.expires {
             Some(Expires::Never) => (Action::Put { key, value, ttl: Ttl::Never }, words),
             Some(Expires::At(unix_ms)) => {

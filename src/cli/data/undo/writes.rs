@@ -57,6 +57,7 @@ pub(super) fn batches<'a>(mut writes: &[Write<'a>]) -> Vec<Vec<Write<'a>>> {
             bytes += write.action.value().map_or(0, Bytes::len);
             conditions <= ACTIONS_MAX && bytes <= VALUE_BYTES_MAX
         });
+
         let (batch, rest) = writes.split_at(fitting.count().max(1));
         batches.push(batch.to_vec());
         writes = rest;
@@ -65,7 +66,8 @@ pub(super) fn batches<'a>(mut writes: &[Write<'a>]) -> Vec<Vec<Write<'a>>> {
 }
 
 impl Writer<'_> {
-    /// Writes a batch, in one transaction if that is possible.
+    /// Writes a batch, in one transaction if that is possible. Otherwise it is halved until each write that fails is
+    /// alone.
     pub(super) fn write(&mut self, mut batch: Vec<Write<'_>>) -> Result<(), Error> {
         let mut why = CHANGED.to_owned();
         for _ in 0..ATTEMPTS_MAX {
@@ -73,14 +75,17 @@ impl Writer<'_> {
                 Ok(true) => return Ok(()),
                 Ok(false) if self.drop_changed(&mut batch)? => {}
                 Ok(false) => break,
-                Err(Error::NotDone(it)) if it.cause == Cause::Code(Code::Forbidden) => {
-                    why = it.detail;
+                Err(Error::NotDone(failure)) if failure.cause == Cause::Code(Code::Forbidden) => {
+                    why = failure.detail;
                     break;
                 }
                 // Before version 4 of the protocol, transactions are smaller.
-                Err(Error::NotDone(it)) if it.cause == Cause::Code(Code::NotSupported) && batch.len() > 1 => break,
+                Err(Error::NotDone(failure)) if failure.cause == Cause::Code(Code::NotSupported) && batch.len() > 1 => {
+                    break;
+                }
                 Err(error) => return Err(error),
             }
+
             if batch.is_empty() {
                 return Ok(());
             }
@@ -88,10 +93,12 @@ impl Writer<'_> {
                 return self.write(batch); // it cannot be split, so it needs an attempt of its own
             }
         }
+
         if let [write] = batch[..] {
             self.skip(write, &why);
             return Ok(());
         }
+
         // Rights belong to prefixes of keys and of leases. In this order, the forbidden writes end up in few halves.
         batch.sort_by_key(|write| write.action.lease());
         let second = batch.split_off(batch.len() / 2);
@@ -105,7 +112,9 @@ impl Writer<'_> {
         let done = self.client.txn(Txn::when(conditions).then(batch.iter().map(|write| write.action.clone())))?;
         if done.held {
             // A transaction that changes nothing is answered with the revision of another client's write.
-            self.tally.revisions.extend(done.answers.contains(&ActionAnswer::Done).then_some(done.revision));
+            if done.answers.contains(&ActionAnswer::Done) {
+                self.tally.revisions.push(done.revision);
+            }
             for (write, answer) in batch.iter().zip(done.answers) {
                 match answer {
                     ActionAnswer::Failed(error) => self.skip(*write, &error.to_string()),
@@ -122,10 +131,14 @@ impl Writer<'_> {
             Err(Error::NotDone(it)) if it.cause == Cause::Code(Code::WrongType) => return Ok(false), // a collection
             values => values?,
         };
+
         let mut ended = BTreeSet::new();
         for id in BTreeSet::from_iter(batch.iter().filter_map(|write| write.action.lease())) {
-            ended.extend(self.client.lease(id.clone())?.is_none().then_some(id));
+            if self.client.lease(id.clone())?.is_none() {
+                ended.insert(id);
+            }
         }
+
         let before = batch.len();
         for (write, value) in std::mem::take(batch).into_iter().zip(values) {
             let holds = |condition: &Condition| match &condition.test {

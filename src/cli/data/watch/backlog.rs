@@ -36,7 +36,7 @@ struct Queue {
 }
 
 impl Backlog {
-    /// Receives what `next` returns, until that is an error. It waits for a limited time.
+    /// Receives what `next` returns, until that is an error. `next` must wait no longer than the time that it is given.
     pub(super) fn of(
         mut next: impl FnMut(Duration) -> Result<Option<KeyChange>, Error> + Send + 'static,
     ) -> io::Result<Backlog> {
@@ -51,6 +51,7 @@ impl Backlog {
                 }
             }
         };
+
         thread::Builder::new().name("watch".into()).spawn(receive)?;
         Ok(Backlog(shared))
     }

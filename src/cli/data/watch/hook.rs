@@ -61,6 +61,7 @@ impl Hook<'_> {
             Ok(status) => (format!("ended with {status}"), Exit::of_process(status)),
             Err(error) => (format!("cannot be run: {error}"), Exit::of_start(&error)),
         };
+
         print_error(&format!(
             "{} {what}, for the change of {} at revision {}",
             self.program.display(),
@@ -78,13 +79,15 @@ impl Hook<'_> {
         let (change, collection) = untagged(&last.change);
         let type_name = change.value.as_ref().map(|_| collection.unwrap_or("string"));
         set_variable(&mut command, "SYNOD_TYPE", type_name.map(str::as_bytes), "");
-        let previous = last.before.as_ref().map(|it| it.previous.as_ref().map_or(0, |(_, entry)| entry.value.version));
+
+        let previous =
+            last.before.as_ref().map(|before| before.previous.as_ref().map_or(0, |(_, entry)| entry.value.version));
         let provenance = last.details.provenance.as_ref();
         for (name, value) in [
             ("SYNOD_PREVIOUS_VERSION", previous.map(|version| version.to_string())),
-            ("SYNOD_CHANGE_TIME", provenance.map(|it| it.time())),
-            ("SYNOD_CHANGE_USER", provenance.and_then(|it| it.user.clone())),
-            ("SYNOD_CHANGE_CAUSE", provenance.map(|it| it.cause.name().into())),
+            ("SYNOD_CHANGE_TIME", provenance.map(|provenance| provenance.time())),
+            ("SYNOD_CHANGE_USER", provenance.and_then(|provenance| provenance.user.clone())),
+            ("SYNOD_CHANGE_CAUSE", provenance.map(|provenance| provenance.cause.name().into())),
         ] {
             set_variable(&mut command, name, value.as_deref().map(str::as_bytes), "");
         }
@@ -102,6 +105,7 @@ impl Hook<'_> {
             Limit { term_at: Duration::MAX, kill_at }
         });
         signals.catch(false);
+
         if let Some(signal) = signal.or(signals.take().first().map(|caught| caught.signal)) {
             die_by(signal);
         }
@@ -115,6 +119,7 @@ fn describe(change: &KeyChange, command: &mut Command) -> io::Result<OwnedFd> {
     set_variable(command, "SYNOD_KEY", Some(&change.key), "");
     let instead = "; the command finds it on its standard input";
     set_variable(command, "SYNOD_VALUE", change.value.as_deref(), instead);
+
     let Some(value) = change.value.clone().filter(|value| !value.is_empty()) else {
         return File::open("/dev/null").map(OwnedFd::from);
     };

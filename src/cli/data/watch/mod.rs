@@ -70,14 +70,17 @@ pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand
     let words = std::mem::take(words);
     let quiet = debounce.as_deref().map(parse_quiet).transpose()?;
     let action = Hook::new(words, global)?.map_or(Action::Print(global.output), |hook| Action::Run(hook, quiet));
+
     let (range, after) = watched(command)?;
     let start = match after {
         Some(after) => Start::After(after),
         None if has_present => Start::Present,
         None => Start::Now,
     };
+
     let sink = Sink { action, has_previous: more.prev, is_long: more.long };
-    match begin(client, if more.prev { range.with_previous() } else { range }.with_details(), start) {
+    let range = if more.prev { range.with_previous() } else { range };
+    match begin(client, range.with_details(), start) {
         Ok(begun) => {
             let (present, watch) = begun?;
             inherit::report(global); // a watch usually ends by a signal
@@ -123,6 +126,7 @@ impl Sink<'_> {
             report_outage(&watch, &mut is_waiting);
             Ok(next)
         })?;
+
         while !client.is_interrupted()
             && let Some(change) = present.next()?
         {
@@ -138,6 +142,7 @@ impl Sink<'_> {
             }
         }
         drop(present);
+
         while !client.is_interrupted() {
             match backlog.next(LOOK) {
                 Some(Ok(change)) => {
@@ -175,6 +180,7 @@ impl Sink<'_> {
         if client.is_interrupted() {
             return Ok(None);
         }
+
         if let Some(code) = self.take(&burst)? {
             let what = if burst.count == 1 { "this change" } else { "this burst" };
             let next_step = format!("--from {} continues with {what}", burst.first_revision - 1);
@@ -195,7 +201,12 @@ impl Sink<'_> {
             },
             _ => None,
         };
-        show_error(global, error).inspect(|_| hint.into_iter().for_each(print_error))
+
+        let code = show_error(global, error)?;
+        if let Some(hint) = hint {
+            print_error(hint);
+        }
+        Ok(code)
     }
 
     /// Says how to continue after a command that failed, and passes on the exit code.
