@@ -141,6 +141,7 @@ fn add(builder: &mut Builder, element: &Value) -> Result<(), String> {
     }
 }
 
+/// Adds one element of a stream. The fields that are present show what kind of element it is.
 fn add_to_stream(builder: &mut Builder, element: &Value) -> Result<(), String> {
     let has = |name: &str| !element[name].is_null();
     let name = |name: &str| bytes(&element[name]).map_err(|why| format!("`{name}`: {why}"));
@@ -150,6 +151,8 @@ fn add_to_stream(builder: &mut Builder, element: &Value) -> Result<(), String> {
         let id = parts.and_then(|(ms, sequence)| Some(Id::new(ms.parse().ok()?, sequence.parse().ok()?)));
         id.ok_or_else(|| format!("`{name}` is not an id such as \"1700000000000-0\""))
     };
+
+    // The order matters: a pending entry also has `consumer`, a consumer has `group`, and a group has `last_id`.
     if has("pending") {
         let pending = Pending {
             delivered_ms: count("delivered_ms")?,
@@ -159,6 +162,7 @@ fn add_to_stream(builder: &mut Builder, element: &Value) -> Result<(), String> {
         builder.add(&Element::Pending(&name("group")?, id("pending")?, pending))
     } else if has("consumer") {
         let mut activity = Activity::at(count("seen_ms")?);
+        // A missing `active_ms` equals `seen_ms`, which is not the same as `null`.
         if element.get("active_ms").is_some() {
             activity.active_ms = has("active_ms").then(|| count("active_ms")).transpose()?;
         }

@@ -69,15 +69,18 @@ pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
             prefix.len()
         )));
     }
+
     if let Some(file) = &args.backup {
         let keys = args.keys.iter().map(|key| key.clone().into_vec());
         return from_backup(file, &prefix, keys.collect());
     }
+
     let mut client = global.client()?;
     let at = match args.at.map(|point| history::revision_of(&mut client, point, false)).transpose() {
         Ok(at) => at,
         Err(error) => return show_error(global, error),
     };
+
     let mut progress = global.progress();
     let read = read(global, client, &prefix, at, &mut progress);
     progress.end();
@@ -96,6 +99,8 @@ struct Export {
     changed: u64,
 }
 
+/// Reads the lines of all keys with the prefix, now or `at` a revision. Collections need a second pass for their
+/// elements, which the history does not keep.
 fn read(
     global: &Global,
     mut client: Client,
@@ -114,6 +119,7 @@ fn read(
         })?;
         io::Result::Ok(read.map(|revision| Export { spool, revision, changed: 0 }))
     };
+
     if at.is_some() {
         let mut lacks_ttls = false;
         let listing = list(RangeContent::Details, &mut |entry| {
@@ -128,11 +134,13 @@ fn read(
         }
         return Ok(listing);
     }
+
     // Without collections, no second pass over the lines is needed.
     match list(RangeContent::Values, &mut |entry| line(&entry.key, &entry.value.value, entry.ttl_ms))? {
         Err(End::NotDone(failure)) if failure.cause == Cause::Code(Code::WrongType) => {}
         result => return Ok(result),
     }
+    // The range has collections, so it is listed again with a placeholder for each.
     match list(RangeContent::Tagged, &mut line_or_placeholder)? {
         Ok(listing) => fill_in_collections(global, listing, progress),
         failed => Ok(failed),
@@ -161,12 +169,14 @@ fn fill_in_collections(global: &Global, listing: Export, progress: &mut Progress
     let mut window = Vec::<Vec<u8>>::new();
     let mut failure = None;
     let mut count = 0;
+
     let mut flush = |window: &mut Vec<Vec<u8>>| {
         let texts = std::mem::take(window);
         let listed: Vec<Listed> = texts.iter().filter_map(|text| placeholder(text)).collect();
         if failure.is_some() {
             return Ok(());
         }
+
         let mut read = match reader.read(&listed)? {
             Ok(read) => read.into_iter(),
             Err(end) => {
@@ -176,18 +186,27 @@ fn fill_in_collections(global: &Global, listing: Export, progress: &mut Progress
         };
         count += listed.len() as u64;
         progress.show(|| format!("read {}", counted(count, "collection")));
+
         let texts = texts.into_iter().filter_map(|text| if text[0] == PLACEHOLDER { read.next() } else { Some(text) });
-        texts.filter(|text| !text.is_empty()).try_for_each(|text| spool.push(b"", &text))
+        for text in texts.filter(|text| !text.is_empty()) {
+            spool.push(b"", &text)?;
+        }
+        Ok(())
     };
+
     listing.spool.each(&mut |text| {
         window.push(text.to_vec());
         if window.len() < collections::WINDOW { Ok(()) } else { flush(&mut window) }
     })?;
     flush(&mut window)?;
+
     let revision = listing.revision;
     let changed = reader.changed;
     reader.close();
-    Ok(failure.map_or(Ok(Export { spool, revision, changed }), Err))
+    match failure {
+        Some(end) => Ok(Err(end)),
+        None => Ok(Ok(Export { spool, revision, changed })),
+    }
 }
 
 /// Writes all lines, then a summary to standard error. Nothing more if the reader has closed the pipe.
@@ -195,6 +214,7 @@ fn write(export: Export, prefix: &[u8]) -> io::Result<()> {
     let mut keys = 0_u64;
     let mut left_out = 0_u64;
     let mut is_complete = false;
+
     print_with(|out| {
         export.spool.each(&mut |lines| {
             if lines.first() == Some(&PLACEHOLDER) {
@@ -208,13 +228,17 @@ fn write(export: Export, prefix: &[u8]) -> io::Result<()> {
         is_complete = true;
         Ok(())
     })?;
-    if is_complete && left_out > 0 {
+    if !is_complete {
+        return Ok(());
+    }
+
+    if left_out > 0 {
         print_error(&format!("left out {}: the history keeps no elements", counted(left_out, "collection")));
     }
-    if is_complete && (keys > 0 || left_out == 0) {
+    if keys > 0 || left_out == 0 {
         summarize(keys, prefix, &export.revision.to_string());
     }
-    if is_complete && export.changed > 0 {
+    if export.changed > 0 {
         print_error(&format!(
             "the export has a later state of {}; for a single revision, use `synod backup - | synod export --backup -`",
             counted(export.changed, "collection")
@@ -240,10 +264,12 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
     let mut reader = open_verified(path)?;
     let header = reader.header().clone();
     let wants_all = wanted.is_empty();
+
     let mut keys = 0_u64;
     let mut is_complete = false;
     let mut namesakes = BTreeMap::new();
     let mut expired = Vec::new();
+
     print_with(|out| {
         let changed = |what: String| io::Error::other(format!("the backup cannot be read a second time: {what}"));
         let mut collection = None::<SavedCollection>;
@@ -251,6 +277,8 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
         while let Some(block) = reader.next_block().map_err(|error| changed(error.finding().to_string()))? {
             let mut lines = Vec::new();
             let read = block.for_each(|item| {
+                // Counts the key and returns its TTL if it is exported. A key that was asked for leaves `wanted`, so
+                // only the missing ones remain at the end.
                 let mut select = |key: &[u8], expiry: Option<Expiry>| {
                     let deadline = expiry.and_then(|expiry| match expiry.lifetime() {
                         Lifetime::Until(time) => Some(time),
@@ -259,14 +287,18 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
                     let ttl_ms = deadline.map(|deadline| deadline.0.saturating_sub(header.summary.log_time.0));
                     let is_wanted = ttl_ms != Some(0) && key.starts_with(prefix) && (wants_all || wanted.remove(key));
                     keys += u64::from(is_wanted);
+
                     if let Some(name) = wanted.get(databases::split(key).1) {
                         namesakes.extend(other_database(name, key).map(|hint| (name.clone(), hint)));
                     }
                     is_wanted.then_some(ttl_ms)
                 };
+
+                // The elements of a collection follow its head, so any other item ends it.
                 if let Some(ended) = collection.take_if(|_| !matches!(item, Item::Element { .. })) {
                     expired.extend(ended.finish(header.summary.log_time, &mut lines));
                 }
+
                 match (item, &mut collection) {
                     (Item::Element { subkey, value }, Some(collection)) => collection.push(&subkey, &value, &mut lines),
                     (Item::Lease { head, .. }, _) => drop(leases.insert(head.number, head.deadline)),
@@ -287,6 +319,8 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
             read.map_err(changed)?;
             out.write_all(&lines)?;
         }
+
+        // No item follows the last collection to end it.
         let mut lines = Vec::new();
         expired.extend(collection.and_then(|last| last.finish(header.summary.log_time, &mut lines)));
         out.write_all(&lines)?;
@@ -294,13 +328,17 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
         is_complete = true;
         Ok(())
     })?;
+
     if !is_complete {
         return Ok(Exit::Done);
     }
+
+    // A collection whose elements had all expired was counted, but not printed.
     keys -= expired.len() as u64;
     if !wants_all {
         wanted.extend(expired);
     }
+
     summarize(keys, prefix, &format!("{}{}", header.summary.revision, restore::taken_words(&header)));
     for key in &wanted {
         print_error(&format!("the backup has no key {}", quote(key)));

@@ -56,6 +56,8 @@ impl Reader {
         Ok(Ok(texts))
     }
 
+    /// Returns the lines of a collection whose first page is `fetched`, and reads its further pages. If the node drops
+    /// that version meanwhile, it starts again with the current one.
     fn read_on(&mut self, listed: &Listed, mut fetched: Fetched) -> io::Result<Result<Vec<u8>, End>> {
         for _ in 0..=RESTARTS_MAX {
             let mut page = match fetched {
@@ -66,6 +68,7 @@ impl Reader {
                 }
                 Err(end) => return Ok(Err(end)),
             };
+
             let mut lines = Lines::new(&listed.key, page.kind, page.ttl_ms).map_err(io::Error::other)?;
             let mut text = Vec::new();
             let mut rank = 0;
@@ -79,6 +82,7 @@ impl Reader {
                     self.changed += u64::from(page.version != listed.version);
                     return Ok(Ok(text));
                 }
+
                 match self.fetch(vec![(&listed.key, page.version, rank)])?.remove(0) {
                     Ok(Some(next)) if !next.elements.is_empty() => page = next,
                     Ok(_) => break,
@@ -87,6 +91,7 @@ impl Reader {
             }
             fetched = self.fetch(vec![(&listed.key, 0, 0)])?.remove(0);
         }
+
         let why = format!("the key \"{}\" changes faster than it can be read", listed.key.escape_ascii());
         Ok(Err(End::NotDone(Failure { cause: Cause::Code(Code::Busy), tries: 1, detail: why })))
     }
@@ -97,10 +102,12 @@ impl Reader {
             let op = RequestOp::Elements { key: key.clone(), version, rank };
             self.pool.submit(self.pool.now(), self.client, token, op, self.timeout);
         }
+
         let mut completions = Vec::new();
         while completions.len() < wanted.len() {
             self.pool.turn(None, &mut completions)?;
         }
+
         completions.sort_by_key(|completion| completion.token);
         let fetched = completions.into_iter().map(|completion| match completion.end {
             End::Done(Served::Done(done)) => {

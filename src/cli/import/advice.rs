@@ -32,6 +32,7 @@ impl Advice {
             key_flag.clone(),
             args.new_key.as_ref().map(|key| flag("--as", key.as_bytes())),
         ];
+
         Advice {
             common_flags: cluster_flags(global).into_iter().chain(skips).collect(),
             write_flags: write_flags.into_iter().flatten().collect(),

@@ -84,6 +84,7 @@ impl<R: BufRead> Document<R> {
         self.read_item(is_first)?;
         let name = std::mem::take(&mut self.value);
         self.expect(b':')?;
+
         match &name[..] {
             br#""kvs""# => {
                 self.expect(b'[')?;
@@ -110,14 +111,18 @@ impl<R: BufRead> Document<R> {
     fn read_value(&mut self) -> io::Result<()> {
         self.value.clear();
         self.peek()?;
+
         let mut depth = 0_usize;
         let mut is_string = false;
         let mut is_escaped = false;
         loop {
             let buffer = self.input.fill_buf()?;
             let end = buffer.iter().position(|byte| {
+                if is_escaped {
+                    is_escaped = false;
+                    return false;
+                }
                 match byte {
-                    _ if is_escaped => is_escaped = false,
                     b'\\' => is_escaped = true,
                     b'"' => is_string = !is_string,
                     _ if is_string => {}
@@ -128,20 +133,23 @@ impl<R: BufRead> Document<R> {
                 }
                 false
             });
+
             let length = end.unwrap_or(buffer.len());
             let is_at_end = buffer.is_empty();
             self.value.extend_from_slice(&buffer[..length]);
             self.input.consume(length);
-            match end {
-                _ if is_at_end => return Err(self.error("the file is cut off")),
-                _ if self.value.len() > LINE_BYTES_MAX => {
-                    return Err(self.error("an entry that exceeds the maximum value size"));
-                }
-                Some(_) if self.value.is_empty() => {
+
+            if is_at_end {
+                return Err(self.error("the file is cut off"));
+            }
+            if self.value.len() > LINE_BYTES_MAX {
+                return Err(self.error("an entry that exceeds the maximum value size"));
+            }
+            if end.is_some() {
+                if self.value.is_empty() {
                     return Err(self.error("not JSON: an extra comma, or a missing value"));
                 }
-                Some(_) => return Ok(()),
-                None => {}
+                return Ok(());
             }
         }
     }
@@ -164,11 +172,13 @@ impl<R: BufRead> Document<R> {
     }
 
     fn expect(&mut self, byte: u8) -> io::Result<()> {
-        match self.skip(byte)? {
-            true => Ok(()),
-            false if self.peek()?.is_none() => Err(self.error("the file is cut off")),
-            false => Err(self.error(&format!("not JSON: expected `{}`", char::from(byte)))),
+        if self.skip(byte)? {
+            return Ok(());
         }
+        if self.peek()?.is_none() {
+            return Err(self.error("the file is cut off"));
+        }
+        Err(self.error(&format!("not JSON: expected `{}`", char::from(byte))))
     }
 
     fn error(&self, why: &str) -> io::Error {

@@ -46,6 +46,7 @@ impl Entry {
             Ok(_) => return Err(no_object(line)),
             Err(error) => return Err(explain(line, &error)),
         };
+
         let is_collection = object.contains_key("elements");
         let entry = if is_collection || unfinished.is_some() {
             Entry::of_part(object, line, unfinished)?
@@ -54,7 +55,11 @@ impl Entry {
         } else {
             Some(Entry::of_object(object, line)?)
         };
-        entry.as_ref().map_or(Ok(()), Entry::check).map(|()| entry)
+
+        if let Some(entry) = &entry {
+            entry.check()?;
+        }
+        Ok(entry)
     }
 
     /// Reads a line of a collection.
@@ -66,12 +71,14 @@ impl Entry {
         if members(line) > object.len() {
             return Err(NAME_TWICE.into());
         }
+
         let key = take_bytes(&mut object, "key")?;
         let ttl = take_ttl(&mut object)?;
         let is_continued = take_flag(&mut object, "continued")?;
         let has_more = take_flag(&mut object, "more")?;
         let type_name = object.swap_remove("type").unwrap_or_default();
         let kind = Kind::ALL.into_iter().find(|kind| type_name == kind.name());
+
         let mut part = match unfinished.take() {
             Some(part) if is_continued && part.key == key && Some(part.builder.kind()) == kind => part,
             Some(_) => return Err("the previous line has `more`, and this one does not continue its key".into()),
@@ -81,6 +88,7 @@ impl Entry {
                 Unfinished { key, builder, ttl }
             }
         };
+
         let Some(Value::Array(elements)) = object.swap_remove("elements") else {
             return Err("`elements` is not an array".into());
         };
@@ -88,6 +96,7 @@ impl Entry {
             return Err(format!("the name `{name}` is unknown; a collection has key, type, elements and ttl_ms"));
         }
         collection_lines::add_all(&mut part.builder, &elements)?;
+
         if has_more {
             *unfinished = Some(part);
             return Ok(None);
@@ -104,8 +113,10 @@ impl Entry {
             "an array, but not as etcd or Consul export it; if its values are plain text, import the \
              lines that `jq -c '.[]'` prints",
         )??;
+
         let entry = Entry::without_ttl(pair);
-        entry.check().map(|()| entry)
+        entry.check()?;
+        Ok(entry)
     }
 
     fn without_ttl((key, value): (Bytes, Bytes)) -> Entry {
@@ -123,11 +134,13 @@ impl Entry {
         if let Some(other) = object.swap_remove("type").filter(|name| name != "string") {
             return Err(format!("`type` is {other}, but only a string has a `value`; a collection has `elements`"));
         }
+
         let entry = Entry {
             key: take_bytes(&mut object, "key")?,
             content: Content::String(take_bytes(&mut object, "value")?),
             ttl: take_ttl(&mut object)?,
         };
+
         if let Some(name) = object.keys().next() {
             return Err(format!(
                 "the name `{name}` is unknown; expected key, value, key_base64, value_base64 and ttl_ms"

@@ -37,12 +37,14 @@ impl Foreign {
         // The HTTP API of Consul capitalises the names.
         let get = |name: &str| object.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
         let get = |name: &str| get(name).map(|(_, value)| value).filter(|value| !value.is_null());
+
         let is_etcd = get("create_revision").or(get("mod_revision")).is_some();
         let is_known = |name: &String| CONSUL_NAMES.iter().any(|known| name.eq_ignore_ascii_case(known));
         let is_consul = get("flags").is_some() && object.keys().all(is_known);
         if !is_etcd && !is_consul {
             return None;
         }
+
         let is_set = |name| get(name).is_some_and(|value| *value != 0 && value != "0" && value != "");
         self.leased += u64::from(is_set("lease") || is_set("session"));
         self.flagged += u64::from(is_set("flags"));
@@ -55,6 +57,7 @@ impl Foreign {
                 return Some(Err(why.into()));
             }
         }
+
         let bytes = |name, is_encoded| match get(name).map(Value::as_str) {
             None => Ok(Bytes::new()),
             Some(None) => Err(format!("`{name}` is not a string")),
@@ -91,22 +94,25 @@ pub(super) fn binary_file(head: &[u8]) -> Option<String> {
     if let Some((what, unpack)) = container(head) {
         return Some(format!("{what}: use `{unpack} | synod import -`"));
     }
-    Some(match head {
-        _ if head.starts_with(SNAPSHOT_MAGIC) => {
-            "a backup, from which `synod restore` makes a new cluster; `synod export --backup FILE` writes what import reads".into()
-        }
-        [b'*', b'0'..=b'9', b'\r', b'\n', b'$', ..] => {
-            format!("a Redis append-only file; {TO_DUMP}")
-        }
-        [b'#', b'T', b'S', b':', b'0'..=b'9', ..] => format!(
-            "a Redis append-only file with timestamps; {TO_DUMP}"
-        ),
-        _ if is_etcd_snapshot(head) => {
-            format!("an etcd snapshot; import reads the output of {OF_ETCD}")
-        }
-        _ if head.starts_with(b"meta.json\0") => format!("a Consul snapshot; import reads the output of {OF_CONSUL}"),
-        _ => return None,
-    })
+
+    if head.starts_with(SNAPSHOT_MAGIC) {
+        let what = "a backup, from which `synod restore` makes a new cluster; `synod export --backup FILE` writes what \
+                    import reads";
+        return Some(what.into());
+    }
+    if matches!(head, [b'*', b'0'..=b'9', b'\r', b'\n', b'$', ..]) {
+        return Some(format!("a Redis append-only file; {TO_DUMP}"));
+    }
+    if matches!(head, [b'#', b'T', b'S', b':', b'0'..=b'9', ..]) {
+        return Some(format!("a Redis append-only file with timestamps; {TO_DUMP}"));
+    }
+    if is_etcd_snapshot(head) {
+        return Some(format!("an etcd snapshot; import reads the output of {OF_ETCD}"));
+    }
+    if head.starts_with(b"meta.json\0") {
+        return Some(format!("a Consul snapshot; import reads the output of {OF_CONSUL}"));
+    }
+    None
 }
 
 /// What to import instead of the file with this line, which is not JSON.

@@ -52,19 +52,15 @@ impl Input {
         if let Some(what) = foreign::binary_file(&head) {
             return Err(format!("this is {what}"));
         }
+
         let is_dump = rdb::begins_with(&head);
         let input = Cursor::new(head).chain(file);
-        Ok(Input {
-            format: if is_dump {
-                Format::Dump(Dump::new(Reader::new(Box::new(input)), unix_ms(), skips_unsupported)?)
-            } else {
-                Format::of(input).map_err(|error| error.to_string())?
-            },
-            source,
-            foreign: Foreign::default(),
-            gate,
-            held: VecDeque::new(),
-        })
+        let format = if is_dump {
+            Format::Dump(Dump::new(Reader::new(Box::new(input)), unix_ms(), skips_unsupported)?)
+        } else {
+            Format::of(input).map_err(|error| error.to_string())?
+        };
+        Ok(Input { format, source, foreign: Foreign::default(), gate, held: VecDeque::new() })
     }
 
     /// What the numbers of the entries count: `line` or `key`.
@@ -106,12 +102,14 @@ impl Input {
         Ok(self.held.pop_front())
     }
 
+    /// Parses the next entry with a number of at least `from`. A collection may span several lines.
     fn read(&mut self, from: u64) -> Result<Option<(u64, Entry)>, String> {
         let unit = self.unit();
         let is_line = matches!(self.format, Format::Lines(_));
         // A collection has the number of its first line.
         let mut first = 0;
         let mut unfinished = None::<Unfinished>;
+
         loop {
             let next = match &mut self.format {
                 Format::Dump(dump) => match dump.next(&mut self.gate)? {
@@ -124,12 +122,15 @@ impl Input {
                 Format::Document(document) => document.next(),
             };
             let Some((number, bytes)) = next.map_err(|error| error.to_string())? else {
-                let cut_off = |_| Err(format!("line {first}: the last line of this collection is missing"));
-                return unfinished.map_or(Ok(None), cut_off);
+                if unfinished.is_some() {
+                    return Err(format!("line {first}: the last line of this collection is missing"));
+                }
+                return Ok(None);
             };
             if bytes.trim_ascii().is_empty() {
                 continue;
             }
+
             if unfinished.is_none() {
                 first = number;
             }
@@ -138,6 +139,7 @@ impl Input {
             } else {
                 Entry::parse_element(bytes, &mut self.foreign).map(Some)
             };
+
             match entry.and_then(|entry| entry.map(|entry| self.gate.admit(entry)).transpose()) {
                 _ if number < from => unfinished = None,
                 Ok(None) => {}
@@ -170,17 +172,21 @@ impl Format {
         /// Enough for `{"header"`.
         const START_BYTES: usize = 9;
         const BLANKS_MAX: u64 = 64 << 10;
+
         let mut text = stream::utf8(input)?;
         let mut head = Vec::new();
         let mut start = Vec::new();
         for byte in text.by_ref().take(BLANKS_MAX).bytes() {
             let byte = byte?;
             head.push(byte);
-            start.extend((!byte.is_ascii_whitespace()).then_some(byte));
+            if !byte.is_ascii_whitespace() {
+                start.push(byte);
+            }
             if start.len() == START_BYTES {
                 break;
             }
         }
+
         let capacity = text.capacity();
         let reader: Reader = BufReader::with_capacity(capacity, Box::new(Cursor::new(head).chain(text)));
         Ok(if Document::<Reader>::begins_with(&start) {

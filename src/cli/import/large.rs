@@ -110,6 +110,7 @@ impl Replacer {
         let mut is_incomplete = false;
         self.suspects_cache = false;
         self.began_ms = unix_ms();
+
         let ended = self.stage_and_move(entry).and_then(|staged| match staged {
             Staged::Ended(outcome) => Ok(outcome),
             Staged::Impossible(why) => self.write_in_place(entry, &why, false, &mut is_incomplete),
@@ -122,6 +123,7 @@ impl Replacer {
         }
     }
 
+    /// Writes the collection through its staging key, if the user's rights, the quota and the disks allow that.
     fn stage_and_move(&mut self, entry: &Entry) -> Result<Staged, Stop> {
         let old_bytes = match self.requests.ask_leader(leader_load_of(entry, leader_load::MEASURE))? {
             LeaderAnswer::Replies(replies) => replies.first().and_then(number),
@@ -132,10 +134,12 @@ impl Replacer {
         if self.is_if_absent && old_bytes.is_some() {
             return Ok(Staged::Ended(Outcome::Exists));
         }
+
         let old_bytes = old_bytes.unwrap_or(0);
         let new_bytes = usage_max(entry);
         let staging_key = staging_key(entry);
-        // What a killed import has left must not count as used.
+
+        // A staging key that a killed import has left behind must not count as used space.
         if entry.has_field_ttls() {
             self.requests.discard(staging_key.slice(..staging_key.len() - RUN.len()));
         }
@@ -145,6 +149,7 @@ impl Replacer {
             }
             removed => removed?,
         }
+
         let status = self.requests.status();
         match Fit::of(&status, old_bytes, new_bytes) {
             Fit::InsteadOfOld if status.evict.is_empty() => Ok(Staged::NoSpaceForBoth),
@@ -170,15 +175,20 @@ impl Replacer {
         if !status.evict.is_empty() {
             status.data_bytes = Some(0);
         }
+
         let fit = |capacity| Fit::within(capacity, &status, old_bytes, new_bytes);
         if let Some(known @ (Fit::BesideOld | Fit::Unknown)) = self.disk_capacity.map(fit) {
             return Ok(known);
         }
+
         let nodes = self.global.survey(STATUS_TIMEOUT).and_then(Survey::statuses).map_err(Stop::Io)?;
         let statuses = nodes.iter().filter(|node| node.stray.is_none()).flat_map(|node| &node.answer);
-        Ok(fit(*self.disk_capacity.insert(disk_capacity(statuses).unwrap_or(u64::MAX))))
+        let capacity = disk_capacity(statuses).unwrap_or(u64::MAX);
+        self.disk_capacity = Some(capacity);
+        Ok(fit(capacity))
     }
 
+    /// Writes all loads to the staging key, and then has it moved. `old_bytes`: the size of the old content.
     fn stage(&mut self, entry: &Entry, staging_key: Bytes, old_bytes: u64) -> Result<Staged, Stop> {
         let mut loads = Loads::of(entry);
         let mut version = None;
@@ -187,17 +197,20 @@ impl Replacer {
             let load = Load { key: staging_key.clone(), continues: version, ttl: self.staging_ttl, ..load };
             let load_bytes = usage(entry, &load);
             let op = write(load);
+
             let mut ended = self.requests.run_if_within_quota(op.clone());
             if matches!(&ended, Err(Stop::Request(end)) if is_disk_full(end)) {
                 match self.disk_fit(old_bytes, unstaged_bytes)? {
                     Fit::BesideOld | Fit::Unknown => ended = self.requests.run(op),
                     Fit::InsteadOfOld => {
-                        return self.remove(staging_key).map(|()| Staged::Impossible(NO_DISK_SPACE.into()));
+                        self.remove(staging_key)?;
+                        return Ok(Staged::Impossible(NO_DISK_SPACE.into()));
                     }
                     Fit::Exceeds(_) => {}
                 }
             }
             unstaged_bytes = unstaged_bytes.saturating_sub(load_bytes);
+
             let end = match ended {
                 Ok(done) if matches!(done.answer, Answer::Written { .. }) => {
                     version = NonZeroU64::new(done.revision);
@@ -210,18 +223,19 @@ impl Replacer {
                 }
                 Err(stop) => return Err(stop),
             };
+
             self.remove(staging_key)?;
             // What is not staged needs the space of the old content. Without it, writing in place could destroy that
             // content and then fail too. If nothing is staged, the data may even be above the quota.
             let missing_bytes = load_bytes + loads.map(|load| usage(entry, &load)).sum::<u64>();
-            let fits_alone = version.is_some() && missing_bytes <= old_bytes
+            let fits_alone = (version.is_some() && missing_bytes <= old_bytes)
                 || Fit::of(&self.requests.status(), old_bytes, usage_max(entry)) == Fit::InsteadOfOld;
-            return if is_over_quota(&end) && fits_alone {
-                Ok(Staged::NoSpaceForBoth)
-            } else {
-                Err(Stop::Request(end))
-            };
+            if is_over_quota(&end) && fits_alone {
+                return Ok(Staged::NoSpaceForBoth);
+            }
+            return Err(Stop::Request(end));
         }
+
         // Each field that expires changes the version.
         let version = if entry.has_field_ttls() { 0 } else { version.map_or(0, NonZeroU64::get) };
         self.move_staged(entry, staging_key, version)
@@ -245,15 +259,18 @@ impl Replacer {
             }
             return Ok(Staged::Ended(Outcome::Written));
         }
+
         let status = self.requests.status();
         if is_cached(&status, &staging_key(entry)) == Some(false) {
             return Err(lost(entry));
         }
+
         self.suspects_cache = true;
         // The key itself may fare better: a cache evicts keys without a TTL last.
         if entry.ttl == Ttl::Never || is_cached(&status, &entry.key) != Some(true) {
             return Ok(Staged::Impossible("its temporary key was evicted or deleted".into()));
         }
+
         if !self.is_if_absent {
             self.remove(entry.key.clone())?; // the old content must not pass for the new one
         }
@@ -268,21 +285,29 @@ impl Replacer {
     fn move_staged(&mut self, entry: &Entry, staging_key: Bytes, version: u64) -> Result<Staged, Stop> {
         let elements = vec![(staging_key.clone(), Bytes::copy_from_slice(&version.to_be_bytes()))];
         let load = Load { if_absent: self.is_if_absent, elements, ..leader_load_of(entry, leader_load::MOVE) };
+
         let why = match self.requests.ask_leader(load)? {
             LeaderAnswer::Replies(replies) => {
-                return match replies.get(1).map(|renamed| &renamed[..]) {
-                    Some(b"+OK\r\n" | b":1\r\n") => Ok(Staged::Ended(Outcome::Written)),
-                    Some(b":0\r\n") => Ok(Staged::Ended(Outcome::Exists)),
-                    _ if replies.first().and_then(number) == Some(0) => self.on_lost(entry), // it could get no TTL
-                    _ if matches!(entry.ttl, Ttl::At(_)) => Ok(Staged::Ended(Outcome::Written)), // it has expired
-                    _ => Err(lost(entry)),
-                };
+                match replies.get(1).map(|renamed| &renamed[..]) {
+                    Some(b"+OK\r\n" | b":1\r\n") => return Ok(Staged::Ended(Outcome::Written)),
+                    Some(b":0\r\n") => return Ok(Staged::Ended(Outcome::Exists)),
+                    _ => {}
+                }
+                if replies.first().and_then(number) == Some(0) {
+                    return self.on_lost(entry); // the staging key could get no TTL
+                }
+                if matches!(entry.ttl, Ttl::At(_)) {
+                    return Ok(Staged::Ended(Outcome::Written)); // the key has expired
+                }
+                return Err(lost(entry));
             }
             LeaderAnswer::Changed => return self.on_lost(entry),
             LeaderAnswer::Refused(error) => format!("the leader refuses to rename a key ({error})"),
             LeaderAnswer::OlderNode => OLDER_NODE.into(),
         };
-        self.remove(staging_key).map(|()| Staged::Impossible(why))
+
+        self.remove(staging_key)?;
+        Ok(Staged::Impossible(why))
     }
 
     fn remove(&mut self, key: Bytes) -> Result<(), Stop> {
@@ -306,6 +331,7 @@ impl Replacer {
                 self.requests.run(op)
             };
             *is_incomplete |= !matches!(ended, Err(Stop::Request(End::NotDone(_))));
+
             let done = ended?;
             match done.answer {
                 Answer::Exists { .. } if version.is_none() => return Ok(Outcome::Exists),
@@ -317,6 +343,7 @@ impl Replacer {
                 Answer::Exists { .. } | Answer::NotFound => return Ok(Outcome::Interrupted),
                 _ => {}
             }
+
             // Only now is it certain that the key changes.
             if version.is_none() {
                 let key = quote(&entry.key);

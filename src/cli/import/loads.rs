@@ -32,9 +32,11 @@ impl Loads<'_> {
         let mut bytes = 0;
         for element in in_write_order(kind, tree, self.done) {
             bytes += element_bytes(&element);
-            if bytes > BATCH_BYTES && !elements.is_empty() || elements.len() + 2 > ELEMENTS_MAX {
+            let is_too_large = bytes > BATCH_BYTES && !elements.is_empty();
+            if is_too_large || elements.len() + 2 > ELEMENTS_MAX {
                 break;
             }
+
             let (subkey, value, index) = element;
             elements.push((Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)));
             elements.extend(index.map(|index| (index.into(), Bytes::new())));
@@ -49,6 +51,7 @@ impl Loads<'_> {
         let count = hash.fields.len();
         let start = (hash.longest.0 + self.done) % count;
         let fields = hash.fields.ranks(start..count).chain(hash.fields.iter());
+
         let mut elements = Vec::new();
         let mut bytes = 0;
         for (field, value) in fields.take(EXPIRING_FIELDS_MAX.min(count - self.done)) {
@@ -58,6 +61,7 @@ impl Loads<'_> {
             }
             elements.push((Bytes::copy_from_slice(field), with_ttl(hash.ttl(field), value)));
         }
+
         let is_continued = self.done > 0 && !elements.is_empty();
         self.done += elements.len();
         if is_continued && let Some((first, _)) = hash.fields.at(hash.longest.0) {

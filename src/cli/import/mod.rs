@@ -116,6 +116,7 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     if args.new_key.as_ref().is_some_and(|key| !(1..=KEY_BYTES_MAX).contains(&key.len())) {
         return Err(refuse(format!("--as takes a key of 1 to {KEY_BYTES_MAX} bytes")));
     }
+
     let mut progress = global.progress();
     let mut file = open(&args.file).map_err(|error| refuse(error.to_string()))?;
     let mut total = None;
@@ -125,6 +126,7 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
         total = Some(checked.map_err(refuse)?);
         file.rewind()?;
     }
+
     let mut input = Input::new(file, args.skip_unsupported, Gate::new(global)).map_err(refuse)?;
     let unit = input.unit();
     let mut writer = if args.merge {
@@ -133,6 +135,7 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
         Writer::new(global, args.if_absent)?
     };
     let mut merger = args.merge.then(|| Merger::new(global, args)).transpose()?;
+
     let open_line = on_interrupt(Advice::new(global, args), args.from_line, progress.eraser())?;
     let mut namesake = None;
     let written = write(&mut input, args, (&mut writer, &mut merger), &mut namesake, |done, line| {
@@ -143,6 +146,7 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
         });
     });
     progress.end();
+
     let stopped = written
         .map_err(|error| CliError::new(Exit::Unknown, format!("unknown, further lines may be written: {error}")))?;
     if writer.written() > 0 || stopped.is_none() {
@@ -150,12 +154,15 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
             print_error(warning);
         }
     }
+
     let merged = merger.map(Merger::close).unwrap_or_default();
     writer.cache.warn();
     let code = conclude(global, args, &writer, &merged, unit, stopped);
-    if let Some(hint) = namesake.filter(|_| writer.written() + writer.kept() + merged.entries() == 0) {
+    let has_no_entry = writer.written() + writer.kept() + merged.entries() == 0;
+    if has_no_entry && let Some(hint) = namesake {
         print_error(&hint);
     }
+
     let Changes { revisions, prefix, collections } = writer.close();
     let collections = collections + merged.collections;
     if let (Some(prefix), Ok(mut client)) = (prefix, global.client())
@@ -168,11 +175,13 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
 }
 
 fn open(path: &Path) -> io::Result<File> {
-    match path == Path::new("-") {
+    if path == Path::new("-") {
         // Without the buffer of `io::stdin`, `Input` can tell whether more is there.
-        true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
-        false if path.is_dir() => File::open(rdb::whole_base(path).map_err(io::Error::other)?),
-        false => File::open(path),
+        io::stdin().as_fd().try_clone_to_owned().map(File::from)
+    } else if path.is_dir() {
+        File::open(rdb::whole_base(path).map_err(io::Error::other)?)
+    } else {
+        File::open(path)
     }
 }
 
@@ -230,12 +239,16 @@ fn write(
         if input.would_wait() {
             finish(writer, merger)?;
         }
+
         let merged = merger.as_ref().map_or(0, |merger| merger.merged().entries());
         show(writer.written() + writer.kept() + merged, writer.first_open_line().unwrap_or(next));
+
         match input.next(args.from_line) {
             Ok(None) => break,
             Ok(Some((number, entry))) => {
-                if let Some(key) = args.key.as_ref().filter(|_| namesake.is_none()) {
+                if namesake.is_none()
+                    && let Some(key) = &args.key
+                {
                     *namesake = other_database(key.as_bytes(), &entry.key);
                 }
                 match (args.select(entry), merger.as_mut()) {
@@ -251,10 +264,14 @@ fn write(
             }
         }
     }
+
     finish(writer, merger)?;
-    let is_complete = bad.is_none() && writer.failure().is_none();
-    let line = writer.first_open_line().or((writer.failure().is_some() || !input.is_past_last_key()).then_some(next));
-    Ok((!is_complete).then_some(Stopped { line, why: bad }))
+    if bad.is_none() && writer.failure().is_none() {
+        return Ok(None);
+    }
+    let can_continue = writer.failure().is_some() || !input.is_past_last_key();
+    let line = writer.first_open_line().or(can_continue.then_some(next));
+    Ok(Some(Stopped { line, why: bad }))
 }
 
 fn finish(writer: &mut Writer, merger: &mut Option<Merger>) -> io::Result<()> {
@@ -280,6 +297,7 @@ fn conclude(
     if args.merge {
         words += &format!(", merged {}", counted(merged.elements, "element"));
     }
+
     warn_of(writer.skipped());
     let Some(Stopped { line, why }) = stopped else {
         let output = match global.output {
@@ -294,6 +312,7 @@ fn conclude(
             }
             Output::Text => format!("{words}\n"),
         };
+
         if written + kept == 0 {
             // An export that failed leaves an empty file, too.
             print_error(&format!("{}: no {unit} to import", text::name(&args.file)));
@@ -302,6 +321,7 @@ fn conclude(
         let lacks_key = args.key.is_some() && written + kept == 0;
         return if lacks_key || merged.conflict_count > 0 { Exit::No } else { Exit::Done };
     };
+
     let code = match writer.failure() {
         Some(end) => {
             report(&show_failure(global, end));
@@ -312,11 +332,14 @@ fn conclude(
             Exit::Usage
         }
     };
+
     if let Some(key) = writer.incomplete() {
-        let advice = match (args.if_absent, args.merge) {
-            (true, _) => "; delete it before you continue",
-            (_, true) => "; if it is a stream, delete it before you continue",
-            _ => "",
+        let advice = if args.if_absent {
+            "; delete it before you continue"
+        } else if args.merge {
+            "; if it is a stream, delete it before you continue"
+        } else {
+            ""
         };
         print_error(&format!("the collection {} is incomplete{advice}", quote(key)));
     }
@@ -326,11 +349,15 @@ fn conclude(
             quote(key)
         ));
     }
+
     let is_changed = written + kept + merged.elements > 0 || writer.incomplete().is_some();
-    match (writer.failure().is_some_and(End::is_maybe_done) || is_changed, line) {
-        (true, Some(line)) => print_error(&format!("{words}; {}", Advice::new(global, args).to_continue(line))),
-        (true, None) => print_error(&format!("{words} from it; delete what was imported before you import a new dump")),
-        (false, _) => print_error("nothing was written"),
+    let may_be_changed = writer.failure().is_some_and(End::is_maybe_done) || is_changed;
+    if !may_be_changed {
+        print_error("nothing was written");
+    } else if let Some(line) = line {
+        print_error(&format!("{words}; {}", Advice::new(global, args).to_continue(line)));
+    } else {
+        print_error(&format!("{words} from it; delete what was imported before you import a new dump"));
     }
     code
 }

@@ -60,12 +60,14 @@ impl Requests {
                 End::Done(Served::Done(done)) => break done,
                 end => end,
             };
+            // A write with an unknown outcome is settled first, and sent again only if it has never run.
             match self.0.unknown_write().map(|write| self.0.settle(write)) {
                 Some(Ok(Settled::Done(done))) => break done,
                 Some(Ok(Settled::Never)) => {}
                 Some(Err(_)) | None => return Err(Stop::Request(end)),
             }
         };
+
         match op.write() {
             Some(Op::Load(load)) if matches!(load.kind, BEGIN_HASH | CONTINUE_HASH) => {
                 as_plain_load(done).map_err(Stop::Request)
@@ -93,6 +95,7 @@ impl LeaderAnswer {
             Answer::Program(reply) => Outcome::decode_all(reply).ok().and_then(|mut outcomes| outcomes.pop()),
             _ => None,
         };
+
         match outcome {
             Some(Outcome::Committed(replies)) => Ok(LeaderAnswer::Replies(replies)),
             Some(Outcome::Aborted) => Ok(LeaderAnswer::Changed),
@@ -115,6 +118,7 @@ impl LeaderAnswer {
             LeaderAnswer::Refused(error) => error,
             LeaderAnswer::OlderNode | LeaderAnswer::Changed => return Err(before_upgrade()),
         };
+
         Err(match error.split_once(' ') {
             Some(("OOM" | "MISCONF", why)) => refusal(Code::NoSpace, why.trim_start_matches("nothing was done: ")),
             Some(("WRONGTYPE", why)) => refusal(Code::WrongType, why),

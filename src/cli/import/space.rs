@@ -33,6 +33,7 @@ impl Fit {
         let (Some(used_max), Some(used_min)) = (status.quota_used_bytes, status.data_bytes) else {
             return Fit::Unknown;
         };
+
         let fits = |others: u64| others.saturating_add(new_bytes) <= limit;
         // Writing in place would leave other clients only the space of the old content more.
         let headroom = old_bytes.min(limit / QUOTA_PER_HEADROOM);
@@ -61,6 +62,7 @@ pub(super) fn disk_capacity<'a>(statuses: impl Iterator<Item = &'a Value>) -> Op
             capacities.push(if is_enforced { status.disk_capacity_bytes? } else { u64::MAX });
         }
     }
+
     capacities.sort_unstable();
     capacities.into_iter().nth_back(voters / 2)
 }

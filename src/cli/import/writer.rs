@@ -112,11 +112,13 @@ impl Changes {
             self.collections += 1;
             return;
         }
+
         // If all keys had expired, nothing may have changed, and the revision is that of another client's write.
         let soon_ms = unix_ms() + EXPIRES_SOON_MS;
         if batch.entries.iter().all(|entry| matches!(entry.ttl, Ttl::At(date) if date < soon_ms)) {
             return;
         }
+
         self.revisions.push(revision);
         for Entry { key, .. } in &batch.entries {
             let prefix = self.prefix.get_or_insert_with(|| key.clone());
@@ -130,13 +132,14 @@ impl Batch {
         self.entries.first().is_some_and(|entry| !matches!(entry.content, Content::String(_)))
     }
 
-    /// The write of all its strings, or of its collection, which must fit one load.
+    /// The write of all strings of the batch, or of its collection, which must fit one load.
     fn op(&self, is_if_absent: bool) -> RequestOp {
         if let Some(load) = Loads::of(&self.entries[0]).next() {
             return write(Load { if_absent: is_if_absent, ..load });
         }
-        let conditions = self.entries.iter().filter(|_| is_if_absent);
-        let conditions = conditions.map(|entry| Condition::absent(entry.key.clone()));
+
+        let must_be_absent = if is_if_absent { &self.entries[..] } else { &[] };
+        let conditions = must_be_absent.iter().map(|entry| Condition::absent(entry.key.clone()));
         let puts = self.entries.iter().filter_map(|entry| match &entry.content {
             Content::String(value) => Some(Action::put_with_ttl(entry.key.clone(), value.clone(), entry.ttl)),
             Content::Collection(..) | Content::ExpiringHash(_) => None,
@@ -223,6 +226,7 @@ impl Writer {
             }
             return self.send(Batch { line, entries: vec![entry], bytes, ..Batch::default() });
         }
+
         if self.next.entries.len() >= self.limits.entries_per_txn || self.next.bytes + bytes > BATCH_BYTES {
             self.send_strings()?;
         }
@@ -257,6 +261,7 @@ impl Writer {
         if batch.entries.is_empty() {
             return Ok(());
         }
+
         let is_large = Loads::of(&batch.entries[0]).nth(1).is_some();
         self.wait(|writer| {
             let bytes: usize = writer.open.values().map(|open| open.bytes).sum();
@@ -268,6 +273,7 @@ impl Writer {
                 && (bytes == 0 || bytes + batch.bytes <= IN_FLIGHT_BYTES)
                 && !batch.entries.iter().any(is_open)
         })?;
+
         if self.failed.is_none()
             && has_indexed_load(&batch.entries[0])
             && let Some(end) = self.refusal_of_indexed_loads()?
@@ -278,12 +284,13 @@ impl Writer {
             *line = batch.line.min(*line);
             return Ok(());
         }
+
         if is_large {
             return self.write_large(&batch);
         }
         self.open_keys.extend(batch.entries.iter().map(|entry| entry.key.clone()));
         self.submit(batch);
-        // Sends it, and takes the answers that are there, without waiting.
+        // Send the batch, and take the answers that have arrived, without waiting.
         self.turn(true)
     }
 
@@ -320,10 +327,12 @@ impl Writer {
             RequestOp::Query(Query::Keys(Vec::new())),
             self.timeout,
         );
+
         let mut completions = Vec::new();
         while completions.is_empty() {
             self.pool.turn(None, &mut completions)?;
         }
+
         Ok(match completions.remove(0).end {
             End::NotDone(failure) | End::Unknown(failure) => Some(End::NotDone(failure)),
             End::Done(_) if Capability::IndexedLoads.is_in(self.pool.protocol_version(self.client)) => None,
@@ -412,6 +421,7 @@ impl Writer {
             existing.insert(batch.line, entry.clone());
             return;
         }
+
         self.kept += 1;
         if !batch.is_collection() {
             return;

@@ -183,6 +183,7 @@ impl Merger {
         Ok(())
     }
 
+    /// Merges one entry into the key that exists, and counts the outcome.
     fn merge(&mut self, writer: &mut Writer, line: u64, entry: &Entry) -> io::Result<()> {
         let elements_before = self.merged.elements;
         let list_end = self.list_end.unwrap_or(ListEnd::Right);
@@ -193,6 +194,7 @@ impl Merger {
             Content::Collection(kind, tree) => self.merge_collection(entry, saved(*kind, tree)),
             Content::ExpiringHash(hash) => self.merge_collection(entry, saved(Kind::Hash, &hash.fields)),
         };
+
         let has_added = self.merged.elements > elements_before;
         self.name_left_out(&entry.key, &result);
         match result {
@@ -252,6 +254,7 @@ impl Merger {
             if self.has_older_node {
                 saved.part_bytes = CONDITIONAL_PART_BYTES;
             }
+
             if let Some(count) = self.write_part(entry, &saved, page)? {
                 saved.done += count;
                 advanced_at = Instant::now();
@@ -281,12 +284,14 @@ impl Merger {
             }
             Some(live) => saved.next_part(&live.page.elements, live.is_last),
         };
+
         let added = if part.added == 0 {
             Some(0)
         } else {
             self.add_part(entry, saved, live.as_ref(), &part)?
         };
         let Some(added) = added else { return Ok(None) };
+
         self.merged.elements += added as u64;
         self.differing += part.differing as u64;
         if saved.kind != Kind::Set && !entry.has_field_ttls() {
@@ -296,7 +301,8 @@ impl Merger {
         Ok(Some(part.added + part.present))
     }
 
-    /// Returns the number of elements that the key has gained. `None`: as for [`Merger::write_part`].
+    /// Adds a part to the key. Returns the number of elements that the key has gained. `None`: as for
+    /// [`Merger::write_part`].
     fn add_part(
         &mut self,
         entry: &Entry,
@@ -312,9 +318,11 @@ impl Merger {
             ttl: if live.is_some() { Ttl::Keep } else { saved.ttl },
             elements: part.elements.clone(),
         };
+
         if entry.has_field_ttls() || live.is_some_and(|live| live.page.kind == EXPIRING_HASH) {
             return Ok(Some(self.add_fields(entry, Load { kind: leader_load::MERGE_HASH, ttl: saved.ttl, ..load })?));
         }
+
         // Only a plain load can give a new key its TTL.
         if live.is_none() {
             if self.write_if_unchanged(load.clone())? {
@@ -324,6 +332,7 @@ impl Merger {
                 return Ok(None);
             }
         }
+
         if !self.has_older_node {
             let is_left = is_list(entry) && saved.list_end == ListEnd::Left;
             let kind = if is_left { leader_load::PUSH_LEFT } else { load.kind };
@@ -340,6 +349,7 @@ impl Merger {
                 LeaderAnswer::Refused(_) | LeaderAnswer::Changed => {}
             }
         }
+
         Ok(self.write_if_unchanged(load)?.then_some(part.added))
     }
 
@@ -353,6 +363,7 @@ impl Merger {
             };
             *value = leader_load::with_ttl(ttl, value);
         }
+
         let mut added = 0;
         for fields in std::mem::take(&mut load.elements).chunks(EXPIRING_FIELDS_MAX) {
             match self.requests.ask_leader(Load { elements: fields.into(), ..load.clone() })?.of_fields() {
@@ -386,6 +397,7 @@ impl Merger {
             if page.kind == EXPIRING_HASH {
                 page.elements = page.elements.iter().filter_map(without_ttl).collect();
             }
+
             let place = page.elements.partition_point(|(other, _)| other[..] < *subkey) as u64;
             let is_last = *rank + length >= page.total;
             if place == 0 && *rank > 0 && !has_advanced {

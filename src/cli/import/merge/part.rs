@@ -97,6 +97,7 @@ impl Saved<'_> {
         let beside = if is_left { list::before } else { list::after };
         let outermost = if is_left { live.first() } else { live.last() };
         let mut position = outermost.map_or(list::nth(0), |(position, _)| beside(position));
+
         let mut part = Part::default();
         for number in self.done..self.tree.len() {
             let rank = if is_left { self.tree.len() - 1 - number } else { number };

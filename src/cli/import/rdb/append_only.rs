@@ -23,9 +23,11 @@ pub(in crate::cli::import) fn whole_base(directory: &Path) -> Result<PathBuf, St
             "this is a directory, and not one of Redis' append-only directories, which have one manifest".into()
         );
     };
+
     let mut lines = String::new();
     let read = File::open(manifest).and_then(|file| file.take(MANIFEST_BYTES_MAX).read_to_string(&mut lines));
     read.map_err(|error| failed(manifest, error))?;
+
     let mut base = None;
     let mut command_bytes = 0u64;
     for line in lines.trim_start_matches('\u{feff}').lines().map(str::trim) {
@@ -42,12 +44,13 @@ pub(in crate::cli::import) fn whole_base(directory: &Path) -> Result<PathBuf, St
             _ => return Err(format!("{}: this line names no file and type: {line:?}", text::name(manifest))),
         }
     }
-    match base {
-        _ if command_bytes > 0 => Err(format!(
+
+    if command_bytes > 0 {
+        return Err(format!(
             "this append-only directory has {command_bytes} bytes of commands that are in no dump; {REMEDY}"
-        )),
-        base => base.ok_or_else(|| "this append-only directory has no data".into()),
+        ));
     }
+    base.ok_or_else(|| "this append-only directory has no data".into())
 }
 
 #[cfg(test)]

@@ -68,6 +68,7 @@ impl<R: BufRead> Dump<R> {
         source.set_valkey(head.starts_with(b"VALKEY"));
         let digits = head.strip_prefix(b"VALKEY").unwrap_or(&head[5..]);
         let version = str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
+
         Ok(Dump {
             source,
             version: version.ok_or_else(|| rdb::damaged("its version is not a number"))?,
@@ -102,6 +103,7 @@ impl<R: BufRead> Dump<R> {
         ];
         let left_out = left_out.into_iter().filter(|(count, ..)| *count > 0);
         let left_out = left_out.map(|(count, what, why)| format!("left out {} that {why}", counted(count, what)));
+
         let later = (self.is_base && !is_whole).then(|| {
             format!(
                 "this is the base of an append-only directory: left out the later writes in its incr.aof files; for all \
@@ -112,6 +114,7 @@ impl<R: BufRead> Dump<R> {
         let libraries = self.has_libraries.then(|| {
             "left out the libraries of Redis Functions: copy them with FUNCTION DUMP and FUNCTION RESTORE".to_string()
         });
+
         self.skipped.1.iter().cloned().chain(left_out).chain(libraries).chain(later).collect()
     }
 
@@ -124,6 +127,7 @@ impl<R: BufRead> Dump<R> {
             let name = self.source.string().map_err(|why| format!("key {}: {why}", self.number))?;
             let failed = |why: String| format!("key {} ({}): {why}", self.number, quote(&name[..name.len().min(100)]));
             let content = rdb::read_value(&mut self.source, tag).map_err(failed)?;
+
             let last_field_ms = match content {
                 Ok(Content::ExpiringHash(ExpiringHash { longest: (_, Ttl::At(time)), .. })) => Some(time),
                 _ => None,
@@ -132,6 +136,7 @@ impl<R: BufRead> Dump<R> {
                 self.expired += 1;
                 continue;
             }
+
             match content.and_then(|content| gate.admit(self.entry(&name, content, expires_ms)?)) {
                 Ok(entry) => return Ok(Some((self.number, entry))),
                 Err(why) if self.skips_unsupported => {
@@ -153,13 +158,15 @@ impl<R: BufRead> Dump<R> {
         if let (0, other @ 1..) = (db, database::split(name).0) {
             return Err(format!("it is in database 0, but Synod keeps the keys of database {other} under such names"));
         }
+
         let entry = Entry {
             // An empty name is refused, and must not become the prefix of its database.
             key: [if name.is_empty() { b"" } else { database::prefix(db) }, name].concat().into(),
             content,
             ttl: expires_ms.map_or(Ttl::Never, |time| Ttl::At(time.min(DATE_MS_MAX))),
         };
-        entry.check().map(|()| entry)
+        entry.check()?;
+        Ok(entry)
     }
 
     /// Reads up to the next key. Returns the tag of its type, and when it expires.
@@ -176,8 +183,14 @@ impl<R: BufRead> Dump<R> {
                 SLOT_INFO => source.skip_lengths(3)?,
                 FREQUENCY => _ = source.byte()?,
                 METADATA => self.is_base |= [source.string()?, source.string()?] == [&b"aof-base"[..], b"1"],
-                rdb::LIBRARY => self.has_libraries = source.string().map(|_| true)?,
-                MODULE_DATA => self.modules += rdb::skip_module_data(source).map(|()| 1)?,
+                rdb::LIBRARY => {
+                    source.string()?;
+                    self.has_libraries = true;
+                }
+                MODULE_DATA => {
+                    rdb::skip_module_data(source)?;
+                    self.modules += 1;
+                }
                 HASH_TEMPLATE if !source.is_valkey() => rdb::read_template(source)?,
                 END => {
                     self.has_ended = true;
