@@ -147,8 +147,10 @@ impl Command {
 /// # Errors
 /// Those of clap, including `--help` and `--version`.
 pub(super) fn parse(words: &[OsString]) -> Result<Cli, clap::Error> {
-    let parsed = parse_words(words).and_then(|cli| check_flags(&cli, words).map(|()| cli));
-    let mut cli = parsed.map_err(|error| mistakes::explain(error, definition(), words))?;
+    let explain = |error| mistakes::explain(error, definition(), words);
+    let mut cli = parse_words(words).map_err(explain)?;
+    check_flags(&cli, words).map_err(explain)?;
+
     let is_timeout = |word: &OsString| word == "--timeout" || word.as_bytes().starts_with(b"--timeout=");
     cli.global.has_timeout_flag = words.iter().any(is_timeout);
     super::inherit::apply(&mut cli.global, words);
@@ -181,6 +183,7 @@ fn try_parse(words: &[OsString]) -> Result<Cli, clap::Error> {
     let mut definition = help::for_terminal(definition, &overview);
     let matches = definition.try_get_matches_from_mut(words)?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut definition))?;
+
     match (&mut cli.command, matches.subcommand()) {
         (Command::Ready(args), Some((_, matches))) => args.choose_node(matches),
         (Command::Cluster(args), Some((_, matches))) => {
@@ -210,6 +213,7 @@ fn groups(definition: &clap::Command, is_shown: impl Fn(&str) -> bool) -> String
         let end = about.find([':', ';', '(']).unwrap_or(about.len());
         about[..end].trim_end().to_owned()
     };
+
     let mut text = String::new();
     for (title, names) in command_groups() {
         let lines = names.iter().filter(|name| is_shown(name));
@@ -252,6 +256,7 @@ fn mistyped_words(cli: &Cli, words: &[OsString]) -> Vec<String> {
     if cli.global.literal || words.iter().any(|word| word == "--") {
         return Vec::new();
     }
+
     let value = command.clone().values_mut().pop().cloned();
     let places = [("KEY", command.key()), ("VALUE", value.as_ref())];
     let hint = |(place, word): (&str, Option<&bytes::Bytes>)| {

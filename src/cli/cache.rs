@@ -24,6 +24,7 @@ impl Eviction {
         let matters = |status: &&StatusView| !status.is_removed() && (!status.is_learner() || !status.evict.is_empty());
         let nodes = Vec::from_iter(statuses.filter(matters));
         let first = nodes.iter().find(|status| !status.evict.is_empty())?;
+
         if let Some(mistake) = nodes.iter().find_map(|status| mistake(status)) {
             return Some(mistake);
         }
@@ -33,6 +34,7 @@ impl Eviction {
             let line = format!("the cache is {}; {keys} evicted since the start of {names}", prefixes(first));
             return Some(Eviction::Agreed(line));
         }
+
         let each = Vec::from_iter(nodes.iter().map(|status| format!("n{} evicts {}", status.id, prefixes(status))));
         Some(Eviction::Differs(format!("the nodes disagree on --evict: {}", each.join("; "))))
     }

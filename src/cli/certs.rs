@@ -136,6 +136,7 @@ fn act(action: &Action, now: SystemTime) -> Result<String, CertsError> {
             let mut folder = Folder::open(path)?;
             let dir = path.to_string_lossy();
             let dir = shlex::try_quote(&dir).unwrap_or_default();
+
             if *new_ca {
                 let copied = copy("ca.crt", &folder.begin_ca(now)?);
                 return Ok(format!(
@@ -148,6 +149,7 @@ fn act(action: &Action, now: SystemTime) -> Result<String, CertsError> {
                 let copied = copy("ca.crt", &folder.end_ca()?);
                 return Ok(format!("Round 3 of 3: the old CA will no longer be trusted.\n{copied}"));
             }
+
             folder.change_hosts(hosts, dropped_hosts)?;
             let holders = folder.renew(now)?;
             let until = holders.first().map(|holder| folder.expires(holder)).transpose()?;
@@ -171,6 +173,7 @@ fn add_nodes(path: &Path, lists: &[ClusterList], now: SystemTime) -> Result<Stri
                 member.address, replaced.0
             ));
         }
+
         let holder = Holder::Node(member.node);
         let until = date(folder.expires(&holder)?);
         let place = path.join(holder.folder());
@@ -194,6 +197,7 @@ fn after_init(path: &Path, folder: &Folder) -> Result<String, CertsError> {
     let admin = Holder::User("admin".into());
     let until = date(folder.expires(&admin)?);
     let mut text = format!("{} has the certificates of cluster {}, until {until}:\n", path.display(), folder.cluster());
+
     let mut line = |name: &str, what: &str| _ = writeln!(text, "  {name:<12} {what}");
     line("ca", "signs all others: keep it here, and not on a node");
     for member in folder.list().members() {
@@ -201,6 +205,7 @@ fn after_init(path: &Path, folder: &Folder) -> Result<String, CertsError> {
         line(&Holder::Node(member.node).folder(), &format!("copy it to {host}"));
     }
     line(&admin.folder(), "for the first client");
+
     text += &shared_hosts(folder);
     text += "\nEach node needs three more flags, with the files from its folder:\n  \
              synodd … --tls-ca ca.crt --tls-cert tls.crt --tls-key tls.key\n";

@@ -62,10 +62,13 @@ pub(super) fn execute(args: &CheckArgs, as_json: bool) -> CliResult {
 fn convert_or_check(args: &CheckArgs, as_json: bool) -> Result<Exit, ReadError> {
     let text = read(&args.file)?;
     let input = text.as_bytes();
+
     if args.edn {
-        edn::to_edn(input, io::stdout().lock()).map(|()| Exit::Done)
+        edn::to_edn(input, io::stdout().lock())?;
+        Ok(Exit::Done)
     } else if args.jsonl {
-        edn::to_jsonl(input, io::stdout().lock()).map(|()| Exit::Done)
+        edn::to_jsonl(input, io::stdout().lock())?;
+        Ok(Exit::Done)
     } else {
         Ok(check_history(&edn::read_either(input)?, args, as_json))
     }
@@ -86,6 +89,7 @@ fn read_from(input: impl Read) -> Result<String, ReadError> {
     let mut input = text::stream::utf8(input).map_err(ReadError::Io)?;
     let mut bytes = Vec::new();
     input.by_ref().take(HEAD_BYTES).read_to_end(&mut bytes).map_err(ReadError::Io)?;
+
     if bytes.len() as u64 == HEAD_BYTES {
         // Cut between two characters.
         let end = bytes.iter().rposition(u8::is_ascii).map_or(bytes.len(), |last| last + 1);
@@ -97,6 +101,7 @@ fn read_from(input: impl Read) -> Result<String, ReadError> {
         {
             return Err(ReadError::Malformed(bad));
         }
+
         input.read_to_end(&mut bytes).map_err(ReadError::Io)?;
     }
     decode(bytes)
@@ -105,6 +110,7 @@ fn read_from(input: impl Read) -> Result<String, ReadError> {
 fn check_history(history: &History, args: &CheckArgs, as_json: bool) -> Exit {
     let method = args.method.unwrap_or_else(|| Method::of(history));
     let verdict = check_by(method, history, args.max_time);
+
     let text = if as_json {
         escape::json_line(verdict_json(&verdict))
     } else {
@@ -112,6 +118,7 @@ fn check_history(history: &History, args: &CheckArgs, as_json: bool) -> Exit {
     };
     // The exit code reports the verdict, even if it could not be printed.
     let _ = print(text.as_bytes());
+
     if let (Verdict::Violation(_, violation), Some(path)) = (&verdict, &args.svg)
         && let Err(error) = std::fs::write(path, violation.svg())
     {

@@ -82,6 +82,7 @@ impl DataFile {
     pub(super) fn open(path: &Path) -> Result<DataFile, String> {
         let name = synod_command::text::name(path);
         let failed = |error: io::Error| format!("cannot read {name}: {error}");
+
         let source = if is_stdin(path) {
             io::stdin().as_fd().try_clone_to_owned().map(File::from)
         } else {
@@ -90,6 +91,7 @@ impl DataFile {
         let mut source = source.map_err(failed)?;
         let is_seekable =
             source.metadata().map_err(failed)?.is_file() && source.stream_position().map_err(failed)? == 0;
+
         let mut head = Vec::new();
         (&source).take(HEAD_BYTES).read_to_end(&mut head).map_err(failed)?;
         Ok(DataFile { name, head, source, is_seekable })
@@ -124,12 +126,14 @@ impl DataFile {
         if self.is_own() {
             return None; // a value in it may look like a signature
         }
+
         if let Some((what, unpack)) = container(head) {
             return Some(format!("{name} is {what}; use `{unpack} | {command}`"));
         }
         if let Some((.., what)) = OTHER_FORMATS.iter().find(|(at, signature, _)| has(head, *at, signature)) {
             return Some(format!("{name} is {what}"));
         }
+
         // JSON in any encoding: skip a byte order mark, white space, and the zero bytes of UTF-16.
         let mut text = head.iter().filter(|byte| byte.is_ascii_graphic());
         let is_json = matches!((text.next(), text.next()), (Some(b'{'), Some(b'"')) | (Some(b'['), Some(b'{')));
@@ -153,6 +157,7 @@ impl DataFile {
         if self.is_seekable {
             return Ok(self.source);
         }
+
         let name = self.name.clone();
         let copy = tempfile::tempfile().and_then(|mut file| io::copy(&mut self.into_reader(), &mut file).map(|_| file));
         copy.map_err(|error| {

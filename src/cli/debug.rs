@@ -57,18 +57,21 @@ impl FromStr for NodeChoice {
 
 released!(pub fn run(global: &Global, args: &DebugArgs) => execute);
 
+/// Sends the command to the chosen node, prints the reply, and maps the outcome to an exit code.
 pub(super) fn execute(global: &Global, args: &DebugArgs) -> CliResult {
     let line = line(&args.command, global.output)?;
     let node = NodeId(match args.node {
         NodeChoice::Id(id) => id,
         NodeChoice::Leader => leader(global)?,
     });
+
     let security = global.security()?;
     let may_change = may_change(&line);
     let reply = Survey::find(&global.endpoints, node, global.timeout, security)?.and_then(|port| match port.via() {
         Some(_) if is_tail(&line) => poll_events(port, line.starts_with(b"json ")),
         _ => exchange(port, &line),
     });
+
     match reply {
         Ok((end, printed)) => {
             match printed {
@@ -131,12 +134,14 @@ fn leader(global: &Global) -> CliResult<u16> {
     #[expect(clippy::disallowed_methods, reason = "a command lives in real time")]
     let now = Instant::now;
     let until = now() + global.timeout;
+
     loop {
         let answers = global.survey(PROBE_TIMEOUT)?.statuses()?;
         let mut statuses = answers.iter().filter(|node| node.stray.is_none()).flat_map(NodeStatus::view);
         if let Some(leader) = statuses.find(|status| status.is_leader() && status.has_quorum) {
             return Ok(leader.id);
         }
+
         if now() >= until {
             return Err(if answers.iter().any(|node| node.answer.is_ok()) {
                 CliError::not_done("no node that answers is the leader: see `synod status`")
@@ -155,6 +160,7 @@ fn line(words: &[OsString], output: Output) -> CliResult<Vec<u8>> {
         words => shlex::bytes::try_join(words.iter().map(|word| word.as_bytes()))
             .map_err(|_| CliError::usage("a word contains a zero byte"))?,
     };
+
     if line.contains(&b'\n') {
         return Err(CliError::usage("a debug port command must be one line"));
     }
@@ -173,6 +179,7 @@ fn exchange(mut port: DebugPort, line: &[u8]) -> Result<(ReplyEnd, io::Result<()
         port.set_timeout(FEED_LOOK)?;
     }
     port.send(line)?;
+
     let mut is_first = true;
     let mut printed = Ok(());
     loop {
@@ -186,11 +193,13 @@ fn exchange(mut port: DebugPort, line: &[u8]) -> Result<(ReplyEnd, io::Result<()
             }
             reply => reply?,
         };
+
         let end = ReplyEnd::parse(&reply);
-        if let Some(end) = end.as_ref().filter(|_| is_json) {
+        if is_json && let Some(end) = &end {
             reply = if is_first { end_as_json(end) } else { Vec::new() };
         }
         is_first = false;
+
         let is_unread = match print_all(&reply) {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => true,
             Err(error) => {
@@ -199,8 +208,11 @@ fn exchange(mut port: DebugPort, line: &[u8]) -> Result<(ReplyEnd, io::Result<()
             }
             Ok(()) => false,
         };
-        if let Some(end) = end.or((is_feed && is_unread).then_some(ReplyEnd::Ok)) {
+        if let Some(end) = end {
             return Ok((end, printed));
+        }
+        if is_feed && is_unread {
+            return Ok((ReplyEnd::Ok, printed));
         }
     }
 }
@@ -223,10 +235,12 @@ fn poll_events(mut port: DebugPort, is_json: bool) -> Result<(ReplyEnd, io::Resu
                 }
             }
         }
+
         // The last line is `next N`, or an object with that field.
         let next = lines.pop().unwrap_or_default();
         let next = String::from_utf8_lossy(&next);
         seen = next.trim_matches(|char: char| !char.is_ascii_digit()).parse().unwrap_or(seen);
+
         match print_all(&lines.concat()) {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
             Err(error) => return Ok((ReplyEnd::Ok, Err(error))),

@@ -115,12 +115,11 @@ pub(super) fn cluster_flags(global: &Global) -> Vec<String> {
 fn flags_beyond(global: &Global, variable: &dyn Fn(&str) -> Option<OsString>) -> Vec<String> {
     let endpoints = OsString::from(global.endpoints.join(","));
     let implied = variable("SYNOD_ENDPOINTS").unwrap_or_else(|| ENDPOINTS_DEFAULT.into());
-    let files = global.tls.files();
-    let files = files.map(|(flag, name, file)| (flag, file.as_os_str(), variable(name)));
+    let files = global.tls.files().map(|(flag, name, file)| (flag, file.as_os_str(), variable(name)));
     let pin = global.tls.cluster_id.map(|id| OsString::from(id.to_string()));
     let pin = pin.iter().map(|id| ("--cluster-id", &**id, variable("SYNOD_CLUSTER_ID")));
-    let flags = [("--endpoints", &*endpoints, Some(implied))].into_iter();
-    let flags = flags.chain(pin).chain(files);
+    let flags = [("--endpoints", &*endpoints, Some(implied))].into_iter().chain(pin).chain(files);
+
     let given = flags.filter(|(_, value, implied)| implied.as_deref() != Some(value));
     let shown = given.map(|(flag, value, _)| {
         let value = value.to_string_lossy();
@@ -133,6 +132,7 @@ fn flags_beyond(global: &Global, variable: &dyn Fn(&str) -> Option<OsString>) ->
 pub(super) fn parse_endpoint(text: &str) -> Result<String, String> {
     let text = text.trim();
     let wrong = |what: &str| Err(format!("{what}; an endpoint is HOST:PORT, such as 127.0.0.1:7001"));
+
     if let Some((scheme, _)) = text.split_once("://") {
         return wrong(&format!("leave out {scheme}://"));
     }
@@ -142,6 +142,7 @@ pub(super) fn parse_endpoint(text: &str) -> Result<String, String> {
     if text.contains(char::is_whitespace) {
         return wrong("separate endpoints with commas, not spaces");
     }
+
     let Some((host, port)) = text.rsplit_once(':') else {
         return wrong(if text.is_empty() { "it is empty" } else { "the port is missing" });
     };

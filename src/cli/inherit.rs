@@ -31,7 +31,7 @@ pub(super) fn variables(global: &Global) -> Vec<(&'static str, OsString)> {
     vec![(ID, id.to_string().into()), (MARK, mark.into())]
 }
 
-/// Tells a marked id in the environment from a pin. `words`: the command line.
+/// Distinguishes an inherited cluster id from one that the user has pinned. `words`: the command line.
 pub(super) fn apply(global: &mut Global, words: &[OsString]) {
     let is_flag = |word: &OsString| word == "--cluster-id" || word.as_encoded_bytes().starts_with(b"--cluster-id=");
     let mark = env::var(MARK).unwrap_or_default();
@@ -40,7 +40,8 @@ pub(super) fn apply(global: &mut Global, words: &[OsString]) {
         && !words.iter().take_while(|word| *word != "--").any(is_flag)
     {
         let id = global.tls.cluster_id.take();
-        global.tls.inherited = id.filter(|_| endpoints == global.endpoints.join(","));
+        let has_same_endpoints = endpoints == global.endpoints.join(",");
+        global.tls.inherited = if has_same_endpoints { id } else { None };
     }
 }
 

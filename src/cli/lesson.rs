@@ -29,11 +29,13 @@ pub(super) fn execute(args: &LessonArgs) -> CliResult {
         print(list().as_bytes())?;
         return Ok(Exit::Done);
     }
+
     let mut lessons = Vec::new();
     for lesson in LESSONS.iter().filter(|lesson| args.name.as_ref().is_none_or(|name| name == lesson.name)) {
         let failed = |error| CliError::new(Exit::No, format!("the script of {} does not play: {error}", lesson.name));
         lessons.push(Played::new(lesson).map_err(failed)?);
     }
+
     let text = if args.page {
         page(&lessons)
     } else {

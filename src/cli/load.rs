@@ -143,8 +143,10 @@ pub(super) fn execute_bench(global: &Global, args: &BenchArgs) -> CliResult {
         print(args.shown(preset).as_bytes())?;
         return Ok(Exit::Done);
     }
+
     let program = script::parse(preset.script().as_bytes(), &args.parameters())
         .map_err(|error| CliError::usage(format!("bench {}: {}", args.preset, error.kind)))?;
+
     // The keys of a recorded run begin with a new name.
     if args.flags.history.is_none() && !args.flags.check {
         print_note(format_args!("reads and writes only keys that begin with \"{KEY_PREFIX}\""));
@@ -152,6 +154,7 @@ pub(super) fn execute_bench(global: &Global, args: &BenchArgs) -> CliResult {
     if let Some(NodeId(id)) = unoptimized_node(global) {
         print_note(format_args!("node {id} is not fully optimized; for real figures, run `make install`"));
     }
+
     run_program(global, program, &args.flags, None, None)
 }
 
@@ -219,11 +222,13 @@ pub(super) fn run_program(
 ) -> CliResult {
     let is_recorded = flags.history.is_some() || flags.check;
     check_program(&program, is_recorded, nodes.is_some()).map_err(CliError::usage)?;
+
     let mut options = global.options()?;
     options.reads_from = flags.reads_from;
     let seed = flags.seed.unwrap_or(options.seed % (SEED_MAX + 1));
     print_note(format_args!("seed {seed} (--seed {seed} repeats the script of operations)"));
     raise_descriptors(program.clients() as u64 * CLIENT_DESCRIPTORS + OTHER_DESCRIPTORS);
+
     let expectations = program.expectations.clone();
     let expects_results = program.expects_results();
     let settings = Settings {
@@ -235,6 +240,7 @@ pub(super) fn run_program(
         is_checked: flags.check,
         is_progress_shown: io::stderr().is_terminal() && global.output == Output::Text && stop.is_none(),
     };
+
     let ran = match stop {
         Some(stop) => runner::run(program, &settings, nodes, stop),
         None => runner::run(program, &settings, nodes, &*signals::interrupt_flag()?),
@@ -244,6 +250,7 @@ pub(super) fn run_program(
     if stop.is_some() && report.stop.is_some() {
         report.is_interrupted = false;
     }
+
     let verdict = report.history.as_ref().map(|history| check::check(history, flags.check_time));
     // Expectations are not checked for a run that ended early.
     let unmet = if report.stop.is_some() || report.is_interrupted {
@@ -251,6 +258,7 @@ pub(super) fn run_program(
     } else {
         report.summary.unmet(&expectations)
     };
+
     let figures = match global.output {
         Output::Json => escape::json_line(json(&report, seed, &unmet, verdict.as_ref())),
         Output::Text => table(&report, flags),
@@ -262,6 +270,7 @@ pub(super) fn run_program(
         Some(_) if report.summary.all().ops() > 0 => print_note(figures.trim_end()),
         Some(_) => {}
     }
+
     if let Some(error) = &report.history_file_error {
         print_error(&format!("the history is incomplete, its file cannot be written: {error}"));
     }
@@ -274,14 +283,14 @@ pub(super) fn run_program(
     if let Some(verdict) = &verdict {
         print_note(check::verdict_text(verdict, flags.check_time).trim_end());
     }
+
     let code = code(&report, expects_results, !unmet.is_empty(), verdict.as_ref());
     // An interruption by the other program counts as a success, which an undecided check is not.
     let failed_check = verdict.as_ref().map(check::exit_code).map(Exit::from).filter(|code| *code != Exit::Done);
-    Ok(if stop.is_some() && code == Exit::Interrupted {
-        failed_check.unwrap_or(code)
-    } else {
-        code
-    })
+    if stop.is_some() && code == Exit::Interrupted {
+        return Ok(failed_check.unwrap_or(code));
+    }
+    Ok(code)
 }
 
 fn check_program(program: &Program, is_recorded: bool, has_nodes: bool) -> Result<(), ScriptError> {
@@ -344,6 +353,7 @@ fn code(report: &Report, expects_results: bool, is_unmet: bool, verdict: Option<
         Some(Stop::Load { cause, .. }) => return code_of_cause(Some(*cause), false),
         None => {}
     }
+
     let all = report.summary.all();
     if all.ops() > 0 && all.done == 0 && !expects_results {
         return code_of_cause(report.summary.main_cause(), all.unknown > 0);

@@ -47,7 +47,9 @@ impl<'a> Line<'a> {
                 if flag.get_action().takes_values() && !word.contains('=') {
                     words.next();
                 }
-            } else if let Some(command) = line.command.find_subcommand(&*word).filter(|_| line.others.is_empty()) {
+            } else if line.others.is_empty()
+                && let Some(command) = line.command.find_subcommand(&*word)
+            {
                 line.path.push(command.get_name());
                 line.command = command;
             } else {
@@ -82,13 +84,15 @@ impl<'a> Line<'a> {
         if self.before("literal").is_some() {
             return None;
         }
+
         // Later words may be those of the command to run.
         let own = self.others.iter().take(if self.runs_a_command() { 2 } else { usize::MAX });
-        let mut flags = own.enumerate().filter(|(place, word)| word.starts_with('-') || name == "put" && *place >= 2);
+        let mut flags = own.enumerate().filter(|(place, word)| word.starts_with('-') || (name == "put" && *place >= 2));
         let foreign = flags.find_map(|(_, flag)| Some((flag, habits::of_flag(&name, flag)?)));
         if let Some((flag, advice)) = foreign {
             return Some(format!("{name} has no flag {}; {advice}", quote(flag.as_bytes())));
         }
+
         let is_switch = ["del", "watch"].contains(&&*name) && self.before("prefix").is_some_and(|key| !key.is_empty());
         is_switch.then(|| format!("--prefix takes the place of the key: `synod {name} --prefix PREFIX`"))
     }
@@ -101,6 +105,7 @@ impl<'a> Line<'a> {
         if self.path.is_empty() && self.others.len() > 1 {
             return Some("-h asks for help, so nothing was done; name the nodes with `--endpoints HOST:PORT`".into());
         }
+
         // `put k -h` must not look like a successful write.
         (self.is_data() && has_argument(before)).then(|| {
             format!(
@@ -125,6 +130,7 @@ impl<'a> Line<'a> {
 pub(super) fn explain(mut error: clap::Error, mut root: Command, words: &[OsString]) -> clap::Error {
     root.build();
     let line = Line::read(&root, words);
+
     let instead = match error.kind() {
         ErrorKind::DisplayHelp => line.unwanted_help(),
         ErrorKind::DisplayVersion | ErrorKind::InvalidSubcommand => None,
@@ -133,6 +139,7 @@ pub(super) fn explain(mut error: clap::Error, mut root: Command, words: &[OsStri
     if let Some(message) = instead {
         return line.command.clone().error(ErrorKind::UnknownArgument, message);
     }
+
     if error.get(ContextKind::Usage).is_some() {
         // clap's own line presents the flags from the environment as required.
         error.insert(ContextKind::Usage, ContextValue::StyledStr(line.command.clone().render_usage()));
@@ -143,6 +150,7 @@ pub(super) fn explain(mut error: clap::Error, mut root: Command, words: &[OsStri
         let named = ContextValue::String(format!("{flag} (from {variable})"));
         error.insert(ContextKind::InvalidArg, named);
     }
+
     remove_risky_guesses(&mut error, &line.name());
     let lacks_dashes = line.runs_a_command() && !words.iter().any(|word| word == "--");
     let tip = match error.kind() {
@@ -182,6 +190,7 @@ fn remove_risky_guesses(error: &mut clap::Error, command: &str) {
         let guess = guess.strip_suffix("' exists").and_then(|guess| guess.rsplit_once(' '));
         guess.is_some_and(|(_, flag)| is_risky(flag))
     };
+
     for kind in [ContextKind::SuggestedSubcommand, ContextKind::SuggestedArg, ContextKind::Suggested] {
         let kept = match error.remove(kind) {
             Some(ContextValue::String(guess)) if is_risky(&guess) => None,

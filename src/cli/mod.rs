@@ -103,10 +103,12 @@ pub fn main() -> ExitCode {
     if let Some(exit) = job::run_helper(&words) {
         return ExitCode::from(exit.code());
     }
+
     let cli = args::parse(&words).unwrap_or_else(|error| error.exit());
     for hint in &args::mistyped_flags(&cli, &words) {
         print_error(hint);
     }
+
     let exit = run(&cli).unwrap_or_else(CliError::report);
     inherit::report(&cli.global);
     if exit == Exit::Interrupted {
@@ -119,6 +121,7 @@ fn run(cli: &Cli) -> CliResult {
     if cli.global.output == Output::Json && cli.command.has_only_text() {
         return Err(CliError::usage("--output json: this command prints text only"));
     }
+
     match &cli.command {
         Command::Data(command) => run_data(&cli.global, command, &cli.more),
         Command::Stat(args) => data::stat::execute(&cli.global, args),

@@ -61,16 +61,16 @@ pub(super) fn write_man(args: &ManArgs) -> CliResult {
         })?;
         return Ok(Exit::Done);
     }
+
     let names = [args.page.clone(), format!("synod-{}", args.page)];
-    match pages.into_iter().find(|page| names.contains(&name(page))) {
-        Some(page) => {
-            print(&render(page)?)?;
-            Ok(Exit::Done)
-        }
-        None => {
-            Err(CliError::usage(format!("there is no manual page {:?}; `synod --help` lists the commands", args.page)))
-        }
-    }
+    let Some(page) = pages.into_iter().find(|page| names.contains(&name(page))) else {
+        return Err(CliError::usage(format!(
+            "there is no manual page {:?}; `synod --help` lists the commands",
+            args.page
+        )));
+    };
+    print(&render(page)?)?;
+    Ok(Exit::Done)
 }
 
 /// The definition of each page.
@@ -104,16 +104,17 @@ fn write_all(pages: Vec<Command>, directory: &Path) -> io::Result<()> {
 fn render(definition: Command) -> io::Result<Vec<u8>> {
     let examples = help::examples(definition.get_bin_name().unwrap_or(definition.get_name()));
     let notes = definition.get_after_help().map(ToString::to_string).unwrap_or_default();
+
     // `Man` would fill the lines of tables like those of a paragraph.
     let definition = definition.after_help(Resettable::<StyledStr>::Reset);
     let mut page = Vec::new();
     // A date would differ with each build. The version is in its place.
     let man = Man::new(definition).section(SECTION).date(env!("CARGO_PKG_VERSION"));
     man.source("Synod").manual("Synod Manual").render(&mut page)?;
+
     let notes = notes.strip_prefix("Exit codes:\n").map_or(("NOTES", &*notes), |codes| ("EXIT CODES", codes));
-    for (heading, lines) in
-        [("EXAMPLES", examples), notes, ("SEE ALSO", MANUAL)].into_iter().filter(|(_, lines)| !lines.is_empty())
-    {
+    let sections = [("EXAMPLES", examples), notes, ("SEE ALSO", MANUAL)];
+    for (heading, lines) in sections.into_iter().filter(|(_, lines)| !lines.is_empty()) {
         let mut roff = Roff::new();
         roff.control("SH", [heading]).control("nf", []);
         for line in lines.lines() {

@@ -29,8 +29,10 @@ pub(super) fn execute(args: &PlaygroundArgs) -> CliResult {
     let server = Server::bind(args.port).map_err(|error| {
         CliError::usage(format!("cannot listen on 127.0.0.1:{}: {error}; choose another port with --port", args.port))
     })?;
+
     // With a rule switched off, a node may fail an assertion. The page reports it.
     panic::set_hook(Box::new(|_| {}));
+
     let place = args.lesson.as_ref().map_or(String::new(), |name| format!("#lesson/{name}"));
     let url = format!("http://{}/", server.address()?);
     let mut text = format!("Open {url}{place} in a browser. Ctrl-C stops the playground.\n");
@@ -38,5 +40,6 @@ pub(super) fn execute(args: &PlaygroundArgs) -> CliResult {
         text += &format!("To skip the story, open {url}#exercises\n");
     }
     print(text.as_bytes())?;
+
     server.serve()
 }

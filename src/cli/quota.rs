@@ -37,6 +37,7 @@ impl Usage {
                 is_lowered: status.quota_lowered,
             })
         };
+
         // The quota of a read replica limits no write.
         let voters = statuses.filter(|status| !status.is_learner());
         voters.filter_map(usage).max_by_key(Usage::percent)
@@ -70,6 +71,7 @@ impl Usage {
         } else {
             format!("{percent}% of the {quota}")
         };
+
         format!("the data uses {used}, {share} memory quota of n{node}{cause}{consequence}")
     }
 

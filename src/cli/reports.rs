@@ -80,6 +80,7 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Cl
         port.set_timeout(ANSWER_TIME.max(global.timeout))?;
         port.json(&format!("{command} {events}"))
     };
+
     let mut errors = Vec::new();
     for viewpoint in survey.first_nodes() {
         let mut list = match ask(survey, viewpoint, "trace").map(|mut trace| trace["reports"].take()) {
@@ -95,6 +96,8 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Cl
                 continue;
             }
         };
+
+        // A node that the viewpoint cannot reach may still answer this process.
         for missing in list.iter_mut().filter(|report| report["problem"].is_string()) {
             survey.complete().map_err(failure_of)?;
             if let Some(Ok(report)) = node_of(missing).map(|node| ask(survey, node, "report")) {
@@ -103,6 +106,7 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Cl
         }
         return Ok(Reports { list, viewpoint });
     }
+
     if errors.is_empty() {
         survey.complete().map_err(failure_of)?; // names the cluster that has answered instead of the pinned one
     }
@@ -130,6 +134,7 @@ fn read(file: &Path) -> CliResult<Reports> {
     let line = text.strip_suffix("OK\n").unwrap_or(&text);
     let mut bundle: Value =
         serde_json::from_str(line).map_err(|error| invalid(&format!("it is not a bundle: {error}")))?;
+
     if bundle["synod_bundle"].as_u64().is_some_and(|version| version > BUNDLE_VERSION) {
         return Err(invalid("a newer version of synod wrote it"));
     }

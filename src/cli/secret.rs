@@ -42,6 +42,7 @@ fn secret(text: Option<OsString>, file: Option<OsString>) -> io::Result<Option<S
 fn read(file: &OsStr) -> io::Result<Secret> {
     let name = format!("{FILE_VARIABLE}={}", file.display());
     let failed = |error: io::Error| io::Error::new(error.kind(), format!("{name}: {error}"));
+
     let path = Path::new(file);
     let status = fs::metadata(path).map_err(failed)?;
     if status.is_file() && status.mode() & OPEN_TO_OTHERS != 0 {
@@ -53,6 +54,7 @@ fn read(file: &OsStr) -> io::Result<Secret> {
         );
         return Err(io::Error::other(words));
     }
+
     let mut text = Vec::new();
     let file = File::open(path).map_err(failed)?;
     file.take(FILE_BYTES_MAX).read_to_end(&mut text).map_err(failed)?;

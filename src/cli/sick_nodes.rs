@@ -42,6 +42,7 @@ pub(super) fn find(nodes: &[&StatusView]) -> Vec<SickNode> {
     let mut links = Vec::from_iter(nodes.iter().flat_map(|node| slow_links(node)));
     // A node that does not answer has a finding of its own.
     links.retain(|link| nodes.iter().any(|node| node.id == link.ends[1]));
+
     let mut found = Vec::new();
     loop {
         let links_of = |id: u16| links.iter().filter(move |link| link.ends.contains(&id));
@@ -51,6 +52,7 @@ pub(super) fn find(nodes: &[&StatusView]) -> Vec<SickNode> {
         };
         let Some(sick) = nodes.iter().max_by_key(suspicion) else { break };
         let Some(worst) = links_of(sick.id).max_by_key(|link| link.delay) else { break };
+
         let other = worst.ends[usize::from(worst.ends[0] == sick.id)];
         found.push(SickNode { id: sick.id, other, delay: worst.delay });
         links.retain(|link| !link.ends.contains(&sick.id));

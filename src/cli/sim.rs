@@ -170,6 +170,7 @@ fn run_seeds(args: &SimArgs, run: impl Fn(&SeedRuns, u64) + Sync) -> io::Result<
             getrandom::u32().map_err(|error| io::Error::other(format!("cannot get random numbers: {error}")))?,
         ),
     };
+
     let has_many_seeds = args.seed.is_none();
     let runs = SeedRuns {
         next: AtomicU64::new(first),
@@ -178,6 +179,7 @@ fn run_seeds(args: &SimArgs, run: impl Fn(&SeedRuns, u64) + Sync) -> io::Result<
         is_stdout_closed: AtomicBool::new(false),
         sum: Mutex::default(),
     };
+
     let until = (has_many_seeds && args.seeds.is_none()).then_some(args.duration);
     let work = || {
         while until.is_none_or(|until| begun.elapsed() < until)
@@ -198,6 +200,7 @@ fn run_seed(args: &SimArgs, runs: &SeedRuns, seed: u64) {
     let options = args.options(seed);
     let replay = replay(&options);
     runs.print_line(format_args!("seed {seed}: {replay}"));
+
     let transcript = Transcript::of_last(if args.tell { args.transcript } else { 0 });
     match sim::attempt(&options, &transcript) {
         Ok(report) => {
@@ -251,6 +254,7 @@ impl SeedRuns {
         let seed = options.seed;
         self.print_line(format_args!("seed {seed} FAILED: {violation}"));
         self.print_line(format_args!("seed {seed}: {replay}"));
+
         // Shrinking repeats the same panic many times: do not print it.
         let hook = panic::take_hook();
         panic::set_hook(Box::new(|_| {}));
@@ -322,6 +326,7 @@ impl SimArgs {
         let all = if self.only.is_empty() { FaultSet::ALL } else { FaultSet::NONE };
         let faults = self.only.iter().fold(all, |set, fault| set.with(*fault));
         let faults = self.without.iter().fold(faults, |set, fault| set.without(*fault));
+
         let options = Options {
             faults,
             fault_duration: self.storm,
@@ -428,6 +433,7 @@ impl Sum {
         let seconds = took.as_secs_f64().max(0.001);
         let simulated = self.simulated.as_secs_f64();
         let operations = self.counts.operations();
+
         let seeds = format!(
             "{} seeds in {seconds:.1} s on {jobs} threads; the shortest simulated {:.1} s, the fewest operations were {}",
             self.seeds,

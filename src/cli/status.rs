@@ -26,12 +26,14 @@ pub(super) type Answer = Result<StatusView, NoStatus>;
 
 released!(pub fn run(global: &Global) => execute);
 
+/// Prints the table and the diagnosis. The exit code tells whether the cluster has a quorum.
 pub(super) fn execute(global: &Global) -> CliResult {
     let nodes = global.survey(STATUS_TIMEOUT)?.statuses()?;
     let own = nodes.iter().filter(|node| node.stray.is_none());
     let answers: Vec<Answer> = own.map(NodeStatus::view).collect();
     let diagnosis = diagnosis::of(global, &nodes)?;
     let sick = lastingly_sick(global, &nodes)?;
+
     let text = match global.output {
         Output::Json => {
             let mut object = as_json(&nodes);
@@ -39,6 +41,7 @@ pub(super) fn execute(global: &Global) -> CliResult {
             escape::json_line(diagnosis::added_to(object, diagnosis.as_ref()))
         }
         Output::Text => {
+            let sick_lines = sick.iter().map(|node| format!("n{}: {}\n-> {}\n", node.id, node.text(), node.advice()));
             let lines = [
                 cluster_id(&answers),
                 no_quorum(&answers),
@@ -47,9 +50,7 @@ pub(super) fn execute(global: &Global) -> CliResult {
                 users(&answers),
                 Eviction::of(answers.iter().flatten()).map(Eviction::lines),
                 quota(&answers),
-                Some(
-                    sick.iter().map(|node| format!("n{}: {}\n-> {}\n", node.id, node.text(), node.advice())).collect(),
-                ),
+                Some(sick_lines.collect()),
             ];
             table(&rows(&nodes))
                 + &lines.into_iter().flatten().collect::<String>()
@@ -57,6 +58,7 @@ pub(super) fn execute(global: &Global) -> CliResult {
         }
     };
     print(text.as_bytes())?;
+
     Ok(if nodes.iter().all(|node| node.answer.is_err()) {
         Exit::Unreachable
     } else if has_quorum(&answers) {
@@ -101,8 +103,12 @@ fn as_json(nodes: &[NodeStatus]) -> Value {
 }
 
 fn rows(nodes: &[NodeStatus]) -> Vec<Vec<String>> {
-    let applied = |node: &NodeStatus| Some(node.view().ok().filter(|_| node.stray.is_none())?.applied);
+    let applied = |node: &NodeStatus| match node.view() {
+        Ok(status) if node.stray.is_none() => Some(status.applied),
+        _ => None,
+    };
     let furthest = nodes.iter().filter_map(applied).max().unwrap_or(0);
+
     let mut rows = vec![COLUMNS.map(String::from).to_vec()];
     for node in nodes {
         let id = node.id.map_or("-".into(), |id| id.0.to_string());
@@ -126,12 +132,13 @@ fn failure_cell(why: &NoStatus) -> String {
 
 /// The cells after the address.
 fn cells(node: &NodeStatus, status: &StatusView, lag: Option<u64>) -> [String; 7] {
-    let mut all = notes(status);
-    all.extend(node.stray.clone());
-    all.extend(node.via.as_ref().map(|(via, why)| {
+    let mut notes = notes(status);
+    notes.extend(node.stray.clone());
+    notes.extend(node.via.as_ref().map(|(via, why)| {
         let (NoStatus::Down(why) | NoStatus::NoAnswer(why)) = why;
         format!("asked through {via} ({why})")
     }));
+
     [
         status.role.clone(),
         cell(status.leader),
@@ -139,7 +146,7 @@ fn cells(node: &NodeStatus, status: &StatusView, lag: Option<u64>) -> [String; 7
         status.applied.to_string(),
         cell(lag),
         cell(&status.peers_up),
-        if all.is_empty() { "-".into() } else { all.join("; ") },
+        if notes.is_empty() { "-".into() } else { notes.join("; ") },
     ]
 }
 
@@ -198,6 +205,7 @@ pub(super) fn upgrade(answers: &[Answer]) -> Option<String> {
     if nodes().any(|status| status.protocol_version == Some(newest)) {
         return None;
     }
+
     let knows = |status: &&StatusView| status.protocol_version_max == Some(newest);
     let proposed = nodes().find(|status| status.upgrade_proposed);
     // The leader decides.
@@ -215,6 +223,7 @@ pub(super) fn tls(answers: &[Answer]) -> Option<String> {
     let nodes = || answers.iter().flatten();
     let with_mode = |mode| nodes().find(|status| status.tls_mode.as_deref() == Some(mode));
     with_mode("allow")?;
+
     let clients: u64 = nodes().map(|status| status.plain_clients).sum();
     let links: u64 = nodes().map(|status| status.plain_links).sum();
     let last = nodes().filter_map(|status| status.plain_seen_ms).min();

@@ -14,6 +14,7 @@ pub(super) fn align(rows: &[Vec<String>], has_numbers: impl Fn(usize) -> bool) -
         padded.filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max().unwrap_or(0)
     };
     let widths = Vec::from_iter((0..rows.first().map_or(0, Vec::len)).map(width));
+
     let pad = |(column, cell): (usize, &String)| {
         let width = widths[column];
         if has_numbers(column) {

@@ -63,24 +63,31 @@ impl TlsFlags {
             (Some(_), None) => return Err("--tls-cert needs --tls-key, the key of that certificate".into()),
             (None, Some(_)) => return Err("--tls-key needs --tls-cert, the certificate of that key".into()),
         };
-        match &self.tls_ca {
-            Some(ca) => {
-                let load = |own| Security::tls(ca, own).map_err(|error| error.to_string());
-                let is_per_node = own.as_ref().is_some_and(|(certificate, _)| own_id::is_per_node(certificate));
-                let mut security = load(own.filter(|_| !is_per_node))?;
-                let secret = secret::from_environment().map_err(|error| error.to_string())?;
-                let node = security.holder().filter(|holder| matches!(holder, Who::Node(_)));
-                if let Some(node) = node.map(|node| node.to_string()).or(is_per_node.then(|| "a node".into())) {
-                    security = load(None)?;
-                    if secret.is_none() {
-                        self.explain(&node);
-                    }
-                }
-                Ok(secret.into_iter().fold(security, Security::with_secret))
+        let Some(ca) = &self.tls_ca else {
+            if own.is_some() {
+                return Err("--tls-cert needs --tls-ca, the CA of the nodes".into());
             }
-            None if own.is_some() => Err("--tls-cert needs --tls-ca, the CA of the nodes".into()),
-            None => Ok(Security::default()),
+            return Ok(Security::default());
+        };
+
+        let load = |own| Security::tls(ca, own).map_err(|error| error.to_string());
+        let is_per_node = own.as_ref().is_some_and(|(certificate, _)| own_id::is_per_node(certificate));
+        let mut security = load(if is_per_node { None } else { own })?;
+        let secret = secret::from_environment().map_err(|error| error.to_string())?;
+
+        // A client does not present the certificate of a node.
+        let node = security.holder().filter(|holder| matches!(holder, Who::Node(_)));
+        if let Some(node) = node.map(|node| node.to_string()).or(is_per_node.then(|| "a node".into())) {
+            security = load(None)?;
+            if secret.is_none() {
+                self.explain(&node);
+            }
         }
+
+        Ok(match secret {
+            Some(secret) => security.with_secret(secret),
+            None => security,
+        })
     }
 
     /// In a container, the variables of `synodd` are also those of `synod`. Nodes refuse a client with the certificate of

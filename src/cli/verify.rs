@@ -48,9 +48,11 @@ enum Finding {
 
 released!(pub fn run(global: &Global) => execute);
 
+/// Compares all members that can be reached, and prints whether they are equal or from which slot they differ.
 pub(super) fn execute(global: &Global) -> CliResult {
     let mut survey = global.survey(PROBE_TIMEOUT)?;
     survey.complete()?;
+
     let mut code = Exit::Done;
     for stray in survey.stray_endpoints() {
         print_error(&format!("not compared: {stray}"));
@@ -63,9 +65,11 @@ pub(super) fn execute(global: &Global) -> CliResult {
     if survey.members().is_empty() {
         print_error(exit::CHECK_ENDPOINTS);
     }
+
     // All sessions are opened first. That can take seconds, in which a busy cluster would forget the first digests.
     let members = survey.members().into_iter();
     let opened: Vec<_> = members.map(|node| (node.0, survey.open(node))).collect();
+
     let mut nodes = Vec::new();
     let mut ports = BTreeMap::new();
     let mut missing = Vec::new();
@@ -90,23 +94,24 @@ pub(super) fn execute(global: &Global) -> CliResult {
             }
         }
     }
+
     let found = compare(&nodes, |node, slot| digest(ports.get_mut(&node.id).expect("every node has a port"), slot));
     let found = found.map_err(|error| {
         CliError::new(Exit::Unreachable, format!("a node stopped replying during the comparison: {error}"))
     })?;
     let found = or_reported(found, &nodes);
+
     let ids: Vec<u16> = nodes.iter().map(|node| node.id).collect();
-    print(
-        match global.output {
-            Output::Json => {
-                let mut object = as_json(&found, &ids);
-                object["missing"] = json!(missing);
-                escape::json_line(object)
-            }
-            Output::Text => format!("{}\n", found.words(&ids, &missing)),
+    let text = match global.output {
+        Output::Json => {
+            let mut object = as_json(&found, &ids);
+            object["missing"] = json!(missing);
+            escape::json_line(object)
         }
-        .as_bytes(),
-    )?;
+        Output::Text => format!("{}\n", found.words(&ids, &missing)),
+    };
+    print(text.as_bytes())?;
+
     Ok(match found {
         Finding::Differ { .. } => Exit::No,
         Finding::NoCommonSlot => code.max(Exit::Unreachable),
@@ -157,13 +162,15 @@ fn compare<E>(nodes: &[Node], mut digest: impl FnMut(&Node, u64) -> Result<Optio
     if first > last {
         return Ok(Finding::NoCommonSlot);
     }
+
     let mut groups_at = |slot| groups(nodes, slot, &mut digest);
     let mut found = match groups_at(last)? {
         None => return Ok(Finding::NoCommonSlot),
         Some(groups) if groups.len() < 2 => return Ok(Finding::Equal { slot: last }),
         Some(groups) => groups,
     };
-    // As far as is known, they are equal below `low` and differ at `high`.
+
+    // Binary search: as far as is known, the nodes are equal below `low` and differ at `high`.
     let mut low = first;
     let mut high = last;
     while low < high {
@@ -240,6 +247,7 @@ impl Finding {
                 words
             }
         };
+
         match missing {
             [] => words,
             missing => format!("{words}\nNOT COMPARED: {}", Names(missing)),

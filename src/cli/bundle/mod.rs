@@ -37,12 +37,14 @@ pub struct BundleArgs {
 
 released!(pub fn run(global: &Global, args: &BundleArgs) => execute);
 
+/// Collects the nodes' reports and the findings of `doctor`, replaces the keys in them, and writes them to one file.
 pub(super) fn execute(global: &Global, args: &BundleArgs) -> CliResult {
     let now = observe(global, EVENTS)?;
     let Some(reports) = &now.reports else {
         let exit = if now.is_any_up() { Exit::NotDone } else { Exit::Unreachable };
         return Err(CliError::new(exit, now.problem.as_deref().unwrap_or("no node has a report")));
     };
+
     let mut count = 0;
     for node in &now.nodes {
         match &node.answer {
@@ -50,6 +52,7 @@ pub(super) fn execute(global: &Global, args: &BundleArgs) -> CliResult {
             Err(problem) => print_note(format_args!("{} gave no report: {problem}", node.name)),
         }
     }
+
     #[expect(clippy::disallowed_methods, reason = "the reader of a bug report wants to know its age")]
     let today = SystemTime::now();
     let mut bundle = json!({
@@ -61,6 +64,7 @@ pub(super) fn execute(global: &Global, args: &BundleArgs) -> CliResult {
     });
     let names = Names::of(&bundle);
     names.redact(&mut bundle);
+
     if let Err(error) = write(args, &bundle) {
         let hint = match error.kind() {
             io::ErrorKind::AlreadyExists => "; --force replaces it",
@@ -68,6 +72,7 @@ pub(super) fn execute(global: &Global, args: &BundleArgs) -> CliResult {
         };
         return Err(CliError::not_done(format!("{}: {error}{hint}", args.file.display())));
     }
+
     if args.file != Path::new("-") {
         let file = args.file.display().to_string();
         let text = match global.output {

@@ -100,12 +100,12 @@ fn replace_words(text: &str, forms: &[(String, &str)]) -> String {
     let mut result = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
-        let begins = !is_in_word(result.chars().next_back()) || !first.is_alphanumeric();
+        let is_word_start = !is_in_word(result.chars().next_back()) || !first.is_alphanumeric();
         let found = forms.iter().find(|(form, _)| {
-            let after = rest.strip_prefix(form.as_str());
-            begins
-                && after.is_some_and(|after| !is_in_word(after.chars().next()) || !is_in_word(form.chars().next_back()))
+            let is_word_end = |after: &str| !is_in_word(after.chars().next()) || !is_in_word(form.chars().next_back());
+            is_word_start && rest.strip_prefix(form.as_str()).is_some_and(is_word_end)
         });
+
         match found {
             Some((form, name)) => {
                 result += name;

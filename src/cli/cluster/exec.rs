@@ -63,6 +63,7 @@ fn shell_command(line: &str, cluster: &LocalCluster, leader: u16) -> Command {
         command.env_remove(name);
     }
     command.envs(cluster.address_variables(leader)).envs(cluster.tls_variables());
+
     // The directory of `synod` comes last, or it could hide the programs of a virtual environment.
     if let (Some(path), Ok(own)) = (env::var_os("PATH"), env::current_exe())
         && let Ok(path) = env::join_paths(env::split_paths(&path).chain(own.parent().map(Into::into)))
@@ -82,23 +83,31 @@ fn run_both(
     signals: &mut Catcher,
 ) -> io::Result<Exit> {
     // A run must not pass because its expectations were skipped.
-    let must_finish = program.as_ref().is_some_and(|it| it.expects_results() || !it.expectations.is_empty());
+    let must_finish =
+        program.as_ref().is_some_and(|program| program.expects_results() || !program.expectations.is_empty());
     let stop_script = signals.flag();
     let stop_command = AtomicBool::new(false);
+
     thread::scope(|scope| {
         let job = thread::Builder::new().name("command".into()).spawn_scoped(scope, || {
             let code = supervise(command, signals, &stop_command);
             stop_script.fetch_or(code != Exit::Done || !must_finish, Ordering::SeqCst);
             code
         })?;
-        let script = program.map_or(Ok(Exit::Done), |it| processes.run_script(global, args, it, Some(&stop_script)));
+
+        let script = match program {
+            Some(program) => processes.run_script(global, args, program, Some(&stop_script)),
+            None => Ok(Exit::Done),
+        };
         let was_script_stopped = stop_script.load(Ordering::SeqCst);
         let has_script_failed = !matches!(script, Ok(Exit::Done | Exit::Interrupted));
         stop_command.store(has_script_failed, Ordering::SeqCst);
+
         while !job.is_finished() {
             processes.pump(POLL_INTERVAL).inspect_err(|_| stop_command.store(true, Ordering::SeqCst))?;
         }
         let code = job.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+
         Ok(match script? {
             Exit::Done => code,
             Exit::Interrupted if code != Exit::Done || !must_finish => {
@@ -121,6 +130,7 @@ fn supervise(command: &Command, signals: &mut Catcher, stop: &AtomicBool) -> Exi
         let term_at = end.unwrap_or(Duration::MAX);
         Limit { term_at, kill_at: term_at.saturating_add(GRACE) }
     });
+
     ended.map(Exit::of_process).unwrap_or_else(|error| {
         if end.is_none() {
             print_error(&format!("the command cannot be run: {error}"));

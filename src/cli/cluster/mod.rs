@@ -52,7 +52,9 @@ pub(super) fn execute(global: &Global, command: &ClusterCommand) -> CliResult {
         return Err(CliError::usage(format!("{} is not a flag of the nodes: {CLUSTER_TIP}", quote(word.as_bytes()))));
     }
     let program = args.run.as_deref().map(|file| load::read(file, &BTreeMap::new())).transpose()?;
-    let ports = (command.temporary && !command.has_port_flag).then(|| Reservation::new(args.nodes)).transpose()?;
+
+    let needs_free_ports = command.temporary && !command.has_port_flag;
+    let ports = needs_free_ports.then(|| Reservation::new(args.nodes)).transpose()?;
     if let Some(ports) = &ports {
         args.base_port = ports.base_port;
     }
@@ -61,6 +63,7 @@ pub(super) fn execute(global: &Global, command: &ClusterCommand) -> CliResult {
         args.data_dir = Some(directory.path().into());
         stop_when_abandoned()?;
     }
+
     match (&command.exec, program) {
         (Some(line), program) => exec::run(global, &args, line, program, command.temporary),
         (None, Some(program)) => script::run(global, &args, program, command.temporary),

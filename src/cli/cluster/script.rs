@@ -30,6 +30,7 @@ impl Processes {
         let mut global = global.clone();
         global.endpoints = self.cluster.endpoints().split(',').map(str::to_owned).collect();
         global.tls = self.cluster.security()?.into();
+
         let flags = load::RunFlags {
             reads_from: ReadsFrom::Leader,
             seed: args.seed,
@@ -102,6 +103,7 @@ pub(super) fn run(global: &Global, args: &ClusterArgs, program: Program, is_temp
         Ok(cluster) => Processes { cluster, log: LogPrinter::default() },
         Err(error) => return Ok(report(&error).into()),
     };
+
     let code = processes.run_script(global, args, program, None);
     processes.stop();
     Ok(code?)

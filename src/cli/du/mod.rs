@@ -59,6 +59,7 @@ pub(super) fn of_key(global: &Global, key: &[u8]) -> CliResult<KeySize> {
     page.keys.into_iter().find(|found| found.key == key).ok_or_else(|| CliError::not_done("the key has just changed"))
 }
 
+/// Measures all keys with the prefix, page by page, and returns the report as text or JSON.
 fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> CliResult<String> {
     let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();
     if prefix.len() > KEY_BYTES_MAX {
@@ -66,9 +67,16 @@ fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> CliResult<
             "the prefix is longer than a key, which has at most {KEY_BYTES_MAX} bytes"
         )));
     }
+
     let mut source = Source::open(global)?;
     let usage = Usage::fullest(source.statuses());
-    let all_keys = source.statuses().filter_map(|status| status.keys).max().filter(|_| prefix.is_empty());
+    // A status counts the keys of the whole store, so it tells nothing about a prefix.
+    let all_keys = if prefix.is_empty() {
+        source.statuses().filter_map(|status| status.keys).max()
+    } else {
+        None
+    };
+
     let mut summary = Summary::default();
     summary.sizes.next = Some(Vec::new());
     while let Some(start) = &summary.sizes.next {
@@ -80,6 +88,7 @@ fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> CliResult<
             format!("measured {}{of_all} keys, {}", total.keys, round_size(total.bytes))
         });
     }
+
     let summary = summary.sizes;
     if summary.total.keys == 0 {
         explain_no_key(prefix);
@@ -102,6 +111,7 @@ fn folder_table(summary: &SizesView) -> String {
     let bytes_min = summary.total.bytes / 100 * GROUP_PERCENT_MIN;
     let groups = &summary.groups[..summary.groups.partition_point(|group| group.sum.bytes >= bytes_min)];
     let grouped = groups.iter().map(|group| (format!("{} (common prefix)", shown(&group.prefix)), group.sum));
+
     let example = summary.example.as_ref().filter(|key| !groups.iter().any(|group| key.starts_with(&group.prefix)));
     let example = example.map(|key| format!(", such as {}", shown(key))).unwrap_or_default();
     let in_folders = summary.total.combine(summary.direct, u64::saturating_sub);
@@ -109,8 +119,10 @@ fn folder_table(summary: &SizesView) -> String {
         ("(other folders)".into(), remainder(in_folders, &summary.folders)),
         (format!("(in no folder){example}"), remainder(summary.direct, groups)),
     ];
+
     let mut sums: Vec<(String, Sum)> = named.chain(grouped).chain(rest).filter(|(_, sum)| sum.keys > 0).collect();
     sums.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.bytes));
+
     let mut rows = vec![["size", "share", "keys", "no TTL", "folder"].map(String::from).to_vec()];
     for (name, Sum { keys, bytes, bytes_without_ttl, .. }) in sums {
         let share = percent(bytes, summary.total.bytes);

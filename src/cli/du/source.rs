@@ -23,6 +23,7 @@ impl Source {
             let error = DebugError::NoEndpoint(survey.silent_endpoints().join("; "));
             return Err(CliError::new(Exit::Unreachable, format!("{error}; {}", exit::CHECK_ENDPOINTS)));
         }
+
         let mut source = Source { nodes: Vec::new(), errors: Vec::new(), has_warned: false };
         for id in ids {
             let opened = survey.open(id).and_then(|mut port| {
@@ -35,6 +36,7 @@ impl Source {
                 Err(error) => source.errors.push(error),
             }
         }
+
         // Among nodes with the newest data, a follower delays fewer requests than the leader.
         source.nodes.sort_by_key(|(_, status)| (is_current(status), status.applied, !status.is_leader()));
         Ok(source)
@@ -55,6 +57,7 @@ impl Source {
                             "synod: warning: node {id} lags or has no quorum, so the sizes may be outdated"
                         ));
                     }
+
                     let advances = |page: &SizesView| page.next.as_deref().is_none_or(|next| next > start);
                     let page = serde_json::from_value(page).ok().filter(advances);
                     return page
@@ -64,6 +67,7 @@ impl Source {
             }
             self.nodes.pop();
         }
+
         let mut reasons = Vec::from_iter(self.errors.iter().map(reason));
         reasons.dedup();
         let is_refused = self.errors.iter().any(DebugError::is_refusal);

@@ -17,18 +17,22 @@ impl Summary {
         sizes.total = sizes.total.combine(page.total, u64::saturating_add);
         sizes.direct = sizes.direct.combine(page.direct, u64::saturating_add);
         sizes.next = page.next;
+
         append(&mut sizes.folders, page.folders, |one, other| (one == other).then_some(one.len()));
         append(&mut sizes.groups, page.groups, |one, other| group_prefix_bytes(one, other, prefix_bytes));
         for (rows, keys_min) in [(&mut sizes.folders, 1), (&mut sizes.groups, 2)] {
+            // The last row may still grow with the next page, so it is kept whatever its size.
             let unfinished = rows.pop_if(|_| sizes.next.is_some());
             rows.retain(|row| row.sum.keys >= keys_min);
             rows.sort_by_key(|row| Reverse(row.sum.bytes));
             rows.truncate(limit);
             rows.extend(unfinished);
         }
+
         sizes.keys.extend(page.keys);
         sizes.keys.sort_by_key(|key| Reverse(key.bytes));
         sizes.keys.truncate(limit);
+
         if page.example.is_some() && page.direct.keys > self.example_keys {
             sizes.example = page.example;
             self.example_keys = page.direct.keys;

@@ -86,6 +86,7 @@ pub(super) fn execute(global: &Global, args: &InitArgs) -> CliResult {
     let list = args.nodes.join(",").parse();
     let list = list.map_err(|why: String| io::Error::new(ErrorKind::InvalidInput, why))?;
     global.security()?;
+
     let began = Instant::now();
     let patience = if global.has_timeout_flag {
         global.timeout
@@ -93,6 +94,7 @@ pub(super) fn execute(global: &Global, args: &InitArgs) -> CliResult {
         global.timeout.max(PATIENCE)
     };
     let mut init = Init { global, args, list, deadline: began + patience, authorised: None, has_reached_node: false };
+
     let mut noted = String::new();
     loop {
         match init.attempt() {
@@ -105,6 +107,7 @@ pub(super) fn execute(global: &Global, args: &InitArgs) -> CliResult {
             }
             Err(Setback::NotYet(_)) => {}
         }
+
         // Each attempt opens a connection to every node.
         std::thread::sleep(PAUSE.max(began.elapsed().min(STEP_TIMEOUT) / 20));
     }
@@ -140,6 +143,7 @@ impl Init<'_> {
     /// The named nodes, and the connections to those that answer.
     fn connect(&mut self) -> Result<(Vec<Named>, Vec<Source>), Setback> {
         let security = self.global.security().map_err(refused)?;
+
         let mut nodes = Vec::new();
         let mut sources = Vec::new();
         for member in self.list.members() {
@@ -156,13 +160,17 @@ impl Init<'_> {
             };
             nodes.push(Named { node: member.node, address: member.address.clone(), hello });
         }
+
         self.has_reached_node |= !sources.is_empty();
         Ok((nodes, sources))
     }
 
+    /// Sends the roster to the nodes. On the first attempt, a trial precedes it, so that a refusal is found before any
+    /// node has the roster.
     fn found(&mut self, sources: &mut [Source], mut request: InitRequest, id: u64) -> Result<(), Setback> {
         let record = self.record();
         let hellos = Vec::from_iter(sources.iter().map(Source::hello));
+
         match self.authorised {
             Some(authorised) if authorised != id => {
                 let reason = "a data directory was replaced while this command ran: run `synod doctor`; if a node has only \
@@ -182,8 +190,12 @@ impl Init<'_> {
                 self.authorised = Some(id);
             }
         }
+
         request.is_trial = false;
-        let held_back = record.map_or(Ok(None), |record| record.write_or_hold_back(id, &hellos));
+        let held_back = match record {
+            Some(record) => record.write_or_hold_back(id, &hellos),
+            None => Ok(None),
+        };
         let sent = held_back.map_err(Setback::Final).and_then(|held_back| {
             let mut receivers = sources.iter_mut().enumerate().filter(|(index, _)| Some(*index) != held_back);
             receivers.try_for_each(|(_, source)| send(source, &request))
@@ -210,17 +222,22 @@ impl Init<'_> {
 
     /// Waits until all founders that run know the cluster, it serves, and it has stored the addresses of its members.
     fn await_service(&self, sources: &mut [Source], cluster: Cluster) -> Result<(Cluster, u64), Setback> {
-        self.record().map_or(Ok(()), |record| record.note_existing(&cluster))?;
+        if let Some(record) = self.record() {
+            record.note_existing(&cluster)?;
+        }
         self.repeat_addresses(sources, &cluster);
+
         let is_founded = format!("cluster {:016x} is initialized", cluster.id);
         if let Some(node) = cluster.unaware.first() {
             let reason = format!("{is_founded}, but {node} has not heard of it: check its log");
             return Err(Setback::NotYet(reason));
         }
+
         let keys = self
             .count_keys(&cluster.addresses)
             .map_err(|error| unknown(format!("{is_founded}, but does not serve: {error}; run `synod doctor`")))?;
-        // Until then, a change of members would find its configuration outdated.
+
+        // Until the addresses are stored, a change of members would find its configuration outdated.
         while self.authorised == Some(cluster.id) && !sources.iter_mut().all(has_addresses) && !self.left().is_zero() {
             std::thread::sleep(PAUSE);
         }
@@ -263,6 +280,7 @@ impl Init<'_> {
         let nodes: Vec<u16> = cluster.members.iter().map(|node| node.0).collect();
         let names = Vec::from_iter(nodes.iter().map(u16::to_string)).join(" ");
         let count = counted(keys, "key");
+
         let line = match (self.global.output, is_new, slot) {
             (Output::Json, ..) => json!({
                 "cluster_id": id,
@@ -285,6 +303,7 @@ impl Init<'_> {
                 "cluster {id} is already initialized, with nodes {names}: it was restored from slot {slot}, and has {count}"
             ),
         };
+
         report(format!("{line}\n").as_bytes());
         Exit::Done
     }

@@ -60,8 +60,8 @@ impl Cluster {
 
 type Seen<'a> = (&'a Named, &'a Hello, &'a NodeHello);
 
-/// # Errors
-/// Why the command cannot succeed, and what to do.
+/// Decides whether to wait, to found a cluster, or to use the one that exists. An error says why the command cannot
+/// succeed, and what to do.
 pub(super) fn next_step(nodes: &[Named], terms: Terms) -> CliResult<Step> {
     let seen: Vec<Seen<'_>> = nodes.iter().filter_map(answered).collect();
     if let Some((named, _, own)) = seen.iter().find(|(named, _, own)| own.node != named.node) {
@@ -77,11 +77,13 @@ pub(super) fn next_step(nodes: &[Named], terms: Terms) -> CliResult<Step> {
             named.node
         )));
     }
+
     if seen.iter().any(|(.., own)| own.founded) {
         return existing(nodes, &seen, terms).map(Step::Exists);
     }
-    if let Some(named) = nodes.iter().find(|named| named.hello.is_err()) {
-        let reason = named.hello.as_ref().err().cloned().unwrap_or_default();
+
+    // A new cluster needs an answer from every named node.
+    if let Some((named, reason)) = nodes.iter().find_map(|named| Some((named, named.hello.as_ref().err()?))) {
         return Ok(Step::Wait(format!("{} at {} does not answer: {reason}", named.node, named.address)));
     }
     if let Some((named, ..)) = seen.iter().find(|(_, hello, _)| hello.features & FEATURE_JOIN == 0) {
@@ -91,6 +93,7 @@ pub(super) fn next_step(nodes: &[Named], terms: Terms) -> CliResult<Step> {
         )));
     }
     check_new(&seen, terms)?;
+
     let founder = |(named, _, own): &Seen<'_>| {
         let entry = RosterEntry { node: own.node, incarnation: own.incarnation, base: own.base };
         (entry, named.address.clone())
@@ -121,6 +124,7 @@ fn check_new(seen: &[Seen<'_>], terms: Terms) -> CliResult<()> {
             named.node
         )));
     }
+
     if let Some((named, ..)) = differing(seen, |(_, hello, _)| hello.features & (FEATURE_TLS_REQUIRED | FEATURE_USERS))
     {
         let first = seen[0].0.node;
@@ -129,6 +133,7 @@ fn check_new(seen: &[Seen<'_>], terms: Terms) -> CliResult<()> {
             named.node
         )));
     }
+
     if differing(seen, |(.., own)| own.base).is_some() {
         let holds = |(named, _, own): &Seen<'_>| match own.base.slot.0 {
             0 => format!("{} is empty", named.node),
@@ -137,6 +142,7 @@ fn check_new(seen: &[Seen<'_>], terms: Terms) -> CliResult<()> {
         let states = Vec::from_iter(seen.iter().map(holds)).join(", ");
         return Err(CliError::not_done(format!("{states}: restore the same backup on all nodes")));
     }
+
     if terms.needs_backup && seen[0].2.base.slot.0 == 0 {
         return Err(CliError::not_done(
             "the nodes are empty, so the restore has not reached their data directories: stop them, and repeat it",
@@ -145,6 +151,8 @@ fn check_new(seen: &[Seen<'_>], terms: Terms) -> CliResult<()> {
     Ok(())
 }
 
+/// Describes the cluster that some of the nodes already belong to, unless it contradicts the other nodes or the
+/// arguments.
 fn existing(nodes: &[Named], seen: &[Seen<'_>], terms: Terms) -> CliResult<Cluster> {
     let (founded, others): (Vec<Seen<'_>>, Vec<Seen<'_>>) = seen.iter().partition(|(.., own)| own.founded);
     let (first, Hello { cluster_id: id, .. }, own) = founded[0];
@@ -154,16 +162,17 @@ fn existing(nodes: &[Named], seen: &[Seen<'_>], terms: Terms) -> CliResult<Clust
             first.node, named.node, hello.cluster_id
         )));
     }
+
     let exists = format!("{} belongs to cluster {id:016x} already", first.node);
     let base = own.roster.first().map(|entry| entry.base).unwrap_or_default();
-    let is_founder = |other: &&Seen<'_>| {
-        let mut roster = own.roster.iter();
-        roster.any(|entry| (entry.node, entry.incarnation) == (other.2.node, other.2.incarnation))
+    let is_founder = |(.., other): &&Seen<'_>| {
+        own.roster.iter().any(|entry| (entry.node, entry.incarnation) == (other.node, other.incarnation))
     };
     // `restore-never-rejoins`. A member that has lost its log may still hold the backup that the cluster began with.
-    let is_restored = |other: &&Seen<'_>| {
-        let is_member = is_founder(other) || other.1.features & FEATURE_LOST_STATE != 0;
-        other.2.base.slot.0 > 0 && !(other.2.base == base && is_member)
+    let is_restored = |seen: &&Seen<'_>| {
+        let (_, hello, other) = seen;
+        let is_member = is_founder(seen) || hello.features & FEATURE_LOST_STATE != 0;
+        other.base.slot.0 > 0 && !(other.base == base && is_member)
     };
     if let Some((named, ..)) = others.iter().find(is_restored) {
         let restored = named.node;
@@ -172,6 +181,7 @@ fn existing(nodes: &[Named], seen: &[Seen<'_>], terms: Terms) -> CliResult<Clust
     if terms.needs_backup && base.slot.0 == 0 {
         return Err(CliError::not_done(format!("{exists}, which began empty: stop all nodes, and restore them")));
     }
+
     let founders: BTreeSet<NodeId> = own.roster.iter().map(|entry| entry.node).collect();
     let configs = founded.iter().filter_map(|(.., own)| own.config.as_ref());
     let newest = configs.max_by_key(|config| config.number);
@@ -180,6 +190,7 @@ fn existing(nodes: &[Named], seen: &[Seen<'_>], terms: Terms) -> CliResult<Clust
     if !terms.allows_other_members && named != founders && named != members {
         return Err(CliError::not_done(format!("{exists}, which has other nodes: `synod members` changes them")));
     }
+
     Ok(Cluster {
         id: *id,
         roster: own.roster.clone(),

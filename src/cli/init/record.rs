@@ -45,10 +45,13 @@ impl Record {
     /// Records `id` if at most one of the founders lacks its roster. Otherwise returns the index of one that must not get it
     /// yet.
     pub(super) fn write_or_hold_back(&self, id: u64, hellos: &[Hello]) -> CliResult<Option<usize>> {
-        match held_back(id, hellos) {
-            None => self.write(id).map(|()| None),
-            index => self.forget_failed_founding(id, hellos).map(|()| index),
+        let index = held_back(id, hellos);
+        if index.is_none() {
+            self.write(id)?;
+        } else {
+            self.forget_failed_founding(id, hellos)?;
         }
+        Ok(index)
     }
 
     /// Removes the file if it records an earlier, interrupted founding. The old rosters are the only proof that this
@@ -57,9 +60,11 @@ impl Record {
         if !self.read()?.is_some_and(|recorded| recorded != text(id) && has_never_served(&recorded, id, hellos)) {
             return Ok(());
         }
-        let path = fs::canonicalize(&self.0).map_err(|error| self.cannot_write(&error))?;
-        let removed = fs::remove_file(&path).and_then(|()| File::open(directory_of(&path))?.sync_all());
-        removed.map_err(|error| self.cannot_write(&error))
+
+        let failed = |error: io::Error| self.cannot_write(&error);
+        let path = fs::canonicalize(&self.0).map_err(failed)?;
+        fs::remove_file(&path).map_err(failed)?;
+        File::open(directory_of(&path)).and_then(|directory| directory.sync_all()).map_err(failed)
     }
 
     /// Records a cluster that exists. Only a restored one may take the place of another.

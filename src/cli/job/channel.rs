@@ -152,6 +152,7 @@ impl Channel {
         let mut words = vec![0; length as usize];
         self.0.read_exact(&mut words)?;
         let words = words.split(|byte| *byte == 0).map(|word| OsStr::from_bytes(word).into());
+
         match Order::decode(self.read()?) {
             Some(Order::Limit(limit)) => Ok((words.collect(), stdin, limit)),
             _ => Err(io::ErrorKind::InvalidData.into()),

@@ -78,8 +78,11 @@ impl Guarded {
             }
             limit
         });
+
+        if is_lost {
+            return None;
+        }
         match ended {
-            _ if is_lost => None,
             Ok(status) => Some(Exit::of_process(status)),
             Err(error) => {
                 let program = command.get_program().display();

@@ -129,6 +129,7 @@ impl Job {
         if std::env::current_exe().is_ok() {
             supervisor.arg0(supervisor::NAME);
         }
+
         // At a terminal, the command stays in this process group. It can then read `/dev/tty`, and Ctrl-C, Ctrl-Z and
         // `fg` work as they do without `synod`.
         if foreground_group().is_some()
@@ -136,12 +137,14 @@ impl Job {
         {
             supervisor.arg(group.as_raw_nonzero().to_string());
         }
+
         for (name, value) in command.get_envs() {
             match value {
                 Some(value) => supervisor.env(name, value),
                 None => supervisor.env_remove(name),
             };
         }
+
         let _ = platform::adopt_orphans(true); // without it, `finish` kills less
         let supervisor = supervisor.spawn()?;
         Ok(Job {
@@ -163,16 +166,19 @@ impl Job {
                 Ok(None) => {}
                 Err(_) => return,
             }
-            // After the report: a Ctrl-C that has ended the command is pending by now.
+
+            // Signals are taken after the report, because a Ctrl-C that has ended the command is pending by then.
             for caught in signals.take() {
                 self.progress.signal.get_or_insert(caught.signal);
                 self.progress.is_interrupted |= [Signal::INT.as_raw(), Signal::TERM.as_raw()].contains(&caught.signal);
                 let is_key = was_started && is_key(caught);
                 self.order(Order::Signal(caught.signal, is_key));
             }
+
             let limit = limit(&self.progress);
             self.order(Order::Limit(limit));
-            if let Some(status) = self.progress.status.filter(|_| !is_decided) {
+
+            if !is_decided && let Some(status) = self.progress.status {
                 is_decided = true;
                 let is_in_time = !self.progress.is_overdue && !limit.is_reached(boottime());
                 self.decide(is_in_time && self.progress.signal.is_none() && status.signal().is_none());
@@ -211,6 +217,7 @@ impl Job {
             tree::kill_adopted(self.supervisor_entry, command.copied());
         }
         let _ = platform::adopt_orphans(false);
+
         match self.command {
             Some(Ok(_)) => Ok((self.progress.status).unwrap_or(ExitStatus::from_raw(Signal::KILL.as_raw()))),
             Some(Err(error)) => Err(error),

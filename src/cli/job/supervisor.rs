@@ -55,10 +55,12 @@ impl Supervisor {
         let signals = Catcher::new(&SIGNALS)?;
         signals.wake_for_children()?;
         signals.catch(true);
+
         let mut channel = Channel::of_stdin()?;
         let (words, stdin, limit) = channel.receive_start()?;
         let mut command = launcher::command(words)?;
         command.stdin(stdin);
+
         if limit.is_reached(boottime()) {
             channel.send(Report::Overdue);
             return Ok(None);
@@ -71,6 +73,7 @@ impl Supervisor {
                 return Ok(None);
             }
         };
+
         channel.send(Report::Started(pid));
         Ok(Some(Supervisor { channel, signals, parent, tree, limit, is_overdue: false, drain_until: None }))
     }
@@ -90,6 +93,7 @@ impl Supervisor {
                     Err(_) => return self.tree.kill_until_empty(),
                 }
             }
+
             // The wake-ups are taken before the children, or the end of one could go unnoticed for a tick. They are taken
             // again afterwards, so that `synod` has the signal of `kill $PPID` before it hears that the command ended.
             self.relay_signals();
@@ -97,6 +101,7 @@ impl Supervisor {
                 self.relay_signals();
                 self.channel.send(Report::Ended(status));
             }
+
             if self.drain_until.is_some() && self.tree.is_empty() {
                 return;
             }
@@ -126,6 +131,7 @@ impl Supervisor {
             self.is_overdue = true;
             self.channel.send(Report::Overdue);
         }
+
         if self.limit.kill_at <= now || self.drain_until.is_some_and(|until| until <= now) {
             self.tree.kill();
         } else if becomes_overdue {

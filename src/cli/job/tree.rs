@@ -60,8 +60,11 @@ impl Tree {
         if shared.is_some() {
             // A parent in another group of the session would make the kernel believe that a shell can continue the
             // command after Ctrl-Z. Under `ssh -t` there is none. A group leader cannot leave its session.
-            let _ = setpgid(None, shared).and_then(|()| setsid());
+            if setpgid(None, shared).is_ok() {
+                let _ = setsid();
+            }
         }
+
         let tree = Tree {
             command: Some(pid),
             group: shared.map_or(Group::Own(pid), Group::Shared),
@@ -110,14 +113,15 @@ impl Tree {
         if ![Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal) {
             return self.send(signal, self.members().map(|_| Vec::new()).as_deref());
         }
+
         let mut members = self.members();
         match self.group {
             // As without `synod`, a key does not reach a process that has left the terminal's session.
             Group::Shared(shared) if is_key => {
-                if let Some(all) = &mut members {
-                    all.retain(|it| it.session == self.session);
+                if let Some(members) = &mut members {
+                    members.retain(|process| process.session == self.session);
                 }
-                let missed = members.iter().flatten().filter(|it| it.group != Some(shared));
+                let missed = members.iter().flatten().filter(|process| process.group != Some(shared));
                 for process in missed {
                     ask(process.pid, signal);
                 }
@@ -128,7 +132,8 @@ impl Tree {
                 self.is_group_asked |= signal == Signal::TERM;
             }
         }
-        let reached = members.iter().flatten().filter(|it| !it.ignores(signal.as_raw()));
+
+        let reached = members.iter().flatten().filter(|process| !process.ignores(signal.as_raw()));
         self.asked.extend(reached.map(identity));
     }
 
@@ -162,18 +167,21 @@ impl Tree {
 
     /// Sends a signal once to the command, its own group, and `members`. `None`: there is no process table.
     fn send(&self, signal: Signal, members: Option<&[Process]>) {
-        let has_member = |group| members.is_none_or(|all| all.iter().any(|it| it.group == Some(group)));
+        let has_member =
+            |group| members.is_none_or(|members| members.iter().any(|process| process.group == Some(group)));
         // The id of an empty group may be reused.
         let group = match self.group {
             Group::Own(group) if self.command.is_some() || has_member(group) => Some(group),
             _ => None,
         };
         let signalled_group = group.filter(|group| kill_process_group(*group, signal).is_ok());
+
+        // Processes that the group's signal has reached must not get it a second time.
         let members = members.unwrap_or_default();
-        let is_listed = |pid: &Pid| members.iter().any(|it| it.pid == *pid);
+        let is_listed = |pid: &Pid| members.iter().any(|process| process.pid == *pid);
         let command = self.command.filter(|pid| signalled_group.is_none() && !is_listed(pid));
-        let others = members.iter().filter(|it| signalled_group.is_none() || it.group != signalled_group);
-        for pid in command.into_iter().chain(others.map(|it| it.pid)) {
+        let others = members.iter().filter(|process| signalled_group.is_none() || process.group != signalled_group);
+        for pid in command.into_iter().chain(others.map(|process| process.pid)) {
             let _ = kill_process(pid, signal); // it may have ended, or belong to another user
         }
     }
@@ -186,28 +194,33 @@ impl Tree {
 
 /// Sends a signal, and continues the process so that it can handle it.
 fn ask(pid: Pid, signal: Signal) {
-    let _ = kill_process(pid, signal).and_then(|()| kill_process(pid, Signal::CONT));
+    if kill_process(pid, signal).is_ok() {
+        let _ = kill_process(pid, Signal::CONT);
+    }
 }
 
 /// Kills the job of a supervisor that has died, in `synod`, which has adopted it. Children that are older than the
 /// supervisor are not part of the job: a shell may have started them before it executed `synod`.
 pub(super) fn kill_adopted(supervisor: Option<Process>, command: Option<Pid>) {
     let Some((supervisor, mut table)) = supervisor.zip(platform::processes()) else {
-        let kill = |pid| kill_process_group(pid, Signal::KILL).or_else(|_| kill_process(pid, Signal::KILL));
-        let _ = command.map(kill);
+        if let Some(pid) = command {
+            let _ = kill_process_group(pid, Signal::KILL).or_else(|_| kill_process(pid, Signal::KILL));
+        }
         return;
     };
+
     loop {
         let members = descendants(&table, getpid(), |child| identity(child) > identity(&supervisor));
         if members.is_empty() {
             return;
         }
-        for it in &members {
-            _ = kill_process(it.pid, Signal::KILL);
+
+        for process in &members {
+            _ = kill_process(process.pid, Signal::KILL);
         }
         thread::sleep(KILL_PAUSE);
-        for it in &members {
-            _ = waitpid(Some(it.pid), WaitOptions::NOHANG);
+        for process in &members {
+            _ = waitpid(Some(process.pid), WaitOptions::NOHANG);
         }
         table = platform::processes().unwrap_or_default();
     }
@@ -219,6 +232,7 @@ fn descendants(table: &[Process], root: Pid, is_wanted: impl Fn(&Process) -> boo
     for process in table {
         children.entry(Pid::as_raw(process.parent)).or_default().push(*process);
     }
+
     // Each list is taken once, so a cycle in a table that changed while it was read does no harm.
     let mut take = |parent| children.remove(&Pid::as_raw(Some(parent))).unwrap_or_default();
     let mut found = take(root);

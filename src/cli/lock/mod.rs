@@ -110,6 +110,7 @@ pub(super) fn execute(global: &Global, args: &LockArgs) -> CliResult {
         (Ok(Once::Held(lock)), None) => hold(*lock, global, args, &mut guarded).map_err(|error| Err(Error::Io(error))),
         (not_obtained, None) => Err(not_obtained),
     };
+
     Ok(match (ran, guarded.end()) {
         (Ok(code), _) | (_, Some(code)) => code,
         (Err(Ok(once)), None) => {
@@ -130,12 +131,14 @@ fn obtain(client: &mut Client, args: &LockArgs, notes: &Notes) -> Result<Once, E
         wait: args.wait.unwrap_or(usual),
         holder: args.holder.clone().unwrap_or_else(owner::describe),
     };
+
     if io::stderr().is_terminal()
         && !options.wait.is_zero()
         && let Some(owner) = owner::to_wait_for(client, &key_of(name), args.keep.is_some())?
     {
         notes.print_error(format!("{owner}; waiting"));
     }
+
     match args.keep {
         Some(_) => client.lock_once(name, &options),
         None => Ok(client.lock(name, &options)?.map(Box::new).map_or(Once::Busy, Once::Held)),
@@ -151,7 +154,8 @@ fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded)
         .env("SYNOD_TOKEN", lock.token().to_string())
         .env("SYNOD_OWNER", String::from_utf8_lossy(&lock.value()).as_ref());
     let code = lock.run(|held| guarded.run(&command, held, args.ttl))?;
-    let mut keep = args.keep.filter(|_| code == Some(Exit::Done));
+
+    let mut keep = if code == Some(Exit::Done) { args.keep } else { None };
     if guarded.was_interrupted && keep.take().is_some() {
         let note = "the command was interrupted, so the lock is not kept and the command may run again";
         guarded.notes.print_error(note);
@@ -160,8 +164,9 @@ fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded)
         Some(time) => (lock.keep_for(time), "may not be kept, so the command may run again"),
         None => (lock.release(), "was not released, and will expire"),
     };
+
     let Some(code) = code else {
-        return Ok(Exit::Unknown);
+        return Ok(Exit::Unknown); // the lock was lost, and the job was ended
     };
     let notes = &guarded.notes;
     Ok(match ended {
@@ -192,6 +197,7 @@ fn refuse(global: &Global, error: Error) -> Exit {
             return Exit::NotDone;
         }
     };
+
     data::show::show_failure(global, &end);
     match end.failure().map(|failure| failure.cause) {
         Some(Cause::Code(Code::BadRequest | Code::TooLarge)) => Exit::Usage,

@@ -46,6 +46,7 @@ fn sentence(entry: &Entry, now: SystemTime) -> String {
         None => (holder.to_owned(), String::new()),
     };
     let holder = name(holder.as_bytes());
+
     let left = |ttl_ms: u64| format_duration(Duration::from_secs(ttl_ms.div_ceil(1000)));
     let ends = match entry.ttl_ms.map(left) {
         Some(left) if is_kept(&entry.value.value) => {

@@ -129,6 +129,7 @@ impl Action {
             let members = list.members().iter().cloned();
             Vec::from_iter(members.map(|member| NewMember { node: member.node, address: member.address, role }))
         };
+
         let mut add = Vec::new();
         let mut remove = Vec::new();
         match self {
@@ -137,11 +138,10 @@ impl Action {
             Action::Leader { node } => return Ok(MembersOp::Leader(*node)),
             Action::Prefer { nodes } => {
                 let ids: Vec<NodeId> = nodes.iter().filter_map(|preferred| preferred.0).collect();
-                return if ids.is_empty() || ids.len() == nodes.len() {
-                    Ok(MembersOp::Prefer(ids))
-                } else {
-                    Err(CliError::usage("`none` cannot be combined with ids"))
-                };
+                if !ids.is_empty() && ids.len() != nodes.len() {
+                    return Err(CliError::usage("`none` cannot be combined with ids"));
+                }
+                return Ok(MembersOp::Prefer(ids));
             }
             Action::Add { replica, nodes } => {
                 let role = if *replica { MemberRole::Learner } else { MemberRole::Voter };
@@ -185,9 +185,11 @@ fn fit_replacement(add: &mut [NewMember], remove: &[NodeId], view: &MembersView)
     if let Some(unknown) = remove.iter().find(|node| !is_repeated && member(view, **node).is_none()) {
         return Err(format!("{unknown} is not a member: check `synod members`"));
     }
+
     let mut old: Vec<&MemberView> = remove.iter().filter_map(|node| member(view, *node)).collect();
     // A replaced voter looks like a read replica while it drains its clients.
     old.retain(|old| !is_repeated || old.target.is_some());
+
     for new in add {
         let are_replicas = if old.is_empty() {
             member(view, new.node).is_some_and(show::is_replica)
@@ -212,6 +214,7 @@ released!(pub fn run(global: &Global, args: &MembersArgs) => execute);
 pub(super) fn execute(global: &Global, args: &MembersArgs) -> CliResult {
     let action = args.action.as_ref().unwrap_or(&Action::List);
     let mut op = action.op().and_then(checked)?;
+
     let mut client = global.client()?;
     let before = match client.members() {
         Ok(view) => view,
@@ -222,26 +225,29 @@ pub(super) fn execute(global: &Global, args: &MembersArgs) -> CliResult {
             return Ok(code);
         }
     };
+
     if op == MembersOp::List {
         return list(global, &before);
     }
     if before.leader.is_none() {
         diagnosis::note(global);
     }
+
     if let (Action::Replace { .. }, MembersOp::Change { add, remove }) = (action, &mut op)
         && let Err(detail) = fit_replacement(add, remove, &before)
     {
         let cause = Cause::Code(Code::Refused);
         return Ok(fail(global, End::NotDone(Failure { cause, tries: 0, detail })));
     }
+
     change(global, &mut client, &before, &op, global.has_timeout_flag.then_some(global.timeout))
 }
 
 /// Refuses what the cluster would refuse as invalid, such as an id that is named twice.
 fn checked(op: MembersOp) -> CliResult<MembersOp> {
     let request = MembersRequest { config: 0, op: op.clone() };
-    let checked = RequestOp::Members(Box::new(request)).check();
-    checked.map(|()| op).map_err(|(_, reason)| CliError::usage(reason))
+    RequestOp::Members(Box::new(request)).check().map_err(|(_, reason)| CliError::usage(reason))?;
+    Ok(op)
 }
 
 fn list(global: &Global, view: &MembersView) -> CliResult {
@@ -263,17 +269,18 @@ fn change(
 ) -> CliResult {
     client.interrupt_by(signals::interrupt_flag()?);
     let mut notes = Notes::new();
+
     let end = match client.change_members(before, op.clone(), limit, |view, reason| notes.show(op, view, reason)) {
         Ok(after) => {
             notes.announce(op, &after);
-            report(
-                match global.output {
-                    Output::Json => escape::json_line(members_json(&after)),
-                    Output::Text => show::result(op, before, &after),
-                }
-                .as_bytes(),
-            );
-            show::warnings(op, before, &after).iter().for_each(print_note);
+            let output = match global.output {
+                Output::Json => escape::json_line(members_json(&after)),
+                Output::Text => show::result(op, before, &after),
+            };
+            report(output.as_bytes());
+            for warning in show::warnings(op, before, &after) {
+                print_note(warning);
+            }
             return Ok(Exit::Done);
         }
         Err(Error::NotDone(failure)) => End::NotDone(failure),
@@ -303,6 +310,7 @@ fn fail(global: &Global, end: End) -> Exit {
         }
         _ => report(&show_failure(global, &end)),
     }
+
     if matches!(end, End::Unknown(_)) && global.output == Output::Text {
         print_error(show::AFTER_UNKNOWN);
     }
@@ -323,8 +331,12 @@ impl Notes {
 
     /// Says once how to start the new nodes.
     fn announce(&mut self, op: &MembersOp, view: &MembersView) {
-        if !std::mem::replace(&mut self.has_announced, true) {
-            show::how_to_start(op, view).into_iter().for_each(print_note);
+        if self.has_announced {
+            return;
+        }
+        self.has_announced = true;
+        if let Some(advice) = show::how_to_start(op, view) {
+            print_note(advice);
         }
     }
 

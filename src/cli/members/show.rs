@@ -33,6 +33,7 @@ pub(super) fn list(view: &MembersView) -> String {
     let mut rows = vec![["id", "address", "role", "lag", "note"].map(String::from).to_vec()];
     rows.extend(view.members.iter().map(|member| row(member, view.leader)));
     text += &table(&rows);
+
     if view.leader.is_none() {
         text += "no leader has answered: this is one node's view, which may be out of date\n";
     } else if !view.waits_for.is_empty() {
@@ -69,6 +70,7 @@ fn row(member: &MemberView, leader: Option<NodeId>) -> Vec<String> {
         if member.has_outdated_list { "its --cluster lacks a voter" } else { "" },
     ];
     let notes: Vec<&str> = notes.into_iter().filter(|note| !note.is_empty()).collect();
+
     vec![
         member.node.0.to_string(),
         address_or(member, "unknown").into(),
@@ -88,6 +90,7 @@ pub(super) fn how_to_start(op: &MembersOp, view: &MembersView) -> Option<String>
     let MembersOp::Change { add, .. } = op else {
         return None;
     };
+
     let is_added = |member: &MemberView| add.iter().any(|new| new.node == member.node);
     let absent = ids(view, |member| is_added(member) && !is_voter(member) && member.lag.is_none());
     let what = match absent.len() {
@@ -95,6 +98,7 @@ pub(super) fn how_to_start(op: &MembersOp, view: &MembersView) -> Option<String>
         1 => "is a non-voting member. Unless it is running, start it",
         _ => "are non-voting members. Unless they are running, start each",
     };
+
     let voters = view.members.iter().filter(|member| is_voter(member));
     let addresses = voters.map(|voter| &voter.address[..]).filter(|address| !address.is_empty());
     let names = sentence(&absent);
@@ -115,6 +119,7 @@ pub(super) fn result(op: &MembersOp, before: &MembersView, after: &MembersView) 
         MembersOp::Prefer(nodes) => return format!("OK configuration {config}: preferred {}\n", names(nodes)),
         MembersOp::List | MembersOp::Change { .. } | MembersOp::Cancel => {}
     }
+
     let voters = names(&ids(after, is_voter));
     let mut line = format!("OK configuration {config}: voters {voters}; {}", tolerance(after));
     let replicas = ids(after, is_replica);
@@ -143,6 +148,7 @@ pub(super) fn warnings(op: &MembersOp, before: &MembersView, after: &MembersView
                     )
                 }));
             }
+
             let added = add.iter().filter_map(|new| member(after, new.node));
             let elsewhere = added.filter_map(|found| Some((found, found.advertised_instead()?)));
             lines.extend(elsewhere.map(|(MemberView { node, address, .. }, advertised)| {
@@ -151,8 +157,10 @@ pub(super) fn warnings(op: &MembersOp, before: &MembersView, after: &MembersView
                      there, restart {node} with --advertise"
                 )
             }));
+
             let unknown = remove.iter().filter(|node| member(before, **node).is_none());
             lines.extend(unknown.map(|node| format!("note: {node} was not a member")));
+
             let outdated = ids(after, |member| member.has_outdated_list);
             if !outdated.is_empty() {
                 let names = sentence(&outdated);

@@ -71,7 +71,8 @@ fn a_replacement_keeps_the_role_and_needs_a_member_unless_it_is_repeated() {
         let Ok(MembersOp::Change { mut add, remove }) = op(line) else {
             panic!("{line} is no change");
         };
-        fit_replacement(&mut add, &remove, &view()).map(|()| add[0].role)
+        fit_replacement(&mut add, &remove, &view())?;
+        Ok::<_, String>(add[0].role)
     };
     assert_eq!(role("replace 3 6=db6:7001"), Ok(Voter));
     assert_eq!(role("replace 3 7=db7:7001"), Ok(Voter));

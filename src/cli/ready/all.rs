@@ -30,10 +30,12 @@ pub(super) fn wait(global: &Global, except: &[NodeId], required: &[NodeId]) -> C
             Ok(ready) => break ready,
             Err(error) => error,
         };
+
         let can_pass = matches!(error.exit(), Exit::No | Exit::Unreachable);
         if !can_pass || began.elapsed() >= global.timeout {
             return Err(CliError::new(error.exit(), format!("not ready: {error}")));
         }
+
         let note = format!("waiting: {error}");
         if note != reported {
             print_error(&note);
@@ -41,6 +43,7 @@ pub(super) fn wait(global: &Global, except: &[NodeId], required: &[NodeId]) -> C
         }
         thread::sleep(POLL_INTERVAL);
     };
+
     let other = if except.is_empty() { "" } else { " other" };
     report(format!("ok: all{other} {ready} are ready\n").as_bytes());
     Ok(Exit::Done)
@@ -56,12 +59,15 @@ fn check(survey: &Survey, except: &[NodeId], required: &[NodeId]) -> CliResult<&
     if let Some(&node) = required.iter().find(|node| !members.contains(node)) {
         return Err(obstacle(DebugError::NoSuchNode { node, members }));
     }
+
     let mut ready = "members";
     for &node in members.iter().filter(|node| !except.contains(node) || required.contains(node)) {
         if !survey.learners().contains(&node) || required.contains(&node) {
             node::check(survey, node, "ready")?;
             continue;
         }
+
+        // With `--except`, other read replicas are not asked. One that does not answer is no obstacle either.
         match except.is_empty().then(|| node::why_not("ready", survey.open(node)?)) {
             Some(Ok(None)) => {}
             Some(Ok(Some(reason))) => {
@@ -72,12 +78,15 @@ fn check(survey: &Survey, except: &[NodeId], required: &[NodeId]) -> CliResult<&
             Some(Err(_)) | None => ready = "voters",
         }
     }
+
     // With a mistyped id, the caller would go on to restart some other node.
-    match except.iter().find(|node| !members.contains(node)) {
-        Some(&node) => Err(obstacle(DebugError::NoSuchNode { node, members })),
-        None if except.is_empty() => Ok(ready),
-        None => check_space(survey, except).map(|()| ready),
+    if let Some(&node) = except.iter().find(|node| !members.contains(node)) {
+        return Err(obstacle(DebugError::NoSuchNode { node, members }));
     }
+    if !except.is_empty() {
+        check_space(survey, except)?;
+    }
+    Ok(ready)
 }
 
 /// A node with a full disk is ready, but does not count towards the majority that a write needs.
@@ -96,6 +105,7 @@ fn check_space(survey: &Survey, except: &[NodeId]) -> CliResult<()> {
     if with_space >= quorum || remaining.len() < quorum {
         return Ok(());
     }
+
     let has_space = |node: &&NodeId| match Report::of(survey, **node) {
         Ok(report) => !report.is_full,
         // It may only be slow to answer.

@@ -29,6 +29,7 @@ pub(super) fn check(global: &Global, address: &str, path: &str) -> CliResult {
         .map_err(|error| CliError::new(Exit::Unreachable, format!("{address}: {error}")))?;
     let mut response = Vec::new();
     let ended = request(stream, path, global.timeout, &mut response);
+
     match (parse(&String::from_utf8_lossy(&response)), ended) {
         (Some((code, reason)), _) => {
             report(format!("{reason}\n").as_bytes());

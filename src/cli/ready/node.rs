@@ -31,11 +31,13 @@ pub(super) fn check_endpoints(global: &Global, property: &str, path: &str) -> Cl
         if nodes.is_empty() {
             print_error(&[survey.silent_endpoints(), survey.stray_endpoints()].concat().join("; "));
         }
+
         for node in nodes {
             let Err(error) = check(&survey, node, property) else {
                 report(format!("ok: node {} is {property}\n", node.0).as_bytes());
                 return Ok(Exit::Done);
             };
+
             code = error.exit();
             if code == Exit::NotDone {
                 print_error(&error.to_string());
@@ -48,6 +50,7 @@ pub(super) fn check_endpoints(global: &Global, property: &str, path: &str) -> Cl
             }
         }
     }
+
     if code == Exit::NotDone {
         print_error("`synod ready HOST:PORT` with the node's --http-listen address needs no certificate and no user");
     }
@@ -68,10 +71,12 @@ pub(super) fn why_not(property: &str, mut port: DebugPort) -> Result<Option<Stri
     if let Some(ReplyEnd::Err { code, message }) = ReplyEnd::parse(&line) {
         return Ok(Some(format!("{code}: {message}")));
     }
+
     let answer: Value = serde_json::from_slice(&line).unwrap_or_default();
     if answer[property] == true {
         return Ok(None);
     }
+
     let failed = CHECKS.iter().find(|check| answer[**check] == false);
     let reason = failed.and_then(|check| answer[format!("{check}_reason")].as_str());
     Ok(Some(reason.unwrap_or("it gives no reason").into()))

@@ -70,6 +70,7 @@ impl Completion {
         let Some(mut client) = self.client.as_ref().and_then(|client| client.try_borrow_mut().ok()) else {
             return Vec::new();
         };
+
         let range = Range {
             limit: KEYS_MAX,
             content: RangeContent::Keys,
@@ -82,6 +83,7 @@ impl Completion {
             keys.extend(read(&mut client, last));
             keys.dedup();
         }
+
         let keys = keys.into_iter().filter_map(|key| String::from_utf8(key.into()).ok());
         keys.filter(|key| !key.contains(char::is_control)).collect()
     }
@@ -131,6 +133,8 @@ fn candidates(definition: &Command, words: &[OsString], partial: &str) -> Candid
     let Some(command) = definition.find_subcommand(first) else {
         return Candidates::Words(Vec::new());
     };
+
+    // Count the positional arguments so far, and find out whether the last word is a flag that still needs its value.
     let mut place = 0;
     let mut awaited = None;
     for word in rest {
@@ -141,6 +145,7 @@ fn candidates(definition: &Command, words: &[OsString], partial: &str) -> Candid
             }
         }
     }
+
     match awaited {
         Some(flag) => values(flag, partial),
         None if partial.starts_with('-') => {
@@ -190,6 +195,7 @@ fn pairs(words: Vec<String>) -> Vec<Pair> {
     let is_plain = |c: char| c.is_alphanumeric() || "-_./:@%+,=".contains(c);
     let are_plain = words.iter().all(|word| !word.is_empty() && word.chars().all(is_plain));
     let end = if words.len() == 1 { " " } else { "" };
+
     let pair = |word: String| {
         let text = if are_plain {
             word.clone()

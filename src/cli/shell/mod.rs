@@ -105,6 +105,7 @@ fn run_script(shell: &mut Shell<'_>, source: &mut dyn Source) -> io::Result<Exit
             Err(ReadError::Io(error)) => return Err(error),
             Err(ReadError::Syntax { line, why }) => return Err(invalid(line, &why)),
         };
+
         match ran {
             Ran::Exit => return Ok(last_failure),
             Ran::Unclear => return Err(invalid(statement.line, "the next lines may belong to this command")),
@@ -131,12 +132,14 @@ impl Shell<'_> {
             [program, rest @ ..] if program.bytes == b"synod" => rest,
             tokens => tokens,
         };
+
         let ran = match &arguments(tokens)[..] {
             [] => Ok(Ran::Ended(Exit::Done)),
             [word] if word == "exit" || word == "quit" => Ok(Ran::Exit),
-            [word] if word == "help" || word == "?" => {
-                print(help().as_bytes()).map(|()| Ran::Ended(Exit::Done)).map_err(CliError::Io)
-            }
+            [word] if word == "help" || word == "?" => match print(help().as_bytes()) {
+                Ok(()) => Ok(Ran::Ended(Exit::Done)),
+                Err(error) => Err(CliError::Io(error)),
+            },
             words => {
                 let line = [vec!["synod".into()], flags(self.global), words.to_vec()].concat();
                 match parse(tokens, &line) {
@@ -146,6 +149,7 @@ impl Shell<'_> {
                 }
             }
         };
+
         ran.unwrap_or_else(|error| match error {
             CliError::Io(error) if error.kind() == io::ErrorKind::Interrupted => Ran::Ended(Exit::Interrupted),
             error => Ran::Ended(error.report()),
@@ -182,6 +186,7 @@ impl Shell<'_> {
             }
             (_, input) => input,
         };
+
         let code = match &cli.command {
             Command::Data(command) if is_one_request(command) && input.is_none() => {
                 for hint in &args::mistyped_flags(cli, line) {
@@ -226,6 +231,7 @@ impl Shell<'_> {
         if words.iter().any(|word| word.as_encoded_bytes().contains(&0)) {
             return Err(CliError::usage("this command does not accept an argument with a zero byte"));
         }
+
         let stdin = match (&input, &self.interrupt) {
             (Some(_), _) => Stdio::piped(),
             (None, Some(_)) => Stdio::inherit(),
@@ -236,6 +242,7 @@ impl Shell<'_> {
         command.envs(shared.map(|_| inherit::variables(self.global)).unwrap_or_default());
         let unbound = shared.filter(|shared| shared.cluster_id().is_none());
         let report = unbound.map(|_| Report::expect_from(&mut command)).transpose()?;
+
         let mut child = command.args(words).stdin(stdin).spawn().map_err(|error| {
             let words =
                 format!("{} cannot be started: {error}; after an upgrade, start the shell again", program.display());
@@ -244,6 +251,7 @@ impl Shell<'_> {
         if let (Some(mut stdin), Some(input)) = (child.stdin.take(), input) {
             let _ = stdin.write_all(&input); // a command that stops reading has said why
         }
+
         let status = child.wait()?;
         if let Some((unbound, cluster)) = unbound.zip(report.and_then(Report::cluster)) {
             unbound.share_cluster(cluster);
@@ -265,16 +273,21 @@ fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, Exit> {
         return Err(refuse(format!("a line begins with a command, and flags such as {first} follow it")));
     }
     check_one_command(tokens).map_err(|error| refuse(error.to_string()))?;
-    // The `--literal` of the whole shell must not turn the unknown flag of a line into a key.
-    let parsed = args::parse(line).and_then(|cli| args::check_flags(&cli, &arguments(tokens)).map(|()| cli));
-    let mut cli = parsed.map_err(|error| {
+
+    let print_clap_error = |error: clap::Error| {
         let _ = error.print(); // the reader is gone
         u8::try_from(error.exit_code()).map_or(Exit::Usage, Exit::from)
-    })?;
+    };
+    let mut cli = args::parse(line).map_err(print_clap_error)?;
+    // The `--literal` of the whole shell must not turn the unknown flag of a line into a key.
+    args::check_flags(&cli, &arguments(tokens)).map_err(print_clap_error)?;
+
     if NOT_HERE.contains(&&*first) {
         return Err(refuse(format!("`synod {first}` cannot run in this shell; run it in a separate terminal")));
     }
-    if let (Command::Data(command), false) = (&mut cli.command, cli.global.literal) {
+    if !cli.global.literal
+        && let Command::Data(command) = &mut cli.command
+    {
         cli.global.literal = are_values_literal(command, tokens).map_err(CliError::report)?;
     }
     Ok(cli)
@@ -288,6 +301,7 @@ fn are_values_literal(command: &mut DataCommand, tokens: &[Token]) -> CliResult<
     let special = values.filter(|value| matches!(value[..], [b'@', _, ..] | [b'-']));
     let mut has_text = false;
     let mut has_source = false;
+
     for value in special {
         let is_value = |token: &&Token| *value == token.bytes.strip_prefix(b"--old=").unwrap_or(&token.bytes);
         let token = tokens.iter().rfind(is_value);
@@ -299,6 +313,7 @@ fn are_values_literal(command: &mut DataCommand, tokens: &[Token]) -> CliResult<
         has_text |= is_text;
         has_source |= !is_text;
     }
+
     if has_text && has_source {
         return Err(CliError::usage(
             "one value is text with \\xNN, and the other is @FILE or `-`; give --literal, or name two files",

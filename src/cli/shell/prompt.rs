@@ -27,6 +27,7 @@ type LineEditor = Editor<Completion, DefaultHistory>;
 /// Reads and runs lines until Ctrl-D or `exit`.
 pub(super) fn run(global: &Global, history: Option<&OsStr>) -> CliResult {
     let mut shell = Shell::new(global, Some(signals::interrupts()?));
+
     let config = Config::builder()
         .completion_type(CompletionType::List)
         .history_ignore_space(true)
@@ -36,13 +37,16 @@ pub(super) fn run(global: &Global, history: Option<&OsStr>) -> CliResult {
     let mut editor = LineEditor::with_config(config.clone()).map_err(io::Error::other)?;
     editor.set_helper(Some(Completion::new(global)));
     let history = open_history(&mut editor, history);
+
     print_note("`help` lists the commands, Ctrl-D ends the shell.");
     let mut terminal = Terminal { global, editor, config, pending: VecDeque::new(), line: String::new() };
+
     loop {
         let mut statement = Statement::default();
         let read = statement.read(&mut terminal);
         terminal.remember(&statement, history.as_deref());
         shell.take_interrupt();
+
         let ran = match read {
             Ok(true) => shell.run(&statement, &mut terminal),
             Ok(false) => Ran::Exit,
@@ -53,6 +57,7 @@ pub(super) fn run(global: &Global, history: Option<&OsStr>) -> CliResult {
                 Ran::Unclear
             }
         };
+
         if shell.take_interrupt() {
             print_note(""); // the prompt begins after the line with ^C
             terminal.drop_pending()?;
@@ -90,6 +95,7 @@ impl Source for Terminal<'_> {
                 Err(error) => return Err(io::Error::other(error)),
             }
         }
+
         self.line = self.pending.pop_front().unwrap_or_default();
         Ok(Some(Line {
             number: 1, // messages at a terminal name no line
@@ -134,6 +140,7 @@ fn open_history(editor: &mut LineEditor, given: Option<&OsStr>) -> Option<PathBu
             file
         }
     };
+
     match editor.load_history(&file) {
         Ok(()) => Some(file),
         Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::NotFound => Some(file),

@@ -62,13 +62,15 @@ impl Statement {
         let mut has_cr_line_ends = false;
         self.tokens = loop {
             let Some(line) = source.line(is_continuation)? else {
-                return lexer.finish().map(|()| false).map_err(|error| self.word_error(error));
+                lexer.finish().map_err(|error| self.word_error(error))?;
+                return Ok(false);
             };
             if !is_continuation {
                 self.line = line.number;
                 has_cr_line_ends = line.follows == b'\r';
             }
             self.keep(line.bytes)?;
+
             // A CR within quotes belongs to the value, unless it is how the lines of this file end.
             let line_end = if has_cr_line_ends { b'\n' } else { line.follows };
             match lexer.feed_after(line_end, line.bytes) {
@@ -77,6 +79,7 @@ impl Statement {
                 Err(error) => return Err(self.word_error(error)),
             }
         };
+
         if let Some(document) = take_here_document(&mut self.tokens) {
             self.input = Some(self.read_here_document(source, &document)?);
         }
@@ -87,7 +90,9 @@ impl Statement {
         let mut input = Vec::new();
         while let Some(Line { mut bytes, .. }) = source.line(true)? {
             self.keep(bytes)?;
-            while let (true, [b'\t', rest @ ..]) = (document.strips_tabs, bytes) {
+            while document.strips_tabs
+                && let [b'\t', rest @ ..] = bytes
+            {
                 bytes = rest;
             }
             if bytes.trim_ascii_end() == document.end {
@@ -95,6 +100,7 @@ impl Statement {
             }
             input.extend([bytes, b"\n"].concat());
         }
+
         let end = String::from_utf8_lossy(&document.end);
         Err(self.error(format!("missing the closing line {end} for <<{end}")))
     }
@@ -136,6 +142,7 @@ fn take_here_document(tokens: &mut Vec<Token>) -> Option<HereDocument> {
         let is_part = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-".contains(byte);
         !word.starts_with(b"-") && word.iter().all(is_part)
     };
+
     let (place, dash, words, document) = tokens.iter().enumerate().find_map(|(place, token)| {
         // `txn -<<END` needs no blank.
         let dash = usize::from(token.unquoted().starts_with(b"-<<"));
@@ -148,6 +155,7 @@ fn take_here_document(tokens: &mut Vec<Token>) -> Option<HereDocument> {
         let document = HereDocument { end: end.bytes[start..].to_vec(), strips_tabs };
         is_name(&end.unquoted()[start..]).then_some((place, dash, words, document))
     })?;
+
     tokens[place].truncate(dash);
     tokens.drain(place + dash..place + words);
     Some(document)

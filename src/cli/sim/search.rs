@@ -27,6 +27,7 @@ fn flags_of_random_faults() -> Vec<clap::Id> {
 impl SimCommand {
     pub(in crate::cli) fn execute(&self) -> CliResult {
         let Some(search) = self.search else { return execute(&self.args) };
+
         let passed = AtomicU64::new(0);
         let failed = AtomicU64::new(0);
         let runs = run_seeds(&self.args, |runs, seed| match search.attempt(seed) {
@@ -42,6 +43,7 @@ impl SimCommand {
                 ));
             }
         })?;
+
         let failed = failed.into_inner();
         runs.print_line(format_args!("{} passed, and {failed} failed", counted(passed.into_inner(), "seed")));
         Ok(if failed > 0 { Exit::No } else { Exit::Done })

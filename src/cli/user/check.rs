@@ -76,6 +76,7 @@ impl State {
 pub(super) fn run(global: &Global, path: &Path) -> CliResult {
     let bytes = read(path).map_err(|error| io::Error::other(format!("{}: {error}", text::name(path))))?;
     let (_, hash) = users_file::parse(path, bytes).map_err(io::Error::other)?;
+
     let patience = if global.has_timeout_flag {
         global.timeout
     } else {
@@ -90,6 +91,7 @@ pub(super) fn run(global: &Global, path: &Path) -> CliResult {
         let reasons = [survey.silent_endpoints(), survey.stray_endpoints()].concat();
         let statuses = survey.statuses()?;
         let states = Vec::from_iter(members.into_iter().map(|node| (node, state_of_member(node, &statuses, hash))));
+
         let may_change =
             states.is_empty() || states.iter().any(|(_, state)| !matches!(state, State::Same | State::Off));
         if may_change && began.elapsed() < patience {
@@ -137,6 +139,7 @@ fn show(output: Output, states: &[(NodeId, State)]) -> CliResult {
         Output::Text => states.iter().map(|(node, state)| format!("node {} {}\n", node.0, state.text())).collect(),
     };
     print(text.as_bytes())?;
+
     if is_confirmed {
         return Ok(Exit::Done);
     }

@@ -33,10 +33,12 @@ pub(super) fn lock(path: &Path) -> CliResult<File> {
     if path == Path::new("-") {
         return Err(CliError::usage("standard input cannot be changed: give --users a file"));
     }
+
     let directory = directory_of(path);
     let cannot_lock =
         |why: String| CliError::not_done(format!("cannot lock the directory {}: {why}", directory.display()));
     let lock = File::open(&directory).map_err(|error| cannot_lock(error.to_string()))?;
+
     for _ in 0..LOCK_TIMEOUT.as_millis() / LOCK_PAUSE.as_millis() {
         match lock.try_lock() {
             Ok(()) => return Ok(lock),

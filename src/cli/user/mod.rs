@@ -142,6 +142,7 @@ pub(super) fn execute(global: &Global, args: &UserArgs) -> CliResult {
         }
     };
     changed?;
+
     let path = file.path.to_string_lossy();
     let mut flags = cluster_flags(global);
     flags.push(format!("--users {}", shlex::try_quote(&path).unwrap_or_default()));
@@ -167,6 +168,7 @@ fn add(
     show: impl FnOnce(&Secret) -> io::Result<()>,
 ) -> CliResult<()> {
     let user = User::new(name.to_owned(), secret.map(SecretHash::of), rights.to_vec()).map_err(CliError::usage)?;
+
     let _lock = lock(path)?;
     let text = match text::read(path, FILE_BYTES_MAX) {
         Ok(text) if text.trim().is_empty() => text,
@@ -182,10 +184,14 @@ fn add(
         Err(TextError { cause: TextFault::Io(error), .. }) if error.kind() == io::ErrorKind::NotFound => String::new(),
         Err(error) => return Err(CliError::not_done(error)),
     };
+
     let replacement = prepare(path, &edit::with_user(&text, &user))?;
-    secret.map_or(Ok(()), show).map_err(|error| {
-        CliError::not_done(format!("cannot write the secret to standard output: {error}; {name} was not added"))
-    })?;
+    if let Some(secret) = secret {
+        show(secret).map_err(|error| {
+            CliError::not_done(format!("cannot write the secret to standard output: {error}; {name} was not added"))
+        })?;
+    }
+
     commit(path, replacement)?;
     print_note(format_args!("added {}", describe(&user)));
     Ok(())
@@ -229,11 +235,13 @@ fn add_secret(path: &Path, name: &str, secret: &Secret, output: Output) -> CliRe
             )));
         }
     }
+
     let replacement = prepare(path, &edit::with_line(&text, &line))?;
     print_all(secret_line(output, name, Some(secret)).as_bytes()).map_err(|error| {
         CliError::not_done(format!("cannot write the secret to standard output: {error}; it was not added"))
     })?;
     commit(path, replacement)?;
+
     print_note(format_args!("added a secret for {name}"));
     if line.new_secret.is_some() {
         print_note(
@@ -255,6 +263,7 @@ fn drop_secret(path: &Path, name: &str, drops_newer: bool) -> CliResult<()> {
     if !drops_newer {
         line.user.secret = Some(newer);
     }
+
     commit(path, prepare(path, &edit::with_line(&text, &line))?)?;
     let which = if drops_newer { "newer" } else { "older" };
     print_note(format_args!(
@@ -295,6 +304,7 @@ fn describe(user: &User) -> String {
     } else {
         format!("user {}, with the rights: {}", user.name, rights_of(user).join(", "))
     };
+
     for grant in &user.grants {
         if let Some(warning) = grant.pattern_warning() {
             words += &format!("\n{warning}. To change it, use `synod user set-rights`");
