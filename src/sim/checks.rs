@@ -429,6 +429,7 @@ impl Checks {
         counts.marks("authors checked", self.expected.provenances.authors_checked);
         counts.marks("keys expired", self.reference.expired_keys());
         self.evictions.count(counts);
+
         let leases = &self.expected.lease_events;
         counts.marks("loads continued", self.expected.continued_loads);
         counts.marks("loads overtaken", self.expected.overtaken_loads);
@@ -436,14 +437,17 @@ impl Checks {
         counts.marks("leases revoked with keys", leases.revokes);
         counts.marks("leases expired with keys", leases.expiries);
         counts.marks("programs on leased keys", leases.effects);
+
         counts.marks("transactions", self.operations.transactions());
         counts.marks("costs checked", self.costs.checked);
         counts.marks("programs", self.programs.checked);
         counts.marks("configurations", self.newest_configuration().number - 1);
+
         counts.marks("chains", self.chains.whole);
         counts.marks("chains discarded", self.chains.begun - self.chains.whole);
         counts.marks("chains before a switch", self.chains.before_switch);
         counts.marks("chains cut by a switch", self.chains.cut_by_switch);
+
         counts.marks("a user holds many replies", self.reply_room.large_shares);
         counts.marks("void entries", self.void_entries);
         counts.marks("recovers a stale copy", self.stale_copies);
@@ -521,6 +525,7 @@ impl Checks {
                     self.report("never-accept-below-promise", text)?;
                 }
             }
+
             if let Record::Used(ballot) = &record
                 && !self.used.insert(*ballot)
             {
@@ -530,6 +535,7 @@ impl Checks {
                     self.report("use-ballots-once", format!("{node} uses ballot {ballot} a second time"))?;
                 }
             }
+
             self.on_durable(node, &record)?;
             match record {
                 Record::Accepted { slot, .. } | Record::Copied { slot, .. } | Record::Learned { slot, .. } => {
@@ -626,6 +632,7 @@ impl Checks {
         let generation = voter.incarnation.generation.max(1);
         let knows = Rc::clone(&voter.knows);
         let choice = self.choices + 1;
+
         let disk = self.slot_mut(slot);
         let place = disk.votes.iter().position(|votes| votes.ballot == ballot);
         let place = place.unwrap_or_else(|| {
@@ -634,21 +641,27 @@ impl Checks {
             disk.votes.push(Votes { ballot, crc, votes, choice: None });
             disk.votes.len() - 1
         });
+
         let votes = &mut disk.votes[place];
         if votes.crc != entry.crc {
             let text = format!("{node} accepts {entry} for slot {slot} at {ballot}, others another entry");
             return self.report("one-entry-per-ballot", text);
         }
+
         let is_known = |vote: &Vote| (vote.node, vote.generation) == (node, generation);
         if votes.votes.iter().any(is_known) {
             return Ok(()); // a restart reads its own votes again
         }
         votes.votes.push(Vote { node, generation, knows });
+
+        // The entry is chosen by the vote that first completes a quorum of this ballot.
         if votes.choice.is_some() || !votes.hold(quorum) {
             return Ok(());
         }
         votes.choice = Some(choice);
         self.choices = choice;
+
+        // A slot may be chosen at several ballots, but always with the same entry.
         match self.chosen(slot) {
             Some((_, chosen)) if chosen.crc == entry.crc && chosen.body == entry.body => Ok(()),
             Some((earlier, chosen)) => {
@@ -661,6 +674,7 @@ impl Checks {
         }
     }
 
+    /// Records that `entry` is chosen for `slot`, and extends the chosen prefix of the log as far as it has no gap.
     fn choose(&mut self, slot: Slot, ballot: Ballot, entry: &Entry) -> CheckResult {
         let disk = self.slot_mut(slot);
         (disk.stamp, disk.content) = match body::decode(entry) {
@@ -670,10 +684,13 @@ impl Checks {
             }
         };
         disk.chosen = Some((ballot, entry.clone()));
+
         if let Some(events) = &mut self.events {
             let text = format!("slot {slot} is chosen at ballot {ballot}: {}", narrate::entry(entry));
             events.push((None, text));
         }
+
+        // Configurations and chains depend on all earlier slots, so they are followed in log order.
         while let Some(next) = self.slots.get(self.chosen_upto.0 as usize).filter(|next| next.chosen.is_some()) {
             self.chosen_upto = self.chosen_upto.next();
             if let Some(next) = self.configurations.on_chosen(self.chosen_upto, next.stamp, &next.content) {
@@ -706,6 +723,8 @@ impl Checks {
     /// Something that was durable is missing.
     pub(crate) fn on_restart(&mut self, node: NodeId, base: Slot, records: &[Record]) -> CheckResult {
         self.elections.starts(node);
+
+        // The checker's view of the disk is rebuilt from the records. Only what they cannot show is carried over.
         let before = std::mem::take(self.disk_mut(node));
         self.disk_mut(node).written = before.written;
         self.disk_mut(node).log_growth = before.log_growth;
@@ -714,6 +733,7 @@ impl Checks {
         // An old copy contains votes from before the records of the checker.
         self.disk_mut(node).log_growth.on_write(records, before.written);
         self.disk_mut(node).base = base;
+
         for record in records {
             if let Record::Used(ballot) = record {
                 // The node may never have reported this record as durable. It may then be there or not, so it is only
@@ -722,6 +742,7 @@ impl Checks {
             }
             self.on_durable(node, record)?;
         }
+
         self.disk_mut(node).told = before.told;
         let knows = self.disk_mut(node).promised;
         if knows < before.told {
@@ -729,15 +750,19 @@ impl Checks {
                 format!("{node} sent a promise for {}, but after its restart it knows only {knows}", before.told);
             self.report("promise-survives-restart", text)?;
         }
+
         let now = self.disk_mut(node);
         if now.promised < before.promised {
             let text = format!("{node} had promised {}, and after its restart {}", before.promised, now.promised);
             return fail("promise-survives-restart", text);
         }
+
         // A truncated log keeps only the highest used ballot.
         if let Some(ballot) = before.used.last().filter(|last| now.used.last() < Some(last)) {
             return fail("use-ballots-once", format!("{node} had used {ballot}, and its restart knows nothing of it"));
         }
+
+        // An entry above the snapshot may only be replaced by a vote at a higher ballot, or by a learned entry.
         for (slot, (ballot, crc)) in before.held.range(base.next()..) {
             let is_kept = now.held.get(slot).is_some_and(|(kept, kept_crc)| {
                 kept > ballot || *kept == Ballot::ZERO || (kept, kept_crc) == (ballot, crc)
@@ -747,6 +772,7 @@ impl Checks {
                 return fail("synced-records-survive", text);
             }
         }
+
         self.check_disk_has_chosen(node)
     }
 

@@ -17,10 +17,12 @@ impl Checks {
             return Ok(());
         }
         self.check_promise_is_kept(node, replica)?;
+
         if std::mem::replace(&mut self.disk_mut(node).is_compared, true) {
             return Ok(());
         }
         self.check_votes_are_kept(node, replica)?;
+
         if machine.consensus().is_synced(machine.consensus().last_record()) {
             self.check_all_is_durable(node, replica)
         } else {
@@ -53,12 +55,13 @@ impl Checks {
     fn check_votes_are_kept(&self, node: NodeId, replica: &Replica) -> CheckResult {
         let first = replica.learner().chosen_upto().next();
         let reported = replica.reported_from(first);
+
         for (slot, (ballot, crc)) in self.disks[usize::from(node.0) - 1].held.range(first..) {
             let is_kept = reported.binary_search_by_key(slot, |vote| vote.slot).is_ok_and(|place| {
                 let vote = &reported[place];
                 let is_learned = *ballot == Ballot::ZERO;
                 let is_same = vote.ballot == *ballot && vote.entry.crc == *crc;
-                vote.chosen || is_same || !is_learned && vote.ballot > *ballot
+                vote.chosen || is_same || (!is_learned && vote.ballot > *ballot)
             });
             if !is_kept {
                 let text = format!("{node} has synced slot {slot} at {ballot}, and a promise would not list it");
@@ -75,9 +78,12 @@ impl Checks {
             let text = format!("{node} has promised {}, and has written only {}", replica.promised(), disk.promised);
             self.report("promise-survives-restart", text)?;
         }
+
         for vote in replica.reported_from(replica.learner().chosen_upto().next()) {
             let held = disk.held.get(&vote.slot);
-            if !held.is_some_and(|(ballot, crc)| *crc == vote.entry.crc && (vote.chosen || *ballot == vote.ballot)) {
+            let is_written =
+                held.is_some_and(|(ballot, crc)| *crc == vote.entry.crc && (vote.chosen || *ballot == vote.ballot));
+            if !is_written {
                 let text = format!("{node} holds slot {} at {}, and has not written it", vote.slot, vote.ballot);
                 self.report("votes-survive-restart", text)?;
             }

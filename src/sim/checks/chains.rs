@@ -28,12 +28,14 @@ impl Checks {
         if !self.is_unbroken(slot) || self.configurations.begins_within(first.next()..=slot) {
             return Ok(());
         }
+
         let is_switch_next = self.configurations.begins_within(slot.next()..=slot.next());
         if slot != last {
             self.chains.cut_by_switch += u64::from(is_switch_next);
             return Ok(());
         }
         self.chains.before_switch += u64::from(is_switch_next);
+
         let parts = (first.0..=last.0).filter_map(|slot| self.part_in(Slot(slot)));
         let joined = body::join(parts.flat_map(|part| part.bytes.to_vec()).collect());
         match joined.and_then(|batch| body::decode(&batch)) {

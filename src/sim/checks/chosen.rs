@@ -33,13 +33,16 @@ impl Checks {
     pub(super) fn check_quorums_have(&self, slot: Slot) -> CheckResult {
         let Some(quorum) = self.highest_quorum(slot, self.choices) else { return Ok(()) };
         let Some(configuration) = self.configurations.numbered(quorum.ballot.config()) else { return Ok(()) };
+
         let voters = configuration.members.iter().filter(|member| member.is_voter());
         let lacking = voters.clone().filter(|voter| {
             !self.disks[usize::from(voter.node.0) - 1].has_chosen(slot, quorum) && self.could_vote(voter, configuration)
         });
-        if 2 * lacking.clone().count() <= voters.count() {
+        let is_majority_lacking = 2 * lacking.clone().count() > voters.count();
+        if !is_majority_lacking {
             return Ok(());
         }
+
         let names = Vec::from_iter(lacking.map(|voter| voter.node.to_string())).join(" ");
         let text =
             format!("slot {slot} is chosen at {}, and the disks of {names} would not report that", quorum.ballot);
@@ -79,6 +82,7 @@ impl Checks {
         if self.has_lost_state(node) {
             return Ok(()); // an old copy may hold the record of an earlier recovery
         }
+
         for slot in self.slots_above(base) {
             if let Some(quorum) = self.highest_quorum(slot, *choices)
                 && recovered_in >= Some(quorum.ballot.config())

@@ -38,19 +38,22 @@ impl Costs {
         (commands, authors): (&[Command], &[Author]),
         [before, after]: [(u64, u64); 2],
     ) -> CheckResult {
-        let Some(cost) = self.admitted.remove(&(slot, entry.crc)).filter(|_| !commands.is_empty()) else {
+        let Some(cost) = self.admitted.remove(&(slot, entry.crc)) else {
             return Ok(());
         };
+        if commands.is_empty() {
+            return Ok(());
+        }
         self.checked += 1;
+
+        let commands_bytes: usize = commands.iter().map(command_bytes).sum();
+        let authors_bytes: usize = authors.iter().map(Author::encoded_bytes).sum();
         let taken = WriteCost {
-            log_bytes: commands
-                .iter()
-                .map(command_bytes)
-                .chain(authors.iter().map(Author::encoded_bytes))
-                .sum::<usize>() as u64,
+            log_bytes: (commands_bytes + authors_bytes) as u64,
             data_bytes: after.0.saturating_sub(before.0),
             reply_bytes: after.1.saturating_sub(before.1),
         };
+
         if taken.log_bytes <= cost.log_bytes
             && taken.data_bytes <= cost.data_bytes
             && taken.reply_bytes <= cost.reply_bytes

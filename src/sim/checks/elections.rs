@@ -144,6 +144,7 @@ impl Elections {
         let whole = told.filter(|told| told.is_whole);
         let mut shown: Vec<Option<(Ballot, u32)>> = whole.map(|told| told.accepted.get(&slot).copied()).collect();
         shown.push(own);
+
         // The largest quorum that the leader may have counted: all promises that show nothing above the ballot of this
         // entry.
         let same = shown.iter().flatten().filter(|(_, crc)| *crc == entry.crc);
@@ -152,6 +153,7 @@ impl Elections {
         if allow.count() >= quorum {
             return Ok(());
         }
+
         let highest = shown.iter().flatten().map(|(ballot, _)| *ballot).max();
         let why = match highest {
             Some(highest) if shown.len() >= quorum => format!("promises show another one accepted at {highest}"),
@@ -193,11 +195,13 @@ impl Elections {
         Ok(())
     }
 
+    /// Checks that a leader which a quorum still follows was deposed only by a node that had won a pre-vote.
     fn check_deposed(&self, ballot: Ballot, quorum: usize, now: Time) -> CheckResult {
         let follows = |candidacy: &&Candidacy| {
             candidacy.followed.0 == ballot && now.since(candidacy.followed.1) <= FOLLOWED_WITHIN
         };
         let followers = self.nodes.iter().filter(follows).count();
+
         let mut above = self.prepared.range((Excluded(ballot), Excluded(Ballot::floor(ballot.config() + 1))));
         let Some((highest, _)) = above.clone().next_back() else {
             return Ok(());
@@ -205,6 +209,7 @@ impl Elections {
         if followers + 1 < quorum || above.any(|(_, is_granted)| *is_granted) {
             return Ok(());
         }
+
         Err(Violation {
             rule: "pre-vote",
             text: format!(
@@ -214,6 +219,7 @@ impl Elections {
         })
     }
 
+    /// Checks that a node does not lose many elections in a row without waiting between them.
     fn check_backoff(&mut self, node: NodeId, tries: u32, local: Time) -> CheckResult {
         let loser = self.candidacy(node);
         loser.leads = false;
@@ -221,10 +227,12 @@ impl Elections {
             loser.losing_since = local;
             loser.urgent_reasons = 0;
         }
+
         let took = local.since(loser.losing_since);
         if tries < LOST_IN_A_ROW + loser.urgent_reasons || took >= LOST_TOO_FAST {
             return Ok(());
         }
+
         Err(Violation {
             rule: "backoff",
             text: format!("{node} has lost {tries} elections in a row, within {took:.1?}"),

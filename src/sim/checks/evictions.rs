@@ -58,6 +58,7 @@ impl Evictions {
             Op::Txn(txn) if txn.actions().all(|action| matches!(action, Action::Del { .. })) => txn.actions(),
             _ => return fail(RULE, format!("slot {slot} holds {}, which no client has sent", narrate::op(op))),
         };
+
         for key in deletes.map(Action::key) {
             if !self.prefixes.get(&leader).is_some_and(|prefix| key.starts_with(prefix.as_bytes())) {
                 return fail(RULE, format!("slot {slot} evicts {key:?}, which is not in the cache of {leader}"));
@@ -67,6 +68,7 @@ impl Evictions {
             }
             self.evicted.insert(key.clone());
         }
+
         self.leaders.insert(leader);
         self.counts.mark("evictions");
         self.counts.marks("evictions beside leases", u64::from(before.lease_count() > 0));

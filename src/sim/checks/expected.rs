@@ -100,10 +100,12 @@ impl Expected {
         if stamp.ballot < self.ballot {
             return false;
         }
+
         self.ballot = stamp.ballot;
         self.log_time = self.log_time.max(stamp.time);
         self.unix_ms = content.unix_ms().unwrap_or(0);
         self.provenances.begin(content);
+
         let expiries = self.present.iter().filter_map(|(key, item)| {
             let (time, index) = item.expiry.filter(|(time, _)| *time <= self.log_time && item.lease.is_none())?;
             Some((time, false, index, item.version, key.clone()))
@@ -112,6 +114,7 @@ impl Expected {
         let leases = leases.map(|(index, lease)| (lease.deadline, true, index, 0, lease.id.clone()));
         let mut due: Vec<_> = expiries.chain(leases).collect();
         due.sort_unstable();
+
         for (_, is_lease, _, _, name) in due.into_iter().take(EXPIRED_KEYS_MAX) {
             self.provenances.timeout = Some(if is_lease { ChangeCause::LeaseEnd } else { ChangeCause::Expiry });
             if is_lease {
@@ -137,6 +140,7 @@ impl Expected {
     pub(super) fn run(&mut self, op: &Op) -> Done {
         self.new_ttls.clear();
         self.revoked.clear();
+
         let answer = match op {
             Op::Open | Op::Close => unreachable!("{} changes no key", op.name()),
             Op::Settle => Answer::Never,
@@ -165,6 +169,7 @@ impl Expected {
                 }
             }
         };
+
         Done { slot: self.slot, revision: self.revision, answer }
     }
 
@@ -181,6 +186,7 @@ impl Expected {
             lease: None,
         });
         self.set(key, item);
+
         let previous = match before {
             _ if !want_previous => Previous::NotAsked,
             None => Previous::Absent,
@@ -189,16 +195,19 @@ impl Expected {
         Answer::Written { previous }
     }
 
+    /// Sets or removes a key at the current revision, and records the change for the checks of reads and watches.
     fn set(&mut self, key: &Bytes, item: Option<Item>) {
         self.note_provenance(key, item.as_ref());
         let expiry_of = |item: Option<&Item>| Some(item?.expiry?.0);
         if expiry_of(item.as_ref()) != expiry_of(self.present.get(key)) {
             self.new_ttls.insert(key.clone());
         }
+
         match &item {
-            Some(item) => drop(self.present.insert(key.clone(), item.clone())),
-            None => drop(self.present.remove(key)),
-        }
+            Some(item) => self.present.insert(key.clone(), item.clone()),
+            None => self.present.remove(key),
+        };
+
         let kind = |item: &Item| item.collection.as_ref().map(|(kind, _)| *kind);
         let value = item.as_ref().map(|item| (kind(item), item.value.clone()));
         let old = item.as_ref().map(|item| Item {

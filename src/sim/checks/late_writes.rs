@@ -47,6 +47,7 @@ impl LateWrites {
             (Port::Api, _) => self.request_timeout,
             _ => return Ok(()),
         };
+
         let limit = Duration::from_millis(match request.op {
             // The limit of a write with an idempotency key is the time for which the key is kept. With a ticket,
             // the client chooses the limit.
@@ -55,11 +56,14 @@ impl LateWrites {
             }
             _ => request.deadline_ms.into(),
         });
+
         let paused = machine.clients().service_clock().paused(local).saturating_sub(self.paused);
         // The node's clock may run slow by an eighth.
-        if (age - age / 8).saturating_sub(paused) + limit <= timeout + ALLOWANCE {
+        let waited = (age - age / 8).saturating_sub(paused);
+        if waited + limit <= timeout + ALLOWANCE {
             return Ok(());
         }
+
         let text = format!("a write of the {port:?} port arrived {age:?} ago, and may run for another {limit:?}");
         Err(Violation { rule: "given-up-write-runs-soon-or-never", text })
     }

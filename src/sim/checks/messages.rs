@@ -22,12 +22,15 @@ impl Checks {
     ) -> CheckResult {
         self.elections.on_send(node, to, message, now, &self.configurations);
         self.followed.on_send(node, message, now);
+
         let is_claim = matches!(message, Message::Promise(_) | Message::Accepted { .. } | Message::RecoverAnswer(_));
         if is_claim && !is_synced {
             self.report("sync-before-promise", format!("{node} says {message} while its log is not synced"))?;
         }
+
+        // A message that counts toward a quorum must come from a voter that has recovered.
         let disk = &self.disks[usize::from(node.0) - 1];
-        let counts = matches!(
+        let counts_for_quorum = matches!(
             message,
             Message::Promise(_)
                 | Message::Accepted { .. }
@@ -39,9 +42,11 @@ impl Checks {
             Message::ReadPosition { confirmation, .. } => confirmation.as_ref().map(|confirmation| confirmation.ballot),
             _ => None,
         };
-        if let Some(config) = message.config().filter(|_| counts).or(confirmed.map(Ballot::config)) {
+        let quorum_config = if counts_for_quorum { message.config() } else { None };
+        if let Some(config) = quorum_config.or(confirmed.map(Ballot::config)) {
             self.check_voter(node, config, || format!("says {message}"))?;
-            if !(self.configurations.numbered(config)).is_some_and(|config| self.is_entitled(node, config)) {
+            let is_entitled = self.configurations.numbered(config).is_some_and(|config| self.is_entitled(node, config));
+            if !is_entitled {
                 let rule = match message {
                     Message::RecoverAnswer(_) => "recover-from-the-whole",
                     _ => "recover-before-votes",
@@ -49,6 +54,7 @@ impl Checks {
                 return fail(rule, format!("{node} says {message}, and has not recovered"));
             }
         }
+
         let proves = match message {
             Message::Prepare { ballot, .. } => disk.used.contains(ballot),
             Message::RecoverAnswer(RecoverAnswer { promise, .. }) | Message::Promise(promise) => {
@@ -63,6 +69,7 @@ impl Checks {
             Message::HeartbeatAck(ack) => disk.promised <= ack.ballot,
             _ => confirmed.is_none_or(|ballot| disk.promised <= ballot),
         };
+
         if let Message::Promise(promise) = message {
             let told = &mut self.disk_mut(node).told;
             *told = promise.ballot.max(*told);
@@ -71,6 +78,12 @@ impl Checks {
             let text = format!("{node} says {message}, and its disk does not prove it");
             self.report("sync-before-promise", text)?;
         }
+
+        self.check_content(node, message, now)
+    }
+
+    /// Checks the votes, entries and watermarks that a message of `node` carries against the checker's own records.
+    fn check_content(&mut self, node: NodeId, message: &Message, now: Time) -> CheckResult {
         match message {
             Message::RecoverAnswer(RecoverAnswer { promise, .. }) | Message::Promise(promise) => {
                 self.check_promise(node, promise)?;
@@ -123,7 +136,8 @@ impl Checks {
         match self.chosen(slot) {
             Some((_, chosen)) if chosen.crc == entry.crc && chosen.body == entry.body => Ok(()),
             Some((ballot, chosen)) => {
-                let (entry, chosen) = (narrate::entry(entry), narrate::entry(chosen));
+                let entry = narrate::entry(entry);
+                let chosen = narrate::entry(chosen);
                 let text = format!(
                     "{node} considers slot {slot} chosen with [{entry}], but [{chosen}] was chosen at {ballot}"
                 );
@@ -144,6 +158,7 @@ impl Checks {
         if first > last {
             return Ok(());
         }
+
         // Entries accepted at this same ballot were written after the promise. Learned entries are not votes.
         let voted = |ballot: &Ballot| Ballot::ZERO < *ballot && *ballot < promise.ballot;
         let held = disk.held.range(first..=last);
@@ -167,15 +182,18 @@ impl Checks {
         }
         self.check_voter(node, ballot.config(), || format!("proposes slot {slot}"))?;
         self.check_slot(node, slot, ballot)?;
+
         let first = *self.proposed.entry((slot, ballot)).or_insert(entry.crc);
         if first != entry.crc {
             return fail("one-entry-per-ballot", format!("{node} proposes two entries for slot {slot} at {ballot}"));
         }
+
         let own = self.disks[usize::from(node.0) - 1].held.get(&slot).copied();
         if own.is_none_or(|(accepted_at, _)| accepted_at < ballot) {
             let quorum = self.configurations.quorum(ballot);
             self.unless_ignored(self.elections.check_proposal(slot, (ballot, quorum), entry, own))?;
         }
+
         match self.chosen(slot) {
             Some((earlier, chosen)) if chosen.crc != entry.crc && ballot > *earlier => {
                 let text =
@@ -206,6 +224,7 @@ impl Checks {
         if let Note::Paxos(note) = note {
             self.elections.on_note(node, note, (now, local), &self.configurations)?;
         }
+
         let accuses = matches!(note, Note::Paxos(paxos::Note::VoteMissing { .. }) | Note::LostMemory { .. });
         match note {
             Note::Paxos(paxos::Note::DigestsDiffer { .. } | paxos::Note::Diverged { .. }) => {
@@ -216,6 +235,7 @@ impl Checks {
             }
             _ => {}
         }
+
         // A peer may have met the earlier incarnation, and cannot tell that from a lost directory.
         let is_renewed = matches!(note, Note::LostMemory { .. }) && self.renewed.contains(&node);
         if accuses && !self.any_state_lost && !is_renewed {

@@ -27,6 +27,7 @@ impl Checks {
     /// It considers an entry chosen that is not, has applied something else than its peers, or has lost progress.
     pub(crate) fn check_node(&mut self, node: NodeId, machine: &Machine) -> CheckResult {
         self.check_acceptor(node, machine)?;
+
         let disk = &self.disks[usize::from(node.0) - 1];
         let learner = machine.replica().learner();
         let from = disk.chosen_upto;
@@ -38,6 +39,7 @@ impl Checks {
             let text = format!("{node} considers slot {} chosen, but no majority accepted it", self.chosen_upto.0 + 1);
             return fail("chosen-needs-quorum", text);
         }
+
         for slot in (from.0 + 1..=upto.0).map(Slot) {
             if let Some(entry) = learner.entry(slot) {
                 self.check_chosen(node, slot, entry)?;
@@ -48,6 +50,7 @@ impl Checks {
                 self.check_chosen(node, slot, entry)?;
             }
         }
+
         if let Some(over) = machine.bounded().into_iter().find(|row| row.held > row.most) {
             let text = format!("{node} holds {} {}, at most {} are allowed", over.held, over.what, over.most);
             return fail("queues-are-bounded", text);
@@ -55,12 +58,14 @@ impl Checks {
         self.costs.on_turn(machine);
         self.check_lease_length(node, machine)?;
         self.check_confirmed_round(node, machine)?;
+
         let applied = machine.state().applied();
         let digests = (machine.state().digest(), machine.state().content());
         let looked = self.disk_mut(node);
         looked.chosen_upto = upto;
         looked.log_growth.on_apply(applied, looked.written);
         let before = std::mem::replace(&mut looked.applied, applied);
+
         if before != applied {
             self.check_applied(node, applied, digests)?;
             check_indexes(node, machine.state(), before)?;
@@ -78,11 +83,13 @@ impl Checks {
         let applied = &self.log_bytes[..machine.state().applied().0 as usize];
         let dropped = &applied[..applied.partition_point(|(slot, _)| learner.entry(*slot).is_none())];
         let held = total_bytes(applied) - total_bytes(dropped);
+
         let counted = learner.cached_bytes();
         let most = machine.settings().cache_bytes;
         if held <= most && held == counted {
             return Ok(());
         }
+
         let text =
             format!("{node} holds {held} bytes of applied entries and counts {counted}, at most {most} are allowed");
         fail("queues-are-bounded", text)
@@ -95,9 +102,11 @@ impl Checks {
             return Ok(());
         };
         let round = replica.confirmed_round();
-        if std::mem::replace(&mut self.disk_mut(node).confirmed, (ballot, round)) == (ballot, round) || round == 0 {
+        let checked_before = std::mem::replace(&mut self.disk_mut(node).confirmed, (ballot, round));
+        if checked_before == (ballot, round) || round == 0 {
             return Ok(());
         }
+
         match self.followed.since(ballot, round) {
             // By the node's own quorum size. Other rules check whether that is a majority.
             Some(others) if others + 1 < replica.membership().quorum() => {
@@ -144,6 +153,7 @@ impl Checks {
         if self.is_off {
             return fail("chosen-needs-quorum", "the log began outside the run".into());
         }
+
         let mut outcomes = Vec::new();
         while self.reference.applied() < applied {
             let slot = self.reference.applied().next();
@@ -151,16 +161,21 @@ impl Checks {
             let Some(SlotState { chosen: Some((_, entry)), stamp, content, .. }) = self.slots.get(place) else {
                 return fail("chosen-needs-quorum", format!("{node} has applied slot {slot}, nothing is chosen there"));
             };
+
             outcomes.clear();
             let is_void = !self.expected.begin(slot, *stamp, content);
             let mut created = None;
             if !is_void {
-                let begun = self.time.begin_entry(&self.reference, (entry, *stamp), content);
-                created = begun.or_else(|violation| self.report(violation.rule, violation.text).map(|()| None))?;
+                match self.time.begin_entry(&self.reference, (entry, *stamp), content) {
+                    Ok(time) => created = time,
+                    Err(violation) => self.report(violation.rule, violation.text)?,
+                }
             }
+
             let excess = Excess::of(slot, content.commands(), &self.programs)?;
             let data_before = data_bytes(&self.reference);
             let before = usage_of(&self.reference);
+
             let is_whole = entry.kind == EntryKind::Part && !matches!(content, EntryContent::Part(_));
             if self.reference.complete_chain(entry).map(|batch| batch.is_some()) != Ok(is_whole) {
                 let what = if is_whole {
@@ -170,22 +185,26 @@ impl Checks {
                 };
                 return fail("chain-is-atomic", format!("slot {slot} {what}"));
             }
+
             self.reference.apply_entry(slot, *stamp, content, &mut outcomes);
             self.digests.push((self.reference.digest(), self.reference.content()));
             self.log_bytes.push((slot, total_bytes(&self.log_bytes) + entry.body.len()));
             self.void_entries += u64::from(is_void && !content.commands().is_empty());
+
             if is_void && !outcomes.is_empty() {
                 let text =
                     format!("slot {slot} takes effect, although a higher ballot than {} was applied", stamp.ballot);
                 return fail("void-older-ballots", text);
             }
+
             let commands = content.commands().iter().zip(&outcomes).enumerate();
-            let checked = commands.map(|(index, (command, outcome))| {
+            for (index, (command, outcome)) in commands {
                 let is_first = check_runs_once(&mut self.done, slot, command, outcome)?;
-                let Applied::Done(done) = outcome else { return Ok(()) };
+                let Applied::Done(done) = outcome else { continue };
                 if !is_first {
-                    return Ok(());
+                    continue;
                 }
+
                 self.programs.check(slot, command, &self.expected, self.reference.version())?;
                 let wrong_author = self.expected.provenances.begin_write(index, command);
                 if self.evictions.is_eviction(command) {
@@ -194,29 +213,36 @@ impl Checks {
                 } else if let Some(mistake) = wrong_author {
                     return fail("changes-name-their-author", format!("command {index} of slot {slot}: {mistake}"));
                 }
+
                 let expected = self.expected.run(&command.op);
                 if expected != *done {
                     let op = narrate::commands(std::slice::from_ref(command));
                     let text = format!("slot {slot}: the answer of {op} is {done:?}, it should be {expected:?}");
                     return fail("answers-fit-slot", text);
                 }
+
                 self.operations.runs(slot, command)?;
-                created.map_or(Ok(()), |created| self.time.on_write(slot, (command, created), &self.expected))
-            });
-            checked.collect::<CheckResult>()?;
+                if let Some(created) = created {
+                    self.time.on_write(slot, (command, created), &self.expected)?;
+                }
+            }
+
             self.reply_room.check(slot, content.commands(), &self.reference)?;
             self.expected.end();
+
             let expected = self.expected.summary();
             let found = (self.reference.keys(), self.reference.revision());
             if expected != found {
                 let text = format!("slot {slot} leaves keys and revision {found:?}, it should be {expected:?}");
                 return fail("expire-by-log-time", text);
             }
+
             let expected = self.expected.lease_count();
             let found = self.reference.leases();
             if expected != found {
                 return fail("lease-ends-whole", format!("slot {slot} leaves {found} leases, it should be {expected}"));
             }
+
             self.quota.check(slot, entry, excess, (data_before, data_bytes(&self.reference)))?;
             self.costs.check(
                 (slot, entry),
@@ -245,12 +271,15 @@ impl Checks {
         let files: Vec<_> = names.filter_map(sized).collect();
         let aside = files.iter().filter(|(name, _)| name.ends_with(DAMAGED_SUFFIX));
         let bytes = node.disk.used_bytes() - aside.map(|(_, bytes)| bytes).sum::<u64>();
+
         let kept = node.process.as_ref().map(|process| process.turn.storage_status().snapshots.kept);
         let kept = kept.unwrap_or_default();
         let most = self.directory_bytes_max(node.id, &kept, (node.segment_bytes.into(), node.snapshot_bytes));
+
         if bytes <= most + spare_excess(&files, &kept) {
             return Ok(());
         }
+
         let text = format!(
             "the directory of {} takes {bytes} B, at most {most} B should do for its snapshots {kept:?}: {files:?}",
             node.id

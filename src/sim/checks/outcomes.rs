@@ -64,11 +64,13 @@ impl Operations {
         let Some(op) = request.op.write().filter(is_numbered) else {
             return Ok(());
         };
+
         let Request { session, number, .. } = request;
         let first = (self.sent.entry((session.id, session.opened, *number))).or_insert_with(|| op.clone());
         if first == op {
             return Ok(());
         }
+
         let first = narrate::op(first);
         let op = narrate::op(op);
         fail("number-names-one-write", format!("a client's write {number} is {op}, and was {first} before"))
@@ -83,11 +85,13 @@ impl Operations {
         let Some(name) = name_of(&command.op) else {
             return Ok(());
         };
+
         let write = name_of_write(command.writer, command.number);
         if self.denied.contains(&name) {
             let text = format!("operation {name:?} runs in slot {slot}, and its client was told that it never will");
             return fail("never-deny-proposed-write", text);
         }
+
         match self.ran.insert(name.clone(), (slot, write)) {
             Some((first, before)) if before != write => {
                 let text = format!("operation {name:?} runs in slot {slot}, and has run in slot {first}");

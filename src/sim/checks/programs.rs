@@ -58,16 +58,19 @@ impl Programs {
         if !Capability::Redis8.is_in(version) && effects.iter().any(|effect| matches!(effect, Effect::SetKind { .. })) {
             return fail("old-version-same-bytes", format!("slot {slot} gives a field a TTL in version {version}"));
         }
+
         let rule = "effects-need-their-base";
         let Some(mut program) = self.sent.remove(&name_of(command.writer, command.number)) else {
             return fail(rule, format!("slot {slot} has the effects of a program that no node has sent"));
         };
+
         let reply = effects.reply.as_ref().expect("simulated replies are small");
         let logged = Outcome::decode_all(reply).expect("an executor has encoded it");
         // The leader may have ended the program early.
         let units = std::mem::take(&mut program.units).into_iter().zip(logged);
         let logged: Vec<Outcome>;
         (program.units, logged) = units.filter(|(_, outcome)| follows_from_keys(outcome)).unzip();
+
         // An older leader ignores the request for a receipt.
         let has_receipt =
             effects.iter().any(|effect| effect.changed_key().is_some_and(|key| key.ends_with(&receipts::KEY)));
@@ -78,12 +81,14 @@ impl Programs {
         let outcomes = self.executor.run_program(&program, &mut view);
         let encoded = view.finish();
         self.checked += 1;
+
         // The number of subscribers is not in the log.
         let publishes =
             effects.iter().any(|effect| matches!(effect, Effect::Publish { .. } | Effect::ShardPublish { .. }));
         if (outcomes == logged || publishes) && EffectReader::new(&encoded).flatten().eq(effects.iter()) {
             return Ok(());
         }
+
         let units = &program.units;
         let ran = Vec::from_iter(effects.iter());
         let again = Vec::from_iter(EffectReader::new(&encoded).flatten());

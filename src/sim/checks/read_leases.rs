@@ -52,6 +52,7 @@ fn is_bound(node: &SimNode, lease: &Lease<'_>) -> bool {
     let Some(replica) = replica.filter(|replica| replica.votes() && node.busy_until < lease.ends) else {
         return true;
     };
+
     let leader = lease.ballot.node;
     let promised = replica.promised();
     let is_bound_against = |rival: &NodeId| {

@@ -50,6 +50,7 @@ pub(super) fn check_runs_once(
     if command.number == 0 {
         return Ok(false); // OPEN and CLOSE: what they answer may change
     }
+
     let number = command.number;
     match done.entry(name_of(sender(command.writer, command.is_keyed()), number)) {
         Entry::Vacant(first) => {
@@ -98,6 +99,7 @@ impl Checks {
         if let Err(violation) = self.operations.on_request(request) {
             self.found(violation);
         }
+
         let read =
             || ExpectedReply::Read { read: request.op.clone(), acknowledged: self.acknowledged.by(now), at: now };
         match &request.op {
@@ -149,6 +151,7 @@ impl Checks {
             }
             _ => return Ok(()),
         };
+
         match &asked {
             Some(ExpectedReply::Write(writer, number)) => self.check_write(node, *writer, *number, done)?,
             Some(ExpectedReply::Read { acknowledged, .. }) if done.slot < *acknowledged => {
@@ -164,6 +167,7 @@ impl Checks {
             }
             Some(ExpectedReply::Stale { .. }) | None => {}
         }
+
         self.acknowledged.note(done.slot, now);
         Ok(())
     }
@@ -178,6 +182,8 @@ impl Checks {
         fail(if read.is_old_read() { "old-read-is-exact" } else { "answers-fit-slot" }, text)
     }
 
+    /// Checks that a stale read is no older than it says, and includes the slot that its client asked for.
+    ///
     /// Clocks may be slow by up to an eighth, and the age is rounded to milliseconds.
     fn check_stale_read(&self, node: NodeId, slot: Slot, age_ms: u32, at: Time, at_least: Slot) -> CheckResult {
         let age = Duration::from_millis(age_ms.into());
@@ -188,6 +194,7 @@ impl Checks {
             );
             return fail("stale-reads-state-their-age", text);
         }
+
         if slot < at_least {
             let text = format!("{node} answers a stale read up to slot {slot}, and was asked for {at_least} at least");
             return fail("stale-reads-state-their-age", text);
@@ -195,17 +202,19 @@ impl Checks {
         Ok(())
     }
 
+    /// Checks that a write which `node` reports as done is chosen in that slot, and has the result of its first run.
     fn check_write(&mut self, node: NodeId, writer: Writer, number: u64, done: &Done) -> CheckResult {
         let is_there = self.slot(done.slot).is_some_and(|disk| {
-            let of =
+            let is_this_write =
                 |command: &Command| sender(command.writer, command.is_keyed()) == writer && command.number == number;
-            disk.chosen.is_some() && disk.content.commands().iter().any(of)
+            disk.chosen.is_some() && disk.content.commands().iter().any(is_this_write)
         });
         if !is_there {
             let text =
                 format!("{node} says that write {number} is done in slot {}, but it is not chosen there", done.slot);
             return fail("done-after-apply", text);
         }
+
         self.apply_upto(node, done.slot)?;
         match self.done.get(&name_of(writer, number)) {
             Some(first) if first == done => Ok(()),

@@ -44,6 +44,7 @@ impl ReplyRoomCheck {
         if self.bytes == u64::MAX {
             return Ok(());
         }
+
         let excess_of = |command: &Command| {
             let own = self.most_of_client.get(&command.writer.id()).copied().unwrap_or(0);
             own + if matches!(command.op, Op::Effects(_)) { ERROR_BYTES_MAX } else { 0 }
@@ -53,8 +54,10 @@ impl ReplyRoomCheck {
             let most = self.most_of_client.entry(id).or_default();
             *most = state.kept_bytes_of(id, u64::MAX).max(*most);
         }
+
         let earlier = std::mem::replace(&mut self.kept, kept_in(state));
         self.large_shares += u64::from(self.kept[1..].iter().any(|bytes| *bytes > self.bytes / 5 * 2));
+
         for (user, after) in self.kept.iter().enumerate() {
             let (rule, limit) = match user {
                 0 => ("replies-fit-their-room", self.bytes),

@@ -36,6 +36,7 @@ impl Checks {
         if state.applied() < acknowledged {
             return Err(format!("slot {acknowledged} was acknowledged, and the salvage ends at {}", state.applied()));
         }
+
         let is_wrong =
             |(slot, (crc, _)): &(&Slot, &(u32, u64))| self.chosen(**slot).is_some_and(|(_, entry)| entry.crc != *crc);
         if let Some((slot, _)) = replay.slots.iter().find(is_wrong) {
@@ -44,6 +45,7 @@ impl Checks {
         if state.applied() < self.chosen_upto {
             return Err(format!("slot {} is chosen, and the salvage ends at {}", self.chosen_upto, state.applied()));
         }
+
         // The snapshot may be newer than the last reply.
         let (slot, digest) = match replay.slots.range(acknowledged..).next() {
             Some((slot, (_, digest))) => (*slot, *digest),
@@ -64,6 +66,7 @@ impl Checks {
         let mut votes = 0;
         let snapshot = Slot(salvaged.state.applied().0 - replay.slots.len() as u64);
         let held = self.disks[usize::from(node.0) - 1].held.range(snapshot.next()..);
+
         for (slot, (ballot, _)) in held.take_while(|(slot, _)| **slot <= self.last_acknowledged()) {
             let Some((chosen_at, entry)) = self.chosen(*slot) else {
                 continue;

@@ -132,10 +132,13 @@ impl TimeCheck {
         content: &EntryContent,
     ) -> Result<Option<Time>, Violation> {
         let slot = before.applied().next();
-        let created = self.created.get(&(slot, entry.crc)).copied();
-        let Some(created) = created.filter(|_| stamp.ballot != Ballot::ZERO) else {
-            return Ok(created);
+        let Some(created) = self.created.get(&(slot, entry.crc)).copied() else {
+            return Ok(None);
         };
+        if stamp.ballot == Ballot::ZERO {
+            return Ok(Some(created));
+        }
+
         if stamp.ballot > before.timeline().ballot {
             self.barriers.push(slot);
             self.in_force_since.get_or_insert(created);
@@ -147,6 +150,7 @@ impl TimeCheck {
         Ok(Some(created))
     }
 
+    /// Checks that the stamp of an entry does not move log time back, and that its date is not too far ahead of the true date.
     fn check_stamp(&self, before: &State, stamp: Stamp, content: &EntryContent, created: Time) -> CheckResult {
         let slot = before.applied().next();
         if stamp.time < before.log_time() {
@@ -155,12 +159,14 @@ impl TimeCheck {
             let text = format!("slot {slot} is stamped {stamp} ms, and log time was {known} ms before it");
             return fail("log-time-never-falls", text);
         }
+
         let Some(earliest) = &content.unix_ms() else {
             return Ok(());
         };
         let drift_ms = (MESSAGE_AGE * self.errors.rate_ppm / MILLION).as_millis() as u64;
         let ahead_ms = earliest.saturating_sub(true_unix_ms(created));
-        if ahead_ms > WALL_CLOCK_ERROR_MS + drift_ms + 1 && !(self.is_single_voter && self.errors.has_jumps) {
+        let trusts_jumping_clock = self.is_single_voter && self.errors.has_jumps;
+        if ahead_ms > WALL_CLOCK_ERROR_MS + drift_ms + 1 && !trusts_jumping_clock {
             let text = format!("the earliest date of slot {slot} is {ahead_ms} ms ahead of the true date");
             return fail("dates-by-majority", text);
         }
@@ -189,6 +195,7 @@ impl TimeCheck {
         let Some((arrived, last)) = self.writes.get(&name_of(command.writer, command.number)).copied() else {
             return Ok(());
         };
+
         let message_age = MESSAGE_AGE.max(3 * self.election_timeout);
         let decided_at = created.min(last + on_slow_clock(2 * message_age)) + on_slow_clock(self.election_timeout);
         if self.last_read > decided_at {
@@ -200,14 +207,15 @@ impl TimeCheck {
             );
             return fail("uncertain-write-is-decided", text);
         }
+
         if !self.barriers.is_empty() {
             self.note_lifetimes(slot, &command.op, (arrived, created), after);
         }
         Ok(())
     }
 
+    /// Records, for each key and lease with a TTL that `op` has written, until when it must live and by when it must be gone.
     fn note_lifetimes(&mut self, slot: Slot, op: &Op, (arrived, created): (Time, Time), after: &Expected) {
-        // A single voter trusts its own wall clock, except for locks.
         let (is_conditional, keys) = match op {
             Op::Effects(effects) => {
                 let keys = effects.iter().filter_map(|effect| effect.changed_key());
@@ -215,6 +223,8 @@ impl TimeCheck {
             }
             op => (matches!(op, Op::Txn(txn) if !txn.conditions.is_empty()), op.keys().cloned().collect()),
         };
+
+        // A single voter trusts its own wall clock, except for locks.
         let is_promised = is_conditional || !(self.is_single_voter && self.errors.has_jumps);
         let rate = self.errors.rate_ppm;
         let lifetime = |expiry, ttl: Duration, is_promised| Lifetime {
@@ -227,6 +237,7 @@ impl TimeCheck {
             },
             gone_by: created + ttl * MILLION / (MILLION - rate) + ROUNDING,
         };
+
         for key in &keys {
             let known = self.running.remove(&Holder::Key(key.clone()));
             self.attached.extend(after.lease_of(key).map(|(version, id)| ((key.clone(), version), id)));
@@ -239,6 +250,7 @@ impl TimeCheck {
                 self.past.insert((key.clone(), version), lifetime);
             }
         }
+
         let Op::Txn(txn) = op else { return };
         for id in txn.leases() {
             let known = self.running.remove(&Holder::Lease(id.clone()));
@@ -266,6 +278,7 @@ impl TimeCheck {
             return Ok(());
         }
         self.last_read = self.last_read.max(arrived);
+
         let shown = match (read, &done.answer) {
             (RequestOp::Get { key }, Answer::Found(value)) => vec![(key.clone(), value.version)],
             (_, Answer::Page(page)) => Vec::from_iter(page.entries.iter().map(|at| (at.key.clone(), at.value.version))),
@@ -277,14 +290,17 @@ impl TimeCheck {
             }
             _ => Vec::new(),
         };
+
         for value in shown {
             let Some(lifetime) = self.lifetime_of(&value, done.slot) else {
                 continue;
             };
+
             let is_between = |slot: &&Slot| lifetime.slot < **slot && **slot <= done.slot;
             let elections = self.barriers.iter().filter(is_between).count() as u32;
             let counts_downtime = !self.errors.has_jumps && !self.is_single_voter;
-            if (elections == 0 || counts_downtime) && arrived > lifetime.gone_by + LOST_PER_ELECTION * elections {
+            let is_bounded = elections == 0 || counts_downtime;
+            if is_bounded && arrived > lifetime.gone_by + LOST_PER_ELECTION * elections {
                 let key = &value.0;
                 let late = arrived.since(lifetime.gone_by);
                 let text = format!("a read returns {key:?} {late:?} after its TTL, and after {elections} elections");

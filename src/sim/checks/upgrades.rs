@@ -68,20 +68,22 @@ impl Checks {
         if entry.kind != EntryKind::Version {
             return Ok(());
         }
-        let mut proposed = self.proposed.range((slot, Ballot::ZERO)..(slot.next(), Ballot::ZERO));
         let Ok(EntryContent::Version(version)) = body::content::<bytes::Bytes>(entry) else {
             return Ok(());
         };
+        let mut proposed = self.proposed.range((slot, Ballot::ZERO)..(slot.next(), Ballot::ZERO));
         if proposed.any(|(_, crc)| *crc == entry.crc) {
             return Ok(());
         }
+
         // An absent read replica does not count.
-        let members = self.configurations.numbered(ballot.config()).into_iter().flat_map(|it| &it.members);
+        let members = self.configurations.numbered(ballot.config()).into_iter().flat_map(|config| &config.members);
         let mut needed = members.filter(|member| !member.is_read_replica()).map(|member| member.node);
         let build_of = |node: NodeId| &self.builds.0[usize::from(node.0) - 1];
         let Some(missing) = needed.find(|node| !build_of(*node).has_known(version, now)) else {
             return Ok(());
         };
+
         let text = match build_of(missing).version {
             0 => format!("{leader} proposes version {version}, and {missing} is down"),
             known => format!(

@@ -28,9 +28,11 @@ impl Checks {
             let chosen_upto = self.chosen_upto;
             self.apply_upto(NodeId(0), chosen_upto)?;
         }
+
         let after = position.after;
         position.after = after.max(list.revision);
         let expected = self.expected.changes_within(&position.range, after, list.revision);
+
         let content = position.range.content;
         let plain = |change: &KeyChange| match content {
             RangeContent::Details | RangeContent::DetailedTransitions => self.expected.without_details(change, content),
@@ -40,10 +42,12 @@ impl Checks {
             Ok(changes) => changes,
             Err(mistake) => return fail("changes-name-their-author", format!("{who} is told that {mistake}")),
         };
+
         let is_known = list.revision <= self.expected.summary().1;
         if is_known && changes == expected {
             return Ok(());
         }
+
         let short = |changes: &[KeyChange]| -> Vec<String> {
             let words = changes.iter().map(|change| {
                 let key = String::from_utf8_lossy(&change.key);
@@ -78,6 +82,7 @@ impl Expected {
         let first = self.changes.partition_point(|(at, ..)| *at <= after);
         let changes = self.changes[first..].iter().take_while(|(at, ..)| *at <= upto);
         let within = changes.filter(|(_, key, _)| range.contains(key));
+
         let shown = within.map(|(revision, key, value)| KeyChange {
             revision: *revision,
             key: key.clone(),

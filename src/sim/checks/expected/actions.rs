@@ -16,9 +16,12 @@ impl Expected {
     pub(super) fn txn(&mut self, txn: &Txn) -> TxnAnswer {
         let held = txn.conditions.iter().all(|condition| self.holds(condition));
         let actions = if held { &txn.then } else { &txn.otherwise };
+
         let mut changed = Changed::new();
         let run = |(index, action)| self.action(index, action, &mut changed);
         let answers = actions.iter().enumerate().map(run).collect();
+
+        // All changes of a transaction share one revision.
         self.revision += u64::from(!changed.is_empty());
         for (key, item) in changed {
             if item.is_some() || self.present.contains_key(&key) {
@@ -42,6 +45,7 @@ impl Expected {
         }
     }
 
+    /// Runs the action at `index` of a transaction. `changed` holds the changes of the earlier actions, and receives those of this one.
     fn action(&mut self, index: usize, action: &Action, changed: &mut Changed) -> ActionAnswer {
         let key = action.key();
         let current = match changed.get(key) {
@@ -52,6 +56,7 @@ impl Expected {
             Some(item) => item.value.clone(),
             None => Bytes::from_static(otherwise.as_bytes()),
         };
+
         let (value, ttl, answer) = match action {
             Action::Get { .. } => {
                 return current.map_or(ActionAnswer::Absent, |item| ActionAnswer::Found {
@@ -96,8 +101,12 @@ impl Expected {
                 (Some(value.into()), Ttl::Keep, length)
             }
         };
-        let kept = current.as_ref().filter(|_| matches!(action, Action::Expire { .. }));
-        let collection = kept.and_then(|item| item.collection.clone());
+
+        // `Expire` changes only the TTL. Every other action that gets here leaves a string or no key.
+        let collection = match action {
+            Action::Expire { .. } => current.as_ref().and_then(|item| item.collection.clone()),
+            _ => None,
+        };
         let item = value.and_then(|value| self.item(index, current, value, ttl));
         let item = item.map(|item| Item { collection, ..item });
         changed.insert(key.clone(), item);
@@ -113,11 +122,16 @@ impl Expected {
             Ttl::After(ms) => after(ms),
             Ttl::At(unix_ms) => after(unix_ms.checked_sub(self.unix_ms).filter(|ms| *ms > 0)?),
         };
+        let lease = match ttl {
+            Ttl::Keep => before.as_ref().and_then(|before| before.lease.clone()),
+            _ => None,
+        };
+
         let version = self.revision + 1;
         Some(Item {
             value,
             collection: None,
-            lease: before.as_ref().filter(|_| ttl == Ttl::Keep).and_then(|before| before.lease.clone()),
+            lease,
             created: before.map_or(version, |before| before.created),
             version,
             expiry,
@@ -134,9 +148,12 @@ fn whole(text: &[u8]) -> Option<i64> {
 fn hundredths(text: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(text).ok()?;
     let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));
+    if !digits.starts_with(|first: char| first.is_ascii_digit()) {
+        return None;
+    }
+
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let is_number = digits.starts_with(|first: char| first.is_ascii_digit());
-    let number: u32 = format!("{whole}{fraction:0<2}").parse().ok().filter(|_| is_number)?;
+    let number: u32 = format!("{whole}{fraction:0<2}").parse().ok()?;
     Some(sign * i64::from(number))
 }
 

@@ -16,6 +16,7 @@ impl Expected {
         for effect in effects.iter() {
             self.apply(effect, &mut changed);
         }
+
         self.revision += u64::from(!changed.is_empty());
         for (index, (key, item)) in changed.into_iter().enumerate() {
             self.lease_events.effects += u64::from(self.lease_of(&key).is_some());
@@ -26,6 +27,7 @@ impl Expected {
             });
             self.set(&key, item);
         }
+
         effects.reply.clone().map_or(Answer::ReplyLost, Answer::Program)
     }
 
@@ -60,6 +62,7 @@ impl Expected {
             Deadline::At(time) => (Some::<(LogTime, usize)>((time, 0)), None),
             Deadline::Keep => live(key).map_or((None, None), |item| (item.expiry, item.lease.clone())),
         };
+
         let mut item = live(key).cloned();
         match effect {
             Effect::Put { value, deadline, .. } => {
@@ -98,7 +101,9 @@ impl Expected {
                 let before = elements.len();
                 let mut ranks = 0..;
                 elements.retain(|_, _| ranks.next().is_some_and(|at| at < rank || at - rank >= count));
-                (elements.len() < before).then_some(())?;
+                if elements.len() == before {
+                    return None;
+                }
             }
             Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } => return None,
         }

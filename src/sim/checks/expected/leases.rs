@@ -51,6 +51,7 @@ impl Expected {
         lease.deadline = LogTime(self.log_time.0 + lease.ttl_ms);
         let expiry = Some((lease.deadline, 0));
         let ttl_ms = lease.ttl_ms;
+
         let items = self.present.values_mut().chain(changed.values_mut().flatten());
         for item in items.filter(|item| item.has_lease(id)) {
             item.expiry = expiry;
@@ -58,6 +59,7 @@ impl Expected {
         for key in self.keys_of(id) {
             self.remember(&key, self.present.get(&key).cloned());
         }
+
         self.lease_events.renewals += 1;
         ActionAnswer::Number(ttl_ms as i64)
     }
@@ -66,13 +68,16 @@ impl Expected {
         if self.lease(id).is_none() {
             return GONE;
         }
+
         self.leases.retain(|lease| lease.id != *id);
         self.revoked.insert(id.clone());
+
         let is_attached = |key: &&Bytes| self.live(key, changed).is_some_and(|item| item.has_lease(id));
         let keys = self.present.keys().chain(changed.keys()).filter(is_attached);
         let removed: Changed = keys.map(|key| (key.clone(), None)).collect();
         let count = removed.len() as i64;
         changed.extend(removed);
+
         self.lease_events.revokes += u64::from(count > 1);
         ActionAnswer::Number(count)
     }

@@ -44,6 +44,7 @@ impl Provenances {
         if let EntryContent::Version(version) = content {
             self.version = self.version.max(*version);
         }
+
         self.authors.clear();
         for author in content.authors() {
             let name = match author {
@@ -82,21 +83,24 @@ impl Expected {
     pub(super) fn note_provenance(&mut self, key: &Bytes, new: Option<&Item>) {
         let lease = self.present.get(key).and_then(|old| old.lease.as_ref());
         let is_revoked = new.is_none() && lease.is_some_and(|id| self.revoked.contains(id));
-        let all = &mut self.provenances;
-        if Capability::Details.is_in(all.entry_version) {
-            all.last_ms = all.last_ms.max(self.unix_ms);
+
+        let provenances = &mut self.provenances;
+        if Capability::Details.is_in(provenances.entry_version) {
+            provenances.last_ms = provenances.last_ms.max(self.unix_ms);
         }
-        let (user, cause) = match all.timeout {
+
+        let (user, cause) = match provenances.timeout {
             Some(cause) => (None, cause),
-            None => (all.author.as_deref(), if is_revoked { ChangeCause::LeaseEnd } else { ChangeCause::Write }),
+            None if is_revoked => (provenances.author.as_deref(), ChangeCause::LeaseEnd),
+            None => (provenances.author.as_deref(), ChangeCause::Write),
         };
         let expires = new.map(|item| match (&item.lease, item.expiry) {
             (Some(id), _) => Expires::WithLease(id.clone()),
             (None, Some(_)) => Expires::At(0),
             (None, None) => Expires::Never,
         });
-        let provenance = (all.last_ms > 0).then(|| Provenance::new(all.last_ms, user, cause));
-        all.changes.insert((self.revision, key.clone()), Details::new(provenance, expires));
+        let provenance = (provenances.last_ms > 0).then(|| Provenance::new(provenances.last_ms, user, cause));
+        provenances.changes.insert((self.revision, key.clone()), Details::new(provenance, expires));
     }
 
     /// Compares `found` with the expected details of a change. It ignores the date of expiry and whether a lease has
@@ -108,12 +112,14 @@ impl Expected {
             Expires::WithEndedLease(id) => Expires::WithLease(id),
             other => other,
         });
-        if expected.is_some_and(|it| it.provenance == found.provenance && (expires.is_none() || expires == it.expires))
-        {
-            Ok(())
-        } else {
-            Err(format!("{key:?} at revision {revision} has {found:?}, it should be {expected:?}"))
+
+        let is_right = expected.is_some_and(|expected| {
+            expected.provenance == found.provenance && (expires.is_none() || expires == expected.expires)
+        });
+        if !is_right {
+            return Err(format!("{key:?} at revision {revision} has {found:?}, it should be {expected:?}"));
         }
+        Ok(())
     }
 
     /// Checks the details of a change in a watch, and returns the change without them.
@@ -128,9 +134,12 @@ impl Expected {
         if content == RangeContent::Details {
             return Ok(rest);
         }
+
         let (details, rest) = split(&rest)?;
-        let previous = rest.transition().and_then(|transition| transition.previous);
-        previous.map_or(Ok(()), |entry| self.check_details(&details, entry.value.version, &entry.key)).map(|()| rest)
+        if let Some(previous) = rest.transition().and_then(|transition| transition.previous) {
+            self.check_details(&details, previous.value.version, &previous.key)?;
+        }
+        Ok(rest)
     }
 
     /// Checks the details in a page, and returns the page without them. If `is_old`, the page is from an old revision,
@@ -141,7 +150,7 @@ impl Expected {
             let (details, rest) = entry.split_details().ok_or("an entry has no details")?;
             self.check_details(&details, rest.value.version, &rest.key)?;
             entry.value = rest.value;
-            entry.ttl_ms = rest.ttl_ms.filter(|_| !is_old);
+            entry.ttl_ms = if is_old { None } else { rest.ttl_ms };
         }
         Ok(page)
     }

@@ -32,6 +32,7 @@ impl Expected {
         let (RequestOp::Query(query) | RequestOp::QueryStale { query, .. }) = read else {
             return self.mistake_in_plain(read, done, (revision, log_time));
         };
+
         match (query, tagged_instead(query), &done.answer) {
             (Query::RevisionAt(Moment::Date(unix_ms)), ..) => {
                 let expected = self.revision_at(*unix_ms, revision);
@@ -48,7 +49,7 @@ impl Expected {
         }
     }
 
-    /// The same for a read without times or details, given the revision and log time after its slot.
+    /// Checks a read without times or details, given the revision and log time after its slot. Returns the mistake, if there is one.
     fn mistake_in_plain(&self, read: &RequestOp, done: &Done, (revision, log_time): (u64, LogTime)) -> Option<String> {
         let old = match read {
             RequestOp::Query(Query::At { revision, query })
@@ -58,6 +59,7 @@ impl Expected {
         if done.revision != old.map_or(revision, |(at, _)| at) || done.revision > revision {
             return Some(format!("the revision was {revision}"));
         }
+
         match (read, &done.answer) {
             (RequestOp::Get { key } | RequestOp::GetStale { key, .. }, answer) => {
                 let item = self.item_at(key, done.slot);
@@ -71,6 +73,7 @@ impl Expected {
                     }
                     None => (self.keys_at(done.slot), query),
                 };
+
                 let checked = match query {
                     Query::At { .. } | Query::RevisionAt(_) => Err("it has two revisions"),
                     Query::Keys(wanted) => check_keys(&keys, wanted, page, log_time),
@@ -111,6 +114,7 @@ impl Expected {
             ..Expected::default()
         };
         let mut expected = then.txn(txn);
+
         // As in a page, a remaining time may be shorter.
         for pair in expected.answers.iter_mut().zip(&answer.answers) {
             if let (ActionAnswer::Found { ttl_ms: Some(most), .. }, ActionAnswer::Found { ttl_ms: Some(left), .. }) =
@@ -119,6 +123,7 @@ impl Expected {
                 *most = *left.min(most);
             }
         }
+
         (*answer != expected).then(|| format!("it was {expected:?}"))
     }
 
@@ -222,6 +227,7 @@ fn check_entries(
     if content == RangeContent::Count {
         return page.entries.is_empty().then_some(()).ok_or("only the number was asked for");
     }
+
     let is_right = |(entry, (key, item)): (&Entry, &(&Bytes, &Item))| {
         let mut value = item.versioned();
         if content == RangeContent::Keys {
@@ -251,6 +257,7 @@ fn check_keys(keys: &Keys<'_>, wanted: &[Bytes], page: &Page, log_time: LogTime)
     ends.map(check_first).reduce(Result::or).unwrap_or(Err("the next page does not follow"))
 }
 
+/// Checks that `page` shows the first keys of `range`, and that the next page would continue after them.
 fn check_range(keys: &Keys<'_>, range: &Range, page: &Page, log_time: LogTime) -> Result<(), &'static str> {
     let within = keys.iter().filter(|(key, _)| is_in(range, key));
     let mut within: Vec<_> = within.map(|(key, item)| (*key, *item)).collect();
@@ -260,6 +267,7 @@ fn check_range(keys: &Keys<'_>, range: &Range, page: &Page, log_time: LogTime) -
     if range.limit > 0 {
         within.truncate(range.limit as usize);
     }
+
     let count = page.count as usize;
     let is_next = match &page.next {
         None => count == within.len(),
@@ -270,6 +278,7 @@ fn check_range(keys: &Keys<'_>, range: &Range, page: &Page, log_time: LogTime) -
     if !is_next {
         return Err("the next page does not follow");
     }
+
     check_entries(page, &within[..count], range.content, log_time)
 }
 

@@ -66,6 +66,7 @@ impl View for PlainView<'_> {
         let Some(Item { value, collection, expiry, .. }) = self.store.live(key, &self.changed) else {
             return Ok(None);
         };
+
         let value = match collection {
             None => Value::String(value),
             Some((kind, elements)) => {
