@@ -89,11 +89,14 @@ impl Clients {
     }
 
     fn program_of(&mut self, cluster: &Cluster, client: usize) -> (&mut Library, &mut dyn Program) {
-        let program: &mut dyn Program = match client {
-            _ if cluster.watchers.contains(&client) => &mut self.watchers,
-            _ if self.lockers.contains(client) => &mut self.lockers,
-            _ if self.caller.client == Some(client) => &mut self.caller,
-            _ => &mut self.lanes,
+        let program: &mut dyn Program = if cluster.watchers.contains(&client) {
+            &mut self.watchers
+        } else if self.lockers.contains(client) {
+            &mut self.lockers
+        } else if self.caller.client == Some(client) {
+            &mut self.caller
+        } else {
+            &mut self.lanes
         };
         (&mut self.library, program)
     }

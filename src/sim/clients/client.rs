@@ -232,7 +232,8 @@ impl SimClient {
         rng.u64(..); // the pause before it
         let drawn = Duration::from_millis(rng.u64(100..=self.mix.deadline_ms));
         let at_least = if patience.is_none() && rng.bool() { self.seen_slot } else { Slot::ZERO };
-        // Plain operations are the same, whatever the others are.
+
+        // All other operations use a separate generator, so that they do not change the plain operations of a seed.
         let mut other = Rng::with_seed(!rng.clone().u64(..));
         // Mostly some seconds later, when the write can no longer run.
         let settles = newer == Newer::Any && !unknown.is_empty() && other.u8(0..SETTLES) == 0;
@@ -247,11 +248,13 @@ impl SimClient {
         } else {
             self.draw(id, at_least, &mut rng)
         };
+
         self.numbers[lane] += 1;
         self.tokens += 1;
         let token = self.tokens << LANE_BITS | lane as u64;
         self.lanes[lane] = Some(op.clone());
         self.begun[lane] = now;
+
         let deadline = now + patience.unwrap_or(drawn);
         let input = match &self.settled[lane] {
             Some(UnknownWrite { write, .. }) => Input::Settle { token, write: *write, deadline },
@@ -272,6 +275,7 @@ impl SimClient {
         if let End::Done(_) = end {
             self.served = Some(self.begun[lane]);
         }
+
         if let End::Done(Served::Done(done) | Served::StaleDone { done, .. }) = end {
             self.seen_slot = self.seen_slot.max(done.slot);
             if let (Answer::Page(page), Some(RequestOp::Query(query) | RequestOp::QueryStale { query, .. })) =
@@ -283,6 +287,7 @@ impl SimClient {
                 self.loads.on_done(load, done);
             }
         }
+
         if let End::Done(Served::Done(done)) = end
             && let Answer::Found(found) | Answer::CasFailed { current: Some(found) } = &done.answer
         {
@@ -299,10 +304,12 @@ impl SimClient {
         effects
     }
 
+    /// Draws a plain operation on one key, by the weights of the mix.
     fn draw(&mut self, id: OpId, at_least: Slot, rng: &mut Rng) -> RequestOp {
         let number = rng.u64(0..self.mix.keys);
         let key = Bytes::from(format!("k{number}"));
         let want_previous = rng.u8(0..4) == 0;
+
         let mut chance = rng.u32(0..self.mix.weights.iter().sum());
         let kind = self.mix.weights.iter().position(|weight| match chance.checked_sub(*weight) {
             Some(rest) => {
@@ -311,6 +318,7 @@ impl SimClient {
             }
             None => true,
         });
+
         match kind {
             Some(0) | None => RequestOp::Get { key },
             Some(1) => RequestOp::Write(Op::Put {

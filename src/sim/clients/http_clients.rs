@@ -135,6 +135,7 @@ impl HttpClients {
         if !cluster.clients[client].connections.is_empty() {
             return self.send_request(cluster, client);
         }
+
         let node = self.get(client).node;
         cluster.connect(client, node, (node, Port::Api));
         self.set_timer(cluster, client, DIAL_TIMEOUT, true);
@@ -148,12 +149,14 @@ impl HttpClients {
         if state.begun.is_some_and(|(at, _)| now.since(at) < REPEAT_TIME) {
             return true;
         }
+
         let id = OpId { client: state.name as u32, lane: 0, number: state.operations };
         state.operations += 1;
         state.begun = None;
         if !is_calm && !cluster.options.keeps_op(id) {
             return false;
         }
+
         let mut rng = cluster.clients[client].stream(id);
         let state = self.get(client);
         state.counter.begin(id.number, now, &mut rng);
@@ -167,6 +170,7 @@ impl HttpClients {
         let Some(connection) = cluster.connection_of(client) else {
             return;
         };
+
         let is_calm = cluster.liveness_phase.is_some();
         let state = self.get(client);
         let mut rest = state.counter.request();
@@ -176,10 +180,12 @@ impl HttpClients {
             let node = state.node;
             cluster.cut_off_from_peers(node);
         }
+
         for part in [first, rest] {
             cluster.send(connection, Host::Client(client), part, cluster.now);
         }
-        self.set_timer(cluster, client, if is_impatient { IMPATIENT_TIMEOUT } else { RESPONSE_TIMEOUT }, true);
+        let timeout = if is_impatient { IMPATIENT_TIMEOUT } else { RESPONSE_TIMEOUT };
+        self.set_timer(cluster, client, timeout, true);
     }
 
     /// Bytes arrive from the node.
@@ -190,6 +196,7 @@ impl HttpClients {
         for mark in state.counter.marks.drain(..).collect::<Vec<_>>() {
             cluster.shared.counts.borrow_mut().mark(mark);
         }
+
         match verdict {
             Ok(None) => {}
             Ok(Some(verdict)) => self.end_request(cluster, client, verdict),
@@ -220,6 +227,7 @@ impl HttpClients {
         {
             state.owed = state.owed.saturating_sub(1);
         }
+
         if verdict != Verdict::Served {
             // After the faults, the other nodes would only delay the end of the run.
             state.node = state.rng.choice(healthy).unwrap_or((state.node + 1) % nodes);

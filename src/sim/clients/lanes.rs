@@ -46,34 +46,42 @@ impl Program for Lanes {
             }
             self.asked.push((client, lane));
         }
+
         let id = cluster.clients[client].next_id(lane);
         if patience.is_none() && !cluster.options.keeps_op(id) {
             cluster.clients[client].leave_out(lane);
             submit_later(cluster, client, lane);
             return Ok(());
         }
+
         cluster.shared.transcript.operation_begun(id);
         if cluster.clients[client].is_brief {
             library.replace_client(cluster, client)?;
         }
+
         let newer = match patience {
             None => Newer::Any,
             Some(_) if cluster.shared.checks.borrow().version() > 3 => Newer::Served,
             Some(_) if cluster.shared.checks.borrow().version() > 1 => Newer::Current,
             Some(_) => Newer::None,
         };
-        let leases = match cluster.shared.checks.borrow().version() {
-            _ if !cluster.options.has_leases() => Leases::Never,
-            3.. => Leases::Served,
-            _ if patience.is_none() => Leases::Early,
-            _ => Leases::Never,
+        let leases = if !cluster.options.has_leases() {
+            Leases::Never
+        } else if cluster.shared.checks.borrow().version() >= 3 {
+            Leases::Served
+        } else if patience.is_none() {
+            Leases::Early
+        } else {
+            Leases::Never
         };
         let (op, input) =
             cluster.clients[client].next(lane, cluster.now, patience, newer, leases, &mut library.unknown_writes);
         library.record_begin(cluster, client, lane, &op)?;
         cluster.log_at(Host::Client(client), || format!("begins operation {id}: {}", narrate::operation(&op)));
+
         let mut rng = cluster.clients[client].stream(id);
-        if leases == Leases::Served && patience.is_none() && leases::is_drawn(&op) && rng.bool() {
+        let sends_redis_commands = leases == Leases::Served && patience.is_none();
+        if sends_redis_commands && leases::is_drawn(&op) && rng.bool() {
             let node = rng.usize(..) % cluster.nodes.len();
             let commands = match op.write() {
                 Some(Op::Load(load)) => loads::redis_commands(load),
@@ -81,9 +89,10 @@ impl Program for Lanes {
             };
             cluster.send_redis_command(node, commands)?;
         }
-        if leases == Leases::Served && patience.is_none() {
+        if sends_redis_commands {
             cache::use_cache(cluster, id)?;
         }
+
         library.input(cluster, client, input, self)
     }
 
@@ -128,6 +137,7 @@ impl Lanes {
             return Ok(()); // begun before
         };
         self.asked.swap_remove(place);
+
         // A key may hold a list. After a lost attempt, such a refusal leaves a write unknown: the list may be gone when
         // that attempt arrives.
         let has_met_list = matches!(
@@ -138,6 +148,7 @@ impl Lanes {
             cluster.clients[client].last_done[lane] += 1;
             return Ok(());
         }
+
         Err(Violation {
             rule: "liveness",
             text: format!(

@@ -56,7 +56,8 @@ pub(crate) fn is_drawn(op: &RequestOp) -> bool {
 
 /// A Redis command on the same keys, and the end of its connection.
 pub(crate) fn redis_command(rng: &mut Rng) -> Bytes {
-    let (key, other) = (key(rng), key(rng));
+    let key = key(rng);
+    let other = self::key(rng);
     let command = match rng.u8(0..12) {
         0..=3 => format!("INCR {key}"),
         4 => format!("SET {key} 5 KEEPTTL GET"),
@@ -73,6 +74,7 @@ pub(crate) fn redis_command(rng: &mut Rng) -> Bytes {
 fn query(lease: String, rng: &mut Rng) -> Query {
     let mut keys: Vec<Bytes> = (0..KEYS).map(|key| format!("{}{key}", prefix()).into()).collect();
     rng.shuffle(&mut keys);
+
     match rng.u8(0..4) {
         0 => Query::Keys(keys),
         1 => LeaseQuery::OfKeys(keys).into(),

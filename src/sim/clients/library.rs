@@ -153,6 +153,7 @@ impl Library {
                 Effect::Closed => {}
             }
         }
+
         if let Some(at) = cluster.clients[client].machine.deadline() {
             let at = at.max(cluster.now);
             let state = &mut cluster.clients[client];
@@ -164,6 +165,7 @@ impl Library {
         Ok(())
     }
 
+    /// Sends a frame. Watches are noted for the check of their replies, and writes for late copies.
     fn client_sends(&mut self, cluster: &mut Cluster, client: usize, endpoint: usize, request_id: u64, frame: &Frame) {
         let bytes = frame::encode_to_bytes(frame, request_id);
         let connection = cluster.clients[client].connections.get(&endpoint).copied();
@@ -172,6 +174,7 @@ impl Library {
         {
             self.watches.insert((connection, request_id), WatchPosition { range: range.clone(), after: *after });
         }
+
         if let Frame::Request(request) = frame
             && request.op.write().is_some()
         {
@@ -185,6 +188,7 @@ impl Library {
                 is_unknown: false,
             });
         }
+
         if let Some(connection) = connection {
             cluster.send(connection, Host::Client(client), bytes, cluster.now);
         }
@@ -202,11 +206,15 @@ impl Library {
         if let Some(op) = &op {
             self.check_outcome(cluster, (client, lane), token, op, end)?;
         }
+
         cluster.log_at(Host::Client(client), || format!("is told on lane {lane}: {}", narrate::operation_end(end)));
-        if let (Some(true), OperationEnd::Done(served)) = (op.as_ref().map(RequestOp::is_old_read), end) {
+        if op.as_ref().is_some_and(RequestOp::is_old_read)
+            && let OperationEnd::Done(served) = end
+        {
             let is_compacted = matches!(served, Served::Compacted { .. });
             cluster.shared.counts.borrow_mut().mark(if is_compacted { "old reads compacted" } else { "old reads" });
         }
+
         let why = String::new();
         let (ended, count): (Ended, fn(&mut Counts) -> &mut u64) = match end {
             OperationEnd::Done(served) => (Ended::Done(served.clone()), |counts| &mut counts.done),
@@ -218,6 +226,7 @@ impl Library {
             }
         };
         *count(&mut cluster.shared.counts.borrow_mut()) += 1;
+
         self.record_end(cluster, client, lane, &ended)?;
         Ok(lane)
     }
@@ -238,6 +247,7 @@ impl Library {
             Some(settled) => settled.name,
             None => name_of(write),
         };
+
         let has_run = match end {
             OperationEnd::Done(Served::Done(done)) => done.answer != Answer::Never,
             OperationEnd::Done(_) => return Ok(()),
@@ -251,10 +261,12 @@ impl Library {
             // The write is as unknown as before.
             OperationEnd::NotDone(_) | OperationEnd::Unknown(_) => return Ok(()),
         };
+
         if is_settled {
             let outcome = if has_run { "settled: it ran" } else { "settled: it never runs" };
             cluster.shared.counts.borrow_mut().mark(outcome);
         }
+
         let Some(name) = name else { return Ok(()) };
         let mut checks = cluster.shared.checks.borrow_mut();
         if has_run { checks.on_confirmed(&name) } else { checks.on_denied(&name) }
@@ -316,9 +328,9 @@ impl Library {
         let mut list = list.clone();
         list.changes.retain(|change| !change.key.starts_with(KEY_PREFIX.as_bytes()));
         let ended = Ended::Done(Served::Changes(list));
-        let invoked = self.recorder.invoke(place, op, cluster.now);
-        let recorded = invoked.and_then(|()| self.recorder.end(place, &ended, cluster.now));
-        recorded.map_err(|error| unrecorded(&error))
+
+        self.recorder.invoke(place, op, cluster.now).map_err(|error| unrecorded(&error))?;
+        self.recorder.end(place, &ended, cluster.now).map_err(|error| unrecorded(&error))
     }
 
     fn record_end(&mut self, cluster: &Cluster, client: usize, lane: usize, ended: &Ended) -> Result<(), Violation> {
@@ -341,6 +353,7 @@ impl Library {
                 self.record_end(cluster, client, lane, &Ended::Unknown { cause, why })?;
             }
         }
+
         cluster.disconnect_all(client);
         let size = cluster.nodes.len();
         cluster.clients[client].replace(size);
@@ -359,6 +372,7 @@ impl Library {
         let Frame::Reply(Reply { outcome: Outcome::Done(Served::Changes(list)), .. }) = frame else {
             return Ok(());
         };
+
         let who = format!("a watch of {}", Host::Client(client));
         let Some(position) = self.watches.get_mut(&(connection, request_id)) else {
             return Err(Violation {
@@ -366,6 +380,7 @@ impl Library {
                 text: format!("{who} was never requested, and reports changes"),
             });
         };
+
         let checked = cluster.shared.checks.borrow_mut().check_changes(&who, position, list);
         cluster.shared.checks.borrow().unless_ignored(checked)
     }
@@ -382,6 +397,7 @@ impl Library {
         if copies.is_empty() {
             return;
         }
+
         let bytes = copies[rng.usize(0..copies.len())].clone();
         let at = cluster.time_within(1_000_000, rng);
         cluster.queue.push(at, Event::LateCopy { node, bytes });

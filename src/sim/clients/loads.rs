@@ -25,11 +25,12 @@ pub(crate) struct Loads {
 impl Loads {
     /// Draws a part, or decides on another kind of operation.
     pub(crate) fn draw(&mut self, id: OpId, rng: &mut Rng) -> Option<RequestOp> {
-        let (key, continues, first) = match self.written.take().filter(|_| rng.u8(0..4) > 0) {
-            Some((key, version, last)) => (key, Some(version), list::after(&last)),
-            None if rng.u8(0..BEGINS) == 0 => (leases::key(rng).into(), None, list::nth(0)),
-            None => return None,
+        let (key, continues, first) = match self.written.take() {
+            Some((key, version, last)) if rng.u8(0..4) > 0 => (key, Some(version), list::after(&last)),
+            _ if rng.u8(0..BEGINS) == 0 => (leases::key(rng).into(), None, list::nth(0)),
+            _ => return None,
         };
+
         let element = |position: [u8; 8]| (Bytes::copy_from_slice(&position), id.to_string().into());
         Some(RequestOp::Write(Op::Load(Box::new(Load {
             key,
@@ -44,9 +45,10 @@ impl Loads {
     /// A part was answered.
     pub(crate) fn on_done(&mut self, load: &Load, done: &Done) {
         let last = load.elements.last().expect("a part has elements");
-        self.written = NonZeroU64::new(done.revision)
-            .filter(|_| matches!(done.answer, Answer::Written { .. }))
-            .map(|version| (load.key.clone(), version, last.0.clone()));
+        self.written = match (&done.answer, NonZeroU64::new(done.revision)) {
+            (Answer::Written { .. }, Some(version)) => Some((load.key.clone(), version, last.0.clone())),
+            _ => None,
+        };
     }
 }
 

@@ -141,6 +141,7 @@ impl Program for Lockers {
         if locker.rng.u8(0..SLEEPS) > 0 {
             return self.see_lock_answer(cluster, client, end.clone());
         }
+
         let at = cluster.now + Duration::from_micros(locker.rng.u64(0..SLEEP_US));
         locker.unseen = Some((end.clone(), at));
         cluster.log_at(Host::Client(client), || format!("stands still until {at}"));
@@ -197,6 +198,7 @@ impl Lockers {
         let Some(hold) = &mut locker.hold else {
             return self.step_claim(library, cluster, client);
         };
+
         if let Some(left) = hold.must_end_within(now)
             && !locker.is_ending
         {
@@ -205,6 +207,7 @@ impl Lockers {
             locker.done_at = locker.done_at.min(now + left);
             locker.is_ending = true;
         }
+
         if now >= locker.done_at {
             let op = match locker.rng.u8(0..KEEPS) {
                 0 => hold.keep_for(Duration::from_micros(locker.rng.u64(1..PAUSE_US))),
@@ -215,10 +218,12 @@ impl Lockers {
             self.holders.remove(&client);
             return self.request_lock(library, cluster, client, Request::Release, op);
         }
+
         if locker.renews && !locker.is_ending && now >= hold.renew_at() {
             let op = hold.renewal();
             return self.request_lock(library, cluster, client, Request::Renewal, op);
         }
+
         let next = if locker.renews && !locker.is_ending {
             hold.renew_at()
         } else {
@@ -236,15 +241,19 @@ impl Lockers {
         let Some(Locker { claim: slot, rng, .. }) = self.lockers.get_mut(&client) else {
             return Ok(());
         };
+
         let claim = slot.get_or_insert_with(|| {
             let ttl = Duration::from_millis(rng.u64(4_000..7_000));
             let claim = Claim::new(key_of("job"), "", rng.u64(..), ttl).under(rules);
             if rng.u8(0..UNQUEUED) == 0 { claim } else { claim.queued() }
         });
+
         match claim.next(now) {
             Step::Run(op) => self.request_lock(library, cluster, client, Request::Claim, op),
             Step::Wait { after, until } => {
-                if let Some(op) = claim.leave().filter(|_| rng.u8(0..GIVES_UP) == 0) {
+                if let Some(op) = claim.leave()
+                    && rng.u8(0..GIVES_UP) == 0
+                {
                     *slot = None;
                     return self.request_lock(library, cluster, client, Request::Leave, op);
                 }
@@ -263,7 +272,7 @@ impl Lockers {
         }
     }
 
-    /// `lock-in-order`. Clients may learn of their locks in another order than they got them, so tokens give the order.
+    /// Checks `lock-in-order`. Clients may learn of their locks in another order than they got them, so tokens give the order.
     fn check_turn(&mut self, cluster: &Cluster, client: usize, token: u64, ticket: u64) -> Result<(), Violation> {
         cluster.shared.counts.borrow_mut().mark("locks held in turn");
         let tickets = &mut self.tickets;
@@ -272,6 +281,7 @@ impl Lockers {
         else {
             return Ok(());
         };
+
         let checked = Err(Violation {
             rule: "lock-in-order",
             text: format!(
@@ -302,11 +312,13 @@ impl Lockers {
         library.input(cluster, client, ClientInput::Submit { token, op, deadline }, self)
     }
 
+    /// A locker sees the answer to its pending request, and schedules its next step.
     fn see_lock_answer(&mut self, cluster: &mut Cluster, client: usize, end: End) -> Result<(), Violation> {
         let now = cluster.now;
         let Some(locker) = self.lockers.get_mut(&client) else {
             return Ok(());
         };
+
         let mut next = now;
         match (locker.pending.take(), &mut locker.claim, &mut locker.hold) {
             (Some((Request::Claim, sent)), Some(claim), _) => {
@@ -337,14 +349,17 @@ impl Lockers {
         let Some(locker) = self.lockers.get_mut(&client) else {
             return Ok(());
         };
+
         locker.renews = locker.rng.bool();
         let work = if locker.renews { locker.rng.u64(0..WORK_US) } else { 2 * WORK_US };
         locker.done_at = cluster.now + Duration::from_micros(work);
         locker.hold = Some(hold.clone());
         locker.is_ending = false;
+
         cluster.shared.counts.borrow_mut().mark("locks held");
         let token = hold.token();
         cluster.log_at(Host::Client(client), || format!("has the lock with token {token}"));
+
         self.check_holder(cluster, client, &hold)?;
         self.step_lock(library, cluster, client)
     }
@@ -356,12 +371,14 @@ impl Lockers {
             self.holders.remove(&client);
             return Ok(());
         }
+
         let token = hold.token();
         let until = hold.until();
         let expires_at = hold.expires_at();
         let since = expires_at - 10 * expires_at.since(until); // a tenth is left for clocks
         let holder = Holder { token, since, until };
         let before = self.holders.insert(client, holder);
+
         let Some(promised_since) = cluster.shared.checks.borrow().keeps_time_since() else {
             return Ok(());
         };
@@ -369,6 +386,7 @@ impl Lockers {
             let checked = Err(Violation { rule: "one-lock-holder", text });
             cluster.shared.checks.borrow().unless_ignored(checked)
         };
+
         let mut others = self.holders.iter().filter(|(other, _)| **other != client);
         if let Some((other, held)) = others.find(|(_, held)| held.until > now && held.since > promised_since) {
             fail(format!(
@@ -383,6 +401,7 @@ impl Lockers {
                 self.highest_token
             ))?;
         }
+
         self.highest_token = token.max(self.highest_token);
         Ok(())
     }

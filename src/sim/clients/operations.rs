@@ -40,12 +40,16 @@ impl Pages {
         self.revision = self.revision.max(revision);
     }
 
+    /// Draws a query. After a page that has a next one, it mostly asks for that.
     fn query(&mut self, newer: Newer, rng: &mut Rng) -> Query {
         let has_history = newer != Newer::Current;
         self.next.take_if(|next| !has_history && matches!(next, Query::At { .. }));
-        if let Some(next) = self.next.take().filter(|_| rng.u8(0..4) > 0) {
+        if let Some(next) = self.next.take()
+            && rng.u8(0..4) > 0
+        {
             return next;
         }
+
         let at = (has_history && rng.u8(0..3) == 0).then(|| self.revision.saturating_sub(rng.u64(0..8)));
         // These choices use a separate generator, so that they do not change the other operations of a seed.
         let mut other = Rng::with_seed(!rng.clone().u64(..));

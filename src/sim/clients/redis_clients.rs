@@ -155,7 +155,9 @@ impl RedisClients {
     ) -> Result<(), Violation> {
         match event {
             ClientEvent::Connected => {
-                if let Some(connection) = cluster.connection_of(client).filter(|_| self.get(client).cache.is_some()) {
+                if let Some(connection) = cluster.connection_of(client)
+                    && self.get(client).cache.is_some()
+                {
                     cluster.send(connection, Host::Client(client), Cache::GREETING.into(), cluster.now);
                 }
                 self.continue_conversation(cluster, client)
@@ -220,13 +222,11 @@ impl RedisClients {
         let state = self.get(client);
         if let Some(cache) = &mut state.cache {
             cache.receive(bytes, state.conversation.as_mut(), cluster.now)?;
-            cluster
-                .shared
-                .counts
-                .borrow_mut()
-                .marks("cached reads invalidated", std::mem::take(&mut cache.invalidated));
+            let invalidated = std::mem::take(&mut cache.invalidated);
+            cluster.shared.counts.borrow_mut().marks("cached reads invalidated", invalidated);
             return self.continue_conversation(cluster, client);
         }
+
         let Some(conversation) = &mut state.conversation else {
             return Err(Violation {
                 rule: "redis-linearizable",
@@ -243,8 +243,11 @@ impl RedisClients {
         let Some(conversation) = &state.conversation else {
             return Ok(());
         };
+        if conversation.is_over() {
+            return self.end_conversation(cluster, client);
+        }
+
         match conversation.pause() {
-            _ if conversation.is_over() => return self.end_conversation(cluster, client),
             Some(_) if matches!(state.timer, Some((_, Timer::Send))) => {}
             Some(pause) => self.set_timer(cluster, client, pause, Timer::Send),
             None => {
@@ -270,30 +273,35 @@ impl RedisClients {
         let Some(mut conversation) = state.conversation.take() else {
             return Ok(());
         };
+
         // Any node may have led meanwhile, and one that is down cannot show what it remembered.
         conversation.has_forgetful_node = cluster.nodes.iter().any(|node| {
             node.machine().is_none_or(|machine| machine.state().changes_after(state.begun_at_revision).is_none())
         });
         state.cut_draw = None;
+
         let outcome = conversation.outcome();
         let is_served = outcome == Outcome::Served || (outcome == Outcome::NeedsUpgrade && is_version_1);
         if is_served && state.must_be_served && !conversation.is_audit() {
             state.owed = state.owed.saturating_sub(1);
         }
-        let stays = match outcome {
-            _ if is_served => is_calm || state.rng.u8(0..MOVES) > 0,
-            Outcome::Broken => false,
-            _ => !is_calm && state.rng.bool(),
+
+        let stays = if is_served {
+            is_calm || state.rng.u8(0..MOVES) > 0
+        } else {
+            outcome != Outcome::Broken && !is_calm && state.rng.bool()
         };
         if !stays {
             state.node = (state.node + 1) % nodes;
             cluster.disconnect_all(client);
         }
+
         if is_served && self.wanted_ttl.take().is_some() {
             self.expiring_key = Some(conversation.first_key());
         }
         cluster.log_at(Host::Client(client), || format!("ends {conversation}"));
         self.wait_for_beat(cluster, client);
+
         let permitted = cluster.users.as_ref().map_or(Ok(()), |users| users.check_redis_rights(client, &conversation));
         let checked = self.history.end(conversation, cluster.now).map_err(Into::into);
         cluster.shared.checks.borrow().unless_ignored(permitted.and(checked))
@@ -330,10 +338,12 @@ impl RedisClients {
             }
             return Ok(());
         };
+
         let is_connected = cluster.connection_of(client).is_some();
         if !is_connected {
             conversation.greet();
         }
+
         let state = self.get(client);
         state.conversation = Some(conversation);
         state.must_be_served = cluster.liveness_phase.is_some();
@@ -341,6 +351,7 @@ impl RedisClients {
         if is_connected {
             return self.continue_conversation(cluster, client);
         }
+
         state.cache = (state.index == CACHING_CLIENT).then(Cache::default);
         let node = state.node;
         cluster.connect(client, node, (node, Port::Redis));
@@ -348,28 +359,32 @@ impl RedisClients {
         Ok(())
     }
 
-    /// `None`: the client has nothing to do on this beat.
+    /// Draws the client's next conversation. Returns `None` if the client has nothing to do on this beat.
     fn next_conversation(&mut self, cluster: &mut Cluster, client: usize) -> Option<Conversation> {
         let is_calm = cluster.liveness_phase.is_some();
         let is_ending = self.owe_nothing();
         let history = &mut self.history;
         let state = self.clients.get_mut(&client)?;
         let index = state.index;
+
         if let Some(ttl) = self.wanted_ttl {
             return (index == 0).then(|| history.begin_expiring(index, ttl, &mut state.rng));
         }
         if self.expiring_key.is_some() {
             return None;
         }
+
         let audit = history.begin_audit(index, cluster.now, is_ending, &mut state.rng);
         if audit.is_some() || state.owed == 0 {
             return audit;
         }
+
         let id = OpId { client: (FIRST_NAME + index) as u32, lane: 0, number: state.conversations };
         state.conversations += 1;
         if !is_calm && !cluster.options.keeps_op(id) {
             return None;
         }
+
         let stall_max = if is_calm { Duration::ZERO } else { STALL_MAX };
         let mut rng = cluster.clients[client].stream(id);
         if cluster.shared.checks.borrow().version() >= 3 {
@@ -380,6 +395,7 @@ impl RedisClients {
         if rng.u8(..100) < GAP_PERCENT && cluster.injects(Fault::Loss) {
             cluster.gap.arm();
         }
+
         cluster.shared.transcript.operation_begun(id);
         cluster
             .log_at(Host::Client(client), || format!("begins operation {id} as Redis client {index}: {conversation}"));

@@ -97,12 +97,16 @@ impl Permission {
             RequestOp::Query(Query::RevisionAt(_)) | RequestOp::QueryStale { query: Query::RevisionAt(_), .. } => true,
             _ => false,
         };
+
         let only_reads = op.write().is_none_or(|op| matches!(op, Op::Txn(txn) if !txn.may_write()));
+
+        // A program carries the rights that its user had when the command began. See `ChangingUsers::check_redis_rights`.
+        let is_program = matches!(op, RequestOp::ReadProgram(_)) || matches!(op.write(), Some(Op::Program(_)));
+
         match self {
             Permission::Gone => false,
             Permission::Everything => true,
-            // It carries the rights that its user had when the command began. See `ChangingUsers::check_redis_rights`.
-            _ if matches!(op, RequestOp::ReadProgram(_)) || matches!(op.write(), Some(Op::Program(_))) => true,
+            _ if is_program => true,
             _ if *op == RequestOp::FinishUpgrade => false,
             Permission::Nothing => names_nothing,
             Permission::Read => names_nothing || only_reads,
@@ -215,12 +219,14 @@ impl ChangingUsers {
             }
             permission => permission,
         };
+
         match permission {
             Permission::Write | Permission::Everything => self.barred.remove(&client),
             _ => self.barred.insert(client, now + Duration::from_micros(TAKE_US)),
         };
         permissions[client] = permission;
         self.present = Rc::new(UsersVersion::new(permissions));
+
         let mut within = |most_us| now + Duration::from_micros(self.rng.u64(0..most_us));
         for node in 0..nodes {
             queue.push(within(TAKE_US), Event::TakeUsers(node));

@@ -134,6 +134,7 @@ impl Program for Watchers {
         if watcher.is_restless && watcher.token.is_some() && watcher.rng.bool() {
             return library.crash(cluster, client, self);
         }
+
         watcher.last_token += 1;
         let token = watcher.last_token;
         let WatchPosition { range, after } = watcher.position.clone();
@@ -142,6 +143,7 @@ impl Program for Watchers {
         if let Some(token) = earlier {
             library.input(cluster, client, ClientInput::Unwatch { token }, self)?;
         }
+
         let submitted =
             ClientInput::Submit { token, op: RequestOp::Watch { range, after }, deadline: cluster.now + FOREVER };
         // After the faults, a watch gets the time to ask every node for its history, including those that stay cut off.
@@ -168,6 +170,7 @@ impl Program for Watchers {
                 text: format!("{} has ended a watch, and is told {end:?}", Host::Client(client)),
             });
         }
+
         let event = match end {
             End::Done(Served::Changes(list)) => {
                 let range = watcher.position.range.clone();
@@ -176,6 +179,7 @@ impl Program for Watchers {
                 let checked = cluster.shared.checks.borrow_mut().check_changes(&who, &mut watcher.position, list);
                 cluster.shared.checks.borrow().unless_ignored(checked)?;
                 cluster.shared.counts.borrow_mut().marks("changes watched", list.changes.len() as u64);
+
                 if !watcher.is_restless && watcher.rng.u32(0..ENDS_ITSELF) == 0 {
                     self.watch_within(cluster, client, PAUSE_US);
                 }
@@ -200,6 +204,7 @@ impl Program for Watchers {
             }
             _ => "watches refused",
         };
+
         watcher.token = None;
         cluster.log_at(Host::Client(client), || format!("has its watch ended: {end}"));
         cluster.shared.counts.borrow_mut().mark(event);
@@ -229,6 +234,7 @@ fn range(rng: &mut Rng) -> KeyRange {
         1 => KeyRange { start: key(rng).into(), ..KeyRange::default() },
         _ => KeyRange::of_prefix(["", "", "k", "t"][rng.usize(0..4)]),
     };
+
     let content =
         [RangeContent::Values, RangeContent::Tagged, RangeContent::Keys, RangeContent::Transitions][rng.usize(0..4)];
     let range = KeyRange { content, ..range };
@@ -239,17 +245,20 @@ fn range(rng: &mut Rng) -> KeyRange {
     }
 }
 
-/// A history has plain values, in which a collection is empty.
+/// Converts a list to the plain values that a history has, in which a collection is empty.
 fn without_tags(mut list: KeyChanges, content: RangeContent) -> KeyChanges {
     for change in &mut list.changes {
         let plain = match content {
-            RangeContent::Transitions => change.transition().map(|it| it.change),
-            RangeContent::DetailedTransitions => change.detailed_transition().map(|it| it.transition.change),
+            RangeContent::Transitions => change.transition().map(|transition| transition.change),
+            RangeContent::DetailedTransitions => {
+                change.detailed_transition().map(|detailed| detailed.transition.change)
+            }
             RangeContent::Details => change.split_details().map(|(_, rest)| rest),
             _ => continue,
         };
         *change = plain.expect("it was checked");
     }
+
     if !matches!(content, RangeContent::Values | RangeContent::Keys | RangeContent::Count) {
         for value in list.changes.iter_mut().flat_map(|change| &mut change.value) {
             *value = match TypedValue::from_tagged(value) {

@@ -39,6 +39,7 @@ impl Cache {
                 Err(ParseError::Incomplete) => return Ok(()),
                 Err(ParseError::Invalid) => return Err(wrong()),
             };
+
             match (reply, &mut conversation) {
                 (Reply::Array(push), _) if self.input.starts_with('>') => {
                     let before = self.entries.len();
@@ -62,6 +63,7 @@ impl Cache {
                 }
                 (_, None) => return Err(wrong()),
             }
+
             self.input = rest.into();
         }
     }

@@ -99,6 +99,7 @@ impl Conversation {
                 bytes.extend(command.encode(&self.prefix));
                 ends.push(bytes.len());
             }
+
             // Where each chunk starts, and the pause before it in microseconds.
             let pause_us_max = if replies_before > 0 { PIPELINE_PAUSE_US } else { 0 };
             let mut cuts = vec![(0, rng.u64(0..=pause_us_max))];
@@ -120,6 +121,7 @@ impl Conversation {
                 sent: None,
                 reply: None,
             }));
+
             let bytes = Bytes::from(bytes);
             for (index, (start, pause_us)) in cuts.iter().enumerate() {
                 let end = cuts.get(index + 1).map_or(bytes.len(), |(next, _)| *next);
@@ -140,6 +142,7 @@ impl Conversation {
             chunk.replies_before += 1;
             chunk.requests_after += 1;
         }
+
         self.chunks.push_front(Chunk {
             replies_before: 0,
             pause: Duration::ZERO,
@@ -165,8 +168,10 @@ impl Conversation {
     /// When its first command was sent, if a reply proves that it has changed a key.
     pub fn has_written_since(&self) -> Option<Time> {
         let evidence = super::evidence::of(self).ok()?;
-        let has_written = evidence.steps.iter().any(|step| step.action.has_written());
-        self.requests.first()?.sent.filter(|_| has_written)
+        if !evidence.steps.iter().any(|step| step.action.has_written()) {
+            return None;
+        }
+        self.requests.first()?.sent
     }
 
     /// Whether all bytes have been sent.

@@ -82,11 +82,13 @@ pub(super) fn of(conversation: &Conversation) -> Result<Evidence, WrongReply> {
             reader.on_no_reply(&request.command, sent);
             continue;
         };
+
         reader.check_retry_code(request, reply).map_err(|why| wrong("no-blind-repeat", why))?;
         let action = reader.on_reply(&request.command, reply, sent).map_err(|why| wrong(LINEARIZABLE, why))?;
         if reply.is_uncertain() || action.as_ref().is_some_and(Action::has_written) {
             reader.last_write = Some(request.command.clone());
         }
+
         let answered = *answered;
         let step = action.map(|action| Step { sent, answered, action });
         reader.evidence.steps.extend(step);
@@ -94,6 +96,7 @@ pub(super) fn of(conversation: &Conversation) -> Result<Evidence, WrongReply> {
             reader.unwatch();
         }
     }
+
     reader.unwatch(); // the connection may have broken in the middle of the script
     Ok(reader.evidence)
 }
@@ -122,10 +125,12 @@ fn proves_write(command: &DataCommand, reply: &Reply) -> bool {
 }
 
 impl Reader {
+    /// Checks that no error invites a client to repeat a pipeline that has already written, and counts the kind of the reply.
     fn check_retry_code(&mut self, request: &Request, reply: &Reply) -> Result<(), &'static str> {
         if !request.is_pipelined {
             self.last_write = None;
         }
+
         let event = match (reply.code(), &self.last_write) {
             (Some("LOADING" | "TRYAGAIN"), Some(_)) => {
                 return Err("clients repeat the pipeline after this error, but an earlier command in it has written");
@@ -142,9 +147,11 @@ impl Reader {
         Ok(())
     }
 
+    /// Follows the connection's transaction through one reply. Returns what the reply shows about the keys, if anything.
     fn on_reply(&mut self, command: &Command, reply: &Reply, sent: Time) -> Result<Option<Action>, &'static str> {
         let has_failed = reply.is_not_done() || reply.is_uncertain();
         self.has_failure |= has_failed;
+
         let is_status = |status: &str| matches!(reply, Reply::Status(text) if text == status);
         match (command, &mut self.queued) {
             (Command::Ping, _) if is_status("PONG") || reply.is_not_done() => {}
@@ -174,10 +181,17 @@ impl Reader {
     fn on_exec(&mut self, reply: &Reply, sent: Time) -> Result<Option<Action>, &'static str> {
         let queued = self.queued.take().unwrap_or_default();
         let is_aborted = *reply == Reply::Null || reply.code() == Some("EXECABORT");
+        if reply.is_not_done() || (self.must_abort && is_aborted) {
+            return Ok(None);
+        }
+        if self.has_failure && reply.code() == Some("EXECABORT") {
+            return Ok(None);
+        }
+        if self.must_abort {
+            return Err("the transaction must not run after a failed WATCH or a refused command");
+        }
+
         match reply {
-            _ if reply.is_not_done() || (self.must_abort && is_aborted) => Ok(None),
-            _ if self.has_failure && reply.code() == Some("EXECABORT") => Ok(None),
-            _ if self.must_abort => Err("the transaction must not run after a failed WATCH or a refused command"),
             Reply::Null if self.may_abort => Ok(None),
             Reply::Null => {
                 self.evidence.events.push(if self.has_rewatched {
@@ -226,12 +240,15 @@ impl Reader {
     }
 
     fn unwatch(&mut self) {
-        if let Some(Step { sent, answered, .. }) = self.evidence.steps.last().filter(|_| !self.watched.is_empty()) {
+        if !self.watched.is_empty()
+            && let Some(Step { sent, answered, .. }) = self.evidence.steps.last()
+        {
             let sent = *sent;
             let answered = *answered;
             let action = Action::Unwatch;
             self.evidence.steps.push(Step { sent, answered, action });
         }
+
         self.watched.clear();
         self.has_rewatched = false;
         self.must_abort = false;

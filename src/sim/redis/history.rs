@@ -112,6 +112,7 @@ impl History {
         for event in evidence.events {
             *self.counts.entry(event).or_default() += 1;
         }
+
         let number = conversation.round;
         let is_complete = conversation.is_audit && conversation.outcome() == Outcome::Served;
         let round = self.rounds.get_mut(&number).expect("it has a running conversation");
@@ -119,6 +120,7 @@ impl History {
         round.problem.steps[conversation.client].extend(evidence.steps);
         round.problem.uncertain.extend(evidence.uncertain);
         round.ended.push((now, conversation));
+
         let steps: usize = round.problem.steps.iter().map(Vec::len).sum();
         if is_complete || steps >= ROUND_STEPS || round.problem.uncertain.len() >= ROUND_UNCERTAIN {
             self.current = self.current.max(number + 1);

@@ -81,11 +81,13 @@ impl Model {
                 self.watches[client][key] = Watch::Changed;
             }
         }
+
         if let (DataCommand::Script(commands), Reply::Array(replies)) = (command, reply) {
             // A script goes on after a command that its user may not run.
             let mut pairs = commands.iter().zip(replies).filter(|(_, reply)| !reply.is_not_done());
             return commands.len() == replies.len() && pairs.all(|(command, reply)| self.run(command) == *reply);
         }
+
         match (command, self.run(command), reply) {
             (DataCommand::Pttl(_), Reply::Number(ttl @ 0..), Reply::Number(left)) => (0..=ttl).contains(left),
             (_, expected, _) => expected == *reply,
@@ -96,6 +98,7 @@ impl Model {
         if self.is_wrong_type(command) {
             return Reply::Error("WRONGTYPE Operation against a key holding the wrong kind of value".into());
         }
+
         match command {
             DataCommand::Script(commands) => Reply::Array(commands.iter().map(|command| self.run(command)).collect()),
             DataCommand::Push(key, element) => {

@@ -48,6 +48,7 @@ impl Generator<'_> {
         if self.rng.bool() {
             script[self.rng.usize(0..2)].push(Command::Data(DataCommand::Get(key)));
         }
+
         match self.rng.u8(0..10) {
             0..=2 => script[1].push(Command::Watch(vec![key])),
             3 | 4 => script[1].push(Command::Watch(vec![key, self.other_key(key)])),
@@ -55,6 +56,7 @@ impl Generator<'_> {
             6 => script[1].push(Command::Unwatch),
             _ => {}
         }
+
         script[1].extend(self.transaction());
         script
     }

@@ -39,10 +39,12 @@ struct State {
 }
 
 impl Problem {
+    /// Searches depth-first for an order that explains all replies. If there is none, the verdict shows how far the search got.
     pub(super) fn solve(&self) -> Verdict {
         if self.uncertain.len() > u128::BITS as usize {
             return Verdict::Undecided;
         }
+
         let mut seen = BTreeSet::new();
         let mut stack = vec![State::default()];
         let mut furthest = (Time::ZERO, Model::default());
@@ -56,6 +58,7 @@ impl Problem {
             if seen.len() == STATES_MAX {
                 return Verdict::Undecided;
             }
+
             if horizon > furthest.0 {
                 furthest = (horizon, state.model.clone());
             }
@@ -74,6 +77,7 @@ impl Problem {
     fn successors(&self, state: &State, horizon: Time) -> Vec<State> {
         let mut steps: Vec<_> = self.next_steps(state).filter(|(_, step)| step.sent <= horizon).collect();
         steps.sort_by_key(|(_, step)| step.answered);
+
         let mut successors = Vec::new();
         for (client, step) in steps {
             let mut next = state.clone();
@@ -87,10 +91,14 @@ impl Problem {
             }
             successors.push(next);
         }
+
         let expiries = (0..KEYS).filter_map(|key| state.model.expired(key));
         successors.extend(expiries.map(|model| State { model, ..*state }));
+
+        // An uncertain write may take effect once, at any time after it was sent.
         for (index, write) in self.uncertain.iter().enumerate() {
-            if write.sent <= horizon && state.applied & 1 << index == 0 {
+            let is_applied = state.applied & (1 << index) != 0;
+            if write.sent <= horizon && !is_applied {
                 let mut next = state.clone();
                 next.applied |= 1 << index;
                 for command in &write.commands {
@@ -99,6 +107,7 @@ impl Problem {
                 successors.push(next);
             }
         }
+
         successors
     }
 }
@@ -115,7 +124,7 @@ fn take(model: &mut Model, client: usize, action: &Action) -> bool {
                 && commands.all(|(command, reply)| model.run_and_compare(client, command, reply));
         }
         Action::Abort { has_forgetful_node } => {
-            return model.may_abort(client) || *has_forgetful_node && model.watches_absent_key(client);
+            return model.may_abort(client) || (*has_forgetful_node && model.watches_absent_key(client));
         }
     }
     true

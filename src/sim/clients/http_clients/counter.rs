@@ -147,6 +147,7 @@ impl Counter {
         self.is_sent = true;
         self.is_streaming = false;
         self.input.clear();
+
         let name = &self.key;
         let add = |by: u64, headers: String| {
             let body = json!({ "then": [{ "op": "incr", "key": name, "by": by }] }).to_string();
@@ -154,6 +155,7 @@ impl Counter {
             ("POST /v1/txn".to_string(), headers, body)
         };
         let get = |target: String| (format!("GET /v1/{target}"), String::new(), String::new());
+
         let (line, headers, body) = match &self.operation {
             Operation::Write => add(1, String::new()),
             Operation::Keyed { key, ticket: Some((ticket, valid_ms)), .. } => {
@@ -173,6 +175,7 @@ impl Counter {
                 (format!("GET /v1/watch?key={name}"), headers, String::new())
             }
         };
+
         format!("{line} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n{body}").into()
     }
 
@@ -200,6 +203,7 @@ impl Counter {
         Ok(verdict)
     }
 
+    /// Handles the response in the input. Returns `None` while more bytes are needed.
     fn take_response(&mut self, version: u16, rng: &mut Rng) -> Result<Option<Verdict>, Violation> {
         let Some(head_bytes) = find(&self.input, b"\r\n\r\n").map(|at| at + 4) else {
             return Ok(None);
@@ -210,22 +214,27 @@ impl Counter {
             self.is_streaming = true;
             return self.take_events();
         }
+
         let Ok(body) = serde_json::from_slice::<Value>(&self.input[head_bytes..]) else {
             return Ok(None);
         };
         if let Some(ticket) = head.lines().find_map(|line| line.strip_prefix("Synod-Ticket: ")) {
             self.ticket = Some((ticket.into(), self.begun));
         }
+
         let status = head[9..12].parse().expect("a status has three digits");
         let verdict = self.on_response(status, body, version, rng)?;
         let is_closing = verdict == Verdict::Served && head.contains("Connection: close");
         Ok(Some(if is_closing { Verdict::Followed } else { verdict }))
     }
 
+    /// Checks a complete response against the current operation, and decides how the client continues.
     fn on_response(&mut self, status: u16, body: Value, version: u16, rng: &mut Rng) -> Result<Verdict, Violation> {
-        if status != 200 && body["outcome"] != if status == 504 { "unknown" } else { "not_done" } {
+        let error_outcome = if status == 504 { "unknown" } else { "not_done" };
+        if status != 200 && body["outcome"] != error_outcome {
             return wrong("api-error-states-outcome", format!("status {status} with {body}"));
         }
+
         match (&mut self.operation, status) {
             (Operation::Read, 200 | 404) => {
                 let value = number_in(&body["value"]);
@@ -310,6 +319,8 @@ impl Counter {
         if matches!(self.operation, Operation::Keyed { ticket: Some(_), .. }) {
             self.marks.push("HTTP tickets used");
         }
+
+        // Now and then a keyed write is sent again after its answer, or its key is reused for another request.
         match &mut self.operation {
             Operation::Keyed { answer, misuses_key, ticket, .. } if rng.u8(..3) == 0 => {
                 *answer = Some(body);
@@ -342,20 +353,26 @@ impl Counter {
         if value < seen + raised {
             return wrong("reads-see-done-writes", format!("{key} is {value}, and was {seen} before the request"));
         }
+
         self.seen = value;
         Ok(())
     }
 
-    /// Each chunk holds whole events, and the framing of chunks looks like no field of one.
+    /// Checks the complete events in the input: they must show each increment once, in order.
+    ///
+    /// HTTP chunks need no decoding: each holds whole events, and their framing looks like no field of an event.
     fn take_events(&mut self) -> Result<Option<Verdict>, Violation> {
         while let Some(end) = find(&self.input, b"\n\n") {
             let event = String::from_utf8(self.input.drain(..end + 2).collect()).expect("events are text");
             let field = |name| event.lines().find_map(|line| line.strip_prefix(name));
             let data: Value = serde_json::from_str(field("data: ").unwrap_or_default()).expect("an event has JSON");
             let Some(id) = field("id: ").and_then(|id| id.parse().ok()) else {
-                self.followed = self.followed.filter(|_| data["error"] != "compacted");
+                if data["error"] == "compacted" {
+                    self.followed = None;
+                }
                 return Ok(Some(Verdict::Failed));
             };
+
             let (last_id, last) = self.followed.expect("a watch begins after a read");
             let changes = data["changes"].as_array().map_or(&[][..], Vec::as_slice);
             let values: Vec<u64> = changes.iter().map(|change| number_in(&change["value"])).collect();
@@ -371,6 +388,7 @@ impl Counter {
                 }
             }
         }
+
         let is_current = self.followed.is_some_and(|(_, value)| value >= self.seen);
         Ok(is_current.then_some(Verdict::Followed))
     }
