@@ -105,10 +105,11 @@ impl Scenario {
         cluster.queue = Queue::default();
         cluster.shared.checks.borrow_mut().is_off = true;
         cluster.shared.transcript = Transcript::whole();
+
         for node in &mut cluster.nodes {
             let id = node.id;
-            let all = node.settings.nodes.clone();
-            node.settings = Settings { advertise: id.to_string(), disk_reserve: 1 << 10, ..Settings::new(id, all) };
+            let ids = node.settings.nodes.clone();
+            node.settings = Settings { advertise: id.to_string(), disk_reserve: 1 << 10, ..Settings::new(id, ids) };
             node.segment_bytes = 1 << 16;
             node.snapshot_bytes = 1 << 18;
             node.set_list(nodes);
@@ -172,11 +173,13 @@ impl Scenario {
         if !self.world.cluster.nodes.iter().any(|node| node.is_up()) {
             self.run_until(limit, |scenario| scenario.world.cluster.nodes.iter().all(|node| node.is_up()))?;
         }
+
         let asked: Vec<usize> =
             (0..self.world.cluster.nodes.len()).filter(|node| self.world.cluster.nodes[*node].is_up()).collect();
         for client in &asked {
             start_lanes(&mut self.world.cluster, *client);
         }
+
         let usual_pause_us = self.world.cluster.clients[0].mix.pause_us;
         let took = loop {
             let clients = &mut self.world.cluster.clients;
@@ -189,11 +192,13 @@ impl Scenario {
             if is_done || waited >= limit {
                 break is_done.then_some(waited);
             }
+
             for client in clients.iter_mut().filter(|client| client.served >= Some(begun)) {
                 client.mix.pause_us = SERVED_PAUSE_US;
             }
             self.run_for(LOOK_EVERY);
         };
+
         for client in &mut self.world.cluster.clients {
             client.mix.pause_us = usual_pause_us;
         }

@@ -128,14 +128,18 @@ pub fn run_jobs(seed: u64, trouble: Trouble, has_receipts: bool) -> Result<JobCo
     let mut run = Run::new(seed, trouble, has_receipts);
     let mut kinds = vec![Kind::Producer, Kind::Popping, Kind::Recording, Kind::Recording, Kind::Moving];
     // After a fault, the jobs of a shell loop return again and again, which would hide other repeats.
-    kinds.extend((trouble == Trouble::None || seed.is_multiple_of(4)).then_some(Kind::Shell));
+    if trouble == Trouble::None || seed.is_multiple_of(4) {
+        kinds.push(Kind::Shell);
+    }
     let state = State::RestsUntil(Time::ZERO);
     let client = |kind| Client { kind, state, socket: None, jobs: Vec::new(), is_unprotected: false };
     let mut clients = Vec::from_iter(kinds.into_iter().map(client));
+
     while run.is_stormy() {
         run.disturb();
         run.step(&mut clients);
     }
+
     run.repair();
     let settled_by = run.now() + PATIENCE;
     // An empty queue shows nothing while a pop is on its way to a worker, or can still be chosen.
@@ -149,6 +153,7 @@ pub fn run_jobs(seed: u64, trouble: Trouble, has_receipts: bool) -> Result<JobCo
         }
         run.step(&mut clients);
     }
+
     run.check()
 }
 
@@ -160,17 +165,20 @@ impl Run {
             Trouble::Faults => (faults, [3, 3, 3, 1, 5][seed as usize % 5]),
             Trouble::MixedBuilds => (faults.with(Fault::OtherBuild), 3),
         };
+
         let members = Some(false);
         let join = Some(false);
         let options =
             Options { nodes: Some(nodes), faults, fault_duration: STORM, members, join, ..Options::new(seed) };
         let hosts = vec![SimClient::of_node(0, Prng::new(seed))];
+
         let mut scenario = Scenario { world: World::with_clients(&options, Transcript::default(), hosts) };
         scenario.stop_clients();
         scenario.world.cluster.down_us = scenario.world.cluster.down_us.min(300_000);
         if has_receipts {
             scenario.set_redis_redeliver("jobs");
         }
+
         Run {
             scenario,
             trouble,
@@ -255,17 +263,23 @@ impl Run {
         self.scenario.run_for(STEP);
     }
 
+    /// Moves a client on: it sends its next command after a rest, or acts on the reply to its open one.
     fn advance(&mut self, client: &mut Client) {
         let socket = match (client.state, client.socket) {
             (State::RestsUntil(at), _) if at <= self.now() => return self.begin(client),
             (State::RestsUntil(_), _) | (_, None) => return,
             (State::Records(_, socket), _) | (_, Some(socket)) => socket,
         };
+
         let reply = String::from_utf8_lossy(&self.scenario.receive(socket)).into_owned();
         // The last word of a reply is the job, or a count.
-        let number = reply.split_whitespace().last().and_then(|word| word.trim_start_matches(':').parse().ok());
-        let number = number.filter(|_| !reply.starts_with('-'));
+        let number = if reply.starts_with('-') {
+            None
+        } else {
+            reply.split_whitespace().last().and_then(|word| word.trim_start_matches(':').parse().ok())
+        };
         let is_waiting = reply.is_empty() && self.scenario.is_open(socket);
+
         match (client.state, number) {
             // The worker is restarted.
             (State::Fetches, _) if is_waiting && self.is_stormy() && self.rng.u8(..) == 0 => self.give_up(client),
@@ -283,7 +297,7 @@ impl Run {
                     self.scenario.close(socket);
                 }
                 // A node that lives on and fails the write may not be noticed, which the promise leaves out.
-                if number.is_some() || self.has_faults() && self.scenario.machine(socket.node).is_some() {
+                if number.is_some() || (self.has_faults() && self.scenario.machine(socket.node).is_some()) {
                     self.run_job(client, job);
                 } else {
                     if client.kind == Kind::Moving {
@@ -301,9 +315,11 @@ impl Run {
         if client.kind == Kind::Producer && !self.is_stormy() {
             return;
         }
+
         let nodes = self.nodes().len() as u16;
         let node = NodeId(self.rng.u16(1..=nodes));
         let socket = *client.socket.get_or_insert_with(|| self.scenario.connect(node, Port::Redis));
+
         self.next_job += 1;
         let (line, state) = match client.kind {
             Kind::Producer => (format!("LPUSH jobs {}\n", self.next_job), State::Pushes(self.next_job)),
@@ -313,6 +329,7 @@ impl Run {
         client.state = state;
         client.is_unprotected = false;
         self.scenario.send(socket, line.as_bytes());
+
         if client.kind == Kind::Producer {
             self.maybe_kill(node, 3_000);
         }
@@ -328,6 +345,7 @@ impl Run {
             }
             socket = self.scenario.connect(nodes[self.rng.usize(..nodes.len())], Port::Redis);
         }
+
         if self.trouble == Trouble::Stops
             && self.is_stormy()
             && self.draining.is_none()
@@ -336,6 +354,7 @@ impl Run {
             self.draining = Some((own.node, self.scenario.drain(own.node)));
             self.disturb();
         }
+
         self.maybe_kill(socket.node, 0);
         self.scenario.send(socket, format!("LREM jobs:taken 1 {job}\n").as_bytes());
         client.state = State::Records(job, socket);
@@ -379,6 +398,7 @@ impl Run {
             State::RestsUntil(_) => client.kind == Kind::Producer,
             state => matches!(state, State::Fetches),
         };
+
         let chosen = self.scenario.world.cluster.shared.checks.borrow().chosen_upto();
         let is_empty = |node: &SimNode| {
             node.machine().map(|machine| machine.state()).is_some_and(|state| {

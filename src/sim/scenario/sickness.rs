@@ -75,6 +75,7 @@ impl SickCluster {
         scenario.use_real_limits();
         scenario.set_segment_bytes(SEGMENT_BYTES);
         scenario.end_slow_readers();
+
         let real = Settings::new(NodeId(1), Vec::new());
         scenario.change_settings(|settings| {
             settings.progress_every = real.progress_every;
@@ -86,6 +87,7 @@ impl SickCluster {
         for node in &mut scenario.world.cluster.nodes {
             node.byte_scale = SCALE as u64;
         }
+
         SickCluster {
             scenario,
             periodic: BTreeMap::new(),

@@ -39,6 +39,7 @@ impl Service<'_> {
             token = token.max(joined["token"].as_u64().unwrap_or(0));
             leases.push(lease);
         }
+
         let mut waits = Vec::new();
         for lease in leases[1..].iter().rev() {
             let body = json!({ "lease": lease, "wait_ms": 60_000 });
@@ -50,6 +51,7 @@ impl Service<'_> {
         if self.is_rare(3) {
             self.world.run_for(WAITER_TTL + WAITER_TTL / 10)?; // only the nodes renew their leases
         }
+
         for (turn, lease) in leases.iter().enumerate() {
             let is_silent = |wait: &u64| self.world.cluster.sockets[wait].is_empty();
             let text = || format!("a waiter is answered while contender {turn} has the lock");
@@ -66,6 +68,7 @@ impl Service<'_> {
         Ok(())
     }
 
+    /// Watches a prefix from its current values on, and deletes the prefix. The watch must show each key and its deletion.
     fn watch_and_delete(&mut self) -> Result<(), Violation> {
         let prefix = format!("{KEY_PREFIX}-service/range/");
         let count = self.rng.usize(1..6);
@@ -73,23 +76,26 @@ impl Service<'_> {
             let put = json!({ "op": "put", "key": format!("{prefix}{number}"), "value": "" });
             self.call("POST /v1/txn", Some(json!({ "then": [put] })))?;
         }
+
         let watch = self.request(&format!("GET /v1/watch?prefix={prefix}&initial&keys_only"), None)?;
         let has_ended = |text: &str| text.contains("\"error\"");
         let initial = self.read_until(watch, ORDINARY, |text| text.contains("event: progress") || has_ended(text))?;
+
         let deleted = self.call(&format!("DELETE /v1/keys?prefix={prefix}"), None)?;
         require(deleted["count"] == count, "reads-see-done-writes", || format!("{count} keys give {deleted}"))?;
-        let all =
+        let events =
             self.read_until(watch, ORDINARY, |text| text.matches("\"delete\"").count() >= count || has_ended(text))?;
         disconnect(&mut self.world.cluster, self.host, watch);
+
         // Some clusters remember almost no changes.
-        if all.contains("\"compacted\"") {
+        if events.contains("\"compacted\"") {
             return Ok(());
         }
         self.world.cluster.shared.counts.borrow_mut().mark(EVENT);
         let counts =
-            [initial.matches("\"put\""), all.matches("\"put\""), all.matches("\"delete\"")].map(Iterator::count);
+            [initial.matches("\"put\""), events.matches("\"put\""), events.matches("\"delete\"")].map(Iterator::count);
         require(counts == [count; 3], "watch-without-gaps", || {
-            format!("{count} keys are deleted, and a watch gets {all:?}")
+            format!("{count} keys are deleted, and a watch gets {events:?}")
         })
     }
 

@@ -12,14 +12,16 @@ impl Service<'_> {
     /// Opens a Redis connection to each of these nodes.
     pub(super) fn connect_to<const N: usize>(&mut self, nodes: [usize; N]) -> Result<[u64; N], Violation> {
         let connections = nodes.map(|node| connect(&mut self.world.cluster, self.host, node, Port::Redis));
-        self.world.run_for(MOMENT).map(|()| connections)
+        self.world.run_for(MOMENT)?;
+        Ok(connections)
     }
 
     /// Runs a command. An error or a missing reply breaks `rule`.
     pub(super) fn ask(&mut self, connection: u64, words: &[&str], rule: &'static str) -> Result<Reply, Violation> {
         self.send(connection, words);
         let reply = self.reply(connection, rule)?;
-        require(reply.code().is_none(), rule, || format!("{} gets {reply}", words[0])).map(|()| reply)
+        require(reply.code().is_none(), rule, || format!("{} gets {reply}", words[0]))?;
+        Ok(reply)
     }
 
     pub(super) fn send(&mut self, connection: u64, words: &[&str]) {

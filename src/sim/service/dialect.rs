@@ -56,6 +56,7 @@ impl Dialect {
             (Request::Push, _) => "LPUSH LIST WORD",
             (Request::Refused(refusal), _) => refusal.request(self),
         };
+
         // In an unhealthy cluster, a request that should be refused may run after all. So it uses a separate key, and
         // not the one whose value is checked.
         let is_apart = matches!(request, Request::Refused(refusal) if refusal.cause != Cause::Request);
@@ -71,6 +72,7 @@ impl Dialect {
                 .replace("LONG", &"k".repeat(KEY_BYTES_MAX + 1)),
         };
         let words: Vec<String> = form.split(' ').map(word).collect();
+
         match self {
             Dialect::Redis => resp(&words),
             Dialect::Debug => words.join(" ") + "\n",
@@ -96,6 +98,7 @@ impl Dialect {
             *end += line.len();
             Some((*end, line))
         });
+
         let (end, is_error) = match self {
             Dialect::Redis => match lines.next()? {
                 (_, line) if line.starts_with('$') && line != "$-1\r\n" => (lines.next()?.0, false),
@@ -111,6 +114,7 @@ impl Dialect {
                 (end, line.starts_with("ERR"))
             }
         };
+
         let text = text[..end].to_string();
         input.drain(..end);
         Some(Reply { text, is_error })

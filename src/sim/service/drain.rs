@@ -34,6 +34,7 @@ impl Service<'_> {
         let export = Export::from_iter(self.export()?.into_iter().map(renamed));
         self.run_task(&mut Removal::new(Range::default()))?;
         self.import(&export)?;
+
         let again = self.export()?;
         let mut names = export.keys().chain(again.keys());
         if let Some(name) = names.find(|name| export.get(*name) != again.get(*name)) {
@@ -62,6 +63,7 @@ impl Service<'_> {
         self.send(client, &["SET", &key("growth"), "refused"]);
         let reply = self.reply(client, RULE)?;
         require(reply.code() == Some("OOM"), "data-fits-quota", || format!("at a full quota, SET gets {reply}"))?;
+
         for (name, content) in export {
             let Content::Collection(Kind::List, jobs) = content else { continue };
             let popped = self.ask(client, &["LPOP", &text(name), &jobs.len().to_string()], RULE)?;
@@ -71,6 +73,7 @@ impl Service<'_> {
                 self.mark(EVENTS[1]);
             }
         }
+
         // The directories are checked next. A snapshot may just have replaced a much larger one, which is not removed yet.
         self.world.run_for(STEADY)
     }

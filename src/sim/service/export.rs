@@ -62,7 +62,7 @@ impl Service<'_> {
         Ok(export)
     }
 
-    /// `None`: it is gone.
+    /// Reads a collection page by page, and builds its tree. Returns `None` if the key is gone.
     fn read_collection(&mut self, key: &Bytes) -> Result<Option<Content>, Violation> {
         let invalid = |why: String| violation(format!("the export of {} is invalid: {why}", key.escape_ascii()));
         let mut version = 0;
@@ -80,11 +80,14 @@ impl Service<'_> {
                 break page.kind;
             }
         };
+
         let kind = Kind::from_tag(tag).ok_or_else(|| invalid(format!("its type is {tag}")))?;
         let mut builder = Builder::new(kind);
-        let mut read = elements.iter().filter_map(|(subkey, value)| Element::read(kind, subkey, value));
-        let tree = read.try_for_each(|element| builder.add(&element)).and_then(|()| builder.finish());
-        tree.map(|tree| Some(Content::Collection(kind, tree))).map_err(|why| invalid(format!("{why:?}")))
+        for element in elements.iter().filter_map(|(subkey, value)| Element::read(kind, subkey, value)) {
+            builder.add(&element).map_err(|why| invalid(format!("{why:?}")))?;
+        }
+        let tree = builder.finish().map_err(|why| invalid(format!("{why:?}")))?;
+        Ok(Some(Content::Collection(kind, tree)))
     }
 
     /// Writes strings in transactions, and each collection in parts.
@@ -97,6 +100,7 @@ impl Service<'_> {
                 Content::ExpiringHash(_) => unreachable!("this export keeps no TTLs"),
             }
         }
+
         for batch in batches(strings.into_iter().map(|string| vec![string])) {
             let puts = batch.into_iter().map(|(key, value)| Action::put_with_ttl(key, value, Ttl::Never));
             self.run_op(RequestOp::Write(Op::Txn(Box::new(Txn::when([]).then(puts)))))?;

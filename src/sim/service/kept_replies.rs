@@ -26,6 +26,7 @@ impl Service<'_> {
         let [client] = self.connect_to([node])?;
         self.ask(client, &["SET", &page, &"r".repeat(reply_bytes)], ORDINARY)?;
         self.world.run_for(10 * MOMENT)?; // the connections that have just closed release their replies
+
         // Earlier clients may have left cached replies behind. Large replies may fill three quarters of the cache, so
         // it is enlarged until that share has grown by those bytes.
         let machines = self.world.cluster.nodes.iter().filter_map(|node| node.machine());
@@ -46,12 +47,14 @@ impl Service<'_> {
             let bytes = format!("POST /v1/txn HTTP/1.1\r\n{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
             cluster.send(writer, Host::Client(self.host + 1), bytes.into(), cluster.now);
         }
+
         let deadline = cluster.now + REPLY_TIMEOUT;
         while self.marked("refused for kept replies") == refusals {
             let text = || format!("one user's replies take a whole room of {room} B, and no write is refused");
             require(self.world.cluster.now < deadline, RULE, text)?;
             self.world.run_for(MOMENT)?;
         }
+
         self.ask_small_commands(client, RULE)?;
         self.ask(client, &["DEL", &page], RULE)?;
         self.world.cluster.limit_reply_room(u64::MAX);

@@ -44,6 +44,7 @@ impl Scale {
         // This needs the real α. No round of heartbeats begins during a chain that is longer than α, so its parts would
         // be resent.
         settings.alpha = real.alpha;
+
         node.entry_bytes = self.bytes(BODY_BYTES_MAX);
         node.snapshot_bytes = self.bytes(SNAPSHOT_BYTES) as u64;
         node.thresholds = Thresholds::REAL;

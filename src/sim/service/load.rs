@@ -16,7 +16,6 @@ use super::dialect::{Dialect, resp};
 use super::limits::LARGE_BYTES;
 use super::phase::{ORDINARY, PATIENCE, Service, await_health, key, require};
 use crate::network::Host;
-use crate::node::SimNode;
 use crate::node::syncs::DiskSpeed;
 use crate::report::Violation;
 use crate::world::World;
@@ -83,12 +82,14 @@ impl Service<'_> {
         let mut nodes = vec![self.any_follower().unwrap_or_else(|| self.any_member())];
         nodes.extend((1..UPLOADERS[self.rng.usize(..UPLOADERS.len())]).map(|_| self.any_member()));
         let has_slow_disks = self.is_rare(2);
+
         for node in &mut self.world.cluster.nodes {
             node.redis_timeout = TIMEOUT;
             if let Some(process) = &mut node.process {
                 process.env.set_redis_timeout(TIMEOUT);
             }
         }
+
         let leader = self.world.cluster.leader().expect("the cluster is healthy");
         let bytes_per_second = self.scale.bytes(BYTES_PER_SECOND_MIN) * [1, 1, 2, 4][self.rng.usize(..4)];
         let world = &mut *self.world;
@@ -123,10 +124,12 @@ impl Service<'_> {
 }
 
 impl Load<'_> {
+    /// Uploads a large value through each of `nodes` over links of this speed, and then renews its TTL.
     fn run(&mut self, nodes: &[usize], bytes_per_second: u64, has_slow_disks: bool) -> Result<(), Violation> {
         let large_bytes = self.large_bytes;
         // The longest wait allows for these large writes, but not for earlier ones that a member has yet to fetch.
         self.await_members()?;
+
         self.world.cluster.network.bytes_per_second = Some(bytes_per_second);
         // The reply to a follower may also wait behind the first parts of the next chain.
         let chain = Duration::from_millis(1_000 * large_bytes as u64 / bytes_per_second);
@@ -138,16 +141,21 @@ impl Load<'_> {
             let is_long = self.replica_lag + chain > PING_TIMEOUT;
             self.replaces_after = is_long.then(|| self.world.cluster.shared.numbers.get());
         }
+
         self.upload(nodes)?;
         self.check_copies(nodes.len())?;
         self.await_catch_up()?;
         self.wait_max = TIMEOUT;
         self.replica_lag = Duration::ZERO;
+
         if has_slow_disks {
             self.slow_down_followers();
             self.upload(&nodes[..1])?;
-            self.world.cluster.nodes.iter_mut().for_each(SimNode::repair);
+            for node in &mut self.world.cluster.nodes {
+                node.repair();
+            }
         }
+
         self.renew(nodes[nodes.len() - 1])?;
         self.world.cluster.network.bytes_per_second = None;
         // What a node fetches after the coming restart would count as its replay.
@@ -160,14 +168,16 @@ impl Load<'_> {
         let large_bytes = self.large_bytes;
         let is_slow = cluster.network.bulk_bytes.values().any(|bytes| *bytes >= large_bytes / 2);
         cluster.shared.counts.borrow_mut().marks(EVENTS[0], u64::from(is_slow));
-        cluster.network.bulk_bytes.iter().try_for_each(|((from, to), bytes)| {
+
+        for ((from, to), bytes) in &cluster.network.bulk_bytes {
             let is_behind = self.behind.iter().any(|node| [*from, *to].contains(&Host::Node(*node)));
             // A write that a long chain has held up gets a new number, under which its follower uploads it again.
             let uploads = if *to == Host::Node(self.leader) { values * (values + 1) / 2 } else { 0 };
             require(is_behind || *bytes <= uploads.max(2 * values) * large_bytes, "resend-after-arrival", || {
                 format!("{from} has sent {to} {bytes} B for {values} values of {large_bytes} B")
-            })
-        })
+            })?;
+        }
+        Ok(())
     }
 
     /// Notes the members to which the leader has a new connection.
@@ -217,8 +227,10 @@ impl Load<'_> {
         } else {
             (Dialect::Debug, format!("expire {} 600s\n", key("large")))
         };
+
         let begun = self.world.cluster.now;
         self.beside_small_writes(dialect, vec![(node, command); RENEWALS])?;
+
         // A process that has just sent its snapshot puts off its next one.
         let cluster = &self.world.cluster;
         let processes = cluster.majority().into_iter().filter_map(|node| cluster.nodes[node].process.as_ref());
@@ -263,16 +275,21 @@ impl Load<'_> {
             self.world.cluster.majority().iter().map(|node| self.connect(self.host, *node, Dialect::Redis)),
         );
         self.world.run_for(MOMENT)?;
+
         for (writer, (_, command)) in large.iter_mut().zip(commands) {
             self.send(self.host + 1, writer, command);
         }
+
         while large.iter().chain(&small).any(Writer::is_waiting) {
             self.world.run_for(MOMENT)?;
             require(self.elections() == elections, "progress-is-no-timeout", || {
                 format!("large writes have cost {} its leadership", Host::Node(self.leader))
             })?;
             self.note_replaced_connections();
-            large.iter_mut().try_for_each(|writer| self.receive(writer, "progress-is-no-timeout"))?;
+            for writer in &mut large {
+                self.receive(writer, "progress-is-no-timeout")?;
+            }
+
             for writer in &mut small {
                 self.receive(writer, ORDINARY)?;
                 let is_behind = self.behind.contains(&writer.node);
@@ -281,13 +298,14 @@ impl Load<'_> {
                     writer.sent_at = None;
                     continue;
                 }
+
                 let waited = writer.sent_at.map_or(Duration::ZERO, |sent_at| self.world.cluster.now.since(sent_at));
                 let lag = if writer.node == self.leader { Duration::ZERO } else { self.replica_lag };
-                require(
-                    waited <= if is_behind { BEHIND_WAIT_MAX } else { self.wait_max + lag },
-                    "quick-work-goes-first",
-                    || format!("a small write at {} has waited for {waited:?}", Host::Node(writer.node)),
-                )?;
+                let wait_max = if is_behind { BEHIND_WAIT_MAX } else { self.wait_max + lag };
+                require(waited <= wait_max, "quick-work-goes-first", || {
+                    format!("a small write at {} has waited for {waited:?}", Host::Node(writer.node))
+                })?;
+
                 let is_due = !writer.is_waiting() && self.world.cluster.now >= writer.answered_at + SMALL_WRITE_EVERY;
                 if is_due && large.iter().any(Writer::is_waiting) {
                     let command = if self.rng.bool() {
@@ -299,6 +317,7 @@ impl Load<'_> {
                 }
             }
         }
+
         for (host, writers) in [(self.host, small), (self.host + 1, large)] {
             for writer in &writers {
                 disconnect(&mut self.world.cluster, host, writer.connection);
@@ -333,6 +352,7 @@ impl Load<'_> {
         else {
             return require(waited < 2 * TIMEOUT, rule, || format!("a write at {node} has no reply after {waited:?}"));
         };
+
         writer.sent_at = None;
         writer.answered_at = cluster.now;
         require(!reply.is_error, rule, || format!("after {waited:?}, a write at {node} gets {:?}", reply.text))

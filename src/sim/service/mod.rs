@@ -115,6 +115,7 @@ impl Service<'_> {
         let host = replace_clients(world, &mut rng)?;
         // If the founding outlasted the faults, the lists are still too short for a later change of members.
         world.cluster.extend_lists();
+
         let machines = world.cluster.nodes.iter().filter_map(|node| node.machine());
         let data = machines.map(|machine: &Machine| data_bytes(machine.state())).max();
         let scale = Scale::of(&world.cluster.nodes[0]);
@@ -129,9 +130,11 @@ impl Service<'_> {
             scale.apply(&mut world.cluster.nodes[node]);
             world.cluster.stop_process(node, StopCause::Killed);
         }
+
         world.cluster.shared.checks.borrow_mut().set_alpha(world.cluster.nodes[0].settings.alpha);
         world.cluster.permit_all_but(None)?;
         await_health(world, 1)?;
+
         let members = world.cluster.majority();
         world.cluster.shared.counts.borrow_mut().marks("serves with one member", u64::from(members.len() == 1));
         let ports = Dialect::ALL.into_iter().cycle().take(2 * Dialect::ALL.len());
@@ -150,6 +153,7 @@ impl Service<'_> {
         let imported = self.step("export and import", Self::replace_by_import)?;
         self.step("large writes", Self::check_load)?;
         let answered = self.step("a write with a ticket", Self::write_with_ticket)?;
+
         // One restart serves the remaining checks.
         self.step("a restart at a full quota", |service| service.restart_at_full_quota(&imported))?;
         self.check_replays()?;
@@ -188,6 +192,7 @@ impl Service<'_> {
         if refusal.cause == Cause::OldVersion && is_upgraded {
             return Ok(());
         }
+
         self.world.cluster.log(|| format!("the residents meet: {}", refusal.events[0]));
         self.reconnect_some()?;
         if refusal.cause == Cause::Request {
@@ -209,8 +214,12 @@ impl Service<'_> {
                 self.reconnect_after(refusal.cause)?;
             }
         }
+
         neighbour::misbehave(self.world, self.host + 1, self.scale, &mut self.rng)?;
-        (0..2).try_for_each(|_| self.talk(true, Resident::ordinary))
+        for _ in 0..2 {
+            self.talk(true, Resident::ordinary)?;
+        }
+        Ok(())
     }
 
     /// Begins or ends the state of the cluster that causes a refusal.
@@ -218,6 +227,7 @@ impl Service<'_> {
         let nodes = 0..self.world.cluster.nodes.len();
         let world = &mut *self.world;
         let mut delay = MOMENT;
+
         match cause {
             Cause::Request | Cause::OldVersion => {}
             Cause::NoRight => world.cluster.permit_all_but(is_on.then_some(self.host))?,
@@ -248,6 +258,7 @@ impl Service<'_> {
             }
             Cause::Cut { .. } => world.cluster.network.heal(),
         }
+
         world.run_for(delay)
     }
 
@@ -295,6 +306,7 @@ impl Service<'_> {
                 self.world.cluster.send(connection, Host::Client(self.host), bytes, self.world.cluster.now);
             }
         }
+
         while self.residents.iter().any(Resident::is_waiting) {
             self.world.step()?;
             for resident in self.residents.iter_mut().filter(|resident| resident.is_waiting()) {

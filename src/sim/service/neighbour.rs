@@ -28,6 +28,7 @@ pub(super) fn misbehave(world: &mut World, host: usize, scale: Scale, rng: &mut 
     for connection in Vec::from_iter(world.cluster.clients[host].connections.values().copied()) {
         disconnect(&mut world.cluster, host, connection);
     }
+
     let key = format!("{KEY_PREFIX}-service/page");
     let kind = rng.usize(..EVENTS.len());
     let (count, port, bytes) = match kind {
@@ -53,14 +54,17 @@ pub(super) fn misbehave(world: &mut World, host: usize, scale: Scale, rng: &mut 
         }
     };
     world.cluster.shared.counts.borrow_mut().mark(EVENTS[kind]);
+
     let members = world.cluster.majority();
     let open = |_| connect(&mut world.cluster, host, members[rng.usize(..members.len())], port);
     let connections: Vec<u64> = (0..count).map(open).collect();
     let writer = connect(&mut world.cluster, host, members[0], Port::Redis);
     world.run_for(MOMENT)?;
+
     let page = resp(&["SET", &key, &"p".repeat(scale.bytes(PAGE_BYTES)), "NX"]);
     world.cluster.send(writer, Host::Client(host), page.into(), world.cluster.now);
     world.run_for(10 * MOMENT)?;
+
     for connection in connections {
         world.cluster.send(connection, Host::Client(host), bytes.clone().into(), world.cluster.now);
     }

@@ -44,16 +44,22 @@ pub(super) fn await_health(world: &mut World, version: u16) -> Result<(), Violat
         let members = world.cluster.majority();
         let leader_of = |node: &usize| {
             let machine = world.cluster.nodes[*node].machine()?;
-            machine.replica().leader().filter(|_| machine.state().version() >= version)
+            if machine.state().version() >= version {
+                machine.replica().leader()
+            } else {
+                None
+            }
         };
         let leader = leader_of(&members[0]).filter(|first| members.iter().all(|node| leader_of(node) == Some(*first)));
         if leader.is_none() || leader != steady.0 {
             steady = (leader, world.cluster.now);
         }
+
         if world.cluster.now.since(begun) > PATIENCE {
             let text = format!("the cluster is not healthy after {PATIENCE:?}: {}", world.cluster.describe_nodes());
             return Err(Violation { rule: "liveness", text });
         }
+
         if world.cluster.shared.checks.borrow().version() < version {
             let request = Frame::Request(wire::Request::without_session(RequestOp::FinishUpgrade));
             world.cluster.send_as_operator(members[0], "a request", frame::encode_to_bytes(&request, 1))?;

@@ -23,13 +23,18 @@ pub(super) struct TicketedWrite {
 impl Service<'_> {
     /// A follower forwards a write as all links break. They heal near the end of the request's timeout.
     pub(super) fn repeat_after_outage(&mut self) -> Result<(), Violation> {
-        let Some(follower) = self.any_follower().filter(|_| self.is_rare(1)) else { return Ok(()) };
+        let Some(follower) = self.any_follower() else { return Ok(()) };
+        if !self.is_rare(1) {
+            return Ok(());
+        }
+
         let write = self.fetch_ticket("outage")?;
         let outage = Cause::Cut { since: Duration::ZERO };
         self.set_cause(outage, true)?;
         let first = self.send_write(follower, &write)?;
         self.world.run_for(Duration::from_millis(self.rng.u64(3_000..5_000)))?;
         self.set_cause(outage, false)?;
+
         self.response_text(first)?;
         await_health(self.world, PROTOCOL_VERSION_MAX)?;
         self.expect_one_run(&write, RULE)?;

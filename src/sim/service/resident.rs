@@ -95,7 +95,11 @@ impl Resident {
         self.puts += 1;
         let encode = |request: &Request| self.dialect.encode(*request, self.name, self.puts);
         let bytes: String = self.sent.iter().map(encode).collect();
-        let (connection, _) = self.connection.filter(|_| self.is_waiting())?;
+
+        if !self.is_waiting() {
+            return None;
+        }
+        let (connection, _) = self.connection?;
         Some((connection, bytes.into()))
     }
 
@@ -115,15 +119,19 @@ impl Resident {
             let request = self.sent.pop_front().expect("a reply answers a request");
             self.check(request, &reply, is_healthy, cluster)?;
         }
+
         let is_open = self.is_connected(cluster, host);
-        if !self.is_waiting() || is_open && cluster.now <= deadline {
+        if !self.is_waiting() || (is_open && cluster.now <= deadline) {
             return Ok(());
         }
+
         let request = std::mem::take(&mut self.sent)[0];
-        match is_open {
-            false if !is_healthy => Ok(()), // the caller decides whether the cause explains it
-            false => Err(self.unserved(request, "a closed connection")),
-            true => Err(self.unserved(request, "no reply")),
+        if is_open {
+            Err(self.unserved(request, "no reply"))
+        } else if is_healthy {
+            Err(self.unserved(request, "a closed connection"))
+        } else {
+            Ok(()) // the caller decides whether the cause explains it
         }
     }
 

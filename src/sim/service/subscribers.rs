@@ -20,10 +20,12 @@ impl Service<'_> {
         let subscribers = open();
         let publishers = open();
         self.world.run_for(MOMENT)?;
+
         for (index, subscriber) in subscribers.iter().enumerate() {
             self.ask(*subscriber, &["SUBSCRIBE", CHANNEL], ORDINARY)?;
             self.check_count(&publishers, index + 1)?;
         }
+
         // Each subscriber has got one message after every change since its own.
         for (index, subscriber) in subscribers.iter().enumerate() {
             self.send(*subscriber, &["UNSUBSCRIBE"]);
@@ -32,6 +34,7 @@ impl Service<'_> {
             require(is_complete, "acknowledged-message-arrives", || format!("a subscriber gets only {text:?}"))?;
             self.check_count(&publishers, subscribers.len() - index - 1)?;
         }
+
         self.world.cluster.shared.counts.borrow_mut().mark(EVENT);
         Ok(())
     }

@@ -42,6 +42,7 @@ impl Service<'_> {
         for job in &jobs {
             self.ask(producer, &["RPUSH", &list, job], ORDINARY)?;
         }
+
         self.world.cluster.arrive(node, Arrival::BufferBytes(Some(BUFFER_BYTES)))?;
         let [blocked, pop, read]: [&[&str]; 3] = [&["BLPOP", &list, "0"], &["LPOP", &list], &["LINDEX", &list, "-1"]];
         let mut commands = vec![read; READERS];
@@ -52,20 +53,25 @@ impl Service<'_> {
             self.send(worker, words);
         }
         self.world.run_for(Duration::from_millis(self.rng.u64(UNREAD_MS)))?;
+
         self.ask_small_commands(producer, LEAVES_SPACE)?;
         if self.ask(producer, &["LLEN", &list], LEAVES_SPACE)? != Reply::Number(0) {
             self.mark(event);
         }
 
-        workers.iter().try_for_each(|worker| self.world.cluster.arrive(node, Arrival::Reads(*worker, true)))?;
+        for worker in workers {
+            self.world.cluster.arrive(node, Arrival::Reads(worker, true))?;
+        }
         let mut received = Vec::new();
         for (worker, words) in workers.into_iter().zip(commands) {
             received.extend(job_in(self.reply(worker, ANSWERED)?, words[0])?);
         }
+
         self.world.cluster.arrive(node, Arrival::BufferBytes(None))?;
         while let Some(job) = job_in(self.ask(producer, pop, ORDINARY)?, "LPOP")? {
             received.push(job);
         }
+
         received.sort();
         let numbers = || String::from_iter(received.iter().filter_map(|job| job.get(..1)));
         require(received == jobs, ANSWERED, || format!("of {JOBS} jobs, only these come out: {}", numbers()))
@@ -79,6 +85,7 @@ impl Service<'_> {
         for waiter in waiters {
             self.send(waiter, &["BLPOP", &list, "0"]);
         }
+
         for _ in 0..TURNS {
             self.world.run_for(TURN_TIME)?;
             self.ask(producer, &["RPUSH", &list, "job"], ORDINARY)?;
@@ -90,6 +97,7 @@ impl Service<'_> {
                 }
             }
         }
+
         self.mark(EVENTS[2]);
         let text = || format!("of {TURNS} jobs, the waiters at the leader and at a follower get {served:?}");
         require(served[0] + served[1] == TURNS && !served.contains(&0), "waiters-take-turns", text)

@@ -89,8 +89,11 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
     let mut run = Run::new(seed);
     let mut clients =
         Vec::from_iter((0..CLIENTS).map(|_| Client { field: run.new_field(), open: None, rests_until: Time::ZERO }));
+
     while run.is_stormy() || clients.iter().any(|client| client.open.is_some()) {
-        clients.iter_mut().try_for_each(|client| run.advance(client))?;
+        for client in &mut clients {
+            run.advance(client)?;
+        }
         if run.rng.u16(..1_000) == 0 {
             run.flood();
         }
@@ -99,6 +102,7 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
         }
         run.scenario.run_for(STEP);
     }
+
     run.repair();
     run.await_rest()?;
     for state in run.states() {
@@ -121,6 +125,7 @@ impl Run {
             join: Some(false),
             ..Options::new(seed)
         };
+
         let hosts = vec![SimClient::of_node(0, Prng::new(seed))];
         let mut scenario = Scenario { world: World::with_clients(&options, Transcript::default(), hosts) };
         scenario.stop_clients();
@@ -160,6 +165,7 @@ impl Run {
         self.send(&line);
     }
 
+    /// Sends the client's next command if it is due, or checks the reply to its open one.
     fn advance(&mut self, client: &mut Client) -> Result<(), Violation> {
         let now = self.moment();
         let Some(request) = &mut client.open else {
@@ -170,6 +176,7 @@ impl Run {
             }
             return Ok(());
         };
+
         request.received += &String::from_utf8_lossy(&self.scenario.receive(request.socket));
         match Reply::parse(&request.received).map(|(reply, _)| reply) {
             Err(_) if self.scenario.is_open(request.socket) && now.at.since(request.sent.at) < TIMEOUT => return Ok(()),
@@ -191,6 +198,7 @@ impl Run {
                 self.reached.expiries += usize::from(has_expired);
             }
         }
+
         self.scenario.close(request.socket);
         client.open = None;
         client.rests_until = now.at + Duration::from_millis(self.rng.u64(..120));
@@ -203,6 +211,7 @@ impl Run {
         self.reached.has_swept_unattended = is_unattended && self.has_ttls();
         self.scenario.heal();
         self.scenario.set_latency(Duration::from_micros(100), STEP);
+
         for id in self.scenario.ids() {
             let node = &mut self.scenario.world.cluster.nodes[place(id)];
             let build = node.build();
@@ -212,6 +221,7 @@ impl Run {
             if is_unattended {
                 node.set_quota(Quota { bytes: 1, is_explicit: true });
             }
+
             if is_unattended || node.build() != build {
                 self.scenario.kill(id);
             }
@@ -236,6 +246,7 @@ impl Run {
                 return Ok(());
             }
         }
+
         let what = if self.has_ttls() {
             "fields with a TTL are still stored"
         } else {
@@ -267,6 +278,7 @@ fn check_layout(hash: &Collection) -> Result<(), Violation> {
     };
     let by_field = BTreeSet::from_iter(index(b'd').map(|(field, deadline)| (deadline, field)));
     let by_time = BTreeSet::from_iter(index(b't').map(|(subkey, _)| subkey.split_at(8)));
+
     let are_stored = by_field.iter().all(|(_, field)| elements.contains(field));
     if by_field == by_time && are_stored && by_field.is_empty() == (hash.kind() == 1) && !elements.is_empty() {
         return Ok(());

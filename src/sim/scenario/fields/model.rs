@@ -75,14 +75,15 @@ impl Field {
 
     /// The value once every TTL has ended.
     pub(super) fn lasting_value(&self) -> Option<i64> {
-        self.value.filter(|_| self.ttl.is_none())
+        if self.ttl.is_some() { None } else { self.value }
     }
 
     /// A field with a TTL is mostly read, so that reads meet its end.
     pub(super) fn draw_command(&self, rng: &mut Rng) -> Command {
         let value = rng.i64(1..1 << 40);
         let ttl_ms = if rng.u8(..8) == 0 { rng.u64(1..6_000) } else { rng.u64(1..200) };
-        match rng.u8(..if self.ttl.is_some() { 50 } else { 13 }) {
+        let choices = if self.ttl.is_some() { 50 } else { 13 };
+        match rng.u8(..choices) {
             0 => Command::Set(value),
             1 => Command::Increment,
             2 => Command::Expire(ttl_ms),
@@ -129,6 +130,7 @@ impl Field {
                 format!("`{}` from {} to {} {what}: {reply}, after {self:?}", self.line(command), sent.at, answered.at);
             Err(Violation { rule, text })
         };
+
         let has_expired = !self.fits(command, reply, self.value);
         match self.ttl {
             Some(ttl) if has_expired && self.fits(command, reply, None) => {
@@ -144,6 +146,7 @@ impl Field {
             }
             _ => {}
         }
+
         let is_promised = matches!(command, Command::SetIfAbsent(..)) || !tolerance.keeps_only_locks;
         self.apply(command, |ms| {
             let scaled = Duration::from_millis(ms) * MILLION;

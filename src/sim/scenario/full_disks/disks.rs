@@ -45,10 +45,12 @@ impl DiskRecord {
         let used_bytes = std::mem::take(&mut node.used_bytes_max).max(node.disk.used_bytes());
         let free_bytes = node.disk.capacity().saturating_sub(used_bytes);
         self.free_bytes_min = self.free_bytes_min.min(free_bytes);
+
         // The log does not lead from older snapshots to a fetched one.
         if node.process.as_mut().is_some_and(|process| std::mem::take(&mut process.env.has_fetched)) {
             self.snapshots = 0;
         }
+
         if now >= self.interval_ends {
             self.interval_ends = now + FREE_SPACE_EVERY;
             self.recent_bytes_min = [free_bytes, self.recent_bytes_min[0]];
@@ -65,6 +67,7 @@ impl DiskRecord {
         let Some(spare_bytes) = self.free_bytes_min.checked_sub(shape.kept_bytes() + margin) else {
             return Ok(false);
         };
+
         let slots = snapshot::list(&node.disk).expect("the disk works");
         let Some(&newest) = slots.first() else { return Ok(false) };
         if self.newest.replace(newest) != Some(newest) {
@@ -73,14 +76,18 @@ impl DiskRecord {
             self.snapshots += 1;
             self.is_tried = !self.snapshots.is_power_of_two();
         }
-        if self.snapshots < 2 || spare_bytes < self.snapshot_bytes_max || self.is_tried && slots.len() > 1 {
+
+        let is_due = self.snapshots >= 2 && (!self.is_tried || slots.len() <= 1);
+        if !is_due || spare_bytes < self.snapshot_bytes_max {
             return Ok(false);
         }
+
         // The data may have grown since the newest snapshot.
         self.snapshot_bytes_max = self.snapshot_bytes_max.max(snapshot_bytes(machine.state()));
         if spare_bytes < self.snapshot_bytes_max {
             return Ok(false);
         }
+
         self.is_tried = true;
         let copy = node.disk.fork();
         copy.flip_bit(&snapshot_name(newest), 200, 0);
@@ -90,6 +97,7 @@ impl DiskRecord {
         if started.is_ok_and(|(turn, _)| turn.machine().state().applied() >= newest) {
             return Ok(true);
         }
+
         let text = format!("{} always had {} bytes free, but needs its newest snapshot", node.id, self.free_bytes_min);
         Err(Violation { rule: "fallback-stays", text })
     }
@@ -113,6 +121,7 @@ pub(super) fn snapshot_bytes(state: &State) -> u64 {
         total += (put_item(item, &mut buffer) + added) as u64;
         buffer.len()
     };
+
     state.begin_snapshot();
     while state.next_of_snapshot(1 << 20, &mut count).expect("the state is intact") {}
     total
@@ -127,7 +136,7 @@ pub(super) fn check_refusal(shape: &Shape, snapshot_bytes: u64) -> Result<(), Vi
     Err(Violation { rule: "refusal-needs-full-disks", text })
 }
 
-/// `eviction-needs-full-disks`. Without the eviction, a snapshot would take `snapshot_bytes`.
+/// Checks `eviction-needs-full-disks`. Without the eviction, a snapshot would take `snapshot_bytes`.
 pub(super) fn check_eviction(shape: &Shape, records: &[DiskRecord], snapshot_bytes: u64) -> Result<(), Violation> {
     let has_space = |(record, disk_bytes): &(&DiskRecord, &u64)| {
         // The space for the next snapshot and its log is not free. A cache that took it would get writes refused.
@@ -136,6 +145,7 @@ pub(super) fn check_eviction(shape: &Shape, records: &[DiskRecord], snapshot_byt
         let beside_next = recent.min(earlier).saturating_sub(snapshot_bytes + 2 * SEGMENT_BYTES);
         beside_next.min(beside_files) >= shape.kept_bytes() + snapshot_bytes
     };
+
     if records.iter().zip(&shape.disk_bytes).filter(has_space).count() <= records.len() / 2 {
         return Ok(());
     }

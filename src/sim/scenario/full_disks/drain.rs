@@ -19,19 +19,23 @@ impl Run {
             self.follow_advice()?;
             self.must(vec!["FLUSHALL".into()])?;
         }
+
         self.for_each(self.ballast_keys, |_, number| format!("DEL {}", ballast_key(number)))?;
         self.must(vec![format!("DEL {}", session_key())])?;
         let left = self.count("DBSIZE")?;
         if left > 0 {
             return Err(Violation { rule: Refusal::RULE, text: format!("{left} keys are left in the end") });
         }
-        self.must(vec![format!("SET report {}", value(SEGMENT_BYTES / 4))]).map(drop)
+
+        self.must(vec![format!("SET report {}", value(SEGMENT_BYTES / 4))])?;
+        Ok(())
     }
 
     fn remove_items(&mut self) -> Result<(), Violation> {
         if self.shape.has_renewals && self.shape.workload != Workload::Cache {
             self.renew()?;
         }
+
         let items = self.reached.items;
         match self.shape.workload {
             Workload::Deletes => self.for_each(items, |run, number| format!("DEL {}", run.key(number)))?,
@@ -42,7 +46,9 @@ impl Run {
                 self.site.wait(Duration::from_secs(3));
             }
             Workload::Pops | Workload::Moves | Workload::Group => {
-                (0..self.queues).try_for_each(|queue| self.consume(&format!("jobs{queue}")))?;
+                for queue in 0..self.queues {
+                    self.consume(&format!("jobs{queue}"))?;
+                }
             }
         }
         Ok(())
@@ -54,6 +60,7 @@ impl Run {
         let names = self.must(vec!["KEYS *".into()])?;
         let mut keys = Vec::from_iter(names[0].items().iter().map(text_of));
         keys.sort(); // the ballast, the queues, and then the small keys
+
         let is_enough = |site: &Site| site.state().usage() <= site.advised_usage();
         for key in keys {
             if is_enough(&self.site) {
@@ -65,7 +72,9 @@ impl Run {
             }
             self.must(vec![format!("DEL {key}")])?;
         }
-        self.must(vec!["SET report 1".into()]).map(drop)
+
+        self.must(vec!["SET report 1".into()])?;
+        Ok(())
     }
 
     /// Takes the jobs of a list or stream, and acknowledges them.
@@ -81,6 +90,7 @@ impl Run {
                 self.consume_list(queue, count as usize)?;
             }
         }
+
         if is_stream {
             self.must(vec![format!("DEL {queue}")])?;
         }
@@ -95,6 +105,7 @@ impl Run {
             0 => format!("BLMOVE {queue} running LEFT RIGHT 0.01"),
             _ => format!("LMOVE {queue} running LEFT RIGHT"),
         });
+
         let acknowledgements = match self.site.ask(takes.collect()) {
             Ok(jobs) if moves => {
                 self.reached.moved_jobs += jobs.len() as u64;
@@ -110,7 +121,8 @@ impl Run {
                 vec![format!("LTRIM {queue} 1 -1")]
             }
         };
-        self.must(acknowledgements).map(drop)
+        self.must(acknowledgements)?;
+        Ok(())
     }
 
     fn consume_stream(&mut self, queue: &str, count: u64) -> Result<(), Violation> {

@@ -104,11 +104,11 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
         may_evict_until: Time::ZERO,
         reached: Reached::default(),
     };
-    let filled = run.take_snapshots().and_then(|()| if is_cache { run.overfill_cache() } else { run.fill() });
-    filled.and_then(|()| run.empty()).map(|()| run.summary()).map_err(|Violation { rule, text }| Violation {
-        rule,
-        text: format!("{text}\n  {:?}{}", run.shape, run.site.describe()),
-    })
+
+    if let Err(Violation { rule, text }) = run.fill_and_empty() {
+        return Err(Violation { rule, text: format!("{text}\n  {:?}{}", run.shape, run.site.describe()) });
+    }
+    Ok(run.summary())
 }
 
 impl Run {
@@ -139,15 +139,18 @@ impl Run {
         for _ in 0..self.shape.crowdings {
             self.site.crowd();
         }
+
         while self.add_items()? {}
         if self.shape.has_deleting_producers {
             self.fill_reserve()?;
         }
+
         if self.shape.has_restart {
             // A node that starts beyond its limit keeps no space, so it would help to overfill the others.
             self.site.restart(self.shape.majority_bytes());
             while self.add_items()? {}
         }
+
         // A delete logs its key. If that takes most of what it frees, only more space can make a snapshot fit again.
         let deletes_bytes = self.site.state().keys() as u64 * (self.shape.key_bytes + DELETE_OVERHEAD_BYTES);
         if self.shape.late_file_eighths > 0 && deletes_bytes < self.site.state().bytes() / 3 * 2 {
@@ -155,6 +158,17 @@ impl Run {
             self.reached.has_late_file = true;
         }
         Ok(())
+    }
+
+    /// Runs the phases of the workload in order.
+    fn fill_and_empty(&mut self) -> Result<(), Violation> {
+        self.take_snapshots()?;
+        if self.shape.workload == Workload::Cache {
+            self.overfill_cache()?;
+        } else {
+            self.fill()?;
+        }
+        self.empty()
     }
 
     /// Adds data in transactions that also delete a key, and so may use a part of the reserve. Small values take the rest of that part.
@@ -227,6 +241,7 @@ impl Run {
         if is_new_stream && !self.add(vec![format!("XGROUP CREATE jobs{queue} workers 0 MKSTREAM")])? {
             return Ok(false);
         }
+
         self.queues = queue + 1;
         self.reached.items += self.pipeline();
         let commands = Vec::from_iter((first..self.reached.items).map(|number| {
@@ -247,6 +262,7 @@ impl Run {
         let asked = self.site.ask(commands);
         self.check_fallbacks()?;
         self.check_evictions(sent_bytes)?;
+
         match asked {
             Ok(_) => Ok(true),
             Err(refusal) if refusal.is_for_disk() => {
@@ -258,8 +274,10 @@ impl Run {
                     Some(false) => self.reached.refusals_beside_unheard_voter += 1,
                     None => {}
                 }
+
                 let snapshot_bytes = disks::snapshot_bytes(self.site.state()) + added_bytes(&refusal.command);
-                disks::check_refusal(&self.shape, snapshot_bytes).map(|()| false)
+                disks::check_refusal(&self.shape, snapshot_bytes)?;
+                Ok(false)
             }
             Err(refusal) => Err(refusal.into()),
         }
@@ -268,7 +286,8 @@ impl Run {
     /// Sends commands whose refusal must not last.
     fn must(&mut self, commands: Vec<String>) -> Result<Vec<Value>, Violation> {
         let replies = self.site.ask(commands)?;
-        self.check_fallbacks().map(|()| replies)
+        self.check_fallbacks()?;
+        Ok(replies)
     }
 
     fn check_fallbacks(&mut self) -> Result<(), Violation> {
@@ -286,10 +305,12 @@ impl Run {
         if newly_evicted == 0 {
             return Ok(());
         }
+
         let missing_bytes = newly_evicted * self.item_bytes_max() + sent_bytes;
         let check = |bytes: u64| disks::check_eviction(&self.shape, &self.site.records, bytes + missing_bytes);
         // Mostly the keys and values alone are reason enough, which saves encoding them.
         let checked = check(self.site.state().bytes()).or_else(|_| check(disks::snapshot_bytes(self.site.state())));
+
         // A leader learns only from the next reports that its evictions have made enough space.
         if checked.is_ok() {
             self.may_evict_until = self.site.now() + FREE_SPACE_EVERY;

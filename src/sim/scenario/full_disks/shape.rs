@@ -66,12 +66,14 @@ impl Shape {
         use Workload::{Cache, Deletes, Expiry, Flush, Group, LateTtls, Moves, Pops};
         let rng = &mut Prng::new(seed).stream(Stream::Shape, 0, 9);
         let workload = [Pops, Moves, Group, Deletes, Flush, Expiry, LateTtls, Cache][(seed % 8) as usize];
+
         let nodes = [1, 1, 1, 3, 3, 3, 3, 5][rng.usize(..8)];
         let mut disk_bytes = vec![any_disk(rng); nodes];
         let has_other_program = nodes > 1 && rng.u8(..4) == 0;
         if !has_other_program && rng.bool() {
             disk_bytes.fill_with(|| any_disk(rng));
         }
+
         let half_disk = disk_bytes.iter().min().map_or(0, |least| least / 2);
         let reserves = [SEGMENT_BYTES, any_magnitude(1..=SEGMENT_BYTES, rng) - 1, rng.u64(..=half_disk)];
         let longest_value = any_magnitude(1..=SEGMENT_BYTES, rng);
@@ -91,6 +93,7 @@ impl Shape {
             late_file_eighths: if workload != Cache && rng.u8(..3) == 0 { rng.u64(1..=8) } else { 0 },
             are_absent_paused: rng.bool(),
         };
+
         if nodes > 1 && !has_other_program && rng.u8(..3) == 0 {
             shape.disk_bytes[1..=rng.usize(1..=nodes / 2)].fill(0);
         }

@@ -70,12 +70,14 @@ impl Site {
             }
             node.disk.set_capacity(LARGE_DISK_BYTES);
         }
+
         // A new cluster raises its protocol version only while it has no data.
         let is_ready = |scenario: &Scenario| {
             let leader = scenario.leader().and_then(|leader| scenario.machine(leader));
             leader.is_some_and(|leader| leader.state().version() == leader.settings().version)
         };
         scenario.run_until(LASTING, is_ready).expect("the cluster starts");
+
         shape.disk_bytes.rotate_right(place(scenario.leader().expect("the cluster is ready")));
         let (absent, present): (Vec<_>, Vec<_>) =
             scenario.ids().into_iter().partition(|id| shape.disk_bytes[place(*id)] == 0);
@@ -83,6 +85,7 @@ impl Site {
             scenario.world.cluster.nodes[at].disk.set_capacity(shape.disk_bytes[at] + SMALL_FILES_BYTES);
         }
         scenario.run_for(PAUSE_MAX);
+
         for id in absent {
             if shape.are_absent_paused {
                 scenario.pause(id, NO_END);
@@ -91,6 +94,7 @@ impl Site {
             }
         }
         scenario.run_for(FREE_SPACE_EVERY);
+
         let crowded = if shape.crowdings > 0 { scenario.leader() } else { None };
         let others = scenario.ids().into_iter().filter(|id| Some(*id) != crowded);
         let largest = others.max_by_key(|id| shape.disk_bytes[place(*id)]).expect("a majority is left");
@@ -194,17 +198,18 @@ impl Site {
         loop {
             let mut replies = self.exchange(&commands).into_iter();
             let mut error = None;
-            commands.retain(|_| {
-                match replies.next().unwrap_or_else(|| Value::Line("-no reply".into())) {
-                    Value::Line(line) if line.starts_with('-') => drop(error.get_or_insert(line)),
-                    reply => {
-                        done.push(reply);
-                        return false;
-                    }
+            commands.retain(|_| match replies.next().unwrap_or_else(|| Value::Line("-no reply".into())) {
+                Value::Line(line) if line.starts_with('-') => {
+                    error.get_or_insert(line);
+                    true
                 }
-                true
+                reply => {
+                    done.push(reply);
+                    false
+                }
             });
             let Some(error) = error else { return Ok(done) };
+
             let (since, replies, keys) = progress;
             let now = self.now();
             // A refused FLUSHALL may have deleted some keys.
@@ -217,15 +222,17 @@ impl Site {
         }
     }
 
-    /// The replies that arrive before the connection closes.
+    /// Sends commands, and returns the replies that arrive before the connection closes.
     fn exchange(&mut self, commands: &[String]) -> Vec<Value> {
         if !self.scenario.is_open(self.socket) {
             self.socket = self.scenario.connect(self.socket.node, Port::Redis);
             self.scenario.run_for(STEP);
         }
+
         self.scenario.lift_reply_limit(self.socket.node);
         let parts = commands.iter().flat_map(|command| command.split("; "));
         self.scenario.send(self.socket, String::from_iter(parts.map(encode)).as_bytes());
+
         let until = self.now() + 20 * LASTING;
         let mut synced_at = self.now();
         let mut input = Vec::new();
@@ -238,6 +245,7 @@ impl Site {
                 synced_at = self.now();
                 self.scenario.sync_directories();
             }
+
             self.note_free_space();
             input.extend(self.scenario.receive(self.socket));
             while let Some((reply, length)) = Value::parse(&input) {
@@ -281,6 +289,7 @@ fn scale_down(node: &mut SimNode, shape: &Shape) {
     node.segment_bytes = segment as u32;
     node.snapshot_bytes = shape.snapshot_bytes;
     node.entry_bytes = segment / 8;
+
     node.settings = Settings {
         disk_reserve: shape.reserve_bytes,
         batch_bytes: segment / 8,
@@ -293,6 +302,7 @@ fn scale_down(node: &mut SimNode, shape: &Shape) {
         queue_requests: 1_000,
         ..node.settings.clone()
     };
+
     node.thresholds.ahead_slice_bytes = segment as u32 / 4;
     node.thresholds.snapshot_block_bytes = segment / 2;
     node.thresholds.snapshot_slice_bytes = SEGMENT_BYTES;

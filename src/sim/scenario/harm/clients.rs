@@ -36,6 +36,7 @@ impl Client {
         if !self.is_waiting || now < self.due {
             return;
         }
+
         if matches!(self.load.work, Work::ReadSlowly) {
             scenario.deliver(socket.node, Arrival::Reads(socket.id, true));
         }
@@ -53,6 +54,7 @@ impl Client {
         if self.is_waiting || requests == 0 || now < self.due || scenario.machine(node).is_none() {
             return;
         }
+
         self.socket.take_if(|socket| !scenario.is_open(*socket));
         let socket = *self.socket.get_or_insert_with(|| scenario.connect(node, Port::Redis));
         let request = match work {
@@ -67,6 +69,7 @@ impl Client {
             }
         };
         scenario.send(socket, request.as_bytes());
+
         self.load.requests -= 1;
         self.is_waiting = true;
         self.due = now + interval;
@@ -99,6 +102,7 @@ impl LockHolder {
             self.renewed_at = *sent_at;
             self.attempts.clear();
         }
+
         let due = self.attempts.last().map_or(self.renewed_at + LOCK_TTL / 3, |(_, at)| *at + RENEWAL_RETRY_AFTER);
         if now >= due && !self.has_lost {
             let nodes = scenario.ids();

@@ -50,6 +50,7 @@ pub fn run(seed: u64) -> Result<Experience, Violation> {
     let shape = Shape::of(seed);
     let mut guarded = Experience::default();
     let mut control = Experience::default();
+
     loop {
         guarded += run::run(&shape, guarded.runs, true);
         control += run::run(&shape, control.runs, false);

@@ -34,10 +34,11 @@ struct Run<'a> {
     seen: Experience,
 }
 
-/// `luck` varies the delays of messages and the random timeouts.
+/// Runs the load and the incidents of `shape`. `luck` varies the delays of messages and the random timeouts.
 pub(super) fn run(shape: &Shape, luck: u32, has_safeguards: bool) -> Experience {
     let mut scenario = build(shape, luck, has_safeguards);
     arrange_members(shape, &mut scenario);
+
     let clients = shape.loads.iter().flat_map(|load| (0..load.clients).map(|_| Client::new(*load))).collect();
     let holder = LockHolder::acquire(&mut scenario);
     let seen = Experience { runs: 1, ..Experience::default() };
@@ -51,12 +52,14 @@ pub(super) fn run(shape: &Shape, luck: u32, has_safeguards: bool) -> Experience 
         deposed: BTreeSet::new(),
         seen,
     };
+
     for incident in &shape.incidents {
         run.serve_until(|run| run.now >= incident.at);
         run.disturb(incident);
     }
     run.serve_until(|run| run.now >= SPAN && !run.clients.iter().any(Client::is_waiting));
     run.seen.failed += run.clients.drain(..).filter(Client::is_waiting).count() as u32;
+
     if shape.has_failover {
         run.fail_over();
     }
@@ -72,6 +75,7 @@ fn build(shape: &Shape, luck: u32, has_safeguards: bool) -> Scenario {
     scenario.set_redis_timeout(synod_gateway::config::REDIS_TIMEOUT.max(5 * shape.election_timeout));
     scenario.end_slow_readers();
     scenario.world.cluster.shared.checks.borrow_mut().set_election_timeout(shape.election_timeout);
+
     for node in &mut scenario.world.cluster.nodes {
         Scale(SCALE).apply(node);
         node.has_safeguards = has_safeguards;
@@ -80,6 +84,7 @@ fn build(shape: &Shape, luck: u32, has_safeguards: bool) -> Scenario {
         node.settings.cache_bytes = real.cache_bytes / SCALE;
         node.settings.piece_bytes = real.piece_bytes / SCALE as u32;
     }
+
     for (node, site) in scenario.ids().into_iter().zip(&shape.sites) {
         let bytes_per_second = site.bytes_per_second / SCALE as u64;
         scenario.set_link(node, LinkIllness::Ordinary(Site { bytes_per_second, ..*site }));
@@ -93,20 +98,23 @@ fn arrange_members(shape: &Shape, scenario: &mut Scenario) {
     let is_led = |scenario: &Scenario| {
         let config = scenario.configuration().number;
         let is_current =
-            |node| scenario.machine(node).is_some_and(|it| it.state().timeline().ballot.config() == config);
+            |node| scenario.machine(node).is_some_and(|machine| machine.state().timeline().ballot.config() == config);
         scenario.leader() == Some(first) && scenario.ids().into_iter().all(is_current)
     };
     let lead = |scenario: &mut Scenario| scenario.request_members(MembersOp::Leader(first));
     insist(scenario, lead, is_led);
+
     for replica in scenario.ids().split_off(shape.voters) {
         let is_demoted =
-            |scenario: &Scenario| scenario.configuration().member(replica).is_some_and(|it| !it.is_voter());
+            |scenario: &Scenario| scenario.configuration().member(replica).is_some_and(|member| !member.is_voter());
         insist(scenario, |scenario| scenario.demote(replica), is_demoted);
     }
+
     let is_preferred = |scenario: &Scenario| {
         scenario.configuration().members.iter().filter(|member| member.is_preferred).count() == shape.preferred.len()
     };
     insist(scenario, |scenario| scenario.request_members(MembersOp::Prefer(shape.preferred.clone())), is_preferred);
+
     insist(scenario, lead, is_led);
     scenario.run_for(2 * shape.election_timeout);
 }
@@ -137,6 +145,7 @@ impl Run<'_> {
             self.holder.renew(self.now, &mut self.scenario);
             self.scenario.run_for(TICK);
             self.now += TICK;
+
             if !self.has_been_overloaded {
                 self.has_been_overloaded = self.is_overloaded() || self.has_jammed_link();
                 let is_healthy = |node: &NodeId| self.shape.sites[place(*node)].loss_percent == 0;
@@ -165,7 +174,7 @@ impl Run<'_> {
         match incident.kind {
             IncidentKind::ProcessStall => self.scenario.pause(node, incident.length),
             IncidentKind::LinkStall => {
-                for connection in cluster.connections.values_mut().filter(|it| it.links_to_peer(Host::of(node))) {
+                for connection in cluster.connections.values_mut().filter(|link| link.links_to_peer(Host::of(node))) {
                     connection.stall(true, cluster.now + incident.length);
                     connection.stall(false, cluster.now + incident.length);
                 }
@@ -178,8 +187,10 @@ impl Run<'_> {
         }
     }
 
+    /// Silences the leader, and measures how long it takes until another one has applied an entry of its own ballot.
     fn fail_over(&mut self) {
         self.serve_until(|run| !run.is_overloaded());
+
         let begun = self.now;
         self.serve_until(|run| run.scenario.leader().is_some());
         if let Some(silent) = self.scenario.leader() {
@@ -190,6 +201,7 @@ impl Run<'_> {
                 machine.is_some_and(|machine| machine.replica().leader() == Some(machine.state().timeline().ballot))
             });
         }
+
         self.seen.failover = self.now - begun;
         self.serve_until(|run| run.holder.is_decided_after(begun));
     }

@@ -87,15 +87,18 @@ impl Shape {
             incidents: Vec::new(),
             has_failover: rng.bool(),
         };
+
         let has_branch = seed.is_multiple_of(8);
         if has_branch {
             for site in &mut shape.sites[voters - 1..] {
                 site.latency = Duration::from_millis(rng.u64(30..=150));
             }
         }
+
         // The manual advises ten round trips. With only two, the safeguards act sooner.
         let farthest = shape.sites[..voters].iter().map(|site| site.latency).max().unwrap_or_default();
         shape.election_timeout = shape.election_timeout.max(4 * farthest);
+
         shape.draw_loads(rng);
         match rng.u8(..6) {
             _ if has_branch => shape.draw_rush_after_hiccup(rng),
@@ -131,6 +134,7 @@ impl Shape {
         };
         self.loads.extend((1..=self.sites.len() as u16).map(|id| steady(NodeId(id), interval, Work::Write(1))));
         self.loads.push(steady(self.any_node(rng), 4 * interval, Work::ReadSlowly));
+
         if rng.bool() {
             let node = self.any_node(rng);
             let mut load = steady(node, Duration::from_millis(rng.u64(50..2_000)), Work::ReadSlowly);
@@ -138,6 +142,7 @@ impl Shape {
             load.work = Work::Write(bytes);
             self.loads.push(load);
         }
+
         for _ in 0..rng.u8(..3) {
             let burst = self.draw_burst(rng);
             self.loads.push(burst);
@@ -199,6 +204,7 @@ fn draw_sites(nodes: usize, rng: &mut Rng) -> Vec<Site> {
     };
     let are_unequal = rng.bool();
     let are_apart = rng.u8(..3) == 0;
+
     let mut sites = vec![common; nodes];
     for site in &mut sites {
         if are_unequal {

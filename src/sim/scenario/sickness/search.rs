@@ -75,6 +75,7 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
     let size = if rng.u8(..5) == 0 { 5 } else { 3 };
     let read_lease = Duration::from_millis(if rng.u8(..3) == 0 { rng.u64(150..1_000) } else { 0 });
     let mut cluster = SickCluster::new(size, seed, read_lease);
+
     // With a short log, a node that is behind needs a snapshot.
     let segment_bytes = SEGMENT_BYTES / 4;
     let has_short_log = rng.bool();
@@ -82,6 +83,7 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
     for node in cluster.scenario.ids() {
         cluster.scenario.set_log_sizes(node, segment_bytes, snapshot_bytes);
     }
+
     let case = Case::of(seed);
     let mut healthy = cluster.settle();
     rng.shuffle(&mut healthy[1..]);
@@ -90,6 +92,7 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
     }
     let sick = Vec::from_iter(healthy.drain(..rng.usize(1..=size / 2)));
     let client = healthy[rng.usize(..healthy.len())];
+
     let story = format!("{case:?} with {size} voters, read leases of {read_lease:?} and a client at {client}");
     let mut run = Run { cluster, rng, sick, healthy, client, story, has_sick_successor: false };
     match case {
@@ -98,6 +101,7 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
         Case::FullDisk => run.full_disk(),
         Case::SlowCatchUp => run.slow_catch_up(has_short_log),
     }?;
+
     let links = run.cluster.scenario.world.cluster.network.sick_links.values();
     let longest_wait = links.map(|link| link.longest_wait).max().unwrap_or_default();
     Ok(Reached { case, voters: size, has_sick_successor: run.has_sick_successor, longest_wait })
@@ -121,6 +125,7 @@ impl Run {
             self.cluster.serve(&[self.client], WINDOW / 2);
             self.cluster.elect(self.sick[0]);
         }
+
         self.cluster.serve(&[self.client], WINDOW);
         let leader = self.cluster.scenario.leader();
         self.has_sick_successor = self.sick[1..].iter().any(|node| leader == Some(*node));
@@ -149,12 +154,14 @@ impl Run {
             self.cluster.scenario.set_free_bytes(*node, 0);
         }
         self.cluster.fill(self.client, MISSED_BYTES);
+
         self.cluster.deletes = self.rng.u8(..4) > 0;
         if self.cluster.deletes {
             for node in &self.healthy {
                 self.cluster.scenario.set_free_bytes(*node, 12 << 20);
             }
         }
+
         self.cluster.serve(&[self.client], WINDOW / 5);
         self.cluster.elect(self.sick[0]);
         let before = self.cluster.scenario.campaigns();
@@ -163,14 +170,17 @@ impl Run {
         self.check_service()
     }
 
+    /// A node misses some writes, and must catch up over a thin link while the service continues.
     fn slow_catch_up(&mut self, needs_snapshot: bool) -> Result<(), Violation> {
         let node = self.sick[0];
         self.cluster.scenario.kill(node);
         self.cluster.fill(self.client, MISSED_BYTES);
+
         let least = if needs_snapshot { SNAPSHOT_BYTES_PER_SECOND_MIN } else { 0 };
         let bytes_per_second = self.rng.u64(30_000..100_000).max(least);
         self.sicken(node, Illness::Link(LinkIllness::Thin(bytes_per_second)));
         self.cluster.scenario.start(node);
+
         // In this time, the link carries the new writes and twice what the node has missed.
         let spare_bytes_per_second = bytes_per_second - LOAD_BYTES_PER_SECOND;
         let until = self.cluster.now() + Duration::from_secs(2 * MISSED_BYTES as u64 / spare_bytes_per_second);
@@ -178,6 +188,7 @@ impl Run {
         while self.lag_of(node) > LAG_MAX && self.cluster.now() < until {
             self.cluster.serve(&[self.client], WINDOW / 10);
         }
+
         let received = self.cluster.scenario.world.cluster.network.sick_links[&Host::of(node)].inbound_bytes;
         let lag = self.lag_of(node);
         let written = self.cluster.sent_bytes;
