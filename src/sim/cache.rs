@@ -28,9 +28,11 @@ pub(super) fn begin(cluster: &mut Cluster) {
     if !is_drawn(&cluster.options) {
         return;
     }
+
     let mut rng = cluster.prng.stream(Stream::Cache, 0, 1);
     let mix = &cluster.clients[0].mix;
     let bytes = mix.keys * mix.padding as u64 / 2 + rng.u64(12_000..40_000);
+
     for node in &mut cluster.nodes {
         let prefix = if rng.u8(0..4) == 0 { own_prefix() } else { leases::prefix() };
         node.evict = vec![prefix.parse().expect("it covers no lock")];
@@ -44,15 +46,18 @@ pub(super) fn use_cache(cluster: &mut Cluster, id: OpId) -> Result<(), Violation
     if !is_drawn(&cluster.options) {
         return Ok(());
     }
+
     let lane = u64::from(id.client + 1) << 32 | u64::from(id.lane);
     let mut rng = cluster.prng.stream(Stream::Cache, lane, id.number.into());
-    let [written, read] = [(); 2].map(|()| format!("{}{}", own_prefix(), rng.u8(0..KEYS)));
+    let written = format!("{}{}", own_prefix(), rng.u8(0..KEYS));
+    let read = format!("{}{}", own_prefix(), rng.u8(0..KEYS));
     let value = format!("cached{id}{}", "+".repeat(rng.usize(0..VALUE_BYTES_MAX)));
     let write = match rng.u8(0..4) {
         0 => format!("SET {written} {value} PX {}", rng.u32(100..10_000)),
         1 => format!("HSET {written} field {value}"),
         _ => format!("SET {written} {value}"),
     };
+
     for command in [write, format!("GET {read}")] {
         let node = rng.usize(..) % cluster.nodes.len();
         cluster.send_redis_command(node, format!("{command}\r\nQUIT\r\n").into())?;

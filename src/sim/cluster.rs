@@ -85,6 +85,7 @@ impl Cluster {
             .with_clock_errors(setup::set_clock_errors(&mut nodes, kinds, prng))
             .with_events(transcript.is_on())
             .ignoring(&options.overlook);
+
         Cluster {
             now: Time::ZERO,
             options: options.clone(),

@@ -52,7 +52,8 @@ impl World {
                 self.cluster.shared.counts.borrow_mut().mark("loses its majority");
                 self.finish(false)
             }
-            served => served.and_then(|()| self.finish(true)),
+            Err(violation) => Err(violation),
+            Ok(()) => self.finish(true),
         }
     }
 
@@ -60,11 +61,13 @@ impl World {
         while !liveness::is_over(&self.cluster, &self.clients)? {
             self.step()?;
         }
+
         thresholds::count_small_blocks(&self.cluster);
         self.finish_watches()?;
         self.clients.lockers = Lockers::default(); // nobody writes any more
-        let checked = self.check_quiet_expiry().and_then(|()| self.clients.redis.check_caches(&self.cluster));
+        let checked = self.check_idle_cluster();
         self.cluster.shared.checks.borrow().unless_ignored(checked)?;
+
         if !self.cluster.options.has_service_phase() {
             return self.check_directories();
         }
@@ -73,21 +76,30 @@ impl World {
         dead_minority::check(self)
     }
 
+    /// Checks what must hold once nobody writes any more: keys expire, and the caches of Redis clients are right.
+    fn check_idle_cluster(&mut self) -> Result<(), Violation> {
+        self.check_quiet_expiry()?;
+        self.clients.redis.check_caches(&self.cluster)
+    }
+
     fn check_directories(&self) -> Result<(), Violation> {
         let checks = self.cluster.shared.checks.borrow();
         self.cluster.nodes.iter().try_for_each(|node| checks.check_directory(node))
     }
 
+    /// Checks the histories of the clients, and builds the report of the run.
     fn finish(&mut self, is_served: bool) -> Result<Report, Violation> {
         std::mem::replace(&mut self.clients.library, Library::new()).check_history(&self.cluster)?;
         if is_served {
             self.clients.redis.finish(&self.cluster)?;
         }
+
         let mut counts = self.cluster.shared.counts.borrow().clone();
         let short_writes = self.cluster.nodes.iter().map(SimNode::short_writes).sum();
         counts.faults(Fault::ShortWrite, short_writes);
         self.cluster.shared.checks.borrow().count(&mut counts);
         counts.slots = self.cluster.shared.checks.borrow().chosen_upto().0;
+
         for word in [counts.slots, counts.done, counts.not_done, counts.unknown] {
             self.digest.word(word);
         }
@@ -105,6 +117,7 @@ impl World {
         let until = self.cluster.now + QUIET;
         self.check_last_key_expires()?;
         self.run_to(until.max(self.cluster.now))?;
+
         let majority = self.cluster.majority();
         let machines = majority.iter().filter_map(|node| {
             let node = &self.cluster.nodes[*node];
@@ -115,6 +128,7 @@ impl World {
             leads.then(|| machine.log_time(node.clock.at(self.cluster.now)))
         });
         let Some(log_time) = leader else { return Ok(()) };
+
         for (node, machine) in machines {
             let due = machine.state().next_expiry();
             if let Some(due) = due.filter(|due| due.0 + OUTLIVES_MS < log_time.0) {
@@ -134,6 +148,7 @@ impl World {
         if self.cluster.shared.checks.borrow().version() == 1 {
             return Ok(()); // it has no TTLs
         }
+
         let mut rng = self.cluster.prng.stream(Stream::LivenessPhase, 0, 1);
         let ttl = match self.cluster.nodes.len() {
             1 => LONG_TTL,
@@ -142,12 +157,14 @@ impl World {
         let Some(key) = self.set_expiring_key(ttl)? else {
             return Ok(());
         };
+
         let elections = self.cluster.shared.counts.borrow().marked("leads");
         let waited = ttl + ttl / 8 + REMOVAL_TIME; // a clock may be slow by an eighth
         self.run_to(self.cluster.now + waited)?;
         if self.cluster.shared.counts.borrow().marked("leads") > elections {
             return Ok(()); // an election may lose some log time
         }
+
         let has_key = |node: &&SimNode| {
             let state = node.machine().map(|machine| machine.state());
             state.is_some_and(|state| state.value_bytes(key.as_bytes()) > 0)
@@ -158,6 +175,7 @@ impl World {
                 text: format!("{} still has {key} after {waited:?}, and its TTL was {ttl:?}", node.id),
             });
         }
+
         self.cluster.shared.counts.borrow_mut().mark(match ttl {
             LONG_TTL => "keys expired after a lull",
             _ => "keys expired while idle",

@@ -66,11 +66,14 @@ impl Run {
             Options { nodes: Some(size), faults: FaultSet::NONE, fault_duration: NEVER, ..Options::new(seed) };
         let mut world = World::with_clients(&options, transcript, Vec::new());
         world.cluster.network.conditions = Conditions::healthy(&mut rng);
+
         let has_full_lists = rng.bool();
         for node in &mut world.cluster.nodes {
-            let all = (1..=size as u16).map(NodeId);
-            let mut join = Vec::from_iter(all.filter(|_| has_full_lists || rng.bool()));
-            join.extend(join.is_empty().then_some(node.id));
+            let ids = (1..=size as u16).map(NodeId);
+            let mut join = Vec::from_iter(ids.filter(|_| has_full_lists || rng.bool()));
+            if join.is_empty() {
+                join.push(node.id);
+            }
             node.set_join(join);
             node.may_join = true;
             node.settings.election_timeout = NEVER;
@@ -80,6 +83,7 @@ impl Run {
                 node.speed = DiskSpeed::between(100, 50_000);
             }
         }
+
         Run {
             world,
             shares: [0..=0, 0..=2, 0..=4, 4..=4][rng.usize(..4)].clone(),
@@ -91,11 +95,13 @@ impl Run {
         }
     }
 
+    /// Makes one random move: a new command, the requests of an earlier one, or a fault.
     fn make_move(&mut self) -> Result<(), Violation> {
         let size = self.stores.len();
         let now = self.world.cluster.now;
         let node = self.rng.usize(..size);
         let other = self.rng.usize(..size);
+
         match self.rng.u8(0..20) {
             0..=2 => {
                 // Often two operators begin at once.
@@ -109,8 +115,9 @@ impl Run {
                 }
             }
             3..=11 => {
-                let chosen = self.rng.choice(self.commands.values()).cloned();
-                chosen.map_or(Ok(()), |roster| self.send_to_some(&roster))?;
+                if let Some(roster) = self.rng.choice(self.commands.values()).cloned() {
+                    self.send_to_some(&roster)?;
+                }
             }
             12 => self.world.cluster.stop_process_for(node, StopCause::Killed, 100_000),
             13 => self.world.cluster.stop_process_for(node, StopCause::PowerLost, 100_000),
@@ -208,17 +215,20 @@ impl Run {
         }
     }
 
+    /// Checks that `node` may join the store with cluster id `id`, given the commands so far and the other stores that live.
     fn check_store(&mut self, node: usize, id: u64) -> Result<(), Violation> {
         let fail = |rule, what: String| {
             let text = format!("n{} is founded with cluster {id:016x}, {what}", node + 1);
             Err(Violation { rule, text })
         };
+
         let Some(roster) = self.commands.get(&id) else {
             return fail("found-only-by-init", "whose roster no command has named".into());
         };
         if let Some(before) = self.stores[node] {
             return fail("founded-is-final", format!("after {before:016x}"));
         }
+
         for other in self.stores.iter().flatten().filter(|other| **other != id) {
             if let Some(shared) = self.commands[other].iter().find(|entry| roster.contains(entry)) {
                 let what = format!("and {other:016x} lives with the same directory of {}", shared.node);
@@ -241,9 +251,11 @@ impl Run {
             self.world.cluster.stop_process_for(node, StopCause::Killed, 100_000);
         }
         self.pass(Duration::from_secs(5))?;
+
         let all = Vec::from_iter(0..self.stores.len());
         let living = self.stores.iter().flatten().next().map(|id| self.commands[id].clone());
         let roster = living.or_else(|| self.begin_command(&all)).expect("all nodes run");
+
         let until = self.world.cluster.now + PATIENCE;
         loop {
             let is_waiting = |entry: &&RosterEntry| {
@@ -257,6 +269,7 @@ impl Run {
                 let text = format!("{waiting} is not founded {PATIENCE:?} after the faults");
                 return Err(Violation { rule: "liveness", text });
             }
+
             for entry in &roster {
                 self.send(entry.node, &roster, false)?;
             }

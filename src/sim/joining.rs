@@ -50,23 +50,29 @@ impl InitCommand {
         if !cluster.options.uses_join() {
             return None;
         }
+
         let mut rng = cluster.prng.stream(Stream::Joining, 0, 0);
         let founders = cluster.shared.checks.borrow().founders();
-        let all = cluster.nodes.len() as u16;
+        let size = cluster.nodes.len() as u16;
         let is_by_init = cluster.nodes[0].build().version == PROTOCOL_VERSION_MAX;
+
         for node in &mut cluster.nodes {
             // Without `synod init`, no node has addresses on disk until the upgrade is finished, so `--join` must list
             // all nodes.
-            let mut join = Vec::from_iter((1..=all).map(NodeId).filter(|_| !is_by_init || rng.bool()));
-            join.extend(join.is_empty().then(|| founders[rng.usize(..founders.len())]));
+            let mut join = Vec::from_iter((1..=size).map(NodeId).filter(|_| !is_by_init || rng.bool()));
+            if join.is_empty() {
+                join.push(founders[rng.usize(..founders.len())]);
+            }
             node.set_join(join);
             node.may_join = is_by_init;
         }
+
         cluster.is_founded_by_init = is_by_init;
-        is_by_init.then(|| {
-            cluster.queue.push(cluster.now, Event::Init);
-            InitCommand { rng, seen: vec![None; founders.len()] }
-        })
+        if !is_by_init {
+            return None;
+        }
+        cluster.queue.push(cluster.now, Event::Init);
+        Some(InitCommand { rng, seen: vec![None; founders.len()] })
     }
 
     /// The command looks at the founders, and asks one of them once it has seen all.
@@ -75,14 +81,18 @@ impl InitCommand {
         let pause = PAUSES_US[usize::from(is_founded)];
         let InitCommand { rng, seen } = self;
         for (entry, node) in seen.iter_mut().zip(&cluster.nodes) {
-            *entry = entry_of(node).filter(|_| !is_founded || entry.is_none()).or(*entry);
+            if !is_founded || entry.is_none() {
+                *entry = entry_of(node).or(*entry);
+            }
         }
+
         let mut rng = rng.fork();
         let roster: Option<Vec<RosterEntry>> = seen.iter().copied().collect();
         // Once the addresses are in the log, and the faults have ended, nothing depends on the command any more.
         if cluster.liveness_phase.is_none() || cluster.shared.checks.borrow().newest_configuration().number == 1 {
             cluster.queue.push(cluster.time_within(pause, &mut rng), Event::Init);
         }
+
         let Some(roster) = roster else { return Ok(()) };
         let node = rng.usize(..roster.len());
         if cluster.nodes[node].has_join() {

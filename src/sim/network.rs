@@ -147,10 +147,12 @@ impl Conditions {
             let happens = rng.u8(0..3) > 0;
             if enabled.has(fault) && happens { drawn } else { 0 }
         };
+
         conditions.loss = chance(Fault::Loss, 300);
         conditions.duplicate = chance(Fault::Duplicate, 300);
         conditions.reorder = chance(Fault::Reorder, 500);
         conditions.long = chance(Fault::LongDelay, 100);
+
         conditions.long_us = 1 << rng.u32(10..22);
         if rng.u8(0..4) == 0 {
             conditions.most_us += 1 << rng.u32(8..17);
@@ -246,7 +248,11 @@ impl Network {
 
     /// How long a frame between nodes occupies its connection; `None`: no time at all.
     pub(super) fn transmit(&mut self, way: (Host, Host), bytes: usize) -> Option<Duration> {
-        let bytes_per_second = self.bytes_per_second.filter(|_| bytes >= BULK_BYTES_MIN)?;
+        let bytes_per_second = self.bytes_per_second?;
+        if bytes < BULK_BYTES_MIN {
+            return None;
+        }
+
         *self.bulk_bytes.entry(way).or_default() += bytes;
         Some(Duration::from_nanos(bytes as u64 * 1_000_000_000 / bytes_per_second))
     }
@@ -257,6 +263,7 @@ impl Network {
             counts.fault(Fault::HeartbeatLoss);
             return Delivery::LOST;
         }
+
         let mut conditions = self.conditions;
         let rng = self.link(way);
         match frame {
@@ -264,6 +271,7 @@ impl Network {
             FrameType::Roster | FrameType::Ping | FrameType::Pong => conditions.loss = 0,
             _ => {}
         }
+
         let mut happens = |chance: u16, fault: Fault, rng: &mut Rng| {
             let happens = chance > 0 && rng.u16(0..1000) < chance;
             if happens {
@@ -271,9 +279,11 @@ impl Network {
             }
             happens
         };
+
         if happens(conditions.loss, Fault::Loss, rng) {
             return Delivery::LOST;
         }
+
         let mut delay = usual(&conditions, rng);
         if happens(conditions.long, Fault::LongDelay, rng) {
             delay += Duration::from_micros(rng.u64(0..=conditions.long_us));

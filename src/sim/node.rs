@@ -295,12 +295,14 @@ impl SimNode {
         if joins {
             (settings.nodes, settings.addresses) = Default::default();
         }
+
         self.failed_before = (self.failures(DiskOp::Sync), self.failures(DiskOp::Write));
         if self.deleted_after.is_some() && self.disk.contents(IDENTITY_NAME).is_none() {
             // The node would refuse what is left, so its operator empties the directory.
             self.disk.wipe();
             shared.checks.borrow_mut().on_disk_loss(self.id);
         }
+
         let is_reused = self.find_reused_block();
         let mut records = Vec::new();
         let mut has_lost_log = false;
@@ -325,7 +327,9 @@ impl SimNode {
                 self.started_with = if joins { usize::MAX } else { self.settings.nodes.len() };
                 shared.checks.borrow_mut().on_directory(self.id, identity.incarnation);
                 self.check_new_log(&records, shared)?;
-                self.flipped_bit.take_if(|_| is_reused);
+                if is_reused {
+                    self.flipped_bit = None;
+                }
                 self.deleted_after = None;
                 self.forget_repaired_bit();
                 if let Some(flipped_bit) = &mut self.flipped_bit {
@@ -337,12 +341,14 @@ impl SimNode {
             }
             Err(why) => return self.check_refused_start(&why, shared).map(Some),
         };
+
         let found = || narrate::recovered(&records);
         if records.is_empty() && !shared.checks.borrow().has_lost_state(self.id) {
             shared.transcript.detail(now, Host::of(self.id), || Some(found()));
         } else {
             shared.transcript.event(now, Host::of(self.id), found);
         }
+
         let base = turn.machine().consensus().restored();
         if has_lost_log && base.0 > 0 && self.read_lease(seed) != self.settings.read_lease {
             shared.counts.borrow_mut().mark("has a snapshot and no lease length");
@@ -353,6 +359,7 @@ impl SimNode {
         }
         let checked = shared.checks.borrow_mut().on_restart(self.id, base, &records);
         shared.checks.borrow().unless_ignored(checked)?;
+
         let others: Vec<NodeId> = self.settings.nodes.iter().copied().filter(|id| *id != self.id).collect();
         let clock = self.clock;
         let disk = self.disk.clone();
@@ -365,12 +372,14 @@ impl SimNode {
         process.env.set_join(self.join.clone());
         process.env.set_redis_timeout(self.redis_timeout);
         shared.checks.borrow_mut().on_start(self.id, self.settings.version, now);
+
         // In one turn a node reads much less than a segment from a connection.
         process.env.read_bytes = self.segment_bytes as usize / 4;
         process.turn.set_thresholds(self.thresholds);
         if self.thresholds != Thresholds::REAL {
             process.env.crossings = Some(Crossings::new(self.thresholds, &self.disk));
         }
+
         process.turn.gather_again_after(1);
         if self.never_blocks {
             process.turn.never_block();
@@ -390,11 +399,13 @@ impl SimNode {
         process.turn.set_byte_scale(self.byte_scale);
         process.turn.set_executor(process.env.executor());
         self.set_up_queues(&mut process);
+
         let started = process.turn.start(&mut process.env);
         self.process = Some(process);
         self.busy_until = now;
         self.paused_until = now;
         self.wake_at = None;
+
         match started {
             Ok(()) if self.is_outdated() => Ok(Some(Exit::Outdated)),
             Ok(()) => Ok(None),
@@ -410,12 +421,14 @@ impl SimNode {
         let Some(process) = &mut self.process else {
             return Ok(None);
         };
+
         process.env.now = now;
         process.env.clock = self.clock;
         process.env.boottime = self.boottime;
         process.env.wall_clock_error_ms = self.wall_clock_error_ms;
         process.env.syncs.speed = self.speed;
         process.env.is_fetching = process.env.heap.is_some() && process.turn.storage_status().fetch.is_some();
+
         let ran = process.turn.run(&mut process.env);
         process.env.syncs.check_untouched(self.id)?;
         if self.is_full {
@@ -423,15 +436,18 @@ impl SimNode {
             self.shortages.count(&process.turn, self.segment_bytes, self.entry_bytes);
         }
         process.env.count_crossings(&process.turn, &self.disk);
+
         let worked = std::mem::take(&mut process.env.worked);
         let clock = process.turn.machine().clients().service_clock();
         let is_announced = clock.paused(Time(u64::MAX)) > clock.paused(self.clock.at(now));
-        if !std::mem::replace(&mut self.may_pause, is_announced) && worked > UNANNOUNCED_WORK_MAX {
+        let was_announced = std::mem::replace(&mut self.may_pause, is_announced);
+        if !was_announced && worked > UNANNOUNCED_WORK_MAX {
             let text = format!("{} works for {worked:?} in one turn, and has announced no pause", self.id);
             return Err(Violation { rule: "pause-is-announced", text });
         }
-        let told = std::mem::take(&mut process.env.told_of);
-        if !told.is_empty() && !self.has_lost_block {
+
+        let damaged_files = std::mem::take(&mut process.env.told_of);
+        if !damaged_files.is_empty() && !self.has_lost_block {
             let damage = process.turn.storage_status().damage;
             if let Some(found) = damage.findings().iter().find(|found| found.kind == DamageKind::Unreadable.name()) {
                 return Err(Violation {
@@ -440,8 +456,9 @@ impl SimNode {
                 });
             }
         }
+
         if let Some(flipped_bit) = &mut self.flipped_bit
-            && told.iter().any(|file| file.ends_with(&flipped_bit.name))
+            && damaged_files.iter().any(|file| file.ends_with(&flipped_bit.name))
         {
             flipped_bit.passes = process.turn.storage_status().scrub.passes;
         }
@@ -450,6 +467,7 @@ impl SimNode {
         {
             self.deleted_after = None;
         }
+
         let ended = match ran {
             Ok(Flow::Go) => None,
             Ok(Flow::Finished) => match process.turn.finish(&mut process.env) {
@@ -460,6 +478,7 @@ impl SimNode {
         };
         self.busy_until = process.env.now;
         self.was_founded |= process.turn.machine().identity().is_founded();
+
         let stranded_by = self.process.as_ref().and_then(|process| process.turn.stranded_by());
         if let Some(fatal) = stranded_by {
             return self.exit_of(fatal).map(Some); // its operator restarts it at once
@@ -488,6 +507,7 @@ impl SimNode {
         if process.env.has_arrivals() || process.env.must_follow(machine) || process.env.has_news(machine) {
             return Some(end);
         }
+
         let local = self.clock.at(end);
         let own = process.turn.wait(local).map(|wait| match wait.as_nanos() {
             0 => end,

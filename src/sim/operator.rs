@@ -46,12 +46,14 @@ impl Operator {
         if !cluster.shared.checks.borrow_mut().take_proposed_configuration() {
             return;
         }
+
         if cluster.nodes[0].entry_bytes < usize::MAX {
             let ordinary = 0..cluster.watchers.start;
             let is_operation =
                 |event: &Event| matches!(event, Event::Submit { client, .. } if ordinary.contains(client));
             cluster.queue.hasten(cluster.now, is_operation);
         }
+
         self.proposals += 1;
         let first = FIRST_FAULT + 10 * self.proposals;
         let mut rng = cluster.prng.stream(Stream::Operator, first.into(), 0);
@@ -66,18 +68,26 @@ impl Operator {
 
 /// The operator's next step.
 pub(super) fn operate(cluster: &mut Cluster) -> Result<(), Violation> {
-    let Some(rng) = cluster.operator_rng.as_mut().filter(|_| cluster.liveness_phase.is_none()) else {
+    if cluster.liveness_phase.is_some() {
+        return Ok(());
+    }
+    let Some(rng) = &mut cluster.operator_rng else {
         return Ok(());
     };
+
     let mut rng = rng.fork();
     cluster.queue.push(cluster.time_within(PAUSE_US, &mut rng), Event::Operator);
     if !cluster.are_founders_founded() {
         return Ok(());
     }
+
     // `list-has-majority` makes a change wait for this rolling restart.
-    if let Some(node) = cluster.extend_lists().first().filter(|_| rng.bool()) {
+    if let Some(node) = cluster.extend_lists().first()
+        && rng.bool()
+    {
         cluster.stop_process_for(*node, StopCause::Killed, 50_000);
     }
+
     let (version, newest) = {
         let checks = cluster.shared.checks.borrow();
         (checks.version(), checks.newest_configuration())
@@ -91,9 +101,13 @@ pub(super) fn operate(cluster: &mut Cluster) -> Result<(), Violation> {
         }))
     };
     let bytes = frame::encode_to_bytes(&Frame::Request(Request::without_session(op)), 1);
+
     for _ in 0..rng.u8(1..=2) {
         let member = usize::from(newest.members[rng.usize(0..newest.members.len())].node.0) - 1;
-        let node = cluster.leader().filter(|_| rng.bool()).unwrap_or(member);
+        let node = match cluster.leader() {
+            Some(leader) if rng.bool() => leader,
+            _ => member,
+        };
         cluster.send_as_operator(node, "the operator's request", bytes.clone())?;
     }
     Ok(())
@@ -123,6 +137,7 @@ fn draw_change(newest: &Configuration, machines: usize, rng: &mut Rng) -> Member
     let mut nodes: Vec<NodeId> = (1..=machines as u16).map(NodeId).collect();
     rng.shuffle(&mut nodes);
     let voters = [1, 2, 3, 3, 3, 4, VOTERS_MAX][rng.usize(0..7)];
+
     let mut add = Vec::new();
     let mut remove = Vec::new();
     for (place, node) in nodes.into_iter().enumerate() {
@@ -131,9 +146,12 @@ fn draw_change(newest: &Configuration, machines: usize, rng: &mut Rng) -> Member
         } else {
             (rng.u8(0..4) == 0).then_some(MemberRole::Learner)
         };
+        if role == newest.member(node).map(|member| member.role) {
+            continue;
+        }
+
         let address = format!("{node}:7001");
         match role {
-            _ if role == newest.member(node).map(|member| member.role) => {}
             Some(role) => add.push(NewMember { node, address, role }),
             None => remove.push(node),
         }

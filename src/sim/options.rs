@@ -179,6 +179,7 @@ impl Options {
         } else if self.faults != FaultSet::ALL {
             flags.push(format!("--only {}", self.faults));
         }
+
         let broken = self.broken();
         if !broken.is_empty() {
             flags.push(format!("--break {}", broken.join(",")));
@@ -187,6 +188,7 @@ impl Options {
         if !overlooked.is_empty() {
             flags.push(format!("--overlook {}", list(&overlooked)));
         }
+
         if self.fault_duration != FAULT_DURATION {
             flags.push(format!("--storm {}", format_duration(self.fault_duration)));
         }
@@ -202,12 +204,14 @@ impl Options {
         for (flag, bound) in bounds {
             flags.extend(bound.map(|bound| format!("{flag} {bound}")));
         }
+
         flags.extend(self.users.map(|users| format!("--users {users}")));
         flags.extend(self.leases.map(|leases| format!("--leases {leases}")));
         flags.extend(self.members.map(|members| format!("--members {members}")));
         flags.extend(self.join.map(|join| format!("--join {join}")));
         flags.extend(self.service.map(|service| format!("--service {service}")));
         flags.extend(self.read_lease.map(|lease| format!("--read-lease {}", format_duration(lease))));
+
         if self.luck > 0 {
             flags.push(format!("--luck {}", self.luck));
         }
@@ -218,6 +222,7 @@ impl Options {
         flags.extend(kept.map(|kept| format!("--keep-faults {}", list(kept))));
         let kept = self.keep_ops.as_ref();
         flags.extend(kept.map(|kept| format!("--keep-ops {}", list(kept))));
+
         flags.join(" ")
     }
 

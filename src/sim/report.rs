@@ -109,6 +109,7 @@ impl AddAssign<&Counts> for Counts {
         self.unknown += other.unknown;
         self.undecided += other.undecided;
         self.slots += other.slots;
+
         for (fault, count) in &other.faults {
             *self.faults.entry(*fault).or_default() += count;
         }

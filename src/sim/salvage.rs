@@ -27,8 +27,10 @@ pub fn run(options: &Options) -> Result<Counts, Violation> {
     let mut counts = Counts::default();
     let mut next_stop = Time::ZERO;
     let mut chosen_upto = Slot::ZERO;
+
     while world.cluster.now < Time::ZERO + options.fault_duration {
         world.step()?;
+
         // Right after a slot is chosen against another vote, only the ballots tell which of the two entries is right.
         let checks = world.cluster.shared.checks.borrow();
         let outvoted = checks.outvoted_after(std::mem::replace(&mut chosen_upto, checks.chosen_upto()));
@@ -51,6 +53,7 @@ fn stop(world: &World, outvoted: Option<NodeId>, rng: &mut Rng, counts: &mut Cou
     if checks.last_acknowledged() == Slot::ZERO {
         return Ok(());
     }
+
     // Salvage cannot always tell an old copy, or a flipped bit in the last unit, from an intact directory.
     let intact = world.cluster.nodes.iter().filter(|node| {
         checks.is_founded(node.id)
@@ -59,11 +62,14 @@ fn stop(world: &World, outvoted: Option<NodeId>, rng: &mut Rng, counts: &mut Cou
             && !node.has_foreign_data
     });
     let mut copies: Vec<(NodeId, SimDisk)> = intact.map(|node| (node.id, node.disk.fork())).collect();
-    for (_, disk) in copies.iter().filter(|_| rng.bool()) {
-        disk.crash();
+    for (_, disk) in &copies {
+        if rng.bool() {
+            disk.crash();
+        }
     }
     rng.shuffle(&mut copies);
     copies.sort_by_key(|(node, _)| Some(*node) != outvoted);
+
     for copy in &copies {
         if let Some(mut replay) = replay(std::slice::from_ref(copy), AfterGap::Keep)? {
             if !replay.salvaged.gaps.is_empty() {
@@ -73,22 +79,27 @@ fn stop(world: &World, outvoted: Option<NodeId>, rng: &mut Rng, counts: &mut Cou
             counts.marks("salvages with a gap", u64::from(!replay.salvaged.gaps.is_empty()));
         }
     }
+
     for count in 1..=copies.len() {
         let nodes: Vec<NodeId> = copies[..count].iter().map(|(node, _)| *node).collect();
         let Some(mut replay) = replay(&copies[..count], AfterGap::Drop)? else {
             continue;
         };
+
         let coverage = &replay.salvaged.coverage;
         let voters = coverage.voters.iter().filter(|voter| nodes.contains(voter)).count();
         let quorum = coverage.voters.len() / 2 + 1;
         if coverage.is_complete() != (voters > coverage.voters.len() - quorum) {
             return Err(format!("the directories of {nodes:?} are intact, and count as {coverage:?}"));
         }
+
         if coverage.is_complete() {
-            let checked = checks.check_salvaged(&replay).and_then(|()| check_backup(&mut replay.salvaged));
+            let name_sources = |text: String| format!("from {nodes:?}: {text}");
+            checks.check_salvaged(&replay).map_err(name_sources)?;
+            check_backup(&mut replay.salvaged).map_err(name_sources)?;
             counts.marks("complete salvages", 1);
             counts.marks("salvages after a change of members", u64::from(replay.salvaged.coverage.config > 1));
-            return checked.map_err(|text| format!("from {nodes:?}: {text}"));
+            return Ok(());
         }
     }
     Ok(())

@@ -70,6 +70,7 @@ pub fn shrink_by(
 ) -> Option<SmallestRun> {
     let transcript = Transcript::default();
     let violation = runner(options, &transcript).err()?;
+
     let mut search = Search {
         best: options.clone(),
         first: violation,
@@ -81,6 +82,7 @@ pub fn shrink_by(
         progress,
     };
     search.run();
+
     let Search { best, runs, runner, .. } = search;
     let transcript = Transcript::whole();
     let violation = runner(&best, &transcript).err()?;
@@ -140,16 +142,20 @@ impl Search<'_, '_> {
         (0..chances).any(|more| self.try_out(Options { luck: luck.wrapping_add(more), ..candidate.clone() }))
     }
 
+    /// Runs `candidate` within the budget. If it fails in the same way, it becomes the best run. Returns whether it did.
     fn try_out(&mut self, candidate: Options) -> bool {
         if self.is_spent() {
             return false;
         }
+
         let transcript = Transcript::default();
         let ran = (self.runner)(&candidate, &transcript);
         let summary = transcript.summary();
+
         self.runs += 1;
         self.left.runs -= 1;
         self.left.events = self.left.events.saturating_sub(summary.events);
+
         let fails = ran.is_err_and(|violation| is_same_failure(&violation, &self.first));
         if fails {
             self.best = candidate;
@@ -190,6 +196,7 @@ impl Search<'_, '_> {
         self.lowest(1..=clients, |options, count| options.clients = Some(count));
         self.lowest([1], |options, count| options.lanes = Some(count));
         self.lowest([0], |options, count| options.lockers = Some(count));
+
         if self.best.changes_members() {
             self.lowest([false], |options, is_on| options.members = Some(is_on));
         }
@@ -231,6 +238,7 @@ impl Search<'_, '_> {
             if !is_struck && !is_network_wide {
                 continue;
             }
+
             let candidate = Options { mute: self.best.mute.with(kind), ..self.best.clone() };
             self.takes(&candidate, FEW);
         }
@@ -242,6 +250,7 @@ impl Search<'_, '_> {
             |summary| summary.faults.iter().copied().collect(),
             |options, left| Options { keep_faults: Some(left), ..options.clone() },
         );
+
         // A kind without a fault in the plan need not be muted.
         let plan = Plan::draw(&self.best, Prng::new(self.best.seed));
         let kept = self.best.keep_faults.clone().unwrap_or_default();
@@ -269,22 +278,25 @@ impl Search<'_, '_> {
         if self.takes(&with(&self.best, BTreeSet::new()), MANY) {
             return;
         }
+
         // Items that no longer occur need not be listed.
         let named = with(&self.best, there(&self.summary));
         self.takes(&named, 1);
+
         let mut part = there(&self.summary).len().div_ceil(2);
         while part > 0 && !self.is_spent() {
             let mut from = 0;
             let mut has_shrunk = false;
             loop {
-                let all: Vec<T> = there(&self.summary).into_iter().collect();
-                if from >= all.len() {
+                let items: Vec<T> = there(&self.summary).into_iter().collect();
+                if from >= items.len() {
                     break;
                 }
-                let left = all[..from].iter().chain(all.iter().skip(from + part));
+
+                let left = items[..from].iter().chain(items.iter().skip(from + part));
                 let candidate = with(&self.best, left.copied().collect());
                 // The larger the part, the more likely that the failure only needs other deliveries.
-                let chances = (MANY * part as u32).div_ceil(all.len() as u32).max(FEW);
+                let chances = (MANY * part as u32).div_ceil(items.len() as u32).max(FEW);
                 if self.takes(&candidate, chances) {
                     has_shrunk = true;
                 } else {
@@ -306,6 +318,7 @@ impl Search<'_, '_> {
             self.takes(&candidate, 1);
             return;
         }
+
         for parts in [8, 4, 2] {
             let fault_duration = Duration::from_millis((self.best.fault_duration.as_millis() as u64).div_ceil(parts));
             let candidate = Options { fault_duration, ..self.best.clone() };

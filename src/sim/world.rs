@@ -47,6 +47,7 @@ impl World {
         let (hosts, kinds) = clients::hosts(options);
         let mut world = World::with_clients(options, transcript, hosts);
         let cluster = &mut world.cluster;
+
         super::thresholds::lower(cluster);
         let entry_bytes = super::cluster::setup::entry_bytes(options, cluster.clients[0].mix.padding, cluster.prng);
         for node in &mut cluster.nodes {
@@ -54,49 +55,54 @@ impl World {
         }
         cluster.shared.checks.borrow_mut().reply_room.bytes =
             super::cluster::setup::reply_room_bytes(options, cluster.prng);
+
         world.clients.begin(cluster, kinds);
         super::cache::begin(cluster);
         cluster.users = ChangingUsers::draw(options, cluster.clients.len(), cluster.prng);
         if cluster.users.is_some() {
             cluster.queue.push(cluster.now, Event::UsersChange);
         }
+
         world.operator = Operator::begin(cluster);
         world.init = InitCommand::begin(cluster);
         world
     }
 
-    /// The same with these ordinary clients only, and without an operator.
+    /// A world like that of [`World::new`], with these ordinary clients only, and without an operator.
     pub(super) fn with_clients(options: &Options, transcript: Transcript, hosts: Vec<SimClient>) -> World {
         let prng = Prng::new(options.seed);
         let nemesis = Nemesis::new(options, prng);
         let mut cluster = Cluster::new(options, nemesis.plan.kinds, nemesis.plan.down_us, hosts, transcript);
+
         for node in 0..cluster.nodes.len() {
             cluster.start_within(node, 200_000);
         }
         for client in 0..cluster.clients.len() {
             library::start_lanes(&mut cluster, client);
         }
+
         for (place, planned) in nemesis.plan.faults.iter().enumerate() {
             if options.keeps_fault(planned.number) {
                 cluster.queue.push(planned.at, Event::PlannedFault(place));
             }
         }
         cluster.queue.push(Time::ZERO + options.fault_duration, Event::FaultsEnd);
+
         World { cluster, clients: Clients::new(prng), nemesis, operator: None, init: None, digest: Digest::default() }
     }
 
     /// Runs the next event.
     pub(super) fn step(&mut self) -> Result<(), Violation> {
-        let (at, event) = self
-            .cluster
-            .queue
-            .pop()
-            .ok_or_else(|| Violation { rule: "liveness", text: "nothing will ever happen again".into() })?;
+        let Some((at, event)) = self.cluster.queue.pop() else {
+            return Err(Violation { rule: "liveness", text: "nothing will ever happen again".into() });
+        };
         self.cluster.now = self.cluster.now.max(at);
+
         let happened = self.happen(event);
         if let Some(operator) = &mut self.operator {
             operator.follow_proposal(&mut self.cluster);
         }
+
         // A violation that the environment found during the turn comes first, because it is earlier than any that the
         // checks after the turn have found.
         if let Some(violation) = self.cluster.shared.checks.borrow_mut().take_violation() {
@@ -119,10 +125,13 @@ impl World {
         self.run_to(self.cluster.now + span)
     }
 
+    /// Adds an event to the digest, and passes it to the part of the world that handles it.
     fn happen(&mut self, event: Event) -> Result<(), Violation> {
         let World { cluster, clients, nemesis, init, digest, .. } = self;
         let now = cluster.now;
         let text = text_of(&event);
+
+        // A timer that was moved leaves its old event in the queue. Such an event is not counted.
         match event {
             Event::Wake(node) if cluster.nodes[node].wake_at != Some(now) => return Ok(()),
             Event::ClientWake(client) if cluster.clients[client].wake_at != Some(now) => return Ok(()),
@@ -130,11 +139,13 @@ impl World {
             Event::HttpTimer(client) if !clients.http.is_due(client, now) => return Ok(()),
             _ => {}
         }
+
         cluster.shared.counts.borrow_mut().events += 1;
         cluster.shared.transcript.advance(now);
         for word in [now.0, text.0, text.1] {
             digest.word(word);
         }
+
         let mut told = None;
         match event {
             Event::Wake(node) => cluster.wake(node)?,
@@ -157,10 +168,15 @@ impl World {
             Event::FaultEnds(ended) => nemesis::end_fault(cluster, ended)?,
             Event::FaultsEnd => liveness::begin(cluster, &mut clients.lanes)?,
             Event::Operator => operator::operate(cluster)?,
-            Event::Init => init.as_mut().map_or(Ok(()), |init| init.step(cluster))?,
+            Event::Init => {
+                if let Some(init) = init {
+                    init.step(cluster)?;
+                }
+            }
             Event::UsersChange => change_users(cluster, clients),
             Event::TakeUsers(node) => cluster.take_users(node)?,
         }
+
         clients.deliver(cluster, told)
     }
 }
@@ -180,6 +196,7 @@ fn text_of(event: &Event) -> (u64, u64) {
         let crc = bytes.get(CRC_AT..CRC_AT + 4).and_then(|crc| crc.try_into().ok());
         u64::from(crc.map_or(0, u32::from_be_bytes))
     };
+
     match event {
         Event::Wake(node) => (1, *node as u64),
         Event::ClientWake(client) => (2, *client as u64),

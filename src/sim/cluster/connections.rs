@@ -111,11 +111,13 @@ impl Cluster {
         let is_between_nodes = matches!(link.dialler, Host::Node(_));
         let frame_type =
             is_between_nodes.then(|| FrameType::from_byte(bytes[TYPE_AT]).expect("what was encoded has a type"));
+
         if let (Host::Node(node), Some(FrameType::SnapshotChunk)) = (from, frame_type)
             && let Some(process) = &mut self.nodes[node].process
         {
             process.sent_snapshot_at = Some(at);
         }
+
         if is_between_nodes && let Some(time) = self.network.transmit((from, to), bytes.len()) {
             link.stall(to_acceptor, at.max(link.stalled_until[usize::from(!to_acceptor)]) + time);
         }
@@ -130,6 +132,7 @@ impl Cluster {
                 }
             }
         }
+
         let stalled_until = link.stalled_until[usize::from(!to_acceptor)];
         let last = &mut link.last[usize::from(!to_acceptor)];
         let mut arrives = |delay: Duration, overtakes: bool| {
@@ -140,12 +143,16 @@ impl Cluster {
             *last = on_its_own.max(*last);
             *last
         };
+
+        // Frames between a client and a node, and HELLOs, are only delayed. Other frames may also be lost, duplicated
+        // or reordered.
         let Some(frame_type) = frame_type.filter(|frame_type| *frame_type != FrameType::Hello) else {
             let arrives_at = arrives(self.network.delay((from, to)), false);
             let frame = Event::Frame { connection, to_acceptor, bytes, sent: at };
             self.queue.push(arrives_at, frame);
             return;
         };
+
         let counts = &mut self.shared.counts.borrow_mut();
         let mut delivery = self.network.delivery((from, to), frame_type, counts);
         if let (Host::Node(sender), None) = (from, &self.liveness_phase)
@@ -154,6 +161,7 @@ impl Cluster {
             counts.fault(Fault::Loss);
             delivery.delays = [None, None];
         }
+
         let [first, second] = delivery.delays;
         if first.is_none() {
             self.shared.transcript.message(at, (from, to), Transit::Lost("lost"), || text_of(&bytes));
@@ -200,6 +208,7 @@ impl Cluster {
         link.is_some_and(|link| link.has_gap == [false; 2] && self.is_open_at(connection, Host::Node(link.acceptor)))
     }
 
+    /// A dial reaches its node, which accepts it if its process runs, and refuses it otherwise.
     pub(crate) fn on_connect(&mut self, connection: u64) {
         let Some((dialler, Host::Node(acceptor))) = self.ends(connection, true) else {
             return;
@@ -208,6 +217,7 @@ impl Cluster {
         if !has_power || !self.network.reaches(dialler, Host::Node(acceptor)) {
             return;
         }
+
         let port = self.connections[&connection].port;
         let refused = match &mut self.nodes[acceptor].process {
             Some(process) => {
@@ -216,10 +226,12 @@ impl Cluster {
             }
             None => true,
         };
+
         let at = self.now + self.network.delay((Host::Node(acceptor), dialler));
         self.queue.push(at, Event::Connected { connection, refused });
     }
 
+    /// The answer to a dial reaches the dialler.
     pub(crate) fn on_connected(&mut self, connection: u64, refused: bool) -> Delivered {
         let Some((acceptor, dialler)) = self.ends(connection, false) else {
             return Ok(None);
@@ -231,17 +243,22 @@ impl Cluster {
             self.close_connection(connection, dialler, self.now);
             return Ok(None);
         }
+
         let (arrival, event) = if refused {
             (Arrival::DialFailed(connection, DialFailure::Refused), ClientEvent::Refused)
         } else {
             (Arrival::Connected(connection), ClientEvent::Connected)
         };
         match dialler {
-            Host::Node(node) => self.arrive(node, arrival).map(|()| None),
+            Host::Node(node) => {
+                self.arrive(node, arrival)?;
+                Ok(None)
+            }
             Host::Client(client) => Ok(self.tell(client, connection, event)),
         }
     }
 
+    /// Delivers a frame at the end of its transit, unless its receiver is cut off, has no power or has closed the connection.
     pub(crate) fn on_frame(&mut self, (connection, to_acceptor): (u64, bool), bytes: Bytes, sent: Time) -> Delivered {
         let Some((from, to)) = self.ends(connection, to_acceptor) else {
             return Ok(None);
@@ -257,6 +274,7 @@ impl Cluster {
             };
             self.shared.transcript.message(self.now, (from, to), way, text);
         };
+
         let (is_heard, is_watcher) = match to {
             Host::Node(node) => (self.nodes[node].has_power, false),
             Host::Client(client) => (true, self.watchers.contains(&client)),
@@ -266,6 +284,7 @@ impl Cluster {
             if let Some(link) = self.connections.get_mut(&connection) {
                 link.has_gap[direction] |= is_watcher || port != Port::Binary;
             }
+
             let is_kept = [FrameType::Roster, FrameType::Ping, FrameType::Pong]
                 .iter()
                 .any(|kept| bytes.get(TYPE_AT) == Some(&kept.byte()));
@@ -275,14 +294,19 @@ impl Cluster {
             }
             return Ok(None);
         }
+
         if !self.is_open_at(connection, to) {
             told(Transit::Lost("connection gone"));
             self.close_connection(connection, to, self.now);
             return Ok(None);
         }
+
         told(Transit::Arrived(sent));
         match to {
-            Host::Node(node) => self.arrive(node, Arrival::Frame(connection, bytes)).map(|()| None),
+            Host::Node(node) => {
+                self.arrive(node, Arrival::Frame(connection, bytes))?;
+                Ok(None)
+            }
             Host::Client(client) => Ok(self.tell(client, connection, ClientEvent::Bytes(bytes))),
         }
     }
@@ -296,6 +320,7 @@ impl Cluster {
         } else {
             None
         };
+
         if !self.is_open_at(connection, from) && !self.is_open_at(connection, to) {
             self.connections.remove(&connection);
         }
@@ -304,9 +329,15 @@ impl Cluster {
 
     /// An end learns that a connection is closed.
     pub(crate) fn close_at(&mut self, connection: u64, end: Host) -> Delivered {
+        if !self.is_open_at(connection, end) {
+            return Ok(None);
+        }
+
         match end {
-            _ if !self.is_open_at(connection, end) => Ok(None),
-            Host::Node(node) => self.arrive(node, Arrival::Closed(connection)).map(|()| None),
+            Host::Node(node) => {
+                self.arrive(node, Arrival::Closed(connection))?;
+                Ok(None)
+            }
             Host::Client(client) => Ok(self.tell(client, connection, ClientEvent::Lost)),
         }
     }

@@ -48,6 +48,7 @@ impl Cluster {
             return Ok(());
         };
         process.env.arrive(arrival, now);
+
         let at = now.max(sim_node.busy_until).max(sim_node.paused_until);
         if at == now {
             return self.turn(node);
@@ -80,12 +81,15 @@ impl Cluster {
         self.after_turn(node, ending)
     }
 
+    /// Sends the output of a turn, checks the node, and schedules its next turn. `ending`: why its process has ended, if it has.
     pub(crate) fn after_turn(&mut self, node: usize, ending: Option<Exit>) -> Result<(), Violation> {
         self.send_output(node);
+
         if let Some(name) = self.nodes[node].disk.take_early_name() {
             let text = format!("{} gives {name} its name while a part of it is not synced", self.nodes[node].id);
             self.shared.checks.borrow().unless_ignored(Err(Violation { rule: "sync-before-name", text }))?;
         }
+
         if let Some(ending) = ending {
             return self.on_exit(node, ending);
         }
@@ -93,6 +97,7 @@ impl Cluster {
             return self.on_exit(node, Exit::Outdated); // its peers refuse it, and say that it needs a newer build
         }
         self.arm_stop_in_install(node);
+
         // A restored backup makes no claim about this cluster's log until its node joins.
         let is_apart = |machine: &&Machine| self.nodes[node].has_foreign_data && !machine.identity().is_founded();
         if let Some(machine) = self.nodes[node].machine().filter(|machine| !is_apart(machine)) {
@@ -108,6 +113,7 @@ impl Cluster {
             let checked = check_read_leases(&self.nodes, self.now);
             self.shared.checks.borrow().unless_ignored(checked)?;
         }
+
         if let Some(at) = self.nodes[node].next_turn() {
             self.wake_node_at(node, at.max(self.now));
         }
@@ -131,17 +137,21 @@ impl Cluster {
         let Some(process) = &sim_node.process else {
             return Ok(());
         };
+
         // Measured from the start of the turn: all earlier frames were processed first, and the duration of its sync is
         // not the leader's fault.
         let extension = process.turn.machine().replica().election().timeout() - sim_node.settings.election_timeout;
         let silence = LEADS_UNHEARD + 2 * extension; // `timeout-outgrows-delay`, on a slow clock
         let since = self.now - silence;
+
         let leads = matches!(process.turn.machine().replica().role(), Role::Leader(_));
-        // A paused node has not had time to step down.
         let voters = process.turn.machine().replica().membership().voters().len();
-        if !leads || sim_node.paused_until >= since || process.env.heard_since(since) + 1 > voters / 2 {
+        // A paused node has not had time to step down.
+        let was_paused = sim_node.paused_until >= since;
+        if !leads || was_paused || process.env.heard_since(since) + 1 > voters / 2 {
             return Ok(());
         }
+
         let id = sim_node.id;
         Err(Violation {
             rule: "leader-needs-quorum",
@@ -168,6 +178,7 @@ impl Cluster {
                 Out::Close(connection) => self.close_connection(connection, Host::Node(node), at),
             }
         }
+
         if let Some(process) = &mut self.nodes[node].process {
             process.env.give_back(left);
         }
@@ -208,6 +219,7 @@ impl Cluster {
                 StopCause::Killed
             }
         };
+
         self.stop_process(node, death);
         Ok(())
     }
@@ -260,15 +272,20 @@ impl Cluster {
     /// The node that a dial reaches. Addresses are reused when members change, so now and then it is another one.
     fn node_at_address_of(&mut self, meant: usize, dialler: usize) -> usize {
         let is_faulty = self.liveness_phase.is_none() && self.options.faults == FaultSet::ALL;
-        let Some(rng) = self.operator_rng.as_mut().filter(|_| is_faulty) else {
+        if !is_faulty {
+            return meant;
+        }
+        let Some(rng) = &mut self.operator_rng else {
             return meant;
         };
+
         let other = rng.usize(0..self.nodes.len());
         let is_stale = rng.u8(0..20) == 0;
         let has_changed = self.shared.checks.borrow().newest_configuration().number > 1;
         if !is_stale || !has_changed || [meant, dialler].contains(&other) || !self.nodes[other].is_up() {
             return meant;
         }
+
         self.shared.counts.borrow_mut().mark("dials the wrong node");
         other
     }
@@ -300,10 +317,12 @@ impl Cluster {
         if !self.nodes[node].is_up() {
             return Ok(());
         }
+
         let connection = self.shared.next_connection();
         let hello = Hello::of_client(String::new(), 0);
         let copied = narrate::frame(&decode(bytes.clone())[0].1).unwrap_or_default();
         self.log(|| format!("{what} arrives at {}: {copied}", Host::Node(node)));
+
         let Some(process) = &mut self.nodes[node].process else {
             return Ok(());
         };

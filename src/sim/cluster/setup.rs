@@ -45,6 +45,7 @@ pub(crate) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
     let pace = pace(kinds, prng);
     let mut rng = prng.stream(Stream::Settings, 0, 0);
     let ids: Vec<NodeId> = (1..=size as u16).map(NodeId).collect();
+
     let batch_bytes = 1 << rng.u32(8..14);
     let window_slots = 1 << rng.u32(0..8);
     let cache_bytes = 1 << rng.u32(8..20);
@@ -52,6 +53,7 @@ pub(crate) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
     let segment_bytes = 1 << rng.u32(14..18);
     let snapshot_bytes = 1 << rng.u32(11..17);
     let part_bytes = (1 << rng.u32(8..20)).min(segment_bytes as usize / 8);
+
     let mut rng = prng.stream(Stream::Settings, 2, 0);
     let has_leases = rng.u8(0..CLUSTERS_WITH_LEASES) == 0;
     let drawn = if has_leases { rng.u64(150..1_000) } else { 0 };
@@ -68,11 +70,13 @@ pub(crate) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
         _ => (false, DiskSpeed::FAST),
     };
     let overlay_bytes = if rng.u8(0..4) == 0 { 8 * rng.usize(..40_000) } else { OVERLAY_BYTES };
+
     let founders = founders(options);
     let mut alpha = 0;
     let is_older =
         kinds.has(Fault::OtherBuild) && prng.stream(Stream::Settings, 3, 0).u8(0..CLUSTERS_OF_OLDER_VERSIONS) == 0;
     let has_patient_redis = prng.stream(Stream::Settings, 4, 0).u8(0..CLUSTERS_WITH_PATIENT_REDIS) == 0;
+
     let nodes = ids
         .iter()
         .map(|id| {
@@ -98,6 +102,7 @@ pub(crate) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
                 adjust(&mut settings, entry_bytes(options, 0, prng) < usize::MAX, prng);
             }
             alpha = settings.alpha;
+
             let mut rng = prng.stream(Stream::Node, id.0.into(), 0);
             let clock = Clock::new(Time::ZERO, Time(rng.u64(0..1 << 40)), 0);
             let disk = SimDisk::new(rng.u64(..)).named(&id.to_string());
@@ -110,6 +115,7 @@ pub(crate) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
             node.switches = Switches::breaking(|name| options.broken().contains(&name));
             // Many broken rules do damage only while the followers have not learned of a chosen entry.
             node.has_early_heartbeats = options.keeps_all_rules();
+
             if is_older {
                 node.downgrade(prng.stream(Stream::Settings, 3, 1).u16(1..PROTOCOL_VERSION_MAX));
             }
@@ -134,6 +140,7 @@ pub(crate) fn set_clock_errors(nodes: &mut [SimNode], kinds: FaultSet, prng: Prn
             node.boottime.set_rate(Time::ZERO, clock_off_by(&mut rng));
         }
     }
+
     ClockErrors {
         rate_ppm: if has_rate_errors { CLOCK_RATE_BOUND_PPM } else { 0 },
         has_jumps: kinds.has(Fault::WallClockJump),

@@ -51,17 +51,20 @@ pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
 impl Phase<'_> {
     fn run(&mut self) -> Result<(), Violation> {
         self.replace_dead(VOTERS_MIN.saturating_sub(self.voters().len()))?;
+
         let mut voters = self.voters();
         self.rng.shuffle(&mut voters);
         let (minority, majority) = voters.split_at((voters.len() - 1) / 2);
         if self.rng.u8(..4) > 0 {
             self.lose_disk(majority[0])?;
         }
+
         for node in minority {
             let cause = if self.rng.bool() { StopCause::Killed } else { StopCause::PowerLost };
             self.world.cluster.end_process(place(*node), cause);
             self.dead.push(*node);
         }
+
         // The first new configuration keeps the dead voters. If a live one had to recover in it, too few could answer.
         self.change_preference(majority[0])?;
         self.replace_dead(minority.len())?;
@@ -77,6 +80,7 @@ impl Phase<'_> {
         disk_loss::lose(&mut self.world.cluster, place(node));
         // No old copy can bring a lost block back any more.
         self.world.cluster.nodes[place(node)].has_lost_block = false;
+
         let deadline = self.world.cluster.now + PATIENCE;
         while !is_back(&self.world.cluster, node) {
             if self.world.cluster.now > deadline {
@@ -84,6 +88,7 @@ impl Phase<'_> {
             }
             self.world.step()?;
         }
+
         if self.rng.bool() {
             self.world.cluster.stop_process(place(node), StopCause::PowerLost);
         }
@@ -122,7 +127,10 @@ impl Phase<'_> {
             if is_made(&newest) && is_complete && live.all(|node| is_voting(cluster, node)) {
                 return Ok(());
             }
-            if let Some(leader) = cluster.leader().filter(|_| !is_made(&newest)) {
+
+            if let Some(leader) = cluster.leader()
+                && !is_made(&newest)
+            {
                 let request = MembersRequest { config: newest.number, op: op.clone() };
                 let request = Frame::Request(Request::without_session(RequestOp::Members(Box::new(request))));
                 cluster.send_as_operator(leader, "the operator's request", frame::encode_to_bytes(&request, 1))?;

@@ -22,6 +22,7 @@ use synod_paxos::{Member, Slot};
 pub(crate) fn begin(cluster: &mut Cluster, lanes: &mut Lanes) -> Result<(), Violation> {
     cluster.shared.transcript.faults_ended();
     let mut rng = cluster.prng.stream(Stream::LivenessPhase, 0, 0);
+
     for node in 0..cluster.nodes.len() {
         empty_foreign_directory(cluster, node);
     }
@@ -30,37 +31,43 @@ pub(crate) fn begin(cluster: &mut Cluster, lanes: &mut Lanes) -> Result<(), Viol
         let names: Vec<String> = majority.iter().map(|node| format!("n{}", node + 1)).collect();
         format!("faults stop for {}", names.join(" "))
     });
+
     cluster.network.heal();
     cluster.network.heal_clients();
     cluster.network.conditions = Conditions::healthy(&mut rng);
     cluster.liveness_phase = Some(LivenessPhase { majority: majority.clone(), begun: cluster.now });
     cluster.down_us = 100_000;
+
     lanes.begin_last_requests(cluster);
     lift_quotas(cluster);
     // Restore the real size of the reply cache. The replies of clients that have gone could fill a small one for ten
     // minutes.
     cluster.limit_reply_room(u64::MAX);
+
     if cluster.operator_rng.is_some() && cluster.are_founders_founded() {
         for node in cluster.extend_lists() {
             cluster.stop_process(node, StopCause::Killed);
         }
     }
+
     for other in (0..cluster.nodes.len()).filter(|node| !majority.contains(node)) {
         leave_out(cluster, other, &majority, &mut rng);
     }
     for node in 0..cluster.nodes.len() {
         cluster.set_duel(node, false)?;
     }
+
     for node in majority {
         cluster.nodes[node].repair();
-        let there = &mut cluster.nodes[node];
-        there.paused_until = there.paused_until.min(cluster.now);
-        if there.is_up() {
+        let sim_node = &mut cluster.nodes[node];
+        sim_node.paused_until = sim_node.paused_until.min(cluster.now);
+        if sim_node.is_up() {
             cluster.arrive(node, Arrival::Input(Box::new(Input::AcceptorUp)))?;
         } else {
             cluster.start_within(node, cluster.down_us);
         }
     }
+
     match cluster.users {
         Some(_) => cluster.permit_all_but(None),
         None => Ok(()),
@@ -74,15 +81,18 @@ fn draw_majority(cluster: &Cluster, rng: &mut Rng) -> Vec<usize> {
     if cluster.operator_rng.is_some() {
         return (0..cluster.nodes.len()).collect();
     }
+
     let checks = cluster.shared.checks.borrow();
     let has_lost_state = |node: &usize| checks.has_lost_state(cluster.nodes[*node].id);
     let can_vote = |node: &usize| cluster.nodes[*node].has_whole_files() && !has_lost_state(node);
     let mut able: Vec<usize> = (0..cluster.nodes.len()).filter(can_vote).collect();
     rng.shuffle(&mut able);
+
     let quorum = cluster.nodes.len() / 2 + 1;
     let count = rng.usize(quorum.min(able.len())..=able.len());
     let founded = able[..count].iter().any(|node| checks.is_founded(cluster.nodes[*node].id));
     able.truncate(if founded { count } else { able.len() });
+
     able.extend((0..cluster.nodes.len()).filter(|node| has_lost_state(node) && rng.bool()));
     able.sort_unstable();
     able
@@ -99,6 +109,7 @@ fn leave_out(cluster: &mut Cluster, other: usize, majority: &[usize], rng: &mut 
             cluster.network.cut(other, node, cluster.now);
         }
     }
+
     let is_reached = rng.bool();
     for client in 0..cluster.clients.len() {
         cluster.network.set_client_cut(client, other, !is_reached);
@@ -110,16 +121,19 @@ pub(crate) fn is_over(cluster: &Cluster, clients: &Clients) -> Result<bool, Viol
     let Some(phase) = &cluster.liveness_phase else {
         return Ok(false);
     };
+
     let is_served = clients.are_served(cluster);
     let is_late = cluster.now.since(phase.begun) >= 3 * PATIENCE;
     if !is_served && !is_late {
         // Skip the costly checks below, because this function runs before each event.
         return Ok(false);
     }
+
     let majority = cluster.majority();
     let applied: Vec<Option<Slot>> = majority.iter().map(|node| applied(cluster, *node)).collect();
     let has_all_done = || applied[0] >= Some(cluster.shared.checks.borrow().done_upto());
     let is_even = applied.iter().all(|slot| *slot == applied[0]) && has_all_done();
+
     let newest = cluster.shared.checks.borrow().newest_configuration();
     let votes = |node: &usize| {
         let node = &cluster.nodes[*node];
@@ -128,6 +142,7 @@ pub(crate) fn is_over(cluster: &Cluster, clients: &Clients) -> Result<bool, Viol
         node.machine().is_some_and(serves)
     };
     let all_vote = majority.iter().all(votes) && cluster.shared.checks.borrow().is_change_complete();
+
     if is_served && is_even && all_vote {
         return Ok(true);
     }

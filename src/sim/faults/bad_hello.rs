@@ -33,14 +33,16 @@ pub(crate) fn greet_badly(
 ) -> Result<(), Violation> {
     let now = cluster.now;
     let sim_node = &mut cluster.nodes[node];
-    let Some(process) = sim_node.process.as_mut().filter(|process| {
-        let busy_until = sim_node.busy_until.max(sim_node.paused_until);
-        // The second HELLO would wait until the gateway reads again.
-        let is_paused = kind == Fault::RepeatedHello && process.env.is_short_of_memory();
-        busy_until <= now && !process.env.has_arrivals() && !is_paused
-    }) else {
+    let Some(process) = &mut sim_node.process else {
         return Ok(());
     };
+    let busy_until = sim_node.busy_until.max(sim_node.paused_until);
+    // The second HELLO would wait until the gateway reads again.
+    let is_paused = kind == Fault::RepeatedHello && process.env.is_short_of_memory();
+    if busy_until > now || process.env.has_arrivals() || is_paused {
+        return Ok(());
+    }
+
     let from = (node != other && kind != Fault::RepeatedHello && rng.bool()).then_some(NodeId(other as u16 + 1));
     let hello = bad_hello(kind, from, process.turn.machine().identity(), rng);
     let connection = cluster.shared.next_connection();
@@ -49,10 +51,12 @@ pub(crate) fn greet_badly(
     if kind == Fault::CutOffHello {
         process.env.arrive(Arrival::Closed(connection), now);
     }
+
     cluster.fault(kind);
     cluster.log_at(Host::Node(node), || format!("fault: {} from {}", kind.name(), name_of(from)));
     cluster.shared.counts.borrow_mut().turns += 1;
     let exit = cluster.nodes[node].run_turn(now)?;
+
     let process = cluster.nodes[node].process.as_ref();
     // A process that ended sends nothing, and the turn may have missed the last arrival.
     if let Some(process) = process.filter(|process| exit.is_none() && !process.env.has_arrivals()) {
@@ -67,6 +71,7 @@ pub(crate) fn greet_badly(
         });
         cluster.shared.checks.borrow().unless_ignored(checked)?;
     }
+
     cluster.after_turn(node, exit)
 }
 
@@ -96,6 +101,7 @@ fn bad_hello(kind: Fault, from: Option<NodeId>, receiver: &Identity, rng: &mut R
         (Some(from), HelloKind::Node(node)) => node.node = from,
         _ => hello = Hello::of_client(hello.cluster_name, 0),
     }
+
     match kind {
         Fault::WrongCluster => hello.cluster_name = OTHER_CLUSTER.into(),
         Fault::OldVersion => {
@@ -104,6 +110,7 @@ fn bad_hello(kind: Fault, from: Option<NodeId>, receiver: &Identity, rng: &mut R
         }
         _ => {}
     }
+
     let bytes = frame::encode_to_bytes(&Frame::Hello(hello), 0);
     match kind {
         Fault::RepeatedHello => [&bytes[..], &bytes[..]].concat().into(),
@@ -135,6 +142,7 @@ fn check(kind: Fault, sent: &[Frame], is_open: bool) -> Result<(), String> {
         (None, []) => true,
         _ => false,
     };
+
     if !is_proper {
         return Err(format!("it sends {sent:?}, expected is {expected:?}"));
     }

@@ -59,6 +59,7 @@ pub(crate) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng
     if rng.bool() {
         cluster.stop_process(node, StopCause::PowerLost);
     }
+
     let is_of_snapshot = rng.bool();
     let sim_node = &mut cluster.nodes[node];
     let names = sim_node.disk.list().unwrap_or_default();
@@ -73,12 +74,12 @@ pub(crate) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng
     } else {
         names.iter().rfind(has_units)
     };
-    let (Some(name), begin) = (match newest.filter(|_| is_of_snapshot) {
-        Some(name) => (Some(name), 0),
-        None => (segment, UNITS_BEGIN),
-    }) else {
-        return;
+    let (name, begin) = match (newest, segment) {
+        (Some(name), _) if is_of_snapshot => (name, 0),
+        (_, Some(name)) => (name, UNITS_BEGIN),
+        _ => return,
     };
+
     let contents = sim_node.disk.contents(name).unwrap_or_default();
     let end = match begin {
         0 => contents.len(),
@@ -87,6 +88,7 @@ pub(crate) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng
     if end <= begin {
         return;
     }
+
     let offset = rng.usize(begin..end);
     let bit = rng.u8(0..8);
     let byte = match rng.u8(0..4) {
@@ -106,6 +108,7 @@ pub(crate) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng
             Some(contents[offset] ^ (1 << bit))
         }
     };
+
     sim_node.flipped_bit = Some(FlippedBit { name: name.clone(), offset, byte, passes: sim_node.scrub_passes() });
     cluster.fault(Fault::BitRot);
 }
@@ -116,6 +119,7 @@ pub(crate) fn delete_files(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
     if !may_lose_disk(cluster, node) {
         return;
     }
+
     let sim_node = &mut cluster.nodes[node];
     let Some(process) = &sim_node.process else { return };
     let names = sim_node.disk.list().unwrap_or_default();
@@ -124,11 +128,13 @@ pub(crate) fn delete_files(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
         log.truncate(rng.usize(0..=log.len()));
         others.retain(|_| rng.bool());
     }
+
     for name in log.iter().chain(&others) {
         sim_node.disk.delete(name);
     }
     sim_node.deleted_after = Some(process.turn.presence_checks());
     sim_node.has_lost_block = true; // a deleted file of the simulated disk cannot be read to its end
+
     cluster.log_at(Host::Node(node), || format!("loses {log:?} and {others:?}"));
     cluster.shared.counts.borrow_mut().mark("files deleted");
     cluster.fault(Fault::BitRot);
@@ -141,6 +147,7 @@ pub(crate) fn zero_log(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
     if !may_lose_disk(cluster, node) || cluster.nodes[node].is_full || was_alone {
         return;
     }
+
     cluster.fault(Fault::EmptyDirectory);
     cluster.stop_process(node, StopCause::Killed);
     let SimNode { id, disk, .. } = &cluster.nodes[node];
@@ -148,6 +155,7 @@ pub(crate) fn zero_log(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
     // The system writes `SYNCED` out while the node is down.
     disk.overwrite("SYNCED", 0, &[]);
     disk.sync_directory().expect("a killed process leaves no fault behind");
+
     for (index, (segment, name)) in names.iter().filter_map(|name| Some((segment_of(name)?, name))).enumerate() {
         let contents = disk.contents(name).unwrap_or_default();
         // The last unit may not be synced, so the one before it is lost as well.
@@ -159,6 +167,7 @@ pub(crate) fn zero_log(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
         };
         disk.overwrite(name, from as u64, &vec![0; contents.len() - from]);
     }
+
     cluster.shared.checks.borrow_mut().on_disk_loss(*id);
     cluster.shared.counts.borrow_mut().mark("log zeroed");
     cluster.log_at(Host::Node(node), || "has a log that ends in zeros".into());
@@ -237,10 +246,12 @@ pub(crate) fn restore_copy(cluster: &mut Cluster, node: usize) {
         cluster.nodes[node].copy = Some(DirectoryCopy::of(sim_node));
         return;
     };
+
     let is_known_as_old = cluster.shared.checks.borrow().is_known_as_old(sim_node.id, copy.start);
     if !is_known_as_old || !may_lose_disk(cluster, node) {
         return;
     }
+
     cluster.fault(Fault::OldCopy);
     cluster.stop_process(node, StopCause::PowerLost);
     cluster.log_at(Host::Node(node), || "comes back with an old copy of its directory".into());

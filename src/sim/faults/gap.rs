@@ -45,6 +45,7 @@ impl Gap {
             Gap::Open { leader, .. } | Gap::Silent { leader, .. } if leader != from => return false,
             _ => {}
         }
+
         let Some((_, Frame::Paxos(message))) = decode(bytes.clone()).pop() else {
             return false;
         };

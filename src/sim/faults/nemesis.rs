@@ -57,10 +57,13 @@ impl Nemesis {
     ) -> Result<(), Violation> {
         let PlannedFault { number, action, .. } = self.plan.faults[place];
         let mut rng = cluster.prng.stream(Stream::Fault, number.into(), 0);
-        match action {
-            Action::Inject(kind) if !self.enabled.has(kind) => return Ok(()),
-            _ => cluster.shared.transcript.fault_injected(number),
+        if let Action::Inject(kind) = action
+            && !self.enabled.has(kind)
+        {
+            return Ok(());
         }
+
+        cluster.shared.transcript.fault_injected(number);
         match action {
             Action::Inject(kind) => self.inject(cluster, clients, kind, &mut rng),
             Action::HealNetwork => {
@@ -81,16 +84,21 @@ impl Nemesis {
         clients: &mut Clients,
         number: u32,
     ) -> Result<(), Violation> {
+        if cluster.liveness_phase.is_some() {
+            return Ok(());
+        }
+
         let mut rng = cluster.prng.stream(Stream::Fault, number.into(), 0);
         let kinds: Vec<Fault> = self.plan.kinds.iter().collect();
-        let drawn = rng.choice(kinds).filter(|kind| self.enabled.has(*kind));
-        let Some(kind) = drawn.filter(|_| cluster.liveness_phase.is_none()) else {
+        let Some(kind) = rng.choice(kinds).filter(|kind| self.enabled.has(*kind)) else {
             return Ok(());
         };
+
         cluster.shared.transcript.fault_injected(number);
         self.inject(cluster, clients, kind, &mut rng)
     }
 
+    /// Draws the nodes and the client that a fault of this kind hits and when it ends, and injects it.
     fn inject(
         &self,
         cluster: &mut Cluster,
@@ -103,9 +111,11 @@ impl Nemesis {
         // leader, because they have the largest effect there.
         let drawn = rng.usize(..) % size;
         let other = rng.usize(..) % size;
-        let node = Some(rng.bool()).filter(|hits| *hits).and(cluster.leader()).unwrap_or(drawn);
+        let hits_leader = rng.bool();
+        let node = if hits_leader { cluster.leader().unwrap_or(drawn) } else { drawn };
         let client = rng.usize(..) % cluster.clients.len();
         let until = fault_end(cluster, rng);
+
         match kind {
             Fault::Loss | Fault::Duplicate | Fault::Reorder | Fault::LongDelay => {
                 cluster.network.conditions = Conditions::faulty(self.enabled, rng);
@@ -184,6 +194,7 @@ fn inject_into_node(
     if !matches!(kind, Fault::Kill | Fault::PowerCut) {
         cluster.log_at(Host::Node(node), || format!("fault: {}", kind.name()));
     }
+
     match kind {
         Fault::Kill => {
             cluster.fault(kind);
@@ -315,6 +326,7 @@ pub(crate) fn end_fault(cluster: &mut Cluster, ended: FaultEnd) -> Result<(), Vi
         // The liveness phase has already ended the faults that must end. The others stay.
         return Ok(());
     }
+
     match ended {
         FaultEnd::Link(from, to) => {
             cluster.log(|| format!("{} reaches {} again", Host::Node(from), Host::Node(to)));
@@ -341,9 +353,13 @@ pub(crate) fn end_fault(cluster: &mut Cluster, ended: FaultEnd) -> Result<(), Vi
 
 /// Isolates a leader that may still read by its lease, and restarts all nodes that granted it.
 fn restart_around_leader(cluster: &mut Cluster, rng: &mut Rng) {
-    let Some(leader) = cluster.leader().filter(|_| cluster.nodes.len() > 1) else {
+    let Some(leader) = cluster.leader() else {
         return;
     };
+    if cluster.nodes.len() == 1 {
+        return;
+    }
+
     cluster.fault(Fault::RestartAround);
     cluster.cut_off(leader, cluster.now + Duration::from_micros(rng.u64(300_000..1_500_000)));
     for other in (0..cluster.nodes.len()).filter(|other| *other != leader) {
@@ -356,12 +372,14 @@ fn restart_around_leader(cluster: &mut Cluster, rng: &mut Rng) {
 /// Replaces the current cuts with a partition, a ring or a bridge.
 fn split(cluster: &mut Cluster, kind: Fault, node: usize, until: Time, rng: &mut Rng) {
     let size = cluster.nodes.len();
-    if size < 3 || kind != Fault::Partition && size < 4 {
+    if size < 3 || (kind != Fault::Partition && size < 4) {
         return;
     }
+
     let is_alone = rng.bool();
     let sides: Vec<bool> = (0..size).map(|other| if is_alone { other == node } else { rng.bool() }).collect();
     let bridge = rng.usize(..) % size;
+
     cluster.network.heal();
     let mut lost = Vec::new();
     let hears = |from: usize, to: usize| match kind {
@@ -375,6 +393,7 @@ fn split(cluster: &mut Cluster, kind: Fault, node: usize, until: Time, rng: &mut
             lost.push(format!("{} to {}", Host::Node(from), Host::Node(to)));
         }
     }
+
     if lost.is_empty() {
         return; // all on one side
     }
@@ -407,11 +426,13 @@ fn sicken_link(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
     cluster.log_at(Host::Node(node), || format!("has a sick link until {until}: {illness:?}"));
 }
 
+/// Resets a random connection: both ends learn at once that it is closed.
 fn reset(cluster: &mut Cluster, clients: &mut Clients, rng: &mut Rng) -> Result<(), Violation> {
     let count = cluster.connections.len();
     if count == 0 {
         return Ok(());
     }
+
     let place = rng.usize(0..count);
     let Some((connection, link)) = cluster.connections.iter().nth(place) else {
         return Ok(());
@@ -419,6 +440,7 @@ fn reset(cluster: &mut Cluster, clients: &mut Clients, rng: &mut Rng) -> Result<
     let connection = *connection;
     let dialler = link.dialler;
     let acceptor = link.acceptor;
+
     cluster.fault(Fault::Reset);
     for end in [dialler, Host::Node(acceptor)] {
         let told = cluster.close_at(connection, end)?;

@@ -50,6 +50,7 @@ impl Plan {
         let kinds = options.faults.draw(&mut rng);
         let pace_us = 1 << rng.u32(16..22);
         let down_us = 1 << rng.u32(14..23);
+
         let choice: Vec<Fault> = kinds.iter().collect();
         let ends_at = Time::ZERO + options.fault_duration;
         let mut faults = Vec::new();
@@ -64,6 +65,7 @@ impl Plan {
             faults.push(PlannedFault { number, at, action });
             at = after(at, rng.u64(0..=pause_us));
         }
+
         Plan { kinds, down_us, faults }
     }
 }

@@ -101,6 +101,7 @@ impl SickLink {
         if is_inbound && is_bulk {
             self.inbound_bytes += bytes;
         }
+
         let crossed_at = match self.illness {
             LinkIllness::LosesLargePackets if bytes > PACKET_BYTES => self.until,
             LinkIllness::Thin(rate) if is_bulk => self.transmit(frame, is_inbound, rate),
@@ -117,6 +118,7 @@ impl SickLink {
                 self.leave_buffer(frame, is_inbound, site) + site.latency + self.retransmit(bytes, site.loss_percent)
             }
         };
+
         self.longest_wait = self.longest_wait.max(crossed_at.since(sent_at));
         crossed_at.min(self.until)
     }

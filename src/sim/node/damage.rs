@@ -77,7 +77,8 @@ impl SimNode {
     /// A segment whose block became unreadable may be truncated before anyone reads it, and its file reused for a later
     /// segment. A start can then meet that block. Returns whether this is so, and records the damage again.
     pub(super) fn find_reused_block(&mut self) -> bool {
-        let Some(offset) = self.lost_offset.filter(|_| self.flipped_bit.is_none()) else { return false };
+        let (Some(offset), None) = (self.lost_offset, &self.flipped_bit) else { return false };
+
         let mut names = self.disk.list().unwrap_or_default().into_iter();
         let name = names.find(|name| name.ends_with(".log") && self.disk.is_unreadable(name, offset as u64));
         self.flipped_bit = name.map(|name| FlippedBit { name, offset, byte: None, passes: 0 });
@@ -89,12 +90,14 @@ impl SimNode {
         let (Some(flipped_bit), Some(process)) = (&self.flipped_bit, &self.process) else {
             return Ok(());
         };
+
         let StorageStatus { scrub, damage, .. } = process.turn.storage_status();
         if scrub.passes < flipped_bit.passes + 2
             || damage.findings().iter().any(|found| found.file.ends_with(&flipped_bit.name))
         {
             return Ok(());
         }
+
         let FlippedBit { name, offset, .. } = flipped_bit;
         Err(Violation {
             rule: "scrub-finds-damage",
@@ -110,6 +113,7 @@ impl SimNode {
         if !records.first().is_some_and(is_mark) || has_new_life {
             return Ok(());
         }
+
         let flipped_bit = self.flipped_bit.take();
         let is_explained = flipped_bit.is_some() || self.deleted_after.is_some();
         self.flipped_bit = flipped_bit.filter(|flipped_bit| !flipped_bit.name.ends_with(".log"));
@@ -117,10 +121,12 @@ impl SimNode {
             // The loss is already known, for example because an earlier start began the new log.
             return Ok(());
         }
+
         if !is_explained {
             let text = format!("{} sets a log aside on a disk that is well", self.id);
             return Err(Violation { rule: "sound-disk-starts", text });
         }
+
         shared.counts.borrow_mut().mark("log set aside");
         shared.checks.borrow_mut().on_disk_loss(self.id);
         Ok(())

@@ -284,6 +284,7 @@ impl SimEnvironment {
         if let Some(heap) = &mut self.heap {
             heap.hold(machine.state().usage(), machine.state().history_bytes() as u64);
         }
+
         // Reading takes a little time, in which more input may arrive.
         self.now = self.now + Duration::from_nanos(self.rng.u64(1_000..20_000));
         let local = self.local();
@@ -291,6 +292,7 @@ impl SimEnvironment {
         let host = &self.sockets;
         self.gateway.after_poll(&Node { machine, host }, local, unix_us);
         self.take_requests(self.now, inputs);
+
         let mut inbox = std::mem::take(&mut self.inbox).into_iter();
         let mut budget = self.read_bytes;
         while budget > 0
@@ -303,6 +305,7 @@ impl SimEnvironment {
         }
         let late = std::mem::replace(&mut self.inbox, inbox.collect());
         self.inbox.extend(late);
+
         let unread_since = self.inbox.iter().map(|(at, _)| self.clock.at(*at)).min();
         self.gateway.gateway.on_polled(unread_since.unwrap_or(local), local, |_| false);
         // Input that was not read yet may be a sign of life.
@@ -310,9 +313,11 @@ impl SimEnvironment {
             self.gateway.late_writes.on_all_read(machine, local);
             self.sockets.on_deadlines(self.local(), machine.identity(), inputs);
         }
+
         self.sockets.dial(self.local(), machine.identity(), inputs);
         let now = self.now;
         self.slow.retain(|_, until| *until > now);
+
         let host = &self.sockets;
         self.gateway.gateway.on_turn(&Node { machine, host }, local);
         self.gateway.carry_out_actions(local);
@@ -392,9 +397,11 @@ impl SimEnvironment {
         self.clock.at(self.now)
     }
 
+    /// Handles one arrival, which came at `at`, and appends the inputs for the machine that it causes.
     fn take(&mut self, arrival: Arrival, at: Time, machine: &Machine, inputs: &mut Vec<TurnInput>) {
         let local = self.local();
         let first = inputs.len();
+
         match arrival {
             Arrival::Accepted(..) | Arrival::Users(_) => {}
             Arrival::Connected(connection) => self.sockets.connected(local, connection, machine.identity()),
@@ -408,11 +415,8 @@ impl SimEnvironment {
                         if let Input::Client { id, request } = input
                             && id.connection == connection
                         {
-                            self.report(self.gateway.late_writes.check(
-                                (port, request, self.now.since(at)),
-                                machine,
-                                local,
-                            ));
+                            let age = self.now.since(at);
+                            self.report(self.gateway.late_writes.check((port, request, age), machine, local));
                         }
                     }
                 }
@@ -427,6 +431,7 @@ impl SimEnvironment {
             Arrival::Reads(connection, is_reading) => self.gateway.set_reading(connection, is_reading),
             Arrival::Input(input) => inputs.push((*input).into()),
         }
+
         let changes_links = |input: &Input| matches!(input, Input::LinkUp { .. } | Input::Died { .. });
         if inputs[first..].iter().filter_map(TurnInput::as_machine).any(changes_links) {
             self.shared.checks.borrow_mut().on_link_change(self.node);
@@ -438,6 +443,7 @@ impl SimEnvironment {
         }
     }
 
+    /// Handles bytes on a connection that the gateway does not own: frames of a peer, or the HELLO of a client.
     fn take_frames(
         &mut self,
         (connection, bytes): (u64, Bytes),
@@ -463,6 +469,7 @@ impl SimEnvironment {
                     if let (Role::From(from), Frame::Progress(progress)) = (role, &frame) {
                         self.quotas.on_report(local, from, progress.quota_bytes);
                     }
+
                     let gateway = &mut self.gateway.gateway;
                     let node = Node { machine, host: &self.sockets };
                     match frame {
@@ -497,6 +504,7 @@ impl SimEnvironment {
                 text: format!("{from} forwards {} to {}, an older build", request.op.name(), self.node),
             }));
         }
+
         // Read leases always count as known, because a build without them cannot be in a cluster that uses them.
         let known = self.build.features | FEATURE_READ_LEASES;
         let frame_type = FrameType::of(frame);
@@ -512,6 +520,7 @@ impl SimEnvironment {
         }
     }
 
+    /// Passes the bytes of a client to the gateway, unless they hold a request that this node's build does not know.
     fn take_client_bytes(
         &mut self,
         (connection, port): (u64, Port),
@@ -536,6 +545,7 @@ impl SimEnvironment {
                 }
             }
         }
+
         // First take the requests that earlier arrivals have caused, so that they do not get the arrival time `at`.
         self.take_requests(self.now, inputs);
         let host = &self.sockets;
@@ -556,6 +566,7 @@ impl SimEnvironment {
             (words, true) => LineKind::Event { host: Some(Host::of(node)), text: words },
             (words, false) => LineKind::Detail { host: Host::of(node), text: words },
         });
+
         if let Note::DamageFound(DamageFinding { file, .. }) | Note::DamageRepaired { file, .. } = note {
             self.told_of.push(file.clone());
         }
@@ -564,6 +575,7 @@ impl SimEnvironment {
         if let Some(crossings) = &mut self.crossings {
             crossings.on_note(note);
         }
+
         let local = self.local();
         let checked = self.shared.checks.borrow_mut().on_note(node, note, now, local);
         self.report(checked);
@@ -617,6 +629,7 @@ impl Environment<SimFile> for SimEnvironment {
             _ => Ok(()),
         };
         self.report(checked);
+
         if let Frame::Forward { request, .. } = &frame
             && matches!(&request.op, RequestOp::WritePart(part) if part.offset > 0 && !part.bytes.is_empty())
         {
@@ -631,6 +644,7 @@ impl Environment<SimFile> for SimEnvironment {
         if let Frame::Progress(progress) = &frame {
             self.report(self.quotas.check_report(self.node, progress.quota_bytes));
         }
+
         if let Some(crossings) = &mut self.crossings {
             crossings.on_send(to, &frame);
         }
@@ -647,6 +661,7 @@ impl Environment<SimFile> for SimEnvironment {
                 _ => {}
             }
         }
+
         let checked = self.shared.checks.borrow_mut().on_reply(self.node, asked, &reply.outcome, self.now);
         self.report(checked);
         let local = self.local();
@@ -737,7 +752,9 @@ impl Environment<SimFile> for SimEnvironment {
 
     fn end_sync(&mut self, wait: bool) -> Option<Synced<SimFile>> {
         self.report(self.syncs.check_untouched(self.node));
-        self.now = self.now.max(self.syncs.ends_at().filter(|_| wait).unwrap_or(self.now));
+        if wait && let Some(ends_at) = self.syncs.ends_at() {
+            self.now = self.now.max(ends_at);
+        }
         self.syncs.end(self.now)
     }
 

@@ -81,6 +81,7 @@ impl SimNode {
         self.build().version < PROTOCOL_VERSION_MAX && reason.contains(NEEDS_NEWER)
     }
 
+    /// Returns the exit that explains why the node did not start. Without a fault that explains it, the refusal is a violation.
     pub(super) fn check_refused_start(&self, why: &RecoverError, shared: &Shared) -> Result<Exit, Violation> {
         if let Some(ending) = self.exit_in_operation() {
             return Ok(ending);
@@ -88,6 +89,7 @@ impl SimNode {
         if self.is_told_to_upgrade(&why.to_string()) {
             return Ok(Exit::Outdated);
         }
+
         // A change of members can leave a damaged node as the only voter, which has no peer to recover from.
         let is_alone = shared.checks.borrow().intact_voters().iter().any(|(voters, _)| *voters == [self.id]);
         match (why, self.failed_disk_operation()) {
@@ -114,6 +116,7 @@ impl SimNode {
         if let Some(ending) = self.exit_in_operation() {
             return Ok(ending);
         }
+
         match (fatal, self.failed_disk_operation()) {
             (Fatal::Storage(StorageError::Damage(_)), _) if self.flipped_bit.is_some() => Ok(Exit::Damaged),
             // A failed acceptor restarts from the log alone, so a deleted file can end the process.

@@ -67,9 +67,11 @@ impl SimGateway {
             tls: Some(TlsConfig { files, mode: TlsMode::Require }),
             ..Config::new(node, others.iter().chain([&node]).map(member).collect())
         };
+
         let mut secret = [0; 32];
         Rng::with_seed(seed).fill(&mut secret);
         secret[..2].copy_from_slice(&node.0.to_be_bytes());
+
         let buffer_bytes = config.buffer_bytes;
         let first_reply_bytes = FIRST_REPLY_BYTES[seed as usize % FIRST_REPLY_BYTES.len()];
         let late_writes = LateWrites::new(config.request_timeout);
@@ -204,6 +206,7 @@ impl SimGateway {
     pub(crate) fn flush(&mut self, now: Time) -> std::vec::Drain<'_, Out> {
         self.gateway.before_flush(now);
         self.carry_out_actions(now);
+
         for id in std::mem::take(&mut self.dirty) {
             if self.slow_readers.contains(&id) {
                 continue;
@@ -211,6 +214,7 @@ impl SimGateway {
             let (Some(port), Some(buffers)) = (self.port(id), self.gateway.buffers(id)) else {
                 continue;
             };
+
             let mut written = Vec::new();
             while buffers.output.write_to(&mut written).expect("memory accepts all bytes").1 != Flush::Empty {}
             let mut written = Bytes::from(written);
@@ -223,6 +227,7 @@ impl SimGateway {
             }
             self.gateway.on_written(id, now);
         }
+
         self.carry_out_actions(now);
         self.queued.drain(..)
     }

@@ -21,6 +21,7 @@ impl Shortages {
         if open_bytes == 0 || replica.free_bytes() >= reserve || !has_successor() {
             return;
         }
+
         if turn.storage_status().snapshots.under_way.is_none() {
             self.between_snapshots += 1;
         } else if open_bytes > entry_bytes {

@@ -157,6 +157,7 @@ impl Sockets {
             let state = self.connections.dialled(now, self.last.get() + 1, peer);
             self.begin_dial(now, peer, state);
         }
+
         if self.connections.is_survey_due(now) {
             let join = self.join.clone();
             let own = identity.hello_to(None);
@@ -238,6 +239,7 @@ impl Sockets {
                     return None;
                 }
             };
+
             match frame {
                 Frame::Hello(hello) => {
                     self.on_hello(now, id, hello.clone(), identity, inputs);

@@ -66,7 +66,8 @@ impl Syncs {
     pub(crate) fn run(&self, mut file: SimFile, now: &mut Time, rng: &mut Rng) -> Synced<SimFile> {
         let took = self.speed.end_of_sync(*now, rng).since(*now).min(BLOCKING_MAX);
         *now = *now + took;
-        file.sync().map(|()| (file, took))
+        file.sync()?;
+        Ok((file, took))
     }
 
     pub(crate) fn begin(&mut self, file: SimFile, now: Time, rng: &mut Rng) {
@@ -82,7 +83,10 @@ impl Syncs {
     /// The result of the background sync, if it has ended by `now`.
     pub(crate) fn end(&mut self, now: Time) -> Option<Synced<SimFile>> {
         let Running { mut file, began, ends, .. } = self.running.take_if(|running| running.ends <= now)?;
-        Some(file.sync().map(|()| (file, ends.since(began))))
+        match file.sync() {
+            Ok(()) => Some(Ok((file, ends.since(began)))),
+            Err(error) => Some(Err(error)),
+        }
     }
 
     /// A turn begins. Earlier calls were those of the simulator.

@@ -32,6 +32,7 @@ impl SimNode {
         let replica = process.turn.machine().replica();
         let votes = || replica.acceptor().into_iter().flat_map(|acceptor| acceptor.votes_from(Slot::ZERO));
         let is_behind = || votes().any(|(slot, _)| slot > replica.learner().chosen_upto().next());
+
         let (moment, event) = if shared.checks.borrow_mut().take_recovery(self.id) {
             ("recovery", votes().any(|(_, vote)| vote.is_copy).then_some("restarts with copies"))
         } else if changes.is_repaired {
@@ -41,10 +42,12 @@ impl SimNode {
         } else {
             return Ok(());
         };
+
         // With damaged files, a start may lose the log.
         if !self.has_whole_files() || self.has_lost_block {
             return Ok(());
         }
+
         if let Some(event) = event {
             shared.counts.borrow_mut().mark(event);
         }
@@ -61,6 +64,7 @@ impl SimNode {
         let disk = self.disk.fork();
         disk.crash();
         disk.set_capacity(u64::MAX);
+
         let settings = machine.settings().clone();
         match recover(disk, &self.storage_options(settings.seed), settings, |_| {}) {
             Ok((turn, _)) => shared.checks.borrow().check_restarted_copy(self.id, turn.machine().replica()),

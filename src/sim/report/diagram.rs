@@ -47,12 +47,17 @@ impl Diagram {
 }
 
 fn escape(text: &str) -> String {
-    let character = |character: char| match character {
-        _ if character.is_control() => " ".into(),
-        _ if character.is_alphanumeric() || " .,:=-_/()…".contains(character) => character.to_string(),
-        _ => format!("#{};", u32::from(character)),
+    let escape_character = |character: char| {
+        if character.is_control() {
+            " ".into()
+        } else if character.is_alphanumeric() || " .,:=-_/()…".contains(character) {
+            character.to_string()
+        } else {
+            format!("#{};", u32::from(character))
+        }
     };
-    let text: String = text.chars().map(character).collect();
+    let text: String = text.chars().map(escape_character).collect();
+
     // The keyword `end` closes a block.
     let words = text.split(' ').map(|word| if word == "end" { "#101;nd" } else { word });
     words.collect::<Vec<&str>>().join(" ")

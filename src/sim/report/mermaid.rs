@@ -28,9 +28,10 @@ impl SmallestRun {
 
 /// A diagram of the last important lines of a transcript. `why`: the explanation shown with the violation.
 pub(crate) fn diagram(lines: &[Line], why: &str) -> String {
-    let matter: Vec<&Line> = lines.iter().filter(|line| matters(&line.scene)).collect();
-    let shown = &matter[matter.len().saturating_sub(SCENES_MAX)..];
-    let left_out = matter.len() - shown.len();
+    let important: Vec<&Line> = lines.iter().filter(|line| matters(&line.scene)).collect();
+    let shown = &important[important.len().saturating_sub(SCENES_MAX)..];
+    let left_out = important.len() - shown.len();
+
     let ends: BTreeSet<Host> = shown.iter().flat_map(|line| ends_of(&line.scene)).collect();
     let mut out = Diagram::default();
     // Clients are on the left of the nodes.
@@ -39,11 +40,13 @@ pub(crate) fn diagram(lines: &[Line], why: &str) -> String {
     for end in &columns {
         out.participant(end, None);
     }
+
     let across = match (columns.first(), columns.last()) {
         (Some(first), Some(last)) if first != last => format!("{first},{last}"),
         (Some(only), _) => only.to_string(),
         _ => return out.finish(),
     };
+
     if left_out > 0 {
         out.note(&across, &[format!("{left_out} earlier lines are left out")]);
     }

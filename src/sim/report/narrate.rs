@@ -88,6 +88,7 @@ fn promise(said: &Promise) -> String {
     } else {
         String::new()
     };
+
     let accepted = |accepted: &AcceptedEntry| {
         let AcceptedEntry { slot, ballot, chosen, entry: what } = accepted;
         let known = if *chosen { " (chosen)" } else { "" };
@@ -183,6 +184,10 @@ fn record(record: &Record) -> Option<String> {
 
 /// What a node reads from its disk at a start.
 pub(crate) fn recovered(records: &[Record]) -> String {
+    if records.is_empty() {
+        return "starts with an empty disk".into();
+    }
+
     let mut promised = Ballot::ZERO;
     let mut upto = Slot::ZERO;
     for record in records {
@@ -196,9 +201,6 @@ pub(crate) fn recovered(records: &[Record]) -> String {
             _ => {}
         }
     }
-    if records.is_empty() {
-        return "starts with an empty disk".into();
-    }
     format!("starts; its disk says: promised {promised}, holds slots up to {upto}")
 }
 
@@ -207,6 +209,7 @@ pub(crate) fn note(note: &Note) -> (String, bool) {
     let Note::Paxos(note) = note else {
         return (note.to_string(), matches!(note, Note::LostMemory { .. }));
     };
+
     let told = match note {
         paxos::Note::StartsPreVote { reason, .. } => return (format!("asks for a pre-vote: {reason}"), false),
         paxos::Note::StartsPhase1 { ballot, .. } => format!("is a candidate with ballot {ballot}"),

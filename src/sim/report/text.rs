@@ -41,9 +41,12 @@ pub fn of_op(op: &Op) -> String {
                 };
                 format!("if {} {test}", text(&condition.key))
             });
+
             let action = |action: &Action| format!("{} {}", action.name(), text(action.key()));
             let mut clauses: Vec<String> = conditions.chain(txn.then.iter().map(action)).collect();
-            clauses.extend((!txn.otherwise.is_empty()).then(|| "else".into()));
+            if !txn.otherwise.is_empty() {
+                clauses.push("else".into());
+            }
             clauses.extend(txn.otherwise.iter().map(action));
             clauses.join("; ")
         }

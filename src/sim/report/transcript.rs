@@ -132,6 +132,7 @@ impl Transcript {
             return;
         }
         let Some(text) = text() else { return };
+
         if text.starts_with(super::narrate::HEARTBEAT) {
             let beats = &mut self.inner.borrow_mut().beats;
             if matches!(way, Transit::Lost(_)) || beats.get(&(from, to)) == Some(&text) {
@@ -139,6 +140,7 @@ impl Transcript {
             }
             beats.insert((from, to), text.clone());
         }
+
         self.push(at, || LineKind::Message { from, to, text, way });
     }
 
@@ -188,6 +190,7 @@ impl fmt::Display for Line {
         let ms = self.at.0 / 1_000_000;
         let us = self.at.0 / 1_000 % 1_000;
         write!(f, "{:>3}.{:03} {us:03} s  ", ms / 1_000, ms % 1_000)?;
+
         match &self.scene {
             LineKind::Message { from, to, text, way } => {
                 let arrow = if matches!(way, Transit::Lost(_)) { "-x" } else { "->" };

@@ -161,6 +161,7 @@ impl Crossings {
         let before = std::mem::replace(&mut self.disk_bytes, disk.used_bytes());
         self.count("over ahead_slice_bytes", self.disk_bytes == before + u64::from(limits.ahead_slice_bytes));
         self.count("over file_cut_bytes", self.disk_bytes + limits.file_cut_bytes == before);
+
         if std::mem::take(&mut self.appended_bytes) > limits.snapshot_slice_bytes {
             let written = turn.storage_status().snapshots.under_way.map_or(0, |(_, written, _)| written);
             self.count("over snapshot_slice_bytes", written > limits.snapshot_block_bytes as u64);
@@ -172,6 +173,7 @@ impl Crossings {
             self.count("over repair_turn_bytes", self.has_rewritten);
             self.has_rewritten = true;
         }
+
         self.keys = turn.machine().state().keys();
         for name in self.crossed.drain(..) {
             counts.mark(name);

@@ -44,9 +44,11 @@ pub(crate) fn restore_foreign_directory(cluster: &mut Cluster, node: usize, unti
     if !may_lose_disk(cluster, node) {
         return;
     }
+
     cluster.fault(Fault::ForeignDirectory);
     cluster.stop_process(node, StopCause::PowerLost);
     lose(cluster, node);
+
     let chosen = cluster.shared.checks.borrow().chosen_upto().0;
     let slots = rng.u64(KEYS + 1..=chosen + KEYS + SLOTS_BEYOND_MAX);
     let sim_node = &mut cluster.nodes[node];
@@ -57,6 +59,7 @@ pub(crate) fn restore_foreign_directory(cluster: &mut Cluster, node: usize, unti
     disk.set_capacity(sim_node.disk.capacity());
     sim_node.disk = disk;
     sim_node.has_foreign_data = true;
+
     cluster.log_at(Host::Node(node), || format!("is given a backup of another cluster, of slot {slots}"));
     cluster.queue.push(until, Event::FaultEnds(FaultEnd::Directory(node)));
 }
@@ -76,6 +79,7 @@ pub(crate) fn greet_from_foreign_replica(cluster: &mut Cluster, node: usize, see
     let id = cluster.nodes[node].id;
     let mut others = Vec::from_iter(cluster.nodes.iter().map(|other| other.id).filter(|other| *other != id));
     rng.shuffle(&mut others);
+
     let is_due = cluster.options.faults.has(Fault::ForeignDirectory)
         && cluster.shared.checks.borrow().has_lost_state(id)
         && rng.bool();
@@ -83,6 +87,7 @@ pub(crate) fn greet_from_foreign_replica(cluster: &mut Cluster, node: usize, see
     let (Some(machine), &[voter, replica, ..]) = (machine, others.as_slice()) else {
         return Ok(());
     };
+
     let sorted = |mut nodes: Vec<NodeId>| {
         nodes.sort();
         nodes
@@ -98,6 +103,7 @@ pub(crate) fn greet_from_foreign_replica(cluster: &mut Cluster, node: usize, see
     peer.receiver = Some(id);
     peer.remembered = Some((incarnation, Start::default()));
     peer.roster = sorted(vec![id, voter, replica]).into_iter().map(entry).collect();
+
     let voters = sorted(vec![id, voter]);
     let learners = vec![replica];
     peer.config = Some(Announcement { number: FOREIGN_CONFIG, first: Slot(1), voters, learners });
@@ -122,13 +128,15 @@ pub fn restore_foreign_backup(disk: &SimDisk, slots: u64) -> Result<(), OpenErro
     let shelf = SimDisk::new(slots);
     let summary = state.begin_snapshot();
     let header = Header { cluster_id: 0xc1, summary, config: 1, members: Vec::new(), taken_unix_ms: 0 };
+
     let mut writer = SnapshotWriter::begin(&shelf, &header)?;
     let room = writer.room();
-    let more = state.next_of_snapshot(room, &mut |item| writer.add(item));
-    assert_eq!(more, Ok(false), "a few keys fit one block");
+    let has_more = state.next_of_snapshot(room, &mut |item| writer.add(item));
+    assert_eq!(has_more, Ok(false), "a few keys fit one block");
     writer.finish()?;
     writer.sync()?;
     publish(&shelf, writer.slot())?;
+
     let name = snapshot_name(summary.slot);
     let open = || shelf.open(&name).expect("it was just written");
     let proven = backup::prove(open(), &name)?;
