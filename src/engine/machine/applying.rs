@@ -22,7 +22,7 @@ pub struct Applier {
     pub(super) work: WorkMeter,
     /// The highest version of the protocol that this build knows.
     version_max: u16,
-    /// An entry could not be applied: nothing is done any more.
+    /// Whether an entry could not be applied. The node then does nothing more.
     is_halted: bool,
     /// Chosen entries are left to the next turn.
     is_pausing: bool,
@@ -35,11 +35,11 @@ pub struct Applier {
 /// What [`Applier::apply_next`] has done.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// It has applied an entry, and answered the clients that waited for it.
+    /// An entry was applied, and the clients that waited for it were answered.
     Applied,
-    /// It has applied the configuration that this node proposed. These clients wait for the new members.
+    /// The configuration that this node proposed was applied. The batch holds the clients that wait for the new members.
     ChangedMembers(Box<ProposedBatch>),
-    /// Nothing: no entry is chosen, the rest is left to the next turn, or the node has halted.
+    /// Nothing was applied: no entry is chosen, the rest is left to the next turn, or the node has halted.
     Done,
 }
 
@@ -90,7 +90,7 @@ impl Applier {
         self.expired_before += old.expired_keys();
     }
 
-    /// Applies all that the records recovered so far show as chosen.
+    /// Applies every entry that the log records recovered so far show as chosen.
     ///
     /// # Errors
     /// Which entry cannot be applied, and why.
@@ -109,7 +109,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Applies the next chosen entry. One that cannot be applied halts the node. `entry_bytes`: a longer batch is a chain.
+    /// Applies the next chosen entry, or halts the node if it cannot be applied. A batch above `entry_bytes` is a chain.
     #[inline]
     pub(super) fn apply_next(
         &mut self,
@@ -127,7 +127,10 @@ impl Applier {
         })
     }
 
-    /// Leaves the rest to the next turn once this one has done its work, and before an entry that needs a pause.
+    /// Applies the next chosen entry, and answers the clients that wait for it.
+    ///
+    /// The entry is left to the next turn if this turn has used up its time, or if the entry needs a pause that has
+    /// not been granted yet.
     fn try_next(
         &mut self,
         now: Time,
@@ -143,6 +146,7 @@ impl Applier {
         let Some((slot, entry)) = consensus.replica.learner().peek_to_apply() else {
             return Ok(Step::Done);
         };
+
         // `pause-is-announced`: a part that may complete a large chain waits for the turn of its pause.
         if entry.kind == EntryKind::Part
             && let Some(length) = chains::pause_for(state.completing_bytes(), entry_bytes)
@@ -150,6 +154,7 @@ impl Applier {
         {
             return Ok(self.pause(&consensus.replica));
         }
+
         let batch = translate::completed_batch(slot, &entry, state)?;
         let whole = batch.as_ref().unwrap_or(&entry);
         let (stamp, content) = translate::content(slot, whole, self.version_max)?;
@@ -161,15 +166,19 @@ impl Applier {
                 return Ok(self.pause(&consensus.replica));
             }
         }
+
+        // The entry was only peeked at so far, so that a pause would leave it in place. Now it is taken.
         consensus.replica.next_to_apply();
         self.applied_bytes += entry.body.len() as u64;
         let counted_bytes = state.snapshot_bytes_max() + whole.body.len() as u64;
         let applied = self.apply_entry((slot, whole), stamp, &content, state, consensus, &mut clients.writes)?;
+
         // `next-snapshot-fits`: small keys, `COPY` and `SETRANGE` take more in a snapshot than in the log.
         consensus.replica.use_disk_space(state.snapshot_bytes_max().saturating_sub(counted_bytes));
         if entry.kind == EntryKind::Part {
             clients.on_chain_part(now);
         }
+
         if let Some(batch) = clients.take_proposed(slot) {
             let agreement = consensus.agreement();
             match applied {
@@ -183,6 +192,7 @@ impl Applier {
                 None => batch.give_up(&agreement, directives),
             }
         }
+
         Ok(Step::Applied)
     }
 
@@ -197,7 +207,7 @@ impl Applier {
         self.work.pause_for(bytes.sum())
     }
 
-    /// Returns the results of the entry's commands unless it is void, or a part without its batch.
+    /// Applies one entry to the state. Returns the results of its commands, unless it is void, or a part without its batch.
     fn apply_entry(
         &mut self,
         (slot, entry): (Slot, &Entry),
@@ -211,11 +221,13 @@ impl Applier {
         state.share(&entry.body);
         state.is_prefetched = writes.has_proposed(slot);
         let is_void = state.is_void(stamp) || entry.kind == EntryKind::Part;
+
         let time = state.log_time();
         let revision = state.revision();
         apply_guard::catch_panic(slot, || state.apply_entry(slot, stamp, content, &mut applied))?;
         assert!(state.log_time() >= time, "log-time-never-falls: slot {slot} has lowered it from {}", time.0);
         assert!(state.revision() >= revision, "revision-counts-changes: slot {slot} has lowered it from {revision}");
+
         self.work.on_applied(state.take_work(), entry.body.len());
         consensus.time.on_applied(!is_void && !entry.is_unstamped(), state);
         if entry.body.len() > ANSWER_BYTES_MAX {
@@ -237,7 +249,7 @@ mod tests {
         let mut parts = Parts::leading();
         let noop = body::noop(parts.state.log_time());
         let Consensus { replica, out, .. } = &mut parts.consensus;
-        let slots = [(); 2].map(|()| replica.propose(parts.now, noop.clone(), out).unwrap());
+        let slots: [_; 2] = std::array::from_fn(|_| replica.propose(parts.now, noop.clone(), out).unwrap());
         assert_eq!(parts.apply(), 0);
         parts.sync();
         assert!(parts.applier.has_to_apply(&parts.consensus.replica));

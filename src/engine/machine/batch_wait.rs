@@ -66,10 +66,12 @@ impl BatchWait {
     /// A batch of `writes` was proposed.
     pub(super) fn on_proposed(&mut self, now: Time, slot: Slot, writes: usize, disk: Disk) {
         self.proposed += writes as u64;
+
         // While nothing waits, each batch follows before the last is chosen. One of them must be watched to its end.
         if self.votes.is_some() && !self.were_votes_in_time {
             return;
         }
+
         // A batch that has missed a sync takes one more than it would have after a wait.
         let syncs = 2 + u32::from(disk.is_syncing);
         self.votes = (writes >= WRITES_MIN || !disk.is_fast).then_some(Votes {
@@ -91,6 +93,7 @@ impl BatchWait {
                 0
             };
         }
+
         if let Some(votes) = self.votes.take_if(|votes| votes.slot <= chosen_upto || now >= votes.until) {
             self.were_votes_in_time = now < votes.until;
             // Clients that send at their own pace would need the whole latency to fill a batch of this size again.
@@ -101,9 +104,17 @@ impl BatchWait {
 
     /// Until when the next batch waits; `None`: it does not.
     pub(super) fn until(&self) -> Option<Time> {
-        let votes = self.votes.filter(|_| self.were_votes_in_time);
-        let clients = self.clients.filter(|_| self.clients_in_time >= 2);
-        votes.map(|votes| votes.until).or(clients.map(|clients| clients.until))
+        if self.were_votes_in_time
+            && let Some(votes) = self.votes
+        {
+            return Some(votes.until);
+        }
+        if self.clients_in_time >= 2
+            && let Some(clients) = self.clients
+        {
+            return Some(clients.until);
+        }
+        None
     }
 }
 

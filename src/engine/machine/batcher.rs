@@ -70,7 +70,8 @@ impl Batcher {
 
     /// Until when queued writes wait for their batch to grow. A full batch cannot grow, and does not wait.
     pub(super) fn next_batch_at(&self, clients: &Clients) -> Option<Time> {
-        self.batch_wait.until().filter(|_| clients.writes.has_partial_batch())
+        let until = self.batch_wait.until()?;
+        clients.writes.has_partial_batch().then_some(until)
     }
 
     pub(super) fn update_wait(&mut self, now: Time, replica: &Replica, clients: &Clients) {
@@ -89,10 +90,14 @@ impl Batcher {
         if waiting.writes + waiting.slow_writes == 0 {
             return None;
         }
-        if !clients.writes.can_propose(&clients.runner, &consensus.agreement()) || self.next_batch_at(clients).is_some()
-        {
+        if !clients.writes.can_propose(&clients.runner, &consensus.agreement()) {
             return None;
         }
+        let waits_to_grow = self.next_batch_at(clients).is_some();
+        if waits_to_grow {
+            return None;
+        }
+
         self.stamps(state, consensus, clients, leadership)
     }
 
@@ -110,6 +115,7 @@ impl Batcher {
         if is_upgrading || leadership.holds_writes() || !consensus.replica.has_window() {
             return None;
         }
+
         consensus.time.next_stamps(state)
     }
 
@@ -147,6 +153,7 @@ impl Batcher {
         let Some(mut batch) = clients.writes.next_eviction(now, first, terms.stamps, &admission) else {
             return false;
         };
+
         let slot =
             chains::propose(now, terms.stamps.0.ballot, &mut batch, terms.entry_bytes, state, consensus, clients);
         consensus.time.on_write_proposed(now, slot, state);
@@ -174,6 +181,7 @@ impl Batcher {
             return false;
         };
         consensus.time.on_times_used(&times);
+
         let disk = Disk {
             sync_median: self.sync_times.median(),
             is_fast: self.is_disk_fast(),
@@ -181,6 +189,7 @@ impl Batcher {
         };
         let slot = chains::propose(now, stamps.0.ballot, &mut batch, entry_bytes, state, consensus, clients);
         consensus.time.on_write_proposed(now, slot, state);
+
         self.batch_wait.on_proposed(now, slot, batch.writes(), disk);
         if batch.writes() >= WRITES_MIN {
             consensus.replica.note_large_batch();

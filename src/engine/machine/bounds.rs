@@ -33,11 +33,12 @@ pub(super) fn sizes(settings: &Settings, state: &State, consensus: &Consensus, c
     // All slots that phase 1 finds are open at once, also beyond the window. An acceptor limits their number.
     let open = window.saturating_add(AHEAD_SLOTS_MAX);
     let (open_slots, _) = consensus.replica.open_size();
+
     // A change of version or members may exceed the window by one batch, because under load the window may always be
     // full.
-    let batches = window.saturating_add(usize::from(
-        clients.writes.awaits(EntryKind::Version) || clients.writes.awaits(EntryKind::Config),
-    ));
+    let awaits_change = clients.writes.awaits(EntryKind::Version) || clients.writes.awaits(EntryKind::Config);
+    let batches = window.saturating_add(usize::from(awaits_change));
+
     let waiting = clients.waiting();
     let row = |what, held, most| Bounded { what, held, most };
     [

@@ -26,8 +26,8 @@ const UNANNOUNCED_ENTRIES: usize = 2;
 /// A low estimate of the bytes that a node applies in a millisecond. The pause ends as soon as the node is done.
 const APPLIED_BYTES_PER_MS: usize = 20_000;
 
-/// Proposes `batch`, which was created at `ballot`, and returns the slot in which it takes effect. Its entry is then that
-/// of this slot. A batch above `entry_bytes` is cut.
+/// Proposes `batch`, which was created at `ballot`, and returns the slot in which it takes effect. A batch above
+/// `entry_bytes` is cut into a chain, and `batch.entry` becomes the chain's last part.
 pub(super) fn propose(
     now: Time,
     ballot: Ballot,
@@ -42,6 +42,7 @@ pub(super) fn propose(
         assert!(bytes <= BODY_BYTES_MAX, "entries-decode: a batch of {bytes} bytes, and no chains");
         return propose_entry(now, consensus, batch.entry.clone());
     }
+
     let whole = batch.entry.clone();
     let mut slot = consensus.replica.first_open();
     for part in body::cut(&whole, ballot, slot, entry_bytes / PARTS_PER_ENTRY) {

@@ -517,7 +517,10 @@ impl fmt::Display for Note {
             Note::HasNoCluster { words } => write!(f, "does not serve: {words}"),
             Note::WaitsFor { nodes } => {
                 write!(f, "not founded yet, waiting for")?;
-                nodes.iter().try_for_each(|node| write!(f, " {node}"))
+                for node in nodes {
+                    write!(f, " {node}")?;
+                }
+                Ok(())
             }
             Note::Removed { config } => {
                 write!(f, "not a member in configuration {config}: refuses clients, and keeps its data")

@@ -21,6 +21,7 @@ pub(super) fn node_list(now: Time, state: &State, consensus: &Consensus) -> Node
         debug: consensus.identity.links.debug_address_of(node).to_owned(),
         redis: consensus.identity.links.redis_addresses_of(node).store.clone(),
     });
+
     NodeList {
         version: state.version(),
         log_time: consensus.time.estimate(now, state),

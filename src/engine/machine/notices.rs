@@ -66,11 +66,14 @@ impl Notices {
         if self.is_founded && self.waits_for.is_empty() {
             return; // nothing changes any more
         }
-        let no_cluster = identity.why_waiting();
-        let no_cluster = no_cluster.filter(|_| identity.has_surveyed() && identity.lost_state().is_none());
-        if no_cluster != std::mem::replace(&mut self.no_cluster, no_cluster.clone()) {
+
+        let is_worth_reporting = identity.has_surveyed() && identity.lost_state().is_none();
+        let no_cluster = if is_worth_reporting { identity.why_waiting() } else { None };
+        if no_cluster != self.no_cluster {
+            self.no_cluster.clone_from(&no_cluster);
             directives.extend(no_cluster.map(|words| Directive::Note(Note::HasNoCluster { words })));
         }
+
         // A node that has lost its state waits for no founding.
         let nodes = match identity.lost_state() {
             Some(_) => Vec::new(),
@@ -84,6 +87,7 @@ impl Notices {
         }
     }
 
+    /// Tells the operator once if a recovery has waited for `STUCK_AFTER` without any change in the number of peers heard.
     fn report_recovery(&mut self, now: Time, replica: &Replica, identity: &Identity, directives: &mut Vec<Directive>) {
         let is_newest = replica.membership().number >= identity.members.newest().number;
         let peers = match (identity.witnesses(), replica.recovery()) {
@@ -94,6 +98,7 @@ impl Notices {
                 return;
             }
         };
+
         match &mut self.recovery {
             Some(progress) if progress.peers == peers => {
                 if !progress.is_reported && now >= progress.since + STUCK_AFTER {
@@ -121,6 +126,7 @@ pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> (VoterCod
             .map_or(String::new(), |(met, needed)| format!("; {}", needs_peers("remembered by", &met, needed)));
         return (identity.state_loss.code(), format!("lost its memory: {reason}{advice}"));
     }
+
     if let Some(view) = replica.recovery() {
         let chosen = replica.learner().chosen_upto();
         let words = match view.stage {
@@ -130,6 +136,7 @@ pub(super) fn durable_state(replica: &Replica, identity: &Identity) -> (VoterCod
         };
         return (VoterCode::Recovering, words);
     }
+
     match identity.unconfirmed_by() {
         0 => (VoterCode::Confirmed, "founded, and remembers its promises".into()),
         missing => (

@@ -184,6 +184,7 @@ impl PeerDelays {
         let (_, open_bytes) = consensus.replica.open_size();
         let sent_bytes = open_bytes * connected.len() + clients.waiting().relay_bytes;
         let load = Duration::from_secs(sent_bytes as u64 * byte_scale) / THIN_LINK_BYTES_PER_SECOND;
+
         self.quorum = members.quorum();
         self.peers.retain(|node, _| is_peer(node));
         for to in connected.iter().copied().filter(is_peer) {
@@ -194,6 +195,7 @@ impl PeerDelays {
                 directives.push(Directive::SendPing { to, nonce: now.0 });
                 Ping { at: now, service_at: service_now, load }
             });
+
             let trip = peer.last_trip.max(service_now.since(ping.service_at));
             let delay = trip.saturating_sub(peer.shortest_trip.unwrap_or_default());
             let sample = delay.min(SAMPLE_THRESHOLDS_MAX * self.threshold);
@@ -203,6 +205,7 @@ impl PeerDelays {
             peer.sum = peer.sum - peer.samples[0] + sample - explained;
             peer.samples[0] = sample - explained;
             peer.samples.rotate_left(1);
+
             if peer.is_late(self.threshold / 2) {
                 peer.late_at = Some(now);
             }

@@ -31,6 +31,7 @@ impl ReadPath<'_> {
         if !self.may_serve_reads() || !self.clients.reads.needs_round() {
             return;
         }
+
         let by_lease = self.consensus.replica.lease_left().is_some();
         let round = if by_lease {
             Some(self.consensus.replica.confirmed_round())
@@ -49,6 +50,7 @@ impl ReadPath<'_> {
         if !is_served || !self.consensus.replica.membership().is_member(from) {
             return;
         }
+
         let is_confirmed = self.may_serve_reads()
             && confirmation.is_some_and(|confirmation| self.consensus.replica.is_confirmed_by(from, &confirmation));
         let index = is_confirmed.then(|| self.read_index());
@@ -69,12 +71,14 @@ impl ReadPath<'_> {
         if waiting.reads + waiting.read_index_requests == 0 {
             return;
         }
+
         let agreement = Agreement::of(&self.consensus.replica, &self.consensus.identity);
         let time = &self.consensus.time;
         let state = self.state;
         let clocks = || (time.read_clock(state), time.estimate(now, state));
         let Clients { reads, runner, .. } = &mut *self.clients;
         reads.answer(&agreement, (state, runner), clocks, &mut self.consensus.out, directives);
+
         self.answer_stale(now, directives);
     }
 
@@ -83,6 +87,7 @@ impl ReadPath<'_> {
         if !self.clients.reads.has_stale() {
             return;
         }
+
         let agreement = Agreement::of(&self.consensus.replica, &self.consensus.identity);
         match self.availability().check_own_data() {
             Ok(()) => {
@@ -96,8 +101,11 @@ impl ReadPath<'_> {
 
     /// `recover-before-reads`: at a new leader, reads wait for its barrier. In a new cluster, they also wait for its version.
     fn may_serve_reads(&self) -> bool {
-        (self.consensus.time.is_serving(self.state) || !self.settings.rules.recover_before_reads)
-            && !Upgrade::of(self.settings, self.consensus, self.state, &self.clients.writes).awaits_first_version()
+        let is_past_barrier = self.consensus.time.is_serving(self.state);
+        if !is_past_barrier && self.settings.rules.recover_before_reads {
+            return false;
+        }
+        !Upgrade::of(self.settings, self.consensus, self.state, &self.clients.writes).awaits_first_version()
     }
 
     /// The read index for reads that arrive now: the slot that must be applied before they are answered.

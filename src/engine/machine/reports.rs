@@ -85,11 +85,15 @@ impl Reports {
         if identity.is_silent() {
             return;
         }
+
         let measured = self.measured_memory(self.node);
         for to in readers {
             directives.push(Directive::SendProgress { to, progress: progress.clone() });
-            let memory = measured.filter(|_| identity.both_know(to, FEATURE_FREE_MEMORY));
-            directives.extend(memory.map(|(bytes, usage)| Directive::SendFreeMemory { to, bytes, usage }));
+            if let Some((bytes, usage)) = measured
+                && identity.both_know(to, FEATURE_FREE_MEMORY)
+            {
+                directives.push(Directive::SendFreeMemory { to, bytes, usage });
+            }
         }
     }
 
@@ -100,12 +104,14 @@ impl Reports {
         if !members.is_member(from) {
             return;
         }
+
         if !members.contains(from) {
             replica.note_clock_of(from, progress.clock_ms);
         }
         // A node that announces a trial (`trials-are-rare`) is no successor either.
         replica.note_stalled(from, progress.is_stalled || progress.connected.contains(&from));
         self.note_chosen(now, replica.learner().chosen_upto());
+
         // A report can arrive after this node's own connection has closed, which makes it forget the peer's features.
         let is_compact = if identity.links.features().contains_key(&from) {
             identity.both_know(from, FEATURE_COMPACT)
@@ -228,11 +234,13 @@ impl Reports {
         let keeps_up = is_healthy && self.chosen.front().is_some_and(|(_, upto)| progress.applied >= *upto);
         let before = self.recent(from, now, self.age_max);
         let since = before.and(self.keeps_up_since(from)).unwrap_or(now);
+
         let configured_quota_bytes = if progress.quota().is_lowered() {
             (self.last.get(&from)).map_or(u64::MAX, |report| report.configured_quota_bytes)
         } else {
             progress.quota_bytes
         };
+
         let report =
             Report { configured_quota_bytes, is_compact, progress, at: now, keeps_up_since: keeps_up.then_some(since) };
         self.last.insert(from, report);
@@ -255,7 +263,7 @@ pub(super) fn own_progress(
         applied,
         free_bytes: consensus.replica.free_bytes(),
         is_recovering: consensus.identity.lost_state().is_some()
-            || members.contains(consensus.node) && !consensus.replica.votes(),
+            || (members.contains(consensus.node) && !consensus.replica.votes()),
         is_diverged: !consensus.is_sound(),
         is_stopping,
         is_stalled: consensus.replica.is_stalled(now),

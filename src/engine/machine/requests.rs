@@ -79,6 +79,7 @@ pub(super) fn on_watch(
 ) {
     let checked = admission::check(&request).and_then(|()| availability.check_own_state());
     let agreement = availability.consensus.agreement();
+
     match (requester, request.op) {
         (Requester::Client(id), RequestOp::Watch { range, after }) => {
             // The lesson that turns this rule off breaks only resumed watches.
@@ -87,8 +88,7 @@ pub(super) fn on_watch(
             let begun = checked.and_then(|()| watches.begin(now, id, (range, after), availability.state));
             // A watch that has begun gets its first reply from `report_changes`, in this turn.
             if let Err(outcome) = begun {
-                let leader = agreement.leader_hint();
-                let reply = Reply { outcome, leader };
+                let reply = Reply { outcome, leader: agreement.leader_hint() };
                 directives.push(Directive::WatchReply { id, reply });
             }
         }

@@ -107,6 +107,7 @@ impl Machine {
         if self.applier.is_halted() {
             return;
         }
+
         let earlier = directives.len();
         let Machine { consensus, state, clients, reports, watches, .. } = self;
         match input {
@@ -213,11 +214,12 @@ impl Machine {
                 watches.shut_down(directives);
             }
         }
+
         self.after_step(now, directives);
         self.clients.split_long_replies(now, &mut directives[earlier..]);
     }
 
-    /// A request that a peer forwards under its relay number.
+    /// Handles a request that a peer forwards under its relay number.
     fn on_forward(
         &mut self,
         now: Time,
@@ -229,6 +231,7 @@ impl Machine {
         self.leadership.complaints.on_forward(node, &request.op);
         let requester = Requester::Peer { node, relay };
         let Machine { consensus, state, clients, .. } = self;
+
         consensus.on_frame(node, true, state, directives);
         match requests::take_forwarded(now, node, request, heartbeat, state, consensus, clients) {
             Ok(request) => self.on_request(now, requester, request, author, directives),
@@ -236,6 +239,7 @@ impl Machine {
         }
     }
 
+    /// Hands a request, from a client or forwarded by a peer, to the component that serves it.
     fn on_request(
         &mut self,
         now: Time,
@@ -247,6 +251,8 @@ impl Machine {
         let mut agreement = self.consensus.agreement();
         let is_ending = self.is_ending();
         let availability = Availability::of(&self.consensus, &self.state, is_ending);
+
+        // These requests skip the general check below: they need none, or have their own.
         match request.op {
             RequestOp::Nodes => {
                 return reply(requester, Outcome::Done(Served::Nodes(self.node_list(now))), &agreement, directives);
@@ -272,11 +278,11 @@ impl Machine {
             }
             _ => {}
         }
-        let checked = requests::check(&request, &availability, self.upgrade_view());
-        if let Err(refusal) = checked.and_then(|()| requests::resolve_date(&mut request, &self.state, &self.consensus))
-        {
+
+        if let Err(refusal) = self.prepare_request(&mut request, &availability) {
             return reply(requester, refusal, &agreement, directives);
         }
+
         match &request.op {
             RequestOp::FinishUpgrade if agreement.role.keeps_clients() => {
                 self.finish_upgrade(now, requester, self.clients.deadline_of(now, &request), directives);
@@ -295,7 +301,14 @@ impl Machine {
         }
     }
 
-    /// The requester gets its reply once the version of this build is in force.
+    /// Checks that this node serves `request`, and turns a relative time in it into a date.
+    #[inline]
+    fn prepare_request(&self, request: &mut Request, availability: &Availability<'_>) -> Result<(), Outcome> {
+        requests::check(request, availability, self.upgrade_view())?;
+        requests::resolve_date(request, &self.state, &self.consensus)
+    }
+
+    /// Handles `synod finish-upgrade`. The requester gets its reply once the version of this build is in force.
     fn finish_upgrade(&mut self, now: Time, requester: Requester, deadline: Time, directives: &mut Vec<Directive>) {
         let begun = self.upgrade_view().requested_version().and_then(|version| {
             if let Some(version) = version {
@@ -308,7 +321,8 @@ impl Machine {
         }
     }
 
-    /// The requester gets its reply at once, or when its entry is applied, or when leadership is handed over.
+    /// Handles a request about the members. The requester gets its reply at once, or when its entry is applied, or when
+    /// leadership is handed over.
     fn on_members(
         &mut self,
         now: Time,
@@ -317,25 +331,37 @@ impl Machine {
         deadline: Time,
         directives: &mut Vec<Directive>,
     ) {
-        let planner = self.member_planner(now);
-        let begun = if let MembersOp::Leader(to) = request.op {
-            let cause = Cause::Request(requester, planner.outcome());
-            planner.check_transfer(to).map(|()| self.leadership.hand_over_to(now, to, cause))
-        } else {
-            planner.decide_change(request).and_then(|entry| {
-                members::propose(now, entry, &mut self.consensus, &mut self.clients.writes);
-                self.clients.await_change(now, EntryKind::Config, requester, deadline)
-            })
-        };
-        if let Err(outcome) = begun {
+        if let Err(outcome) = self.begin_members(now, requester, request, deadline) {
             reply(requester, outcome, &self.consensus.agreement(), directives);
         }
+
         let earlier = directives.len();
         self.after_step(now, directives);
         self.clients.split_long_replies(now, &mut directives[earlier..]);
     }
 
-    /// A Paxos message. Some concern clients, before or instead of the replica.
+    /// Begins the transfer of leadership or the change of members. The error is the reply, if it is known at once.
+    fn begin_members(
+        &mut self,
+        now: Time,
+        requester: Requester,
+        request: &MembersRequest,
+        deadline: Time,
+    ) -> Result<(), Outcome> {
+        let planner = self.member_planner(now);
+        if let MembersOp::Leader(to) = request.op {
+            let cause = Cause::Request(requester, planner.outcome());
+            planner.check_transfer(to)?;
+            self.leadership.hand_over_to(now, to, cause);
+            return Ok(());
+        }
+
+        let entry = planner.decide_change(request)?;
+        members::propose(now, entry, &mut self.consensus, &mut self.clients.writes);
+        self.clients.await_change(now, EntryKind::Config, requester, deadline)
+    }
+
+    /// Handles a Paxos message. Some messages concern clients, and go there before or instead of the replica.
     fn on_message(
         &mut self,
         now: Time,
@@ -347,6 +373,7 @@ impl Machine {
         let Machine { consensus, state, clients, .. } = self;
         consensus.on_frame(from, dialled, state, directives);
         let Some(is_of_configuration) = consensus.screen(now, from, &message) else { return };
+
         match message {
             Message::ReadPosition { ask, confirmation } => {
                 return self.read_path().on_index_request(from, ask, confirmation);
@@ -359,6 +386,7 @@ impl Machine {
             }
             _ => {}
         }
+
         consensus.on_message(now, from, message, is_of_configuration, state, directives);
     }
 
@@ -389,9 +417,11 @@ impl Machine {
             Ok(old) => old,
             Err(unused) => return *unused,
         };
+
         self.fit_memory();
         self.applier.on_replaced(&old);
         self.follow_configuration(now, directives);
+
         let earlier = directives.len();
         self.after_step(now, directives);
         self.clients.split_long_replies(now, &mut directives[earlier..]);
@@ -399,7 +429,7 @@ impl Machine {
         old
     }
 
-    /// No record will become durable again, for this reason.
+    /// Tells the machine that no record will become durable again, and why.
     pub(crate) fn strand(&mut self, now: Time, reason: String, directives: &mut Vec<Directive>) {
         self.consensus.strand(now, reason);
         self.after_step(now, directives);
@@ -412,7 +442,7 @@ impl Machine {
 
     // The turn.
 
-    /// A turn begins.
+    /// Begins a turn: the components get the clock readings, and drop what is outdated.
     fn on_turn(&mut self, now: Time, clock: Boottime, unix_ms: u64, directives: &mut Vec<Directive>) {
         let Machine { consensus, state, clients, reports, .. } = self;
         consensus.on_clock(now, clock, unix_ms, state);
@@ -421,6 +451,7 @@ impl Machine {
             clients.runner.pauses.announce(now, Duration::ZERO, consensus);
             consensus.drain(state, directives);
         }
+
         reports.forget_lowered_quotas(now);
         clients.on_turn(now, unix_ms, consensus.time.majority_date());
         state.on_turn(now);
@@ -439,6 +470,7 @@ impl Machine {
         } else if !role.keeps_clients() {
             self.read_path().request_index(now, directives);
         }
+
         self.clients.runner.pauses.announce_wanted(now, &mut self.consensus);
         self.consensus.replica.on_gathered(&mut self.consensus.out);
         self.applier.work.on_gathered();
@@ -451,7 +483,9 @@ impl Machine {
         if let Some(version) = self.upgrade_view().automatic_version() {
             upgrade::propose(now, version, &self.state, &mut self.consensus, &mut self.clients.writes);
         }
+
         self.batcher.update_wait(now, &self.consensus.replica, &self.clients);
+
         // One batch for each slot, as long as writes wait and the window has space.
         loop {
             if self.evictor().is_on() {
@@ -461,9 +495,11 @@ impl Machine {
             else {
                 return;
             };
+
             let terms = self.batch_terms(stamps);
             let Machine { consensus, state, clients, batcher, .. } = self;
-            if !batcher.propose(now, terms, state, consensus, clients, directives) && !self.evictor().holds_writes() {
+            let is_proposed = batcher.propose(now, terms, state, consensus, clients, directives);
+            if !is_proposed && !self.evictor().holds_writes() {
                 return;
             }
         }
@@ -475,11 +511,13 @@ impl Machine {
         let Role::Leader(ballot) = self.consensus.replica.role() else { return };
         let disk_level = self.disk.cache_level(&self.state, &self.consensus.replica);
         self.clients.writes.evictor.refresh(ballot, &self.state, disk_level);
+
         // A node that shuts down still serves the writes in its queue.
         let is_ending = self.is_ending() && !self.evictor().holds_writes();
         if Availability::of(&self.consensus, &self.state, is_ending).refusal().is_some() {
             return;
         }
+
         while self.clients.writes.has_window(&self.consensus.agreement())
             && let Some(stamps) = self.batcher.stamps(&self.state, &self.consensus, &self.clients, &self.leadership)
         {
@@ -514,6 +552,7 @@ impl Machine {
             }
         }
         self.clients.on_deadline(now, &self.consensus.agreement(), directives);
+
         if self.reports.deadline().is_some_and(|due| now >= due) {
             self.delays.sample(now, &self.consensus, &self.clients, self.applier.work.byte_scale, directives);
             self.review_leadership(now);
@@ -525,9 +564,11 @@ impl Machine {
         if self.replica().leads_since().is_none() {
             return self.leadership.complaints.excuse();
         }
+
         if let Some(entry) = self.member_planner(now).pursue_targets() {
             members::propose(now, entry, &mut self.consensus, &mut self.clients.writes);
         }
+
         let service_now = self.clients.service_clock().read(now);
         let applied_bytes = self.applier.applied_bytes * self.applier.work.byte_scale;
         self.with_planner(now, |leadership, planner| leadership.review(planner, service_now, applied_bytes));
@@ -545,6 +586,7 @@ impl Machine {
             progress.connected.push(self.settings.node);
             progress.connected.sort_unstable();
         }
+
         self.reports.send(now, &progress, &self.consensus.identity, directives);
     }
 
@@ -558,11 +600,12 @@ impl Machine {
         self.clients.split_long_replies(now, &mut directives[earlier..]);
     }
 
-    /// Returns `false` if an entry cannot be applied: the node stops there.
+    /// Applies chosen entries, as many as this turn allows. Returns `false` if one cannot be applied: the node stops there.
     fn apply_or_halt(&mut self, now: Time, directives: &mut Vec<Directive>) -> bool {
         if !self.settings.rules.expire_by_log_time {
             self.state.look_at_clock(now);
         }
+
         loop {
             let Machine { applier, state, consensus, clients, capacity, .. } = self;
             match applier.apply_next(now, capacity.entry_bytes(), state, consensus, clients, directives) {
@@ -611,15 +654,19 @@ impl Machine {
         self.standing.note_caught_up(&self.consensus, &self.state);
         self.batcher.update_wait(now, &self.consensus.replica, &self.clients);
         self.consensus.drain(&self.state, directives);
+
         // A leader that steps down first replies to the writes that are chosen: otherwise their outcome would be
         // unknown.
-        if self.consensus.replica.role() != self.clients.role() && !self.apply_or_halt(now, directives) {
+        let has_new_role = self.consensus.replica.role() != self.clients.role();
+        if has_new_role && !self.apply_or_halt(now, directives) {
             return;
         }
+
         self.consensus.replica.check_digests(now, &mut self.consensus.out);
         requests::follow_agreement(now, &self.consensus, &mut self.clients, &mut self.watches, directives);
         self.read_path().answer(now, directives);
         self.notices.update(now, &self.consensus.replica, &self.consensus.identity, directives);
+
         if self.shutdown.is_some_and(|shutdown| shutdown.is_drained(now, &self.clients)) {
             // A transfer that is under way would make the stop wait.
             self.leadership.end(Some(not_done(Code::NotLeader)), &self.consensus, directives);
@@ -629,6 +676,7 @@ impl Machine {
         if let Some(shutdown) = &mut self.shutdown {
             shutdown.advance(now, &self.state, &mut self.consensus, &mut self.clients, directives);
         }
+
         self.consensus.drain(&self.state, directives);
         self.consensus.replica.check();
     }
@@ -642,9 +690,11 @@ impl Machine {
         if !self.consensus.time.is_serving(&self.state) {
             return;
         }
+
         if !was_serving {
             self.serve(now, directives);
         }
+
         let demand = Demand { has_writes: self.clients.waiting().writes > 0, is_awaited: self.clients.await_apply() };
         let Consensus { time, replica, out, .. } = &mut self.consensus;
         time.propose_noops(now, demand, replica, &self.state, out);

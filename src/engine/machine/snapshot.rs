@@ -82,12 +82,15 @@ impl SnapshotAccess<'_> {
         let peers = self.consensus.replica.peer_progress().into_iter();
         let living = peers.filter(|(_, peer)| now.since(peer.heard_at) < PEER_GONE);
         let voters = living.map(|(_, peer)| peer.chosen_upto);
-        // No log is kept for a read replica.
+        if self.consensus.replica.leads_since().is_none() {
+            return voters.min();
+        }
+
+        // The log is kept for a learner that is to become a voter, but not for a read replica.
         let members = self.state.configurations().current().into_iter().flat_map(|current| &current.members);
         let joining = members.filter(|member| member.target == Some(MemberRole::Voter) && !member.is_voter());
         let joining = joining.filter_map(|member| self.reports.recent(member.node, now, PEER_GONE));
-        let is_leader = self.consensus.replica.leads_since().is_some();
-        voters.chain(joining.filter(|_| is_leader).map(|report| report.applied)).min()
+        voters.chain(joining.map(|report| report.applied)).min()
     }
 
     /// Begins to fetch a snapshot from `from` instead of entries. Until [`SnapshotAccess::end_fetch`] or the

@@ -42,12 +42,11 @@ impl Standing {
     /// Why a rolling restart must not stop the next node yet, even if this one can serve clients.
     pub fn join_obstacle(&self, now: Time, consensus: &Consensus, state: &State) -> Option<String> {
         let is_voter = consensus.identity.members.newest().voters.contains(&consensus.node);
-        if !consensus.identity.is_founded()
-            || !consensus.identity.is_member()
-            || is_voter && !is_confirmed_voter(consensus)
-        {
+        let is_member = consensus.identity.is_founded() && consensus.identity.is_member();
+        if !is_member || (is_voter && !is_confirmed_voter(consensus)) {
             return Some(voter_reason(consensus).1);
         }
+
         if consensus.replica.is_stalled(now) {
             return Some("a sync of its log has run for an election timeout: check its disk".into());
         }
@@ -78,6 +77,7 @@ pub(super) fn is_confirmed_voter(consensus: &Consensus) -> bool {
 pub(super) fn voter_reason(consensus: &Consensus) -> (VoterCode, String) {
     let own = consensus.replica.membership();
     let newest = consensus.identity.members.newest().number;
+
     if let Some(reason) = consensus.stranded() {
         (VoterCode::Stranded, reason.into())
     } else if !consensus.identity.is_member() {

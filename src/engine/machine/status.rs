@@ -123,7 +123,7 @@ pub struct Status {
 }
 
 impl Status {
-    /// The state of a node now. `watches`: their number.
+    /// Collects the current status of a node. `watches` is the number of its watches.
     pub(super) fn gather(
         now: Time,
         (settings, standing): (&Settings, &Standing),
@@ -144,6 +144,7 @@ impl Status {
         };
         let waiting = clients.waiting();
         let (open_slots, open_bytes) = replica.open_size();
+
         Status {
             id: consensus.node,
             role,

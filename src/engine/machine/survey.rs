@@ -60,13 +60,17 @@ impl Survey {
 
     /// The address of a running member with the id `node`, in a cluster of this name.
     pub(super) fn running_member(&self, node: NodeId, name: &str) -> Option<String> {
-        self.answers().filter(|(_, answer, peer)| peer.founded && answer.hello.cluster_name == name).find_map(
-            |(_, answer, peer)| {
-                let mut linked = answer.addresses.iter().filter(|_| answer.connected.contains(&node));
-                let linked = linked.find_map(|(id, address)| (*id == node).then_some(address));
-                (peer.node == node).then_some(&peer.advertise).or(linked).cloned()
-            },
-        )
+        let mut members = self.answers().filter(|(_, answer, peer)| peer.founded && answer.hello.cluster_name == name);
+        members.find_map(|(_, answer, peer)| {
+            if peer.node == node {
+                return Some(peer.advertise.clone());
+            }
+            // Another member vouches for `node` only while it is connected to it.
+            if !answer.connected.contains(&node) {
+                return None;
+            }
+            answer.addresses.iter().find_map(|(id, address)| (*id == node).then_some(address)).cloned()
+        })
     }
 
     /// An address that has not answered, with the reason. A node with both IPv4 and IPv6 addresses may listen on only one

@@ -99,6 +99,7 @@ pub(crate) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<(St
             "slot {slot}: {entry} is of a kind that this version cannot apply; a newer version is needed"
         ));
     }
+
     match body::decode(entry) {
         Ok((_, EntryContent::Version(version))) if version > version_max => Err(format!(
             "slot {slot}: the cluster has changed to protocol version {version}, and this build knows {version_max}; \

@@ -59,6 +59,7 @@ impl<'a> Upgrade<'a> {
         if !self.is_sure_of_version() || self.writes.awaits(EntryKind::Version) || self.first_version().is_some() {
             return Some(not_yet(""));
         }
+
         let version = self.state.version();
         Some(needs_upgrade(
             request,
@@ -83,6 +84,7 @@ impl<'a> Upgrade<'a> {
                 answer: Answer::Version(self.state.version()),
             })));
         }
+
         if !self.is_sure_of_version() {
             return Err(not_yet("")); // any other refusal would claim that no upgrade is under way
         }
@@ -130,10 +132,12 @@ impl<'a> Upgrade<'a> {
         if !self.settings.rules.upgrade_with_all || self.state.version() >= version {
             return None;
         }
+
         let current = self.state.configurations().current();
         let is_replica = |node| current.and_then(|current| current.member(node)).is_some_and(Member::is_read_replica);
         let (absent, older) = self.consensus.identity.version_obstacles(version, is_replica);
         let replicas = Vec::from_iter(older.iter().copied().filter(|node| is_replica(*node)));
+
         let advice = (!replicas.is_empty())
             .then(|| format!("upgrade or stop the read replicas among them: {}", names(&replicas)));
         let older = (!older.is_empty()).then(|| format!("older builds run on: {}", names(&older)));

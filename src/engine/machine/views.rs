@@ -74,6 +74,7 @@ fn slot_view(slot: Slot, applied: Slot, replica: &Replica) -> SlotView {
     let vote = replica.acceptor().and_then(|acceptor| acceptor.vote(slot));
     let open = replica.open_entry(slot);
     let known = replica.learner().entry(slot);
+
     let state = if slot <= applied {
         SlotState::Applied
     } else if replica.learner().knows(slot) {
@@ -85,6 +86,7 @@ fn slot_view(slot: Slot, applied: Slot, replica: &Replica) -> SlotView {
     } else {
         SlotState::Missing
     };
+
     let proposed_at = open.and(replica.leader());
     SlotView {
         slot,
@@ -108,6 +110,7 @@ pub(super) fn write_obstacle(
     if let Some(code) = availability.write_refusal(clients.check_queues(0).is_ok()) {
         return Some(code);
     }
+
     match replica.role() {
         Role::Leader(_) if !replica.hears_quorum(now) => Some(Code::NoQuorum),
         Role::Leader(_) => (!replica.has_reported_room(reserve)).then_some(Code::NoSpace),

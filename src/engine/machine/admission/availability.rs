@@ -27,6 +27,7 @@ impl<'a> Availability<'a> {
     /// sound.
     pub(in crate::machine) fn check_request(&self, request: &Request) -> Result<(), Outcome> {
         check(request)?;
+
         let refusal = if request.op.is_stale_read() {
             (!self.consensus.is_sound()).then_some(Code::Diverged)
         } else {

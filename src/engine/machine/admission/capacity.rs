@@ -217,7 +217,8 @@ impl Capacity {
 }
 
 impl Limits<'_> {
-    /// The usage, and the quotas that this node knows of. That of 0.9.0 or older is converted to this node's counts.
+    /// The usage, and the quotas that this node knows of. The quota of a node on 0.9.0 or older is converted to the way
+    /// this node counts usage.
     pub fn quota(&self) -> QuotaView {
         let own = (self.capacity.own_quota_bytes(), self.capacity.node);
         let voters = self.members.voters().iter();
@@ -225,6 +226,7 @@ impl Limits<'_> {
             let quota = self.reports.of(*node)?.quota().less(self.reports.surplus(*node, self.state));
             Some((quota.bytes(), *node))
         });
+
         QuotaView {
             usage: self.state.usage(),
             own: self.capacity.quota.bytes,
@@ -268,12 +270,17 @@ impl Limits<'_> {
             |bytes: u64| (bytes * self.capacity.entry_bytes as u64 / BODY_BYTES_MAX as u64).max(SCALED_UNIT_BYTES_MIN);
         let unused = quota_bytes.saturating_sub(usage).saturating_add(quota_bytes / QUOTA_PER_UNIT_RESERVE);
         let by_quota = UnitMemory { bytes: unused.max(scaled(UNMEASURED_UNIT_BYTES_MIN)), node, is_measured: false };
+
         let is_connected = self.identity.links.connected().contains(&node);
         // A member that was rolled back to an older build would never replace its last report.
         let is_outdated = is_connected && !self.identity.both_know(node, FEATURE_FREE_MEMORY);
-        let Some(free) = self.reports.free_memory(node, usage).filter(|_| !is_outdated) else { return by_quota };
+        if is_outdated {
+            return by_quota;
+        }
+        let Some(free) = self.reports.free_memory(node, usage) else { return by_quota };
         let bytes = (free / FREE_MEMORY_PER_UNIT).max(scaled(MEASURED_UNIT_BYTES_MIN));
         let measured = UnitMemory { bytes, node, is_measured: true };
+
         // An absent member cannot take back a low report, and will probably start with a compact heap.
         if is_connected || node == self.capacity.node {
             measured

@@ -52,6 +52,7 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -
         }
         Refusal::Busy | Refusal::SessionExpired => return no_place_for_client(),
     };
+
     refuse(code, detail)
 }
 
@@ -84,5 +85,6 @@ fn refused_in_session(refusal: Refusal, number: u64, session: Option<SessionView
             ),
         ),
     };
+
     refuse(code, detail)
 }

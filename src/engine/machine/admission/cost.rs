@@ -93,17 +93,20 @@ impl Admission<'_> {
         let state = self.quota.state;
         // A repeat must get the first reply, even if that write has filled the quota.
         let is_repeat = || state.keeps_no_reply_for(command);
-        let adds_data = cost.data_bytes > 0;
+
         let taken_bytes = (before.log_bytes + cost.log_bytes).max(before.data_bytes + cost.data_bytes);
         if taken_bytes > self.disks.sure_bytes && !self.fits_disks(command, (cost, allowance), before) {
             return Err(Shortage::Disk);
         }
+
+        let adds_data = cost.data_bytes > 0;
         if adds_data
             && let Err(detail) = self.quota.admit(&command.op, (cost.data_bytes, allowance), before.data_bytes)
             && !is_repeat()
         {
             return Err(self.over_quota(cost.data_bytes, before.data_bytes, detail));
         }
+
         let kept_bytes = state.kept_reply_bytes() + before.reply_bytes;
         self.reply_room.check(state, (command, cost.reply_bytes), (kept_bytes, self.held)).map_err(Shortage::Replies)
     }
@@ -113,6 +116,7 @@ impl Admission<'_> {
     fn fits_disks(&self, command: &Command, (cost, allowance): (WriteCost, Allowance), before: WriteCost) -> bool {
         let Disks { replica, votes_bytes, reserve_bytes, .. } = self.disks;
         let total = before + cost;
+
         // The cost of a put assumes that its key is deleted just before. The reserve covers the rare case that it is.
         let replaces = |key: &[u8], value: &[u8]| self.quota.state.value_bytes(key) >= value.len().max(1);
         let is_replacement = |action: &Action| matches!(action, Action::Put { key, value, .. } if replaces(key, value));
@@ -122,16 +126,19 @@ impl Admission<'_> {
             Op::Put { key, value, .. } | Op::Cas { key, value, .. } if replaces(key, value) => Allowance::Reserve,
             _ => allowance,
         };
+
         // A reply that is in the log, as that of `LMOVE` is, takes its space again in the next snapshot.
         let mut needed = votes_bytes + total.log_bytes + cost.reply_bytes.min(cost.log_bytes);
         if cost.data_bytes > 0 && !self.quota.state.keeps_no_reply_for(command) {
             needed = needed.max(reserve_left_by(allowance, reserve_bytes).saturating_add(total.data_bytes));
         }
+
         // A pop logs as much as it frees, so it must leave space for the deletes that make the next snapshot fit.
         if matches!(command.op, Op::Program(_)) && allowance != Allowance::Removal {
             let lent_bytes = if allowance == Allowance::LogOnly { reserve_bytes / 16 } else { 0 };
             needed = needed.max(DiskLimits::kept_for_deletes(reserve_bytes) - lent_bytes + total.log_bytes);
         }
+
         replica.has_reported_room(needed)
     }
 

@@ -96,11 +96,14 @@ impl QuotaCheck<'_> {
         }
     }
 
+    /// Checks that `growth` more bytes fit beside the bytes in use and the `pending` ones. The limit is the quota plus the
+    /// part of the reserve that `allowance` grants. The error is the message for the client.
     fn check(&self, growth: u64, pending: u64, allowance: Allowance) -> Result<(), String> {
         let limit = self.limit.0.bytes();
         let is_lowered = self.limit.0.is_lowered();
         let node = self.limit.1;
         let used = pending + self.used_bytes();
+
         let reserve = RESERVE_BYTES_MIN.max(limit / QUOTA_PER_RESERVE);
         let reserve = match allowance {
             Allowance::Quota | Allowance::DiskReserve | Allowance::Move => 0,
@@ -110,6 +113,7 @@ impl QuotaCheck<'_> {
         if used + growth <= limit.saturating_add(reserve) {
             return Ok(());
         }
+
         let beside = match reserve {
             0 => String::new(),
             _ => format!(" and a reserve of {}", round_size(reserve)),
@@ -122,6 +126,7 @@ impl QuotaCheck<'_> {
         } else {
             "delete keys, or raise --quota".into()
         };
+
         let [limit, used, growth] = [limit, used, growth].map(round_size);
         let words =
             format!("of {node}: {used} of {limit}{beside} are in use, and this write may add {growth}; {advice}");

@@ -70,15 +70,21 @@ impl ReplyRoom {
         (command, bytes): (&Command, u64),
         (used, held): (u64, Option<Held>),
     ) -> Result<(), Outcome> {
-        let limit = match bytes > SMALL_REPLY_BYTES {
-            true => self.large_bytes,
+        let limit = if bytes > SMALL_REPLY_BYTES {
+            self.large_bytes
+        } else if command.is_keyed() {
             // No client releases these replies, so they must not block the writes that release others.
-            false if command.is_keyed() => self.bytes / 8 * 7,
-            false => self.bytes,
+            self.bytes / 8 * 7
+        } else {
+            self.bytes
         };
-        held.map_or(Ok(()), |held| check_records(state, command, held.records))?;
+        if let Some(held) = held {
+            check_records(state, command, held.records)?;
+        }
+
         let unapplied = used.saturating_sub(state.kept_reply_bytes());
-        // The limit that has less space left decides.
+        // One user may hold two thirds of the limit. Of that share and the whole limit, the one with less space left
+        // decides.
         let (used, limit, whose) = match (held, limit / 3 * 2) {
             (Some(held), share) if held.bytes + (limit - share) > used => {
                 (held.bytes, share, "by this user and by open writes")
@@ -88,18 +94,22 @@ impl ReplyRoom {
         if bytes == 0 || used + bytes <= limit || state.keeps_no_reply_for(command) {
             return Ok(());
         }
+
         let fits_without =
             |end: u64| used.saturating_sub(state.kept_bytes_of(command.writer.id(), end)) + bytes <= limit;
         // A write frees its client's replies below the low mark. Later ones are freed only after the lowest number has run,
         // so they must not block that one.
-        if fits_without(if command.number == command.low { u64::MAX } else { command.low }) {
+        let freed_below = if command.number == command.low { u64::MAX } else { command.low };
+        if fits_without(freed_below) {
             return Ok(());
         }
+
         // The HTTP API gives up a keyed write at once if cached replies are in its way. Reservations end within moments.
         let fits_soon = used.saturating_sub(unapplied) + bytes <= limit;
         if fits_soon && command.is_keyed() {
             return Err(refuse(Code::Busy, "open writes have reserved the space for cached replies".into()));
         }
+
         // A client that is blocked by its own replies gives up its writes with unknown outcomes. So report that cause only
         // if the reply would fit without them, and would not fit anyway once the open writes of others are applied.
         let is_own = fits_without(u64::MAX) && !fits_soon;

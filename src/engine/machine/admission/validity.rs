@@ -31,6 +31,7 @@ pub(in crate::machine) fn check_valid_until(command: &Command, now: LogTime) -> 
     let Writer::Client { valid_until, .. } = command.writer else {
         return Ok(());
     };
+
     let ahead_ms = valid_until.0.saturating_sub(now.0);
     let behind_ms = now.0.saturating_sub(valid_until.0);
     let words = if ahead_ms > VALID_MS_REFUSED {

@@ -57,7 +57,7 @@ impl Exports {
         self.garbage.step()
     }
 
-    /// The elements of `version` of `key` from `rank` on; the version 0 is the present one. `None`: the key holds a string.
+    /// The elements of `version` of `key` from `rank` on; version 0 means the current one. `None`: the key holds a string.
     pub(super) fn page(
         &mut self,
         (key, version, rank): (&Bytes, u64, u64),
@@ -80,8 +80,10 @@ impl Exports {
                 is_continued: false,
             },
         };
+
         let page = export.page(usize::try_from(rank).unwrap_or(usize::MAX), state.log_time(), log_time, bytes_max);
-        if (page.elements.len() as u64) < page.total || place.is_some() {
+        let has_more_pages = (page.elements.len() as u64) < page.total;
+        if has_more_pages || place.is_some() {
             export.used_at = self.now;
             export.is_continued |= version != 0;
             self.clones.push_back(export);
@@ -104,17 +106,19 @@ impl Export {
     /// Fields that are due at `absent_by` are absent. Remaining TTLs count from `log_time`, which is an estimate.
     fn page(&self, rank: usize, absent_by: LogTime, log_time: LogTime, bytes_max: usize) -> ElementPage {
         let left_ms = |deadline: LogTime| deadline.0.saturating_sub(log_time.0);
-        let all = self.collection.elements();
+        let all_elements = self.collection.elements();
         let ttls = self.collection.field_ttls();
-        let total = ttls.map_or(all.len(), |ttls| ttls.field_count());
+        let total = ttls.map_or(all_elements.len(), |ttls| ttls.field_count());
         let mut deadlines = ttls.map(|ttls| ttls.fields_from(rank).map(|(_, deadline)| deadline));
+
         let mut elements = Vec::new();
         let mut bytes = 0;
-        for (subkey, value) in all.ranks(rank..total).take(ELEMENTS_MAX) {
+        for (subkey, value) in all_elements.ranks(rank..total).take(ELEMENTS_MAX) {
             let size = subkey.len() + value.len() + ttls.map_or(0, |_| size_of::<u64>());
-            if bytes >= bytes_max || bytes + size > SMALL_ELEMENTS_BYTES_MAX && !elements.is_empty() {
+            if bytes >= bytes_max || (bytes + size > SMALL_ELEMENTS_BYTES_MAX && !elements.is_empty()) {
                 break;
             }
+
             bytes += size;
             elements.push(match deadlines.as_mut().and_then(Iterator::next) {
                 None => (Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)),
@@ -125,6 +129,7 @@ impl Export {
                 }
             });
         }
+
         ElementPage {
             kind: self.collection.kind(),
             version: self.version,

@@ -27,6 +27,7 @@ impl Clients {
         if self.sweep_at.is_none_or(|due| now < due) {
             return;
         }
+
         let service_time = self.runner.service_time(now);
         for requester in self.writes.take_expired(service_time) {
             reply(requester, not_done(Code::Expired), agreement, directives);
@@ -37,6 +38,8 @@ impl Clients {
         for (requester, outcome) in self.reads.take_expired(service_time) {
             reply(requester, outcome, agreement, directives);
         }
+
+        // A write that was forwarded or proposed may still take effect, so its outcome is unknown.
         let code = Code::DeadlinePassed;
         for relay in self.relays.take_if(|relay| service_time >= relay.deadline) {
             reply(Requester::Client(relay.id), relay.lost(code), agreement, directives);
@@ -44,6 +47,7 @@ impl Clients {
         for requester in self.writes.take_expired_proposed(service_time) {
             reply(requester, Outcome::Unknown { code }, agreement, directives);
         }
+
         self.uploads.drop_expired(service_time);
         self.sweep_at = (!self.is_idle() || !self.uploads.is_empty()).then(|| now + SWEEP);
     }
@@ -59,16 +63,19 @@ impl Clients {
         directives: &mut Vec<Directive>,
     ) {
         let leader = agreement.leader;
-        if std::mem::replace(&mut self.leader, leader) != leader && leader.is_some() {
+        let last_leader = std::mem::replace(&mut self.leader, leader);
+        if leader != last_leader && leader.is_some() {
             // The last leader will not answer what it was sent, or has lost it.
             self.lose_relays(|relay| Some(relay.to) != leader, agreement, directives);
             self.forward_window.reset();
             self.reads.resend_now(now);
         }
+
         let before = std::mem::replace(&mut self.role, agreement.role);
         if before == self.role {
             return;
         }
+
         self.writes.programs.reset();
         self.runner.slow.forget_chain();
         match self.role {

@@ -110,7 +110,7 @@ mod tests {
         let write = Request::without_session(RequestOp::Write(put("key", "value")));
         relays.add(to, (now, now), write.clone(), false);
         for _ in 0..rounds {
-            let numbers = [(); 10].map(|()| relays.add(to, (now, now), write.clone(), false).0);
+            let numbers: [_; 10] = std::array::from_fn(|_| relays.add(to, (now, now), write.clone(), false).0);
             now = now + Duration::from_millis(wait_ms);
             for number in numbers {
                 let refused = relays.take(NodeId(2), number);

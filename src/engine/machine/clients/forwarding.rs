@@ -20,8 +20,8 @@ use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 
 impl Clients {
-    /// At a node that does not lead, a read waits for a read index, if the leader sends any. All else is forwarded,
-    /// with the client's own session and number.
+    /// Handles a request at a node that does not lead. A read waits for a read index, if the leader sends any. Every other
+    /// request is forwarded to the leader, with the client's own session and number.
     pub(super) fn forward(
         &mut self,
         now: Time,
@@ -33,12 +33,14 @@ impl Clients {
     ) -> Result<(), Outcome> {
         let bytes = request_bytes(&request);
         self.check_queues(bytes)?;
+
         let Requester::Client(id) = requester else {
             return Err(not_done(Code::NotLeader)); // forwarded once already: its client is sent to the leader instead
         };
         let Some(to) = agreement.reachable_leader() else {
             return Err(not_done(agreement.why_no_leader()));
         };
+
         // The sender of an empty program reads this node's state afterwards, so the program should not be forwarded.
         let is_local = matches!(&request.op, RequestOp::ReadProgram(program) if program.is_empty());
         let needs_date = matches!(request.op, RequestOp::Query(Query::RevisionAt(Moment::Ago(_))));
@@ -48,6 +50,7 @@ impl Clients {
                 Some(other) => request = other,
             }
         }
+
         // A leader closes the connection on a request that its build does not know. That would lose all other requests
         // on the connection, so refuse this one here.
         let version = agreement.identity.links.version_of(to).unwrap_or(1);
@@ -59,11 +62,12 @@ impl Clients {
             return Err(needs_upgrade(&request, words));
         }
         check_forwarded_read(&request.op)?;
+
         let service_now = self.runner.service_time(now);
         self.forward_window.check(service_now, bytes, &self.relays)?;
         let times = (service_now, deadline);
         let (relay, request) = self.relays.add((id, to), times, request, Capability::LongForwards.is_in(version));
-        let heartbeat = Some(agreement.heartbeat).filter(|_| agreement.identity.both_know(to, FEATURE_CLOCKS));
+        let heartbeat = agreement.identity.both_know(to, FEATURE_CLOCKS).then_some(agreement.heartbeat);
         if !author.is_nobody() && Capability::Authors.is_in(version) {
             self.relays.set_author(relay, &author);
             directives.push(Directive::AuthorOfForward(author));
@@ -72,7 +76,8 @@ impl Clients {
         Ok(())
     }
 
-    /// The leader's reply to a forwarded request. `heartbeat`: the last one that this node has received.
+    /// Handles the leader's reply to a forwarded request. The leader asks for the next part of a long request, sends a part
+    /// of a long reply, or ends the request. `heartbeat` is the last one that this node has received.
     pub(in crate::machine) fn on_forward_reply(
         &mut self,
         (now, heartbeat): (Time, HeartbeatId),
@@ -85,21 +90,20 @@ impl Clients {
                 let reply = Reply { outcome: relay.lost(Code::LeaderLost), leader: reply.leader };
                 return directives.push(Directive::Reply { id: relay.id, reply });
             }
+
             let next = self.relays.next_part(self.runner.service_time(now), (from, relay), offset);
-            let heartbeat = Some(heartbeat);
-            directives.extend(next.as_ref().and_then(|_| self.relays.author(relay)).map(Directive::AuthorOfForward));
-            directives.extend(next.map(|(id, request)| Directive::Forward { id, to: from, relay, request, heartbeat }));
+            if let Some((id, request)) = next {
+                directives.extend(self.relays.author(relay).map(Directive::AuthorOfForward));
+                directives.push(Directive::Forward { id, to: from, relay, request, heartbeat: Some(heartbeat) });
+            }
         } else if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome
             && !part.is_empty()
         {
             let next = self.relays.add_part((from, relay), (*offset, part), self.runner.service_time(now) + PART_TIME);
-            directives.extend(next.map(|(id, offset)| Directive::Forward {
-                id,
-                to: from,
-                relay,
-                request: Request::without_session(RequestOp::ReplyPart { offset }),
-                heartbeat: None,
-            }));
+            if let Some((id, offset)) = next {
+                let request = Request::without_session(RequestOp::ReplyPart { offset });
+                directives.push(Directive::Forward { id, to: from, relay, request, heartbeat: None });
+            }
         } else {
             let answered = self.relays.take(from, relay);
             let service_now = self.runner.service_time(now);
@@ -123,6 +127,7 @@ impl Clients {
         if self.reads.queue().linearizable() == 0 {
             return;
         }
+
         match agreement.reachable_leader() {
             // Without a leader, waiting reads are refused just as new ones are. Otherwise they would fill the queue of
             // a node that is cut off, and its clients would get `busy` instead of trying another node.
@@ -138,9 +143,8 @@ impl Clients {
     fn forward_reads(&mut self, now: Time, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) {
         for Read { requester, what, deadline } in self.reads.take_without_index() {
             let request = Request::from(what);
-            if let Err(refusal) =
-                self.forward(now, requester, (request, Author::NOBODY), deadline, agreement, directives)
-            {
+            let forwarded = self.forward(now, requester, (request, Author::NOBODY), deadline, agreement, directives);
+            if let Err(refusal) = forwarded {
                 reply(requester, refusal, agreement, directives);
             }
         }
@@ -179,12 +183,14 @@ impl Clients {
         if !self.role.keeps_clients() {
             return Err(not_done(Code::NotLeader));
         }
+
         // Each attempt begins with an empty part.
         if part.bytes.is_empty() {
             let is_keyed_repeat = request.low == 0 && state.clients().keeps(request.session.id, request.number);
             memory::check_write(self.spare_memory, part.body.length.into(), 0)
                 .map_err(|refusal| memory::refusal_unless(is_keyed_repeat, refusal))?;
         }
+
         self.sweep_soon(now);
         let times = (self.runner.service_time(now), self.deadline_of(now, &request));
         let op = self.uploads.add(times, (peer, &request), part)?;

@@ -78,7 +78,9 @@ impl LargeReplies {
     pub(in crate::machine) fn on_applied(&mut self, slot: Slot, commands: &[Command<&[u8]>], applied: &[Applied]) {
         for (command, applied) in commands.iter().zip(applied) {
             if let (Op::Effects(effects), Applied::Done(done)) = (&command.op, applied)
-                && let Some(reply) = effects.reply.filter(|_| done.answer == Answer::ReplyLost && done.slot == slot)
+                && done.answer == Answer::ReplyLost
+                && done.slot == slot
+                && let Some(reply) = effects.reply
             {
                 let client = command.writer.id();
                 let number = command.number;
@@ -144,6 +146,7 @@ impl LargeReplies {
         let Requester::Peer { node, relay } = requester else {
             return lost;
         };
+
         let key = (node, relay);
         let start = offset as usize;
         match self.fetched.get(&key).map(|fetched| &fetched.reply) {

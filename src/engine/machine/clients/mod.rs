@@ -69,7 +69,7 @@ const DEADLINE_MAX: Duration = Duration::from_secs(600);
 /// After a part of its transfer, a request has at least this time left.
 const PART_TIME: Duration = Duration::from_millis(1_500);
 
-/// Everything that waits for clients at this node.
+/// All client requests that wait at this node.
 #[derive(Debug)]
 pub struct Clients {
     pub(super) writes: Writes,
@@ -192,7 +192,7 @@ impl Clients {
         self.next_author.take_if(|(named, _)| *named == id).map_or(Author::NOBODY, |(_, author)| author)
     }
 
-    /// A request of a client, at this node or forwarded by a peer. It is queued, forwarded or refused.
+    /// Queues, forwards or refuses a client's request, which has arrived at this node or was forwarded by a peer.
     pub(super) fn on_request(
         &mut self,
         now: Time,
@@ -209,13 +209,14 @@ impl Clients {
         } else {
             self.forward(now, requester, (request, author), deadline, agreement, directives)
         };
+
         match result {
             Ok(()) => self.sweep_soon(now),
             Err(refusal) => reply(requester, refusal, agreement, directives),
         }
     }
 
-    /// The requester waits for the proposed change of version or members.
+    /// Makes `requester` wait for the proposed change of version or members.
     pub(super) fn await_change(
         &mut self,
         now: Time,
@@ -223,7 +224,9 @@ impl Clients {
         requester: Requester,
         deadline: Time,
     ) -> Result<(), Outcome> {
-        self.writes.push_for_change(kind, requester, deadline).map(|()| self.sweep_soon(now))
+        self.writes.push_for_change(kind, requester, deadline)?;
+        self.sweep_soon(now);
+        Ok(())
     }
 
     /// Until when the client waits, by the service clock.
@@ -235,11 +238,12 @@ impl Clients {
         self.runner.service_time(now) + time
     }
 
-    /// Whether a further request of this size stays within the bounds of what waits.
+    /// Checks that one more request of this size keeps the queues within their limits.
     pub(super) fn check_queues(&self, request_bytes: usize) -> Result<(), Outcome> {
         let waiting = self.waiting();
         let requests = (waiting.writes + waiting.slow_writes).max(waiting.reads).max(waiting.relays);
-        self.queue_limits.check(request_bytes, (requests, waiting.write_bytes.max(waiting.relay_bytes)))
+        let bytes = waiting.write_bytes.max(waiting.relay_bytes);
+        self.queue_limits.check(request_bytes, (requests, bytes))
     }
 
     /// At the leader a write waits for the turn's batch, and a read for the turn's round. A stale read waits for its
@@ -262,6 +266,7 @@ impl Clients {
         if let RequestOp::Write(Op::Open) = request.op {
             places::check_session(state, request.session.id)?;
         }
+
         match request.op {
             RequestOp::GetStale { key, at_least } => {
                 let what = Lookup::Key(key);
@@ -290,6 +295,7 @@ impl Clients {
                     attempt: Attempt::First,
                     has_waited: false,
                 };
+
                 match self.runner.slow.place_of(&write) {
                     Some(place) => place.fill(write),
                     // A program shows only when it runs whether it needs a chain.
@@ -316,8 +322,13 @@ impl Clients {
     /// Queues a linearizable read, and returns any other request.
     #[inline]
     fn push_read(&mut self, requester: Requester, request: Request, deadline: Time) -> Option<Request> {
-        let pushed = Lookup::try_from(request).map(|what| self.reads.push(read(requester, what, deadline)));
-        pushed.err()
+        match Lookup::try_from(request) {
+            Ok(what) => {
+                self.reads.push(read(requester, what, deadline));
+                None
+            }
+            Err(other) => Some(other),
+        }
     }
 
     /// A part of a chain was applied. A follower cannot tell which write it belongs to, so this extends the deadline of
@@ -365,7 +376,7 @@ fn read(requester: Requester, what: Lookup, deadline: Time) -> Read {
 /// The command of a write.
 ///
 /// # Panics
-/// If the request is no write.
+/// If the request is not a write.
 #[inline]
 fn command(request: Request) -> Command {
     let writer = request.writer();

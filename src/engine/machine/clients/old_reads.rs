@@ -53,7 +53,7 @@ impl OldReads {
         self.records_left = (TURN_RECORDS_MAX * self.page_bytes).div_ceil(PAGE_BYTES);
     }
 
-    /// Adds a read for which `state` is recent enough. `age_ms`: it is a stale read.
+    /// Adds a read for which `state` is recent enough. `age_ms` is `Some` for a stale read.
     pub(super) fn push(
         &mut self,
         (requester, deadline): (Requester, Time),
@@ -66,23 +66,24 @@ impl OldReads {
             Point::Revision(revision) => revision,
             Point::Time(moment) => self.revision_at(moment, state)?,
         };
-        let (code, words) = match age_ms {
-            Some(_) if revision > current => {
-                (Code::NotCaughtUp, format!("this node is at revision {current}, before {revision}"))
-            }
-            None if revision > current => {
-                (Code::BadRequest, format!("revision {revision} is in the future: the store is at revision {current}"))
-            }
-            _ => {
-                check_old_read(self.len_of(requester), self.len())?;
-                let read = OldRead::new(revision, query, self.unix_ms);
-                self.waiting.push_back(Waiting { requester, read, deadline, age_ms });
-                return Ok(());
-            }
-        };
-        Err(refuse(code, words))
+
+        if revision > current {
+            let is_stale = age_ms.is_some();
+            return Err(if is_stale {
+                refuse(Code::NotCaughtUp, format!("this node is at revision {current}, before {revision}"))
+            } else {
+                let words = format!("revision {revision} is in the future: the store is at revision {current}");
+                refuse(Code::BadRequest, words)
+            });
+        }
+        check_old_read(self.len_of(requester), self.len())?;
+
+        let read = OldRead::new(revision, query, self.unix_ms);
+        self.waiting.push_back(Waiting { requester, read, deadline, age_ms });
+        Ok(())
     }
 
+    /// The revision of the store at `moment`. The error is the answer for a time that cannot be mapped to a revision.
     fn revision_at(&self, moment: Moment, state: &State) -> Result<u64, Outcome> {
         let unix_ms = match moment {
             Moment::Date(unix_ms) => unix_ms,
@@ -90,37 +91,37 @@ impl OldReads {
             // unless the protocol version has no times, which is refused below.
             Moment::Ago(ms) => self.unix_ms.max(state.last_change_ms()).saturating_sub(ms),
         };
-        let (code, words) = match state.revision_at(unix_ms) {
-            _ if !state.has(Capability::Details) => (
-                Code::NotSupported,
-                format!("changes have no times in version {} of the protocol, so name a revision", state.version()),
-            ),
-            // After clocks were set back, all changes get the date of the last one, so their dates tell nothing.
-            _ if state.last_change_ms() > self.unix_ms.saturating_add(SKEW_MS_MAX) => (
-                Code::BadRequest,
-                format!(
-                    "a clock is or was wrong, so name a revision: the last change is dated {}, but it is {}",
-                    format_date(state.last_change_ms()),
-                    format_date(self.unix_ms)
-                ),
-            ),
-            _ if unix_ms > self.unix_ms.saturating_add(AHEAD_MS_MAX) => (
-                Code::BadRequest,
-                format!("{} is in the future: it is {}", format_date(unix_ms), format_date(self.unix_ms)),
-            ),
-            Ok(revision) => return Ok(revision),
-            Err(NoRevision::Compacted) => {
-                return Err(Outcome::Done(Served::Compacted { after: state.oldest_revision() }));
-            }
-            Err(NoRevision::Untimed) => (
-                Code::BadRequest,
-                format!(
+
+        if !state.has(Capability::Details) {
+            let words =
+                format!("changes have no times in version {} of the protocol, so name a revision", state.version());
+            return Err(refuse(Code::NotSupported, words));
+        }
+        // After clocks were set back, all changes get the date of the last one, so their dates tell nothing.
+        if state.last_change_ms() > self.unix_ms.saturating_add(SKEW_MS_MAX) {
+            let words = format!(
+                "a clock is or was wrong, so name a revision: the last change is dated {}, but it is {}",
+                format_date(state.last_change_ms()),
+                format_date(self.unix_ms)
+            );
+            return Err(refuse(Code::BadRequest, words));
+        }
+        if unix_ms > self.unix_ms.saturating_add(AHEAD_MS_MAX) {
+            let words = format!("{} is in the future: it is {}", format_date(unix_ms), format_date(self.unix_ms));
+            return Err(refuse(Code::BadRequest, words));
+        }
+
+        match state.revision_at(unix_ms) {
+            Ok(revision) => Ok(revision),
+            Err(NoRevision::Compacted) => Err(Outcome::Done(Served::Compacted { after: state.oldest_revision() })),
+            Err(NoRevision::Untimed) => {
+                let words = format!(
                     "the changes up to {} are from an earlier release and have no times, so name a revision",
                     format_date(unix_ms)
-                ),
-            ),
-        };
-        Err(refuse(code, words))
+                );
+                Err(refuse(Code::BadRequest, words))
+            }
+        }
     }
 
     /// The number of reads from the same connection.

@@ -190,6 +190,7 @@ impl Programs {
             return Prepared::Refuse(refuse(Code::BadRequest, "a session cannot run a program".into()));
         };
         let number = (id, command.number);
+
         if self.is_waiting() || batch.bytes() > BATCH_BYTES_MAX {
             return Prepared::Wait;
         }
@@ -204,6 +205,7 @@ impl Programs {
         if let Err(refusal) = places::check_client_record(state, id) {
             return Prepared::Refuse(refusal);
         }
+
         if let (Some(first), Some(last)) = (self.open.front(), self.open.back())
             && first.base < state.timeline().floor
         {
@@ -213,11 +215,16 @@ impl Programs {
             let last_write = self.open.back().map_or(self.last_native, |open| open.slot.max(self.last_native));
             if last_write > state.applied() {
                 return self.wait_for(last_write);
-            } else if !runner.may_pause() {
+            }
+            if !runner.may_pause() {
                 return Prepared::Wait;
             }
         }
+
         self.mark_native_writes(batch, next.slot);
+
+        // The program asks for space through these callbacks while it runs. The cells keep what it asked for and what
+        // was refused, which decides below what becomes of the write.
         let admitted = Cell::new(WriteCost::default());
         let shortage = Cell::new(None);
         let admit = |cost, allowance| {
@@ -236,6 +243,7 @@ impl Programs {
         };
         let room =
             EntryRoom { admit: &admit, admit_large_reply: &admit_large_reply, entry_bytes, may_chain: &may_chain };
+
         let terms = Terms {
             slot: next.slot,
             unix_ms: unix_ms.unwrap_or(0),
@@ -244,6 +252,7 @@ impl Programs {
         };
         let call = Call { room: Some(room), ..call };
         let (end, ran) = runner.write(call, state, &mut self.overlay, terms);
+
         let mut effects =
             Effects { base: state.applied(), is_conditional: ran.is_conditional, encoded: ran.encoded, reply: None };
         let mut large_reply = None;
@@ -271,6 +280,7 @@ impl Programs {
             End::Slow(attempt) => return Prepared::Slow(attempt),
             End::Failed(refusal) => return Prepared::Refuse(refusal),
         }
+
         let slot = next.slot;
         let base = effects.base;
         self.open.push_back(Open { slot, base, number });

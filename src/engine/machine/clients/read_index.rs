@@ -112,7 +112,7 @@ impl ReadIndexRequest {
         self.last
     }
 
-    /// An answer came; `is_awaited`: reads still wait for a later one.
+    /// An answer has arrived. `is_awaited`: whether reads still wait for the answer to a later request.
     pub(super) fn on_answer(&mut self, is_awaited: bool) {
         self.repeats = 0;
         if !is_awaited {
@@ -141,8 +141,7 @@ impl PendingReadIndex {
     pub(super) fn push_confirmed(&mut self, from: NodeId, request: ReadPositionId, index: Slot) {
         if self.len() < PENDING_MAX {
             let place = self.confirming.partition_point(|waiting| waiting.round == 0);
-            let round = 0;
-            self.confirming.insert(place, Confirming { from, request, round, index });
+            self.confirming.insert(place, Confirming { from, request, round: 0, index });
         }
     }
 
@@ -152,8 +151,9 @@ impl PendingReadIndex {
         self.confirming.extend(new.map(|(from, request)| Confirming { from, request, round, index }));
     }
 
-    /// This leader goes for a higher ballot: rounds under way do not count any more, and their requests are new again.
+    /// This leader campaigns for a higher ballot: rounds under way no longer count, and their requests are new again.
     pub(super) fn restart(&mut self) {
+        // The newer requests are inserted last, so that the last request of each node is kept.
         let newer = std::mem::take(&mut self.new);
         let older = self.confirming.drain(..);
         self.new.extend(older.map(|Confirming { from, request, .. }| (from, request)));

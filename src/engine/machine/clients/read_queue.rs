@@ -52,7 +52,7 @@ impl Lookup {
 }
 
 impl TryFrom<Request> for Lookup {
-    /// The request is no linearizable read.
+    /// The request itself, if it is not a linearizable read.
     type Error = Request;
 
     #[inline]
@@ -188,8 +188,8 @@ impl ReadQueue {
             self.new.is_empty() || number > last,
             "read-index-requested-after-reads: new reads wait for request {number}, and {last} has left"
         );
-        let requested = self.new.drain(..).map(|read| Waiting { read, until: number });
-        self.requested.extend(requested);
+
+        self.requested.extend(self.new.drain(..).map(|read| Waiting { read, until: number }));
     }
 
     /// Request `number` was answered with `index`. This holds for all reads that waited when the request left; returns
@@ -219,8 +219,8 @@ impl ReadQueue {
         })
     }
 
-    /// The next linearizable read that can be answered, and the clock by which keys are due for it. `own_clock`: that of
-    /// this node, if it leads.
+    /// The next linearizable read that can be answered, and the clock by which keys are due for it. `own_clock` returns
+    /// this node's log clock, if it leads.
     pub(super) fn next_ready(
         &mut self,
         confirmed_round: u64,
@@ -231,6 +231,7 @@ impl ReadQueue {
         if self.confirming.front().is_some_and(is_ready) {
             return self.confirming.pop_front().map(|waiting| (waiting.read, own_clock()));
         }
+
         let mut queues = [&mut self.indexed, &mut self.deferred].into_iter();
         let ready = queues.find(|queue| queue.front().is_some_and(|waiting| waiting.until.slot <= applied))?;
         ready.pop_front().map(|waiting| (waiting.read, waiting.until.clock))
@@ -245,8 +246,8 @@ impl ReadQueue {
         !self.stale.is_empty()
     }
 
-    /// Takes the stale reads whose slot is applied, and at most `pages` of those that ask for pages. Those
-    /// that are `is_held` stay.
+    /// Takes the stale reads whose slot is applied, except those for which `is_held` returns true. Each query uses up one
+    /// of `pages`, and stays queued if none is left.
     pub(super) fn take_stale(
         &mut self,
         applied: Slot,
@@ -255,7 +256,8 @@ impl ReadQueue {
     ) -> Vec<Read> {
         let is_taken = |(read, at_least): &mut (Read, Slot)| {
             let is_page = matches!(read.what, Lookup::Query(_));
-            let is_taken = *at_least <= applied && !(is_page && *pages == 0) && !is_held(&read.what);
+            let lacks_page = is_page && *pages == 0;
+            let is_taken = *at_least <= applied && !lacks_page && !is_held(&read.what);
             *pages -= usize::from(is_taken && is_page);
             is_taken
         };
@@ -274,6 +276,7 @@ impl ReadQueue {
         take_expired_of(&mut self.requested, now, &mut expired);
         take_expired_of(&mut self.indexed, now, &mut expired);
         take_expired_of(&mut self.deferred, now, &mut expired);
+
         let (gone, kept): (VecDeque<_>, _) = self.programs.drain(..).partition(|ready| now >= ready.deadline);
         self.programs = kept;
         expired.extend(gone.into_iter().map(Read::from));
@@ -296,9 +299,9 @@ impl ReadQueue {
     }
 }
 
-fn take_expired_of<For>(all: &mut VecDeque<Waiting<For>>, now: Time, expired: &mut Vec<Read>) {
-    let (gone, kept): (VecDeque<Waiting<For>>, _) = all.drain(..).partition(|waiting| now >= waiting.read.deadline);
-    *all = kept;
+fn take_expired_of<For>(queue: &mut VecDeque<Waiting<For>>, now: Time, expired: &mut Vec<Read>) {
+    let (gone, kept): (VecDeque<Waiting<For>>, _) = queue.drain(..).partition(|waiting| now >= waiting.read.deadline);
+    *queue = kept;
     expired.extend(gone.into_iter().map(|waiting| waiting.read));
 }
 

@@ -41,9 +41,9 @@ const BYTES_PER_KEY: usize = PAGE_BYTES / PAGE_KEYS_MAX;
 #[derive(Debug)]
 pub(in crate::machine) struct Reads {
     queue: ReadQueue,
-    /// Where this node does not lead.
+    /// The last read index request, while this node does not lead.
     request: ReadIndexRequest,
-    /// While this node leads.
+    /// The read index requests of other nodes, while this node leads.
     pending: PendingReadIndex,
     index_counts: ReadIndexCounts,
     by_lease: u64,
@@ -156,11 +156,11 @@ impl Reads {
         let has_new_reads = self.queue.new_count() > 0;
         let ask = self.request.next(now, has_new_reads, self.resend_after);
         self.queue.request_index(ask.number);
+
         if !self.rules.ask_for_position {
-            let slot = Slot::ZERO;
-            let clock = None;
-            self.queue.on_index(ask.number, ReadIndex { slot, clock });
+            self.queue.on_index(ask.number, ReadIndex { slot: Slot::ZERO, clock: None });
         }
+
         self.index_counts.requested += 1;
         out.send(leader, Message::ReadPosition { ask, confirmation });
     }
@@ -175,8 +175,8 @@ impl Reads {
         self.queue.take_without_index()
     }
 
-    /// A peer requests a read index from this leader. `index`: it is confirmed already, and is answered once this slot is
-    /// applied.
+    /// A peer requests a read index from this leader. If `index` is given, the request is confirmed already, and is
+    /// answered once that slot is applied.
     pub(in crate::machine) fn on_read_index_request(
         &mut self,
         from: NodeId,
@@ -212,6 +212,7 @@ impl Reads {
     ) {
         let confirmed = if self.rules.confirm_reads { agreement.confirmed_round } else { u64::MAX };
         let clocks = LazyCell::new(clocks);
+
         if let Role::Leader(ballot) = agreement.role {
             for (to, ask) in self.pending.take_ready(confirmed, state.applied()) {
                 self.index_counts.answered += 1;
@@ -219,7 +220,9 @@ impl Reads {
                 out.send(to, Message::ReadPositionAnswer { ask, ballot, chosen_upto, log_time: clocks.0 });
             }
         }
+
         self.answer_old(agreement, state, directives);
+
         let keys = || self.queue.ready_keys(confirmed, state.applied());
         if self.work_left > 0 && keys().nth(1).is_some() {
             state.prefetch_keys(keys());
@@ -248,6 +251,7 @@ impl Reads {
                 None => self.defer(read, clock, state),
             }
         }
+
         while let Some(ready) = self.next_program(runner) {
             let requester = ready.requester;
             if let Some(outcome) = self.run(ready, (state, runner), clocks.1) {
@@ -256,7 +260,7 @@ impl Reads {
         }
     }
 
-    /// Takes over a read if it is at an old revision. `age_ms`: it is a stale read.
+    /// Takes over `read` if it is at an old revision, and returns whether it is. `age_ms` is `Some` for a stale read.
     #[inline]
     fn begin_old(
         &mut self,
@@ -289,6 +293,7 @@ impl Reads {
         self.queue.defer(read, ReadIndex { slot, clock });
     }
 
+    /// The next read-only program to run in this turn. One that is due in the slow queue goes before first attempts.
     fn next_program(&mut self, runner: &mut Runner) -> Option<ReadyProgram> {
         let needs_pause = runner.slow.due(Kind::Read) == Some(Attempt::Full);
         let slow = if needs_pause && !runner.may_pause() {
@@ -296,6 +301,7 @@ impl Reads {
         } else {
             runner.slow.pop(Kind::Read)
         };
+
         match slow {
             Some(Job::Read(ready)) => Some(ready),
             _ if runner.has_time(Kind::Read) => self.queue.programs.pop_front(),
@@ -315,6 +321,7 @@ impl Reads {
             times: None,
             room: None,
         };
+
         match runner.read(call, state, terms) {
             End::Reply(reply) => {
                 if let Requester::Peer { .. } = requester
@@ -381,6 +388,7 @@ impl Reads {
                 if let (Some(op), Ok(answer)) = (request.op.write(), &mut answer) {
                     state.restore_large_values(op, answer);
                 }
+
                 let bytes = txn.memory_bytes() + answer.as_ref().map_or(0, Answer::payload_bytes);
                 let work = work_in(txn.conditions.len() + txn.actions().count(), bytes);
                 self.work_left = self.work_left.saturating_sub(work);
@@ -413,6 +421,7 @@ impl Reads {
         if ready.is_empty() {
             return;
         }
+
         let age_ms = age().map_or(u32::MAX, |age| u32::try_from(age.as_millis() + 1).unwrap_or(u32::MAX));
         for read in ready {
             if self.begin_old(&read, Some(age_ms), agreement, state, directives) {
@@ -435,7 +444,7 @@ impl Reads {
         }
     }
 
-    /// This node's state is not, or not yet, that of its cluster.
+    /// Refuses all stale reads, because this node's state is not, or not yet, that of its cluster.
     pub(in crate::machine) fn refuse_stale(
         &mut self,
         refusal: &Outcome,
@@ -500,12 +509,14 @@ fn work_in(keys: usize, bytes: usize) -> usize {
 /// Whether a stale read waits until the due keys are removed. A range or a list of changes could be misleading until then.
 fn waits_for_backlog(what: &Lookup, state: &State) -> bool {
     let Lookup::Query(query) = what else { return false };
-    state.has_expiry_backlog()
-        && match &**query {
-            Query::Keys(_) | Query::At { .. } | Query::RevisionAt(_) => false,
-            Query::Range(range) => !range.is_one_key(),
-            Query::Changes { .. } | Query::Leases(_) => true,
-        }
+    if !state.has_expiry_backlog() {
+        return false;
+    }
+    match &**query {
+        Query::Keys(_) | Query::At { .. } | Query::RevisionAt(_) => false,
+        Query::Range(range) => !range.is_one_key(),
+        Query::Changes { .. } | Query::Leases(_) => true,
+    }
 }
 
 fn page_done(state: &State, filled: Filled) -> Result<Done, Outcome> {

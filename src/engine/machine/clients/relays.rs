@@ -78,7 +78,8 @@ impl Relays {
         self.bytes
     }
 
-    /// Adds a relay. Returns its number, and the first request to send. `takes_parts`: whether `to` knows them.
+    /// Adds a relay. Returns its number, and the first request to send. `takes_parts`: whether the leader `to` accepts a
+    /// write in parts.
     pub(super) fn add(
         &mut self,
         (id, to): (RequestId, NodeId),
@@ -88,6 +89,7 @@ impl Relays {
     ) -> (u64, Request) {
         let has_effect = request.op.has_effect();
         let bytes = request_bytes(&request);
+
         let mut upload = None;
         if takes_parts
             && request.op.payload_bytes() > 2 * self.part_bytes
@@ -98,6 +100,7 @@ impl Relays {
             upload =
                 Some(Box::new(Upload { request: request.clone(), body, bytes, asked: None, author: None, deadline }));
         }
+
         self.last += 1;
         self.bytes += bytes;
         let relay = Relay { id, to, sent_at: now, deadline, has_effect, bytes, parts: Vec::new(), upload };
@@ -127,12 +130,14 @@ impl Relays {
         let relay = self.in_flight.get_mut(&number).filter(|relay| relay.to == from)?;
         let is_next = |upload: &&mut Upload| upload.asked < Some(offset) && offset <= upload.body.length;
         let Upload { request, body, bytes, asked, deadline, .. } = relay.upload.as_deref_mut().filter(is_next)?;
+
         *asked = Some(offset);
         relay.deadline = *deadline;
         relay.has_effect = false;
         if now >= *deadline {
             return None;
         }
+
         let bytes = bytes.slice(offset as usize..bytes.len().min(offset as usize + self.part_bytes));
         let op = RequestOp::WritePart(Box::new(WritePart { body: *body, offset, bytes }));
         relay.has_effect = op.has_effect();

@@ -63,7 +63,9 @@ impl<T> Rotation<T> {
 
     /// Shows `visit` all items, which keep their places.
     pub(super) fn for_each(&mut self, visit: &mut impl FnMut(&mut T)) {
-        self.items.iter_mut().for_each(&mut *visit);
+        for item in &mut self.items {
+            visit(item);
+        }
         for group in self.groups.values_mut() {
             group.for_each(visit);
         }

@@ -174,6 +174,8 @@ impl Runner {
         (end, ran)
     }
 
+    /// Makes one attempt of a program, within the steps and the time that such an attempt may take, and charges its steps
+    /// to the turn.
     fn run(
         &mut self,
         call: Call<'_>,
@@ -192,6 +194,7 @@ impl Runner {
             Attempt::Second => (FAST_STEPS, FAST_STEPS),
             Attempt::Full | Attempt::Chain => (self.unit_steps, 1), // only the first unit
         };
+
         let mut run = Run::over(state, overlay, Terms { turn_steps, ..terms });
         run.limit_attempt(attempt_steps);
         let is_timed = call.attempt.is_full() && self.pauses.is_understood();
@@ -203,6 +206,7 @@ impl Runner {
         run.set_times(call.times);
         run.set_room(call.room);
         run.set_limits(self.limits);
+
         let end = match self.execute(call.program, &mut run) {
             End::Later if run.is_cut_short() && attempt_steps < FAST_STEPS => End::Slow(Attempt::Second),
             End::Later if run.is_cut_short() => End::Slow(Attempt::Full),
@@ -211,11 +215,13 @@ impl Runner {
         if let Some((timed_call, limit)) = timed_call.zip(run.reached_limit()) {
             self.time_limits.on_reached(timed_call, limit, self.now);
         }
+
         let is_stopped = !matches!(end, End::Reply(_)) || run.is_cut_short() || run.reached_limit().is_some();
         let ran = run.end();
         // Without a time limit, a full attempt ends at its steps.
         let is_undone = is_stopped || (!is_timed && ran.steps >= self.unit_steps);
         let steps = ran.steps + (call.program.len() / PROGRAM_BYTES_PER_STEP) as u64;
+
         self.total_steps += steps;
         if call.attempt == Attempt::First {
             self.lent_steps[kind as usize] += ran.steps.saturating_sub(call.share);

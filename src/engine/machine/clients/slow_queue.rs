@@ -259,6 +259,7 @@ impl SlowQueue {
     /// The queue is full.
     pub(super) fn push(&mut self, mut job: Job, attempt: Attempt, origin: Origin) -> Result<(), Outcome> {
         self.limits.check_slow_job(self.len())?;
+
         let (kind, deadline) = match &mut job {
             Job::Write(write) => {
                 write.attempt = attempt;
@@ -269,6 +270,7 @@ impl SlowQueue {
                 (Kind::Read, ready.deadline)
             }
         };
+
         self.write_bytes += job.write_bytes();
         self.places += 1;
         let place = Place { path: [origin.user, origin.script], number: self.places };
@@ -321,7 +323,7 @@ impl SlowQueue {
         Some(job)
     }
 
-    /// An attempt has taken `steps`. `is_undone`: one of its units was.
+    /// An attempt has taken `steps`. `is_undone`: whether one of its units was undone.
     pub(super) fn on_run(&mut self, kind: Kind, attempt: Attempt, steps: u64, is_undone: bool) {
         match attempt {
             Attempt::First => {}
@@ -377,6 +379,7 @@ impl SlowQueue {
                 }
             }
         };
+
         for writes in self.full.writes() {
             writes.for_each(&mut |waiting| vacate(waiting, true));
         }

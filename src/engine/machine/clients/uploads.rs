@@ -82,6 +82,7 @@ impl Uploads {
         if end > length {
             return Err(refuse(Code::BadRequest, format!("a part ends at byte {end} of a write of {length}")));
         }
+
         if !self.bodies.contains_key(&name) {
             self.make_room(length)?;
         }
@@ -89,6 +90,8 @@ impl Uploads {
         let upload = self.bodies.entry(name).or_insert_with(new);
         upload.used_at = now;
         upload.deadline = deadline;
+
+        // A part counts only if it continues the bytes so far. The answer below tells the peer where they end.
         if let Content::Arriving(bytes) = &mut upload.content
             && bytes.len() == offset
         {
@@ -97,6 +100,7 @@ impl Uploads {
                 upload.content = Content::Complete(std::mem::take(bytes).into());
             }
         }
+
         let offset = match &upload.content {
             Content::Complete(bytes) if end == length => {
                 return part.body.decode(bytes).map_err(|error| refuse(Code::BadRequest, error.to_string()));

@@ -146,6 +146,7 @@ impl WriteQueue {
         if !is_first && next.bytes > free_bytes {
             return None;
         }
+
         let write = self.queue.pop_front()?;
         if self.long > self.len() {
             self.long = self.len();
@@ -173,7 +174,10 @@ impl WriteQueue {
     fn take_if(&mut self, is_taken: impl Fn(&QueuedWrite) -> bool) -> Vec<Requester> {
         let mut taken = Vec::new();
         self.long = self.queue.range(self.len() - self.long..).filter(|write| !is_taken(write)).count();
-        self.passed.take_if(|_| self.long == 0);
+        if self.long == 0 {
+            self.passed = None;
+        }
+
         let bytes = &mut self.bytes;
         let programs = &mut self.programs;
         self.queue.retain(|write| {

@@ -204,8 +204,8 @@ impl Writes {
         directives: &mut Vec<Directive>,
     ) -> Option<ProposedBatch> {
         let (stamp, unix_ms) = next.stamps;
-        let held = self.proposed.values().flat_map(|open| open.large_replies.values());
-        let held_bytes = held.map(Bytes::len).sum::<usize>() + self.large_replies.bytes();
+        let open_replies = self.proposed.values().flat_map(|open| open.large_replies.values());
+        let held_bytes = open_replies.map(Bytes::len).sum::<usize>() + self.large_replies.bytes();
         let mut forming = Forming {
             next: *next,
             batch: Batch::new(stamp, unix_ms, self.queue.bytes().min(self.batch_bytes)),
@@ -220,11 +220,13 @@ impl Writes {
             large_replies: BTreeMap::new(),
         };
         forming.next.admission.free_large_reply_bytes = self.large_replies.held_bytes_max().saturating_sub(held_bytes);
+
         self.programs.begin_batch(stamp.ballot);
         self.fill(now, &mut forming, runner, agreement, directives);
         if forming.waiters.is_empty() {
             return None;
         }
+
         let entry = forming.batch.seal();
         self.programs.end_batch(next.slot, &entry);
         Some(ProposedBatch {
@@ -247,12 +249,14 @@ impl Writes {
     ) -> Option<ProposedBatch> {
         let backlog = Backlog { open_cost: self.open_cost(), has_delayed_program: self.queue.has_first_waited() };
         let (command, cost) = self.evictor.next(slot, stamp, admission, backlog)?;
+
         let mut batch = Batch::new(stamp, unix_ms, cost.log_bytes as usize);
         self.programs.begin_batch(stamp.ballot);
         self.programs.on_native_write(batch.bytes(), slot);
         batch.try_push(&command).expect("entries-decode: an eviction names stored keys");
         let entry = batch.seal();
         self.programs.end_batch(slot, &entry);
+
         Some(ProposedBatch {
             entry,
             waiters: vec![Waiter { requester: None, deadline: now }],
@@ -297,6 +301,7 @@ impl Writes {
             } else {
                 Ok(Offered::Later)
             };
+
             let refusal = match offered {
                 Ok(Offered::Added) => {
                     if self.evictor.is_on()
@@ -323,6 +328,7 @@ impl Writes {
                 reply(requester, refusal, agreement, directives);
             }
         }
+
         for write in passed.into_iter().rev() {
             self.queue.push_front(write);
         }
@@ -400,6 +406,7 @@ impl Writes {
         if let (EntryKind::Version, Some(Applied::Done(done))) = (chosen.kind, applied.first()) {
             return batch.answer_all(&Outcome::Done(Served::Done(done.clone())), agreement, directives);
         }
+
         assert_eq!(batch.waiters.len(), applied.len(), "done-after-apply: one outcome for each command of a batch");
         for (index, (waiter, applied)) in batch.waiters.into_iter().zip(applied).enumerate() {
             let Some(requester) = waiter.requester else {
@@ -409,9 +416,12 @@ impl Writes {
             let outcome = match applied {
                 Applied::Done(done @ Done { answer: Answer::ReplyLost, .. }) => {
                     // If another copy ran, in an earlier slot, this reply is not the true one.
-                    match batch.large_replies.remove(&index).filter(|_| done.slot == state.applied()) {
-                        Some(reply) => self.large_replies.begin(requester, done, reply, waiter.deadline),
-                        None => self.large_replies.begin_logged(requester, &commands[index], done, waiter.deadline),
+                    let ran_in_this_slot = done.slot == state.applied();
+                    match batch.large_replies.remove(&index) {
+                        Some(reply) if ran_in_this_slot => {
+                            self.large_replies.begin(requester, done, reply, waiter.deadline)
+                        }
+                        _ => self.large_replies.begin_logged(requester, &commands[index], done, waiter.deadline),
                     }
                 }
                 Applied::Done(mut done) => {
@@ -472,8 +482,8 @@ impl Writes {
 }
 
 impl Forming<'_> {
-    /// Adds a write, or what takes the place of a program. `behind`: the number of programs that wait behind it. Every check
-    /// comes before the push: a command in the batch must have a waiter.
+    /// Adds a write to the batch. A program is run first, and its effects are added in its place. `behind` is the number of
+    /// programs that wait behind it. Every check comes before the push, because a command in the batch must have a waiter.
     fn add(
         &mut self,
         write: &QueuedWrite,
@@ -484,6 +494,7 @@ impl Forming<'_> {
     ) -> Result<Offered, Outcome> {
         let command = &write.command;
         check_valid_until(command, self.next.stamps.0.time)?;
+
         let author = self.named_author(&write.author);
         // If one write of a batch names its user, every write has an author in the log.
         let author_bytes = author.as_ref().unwrap_or(&Author::NOBODY).encoded_bytes() as u64;
@@ -494,17 +505,21 @@ impl Forming<'_> {
             Author::Number(number) => self.next.state.held_by(*number) + unapplied,
             Author::Name(_) => unapplied,
         });
+
         let open = |key: &[u8]| OpenLength::of(key, proposed.values().map(|open| &open.values).chain([&self.values]));
-        let admit = |command: &Command| {
+        let admit = |command: &Command| -> Result<WriteCost, Shortage> {
             let cost = WriteCost::of(command, self.next.state, open);
-            self.next.admission.check(command, (cost, Allowance::Quota), before).map(|()| cost)
+            self.next.admission.check(command, (cost, Allowance::Quota), before)?;
+            Ok(cost)
         };
+
         // `copying-counts-as-work`: the batch ends when its writes copy too much. What a program copies is known only
         // once it has run, so a program may exceed the limit, and is then the last write of the batch.
         let rebuilt_bytes = self.next.state.rebuilt_bytes(&command.op, open);
         if !self.waiters.is_empty() && self.rebuilt_bytes + rebuilt_bytes > self.next.rebuilt_bytes_max {
             return Ok(Offered::Later);
         }
+
         if let Op::Program(program) = &command.op {
             // A sweep cleans up after all clients, so with the share of one it would fall behind.
             let is_own = matches!(write.requester, Requester::Client(id) if id.connection == OWN_CONNECTION);
@@ -524,6 +539,7 @@ impl Forming<'_> {
                     Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
                     Prepared::Refuse(refusal) => return Err(refusal),
                 };
+
             let copied_bytes = self.next.state.rebuilt_bytes(&op, open);
             self.rebuilt_bytes += copied_bytes;
             self.copied_bytes += copied_bytes;
@@ -548,10 +564,12 @@ impl Forming<'_> {
                     return Err(memory::refusal_unless(is_repeat && command.is_keyed(), refusal));
                 }
             }
+
             let cost = match admit(command) {
                 Err(Shortage::Eviction(bytes)) => return Ok(Offered::NeedsSpace(bytes)),
                 cost => cost?,
             };
+
             let batch_bytes = self.batch.bytes();
             self.batch.try_push(command).map_err(undecodable)?;
             self.values.note(&command.op);
@@ -560,6 +578,7 @@ impl Forming<'_> {
             self.bytes += write.bytes;
             self.rebuilt_bytes += rebuilt_bytes;
         }
+
         if let Some(author) = author {
             self.batch.set_author(&author);
         }

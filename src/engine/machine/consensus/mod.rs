@@ -48,6 +48,7 @@ impl Consensus {
         let alone = settings.nodes.is_empty().then_some(settings.node);
         let membership = Membership::founding(settings.nodes.iter().copied().chain(alone)).under(settings.rules);
         assert!(membership.contains(settings.node), "{} is not among its own cluster's nodes", settings.node);
+
         Consensus {
             identity: Identity::new(settings),
             time: Timekeeper::new(settings),
@@ -76,11 +77,13 @@ impl Consensus {
 
     /// Hands a record from the disk to the replica or the identity.
     pub(super) fn recover(&mut self, record: Record) {
-        if let Record::ChosenUpto(slot) | Record::Checkpoint { chosen_upto: slot, .. } | Record::Installed { slot } =
-            &record
-        {
-            self.log_proves = self.log_proves.max(*slot);
+        match &record {
+            Record::ChosenUpto(slot) | Record::Checkpoint { chosen_upto: slot, .. } | Record::Installed { slot } => {
+                self.log_proves = self.log_proves.max(*slot);
+            }
+            _ => {}
         }
+
         for part in translate::parts(record) {
             if let Record::Life(incarnation) = &part {
                 self.replica.begin_incarnation(*incarnation);
@@ -167,11 +170,13 @@ impl Consensus {
         if self.replica.recovery().is_some() {
             self.identity.state_loss.confirm(); // it votes only once peers have answered this incarnation
         }
+
         if let Some(reason) = self.identity.state_loss.take_new_loss() {
             self.drain(state, directives);
             directives.push(Directive::Note(Note::LostMemory { reason }));
             self.replica.on_state_lost(now, &mut self.out);
         }
+
         let may_vote = self.identity.is_founded() && self.identity.lost_state().is_none() && self.stranded.is_none();
         self.replica.set_may_vote(may_vote);
     }

@@ -40,7 +40,8 @@ impl Consensus {
         Some(is_of_configuration)
     }
 
-    /// A message that [`Consensus::screen`] has passed. Some concern the identity of a node, before or instead of the replica.
+    /// Handles a message that [`Consensus::screen`] has passed. Some messages concern the identity of a node, and go there
+    /// before or instead of the replica.
     #[inline]
     pub(in crate::machine) fn on_message(
         &mut self,
@@ -53,7 +54,7 @@ impl Consensus {
     ) {
         match message {
             Message::Recover { incarnation, nonce, attempt, from_slot, .. } => {
-                // Another incarnation than that of the last HELLO: the message is from an earlier connection.
+                // If the incarnation is not that of the last HELLO, the message is from an earlier connection.
                 if is_of_configuration && self.identity.peers.goes_by(from, incarnation) {
                     let peers = self.identity.known_members();
                     self.replica.on_recover(from, (nonce, attempt), from_slot, &peers, &mut self.out);
@@ -164,6 +165,7 @@ impl Consensus {
         if !self.replica.follow(now, configurations, &mut self.out) {
             return None;
         }
+
         self.switched_at = now;
         let current = configurations.current().expect("configuration 1 needs no switch");
         for (peer, named) in self.identity.switch(current) {
@@ -174,6 +176,7 @@ impl Consensus {
                 directives.push(Directive::Refuse { peer, code, detail });
             }
         }
+
         self.recover_if_needed(now);
         // The last watermark of the old configuration must reach the peers before the announcement.
         self.drain(state, directives);
@@ -187,9 +190,11 @@ impl Consensus {
         if let Some(founders) = self.identity.take_founders() {
             self.replica.set_founders(founders);
             let weaker = self.identity.weaker_peers();
-            let code = ErrorCode::NotAllowed;
-            directives.extend(weaker.map(|(peer, detail)| Directive::Refuse { peer, code, detail }));
+            for (peer, detail) in weaker {
+                directives.push(Directive::Refuse { peer, code: ErrorCode::NotAllowed, detail });
+            }
         }
+
         for peer in self.identity.take_unwanted_peers() {
             let detail = format!(
                 "nodes of two clusters list {}, which tries the other one for now: `synod status` shows the id of the cluster \
@@ -198,9 +203,9 @@ impl Consensus {
             );
             directives.push(Directive::Refuse { peer, code: ErrorCode::WrongCluster, detail });
         }
+
         for (peer, detail) in self.identity.members.update(now) {
-            let code = ErrorCode::UnknownNode;
-            directives.push(Directive::Refuse { peer, code, detail });
+            directives.push(Directive::Refuse { peer, code: ErrorCode::UnknownNode, detail });
         }
     }
 
@@ -213,7 +218,7 @@ impl Consensus {
     /// Lets the replica fetch from a peer if that is ahead. `is_new`: the peer has just switched.
     fn fetch_from(&mut self, now: Time, peer: NodeId, is_new: bool) {
         let is_usable = self.identity.is_founded() && self.identity.links.connected().contains(&peer);
-        if let Some(config) = self.identity.members.config_at(peer).filter(|_| is_usable) {
+        if is_usable && let Some(config) = self.identity.members.config_at(peer) {
             self.replica.on_announcement(now, peer, config, is_new, &mut self.out);
         }
     }

@@ -152,6 +152,7 @@ impl Evictor {
         } else if self.relief != Relief::Blocked {
             return;
         }
+
         // Without a timeline, an entry of an earlier leader may take effect after the barrier.
         self.relief = if state.has(Capability::Timeline) {
             Relief::Below(u64::MAX)
@@ -174,11 +175,12 @@ impl Evictor {
             self.block();
             return None;
         }
+
         for keys in [ACTIONS_MAX, FEW_KEYS] {
             let Some(victims) = self.choose(Goal { freed_bytes, keys, key_bytes: self.key_bytes_max }, state) else {
                 // Open writes may add keys to the cache, or take less than their bound.
                 let is_final = self.open.is_empty() && backlog.open_cost.data_bytes == 0;
-                if let Some(bytes) = self.awaited_bytes.take_if(|_| is_final) {
+                if is_final && let Some(bytes) = self.awaited_bytes.take() {
                     self.relief = match (self.is_exhausted, freed_bytes) {
                         (true, _) => Relief::Below(0),
                         (false, 0) => Relief::Below(bytes),
@@ -187,6 +189,7 @@ impl Evictor {
                 }
                 return None;
             };
+
             let command = self.command(&victims, slot, stamp.time);
             let cost = WriteCost::of(&command, state, |_| OpenLength::default());
             if places::check_client_record(state, self.client).is_ok()
@@ -196,6 +199,7 @@ impl Evictor {
                 return Some((command, cost));
             }
         }
+
         if self.open.is_empty() {
             self.block();
         }
@@ -221,21 +225,23 @@ impl Evictor {
         let freed: u64 = evictions.clone().sum();
         // `programs-make-progress`: each eviction may mark a key that the program needs.
         let must_yield = backlog.has_delayed_program && !self.holds_writes();
-        if self.relief == Relief::Off || freed >= growth && (must_yield || evictions.count() >= EVICTIONS_OPEN_MAX) {
+        if self.relief == Relief::Off || (freed >= growth && (must_yield || evictions.count() >= EVICTIONS_OPEN_MAX)) {
             return 0;
         }
+
         let quota = admission.quota.limit.0.bytes();
         // Open writes count as other data until they are applied.
         let other_data = admission.quota.used_bytes() - admission.quota.state.cache().bytes() + growth;
         let awaited = self.awaited_bytes.filter(|bytes| other_data + bytes <= quota).unwrap_or(0);
         // The alerts begin at 80% of the quota, and count the cached replies too.
         let level = (quota - awaited.max(quota / 4)).min(self.disk_level);
-        match (admission.quota.state.usage() + growth).saturating_sub(freed).saturating_sub(level) {
-            0 => 0,
-            excess => {
-                FREED_BYTES_MAX.min(excess + ADVANCE_BYTES_MAX.min(quota.min(self.disk_level) / QUOTA_PER_ADVANCE))
-            }
+
+        let excess = (admission.quota.state.usage() + growth).saturating_sub(freed).saturating_sub(level);
+        if excess == 0 {
+            return 0;
         }
+        let advance = ADVANCE_BYTES_MAX.min(quota.min(self.disk_level) / QUOTA_PER_ADVANCE);
+        FREED_BYTES_MAX.min(excess + advance)
     }
 
     fn choose(&mut self, goal: Goal, state: &State) -> Option<Victims> {

@@ -29,8 +29,11 @@ impl CachePrefix {
 
     /// If the value is clearly a mistake: what to write instead.
     pub fn mistake(&self) -> Option<String> {
+        if self.1 != Spelling::Mistake {
+            return None;
+        }
         let text = &self.0;
-        let advice = advice(text).filter(|_| self.1 == Spelling::Mistake)?;
+        let advice = advice(text)?;
         Some(format!("{advice}, or write {LITERAL}{text} for the keys that begin with {text:?}"))
     }
 
@@ -44,6 +47,7 @@ fn advice(text: &str) -> Option<String> {
     let text = text.to_ascii_lowercase();
     let is_one_of = |words: &str| words.split(' ').any(|word| word == text);
     let number = ["db", "database=", "database"].iter().find_map(|word| text.strip_prefix(word)).unwrap_or(&text);
+
     match (0..databases::COUNT).find(|db| db.to_string() == number) {
         Some(0) => Some("name a prefix in database 0, such as cache:".into()),
         Some(db) => Some(format!("write db={db} for that database")),
@@ -72,6 +76,7 @@ impl FromStr for CachePrefix {
         } else {
             (text, Spelling::Plain)
         };
+
         let overlaps = |own: &str| own.starts_with(text) || text.starts_with(own);
         let is_cut_from = |whole: &[u8]| whole.len() > text.len() && whole.starts_with(text.as_bytes());
         if text.is_empty() {

@@ -71,6 +71,7 @@ impl Cache {
                     victims.add(key, stored, &is_spared);
                 }
             }
+
             if victims.keys.len() == before {
                 self.sweep(&mut victims, goal, state, is_spared);
                 break;
@@ -94,6 +95,7 @@ impl Cache {
     fn sweep(&mut self, victims: &mut Victims, goal: Goal, state: &State, is_spared: impl Fn(&Key) -> bool) {
         let cursor = self.cursor.clone();
         let before_cursor = keys_from(b"", &self.prefixes, state).take_while(|(key, _)| *key < &cursor[..]);
+
         let mut passed_keys = 0;
         for (key, stored) in keys_from(&cursor, &self.prefixes, state).chain(before_cursor) {
             victims.is_cut_short = passed_keys == PASSED_KEYS_MAX;

@@ -57,6 +57,7 @@ impl Candidates {
             self.hellos.retain(|key, _| Some(*key) != dropped);
         }
         self.hellos.insert((cluster, peer.node), peer.clone());
+
         if cluster == followed {
             Choice::Followed
         } else if self.distance(cluster, own) < self.distance(followed, own) {

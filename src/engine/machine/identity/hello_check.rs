@@ -22,11 +22,13 @@ impl Identity {
     }
 }
 
+/// Lists, in order, the reasons to refuse a peer's HELLO.
 fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode, String)> {
     let refuse = |code, words: String| Err((code, words));
     let HelloKind::Node(peer) = &hello.kind else {
         return Ok(());
     };
+
     let node = peer.node;
     if hello.cluster_name != identity.info.cluster_name {
         let own = &identity.info.cluster_name;
@@ -35,6 +37,7 @@ fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode, String)> 
     if node == identity.info.node {
         return refuse(ErrorCode::OwnId, format!("node id {} is this node's own", node.0));
     }
+
     if !identity.is_stranger(hello, peer) {
         if let Some(meant) = meant_receiver(identity, peer).filter(|meant| *meant != identity.info.node) {
             let words = format!("{} answers at the address that {node} has for {meant}", identity.info.node);
@@ -45,6 +48,7 @@ fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode, String)> 
         let protected = identity.check_protection(hello, peer);
         protected.map_err(|words| (ErrorCode::NotAllowed, words))?;
     }
+
     let is_founded = identity.founding.has_founded();
     if let Err(words) = identity.info.lease.check(peer.lease_ms, peer.founded, is_founded) {
         return refuse(ErrorCode::WrongRoster, words);
@@ -78,12 +82,14 @@ fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result
         );
         return Err((ErrorCode::WrongCluster, words));
     }
+
     // Builds that do not compare their data with the roster join with whatever they hold. A node without state may.
     if identity.checks_origin && peer.base != Base::default() {
         let origin = Origin::Backup(peer.base);
         let fits = origin.check(&identity.info.cluster_name, identity.founding.roster(), peer.node);
         fits.map_err(|words| (ErrorCode::WrongRoster, words))?;
     }
+
     match identity.incarnation_of(peer.node) {
         // This node must fetch the log to find out. Until then, the peer's votes belong to another configuration.
         _ if identity.members.is_later_voter(peer) => Ok(()),
@@ -106,6 +112,7 @@ fn check_unfounded(identity: &Identity, peer: &NodeHello) -> Result<(), (ErrorCo
         // Then the roster is adopted, or shows that this node lost its memory.
         return identity.check_origin(&peer.roster).or_else(refuse);
     }
+
     if peer.listed.iter().copied().collect::<BTreeSet<_>>() != *identity.founding.listed() {
         let words =
             format!("its --cluster lists {:?}, this node's {:?}", ids(&peer.listed), ids(identity.founding.listed()));
@@ -120,6 +127,7 @@ fn check_unfounded(identity: &Identity, peer: &NodeHello) -> Result<(), (ErrorCo
             peer.node.0, theirs.slot, theirs.digest, own.slot, own.digest
         ));
     }
+
     let own = (identity.info.incarnation, identity.info.base);
     let with_it = identity.founding.roster_with(own, (peer.node, (peer.incarnation, peer.base)));
     // With `--join`, the operator chooses the roster.

@@ -14,6 +14,7 @@ impl Identity {
         let remembered = peer.and_then(|node| self.peers.of(node)).map(|life| (life.incarnation, life.start));
         let (founded, roster) = self.durable_roster().unwrap_or_default();
         let lease_ms = self.info.lease.ms();
+
         Hello {
             version_min: hello::PROTOCOL_VERSION_MIN,
             version_max: self.info.version_max,
@@ -64,6 +65,7 @@ impl Identity {
             self.links.on_stranger(from);
             return Records::new();
         }
+
         let mut records = Records::new();
         if peer.founded && !self.founding.has_founded() {
             match self.candidates.hear(hello.cluster_id, peer, (self.info.node, self.info.incarnation)) {
@@ -72,12 +74,12 @@ impl Identity {
                 Choice::Other => return records,
             }
         }
+
         self.members.on_hello(peer, hello.features & hello::FEATURE_JOIN != 0);
         self.links.on_hello(from, hello, peer);
         records.extend(self.check_own_memory(from, peer, written + records.len() as u64));
-        let incarnation = peer.incarnation;
-        let start = peer.start;
-        self.peers.greet(from, dialled, PeerIdentity { incarnation, start });
+        self.peers.greet(from, dialled, PeerIdentity { incarnation: peer.incarnation, start: peer.start });
+
         if !peer.founded {
             self.founding.meet(from, (peer.incarnation, peer.base));
         }

@@ -93,7 +93,7 @@ impl Identity {
 
     /// The address of the open link to `peer`, if it is only a guess. After a restart, this node may not find it again.
     pub fn guessed_link(&self, peer: NodeId) -> Option<&str> {
-        self.members.guessed_link(peer).filter(|_| self.is_connected(peer))
+        if self.is_connected(peer) { self.members.guessed_link(peer) } else { None }
     }
 
     /// Whether this node can send to `peer`.
@@ -120,6 +120,7 @@ impl Identity {
         let mut hints = Vec::new();
         self.weakness = None;
         self.excluded_by = None;
+
         for (probe, answer, peer) in survey.answers() {
             if peer.node == own || self.is_stranger(&answer.hello, peer) {
                 continue;
@@ -127,9 +128,12 @@ impl Identity {
             self.weakness = self.weakness.or(self.own_weakness(&answer.hello, peer));
             let addresses = found.entry(peer.node).or_default();
             addresses.extend([peer.advertise.as_str(), probe.address.as_str()]);
+
             // A founded node takes second-hand addresses only from founded peers, because only those have shown that
             // they belong to its cluster.
-            hints.extend(answer.addresses.iter().filter(|_| peer.founded || !is_founded));
+            if peer.founded || !is_founded {
+                hints.extend(&answer.addresses);
+            }
             if !is_founded && peer.founded && config_of(peer).lists(own) {
                 invited.insert(peer.node);
             } else {
@@ -139,9 +143,17 @@ impl Identity {
         for (node, address) in hints {
             found.entry(*node).or_default().push(address);
         }
+
         let is_empty = self.founding.roster().is_empty() && self.lost_state().is_none();
-        let rival = survey.running_member(own, &self.info.cluster_name).filter(|_| is_empty);
-        invited.retain(|_| rival.is_none());
+        let rival = if is_empty {
+            survey.running_member(own, &self.info.cluster_name)
+        } else {
+            None
+        };
+        if rival.is_some() {
+            invited.clear();
+        }
+
         if let Some(join) = &mut self.join {
             join.rival = rival;
             join.has_surveyed = true;
@@ -162,6 +174,7 @@ impl Identity {
             }
             return Ok(false);
         }
+
         self.check_roster(&roster).map_err(InitRefusal::Final)?;
         let join = self.join.as_mut().expect("the roster passes only with --join");
         if join.requested.is_some() {
@@ -192,11 +205,13 @@ impl Identity {
         if let Some(join) = &mut self.join {
             join.requested = None;
         }
+
         let roster = request.roster();
         if self.founding.roster() == roster {
             return Ok(Records::new()); // a founded peer has supplied this roster meanwhile
         }
         self.check_roster(&roster).map_err(InitRefusal::Final)?;
+
         for (probe, answer, peer) in survey.answers() {
             let checked = self.check_neighbour(&roster, &answer.hello, peer);
             checked.map_err(|why| InitRefusal::Final(format!("its --join address {} {why}", probe.place())))?;
@@ -206,6 +221,7 @@ impl Identity {
                 "its --join address {silent}; a cluster may live there, so start that node, or correct --join"
             )));
         }
+
         if request.is_trial {
             return Ok(Records::new());
         }
@@ -221,6 +237,7 @@ impl Identity {
             (entry.node, entry.incarnation, entry.base) == (node, self.info.incarnation, self.info.base)
         };
         let is_kept = |founder: &NodeId| roster.iter().any(|entry| entry.node == *founder);
+
         if self.founding.has_founded() {
             Err(format!("it belongs to cluster {own_id:016x} already: check `synod status`"))
         } else if self.join.is_none() {
@@ -290,18 +307,23 @@ impl Identity {
 
     /// What a node with `--join` waits for until it has a cluster, or why a cluster refuses any new node as insecure.
     pub(in crate::machine) fn why_waiting(&self) -> Option<String> {
-        if let Some(weakness) = self.weakness.filter(|_| !self.founding.has_founded()) {
+        if self.founding.has_founded() {
+            return None;
+        }
+        if let Some(weakness) = self.weakness {
             return Some(format!("it {}", weakness.problem()));
         }
-        let join = self.join.as_ref().filter(|_| !self.founding.has_founded())?;
-        let silent = join.silent.as_ref();
-        let silent = silent.map_or(String::new(), |silent| format!("; {silent}"));
+
+        let join = self.join.as_ref()?;
+
         if let Some(address) = &join.rival {
             return Some(format!(
                 "a member with its id runs at {address}: give this node a new id and run `synod members add`, or stop \
                  that one to replace it"
             ));
         }
+
+        let silent = join.silent.as_ref().map_or(String::new(), |silent| format!("; {silent}"));
         Some(match (self.origin, join.invited_by, self.excluded_by) {
             (Origin::Backup(base), Some(peer), _) | (Origin::Backup(base), _, Some(peer))
                 if self.founding.roster().is_empty() =>
@@ -331,8 +353,10 @@ impl Identity {
     pub(in crate::machine) fn why_unfounded(&self) -> (VoterCode, String) {
         if let Some(words) = self.why_waiting() {
             let has_rival = self.join.as_ref().is_some_and(|join| join.rival.is_some());
-            return (if has_rival { VoterCode::IdInUse } else { VoterCode::NoCluster }, words);
+            let code = if has_rival { VoterCode::IdInUse } else { VoterCode::NoCluster };
+            return (code, words);
         }
+
         let words = match self.origin {
             Origin::Backup(base) => format!(
                 "it holds a backup of slot {}, which begins a new cluster once all listed nodes are restored from it",

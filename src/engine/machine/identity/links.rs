@@ -99,7 +99,10 @@ impl Links {
 
     /// The highest version of the protocol that a connected peer knows.
     pub(in crate::machine) fn version_of(&self, peer: NodeId) -> Option<u16> {
-        self.versions.get(&peer).copied().filter(|_| self.connected.contains(&peer))
+        if !self.connected.contains(&peer) {
+            return None;
+        }
+        self.versions.get(&peer).copied()
     }
 
     /// A version that is in force, although this node may not have applied its entry yet.

@@ -85,13 +85,14 @@ pub(super) fn config_of(hello: &NodeHello) -> Announcement {
 }
 
 impl Members {
-    /// `listed`: the nodes in `--cluster`. `addresses`: theirs, as far as there are any.
+    /// `listed` are the nodes in `--cluster`, and `addresses` are their addresses, as far as they have any.
     pub(super) fn new(node: NodeId, listed: &BTreeSet<NodeId>, addresses: &BTreeMap<NodeId, String>) -> Members {
         let own = Announcement {
             number: UNFOUNDED,
             ..Announcement::founding(BTreeSet::from([node]).union(listed).copied().collect())
         };
         let address_of = |node: &NodeId| addresses.get(node).map_or_else(Arc::default, |text| text.as_str().into());
+
         let mut members = Members {
             node,
             newest: own.clone(),
@@ -182,6 +183,7 @@ impl Members {
             }
             self.discovered.insert(node, addresses);
         }
+
         self.inviting = inviting;
         self.has_changed = true;
     }
@@ -345,17 +347,21 @@ impl Members {
         if !std::mem::take(&mut self.has_changed) && self.deadline().is_none_or(|due| now < due) {
             return Vec::new();
         }
+
         let before = std::mem::take(&mut self.closing);
         let mut closed = Vec::new();
         for (node, peer) in &self.peers {
             let Err(reason) = self.admit(*node, &peer.config) else {
                 continue;
             };
-            match before.get(node).copied().unwrap_or(now + LINGER) {
-                due if due <= now => closed.push((*node, reason)),
-                due => drop(self.closing.insert(*node, due)),
+            let due = before.get(node).copied().unwrap_or(now + LINGER);
+            if due <= now {
+                closed.push((*node, reason));
+            } else {
+                self.closing.insert(*node, due);
             }
         }
+
         for (node, _) in &closed {
             self.peers.remove(node);
         }
@@ -368,12 +374,15 @@ impl Members {
     fn update_dial_list(&mut self) {
         let is_ahead = |peer: &Peer| peer.config.number > self.own.number && peer.config.lists(self.node);
         let ahead = self.peers.iter().filter(|(_, peer)| is_ahead(peer));
-        let listed = self.listed.keys().filter(|_| !self.is_member());
-        let nodes = (self.own.members().chain(self.newest.members()))
-            .chain(ahead.map(|(node, _)| *node))
-            .chain(listed.chain(&self.inviting).copied());
-        let others = nodes.filter(|node| *node != self.node);
-        let list: DialList = others.map(|node| (node, self.addresses_of(node))).collect();
+        let mut nodes: BTreeSet<NodeId> = self.own.members().chain(self.newest.members()).collect();
+        nodes.extend(ahead.map(|(node, _)| *node));
+        if !self.is_member() {
+            nodes.extend(self.listed.keys());
+        }
+        nodes.extend(&self.inviting);
+        nodes.remove(&self.node);
+
+        let list: DialList = nodes.into_iter().map(|node| (node, self.addresses_of(node))).collect();
         if list != *self.dial_list {
             self.reached.retain(|node, _| list.contains_key(node));
             self.dial_list = Arc::new(list);
@@ -388,6 +397,7 @@ impl Members {
             let new = known.get(&node).filter(|new| !new.is_empty() && !addresses.contains(*new));
             addresses.extend(new.cloned());
         }
+
         for discovered in self.discovered_addresses(node) {
             if !addresses.contains(discovered) {
                 addresses.push(Arc::clone(discovered));

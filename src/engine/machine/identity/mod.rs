@@ -94,6 +94,7 @@ impl Identity {
         let founding = Founding::new(info.node, info.cluster_name.clone(), listed);
         // A node may start twice with one seed, but each start has another token.
         let state_loss = StateLoss::new(settings.seed ^ info.start.token.rotate_left(32));
+
         Identity {
             info,
             founding,
@@ -159,6 +160,7 @@ impl Identity {
         if self.state_loss.taken().is_none_or(|life| life == self.info.incarnation) {
             records.extend(recovered_in.map(|config| Record::Recovered { config }));
         }
+
         // The length must come before the roster, which a log of an older build may still lack.
         records.extend(self.info.lease.record());
         if !self.founding.roster().is_empty() {
@@ -167,12 +169,12 @@ impl Identity {
         if self.founding.has_founded() {
             records.push(Record::Founded);
         }
+
         let peers = self.peers.known_peers().into_iter();
-        records.extend(peers.map(|(node, life)| Record::Peer {
-            node,
-            incarnation: life.incarnation,
-            start: life.start,
-        }));
+        for (node, life) in peers {
+            records.push(Record::Peer { node, incarnation: life.incarnation, start: life.start });
+        }
+
         // The mark must come after `Record::Life`, whose recovery clears it.
         records.extend(self.state_loss.mark_of_loss().cloned());
         records
@@ -212,7 +214,7 @@ impl Identity {
 
     /// What this node tells its peers; `None` in configuration 1.
     pub(super) fn announcement(&self) -> Option<Announcement> {
-        self.members.announcement().filter(|_| self.is_founded())
+        if self.is_founded() { self.members.announcement() } else { None }
     }
 
     /// Whether the newest configuration that this node has heard of lists it.

@@ -15,17 +15,23 @@ impl Identity {
         let info = &self.info;
         let own = info.incarnation;
         let in_roster = peer.roster.iter().find(|entry| entry.node == info.node);
-        let in_roster = in_roster.map(|entry| (entry.incarnation, None));
         // A peer that knows the incarnation only from a configuration has met no start.
         let met = |start: Start| Some(start).filter(|start| start.counter > 0);
         let remembered = peer.remembered.map(|(incarnation, start)| (incarnation, met(start)));
-        if peer.founded || self.founding.has_founded() && remembered.is_some() {
+        if peer.founded || (self.founding.has_founded() && remembered.is_some()) {
             self.state_loss.note_report(from);
         }
+
         // Before the cluster is founded, no node has promised anything. A new directory then only causes a new roster.
-        let (told, start) = remembered
-            .or(in_roster.filter(|_| peer.founded))
-            .filter(|_| peer.founded || self.founding.has_founded())?;
+        if !peer.founded && !self.founding.has_founded() {
+            return None;
+        }
+        let (told, start) = match remembered {
+            Some(remembered) => remembered,
+            None if peer.founded => (in_roster?.incarnation, None),
+            None => return None,
+        };
+
         // The id may have been in use before it was added. The peer learns the current incarnation when it catches up.
         if told != own && self.members.names(own) && self.members.is_ahead_of(peer) {
             return None;
@@ -87,9 +93,11 @@ impl Identity {
         if self.witnesses().is_none_or(|(reported, needed)| reported.len() < needed) {
             return Records::new();
         }
+
         let is_founded = self.founding.has_founded();
         let roster = if is_founded { self.founding.roster() } else { self.candidates.roster() };
         let life = self.state_loss.next_incarnation(self.info.incarnation, roster, self.info.node);
+
         let mut records = Records::new();
         if !is_founded {
             records = self.adopt_roster(self.candidates.roster().to_vec(), written);

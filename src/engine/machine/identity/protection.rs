@@ -62,7 +62,7 @@ impl Identity {
     pub(super) fn own_weakness(&self, hello: &Hello, peer: &NodeHello) -> Option<Weakness> {
         let is_own_roster = || is_founder(&peer.roster, (self.info.node, self.info.incarnation));
         let is_new = peer.founded && !self.founding.has_founded() && !is_own_roster();
-        Weakness::of(self.info.features, hello.features).filter(|_| is_new)
+        if is_new { Weakness::of(self.info.features, hello.features) } else { None }
     }
 
     /// The sender of a HELLO and what it lacks, if it is new to this node's cluster and less protected.
@@ -90,7 +90,10 @@ impl Identity {
     pub(in crate::machine) fn weaker_peers(&self) -> impl Iterator<Item = (NodeId, String)> {
         let is_founder = |node| self.founding.roster().iter().any(|entry| entry.node == node);
         self.links.features().iter().filter_map(move |(node, features)| {
-            let weakness = Weakness::of(*features, self.info.features).filter(|_| !is_founder(*node))?;
+            let weakness = Weakness::of(*features, self.info.features)?;
+            if is_founder(*node) {
+                return None;
+            }
             Some((*node, format!("{node} {}", weakness.problem())))
         })
     }

@@ -25,8 +25,11 @@ impl Identity {
         if self.founding.has_founded() {
             return Records::new();
         }
+
         // The peer was founded after its HELLO, and not in the cluster that this node follows.
-        if founded && ![&[], roster].contains(&self.candidates.roster()) {
+        let followed = self.candidates.roster();
+        let follows_other = !followed.is_empty() && followed != roster;
+        if founded && follows_other {
             if !is_founder(roster, (self.info.node, self.info.incarnation)) {
                 return Records::new();
             }
@@ -34,6 +37,7 @@ impl Identity {
             let records = self.change_cluster(written);
             assert!(records.is_empty(), "witnesses-of-one-cluster: no cluster is followed");
         }
+
         if self.state_loss.lost().is_some() {
             return Records::new();
         }
@@ -61,6 +65,7 @@ impl Identity {
             None if self.members.newest().number > 1 && self.is_member() => own,
             None => return Records::new(),
         };
+
         if self.check_origin(roster).is_err() {
             return Records::new(); // the next HELLO says why
         }
@@ -136,6 +141,7 @@ impl Identity {
     fn write_roster(&mut self, roster: Vec<RosterEntry>, written: u64) -> Records {
         // The length of leases is fixed before the first roster. All peers that this node met have the same length.
         let mut records: Records = self.info.lease.fix(self.info.lease.ms()).into_iter().collect();
+
         // This node may have met another data directory of a peer, in a founding that failed. That directory has never
         // voted in this cluster. If this node still remembered it, it would later tell the peer that it has lost its
         // state.
@@ -145,6 +151,7 @@ impl Identity {
                 records.extend(self.peers.correct(entry.node, entry.incarnation, written));
             }
         }
+
         let record = written + 1 + records.len() as u64;
         self.founding.replace_roster(roster.clone(), record);
         records.push(Record::Roster(roster));

@@ -124,7 +124,7 @@ impl StateLoss {
     pub(in crate::machine) fn take_new_loss(&mut self) -> Option<String> {
         let reason = self.lost().map(str::to_string);
         let was_lost = std::mem::replace(&mut self.was_lost, reason.is_some());
-        reason.filter(|_| !was_lost)
+        if was_lost { None } else { reason }
     }
 
     /// Whether the state is lost, and this node may take a new incarnation.
@@ -218,11 +218,13 @@ impl StateLoss {
         let others = self.told.values().filter(|told| **told != own);
         let highest = others.map(|told| told.generation).max().unwrap_or_default();
         let highest = if self.heard > own.generation { highest.max(self.heard) } else { highest };
+
         // An id may have been used before it was added again, and only some peers remember its old generation. So a
         // higher generation proves that another process is running only if a peer has first confirmed this incarnation,
         // and then reported the higher one.
         let is_replaced_at = |peer| self.told.get(peer).is_some_and(|told| told.generation > own.generation);
         let is_replaced = config.number <= 1 || self.confirmed.iter().any(is_replaced_at);
+
         if highest > own.generation && self.confirmed.len() >= witnesses_needed(config) && is_replaced {
             self.if_whole(Verdict::Superseded)
         } else if highest >= own.generation {

@@ -70,7 +70,7 @@ pub(super) struct Voters<'a> {
 }
 
 impl<'a> Voters<'a> {
-    /// `deposed`: the last other voter that has stepped aside.
+    /// Assesses the health of every other voter. `deposed` is the last other voter that has stepped aside.
     pub(super) fn of(planner: &Planner<'a>, deposed: Option<NodeId>) -> Voters<'a> {
         let Fitness { now, settings, identity, reports, delays, reserve_bytes, .. } = planner.fitness;
         let replica = &planner.consensus.replica;
@@ -78,12 +78,15 @@ impl<'a> Voters<'a> {
         // A leader that has stood still has sent no heartbeats, so the voters are compared with each other.
         let least_silence = answers.values().map(|answer| now.since(answer.heard_at)).min().unwrap_or_default();
         let silence_max = reports.age_max.min(least_silence + MISSED_HEARTBEATS * settings.heartbeat);
+
         let health = |node| {
             let answer = answers.get(&node);
             let silence = answer.map_or(Duration::MAX, |answer| now.since(answer.heard_at));
+            // A voter that has neither answered nor reported recently is left out.
             if silence >= reports.age_max {
                 reports.recent(node, now, reports.age_max)?;
             }
+
             let report = reports.of(node);
             let drawbacks = Drawbacks {
                 is_unresponsive: silence > silence_max
@@ -102,6 +105,7 @@ impl<'a> Voters<'a> {
             let chosen_upto = answer.map_or(Slot(0), |answer| answer.chosen_upto);
             Some(Health { node, drawbacks, chosen_upto, prompt_peers: report.map_or(&[], |report| &report.connected) })
         };
+
         let others = replica.membership().voters().iter().copied().filter_map(health).collect();
         Voters { others, leader_lacks_space: replica.free_bytes() < reserve_bytes }
     }
@@ -114,7 +118,7 @@ impl<'a> Voters<'a> {
 
     fn accepts(&self, cause: &Cause, drawbacks: Drawbacks) -> bool {
         let would_hand_back =
-            drawbacks.has_slow_disk || drawbacks.is_slow || drawbacks.lacks_space && !self.leader_lacks_space;
+            drawbacks.has_slow_disk || drawbacks.is_slow || (drawbacks.lacks_space && !self.leader_lacks_space);
         let is_fit = !drawbacks.is_unresponsive && !drawbacks.lags && !would_hand_back;
         match cause {
             Cause::Preference => is_fit && !drawbacks.lacks_memory && !drawbacks.is_not_preferred,
@@ -177,7 +181,10 @@ mod tests {
             for (row, (drawbacks, marks)) in table.iter().enumerate() {
                 let is_accepted = marks.as_bytes()[column] == b'x';
                 assert_eq!(successor(cause, &[*drawbacks], false).is_some(), is_accepted, "{cause:?}, {drawbacks:?}");
-                for (graver, _) in table[..row].iter().filter(|_| is_accepted) {
+                if !is_accepted {
+                    continue;
+                }
+                for (graver, _) in &table[..row] {
                     assert_eq!(
                         successor(cause, &[*graver, *drawbacks], false),
                         Some(2),

@@ -102,9 +102,12 @@ impl Leadership {
 
     /// Begins a transfer to the best voter that `cause` accepts, unless one is under way or must wait. Returns that voter.
     pub(super) fn hand_over(&mut self, planner: &Planner<'_>, cause: Cause) -> Option<NodeId> {
+        if self.holds_writes() {
+            return None;
+        }
+
         let now = planner.fitness.now;
         let is_due = match cause {
-            _ if self.holds_writes() => false,
             // `slow-leader-hands-over`. A disk that hangs ignores the backoff: its node could stop all writes for minutes.
             Cause::SlowDisk { hangs } => self.for_slow_disk.attempt(now) || hangs,
             // Two nodes without space must not alternate.
@@ -114,6 +117,7 @@ impl Leadership {
         if !is_due {
             return None;
         }
+
         let to = Voters::of(planner, self.deposed).successor(&cause, |_| true)?;
         self.hand_over_to(now, to, cause);
         Some(to)
@@ -124,10 +128,12 @@ impl Leadership {
         let now = planner.fitness.now;
         let voters = Voters::of(planner, self.deposed);
         let trial = self.complaints.review(service_now, applied_bytes, planner, &voters);
+
         // The preference waits too, because the last trial may have deposed the preferred voter.
         if self.holds_writes() || self.seen_trials.wait(now).is_none() {
             return;
         }
+
         if let Some((to, cause)) = trial {
             self.own_trial_until = now + TRIAL_WAIT;
             self.hand_over_to(now, to, cause);
@@ -154,6 +160,7 @@ impl Leadership {
         if replica.leads_since().is_none() {
             return self.end(Some(not_done(Code::NotLeader)), consensus, directives);
         }
+
         let is_drained = replica.first_open() == applied.next();
         let is_ready =
             is_drained && replica.peer_progress().iter().any(|(node, peer)| node == to && peer.chosen_upto >= applied);
@@ -163,6 +170,7 @@ impl Leadership {
             }
             return;
         }
+
         match cause {
             Cause::Request(..) | Cause::Preference if !is_ready => {
                 let reason = format!("{to} did not catch up within the election timeout: try again under less load");

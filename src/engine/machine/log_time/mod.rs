@@ -204,10 +204,9 @@ impl Timekeeper {
         let boottime = self.turn().boottime;
         match message {
             Message::Heartbeat(heartbeat) if heartbeat.ballot.node == from => {
-                let ballot = heartbeat.ballot;
-                let round = heartbeat.round;
-                if (HeartbeatId { ballot, round }) >= self.heartbeat {
-                    self.heartbeat = HeartbeatId { ballot, round };
+                let id = HeartbeatId { ballot: heartbeat.ballot, round: heartbeat.round };
+                if id >= self.heartbeat {
+                    self.heartbeat = id;
                     self.leader_clock = heartbeat.log_time.map(|time| (time, now));
                 }
             }
@@ -215,8 +214,7 @@ impl Timekeeper {
                 if let Some(term) = self.term.as_mut().filter(|term| term.ballot == ack.ballot)
                     && let Some((unix_ms, asked)) = ack.unix_ms.zip(term.rounds.begun(ack.round, boottime))
                 {
-                    let received = boottime;
-                    term.wall_clocks.insert(from, Reading { unix_ms, asked, received });
+                    term.wall_clocks.insert(from, Reading { unix_ms, asked, received: boottime });
                 }
             }
             _ => {}
@@ -259,7 +257,8 @@ impl Timekeeper {
 
     /// The stamps for the next write; `None` if this node may not stamp one now.
     pub(super) fn next_stamps(&self, state: &State) -> Option<Stamps> {
-        self.stamps(state).filter(|_| self.is_serving(state))
+        let stamps = self.stamps(state)?;
+        self.is_serving(state).then_some(stamps)
     }
 
     /// The times for the units of an entry with these stamps. There is at least one.
@@ -334,10 +333,14 @@ impl Timekeeper {
         if self.is_serving(state) {
             return None;
         }
-        if (self.term.as_ref()).is_none_or(|term| term.has_timeline != state.has(Capability::Timeline)) {
+
+        // A new term needs a barrier, and so does a term during which an upgrade has introduced the timeline.
+        let needs_barrier = self.term.as_ref().is_none_or(|term| term.has_timeline != state.has(Capability::Timeline));
+        if needs_barrier {
             self.propose_barrier(now, ballot, replica, state, out);
         }
         let term = self.term.as_ref().filter(|term| term.barrier <= state.applied())?;
+
         let mut note = None;
         if !term.is_past_barrier {
             if state.has(Capability::Timeline) {
@@ -349,6 +352,7 @@ impl Timekeeper {
                 self.term.as_mut()?.next_unix_us = first_ms.saturating_mul(1_000);
             }
             self.term.as_mut()?.is_past_barrier = true;
+
             // Two cases need a stamped entry at once. After a restore, it raises the revision, because clients must not
             // see that of the backup. And if the state has TTLs but no date, it stores one, so that a later outage can
             // be counted.
@@ -357,10 +361,12 @@ impl Timekeeper {
                 self.propose_noop(now, false, replica, state, out);
             }
         }
+
         self.term.as_mut()?.is_serving = !state.timeline().is_restored;
         note
     }
 
+    /// Proposes the barrier, a no-op that must be applied before this leader serves, and records it in the term.
     fn propose_barrier(&mut self, now: Time, ballot: Ballot, replica: &mut Replica, state: &State, out: &mut Outbox) {
         let has_timeline = state.has(Capability::Timeline);
         let stamp = Stamp { ballot: if has_timeline { ballot } else { Ballot::ZERO }, ..Stamp::default() };
@@ -369,6 +375,7 @@ impl Timekeeper {
         } else {
             replica.first_open().prev()
         };
+
         let term = self.term.get_or_insert_with(|| Term {
             ballot,
             quorum: replica.membership().quorum(),
@@ -399,13 +406,15 @@ impl Timekeeper {
         if !self.counts_downtime || is_guarded || !state.has_ttls() || timeline.unix_ms == 0 {
             return None;
         }
+
         let passed = dates.earliest.checked_sub(timeline.unix_ms + self.slack.as_millis() as u64)?;
         let time = LogTime(state.log_time().0.saturating_add(passed));
-        (time > before).then(|| {
-            self.clock = LogClock::new(time, self.turn().boottime);
-            let span = Duration::from_millis(time.0 - before.0);
-            Note::CountedDowntime { span }
-        })
+        if time <= before {
+            return None;
+        }
+
+        self.clock = LogClock::new(time, self.turn().boottime);
+        Some(Note::CountedDowntime { span: Duration::from_millis(time.0 - before.0) })
     }
 
     /// `expire-without-writes`: a leader that serves proposes the no-ops that remove due keys, and those that keep log time on disk.
@@ -421,6 +430,7 @@ impl Timekeeper {
         if !state.needs_time() {
             return;
         }
+
         let keys_per_entry = EXPIRED_KEYS_MAX as usize;
         let clock = self.reading(state);
         // A read of a due field needs only a stamp. The sweep normally brings one, but it can be refused.
@@ -428,6 +438,7 @@ impl Timekeeper {
             && self.term.as_ref().is_some_and(|term| now >= term.last_stamped.1 + SWEEP_WAIT)
             && state.has_fields_due_by(clock);
         let due = state.count_due(clock, EXPIRY_ENTRIES_MAX * keys_per_entry) + usize::from(lacks_sweep);
+
         let is_idle = self.idle_entry_at(state).is_some_and(|at| now >= at);
         let wanted = due.div_ceil(keys_per_entry).max(is_idle.into());
         let open = (replica.first_open().0 - 1 - state.applied().0) as usize + usize::from(demand.has_writes);
@@ -436,6 +447,7 @@ impl Timekeeper {
         } else {
             self.reserve_for_votes
         };
+
         for _ in open..wanted {
             if !replica.hears_quorum(now) || !replica.has_room_at_quorum(free_bytes) {
                 return;

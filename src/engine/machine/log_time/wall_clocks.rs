@@ -86,6 +86,7 @@ impl WallClocks {
     pub(super) fn dates(&self, quorum: usize, now: Boottime, unix_ms: u64) -> Option<Dates> {
         let own = Reading { unix_ms, asked: now, received: now };
         let recent = self.peers.values().filter(|peer| now.since(peer.asked) <= self.age_max);
+
         let mut lows = [0; MEMBERS_MAX];
         let mut highs = [0; MEMBERS_MAX];
         let mut count = 0;
@@ -93,6 +94,8 @@ impl WallClocks {
             (lows[count], highs[count]) = reading.bounds(now);
             count += 1;
         }
+
+        // A quorum of clocks shows at least `earliest`, and a quorum shows at most `latest`.
         let spare = count.checked_sub(quorum)?;
         lows[..count].sort_unstable();
         highs[..count].sort_unstable();

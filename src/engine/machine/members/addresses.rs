@@ -80,7 +80,10 @@ impl Addresses<'_> {
 
     /// The problem to report for a member that has moved, while views still show its old address.
     pub(super) fn move_problem(&self, member: &Member) -> Option<String> {
-        let address = self.moved_to(member).filter(|_| self.keeps_address(member))?;
+        let address = self.moved_to(member)?;
+        if !self.keeps_address(member) {
+            return None;
+        }
         Some(format!("{PROBLEM_MOVED} {address}"))
     }
 
@@ -98,7 +101,13 @@ impl Addresses<'_> {
 
     /// The `stored` members at their current addresses.
     fn locate(&self, stored: &[Member]) -> Vec<Member> {
-        relocate(stored, |member| self.moved_to(member).filter(|_| !self.keeps_address(member)))
+        relocate(stored, |member| self.new_address(member))
+    }
+
+    /// The address that `member` has moved to, unless it must keep its stored one for now.
+    fn new_address(&self, member: &Member) -> Option<Arc<str>> {
+        let address = self.moved_to(member)?;
+        if self.keeps_address(member) { None } else { Some(address) }
     }
 
     /// The number and the members of the pending configuration, or else of the current one, at their current addresses.
@@ -118,17 +127,20 @@ impl Addresses<'_> {
             Some(current) => {
                 let has_settled = |node| fitness.current_for(node, self.voters).is_ok_and(|span| span >= SETTLE_TIME);
                 let next = relocate(&current.members, |member| {
-                    self.moved_to(member).filter(|_| !self.keeps_address(member) && has_settled(member.node))
+                    let address = self.new_address(member)?;
+                    has_settled(member.node).then_some(address)
                 });
-                Some(next).filter(|next| *next != current.members)
+                (next != current.members).then_some(next)
             }
             None if self.identity.has_member_without_list() => {
                 let (_, founders) = self.newest_members();
                 let has_waited = self.now.since(fitness.started) >= self.settings.promote_after;
-                Some(founders).filter(|all| has_waited || all.iter().all(|founder| !founder.address.is_empty()))
+                let are_all_located = founders.iter().all(|founder| !founder.address.is_empty());
+                (has_waited || are_all_located).then_some(founders)
             }
             None => None,
         };
+
         next.filter(|next| fitness.check_change(next, next).is_ok())
     }
 
@@ -174,6 +186,8 @@ fn relocate(stored: &[Member], wanted: impl Fn(&Member) -> Option<Arc<str>>) -> 
             member.address = address.to_string();
         }
     }
+
+    // A member that takes its stored address back may now share it with another that has moved there, so this repeats.
     loop {
         let is_shared = |at: &usize| {
             let address = &members[*at].address;

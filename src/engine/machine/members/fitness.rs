@@ -51,8 +51,10 @@ impl Fitness<'_> {
         if node == self.settings.node {
             return Some(&self.own);
         }
-        let report = self.reports.recent(node, self.now, self.reports.age_max);
-        report.filter(|_| self.identity.links.connected().contains(&node))
+        if !self.identity.links.connected().contains(&node) {
+            return None;
+        }
+        self.reports.recent(node, self.now, self.reports.age_max)
     }
 
     /// Chosen slots that `node` had not applied at its last report.
@@ -71,46 +73,65 @@ impl Fitness<'_> {
             None if is_older => "runs an older build".into(),
             None => NOT_CONNECTED.into(),
         })?;
+
+        if report.is_stopping {
+            return Err("is shutting down".into());
+        }
+        if report.is_diverged {
+            return Err("has diverged".into());
+        }
+        if report.is_recovering {
+            return Err(PROBLEM_RECOVERING.into());
+        }
+        if report.is_stalled {
+            return Err("waits for its disk".into());
+        }
+
         let since = if node == self.settings.node {
             Some(self.started)
         } else {
             self.reports.keeps_up_since(node)
         };
+        let Some(since) = since else {
+            return Err(format!("is {} slots behind", self.lag(node).unwrap_or(0)));
+        };
+
         // A voter leaves slow peers out of its report, so a missing peer may be slow and not down.
         let is_slow = |voter| self.delays.is_slow(voter) && self.report(voter).is_some();
         let may_omit = |voter| [node, self.settings.node].contains(&voter) || is_slow(voter);
         let reached = voters.iter().filter(|voter| may_omit(**voter) || report.connected.contains(voter));
-        match since {
-            _ if report.is_stopping => Err("is shutting down".into()),
-            _ if report.is_diverged => Err("has diverged".into()),
-            _ if report.is_recovering => Err(PROBLEM_RECOVERING.into()),
-            _ if report.is_stalled => Err("waits for its disk".into()),
-            None => Err(format!("is {} slots behind", self.lag(node).unwrap_or(0))),
-            Some(_) if reached.count() <= voters.len() / 2 => Err("cannot reach a majority of the voters".into()),
-            Some(since) => Ok(self.now.since(since)),
+        if reached.count() <= voters.len() / 2 {
+            return Err("cannot reach a majority of the voters".into());
         }
+        Ok(self.now.since(since))
     }
 
     /// Checks that `node` can take on more work: it has space, and has been current for `span`. A node that has started
     /// within the last lease would not answer PREPARE yet (`wait-for-leases`).
     pub(super) fn check_ready(&self, node: NodeId, voters: &[NodeId], span: Duration) -> Result<(), String> {
         let current_for = self.current_for(node, voters).map_err(|problem| format!("{node} {problem}"))?;
-        match self.report(node) {
-            Some(report) if report.free_bytes < self.settings.disk_reserve => Err(format!(
-                "{node} is short of disk space: it has {} MiB for data, and needs the leader's --disk-reserve of {} MiB",
-                report.free_bytes >> 20,
-                self.settings.disk_reserve >> 20
-            )),
-            Some(report) if self.lacks_memory(node) => Err(if report.quota().is_lowered() {
-                format!("{node} is short of memory")
-            } else {
-                format!("the data exceeds the --quota of {node}")
-            }),
-            _ if current_for < span.max(self.identity.read_lease_length()) => {
-                Err(format!("{node} has only just caught up"))
+
+        if let Some(report) = self.report(node) {
+            if report.free_bytes < self.settings.disk_reserve {
+                return Err(format!(
+                    "{node} is short of disk space: it has {} MiB for data, and needs the leader's --disk-reserve of {} MiB",
+                    report.free_bytes >> 20,
+                    self.settings.disk_reserve >> 20
+                ));
             }
-            _ => Ok(()),
+            if self.lacks_memory(node) {
+                return Err(if report.quota().is_lowered() {
+                    format!("{node} is short of memory")
+                } else {
+                    format!("the data exceeds the --quota of {node}")
+                });
+            }
         }
+
+        if current_for < span.max(self.identity.read_lease_length()) {
+            return Err(format!("{node} has only just caught up"));
+        }
+        Ok(())
     }
 
     /// Whether the data exceeds the quota of `node`.
@@ -130,12 +151,14 @@ impl Fitness<'_> {
         let next = plan::finish(members);
         let voters = plan::voters(&next);
         let span = self.settings.promote_after;
+
         let joining = members.iter().filter(|member| plan::is_joining(member));
         let unready = joining.filter_map(|member| match self.guess_problem(member) {
             Some(problem) => Some(format!("{} {problem}", member.node)),
             None => self.check_ready(member.node, &voters, span).err(),
         });
         let mut obstacles: Vec<String> = unready.collect();
+
         if obstacles.is_empty() {
             obstacles.extend(self.check_majority(&voters).err());
         }
@@ -160,17 +183,21 @@ impl Fitness<'_> {
         if voters.len() - problems.len() >= needed {
             return Ok(());
         }
+
         let mut state = "current";
-        // The connected voters then cannot reach a majority, which is not their fault.
+        // Without a connected majority, the connected voters cannot reach one either. That is not their fault.
         if voters.iter().filter_map(|node| self.report(*node)).count() < needed {
             problems.retain(|(node, _)| self.report(*node).is_none());
             state = "connected";
         }
         let fit = voters.len() - problems.len();
+
         let absent = problems.iter().filter(|(_, problem)| problem == NOT_CONNECTED);
-        let advice = match names(&Vec::from_iter(absent.map(|(node, _)| *node))) {
-            absent if !absent.is_empty() => format!("start {absent}, or remove {absent} instead"),
-            _ => format!("{} {}; try again later", problems[0].0, problems[0].1),
+        let absent = names(&Vec::from_iter(absent.map(|(node, _)| *node)));
+        let advice = if absent.is_empty() {
+            format!("{} {}; try again later", problems[0].0, problems[0].1)
+        } else {
+            format!("start {absent}, or remove {absent} instead")
         };
         let verb = |count| if count <= 1 { "is" } else { "are" };
         Err(format!(
@@ -182,7 +209,7 @@ impl Fitness<'_> {
         ))
     }
 
-    /// `list-has-majority`.
+    /// `list-has-majority`: checks that the `--cluster` list of each future voter names a majority of the future voters.
     fn check_lists(&self, next: &[Member]) -> Result<(), String> {
         let voters = plan::voters(next);
         let is_short = |node: &NodeId| {
@@ -194,6 +221,7 @@ impl Fitness<'_> {
         if short.is_empty() {
             return Ok(());
         }
+
         let list = next.iter().map(|member| match &member.address[..] {
             "" => format!("{}=HOST:PORT", member.node.0),
             address => format!("{}={address}", member.node.0),

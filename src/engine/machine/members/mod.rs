@@ -55,6 +55,7 @@ impl Planner<'_> {
         let (config, members) = addresses.newest_members();
         let fitness = &self.fitness;
         let voters = plan::voters(&members);
+
         let lacks_voter = |listed: Vec<NodeId>| !voters.iter().all(|voter| listed.contains(voter));
         let problem = |member: &Member| {
             (addresses.move_problem(member))
@@ -72,6 +73,7 @@ impl Planner<'_> {
             lag: fitness.lag(member.node),
             problem: problem(member).unwrap_or_default(),
         };
+
         let is_changing = members.iter().any(Member::is_changing);
         // The first entry of a configuration is the barrier of its first leader.
         let has_begun = self.state.timeline().ballot.config() == config;
@@ -178,6 +180,7 @@ impl Planner<'_> {
             return Err(self.outcome());
         }
         self.check_settled()?;
+
         let (number, members) = self.addresses().newest_members();
         let planned = match &request.op {
             MembersOp::Change { add, remove } => plan::change(&members, add, remove)
@@ -189,6 +192,7 @@ impl Planner<'_> {
             MembersOp::Cancel => Ok(plan::cancel(&members)),
             MembersOp::List | MembersOp::Leader(_) => Ok(members.clone()),
         };
+
         let is_done = planned.as_ref() == Ok(&members);
         // A change that was completed meanwhile also leaves nothing to cancel.
         if request.config != number && (!is_done || request.op == MembersOp::Cancel) {
@@ -204,8 +208,11 @@ impl Planner<'_> {
                 return Err(refused(format!("a change is in progress ({state}): wait, or run `synod members cancel`")));
             }
         };
+
         if let MembersOp::Change { add, .. } = &request.op {
-            add.iter().try_for_each(|new| self.addresses().check_place(new, &members)).map_err(refused)?;
+            for new in add {
+                self.addresses().check_place(new, &members).map_err(refused)?;
+            }
         }
         self.fitness.check_change(&members, &next).map_err(refused)?;
         self.proposal(number, next)
@@ -218,15 +225,22 @@ impl Planner<'_> {
                 "all {CONFIG_MAX} configuration numbers are used: restore a backup into a new cluster"
             )));
         }
+
         for member in &mut members {
-            member.incarnation = self.consensus.identity.incarnation_of(member.node).filter(|_| member.is_voter());
+            member.incarnation = if member.is_voter() {
+                self.consensus.identity.incarnation_of(member.node)
+            } else {
+                None
+            };
         }
         let are_named = members.iter().all(|member| member.incarnation.is_some() == member.is_voter());
-        let (Role::Leader(ballot), true) =
-            (self.consensus.replica.role(), are_named && self.consensus.replica.has_window())
-        else {
+        let Role::Leader(ballot) = self.consensus.replica.role() else {
             return Err(not_yet(""));
         };
+        if !are_named || !self.consensus.replica.has_window() {
+            return Err(not_yet(""));
+        }
+
         let next = Configuration { number: number + 1, first: self.consensus.replica.first_slot_of_next(), members };
         Ok(body::config(ballot, &next))
     }
@@ -305,7 +319,10 @@ mod tests {
         let upgrade = Upgrade::of(settings, consensus, state, &clients.writes);
         let planner = Planner { consensus, state, fitness, upgrade, is_occupied };
         match op {
-            MembersOp::Leader(to) => planner.check_transfer(to).map(|()| None),
+            MembersOp::Leader(to) => {
+                planner.check_transfer(to)?;
+                Ok(None)
+            }
             op => planner.decide_change(&MembersRequest { config, op }).map(Some),
         }
     }

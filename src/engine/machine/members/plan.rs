@@ -26,6 +26,7 @@ pub(super) enum Refusal {
 /// Adds and removes members.
 pub(super) fn change(before: &[Member], add: &[NewMember], remove: &[NodeId]) -> Result<Vec<Member>, Refusal> {
     check_replacement(before, add, remove).map_err(Refusal::Invalid)?;
+
     let mut members = before.to_vec();
     for member in members.iter_mut().filter(|member| remove.contains(&member.node)) {
         member.target = None;
@@ -41,6 +42,7 @@ pub(super) fn change(before: &[Member], add: &[NewMember], remove: &[NodeId]) ->
         members[place].target = Some(*role);
     }
     check(&members, add).map_err(Refusal::Invalid)?;
+
     // The address of a new voter may be corrected while the change waits for it.
     let targets = |members: &[Member]| Vec::from_iter(members.iter().map(|member| (member.node, member.target)));
     if before.iter().any(is_joining) && targets(before) != targets(&members) {
@@ -58,6 +60,7 @@ fn check_replacement(before: &[Member], add: &[NewMember], remove: &[NodeId]) ->
         let mut members = before.iter();
         members.any(|member| member.node == new.node && member.role == new.role && !member.is_changing())
     };
+
     match add.iter().find(has_role) {
         Some(NewMember { node, .. }) if !leaving.is_empty() => Err(format!(
             "{node} is a member already, so this would only remove {0}: check the ids, or run `synod members remove {0}`",
@@ -84,12 +87,13 @@ fn check(members: &[Member], add: &[NewMember]) -> Result<(), String> {
             });
         }
     }
+
     if members.iter().any(|member| member.target == Some(MemberRole::Voter)) {
         return Ok(());
     }
     Err(match &voters(members)[..] {
         [last] => format!("{last} is the last voter"),
-        all => format!("{} are the last voters", names(all)),
+        several => format!("{} are the last voters", names(several)),
     })
 }
 
@@ -170,8 +174,7 @@ mod tests {
     use MemberRole::{Learner, Voter};
 
     fn new(node: u16, role: MemberRole) -> NewMember {
-        let (node, address) = (NodeId(node), format!("db{node}:7001"));
-        NewMember { node, address, role }
+        NewMember { node: NodeId(node), address: format!("db{node}:7001"), role }
     }
 
     /// Three voters, and the read replica n7.

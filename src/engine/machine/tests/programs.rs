@@ -25,9 +25,14 @@ impl Executor for Words {
         let mut reply = String::new();
         for unit in std::str::from_utf8(program).unwrap().split(';') {
             let words: Vec<&str> = unit.split_whitespace().collect();
-            let result = view.begin_unit().and_then(|()| run_unit(&words, view));
-            let result = result.and_then(|result| view.reserve_reply(reply.len() + result.len() + 1).map(|()| result));
-            match result.and_then(|result| view.end_unit().map(|()| result)) {
+            let mut attempt = || -> Result<String, Stop> {
+                view.begin_unit()?;
+                let result = run_unit(&words, view)?;
+                view.reserve_reply(reply.len() + result.len() + 1)?;
+                view.end_unit()?;
+                Ok(result)
+            };
+            match attempt() {
                 Ok(result) => reply += &(result + ";"),
                 Err(Stop::Later) => break,
                 Err(stop) => reply += &format!("{stop};"),

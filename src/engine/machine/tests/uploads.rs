@@ -221,7 +221,8 @@ fn together<const N: usize>(bytes: usize, ops: [Op; N]) -> [Result<(Answer, Slot
 
 #[test]
 fn a_batch_ends_before_it_rebuilds_too_much() {
-    let slots = together(6 << 20, [(); 3].map(|()| txn([grow(1)]))).map(|done| done.expect("it has run").1);
+    let writes: [_; 3] = std::array::from_fn(|_| txn([grow(1)]));
+    let slots = together(6 << 20, writes).map(|done| done.expect("it has run").1);
     assert!(slots[0] == slots[1] && slots[1] < slots[2], "{slots:?}");
 }
 
@@ -239,7 +240,7 @@ fn a_turn_applies_ten_milliseconds_of_copying_and_announces_a_longer_entry() {
         || [Action::SetRange { key: "s".into(), offset: 10_000, part: "x".into() }, Action::Del { key: "s".into() }];
     let renewals = [txn([expire()]), txn(scratch()), program("expire k 60000")];
     for op in renewals {
-        let writes = [(); 20].map(|()| cluster.write(leader, op.clone()));
+        let writes: [_; 20] = std::array::from_fn(|_| cluster.write(leader, op.clone()));
         let answered = |cluster: &Cluster| writes.iter().filter(|write| cluster.reply(**write).is_some()).count();
         for turns in 1..=10 {
             cluster.round(Duration::ZERO);

@@ -37,7 +37,7 @@ impl Contact {
 
     /// When contact is lost, unless news arrives.
     pub(super) fn deadline(&self) -> Option<Time> {
-        self.lost_at().filter(|_| !self.is_lost)
+        if self.is_lost { None } else { self.lost_at() }
     }
 
     fn lost_at(&self) -> Option<Time> {

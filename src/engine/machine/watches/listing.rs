@@ -83,6 +83,7 @@ impl Listed<'_> {
             Listed::Recent(change, content) => (change, content),
             Listed::Past(step) => return step.into_change(),
         };
+
         let value = match content {
             RangeContent::Values => change.value().cloned(),
             RangeContent::Tagged => change.value().map(|value| tagged(change.collection(), value)),

@@ -184,11 +184,13 @@ impl Watches {
     ) -> Result<(), Outcome> {
         let bytes = watch_bytes(&range);
         check_watches(self.bytes + bytes, self.memory_bytes)?;
+
         self.end(id);
         if self.watches.is_empty() {
             self.reported = state.revision();
             self.progress = Progress::begin(now, self.reported);
         }
+
         self.bytes += bytes;
         let watch = Watch {
             range,
@@ -216,6 +218,7 @@ impl Watches {
         let Some(watch) = self.watches.remove(&id) else {
             return;
         };
+
         match watch.position {
             None => self.ranges.remove(&watch.range, id),
             Some(position) => {
@@ -303,6 +306,7 @@ impl Watches {
         if self.watches.is_empty() {
             return;
         }
+
         let mut reports = Reports {
             state,
             age_ms: age.map_or(AGE_UNKNOWN, |age| u32::try_from(age.as_millis() + 1).unwrap_or(AGE_UNKNOWN)),
@@ -316,6 +320,7 @@ impl Watches {
             changes_left: TURN_CHANGES_MAX,
             needs_links: false,
         };
+
         while let Some((_, id)) = self.ahead.first().filter(|(known, _)| *known <= state.revision()) {
             self.behind.insert(*id);
             self.ahead.pop_first();
@@ -323,21 +328,24 @@ impl Watches {
         if state.revision() != self.reported {
             self.report_news(&mut reports);
         }
+
         self.has_more = false;
         if !self.behind.is_empty() {
             self.catch_up(&mut reports);
             self.needs_links = reports.needs_links;
         }
+
         if self.contact.is_lost() {
-            let free = self.watches.iter().filter(|(_, watch)| !watch.is_pinned);
-            let free = free.map(|(id, _)| *id).collect();
+            let unpinned = self.watches.iter().filter(|(_, watch)| !watch.is_pinned);
+            let unpinned = unpinned.map(|(id, _)| *id).collect();
             let refusal = Outcome::NotDone {
                 code: Code::NoLeader,
                 retry_after_ms: 0,
                 detail: "this node is cut off from the majority, or far behind it".into(),
             };
-            self.send_away(free, &refusal, reports.directives);
+            self.send_away(unpinned, &refusal, reports.directives);
         }
+
         self.report_progress(now, &mut reports);
     }
 
@@ -347,8 +355,12 @@ impl Watches {
         let Some(changes) = reports.state.changes_after(before) else {
             // This state does not follow from the last one by entries. The watches will find that changes are forgotten.
             let ids: Vec<RequestId> = self.watches.keys().copied().collect();
-            return ids.into_iter().for_each(|id| self.fall_behind(id, before));
+            for id in ids {
+                self.fall_behind(id, before);
+            }
+            return;
         };
+
         let mut news = BTreeMap::<RequestId, Vec<&Recorded>>::new();
         let mut count = 0;
         for change in changes {
@@ -358,6 +370,7 @@ impl Watches {
                     count += 1;
                 }
             }
+            // A turn cannot report that many changes at once. The watches that have news so far catch up later.
             if count > TURN_CHANGES_MAX {
                 let busy = std::mem::take(&mut news).into_keys();
                 for id in busy {
@@ -366,6 +379,7 @@ impl Watches {
                 count = 0;
             }
         }
+
         // Half of the turn is for the watches that had to wait before.
         let bytes_max = TURN_BYTES_MAX / if self.behind.is_empty() { 1 } else { 2 };
         for (id, changes) in news {
@@ -402,6 +416,7 @@ impl Watches {
     fn catch_up(&mut self, reports: &mut Reports<'_>) {
         let ready = self.with_room(reports);
         let windows = [false, true].map(|has_previous| self.share_pass(&ready, has_previous, reports.state));
+
         for id in ready {
             if reports.is_over() {
                 self.has_more = true;
@@ -449,9 +464,12 @@ impl Watches {
             .filter(|watch| watch.range.content.has_previous() == has_previous && watch.lacks_changes(state))
             .filter_map(|watch| Some((watch.position?, &watch.range)))
             .unzip();
+
         let passed = &mut self.passed[usize::from(has_previous)];
-        let after = positions.iter().min_by_key(|position| (**position < *passed, **position));
-        let after = *after.filter(|_| ranges.len() >= SHARING_WATCHES_MIN)?;
+        if ranges.len() < SHARING_WATCHES_MIN {
+            return None;
+        }
+        let after = *positions.iter().min_by_key(|position| (**position < *passed, **position))?;
         let window = Window::read(after, &ranges, TURN_CHANGES_MAX, state)?;
         *passed = if window.until < state.revision() { window.until } else { 0 };
         Some(window)
@@ -464,13 +482,16 @@ impl Watches {
         let position = watch.position.expect("it is behind");
         let window = windows[usize::from(watch.range.content.has_previous())].as_ref();
         let mut shared = None;
-        if let Some(window) = window.filter(|_| watch.lacks_changes(reports.state)) {
+        if let Some(window) = window
+            && watch.lacks_changes(reports.state)
+        {
             let Some(changes) = window.changes_after(position, &watch.range) else {
                 self.has_more = true;
                 return;
             };
             shared = Some((changes, window.until));
         }
+
         // A node that is about to send the watch away does not confirm it, because that would reset the client's
         // backoff.
         let is_new = std::mem::take(&mut watch.is_new) && !self.contact.is_lost();
@@ -482,6 +503,7 @@ impl Watches {
             }
             return;
         }
+
         let next = match shared {
             Some((changes, until)) => watch.next(position..=until, changes.iter().copied(), reports),
             None => match listing::changes_after(position, &watch.range, reports.state) {
@@ -489,6 +511,7 @@ impl Watches {
                 None => Next::Compacted { after: known_after(&watch.range, reports.state) },
             },
         };
+
         match next {
             Next::Compacted { after } => {
                 self.end(id);
@@ -507,6 +530,7 @@ impl Watches {
                     watch.position = Some(revision);
                     self.has_more = true;
                 }
+
                 // A reader of the history must learn that it has all of it.
                 let ends_history = revision == now_at && watch.range.content.has_previous();
                 if is_new || ends_history || !news.is_empty() {
@@ -539,8 +563,8 @@ impl Watch {
         self.position.is_some_and(|position| (known_after(&self.range, state)..state.revision()).contains(&position))
     }
 
-    /// Its next changes: whole revisions, up to about the size of a page. `changes` must include all of its range after
-    /// the first of the `revisions`, which is its position, and up to the last.
+    /// The next changes for this watch: whole revisions, up to about the size of a page. `revisions` begins at the watch's
+    /// position. `changes` must include every change in the watched range after that position, up to the last revision.
     fn next<'a>(
         &self,
         revisions: RangeInclusive<u64>,
@@ -557,9 +581,10 @@ impl Watch {
         } else {
             REVISION_BYTES_MAX
         };
-        // The revision that is being read, the changes found before it, and its bytes.
+
+        // The revision that is being read, the number of changes found in earlier revisions, and the bytes of this one.
         let mut revision = position;
-        let mut whole = 0;
+        let mut earlier_changes = 0;
         let mut revision_bytes = 0;
         for change in changes {
             let (changed_at, key) = change.position();
@@ -568,26 +593,28 @@ impl Watch {
                     return Next::Report(found, revision);
                 }
                 revision = changed_at;
-                whole = found.len();
+                earlier_changes = found.len();
                 revision_bytes = 0;
             }
+
             reports.changes_left = reports.changes_left.saturating_sub(1);
             if !self.range.contains(key) {
                 continue;
             }
             let Some(change) = change.list(self.range.content, state) else {
                 reports.needs_links = true;
-                found.truncate(whole);
+                found.truncate(earlier_changes);
                 return Next::Report(found, revision - 1);
             };
+
             let change_bytes = change.bytes();
             bytes += change_bytes;
             revision_bytes += change_bytes;
             if revision_bytes > revision_bytes_max {
-                if whole == 0 {
+                if earlier_changes == 0 {
                     return Next::Compacted { after: revision };
                 }
-                found.truncate(whole);
+                found.truncate(earlier_changes);
                 return Next::Report(found, revision - 1);
             }
             found.push(change.into_change(state));

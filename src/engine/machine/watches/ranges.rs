@@ -42,6 +42,7 @@ impl Ranges {
         if !listed.is_empty() {
             return;
         }
+
         self.by_prefix.remove(&prefix);
         if let Some(count) = self.lengths.get_mut(&prefix.len()) {
             *count -= 1;

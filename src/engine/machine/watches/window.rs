@@ -30,6 +30,7 @@ impl<'a> Window<'a> {
         let changes = listing::changes_after(after, ranges.first()?, state)?;
         let mut lists = Lists::from_iter(ranges.iter().map(|range| (common_prefix(range), Vec::new())));
         let lengths = BTreeSet::from_iter(ranges.iter().map(|range| common_prefix(range).len()));
+
         let mut until = after;
         let mut work = 0;
         for change in changes {
@@ -37,6 +38,7 @@ impl<'a> Window<'a> {
             if revision != until && work >= changes_max {
                 return Some(Window { after, until, lists });
             }
+
             let mut copies = 0;
             for length in lengths.iter().take_while(|length| **length <= key.len()) {
                 if let Some(list) = lists.get_mut(&key[..*length]) {
@@ -50,9 +52,12 @@ impl<'a> Window<'a> {
         Some(Window { after, until: state.revision(), lists })
     }
 
-    /// The changes after `position` that may concern one of its ranges. `None`: the position is outside the window.
+    /// The changes after `position` that may concern `range`. `None`: the position is outside the window.
     pub(super) fn changes_after(&self, position: u64, range: &Range) -> Option<&[Source<'a>]> {
-        let list = self.lists.get(&common_prefix(range)).filter(|_| (self.after..self.until).contains(&position))?;
+        if !(self.after..self.until).contains(&position) {
+            return None;
+        }
+        let list = self.lists.get(&common_prefix(range))?;
         Some(&list[list.partition_point(|change| change.position().0 <= position)..])
     }
 }
