@@ -55,6 +55,7 @@ const MORE_GATHERS_MAX: usize = 3;
 /// Poll again within a turn only after at least this many answers or inputs. For a lone client the extra poll is pure
 /// delay.
 const GATHER_AGAIN_MIN: usize = 8;
+
 /// A machine and its disk, driven by the owner of the environment.
 pub struct Turn<F: Files> {
     machine: Machine,
@@ -90,7 +91,7 @@ pub struct Turn<F: Files> {
     report_at: Time,
     /// Replies since the last poll.
     answered: usize,
-    /// The steps of work that the environment knows of.
+    /// The number of the machine's steps of work that were reported to the environment.
     reported_steps: u64,
     /// See [`GATHER_AGAIN_MIN`].
     gather_again_min: usize,
@@ -254,7 +255,7 @@ impl<F: Files> Turn<F> {
         self.carry_out(now, env)
     }
 
-    /// One turn.
+    /// Runs one turn.
     ///
     /// # Errors
     /// [`Fatal`]: the loop must end.
@@ -265,6 +266,7 @@ impl<F: Files> Turn<F> {
         if self.machine.clients().await_apply() {
             self.apply(env)?; // while peers sync the batch
         }
+
         let syncs_on_loop = self.syncs_on_loop();
         if syncs_on_loop {
             self.with_files(env, Self::sync)?;
@@ -273,9 +275,11 @@ impl<F: Files> Turn<F> {
             self.with_files(env, Self::begin_sync)?;
         }
         env.flush(); // promises, votes, replies
+
         self.apply(env)?; // now that no peer waits for this turn
         self.report_changes(env)?;
         self.serve_from_memory(now, env)?;
+
         if syncs_on_loop && self.stranded_by.is_none() {
             self.with_files(env, |turn, env| turn.work_on_files(now, env))?;
         } else {
@@ -315,12 +319,14 @@ impl<F: Files> Turn<F> {
             expected = self.answer_now(env)?;
             now = self.gather_more(env)?;
         }
+
         let is_pipelined = is_pipelined(&self.inputs);
         self.step_inputs(now, env)?;
         if is_pipelined {
             return Ok(now);
         }
         expected += self.answer_now(env)?;
+
         for _ in 0..MORE_GATHERS_MAX {
             if expected < self.gather_again_min {
                 break;
@@ -340,6 +346,7 @@ impl<F: Files> Turn<F> {
             self.report_at = self.ended + STORAGE_REPORT_EVERY;
             env.report_storage(self.storage_status());
         }
+
         let gathered = env.gather(&self.machine, wait, &mut self.inputs);
         gathered.map_err(Fatal::Poll)?;
         let now = self.after_gather(env)?;
@@ -347,6 +354,8 @@ impl<F: Files> Turn<F> {
         Ok(now)
     }
 
+    /// Tells the machine from time to time how much memory the process uses.
+    ///
     /// A snapshot that is being loaded does not lower the quota: it replaces the state, and refused writes would not make
     /// it smaller. Neither does the replaced state, which is freed over many turns.
     fn measure_memory(&mut self, now: Time, env: &mut impl Environment<F::File>) {
@@ -354,6 +363,7 @@ impl<F: Files> Turn<F> {
             return;
         }
         self.memory_at = now + MEMORY_EVERY;
+
         let Some(memory) = env.memory() else { return };
         if self.snapshots.is_loading() {
             if memory.is_nearly_exhausted() {
@@ -371,6 +381,7 @@ impl<F: Files> Turn<F> {
         self.after_gather(env)
     }
 
+    /// Adds the inputs that come from the disk, the end of a background sync and the free space, and returns the time.
     fn after_gather(&mut self, env: &mut impl Environment<F::File>) -> Result<Time, Fatal> {
         self.with_files(env, |turn, env| {
             if let Some(synced) = turn.end_sync(false, env)? {
@@ -379,6 +390,7 @@ impl<F: Files> Turn<F> {
             }
             Ok(())
         })?;
+
         let now = env.now();
         if self.syncing.is_none() {
             self.with_files(env, |turn, _| turn.report_free_space(now))?;
@@ -387,16 +399,20 @@ impl<F: Files> Turn<F> {
     }
 
     /// How long the poll of the next turn may wait (`None`: without a limit). It does not wait while there is work that can
-    /// be done now. Work on files cannot during a sync, whose end wakes the poll.
+    /// be done now. Work on files cannot be done during a sync, and the end of the sync wakes the poll.
     pub fn wait(&self, now: Time) -> Option<Duration> {
         let has_work = self.machine.has_writes_to_propose() || self.machine.is_pausing();
         let is_stuck = self.records.retry_at().is_some(); // then the work waits for disk space
-        if !self.inputs.is_empty() || has_work && !is_stuck {
+        if !self.inputs.is_empty() || (has_work && !is_stuck) {
             return Some(Duration::ZERO);
         }
-        let files = match self.stranded_by {
-            Some(_) => Some(self.presence_at),
-            None => self.file_work_at(now).filter(|_| self.syncing.is_none()),
+
+        let files = if self.stranded_by.is_some() {
+            Some(self.presence_at)
+        } else if self.syncing.is_none() {
+            self.file_work_at(now)
+        } else {
+            None
         };
         let garbage = self.has_garbage.then(|| now + FREE_PAUSE);
         let next = earliest([self.machine.deadline(), files, garbage, self.snapshots.serves_from_memory_at(now)]);
@@ -409,6 +425,7 @@ impl<F: Files> Turn<F> {
         let clock = env.boottime();
         let unix_ms = env.unix_ms();
         self.machine.step(now, Input::Clock { clock, unix_ms }, &mut self.directives);
+
         let mut inputs = std::mem::take(&mut self.inputs);
         for input in inputs.drain(..) {
             match input {
@@ -474,6 +491,7 @@ impl<F: Files> Turn<F> {
         if !self.machine.has_to_apply() {
             return Ok(());
         }
+
         let now = env.now();
         self.machine.apply(now, &mut self.directives);
         self.carry_out(now, env)?;
@@ -481,13 +499,14 @@ impl<F: Files> Turn<F> {
         Ok(())
     }
 
-    /// Reports what was applied to the clients that watch it. After all other output, which it must not delay.
+    /// Reports what was applied to the clients that watch it. This comes after all other output, which it must not delay.
     fn report_changes(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         let now = env.now();
         self.machine.report_changes(now, &mut |connection| env.has_room(connection), &mut self.directives);
         if self.directives.is_empty() {
             return Ok(());
         }
+
         self.carry_out(now, env)?;
         env.flush();
         Ok(())
@@ -511,9 +530,11 @@ impl<F: Files> Turn<F> {
         env.worked(steps - std::mem::replace(&mut self.reported_steps, steps));
         let learner = self.machine.replica().learner();
         env.progress(now, learner.chosen_upto(), learner.applied());
+
         if self.directives.is_empty() && self.outgoing.is_empty() {
             return Ok(());
         }
+
         let mut directives = std::mem::take(&mut self.directives);
         let mut principal = Vec::new();
         for directive in directives.drain(..) {
@@ -554,6 +575,7 @@ impl<F: Files> Turn<F> {
             }
         }
         self.directives = directives; // empty; keeps its allocation
+
         for (to, transfer) in self.outgoing.drain(..) {
             match to {
                 Remote::Peer(to) => env.send(to, 0, Frame::Transfer(transfer)),

@@ -128,6 +128,7 @@ impl Connections {
     pub fn follow(&mut self, identity: &Identity, now: Time) -> bool {
         let list = identity.dial_list();
         self.surveys.follow(identity);
+
         let has_changed = !self.follows(identity);
         if has_changed {
             for (node, addresses) in list.iter() {
@@ -141,6 +142,7 @@ impl Connections {
             }
             self.dial_list = Arc::clone(list);
         }
+
         self.peers.retain(|_, peer| peer.is_wanted || peer.incoming.or(peer.outgoing).is_some());
         has_changed
     }
@@ -290,35 +292,57 @@ impl Connections {
                 self.greet_peer(now, (id, state), (from, hello), identity, actions);
             }
             (Role::Greeting(peer), _) => {
-                let features = hello.features & identity.hello_to(None).features;
-                let refused = check_reply(peer, &hello, identity);
-                let refused = refused.and_then(|()| self.security.check(&hello.kind, &state.channel));
-                if let Err((code, detail)) = refused {
-                    actions.push(Action::Refuse(id, Refusal::of(Some(peer), code, detail)));
-                    // The machine must hear of another cluster at a peer's address, because this node's own data
-                    // directory may be the wrong one. A foreign node that dials in, or that answers at a guessed
-                    // address, is no such evidence.
-                    let is_peer = matches!(&hello.kind, HelloKind::Node(node) if node.node == peer);
-                    let is_trusted = is_peer && self.security.check(&hello.kind, &state.channel).is_ok();
-                    if code == ErrorCode::WrongCluster && !state.is_guess {
-                        let from = peer;
-                        let dialled = false;
-                        actions.push(Action::Deliver(Input::Hello { from, hello, dialled }));
-                    } else if matches!(code, ErrorCode::UnknownNode | ErrorCode::NotAllowed) && is_trusted {
-                        actions.push(Action::Deliver(Input::Excluded { hello }));
-                    }
-                    return;
-                }
-                actions.push(Action::Deliver(Input::Hello { from: peer, hello, dialled: false }));
-                // The ERROR closes the connection, but the machine needs what the HELLO reports.
-                if !is_refused {
-                    self.came_up(now, state, peer, features);
-                    actions.push(Action::Deliver(Input::LinkUp { peer }));
-                }
+                self.on_dialled_hello(now, (id, state), peer, (hello, is_refused), identity, actions)
             }
             // `Role::next_frame` permits HELLO in no other role.
             _ => {}
         }
+    }
+
+    /// Handles the HELLO that answers this node's dial of `peer`. The link is up unless one side refuses the other.
+    fn on_dialled_hello(
+        &mut self,
+        now: Time,
+        (id, state): (ConnectionId, &mut State),
+        peer: NodeId,
+        (hello, is_refused): (Hello, bool),
+        identity: &Identity,
+        actions: &mut Vec<Action>,
+    ) {
+        let features = hello.features & identity.hello_to(None).features;
+        if let Err((code, detail)) = self.check_dialled(peer, &hello, state, identity) {
+            actions.push(Action::Refuse(id, Refusal::of(Some(peer), code, detail)));
+
+            // The machine must hear of another cluster at a peer's address, because this node's own data
+            // directory may be the wrong one. A foreign node that dials in, or that answers at a guessed
+            // address, is no such evidence.
+            let is_peer = matches!(&hello.kind, HelloKind::Node(node) if node.node == peer);
+            let is_trusted = is_peer && self.security.check(&hello.kind, &state.channel).is_ok();
+            if code == ErrorCode::WrongCluster && !state.is_guess {
+                actions.push(Action::Deliver(Input::Hello { from: peer, hello, dialled: false }));
+            } else if matches!(code, ErrorCode::UnknownNode | ErrorCode::NotAllowed) && is_trusted {
+                actions.push(Action::Deliver(Input::Excluded { hello }));
+            }
+            return;
+        }
+
+        // Even if an ERROR follows and closes the connection, the machine needs what the HELLO reports.
+        actions.push(Action::Deliver(Input::Hello { from: peer, hello, dialled: false }));
+        if !is_refused {
+            self.came_up(now, state, peer, features);
+            actions.push(Action::Deliver(Input::LinkUp { peer }));
+        }
+    }
+
+    fn check_dialled(
+        &self,
+        peer: NodeId,
+        hello: &Hello,
+        state: &State,
+        identity: &Identity,
+    ) -> Result<(), (ErrorCode, String)> {
+        check_reply(peer, hello, identity)?;
+        self.security.check(&hello.kind, &state.channel)
     }
 
     fn on_probe_hello(&mut self, now: Time, (id, state): (ConnectionId, &mut State), hello: Hello) -> Option<Action> {
@@ -347,32 +371,40 @@ impl Connections {
             let hello = Some(own);
             return Action::Refuse(id, Refusal { hello, ..Refusal::of(None, code, detail) });
         }
+
         self.fresh.remove(&id);
         state.become_role(Role::Client, now);
         Action::Write(id, Frame::Hello(own))
     }
 
+    /// Lists, in order, the reasons other than TLS to refuse a client's HELLO. `own` is this node's HELLO.
     fn check_client(&self, hello: &Hello, own: &Hello) -> Result<(), (ErrorCode, String)> {
         let name = &hello.cluster_name;
         let own_name = &own.cluster_name;
-        let id = hello.cluster_id;
-        let own_id = own.cluster_id;
         if !name.is_empty() && name != own_name {
             let detail = format!("this is cluster {own_name:?}, not {name:?}");
-            Err((ErrorCode::WrongCluster, detail))
-        } else if id != 0 && own_id != 0 && id != own_id {
-            let detail = format!("this is cluster {own_id:016x}, not {id:016x}");
-            Err((ErrorCode::WrongCluster, detail))
-        } else if self.clients >= self.clients_max {
-            let detail = format!("the limit of {} connections is reached", self.clients_max);
-            Err((ErrorCode::TooManyConnections, detail))
-        } else if self.is_ending {
-            Err((ErrorCode::ShuttingDown, "this node is shutting down".to_string()))
-        } else {
-            Ok(())
+            return Err((ErrorCode::WrongCluster, detail));
         }
+
+        let id = hello.cluster_id;
+        let own_id = own.cluster_id;
+        if id != 0 && own_id != 0 && id != own_id {
+            let detail = format!("this is cluster {own_id:016x}, not {id:016x}");
+            return Err((ErrorCode::WrongCluster, detail));
+        }
+
+        if self.clients >= self.clients_max {
+            let detail = format!("the limit of {} connections is reached", self.clients_max);
+            return Err((ErrorCode::TooManyConnections, detail));
+        }
+        if self.is_ending {
+            return Err((ErrorCode::ShuttingDown, "this node is shutting down".to_string()));
+        }
+        Ok(())
     }
 
+    /// Answers the HELLO of a peer that has dialled this node. If it is accepted, the connection replaces the peer's
+    /// previous one.
     fn greet_peer(
         &mut self,
         now: Time,
@@ -385,10 +417,12 @@ impl Connections {
             let refusal = Refusal { hello: Some(identity.hello_to(None)), ..Refusal::of(Some(from), code, detail) };
             return actions.push(Action::Refuse(id, refusal));
         }
+
         if identity.is_early_for(&hello) {
             let own = Frame::Hello(identity.hello_to(None));
             return actions.push(Action::Dismiss(id, frame::encode_to_bytes(&own, 0)));
         }
+
         // This node's HELLO is built before the machine handles the peer's, so that it reports what this node
         // remembered of the peer until now. A peer that has lost its durable state learns of the loss from this, even
         // if it is refused.
@@ -397,19 +431,20 @@ impl Connections {
             let refusal = Refusal { hello: Some(own), ..Refusal::of(Some(from), code, detail) };
             return actions.push(Action::Refuse(id, refusal));
         }
+
         self.fresh.remove(&id);
         state.become_role(Role::From(from), now);
         let features = hello.features & own.features;
         actions.push(Action::Write(id, Frame::Hello(own)));
         actions.push(Action::Deliver(Input::Hello { from, hello, dialled: true }));
+
         // The peer may be a member of a newer configuration than this node knows. It is then dialled only after the
         // machine has handled its HELLO.
         let peer = self.peers.entry(from).or_insert_with(|| Peer::unwanted(from, now));
-        let older = peer.accepted(id, features);
-        actions.extend(older.map(|older| {
+        if let Some(older) = peer.accepted(id, features) {
             let detail = "replaced by a newer connection from the same node".to_string();
-            Action::Refuse(older, Refusal::of(Some(from), ErrorCode::Replaced, detail))
-        }));
+            actions.push(Action::Refuse(older, Refusal::of(Some(from), ErrorCode::Replaced, detail)));
+        }
     }
 
     fn came_up(&mut self, now: Time, state: &mut State, peer: NodeId, features: u64) {
@@ -460,7 +495,7 @@ impl Connections {
             }
             Role::From(peer) => {
                 let peer = self.peers.get_mut(&peer)?;
-                // Unless a newer connection has replaced it.
+                // A newer connection from the peer may have replaced this one already.
                 if peer.incoming == Some(id) {
                     peer.incoming_closed(now);
                 }

@@ -82,7 +82,7 @@ impl Peer {
 
     /// When the next dial is due.
     pub fn dial_at(&self) -> Option<Time> {
-        self.dial_at.filter(|_| self.is_wanted)
+        if self.is_wanted { self.dial_at } else { None }
     }
 
     /// How many dials have failed since the last handshake.
@@ -111,15 +111,23 @@ impl Peer {
     /// acknowledgement. But nothing is sent unless this node's own connection to the peer is up. Otherwise a follower
     /// would keep supporting a leader to which it cannot forward requests.
     pub fn link_for(&self, frame: &Frame) -> Option<ConnectionId> {
-        let own = self.outgoing.filter(|_| self.is_up())?;
+        let own = self.own_link()?;
         let is_answer = self.takes_answers && FrameType::of(frame).is_short_answer();
-        Some(self.incoming.filter(|_| is_answer).unwrap_or(own))
+        match self.incoming {
+            Some(incoming) if is_answer => Some(incoming),
+            _ => Some(own),
+        }
+    }
+
+    /// The connection that this node has dialled, if the link is up.
+    fn own_link(&self) -> Option<ConnectionId> {
+        if self.is_up() { self.outgoing } else { None }
     }
 
     /// The connection for a DEBUG to the peer, or the reason why there is none. An older build would close the connection
     /// when it reads one.
     pub fn debug_link(&self) -> Result<ConnectionId, &'static str> {
-        match self.outgoing.filter(|_| self.is_up()) {
+        match self.own_link() {
             None => Err("no connection"),
             Some(_) if !self.knows(FEATURE_DEBUG) => Err("an older build, which does not answer"),
             Some(connection) => Ok(connection),

@@ -75,6 +75,7 @@ impl Security {
             }
             (_, Channel::Tls(name)) => name,
         };
+
         match name {
             Some(name) if name.who == Who::Node(node) => Ok(()),
             Some(name) => Err(format!("this is not node {}: the certificate is that of {}", node.0, name.who)),
@@ -93,6 +94,7 @@ impl Security {
         let Security::Require { takes_secrets } = self else {
             return Ok(());
         };
+
         match channel {
             Channel::Plain => {
                 Err("clients need TLS here (--tls-mode require): give --tls-ca, and --tls-cert and --tls-key of a user"

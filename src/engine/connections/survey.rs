@@ -90,10 +90,11 @@ pub(super) fn question() -> Hello {
     hello
 }
 
-/// All that a probe gets.
+/// The whole answer to a probe: this node's HELLO, followed by a reply that lists the peers' addresses.
 pub(super) fn answer(identity: &Identity) -> Bytes {
     let mut hello = identity.hello_to(None);
     hello.features |= FEATURE_PROBE;
+
     let record = |(node, advertise)| NodeRecord {
         node,
         role: if identity.is_connected(node) { NodeRole::Follower } else { NodeRole::Unknown },
@@ -107,6 +108,7 @@ pub(super) fn answer(identity: &Identity) -> Bytes {
         config: 0,
         nodes: identity.peer_addresses().map(record).collect(),
     };
+
     let outcome = Outcome::Done(Served::Nodes(list));
     let leader = None;
     let mut bytes = Vec::new();

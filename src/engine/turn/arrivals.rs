@@ -14,6 +14,7 @@ pub(super) fn is_pipelined(inputs: &[TurnInput]) -> bool {
         Input::Client { id, .. } => Some(id.connection),
         _ => None,
     });
+
     let mut requests = 0;
     let mut connections = 0;
     let mut last = None;

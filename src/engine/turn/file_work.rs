@@ -67,16 +67,19 @@ impl<F: Files> Turn<F> {
             "files-between-syncs: records up to {} are being synced",
             self.records.appended
         );
+
         if now >= self.presence_at {
             self.find_missing(now)?;
         }
         self.storage.mark_synced().map_err(Fatal::Storage)?;
         self.read(now)?;
+
         let is_forbidden = self.snapshots.forbids_segment(false, &self.machine, self.storage.wal());
         // Only `prepare_ahead` ends the pause after a refused segment.
         if !is_forbidden || self.storage.wal().is_refused() {
             self.storage.wal_mut().prepare_ahead().map_err(Fatal::Storage)?;
         }
+
         let now = self.advance_snapshots(env)?;
         self.raise_format()?;
         self.ended = self.scrub_and_repair(now, env)?;
@@ -189,6 +192,7 @@ impl<F: Files> Turn<F> {
             }
             Err(error) => return Err(Fatal::Storage(error)),
         };
+
         let (snapshots, mut context) = self.snapshots_at(now);
         if !entries.is_empty() || !snapshots.offer(to, first, &mut context) {
             self.inputs.push(Input::ChosenRead { to, first, entries }.into());
@@ -202,11 +206,13 @@ impl<F: Files> Turn<F> {
         let was_busy = self.snapshots.is_busy();
         let appended = self.records.take_appended_bytes();
         let has_room = self.records.retry_at().is_none();
+
         let (snapshots, mut context) = self.snapshots_at(now);
         snapshots.step(appended, has_room, &mut context)?;
         if let Some(damage) = self.snapshots.take_unreadable() {
             self.scrub.examine(now, damage);
         }
+
         let mut ended = now;
         if was_busy || self.snapshots.is_busy() {
             ended = env.now();
@@ -221,6 +227,7 @@ impl<F: Files> Turn<F> {
         if !self.scrub.is_due(now) && self.damage.is_empty() {
             return Ok(now);
         }
+
         let kept = self.snapshots.kept_slots();
         let found = self.scrub.step(now, &self.storage, &kept)?;
         let others = std::mem::take(&mut self.damage).into_iter().filter_map(Finding::of);

@@ -27,6 +27,7 @@ impl<F: Files> Turn<F> {
         if let Some(fatal) = self.stranded_by.take() {
             return Err(fatal);
         }
+
         let last = self.records.last();
         self.await_sync(env)?;
         while self.records.appended < last {
@@ -57,6 +58,7 @@ impl<F: Files> Turn<F> {
         if !self.needs_repair() {
             return Ok(());
         }
+
         log::info!("delaying shutdown until the repair finishes");
         let until = env.now() + REPAIR_BEFORE_END;
         for _ in 0..REPAIR_TURNS_MAX {
@@ -68,6 +70,7 @@ impl<F: Files> Turn<F> {
                 break;
             }
         }
+
         if !self.snapshots.is_repairing() {
             log::error!("the disk still fails to read: check it before this node is started again");
             return Ok(());

@@ -41,13 +41,19 @@ impl<F: Files> Turn<F> {
     /// Ends a stranded node whose files are back, unless it is serving a backup.
     pub(super) fn end_if_files_are_back(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         let now = self.ended;
-        let Some(Fatal::Storage(error)) = self.stranded_by.as_ref().filter(|_| now >= self.presence_at) else {
+        let Some(Fatal::Storage(error)) = &self.stranded_by else { return Ok(()) };
+        if now < self.presence_at {
             return Ok(());
-        };
+        }
+
         let is_back = self.snapshots.serves_from_memory_at(now).is_none() && self.could_start_after(error);
         let ended = env.now();
         self.presence_at = ended + PRESENCE_EVERY + ended.since(now) * REST_PER_LOOK;
-        let Some(fatal) = self.stranded_by.take_if(|_| is_back) else { return Ok(()) };
+        if !is_back {
+            return Ok(());
+        }
+
+        let Some(fatal) = self.stranded_by.take() else { return Ok(()) };
         log::warn!("the files of this node are back, so it exits: it votes again after a restart");
         Err(fatal)
     }
@@ -69,6 +75,7 @@ impl<F: Files> Turn<F> {
              (docs/troubleshooting.md, \"Damage\")"
         );
         log::error!("this node no longer votes: {reason}");
+
         self.stranded_by = Some(Fatal::Storage(error));
         let now = env.now();
         let (snapshots, mut context) = self.snapshots_at(now);

@@ -44,7 +44,7 @@ impl<F: Files> Turn<F> {
         Ok(())
     }
 
-    /// The input that reports the end of a sync in the background, if it has ended. `wait`: waits for that.
+    /// The input that reports the end of a background sync, if it has ended. With `wait`, this blocks until it has.
     pub(super) fn end_sync(&mut self, wait: bool, env: &mut impl Environment<F::File>) -> Result<Option<Input>, Fatal> {
         let Some(unit) = self.syncing else { return Ok(None) };
         let Some(synced) = env.end_sync(wait) else {
@@ -54,6 +54,8 @@ impl<F: Files> Turn<F> {
         self.on_synced(unit, synced, env).map(Some)
     }
 
+    /// Appends the next unit to the log, and returns it with the file to sync. `None`: no record waits, or the disk is
+    /// full.
     fn write_unit(&mut self, env: &mut impl Environment<F::File>) -> Result<Option<(Unit, F::File)>, Fatal> {
         if self.records.is_empty() {
             return Ok(None);
@@ -62,18 +64,21 @@ impl<F: Files> Turn<F> {
         if self.records.retry_at().is_some_and(|at| began < at) {
             return Ok(None);
         }
+
         self.raise_format()?;
         let wal = self.storage.wal_mut();
         let records = self.records.write(began, wal, |records| env.appended(records))?;
         if records == 0 {
             return Ok(None);
         }
+
         let up_to = self.records.appended;
         let took = env.now().since(began);
         let file = wal.begin_sync().map_err(Fatal::Storage)?;
         Ok(Some((Unit { records, up_to, took }, file)))
     }
 
+    /// Completes the sync of `unit`, and returns the input that tells the machine which records are durable.
     fn on_synced(
         &mut self,
         unit: Unit,
@@ -83,12 +88,15 @@ impl<F: Files> Turn<F> {
         let Unit { records, up_to, took } = unit;
         let appended = self.records.appended;
         assert!(up_to == appended, "sync-covers-its-unit: records up to {up_to} synced, up to {appended} written");
+
         let took = took + synced.as_ref().map_or(Duration::ZERO, |(_, took)| *took);
         let file = synced.map(|(file, _)| file);
         self.storage.wal_mut().end_sync(file).map_err(Fatal::Storage)?;
+
         let now = env.now();
         env.event(now, Event::Synced { records, up_to, took });
         self.machine.note_sync_time(took);
+
         let up_to = if self.machine.settings().rules.sync_covers_its_unit {
             up_to
         } else {
@@ -97,7 +105,8 @@ impl<F: Files> Turn<F> {
         Ok(Input::Synced { up_to })
     }
 
-    /// `format-follows-version`: the state may have got another version by an entry, by a snapshot, or at the start.
+    /// `format-follows-version`: raises the format of the files to the state's version, which may have changed through an
+    /// entry, through a snapshot, or at the start.
     pub(super) fn raise_format(&mut self) -> Result<(), Fatal> {
         let version = self.machine.state().version();
         self.storage.raise_format(version).map_err(Fatal::Storage)
@@ -110,9 +119,8 @@ impl<F: Files> Turn<F> {
     /// Between two reports, the replica only counts the space down, although the node reuses its files. So the next
     /// report is also due when a fifth of the space above the reserve is counted as used, or none is left.
     pub(super) fn report_free_space(&mut self, now: Time) -> Result<(), Fatal> {
-        let needed = self.machine.clients().proposable_bytes(self.inputs.iter().filter_map(TurnInput::as_machine))
-            as u64
-            + self.records.bytes();
+        let inputs = self.inputs.iter().filter_map(TurnInput::as_machine);
+        let needed = self.machine.clients().proposable_bytes(inputs) as u64 + self.records.bytes();
         let is_well = !self.is_short && !self.storage.wal().is_refused();
         let replica = self.machine.replica();
         let reserve = self.machine.disk.reserve_bytes;
@@ -121,11 +129,13 @@ impl<F: Files> Turn<F> {
         if !is_due && is_well && 2 * needed <= self.storage.wal().sure_bytes() {
             return Ok(());
         }
+
         let bytes = self.storage.wal().free_bytes().map_err(Fatal::Storage)?;
         let claimed = self.snapshots.claimed_bytes().min(bytes.saturating_sub(self.storage.wal().sure_bytes()));
         let waiting = self.records.bytes();
         let bytes = bytes.saturating_sub(claimed + waiting);
         let is_short = bytes < 2 * self.proposal_bytes || self.storage.wal().is_refused();
+
         let was_short = std::mem::replace(&mut self.is_short, is_short);
         if is_due || was_short || self.is_short {
             self.free_space_at = now + FREE_SPACE_EVERY;
@@ -149,24 +159,30 @@ impl<F: Files> Turn<F> {
         let is_stuck = self.records.retry_at().is_some() || self.has_only_memory(now);
         let mut has_room = false;
         if !is_stuck {
-            self.with_files(env, |turn, _| turn.has_room_for(needed).map(|fits| has_room = fits))?;
+            self.with_files(env, |turn, _| {
+                has_room = turn.has_room_for(needed)?;
+                Ok(())
+            })?;
         }
-        if !has_room {
-            let wal = self.storage.wal();
-            if !is_stuck && (wal.is_refused() || self.snapshots.forbids_segment(true, &self.machine, wal)) {
-                self.ask_for_snapshot(now);
-            }
-            self.inputs.retain(|input| entry_bytes(input) == 0);
-            // The disk may not be full: more may have arrived at once than a segment holds. The next turn measures the
-            // free space.
-            self.is_short = true;
-            // Entries that the machine writes by itself, as a leader or after promises, must fit as well.
-            let sure = if is_stuck { 0 } else { self.storage.wal().sure_bytes() };
-            let bytes = sure.saturating_sub(waiting);
-            self.machine.disk.withheld_bytes = 0;
-            let is_reported = matches!(self.inputs.first(), Some(TurnInput::Machine(Input::FreeSpace { .. })));
-            self.inputs.insert(is_reported.into(), Input::FreeSpace { bytes }.into());
+        if has_room {
+            return Ok(());
         }
+
+        let wal = self.storage.wal();
+        if !is_stuck && (wal.is_refused() || self.snapshots.forbids_segment(true, &self.machine, wal)) {
+            self.ask_for_snapshot(now);
+        }
+        self.inputs.retain(|input| entry_bytes(input) == 0);
+        // The disk may not be full: more may have arrived at once than a segment holds. The next turn measures the
+        // free space.
+        self.is_short = true;
+
+        // Entries that the machine writes by itself, as a leader or after promises, must fit as well.
+        let sure = if is_stuck { 0 } else { self.storage.wal().sure_bytes() };
+        let bytes = sure.saturating_sub(waiting);
+        self.machine.disk.withheld_bytes = 0;
+        let is_reported = matches!(self.inputs.first(), Some(TurnInput::Machine(Input::FreeSpace { .. })));
+        self.inputs.insert(is_reported.into(), Input::FreeSpace { bytes }.into());
         Ok(())
     }
 
@@ -189,12 +205,13 @@ impl<F: Files> Turn<F> {
         if self.snapshots.forbids_segment(true, &self.machine, self.storage.wal()) {
             return Ok(bytes as u64 <= self.storage.wal().sure_bytes());
         }
+
         let is_slow = self.syncing.is_some() || !self.syncs_on_loop();
         let wal = self.storage.wal_mut();
         let fits = match self.syncing {
             Some(_) => bytes as u64 <= wal.sure_bytes(),
             None => wal.room_for(bytes).map_err(Fatal::Storage)?,
         };
-        Ok(fits || is_slow && !self.is_short && !wal.is_refused())
+        Ok(fits || (is_slow && !self.is_short && !wal.is_refused()))
     }
 }

@@ -135,7 +135,8 @@ impl Environment<SimFile> for RecordingEnvironment {
     }
 
     fn sync(&mut self, mut file: SimFile) -> Synced<SimFile> {
-        file.sync().map(|()| (file, self.sync_time))
+        file.sync()?;
+        Ok((file, self.sync_time))
     }
 
     fn begin_sync(&mut self, file: SimFile) {

@@ -75,6 +75,7 @@ impl UnsyncedRecords {
             let room = wal.sure_bytes() as usize;
             return Err(Fatal::Storage(StorageError::Full { bytes, room }));
         }
+
         let bytes: u64 = self.records.drain(..written).map(|record| record_bytes(&record)).sum();
         self.bytes -= bytes;
         assert!(

@@ -34,7 +34,7 @@ fn each_turn_frees_for_a_limited_time_and_an_idle_node_pauses_in_between() {
         let load = Load {
             key: "k".into(),
             kind: 7,
-            continues: NonZeroU64::new(turn.machine().state().revision()).filter(|_| part > 0),
+            continues: if part > 0 { NonZeroU64::new(turn.machine().state().revision()) } else { None },
             if_absent: false,
             ttl: Ttl::Never,
             elements: numbers.map(|number| (format!("{number:06}").into(), Bytes::new())).collect(),
