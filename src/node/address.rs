@@ -97,6 +97,7 @@ impl Address {
     pub(crate) fn found(&mut self, now: Time, found: &Found) -> bool {
         let Some(look_up) = &mut self.look_up else { return false };
         look_up.pending_since = None;
+
         match found {
             Err(error) => look_up.failed(now, error.to_string()),
             Ok(found) if found.is_empty() => look_up.failed(now, "the name resolves to no address".into()),

@@ -99,6 +99,7 @@ impl Certificates {
         is_changed
     }
 
+    /// Loads the files again, and returns whether that has worked. If not, the old credentials stay in use.
     fn reload(&mut self, now: Time, is_asked: bool) -> bool {
         self.watch.take(now);
         match load(&self.files, &self.own_name) {
@@ -111,6 +112,7 @@ impl Certificates {
                          certificates; to use them, restart the nodes one at a time with restart-node"
                     );
                 }
+
                 self.credentials = credentials;
                 self.problem = None;
                 true
@@ -120,6 +122,7 @@ impl Certificates {
                     self.watch.retry();
                 }
                 let problem = Some(format!("the old TLS files are in use: {why}"));
+                // A lasting problem is logged only once, unless the reload was requested.
                 if is_asked || self.problem != problem {
                     log::error!("the TLS files have changed and cannot be used, so the old ones stay in use: {why}");
                 }
@@ -166,7 +169,7 @@ fn fingerprint(certificate: &[u8]) -> String {
     format!("{a:02X}:{b:02X}:{c:02X}:{d:02X}")
 }
 
-/// A sentence if a certificate of the chain is not valid now, or not for much longer.
+/// A warning if a certificate of the chain is not valid now, or not for much longer.
 fn end_note(credentials: &Credentials, now: SystemTime) -> Option<String> {
     let chain = credentials.chain();
     if let Some(early) = chain.iter().find(|validity| now < validity.from) {
@@ -174,10 +177,12 @@ fn end_note(credentials: &Credentials, now: SystemTime) -> Option<String> {
         let from = date(early.from);
         return Some(format!("{which} is valid from {from}: the clock of this machine may be wrong"));
     }
+
     let ending = chain.iter().filter(|validity| now + warning_period(validity) > validity.until);
     let first = ending.min_by_key(|validity| validity.until)?;
     let which = first.position;
     let at = date(first.until);
+
     let advice = match which {
         ChainPosition::Leaf => "renew it (synod certs renew)",
         ChainPosition::Intermediate => "get a new chain for --tls-cert from your CA",
@@ -220,6 +225,7 @@ fn warn_of_exposed_keys(files: &Files) {
     if fs::metadata(key).is_ok_and(|found| found.permissions().mode() & READABLE_BY_OTHERS != 0) {
         log::warn!("every user of this machine can read the key {}: restrict it with chmod 600", key.display());
     }
+
     let directory = certificate.parent().filter(|directory| !directory.as_os_str().is_empty());
     for found in fs::read_dir(directory.unwrap_or(Path::new("."))).into_iter().flatten().flatten() {
         let path = found.path();

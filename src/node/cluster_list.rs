@@ -30,11 +30,14 @@ impl FromStr for JoinList {
             if split_port(address).is_none() || address.len() > ADDRESS_BYTES_MAX {
                 return Err(format!("'{address}' is not HOST:PORT"));
             }
-            named.extend((address != item).then_some(item));
+            if address != item {
+                named.push(item);
+            }
             if !addresses.iter().any(|known| known == address) {
                 addresses.push(address.into());
             }
         }
+
         if addresses.len() > MEMBERS_MAX {
             return Err(format!("{} addresses; at most {MEMBERS_MAX} are allowed", addresses.len()));
         }
@@ -83,6 +86,7 @@ impl FromStr for ClusterList {
             }
             members.push(member);
         }
+
         if members.len() > MEMBERS_MAX {
             return Err(format!("{} nodes; at most {MEMBERS_MAX} can initialize a cluster", members.len()));
         }

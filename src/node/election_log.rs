@@ -43,6 +43,7 @@ impl ElectionLog {
         if !is_role && !matches!(note, Note::CatchesUp { .. }) {
             return true;
         }
+
         if now.since(self.last_at) >= QUIET && self.skipped == 0 {
             self.lines = 0;
         }
@@ -51,6 +52,7 @@ impl ElectionLog {
         if self.lines <= LINES_MAX {
             return true;
         }
+
         if self.skipped == 0 {
             self.skipped_since = now;
         }

@@ -38,10 +38,12 @@ impl Replacement {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
+
         let temporary = directory_of(&target).join(format!(".synod-{:016x}", fastrand::u64(..)));
         let mut options = OpenOptions::new();
         let mut file = options.write(true).create_new(true).mode(0o600).open(&temporary)?;
         let replacement = Replacement { target, temporary };
+
         file.write_all(content)?;
         match old {
             Some(old) => copy_access(&old, &file)?,
@@ -97,6 +99,7 @@ fn copy_access(old: &File, new: &File) -> io::Result<()> {
              this command as root"
         )));
     }
+
     copy_attributes(old, new)?;
     new.set_permissions(status.permissions())
 }

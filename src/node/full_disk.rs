@@ -40,6 +40,7 @@ impl Node {
                 ),
                 started => return started.map(Some),
             }
+
             let wanted = disk.free_bytes().unwrap_or(0).saturating_add(MORE_BYTES);
             for _ in 0..checks {
                 if !pause(config).map_err(StartError::Server)? {
@@ -61,12 +62,19 @@ fn pause(config: &Config) -> Result<bool, ServerError> {
     if config.exit_with_parent {
         signals::watch_parent(poll.registry(), Token(0)).map_err(ServerError::Parent)?;
     }
+
     let mut events = Events::with_capacity(1);
-    match poll.poll(&mut events, Some(CHECK_EVERY)) {
-        Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(ServerError::System(error)),
-        _ if events.iter().any(|event| event.is_read_closed()) => return Ok(false),
-        _ if !events.is_empty() => std::thread::sleep(CHECK_EVERY), // data on stdin must not shorten the wait
-        _ => {}
+    if let Err(error) = poll.poll(&mut events, Some(CHECK_EVERY))
+        && error.kind() != io::ErrorKind::Interrupted
+    {
+        return Err(ServerError::System(error));
+    }
+
+    if events.iter().any(|event| event.is_read_closed()) {
+        return Ok(false);
+    }
+    if !events.is_empty() {
+        std::thread::sleep(CHECK_EVERY); // data on stdin must not shorten the wait
     }
     Ok(true)
 }

@@ -145,21 +145,22 @@ impl Link {
 
     /// The deadlines of the link, the most important first.
     pub(crate) fn deadlines(&self) -> impl Iterator<Item = (Time, Overdue)> + use<> {
-        let all = match self.peer_side.as_deref() {
+        let deadlines = match self.peer_side.as_deref() {
             None => [
                 (self.connection.handshake_deadline(), Overdue::Handshake),
                 (None, Overdue::Output),
                 (None, Overdue::Frame),
             ],
-            Some(PeerSide { state, buffers, .. }) => {
-                let is_up = matches!(state.role(), Role::From(_) | Role::To(_));
-                [
-                    (buffers.output_deadline().filter(|_| is_up), Overdue::Output),
-                    (state.deadline(), Overdue::Protocol),
-                    (buffers.frame_deadline().filter(|_| is_up), Overdue::Frame),
-                ]
+            Some(PeerSide { state, buffers, .. }) if matches!(state.role(), Role::From(_) | Role::To(_)) => [
+                (buffers.output_deadline(), Overdue::Output),
+                (state.deadline(), Overdue::Protocol),
+                (buffers.frame_deadline(), Overdue::Frame),
+            ],
+            // Until the link is up, only the protocol's deadline applies.
+            Some(PeerSide { state, .. }) => {
+                [(None, Overdue::Output), (state.deadline(), Overdue::Protocol), (None, Overdue::Frame)]
             }
         };
-        all.into_iter().filter_map(|(deadline, overdue)| Some((deadline?, overdue)))
+        deadlines.into_iter().filter_map(|(deadline, overdue)| Some((deadline?, overdue)))
     }
 }

@@ -36,6 +36,7 @@ impl LogQueue {
     pub(crate) fn start(mut out: impl Write + Send + 'static, report: fn(u64)) -> io::Result<Arc<LogQueue>> {
         let queue = Arc::new(LogQueue::default());
         let lines = Arc::clone(&queue);
+
         let thread = std::thread::Builder::new().name("log".into());
         thread.spawn(move || {
             loop {

@@ -45,6 +45,7 @@ pub fn start() -> io::Result<()> {
     let queue = LogQueue::start(Blocking(out), |dropped| {
         log::warn!("{dropped} lines of this log were dropped: they were not read in time");
     })?;
+
     let filter = std::env::var("RUST_LOG").unwrap_or_else(|_| "info".to_owned());
     let log = QueuedLog::new(&queue, &filter);
     let level = log.ordinary.filter();
@@ -52,6 +53,7 @@ pub fn start() -> io::Result<()> {
         log::set_max_level(level);
     }
     let _ = QUEUE.set(queue);
+
     std::panic::set_hook(Box::new(|panic| {
         let trace = Backtrace::capture();
         let thread = std::thread::current().name().unwrap_or("unnamed").to_owned();
@@ -117,6 +119,7 @@ fn logger(queue: &Arc<LogQueue>, levels: &str, is_urgent: bool) -> Logger {
         || std::env::var_os("TERM").is_some_and(|value| value == "dumb")
         || !io::stderr().is_terminal();
     let style = if is_plain { WriteStyle::Never } else { WriteStyle::Always };
+
     let mut builder = Builder::new();
     builder.write_style(style);
     if let Ok(style) = std::env::var("RUST_LOG_STYLE") {
@@ -177,6 +180,7 @@ impl Log for QueuedLog {
         {
             return;
         }
+
         let target = public_target(record.target());
         let record = Record::builder().args(*record.args()).level(record.level()).target(&target).build();
         if record.level() <= Level::Warn {

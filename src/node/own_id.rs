@@ -64,6 +64,7 @@ impl OwnId {
             let listed = members.map(|member| member.node).collect();
             return cluster.member(id).ok_or(IdError::NotListed { id, listed });
         }
+
         let matches: Vec<&Member> = members.filter(|member| is_on_host(member, host_name)).collect();
         let host_name = host_name.to_owned();
         match matches[..] {
@@ -114,10 +115,12 @@ impl FromStr for OwnId {
     type Err = &'static str;
 
     fn from_str(word: &str) -> Result<OwnId, &'static str> {
-        match word.parse() {
-            Ok(id @ 1..) => Ok(OwnId::Given(NodeId(id))),
-            _ if word == "auto" => Ok(OwnId::Auto),
-            _ if word == "ordinal" => Ok(OwnId::Ordinal),
+        if let Ok(id @ 1..) = word.parse() {
+            return Ok(OwnId::Given(NodeId(id)));
+        }
+        match word {
+            "auto" => Ok(OwnId::Auto),
+            "ordinal" => Ok(OwnId::Ordinal),
             _ => Err("expected a node id from 1 to 65535, `auto` or `ordinal`"),
         }
     }

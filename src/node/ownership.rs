@@ -16,6 +16,7 @@ pub(crate) fn advice(error: &OpenError, directory: &Path) -> Option<String> {
     if source.kind() != ErrorKind::PermissionDenied {
         return None;
     }
+
     let user = geteuid().as_raw();
     let group = getegid().as_raw();
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
@@ -24,6 +25,7 @@ pub(crate) fn advice(error: &OpenError, directory: &Path) -> Option<String> {
         let owner = fs::metadata(&path).ok()?.uid();
         (owner != user).then_some((path, owner))
     })?;
+
     let next_step = next_step(directory, user, group);
     let path = path.display();
     Some(format!("{path} belongs to user {owner}, and this node runs as user {user}: {next_step}"))
@@ -46,7 +48,10 @@ fn next_step(directory: &Path, user: u32, group: u32) -> String {
 fn reference(directory: &Path, user: u32) -> Option<String> {
     let parent = directory.canonicalize().ok()?.parent()?.to_owned();
     let is_own = cfg!(target_os = "linux") && parent.metadata().ok()?.uid() == user;
-    shell_word(&parent).filter(|_| is_own).map(|word| format!("--reference={word}"))
+    if !is_own {
+        return None;
+    }
+    shell_word(&parent).map(|word| format!("--reference={word}"))
 }
 
 /// The path as a word for a shell in any working directory.

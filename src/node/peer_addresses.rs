@@ -115,8 +115,9 @@ impl PeerAddresses {
                 self.begin_round();
             }
             let waits = self.listed.iter().any(|address| address.is_worth_waiting_for(now));
-            self.current = self.untried(incoming).filter(|_| !waits);
+            self.current = if waits { None } else { self.untried(incoming) };
         }
+
         self.tried.extend(self.current);
         self.current.ok_or_else(|| {
             let unresolved = self.listed.iter().find_map(|address| address.all().err());

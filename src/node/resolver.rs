@@ -44,6 +44,7 @@ impl Resolver {
         if self.pending.len() >= LOOK_UPS_MAX {
             return Err(io::Error::other(format!("{LOOK_UPS_MAX} other host names are waiting for the name server")));
         }
+
         let look_up = Arc::clone(&self.look_up);
         let sender = self.sender.clone();
         let text = name.to_owned();

@@ -83,6 +83,24 @@ fn log_cache(machine: &Machine) {
     }
 }
 
+/// Warns of a weak or probably mistyped Redis password, and of `--allow-faults`.
+fn warn_of_risky_flags(config: &Config) {
+    if let Some(weakness) = config.redis_password.and_then(|password| password.weakness()) {
+        log::warn!("{weakness}");
+    }
+    if config.redis_password.is_some_and(|password| password.has_outer_space()) {
+        log::warn!(
+            "the Redis password begins or ends with a space or a line break, which clients must send too: remove it \
+             unless you intend that"
+        );
+    }
+
+    if config.allow_faults {
+        let who = if config.users.is_some() { "admin" } else { "client" };
+        log::warn!("--allow-faults: any {who} can crash this node, through the client port too; use it only for tests");
+    }
+}
+
 /// One line with the node's addresses, and whether TLS and users are on.
 fn describe_ports(config: &Config, server: &Server) -> String {
     let ports = server.listening().map(|(port, address)| format!("{address} ({port})"));
@@ -99,6 +117,7 @@ fn describe_ports(config: &Config, server: &Server) -> String {
         None => "off".into(),
         Some(file) => format!("from {file:?}"),
     };
+
     format!(
         "listening on {}; advertised as {}; TLS {tls}{exceptions}; users {users}",
         ports.collect::<Vec<_>>().join(", "),
@@ -119,33 +138,23 @@ impl Node {
             let cut = room.clients;
             log::warn!("--max-connections {wanted} is reduced to {cut} by the open file limit");
         }
+
         // The addresses come first: a node that cannot listen must not use up a start of its directory.
         let mut secret = [0; 32];
         getrandom::fill(&mut secret).map_err(StartError::Randomness)?;
         let mut server = Server::open(&config, room.sockets, secret).map_err(StartError::Server)?;
+
         let seed = getrandom::u64().map_err(StartError::Randomness)?;
         let mut turn = open_directory(&config, seed)?;
         turn.set_unit_bytes(config.redis_bytes);
         turn.set_cache(config.evict.clone());
         turn.set_executor(server.executor());
+
         log_cache(turn.machine());
         log_quota(turn.machine());
         log::info!("{}", describe_ports(&config, &server));
-        if let Some(weakness) = config.redis_password.and_then(|password| password.weakness()) {
-            log::warn!("{weakness}");
-        }
-        if config.redis_password.is_some_and(|password| password.has_outer_space()) {
-            log::warn!(
-                "the Redis password begins or ends with a space or a line break, which clients must send too: remove it \
-                 unless you intend that"
-            );
-        }
-        if config.allow_faults {
-            let who = if config.users.is_some() { "admin" } else { "client" };
-            log::warn!(
-                "--allow-faults: any {who} can crash this node, through the client port too; use it only for tests"
-            );
-        }
+        warn_of_risky_flags(&config);
+
         turn.start(&mut server).map_err(StartError::Fatal)?;
         Ok(Node { turn, server })
     }
@@ -236,6 +245,7 @@ fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> 
         rules: Rules::KEPT, // a node that serves clients never breaks a rule
         ..config.settings()
     };
+
     let mut records: u64 = 0;
     let began = Instant::now();
     let opened =
@@ -251,6 +261,7 @@ fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> 
         RecoverError::CannotApply(reason) => StartError::CannotApply(reason),
         RecoverError::OptionsMismatch(reason) => StartError::OptionsMismatch(reason),
     })?;
+
     let NodeId(id) = config.node;
     log::info!(
         "synodd {} node {id} of cluster {:?}, incarnation {}, start {}",
@@ -259,6 +270,7 @@ fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> 
         identity.incarnation,
         identity.start().counter
     );
+
     let machine = turn.machine();
     let snapshot = match machine.consensus().restored() {
         Slot::ZERO => "no snapshot".into(),

@@ -45,17 +45,19 @@ impl Signals {
     /// start is no worse than a crash. After that, the first signal is counted. The second one ends the process with
     /// [`EXIT_SECOND_SIGNAL`]. The handler does that itself, so it works even while a disk blocks the loop.
     ///
-    /// `reloads`: SIGHUP ends nothing, at no time.
+    /// With `reloads`, SIGHUP never ends the process.
     pub fn install(reloads: bool) -> io::Result<Signals> {
         let (near, far) = std::os::unix::net::UnixStream::pair()?;
         near.set_nonblocking(true)?;
         let is_starting = Arc::new(AtomicBool::new(true));
         let is_ending = Arc::new(AtomicBool::new(false));
         let must_reload = Arc::new(AtomicBool::new(false));
+
         if reloads {
             flag::register(SIGHUP, Arc::clone(&must_reload))?;
             pipe::register(SIGHUP, far.try_clone()?)?;
         }
+
         // `nohup` starts a process with SIGHUP ignored, and it must not end the process then.
         let hangup = (!reloads && !platform::is_signal_ignored(SIGHUP)).then_some(SIGHUP);
         for signal in [SIGTERM, SIGINT].into_iter().chain(hangup) {
@@ -65,6 +67,7 @@ impl Signals {
             flag::register(signal, Arc::clone(&is_ending))?;
             pipe::register(signal, far.try_clone()?)?;
         }
+
         let stream = UnixStream::from_std(near);
         Ok(Signals { stream, is_starting, is_ending, must_reload })
     }

@@ -45,12 +45,14 @@ impl<T> Slab<T> {
         let before = self.places[place].replace((number, Box::new(entry)));
         assert!(before.is_none(), "slab-place-matches-number: the place of {number} is occupied");
         self.occupied += 1;
+
         if self.occupied * 2 > self.places.len() {
             self.grow();
         }
         let occupied = self.occupied;
         let places = self.places.len();
         assert!(occupied * 2 <= places, "slab-is-half-empty: {occupied} of {places} places are occupied");
+
         while self.places[self.place(self.next)].is_some() {
             self.next += 1;
         }

@@ -63,6 +63,7 @@ impl UsersFile {
         if !at_once && !self.watch.have_changed(now) {
             return None;
         }
+
         self.watch.take(now);
         let bytes = read(&self.path).inspect_err(|_| self.watch.retry());
         match bytes.and_then(|bytes| parse(&self.path, bytes)) {
@@ -75,7 +76,8 @@ impl UsersFile {
             }
             Ok((users, hash)) => {
                 let was_refused = self.problem.take().is_some();
-                if std::mem::replace(&mut self.hash, hash) == hash && !was_refused {
+                let is_unchanged = std::mem::replace(&mut self.hash, hash) == hash;
+                if is_unchanged && !was_refused {
                     return None;
                 }
                 log::info!(
@@ -142,6 +144,7 @@ fn read_safe(path: &Path) -> io::Result<Vec<u8>> {
     if status.len() > FILE_BYTES_MAX {
         return Err(io::Error::other("it is larger than 16 MiB"));
     }
+
     let mut bytes = Vec::new();
     file.by_ref().take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
     Ok(bytes)

@@ -118,6 +118,7 @@ impl Folder {
                 path.display()
             )));
         }
+
         let folder = Folder { path: path.into(), cluster: cluster.into(), nodes, hosts: hosts.to_vec() };
         let (authority, pair) = Authority::create(cluster, now)?;
         create_whole(path, |path| {
@@ -151,9 +152,11 @@ impl Folder {
             }
             text => text.map_err(at(&file))?,
         };
+
         let wrong = |why: &str| CertsError::Refused(format!("{}: {why}", file.display()));
         let value: Value = serde_json::from_str(&text).map_err(|error| wrong(&error.to_string()))?;
         let text = |name: &str| value[name].as_str().ok_or_else(|| wrong(&format!("{name} is missing")));
+
         let hosts = match &value["hosts"] {
             Value::Null => Vec::new(),
             hosts => serde_json::from_value::<Vec<String>>(hosts.clone())
@@ -221,6 +224,7 @@ impl Folder {
                 users.push(Holder::User(user.into()));
             }
         }
+
         users.sort();
         holders.append(&mut users);
         Ok(holders)
@@ -236,6 +240,7 @@ impl Folder {
                 "{user:?} is not a valid user name: use 1 to {USER_BYTES_MAX} ASCII letters, digits, or any of . _ @ -"
             )));
         }
+
         let holder = Holder::User(user.into());
         let place = self.path.join(holder.folder());
         if place.exists() {
@@ -245,6 +250,7 @@ impl Folder {
                 place.display()
             )));
         }
+
         let authority = self.authority()?;
         let trusted = self.trusted()?;
         let pair = self.issue(&authority, &holder, now)?;
@@ -267,12 +273,14 @@ impl Folder {
                 place.display()
             )));
         }
+
         let authority = self.authority()?;
         let trusted = self.trusted()?;
         let others = self.nodes.members().iter().filter(|other| other.node != member.node);
         let (replaced, kept): (Vec<&Member>, Vec<&Member>) = others.partition(|other| other.address == member.address);
         let replaced = replaced.first().map(|other| other.node);
         self.nodes = list_of(kept.into_iter().chain([member])).parse().map_err(CertsError::Refused)?;
+
         self.reissue(&authority, &trusted, &holder, now)?;
         self.save()?;
         Ok(replaced)
@@ -344,6 +352,7 @@ impl Folder {
                 "a CA rotation is already in progress: continue with `synod certs renew`, then `--drop-old-ca`".into(),
             ));
         }
+
         let (_, pair) = Authority::create(&self.cluster, now)?;
         // Trust comes first: whatever is signed meanwhile is accepted.
         let holders = self.trust(&format!("{}{old}", pair.certificate))?;
@@ -365,6 +374,7 @@ impl Folder {
         if own.len() != 1 || certificates(&trusted).count() < 2 {
             return Err(CertsError::Refused("there is no old CA to drop".into()));
         }
+
         for holder in self.holders()? {
             let file = self.path.join(holder.folder()).join(CERTIFICATE);
             if !is_of(&fs::read_to_string(&file).map_err(at(&file))?, &signer) {
@@ -374,6 +384,7 @@ impl Folder {
                 )));
             }
         }
+
         let holders = self.trust(&own[0])?;
         let old_key = old_name(&self.path.join(CA).join(CA_KEY));
         match fs::remove_file(&old_key) {
@@ -408,6 +419,7 @@ impl Folder {
         })
     }
 
+    /// Loads the CA from its key, and checks that the key belongs to a trusted certificate.
     fn authority(&self) -> Result<Authority, CertsError> {
         let file = self.path.join(CA).join(CA_KEY);
         let key = match fs::read_to_string(&file) {
@@ -421,15 +433,15 @@ impl Folder {
         };
         let authority = Authority::from_key(&self.cluster, &key)
             .map_err(|error| CertsError::Refused(format!("{}: {error}", file.display())))?;
+
         let signer = authority.name();
-        if certificates(&self.trusted()?).any(|text| is_of(&text, &signer)) {
-            Ok(authority)
-        } else {
-            Err(CertsError::Refused(format!(
+        if !certificates(&self.trusted()?).any(|text| is_of(&text, &signer)) {
+            return Err(CertsError::Refused(format!(
                 "{} does not match the {CA_CERTIFICATE} in the same folder",
                 file.display()
-            )))
+            )));
         }
+        Ok(authority)
     }
 
     /// The CA certificates that all holders trust.
@@ -460,17 +472,18 @@ pub fn parse_host(host: &str) -> Result<String, String> {
     if let Ok(address) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
         return Ok(address.to_string());
     }
+
     let name = host.strip_suffix('.').unwrap_or(host);
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(is_part);
-    if name.len() <= 253 && name.strip_prefix("*.").unwrap_or(name).split('.').all(is_label) {
-        Ok(name.to_ascii_lowercase())
-    } else {
-        Err(format!(
+    let is_valid = name.len() <= 253 && name.strip_prefix("*.").unwrap_or(name).split('.').all(is_label);
+    if !is_valid {
+        return Err(format!(
             "{host:?} is not a host name or an IP address; leave out any scheme and port, and write non-ASCII \
              letters as punycode"
-        ))
+        ));
     }
+    Ok(name.to_ascii_lowercase())
 }
 
 /// Whether a user can have this name, which is part of a file name.
@@ -517,9 +530,11 @@ fn create_whole(path: &Path, fill: impl FnOnce(&Path) -> Result<(), CertsError>)
         _ => Path::new("."),
     };
     fs::create_dir_all(parent).map_err(at(parent))?;
+
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let temporary = parent.join(format!(".{name}.{:08x}", fastrand::u32(..)));
     make_directory(&temporary)?;
+
     let made = fill(&temporary).and_then(|()| fs::rename(&temporary, path).map_err(at(path)));
     if made.is_err() {
         let _ = fs::remove_dir_all(&temporary); // the first error is the one to report
@@ -537,9 +552,11 @@ fn write_holder(place: &Path, trusted: &str, own: &Pair) -> Result<(), CertsErro
 /// Writes a file that does not exist yet.
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), CertsError> {
     let mut options = OpenOptions::new();
-    let file = options.write(true).create_new(true).mode(mode).open(path);
-    let write = |mut file: File| file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
-    file.and_then(write).map_err(at(path))?;
+    let mut file = options.write(true).create_new(true).mode(mode).open(path).map_err(at(path))?;
+    file.write_all(text.as_bytes()).map_err(at(path))?;
+    file.sync_all().map_err(at(path))?;
+    drop(file);
+
     sync_name(path);
     Ok(())
 }

@@ -81,6 +81,7 @@ impl Authority {
                 names.insert(0, name);
             }
         }
+
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         self.sign(Who::Node(node), names, usages, now)
     }
@@ -103,6 +104,7 @@ impl Authority {
             Who::User(user) => user.clone(),
         };
         let name = Name { cluster: self.cluster.clone(), who };
+
         let mut parameters = parameters(&common_name, now, LIFETIME);
         parameters.subject_alt_names = vec![SanType::URI(Ia5String::try_from(name.to_string())?)];
         parameters.subject_alt_names.extend(hosts);
@@ -110,6 +112,7 @@ impl Authority {
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = usages;
         parameters.use_authority_key_identifier_extension = true;
+
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         Ok(Pair { certificate: parameters.signed_by(&key, &self.issuer)?.pem(), key: key.serialize_pem() })
     }

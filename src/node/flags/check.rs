@@ -50,6 +50,7 @@ impl Arguments {
             started_file,
             flags,
         } = self;
+
         let node = own.node;
         let own_address = own.address.clone();
         if flags.data_dir.to_string_lossy().contains(char::is_control) && !flags.data_dir.exists() {
@@ -57,6 +58,7 @@ impl Arguments {
         }
         flags.check_timers()?;
         flags.check_sizes()?;
+
         let listen = address("--listen", flags.listen.clone(), &own_address)?;
         let advertise = address("--advertise", flags.advertise.clone(), &own_address)?;
         let debug = flags.debug_listen(own.port())?;
@@ -66,6 +68,7 @@ impl Arguments {
         let api_listen = optional("--api-listen", &flags.api_listen)?;
         let redis_listen = optional("--redis-listen", &flags.redis_listen)?;
         let sentinel_listen = optional("--sentinel-listen", &flags.sentinel_listen)?;
+
         if flags.redis_advertise.is_some() && redis_listen.is_none() {
             return Err(UsageError::NoRedisPort);
         }
@@ -74,9 +77,11 @@ impl Arguments {
         let near = if redis.is_empty() { &advertise } else { &redis };
         let sentinel = sentinel_listen.as_deref().map(|listen| reachable(listen, near));
         let redis_advertise = RedisAddresses { sentinel: sentinel.unwrap_or_default(), store: redis };
+
         if let Some(given) = flags.http_host.iter().find(|name| !is_host_name(name)) {
             return Err(UsageError::HttpHost { given: given.clone() });
         }
+
         let tls = flags.tls(node)?;
         if flags.users.is_some() && tls.as_ref().is_none_or(|tls| tls.mode != TlsMode::Require) {
             return Err(UsageError::Users { has_tls: tls.is_some() });
@@ -86,6 +91,7 @@ impl Arguments {
             let given = if redis_plaintext { "--redis-plaintext" } else { "a Redis password" };
             return Err(UsageError::OtherPortsOpen { given });
         }
+
         let given = memory::Given {
             buffer: flags.buffer_bytes,
             queue: flags.queue_bytes,
@@ -162,6 +168,7 @@ impl Arguments {
             },
             (Some(_), _) => return Err(UsageError::JoinAndCluster),
         };
+
         flags.id.find(list, &host_name).cloned().map_err(UsageError::Id)
     }
 }
@@ -235,6 +242,7 @@ impl Flags {
                 mode: self.tls_mode.unwrap_or(TlsMode::Require),
             }));
         }
+
         let first = |is_given| given.iter().find(|(_, found)| *found == is_given).map(|(flag, _)| *flag);
         match (first(true), first(false)) {
             (Some(given), Some(missing)) => Err(UsageError::Tls { given, missing }),
@@ -273,8 +281,8 @@ fn address(flag: &'static str, given: Option<String>, default: &str) -> Result<S
     let Some(given) = given else {
         return Ok(default.to_string());
     };
-    match split_port(&given).filter(|_| given.len() <= ADDRESS_BYTES_MAX) {
-        Some(_) => Ok(given),
-        None => Err(UsageError::Address { flag, given }),
+    if split_port(&given).is_none() || given.len() > ADDRESS_BYTES_MAX {
+        return Err(UsageError::Address { flag, given });
     }
+    Ok(given)
 }

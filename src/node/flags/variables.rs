@@ -32,6 +32,7 @@ pub fn unknown_variables<T: AsRef<OsStr>>(environment: impl IntoIterator<Item = 
         let others = OF_OTHER_PROGRAMS.iter().flat_map(|names| names.split(' '));
         settings.iter().map(String::as_str).chain(others).any(|known| name.strip_prefix(PREFIX) == Some(known))
     };
+
     let warning = |(name, value): (T, T)| {
         let name = name.as_ref().to_string_lossy();
         let upper = name.to_ascii_uppercase();
@@ -39,6 +40,7 @@ pub fn unknown_variables<T: AsRef<OsStr>>(environment: impl IntoIterator<Item = 
         if is_known(&name) || is_of_kubernetes(&name, value.as_ref()) {
             return None;
         }
+
         let advice = match nearest(rest, &settings) {
             Some(setting) => format!("did you mean {PREFIX}{setting}?"),
             None => "`synodd --help` lists the variables".into(),
@@ -48,6 +50,7 @@ pub fn unknown_variables<T: AsRef<OsStr>>(environment: impl IntoIterator<Item = 
             name.escape_debug()
         ))
     };
+
     let mut warnings = Vec::from_iter(environment.into_iter().filter_map(warning));
     warnings.sort();
     warnings

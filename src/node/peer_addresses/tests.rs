@@ -32,7 +32,11 @@ fn dial(addresses: &mut PeerAddresses, incoming: Option<Incoming>) -> String {
 
 /// Where the next dials go if all fail.
 fn failing<const N: usize>(addresses: &mut PeerAddresses, incoming: Option<Incoming>) -> [String; N] {
-    [(); N].map(|()| (dial(addresses, incoming), addresses.failed()).0)
+    std::array::from_fn(|_| {
+        let dialled = dial(addresses, incoming);
+        addresses.failed();
+        dialled
+    })
 }
 
 /// A peer with a link at `NEW`, while its name stands for `OLD`.
@@ -46,7 +50,7 @@ fn moved() -> PeerAddresses {
 
 /// Where the next dials go if all fail, and whether a refusal there would show that the peer has ended.
 fn ends<const N: usize>(addresses: &mut PeerAddresses) -> [(String, bool); N] {
-    [(); N].map(|()| (dial(addresses, None), addresses.failed().is_some_and(|at| addresses.is_home(at))))
+    std::array::from_fn(|_| (dial(addresses, None), addresses.failed().is_some_and(|at| addresses.is_home(at))))
 }
 
 #[test]

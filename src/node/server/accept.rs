@@ -97,7 +97,8 @@ impl Listeners {
 
     /// When a pause of accepting ends.
     pub(super) fn resumes_at(&self) -> Option<Time> {
-        self.paused_until.filter(|_| self.has_ready())
+        let until = self.paused_until?;
+        self.has_ready().then_some(until)
     }
 }
 
@@ -113,9 +114,10 @@ fn bind(port: Port, text: &str) -> Result<Vec<TcpListener>, ServerError> {
 /// only one family.
 fn bind_each_family(mut found: Vec<SocketAddr>) -> io::Result<Vec<TcpListener>> {
     found.sort_by_key(SocketAddr::is_ipv6);
-    let mut last = io::Error::new(ErrorKind::NotFound, "the name resolves to no address");
+    let mut last_error = io::Error::new(ErrorKind::NotFound, "the name resolves to no address");
     let mut listeners = Vec::new();
     let mut bound = None::<SocketAddr>;
+
     for mut address in found {
         match bound {
             Some(bound) if bound.is_ipv6() == address.is_ipv6() => continue,
@@ -128,11 +130,15 @@ fn bind_each_family(mut found: Vec<SocketAddr>) -> io::Result<Vec<TcpListener>> 
                 bound = Some(listener.local_addr()?);
                 listeners.push(listener);
             }
-            Err(error) if is_not_local(&error) => last = error,
+            Err(error) if is_not_local(&error) => last_error = error,
             Err(error) => return Err(error),
         }
     }
-    if listeners.is_empty() { Err(last) } else { Ok(listeners) }
+
+    if listeners.is_empty() {
+        return Err(last_error);
+    }
+    Ok(listeners)
 }
 
 fn not_found(text: &str, error: &io::Error) -> io::Error {
@@ -164,14 +170,14 @@ impl Server {
     /// Accepts connections on one listener. Returns whether there may be more.
     fn accept_some(&mut self, place: usize, machine: &Machine, now: Time) -> bool {
         let port = self.listeners.open[place].port;
-        let mut last = None;
+        let mut last_error = None;
         for _ in 0..ACCEPTS_PER_TURN {
             let Some(socket) = &self.listeners.open[place].socket else {
                 return false;
             };
             match socket.accept() {
                 Ok((stream, remote)) => {
-                    last = None;
+                    last_error = None;
                     self.gateway.monitor().metrics.accepted += 1;
                     match port {
                         Port::Binary => self.add_fresh(stream, remote, machine, now),
@@ -179,15 +185,16 @@ impl Server {
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return false,
-                Err(error) if is_of_one_connection(&error) => last = Some(error),
+                Err(error) if is_of_one_connection(&error) => last_error = Some(error),
                 Err(error) => {
                     self.pause_accepting(&error, now);
                     return true;
                 }
             }
         }
+
         // A permanent error, such as that of a sandbox that forbids accept(2), must not keep the loop busy.
-        if let Some(error) = last {
+        if let Some(error) = last_error {
             self.pause_accepting(&error, now);
         }
         true
@@ -206,6 +213,7 @@ impl Server {
         self.links.len() < rlimit::sockets_max_for(port, self.sockets_max)
     }
 
+    /// Adds a connection of the binary port, which may turn out to be a peer's or a client's.
     fn add_fresh(&mut self, stream: TcpStream, remote: SocketAddr, machine: &Machine, now: Time) {
         let is_spoken_for = self.gateway.clients(Port::Binary) + self.connections.fresh().len()
             >= self.config.max_connections + RESERVED_CONNECTIONS;
@@ -220,6 +228,7 @@ impl Server {
         } else if self.links.len() >= self.sockets_max {
             return self.refuse_unopened(stream, remote, now);
         }
+
         self.add_stream(stream, remote, Port::Binary, now);
     }
 
@@ -259,12 +268,14 @@ impl Server {
         let number = self.links.next_number();
         let interest = Interest::READABLE | Interest::WRITABLE;
         let registered = self.poll.registry().register(&mut stream, Token(number as usize), interest);
+
         let is_binary = port == Port::Binary;
         socket::set_options(&stream, None, UNSENT_BYTES_MAX);
         // On the binary port, only the HELLO tells a client from a peer.
         if !is_binary {
             socket::limit_unread_input(&stream, self.config.buffer_bytes);
         }
+
         let mut connection = Connection::new(stream, remote, now);
         let may_use_tls = self.tls.certificates.is_some();
         if may_use_tls {
@@ -272,12 +283,14 @@ impl Server {
         }
         // The first bytes may have arrived with the connection.
         connection.note_ready(true, true, false);
+
         self.gateway.on_accepted(number, now);
         self.ready.note(number);
         let mut link = Link::new(connection, port, is_binary.then(|| self.connections.accepted(now, number)));
         link.is_from_member = may_use_tls && self.addresses.values().any(|address| address.is_at(remote.ip()));
         self.links.insert(link);
         self.arm(number);
+
         if let Err(error) = registered {
             self.close(number, "", now);
             self.pause_accepting(&error, now);

@@ -47,6 +47,7 @@ impl Server {
         let round = &mut self.rounds.0[class as usize];
         let mut ready = std::mem::take(&mut round.ready);
         let was_behind = std::mem::take(&mut round.is_behind);
+
         if class != Class::New {
             let first = ready.partition_point(|number| *number <= round.served_last);
             ready.rotate_left(first);
@@ -71,10 +72,12 @@ impl Server {
             let class = self.links.get(*number).map_or(Class::Light, |link| link.class);
             self.rounds.0[class as usize].ready.push(*number);
         }
+
         let metrics = &self.gateway.monitor().metrics;
         let turn = metrics.turns;
         let bytes_before = metrics.bytes_in;
         let links_before = self.links.len();
+
         // The classes share the limits other than time, so they take turns at being first.
         let mut classes = CLASSES;
         classes.rotate_left(turn as usize % CLASSES.len());
@@ -92,6 +95,7 @@ impl Server {
                     self.ready.note(number);
                     continue;
                 }
+
                 let since = began.unwrap_or_else(|| self.time());
                 self.read_client(number, machine);
                 let ended = *began.insert(self.time());
@@ -103,20 +107,29 @@ impl Server {
         }
     }
 
-    /// The class follows from the input, not from the time: a client is not to blame if the system suspends the node.
+    /// Reads one client, and sets its class. The class follows from the input, not from the time: a client is not to blame
+    /// if the system suspends the node.
     fn read_client(&mut self, number: u64, machine: &Machine) {
         let bytes_before = self.gateway.monitor().metrics.bytes_in;
         let commands_before = self.gateway.redis_commands();
         self.serve(number, machine, self.clock);
+
         let bytes = self.gateway.monitor().metrics.bytes_in - bytes_before;
         let commands = self.gateway.redis_commands().saturating_sub(commands_before);
-        if let Some(link) = self.links.get_mut(number).filter(|_| bytes + commands > 0) {
-            link.class = match bytes <= LIGHT_BYTES_MAX && commands <= LIGHT_COMMANDS_MAX {
-                true if commands == 0 => Class::Native,
-                true => Class::Light,
-                false if link.port == Port::Redis => Class::Heavy,
-                false => Class::Bulk,
-            };
+        if bytes + commands == 0 {
+            return;
         }
+
+        let Some(link) = self.links.get_mut(number) else { return };
+        let is_light = bytes <= LIGHT_BYTES_MAX && commands <= LIGHT_COMMANDS_MAX;
+        link.class = if is_light && commands == 0 {
+            Class::Native
+        } else if is_light {
+            Class::Light
+        } else if link.port == Port::Redis {
+            Class::Heavy
+        } else {
+            Class::Bulk
+        };
     }
 }

@@ -108,6 +108,7 @@ impl Environment<File> for Server {
         if let Frame::Ping { .. } = frame {
             return self.send_probe(number, to, frame);
         }
+
         if matches!(&frame, Frame::Paxos(Message::Accept { entry, .. }) if entry.kind == EntryKind::Batch) {
             self.gateway.faults().on_write_proposed(now);
         }
@@ -154,6 +155,7 @@ impl Environment<File> for Server {
         if self.dirty.is_empty() {
             return;
         }
+
         // The time that this turn has taken so far must not count against the clients that are to read its replies.
         let now = self.read_clock();
         let mut dirty = std::mem::take(&mut self.taken);
@@ -242,6 +244,7 @@ impl Server {
         let link = self.links.get_mut(number).ok_or("no link")?;
         let unsent_bytes = link.unsent_bytes();
         let side = link.peer_side.as_mut().ok_or("no link")?;
+
         // All learners share the space of one peer. Otherwise four slow ones would leave none for clients.
         let is_shared = matches!(frame, Frame::Paxos(Message::Chosen { .. })) && self.learners.contains(&to);
         let shares = if is_shared { self.learners.len() } else { 1 };
@@ -255,6 +258,7 @@ impl Server {
             frame,
             Frame::Paxos(Message::Accept { .. } | Message::Chosen { .. }) | Frame::Transfer(Transfer::Chunk { .. })
         );
+
         let fits = match part_of_promise(frame) {
             // A promise counts only whole, so its first part decides for all.
             Some(part) => {
@@ -336,9 +340,10 @@ impl Server {
     fn push_to_peer(&mut self, (number, to): (u64, NodeId), summary: FrameSummary, push: impl FnOnce(&mut Output)) {
         self.push(number, push);
         let place = self.place_of(number, |side| side.frames_out);
-        let Some(link) = self.links.get(number).filter(|_| place.is_some()) else {
+        let (Some(link), Some(_)) = (self.links.get(number), place) else {
             return self.drop_frame(self.clock, to, summary, "no link");
         };
+
         let is_full = link.unsent_bytes() > PeerOutput::within(self.config.buffer_bytes).bytes_max;
         let at = self.time();
         self.gateway.monitor().metrics.frame_out(summary.name);
@@ -378,6 +383,7 @@ impl Server {
         }
     }
 
+    /// Writes as much of a connection's output as its socket and its budget allow.
     pub(super) fn flush_link(&mut self, number: u64, now: Time) {
         let Some(link) = self.links.get_mut(number) else { return };
         let Some((connection, buffers)) = link.io(number, &mut self.gateway) else {
@@ -386,6 +392,7 @@ impl Server {
         if !connection.may_write(buffers) {
             return;
         }
+
         let (written, flush) = match connection.flush(buffers, now) {
             Ok(flushed) => flushed,
             Err(error) => return self.close(number, &error.to_string(), now),
@@ -394,6 +401,7 @@ impl Server {
         if flush == Flush::Budget {
             self.dirty.note(number);
         }
+
         if link.peer_side.is_none() {
             return self.gateway.on_written(number, now);
         }
@@ -432,6 +440,7 @@ fn is_same_accept(a: &Frame, b: &Frame) -> bool {
     else {
         return false;
     };
+
     // The pointer comparison is exact, and does not read the bytes.
     let is_same_entry = entry.crc == other_entry.crc
         && entry.body.as_ptr() == other_entry.body.as_ptr()

@@ -3,7 +3,6 @@
 
 use super::Server;
 use crate::link::Link;
-use crate::peer_addresses::PeerAddresses;
 use crate::socket;
 use bytes::Bytes;
 use std::io::{self, ErrorKind};
@@ -19,12 +18,14 @@ use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Hello, HelloKind};
 
 impl Server {
+    /// Hands a HELLO to the protocol, and carries out its actions. If the sender is a client, the gateway takes over.
     pub(super) fn on_hello(&mut self, number: u64, hello: Hello, machine: &Machine, now: Time) {
         // A node that looks for its cluster greets as a client too.
         let would_stay = matches!(hello.kind, HelloKind::Client { .. }) && hello.features & FEATURE_PROBE == 0;
         if would_stay && !self.has_descriptor_for(Port::Binary) {
             return self.refuse_link(number, ErrorCode::TooManyConnections, NO_DESCRIPTORS, Some(machine), now);
         }
+
         let Some(side) = self.links.get_mut(number).and_then(|link| link.peer_side.as_mut()) else {
             return;
         };
@@ -33,19 +34,24 @@ impl Server {
         let received = (hello.clone(), error_follows(&side.buffers.input));
         self.connections.set_clients(self.gateway.clients(Port::Binary));
         self.connections.on_hello(now, (number, state), received, machine.identity(), &mut actions);
+
         let is_client = state.role() == Role::Client;
         let channel = state.channel().clone();
         if let Role::From(peer) = state.role() {
-            self.addresses.get_mut(&peer).into_iter().for_each(PeerAddresses::begin_round);
+            if let Some(addresses) = self.addresses.get_mut(&peer) {
+                addresses.begin_round();
+            }
             self.connections.hurry_dial(now, peer);
         }
         if channel == Channel::Plain {
             self.tls.plain_seen = Some(now);
         }
+
         self.arm(number);
         for action in actions {
             self.carry_out(action, now);
         }
+
         if is_client && let Some(connection) = self.detach(number, "", now) {
             self.gateway.adopt(connection, channel, &hello, now);
             if let Some(link) = self.links.get_mut(number) {
@@ -59,7 +65,7 @@ impl Server {
     pub(super) fn on_protocol_deadline(&mut self, number: u64, machine: &Machine, now: Time) {
         match self.links.get(number).and_then(Link::role) {
             Some(Role::Securing(peer)) => self.note_tls_failure(peer, "the handshake took too long", false, now),
-            // The time for a ping.
+            // On a link that is up, the deadline is that of the next ping.
             Some(Role::To(peer)) => {
                 if let Some(addresses) = self.addresses.get_mut(&peer) {
                     if machine.identity().guessed_link(peer).is_some()
@@ -73,6 +79,7 @@ impl Server {
             }
             _ => {}
         }
+
         let Some(link) = self.links.get_mut(number) else { return };
         let received_at = link.connection.received_at();
         if let Some(state) = link.state() {
@@ -142,11 +149,11 @@ impl Server {
         let Some(role) = self.links.get(number).and_then(Link::role) else {
             return self.gateway.refuse(number, code, detail, now);
         };
-        let machine = machine.filter(|_| role == Role::Fresh);
-        let refusal = Refusal {
-            hello: machine.map(|machine| machine.identity().hello_to(None)),
-            ..Refusal::of(None, code, detail.to_string())
+        let hello = match machine {
+            Some(machine) if role == Role::Fresh => Some(machine.identity().hello_to(None)),
+            _ => None,
         };
+        let refusal = Refusal { hello, ..Refusal::of(None, code, detail.to_string()) };
         self.refuse_with(number, refusal, now);
     }
 
@@ -158,6 +165,7 @@ impl Server {
             ErrorCode::Replaced => self.gateway.monitor().metrics.error(*code),
             _ => self.count_error(number, refusal.peer, *code, detail, now),
         }
+
         self.connections.explain_probe(number, detail);
         let may_speak = self.links.get(number).is_some_and(|link| !link.connection.is_handshaking());
         if let Some(connection) = self.detach(number, "refused", now) {
@@ -166,7 +174,7 @@ impl Server {
         }
     }
 
-    /// Sends HELLO on a dialled connection that is established by now. False if it is not, or failed.
+    /// Sends HELLO on a dialled connection once it is established. Returns `false` if it is still pending, or has failed.
     pub(super) fn connected(&mut self, number: u64, machine: &Machine, now: Time) -> bool {
         let Some(link) = self.links.get_mut(number) else {
             return false;
@@ -177,6 +185,7 @@ impl Server {
         if !matches!(state.role(), Role::Dialling(_)) {
             return true;
         }
+
         match look_at_dial(link.connection.stream()) {
             Ok(true) if link.connection.is_handshaking() => {
                 self.connections.securing(now, state);
@@ -206,11 +215,13 @@ fn look_at_dial(stream: &mio::net::TcpStream) -> io::Result<bool> {
     if let Some(error) = stream.take_error()? {
         return Err(error);
     }
+
     let remote = match stream.peer_addr() {
         Ok(remote) => remote,
         Err(error) if error.kind() == ErrorKind::NotConnected => return Ok(false),
         Err(error) => return Err(error),
     };
+
     // When dialling an unused local port, the kernel may pick that same port as the source, which connects the socket
     // to itself.
     if stream.local_addr()? == remote {

@@ -47,6 +47,7 @@ impl Server {
         if self.gateway.actions().is_empty() {
             return;
         }
+
         let mut actions = std::mem::take(&mut self.actions);
         std::mem::swap(&mut actions, self.gateway.actions());
         for action in actions.drain(..) {
@@ -63,7 +64,8 @@ impl Server {
                     // On a backed-up connection, consensus messages matter more than the reply to a debug query.
                     let is_behind =
                         self.links.get(id).is_some_and(|link| link.unsent_bytes() > DEBUG_REPLY_BEHIND_MAX_BYTES);
-                    if !(is_behind && matches!(*frame, Frame::DebugReply { .. })) {
+                    let is_dropped = is_behind && matches!(*frame, Frame::DebugReply { .. });
+                    if !is_dropped {
                         self.push_frame(id, request_id, &frame);
                     }
                 }

@@ -83,6 +83,7 @@ impl Server {
         let remote = link.connection.remote();
         link.count(self.gateway.budget());
         self.connections.explain_probe(number, why);
+
         match side.state.role() {
             Role::Dialling(peer) | Role::Securing(peer) | Role::Greeting(peer) if peer != ANYONE => {
                 self.end_dial(peer, failure, why, now, |connections, failure| {
@@ -133,9 +134,11 @@ impl Server {
                 if self.addresses.get(&peer).is_some_and(|addresses| !addresses.lists(remote)) {
                     state.mark_as_guess();
                 }
+
                 let mut connection = Connection::new(stream, remote, now);
                 let uses_tls = self.tls.dials_with_tls(peer);
-                connection.decide(self.tls.session(peer).filter(|_| uses_tls), now);
+                let session = if uses_tls { self.tls.session(peer) } else { None };
+                connection.decide(session, now);
                 self.links.insert(Link::new(connection, Port::Binary, Some(state)));
                 self.arm(number);
             }
@@ -170,10 +173,12 @@ impl Server {
     ) {
         let incoming = self.incoming_of(peer);
         let failed = self.addresses.get_mut(&peer).and_then(PeerAddresses::failed).zip(self.addresses.get(&peer));
+        // A refusal shows that the peer has ended only at an address where it was.
         let is_where_it_was = failed.is_some_and(|(at, addresses)| addresses.is_home(at));
         // A peer that has connected is up, so the backoff comes only at the end of a round.
         let is_in_a_hurry =
             incoming.is_some() && failed.is_some_and(|(_, addresses)| addresses.untried(incoming).is_some());
+
         let died = report(&mut self.connections, if is_where_it_was { failure } else { DialFailure::Other });
         if is_in_a_hurry {
             self.connections.hurry_dial(now, peer);
@@ -181,6 +186,7 @@ impl Server {
         if let Some(died) = died {
             return self.deliver(died, why, now);
         }
+
         let failed_dials = self.connections.peers().get(&peer).map(|peer| peer.failed_dials());
         if failed_dials >= Some(DIALS_BEFORE_A_LINE)
             && let Some(addresses) = self.addresses.get(&peer).filter(|addresses| !addresses.listed().is_empty())

@@ -197,10 +197,12 @@ impl Server {
         if let (Some(users), Some(_)) = (&users, config.redis_password) {
             Password::check_user(users).map_err(ServerError::Users)?;
         }
+
         let poll = Poll::new().map_err(ServerError::System)?;
         let waker = Arc::new(Waker::new(poll.registry(), HELPERS).map_err(ServerError::System)?);
         let syncer = Syncer::start(waker.clone()).map_err(ServerError::System)?;
         let listeners = Listeners::open(config, poll.registry())?;
+
         let new_front = |shared: &mut _| RedisFront::new(shared, Some(host::process_figures));
         let mut gateway = Gateway::new(config.clone(), users, (seed, unix_us()), new_front);
         for (port, address) in listeners.addresses() {
@@ -208,6 +210,7 @@ impl Server {
         }
         // Clients can connect from now on. So the time in which the node reads its data counts as a stall.
         gateway.on_polled(Time::ZERO, Time::ZERO, |_| false);
+
         let mut connections = Connections::new([], config.max_connections, Time::ZERO, fastrand::u64(..));
         connections.demand(config.security());
         Ok(Server {
@@ -282,6 +285,7 @@ impl Server {
         if self.ending_since.is_some() || self.drains_until.is_some() {
             return;
         }
+
         log::info!("ending: {why}");
         let now = self.read_clock();
         let until = self.gateway.front::<RedisFront>().drain(now);
@@ -299,6 +303,7 @@ impl Server {
         if !has_drained && now < until {
             return;
         }
+
         self.drains_until = None;
         self.connections.refuse_clients();
         self.gateway.end();
@@ -345,11 +350,13 @@ impl Server {
         self.pause();
         self.reload_users(machine);
         self.follow_peers(machine);
+
         let wait = if self.gateway.has_news(machine) { Some(Duration::ZERO) } else { wait };
         self.poll_and_read_peers(machine, wait)?;
         if !self.should_answer_first(machine) {
             self.read_clients(machine);
         }
+
         let now = self.clock;
         self.shut_down_if_drained(now);
         self.on_timers(machine, now);
@@ -379,10 +386,12 @@ impl Server {
         let began = self.poll_all(wait, machine.clients().await_few_reads_only())?;
         let now = self.clock;
         self.awake_since = Some(now);
+
         self.gateway.after_poll(now, unix_us());
         self.accept_all(machine, now);
         self.gateway.on_polled(began, now, |port| self.listeners.has_backlog(port));
         self.carry_out_actions();
+
         let mut ready = std::mem::take(&mut self.taken);
         self.ready.take(&mut ready);
         for number in &ready {
@@ -398,7 +407,7 @@ impl Server {
     }
 
     /// Whether the turn should answer clients before it reads others: peers may have sent the votes on their writes.
-    /// Not if a timer is due, which must see all input (`deadlines-after-inputs`).
+    /// It must not if a timer is due, because a timer must see all input (`deadlines-after-inputs`).
     fn should_answer_first(&self, machine: &Machine) -> bool {
         self.ready_clients.len() >= POSTPONED_CLIENTS_MIN
             && !self.inputs.is_empty()
@@ -428,6 +437,7 @@ impl Server {
                 began = self.time();
                 wait = Some(Duration::ZERO);
             }
+
             let now = self.read_clock();
             let events = std::mem::replace(&mut self.events, Events::with_capacity(0));
             for event in &events {
@@ -449,6 +459,7 @@ impl Server {
         if !stays_awake {
             return self.poll.poll(&mut self.events, wait);
         }
+
         let began = self.read_clock();
         let mut awake = Duration::ZERO;
         let awake_for = wait.map_or(BUSY_POLL_TIME, |wait| wait.min(BUSY_POLL_TIME));
@@ -468,12 +479,13 @@ impl Server {
     /// server.
     fn wait(&self, wait: Option<Duration>) -> Option<Duration> {
         let now = self.clock;
-        let busy = !self.ready.is_empty() || !self.dirty.is_empty() || !self.inputs.is_empty();
-        let busy = busy || self.tls.is_busy() || self.must_take_users || self.gateway.is_busy();
-        if busy || self.listeners.is_ready(now) {
+        let has_io = !self.ready.is_empty() || !self.dirty.is_empty() || !self.inputs.is_empty();
+        let is_busy = has_io || self.tls.is_busy() || self.must_take_users || self.gateway.is_busy();
+        if is_busy || self.listeners.is_ready(now) {
             return Some(Duration::ZERO);
         }
-        let own = [
+
+        let deadlines = [
             self.timers.next(),
             self.gateway.deadline(),
             self.drains_until.is_some().then(|| now + DRAIN_CHECK_EVERY),
@@ -484,10 +496,11 @@ impl Server {
             self.tls.due_at(),
             self.users.as_ref().map(UsersFile::due_at),
         ];
-        let own = earliest(own).map(|at| at.since(now));
-        [wait, own].into_iter().flatten().min()
+        let own_wait = earliest(deadlines).map(|at| at.since(now));
+        [wait, own_wait].into_iter().flatten().min()
     }
 
+    /// Handles one event of the poll. A socket is only marked as ready here, and is read or written later in the turn.
     fn note(&mut self, event: &Ready, now: Time) {
         match event.token {
             SIGNALS => {
@@ -509,6 +522,7 @@ impl Server {
                 let Some(link) = self.links.get_mut(number) else {
                     return;
                 };
+
                 if event.writable && link.connection.awaits_write() {
                     self.dirty.note(number);
                 }
@@ -532,6 +546,7 @@ impl Server {
         }
     }
 
+    /// Handles the links whose deadline has passed, and sets their next timers.
     fn on_timers(&mut self, machine: &Machine, now: Time) {
         for number in self.timers.due(now) {
             let Some(link) = self.links.get_mut(number) else {

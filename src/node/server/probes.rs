@@ -25,6 +25,7 @@ impl Server {
             return self.connections.postpone_survey(now);
         }
         self.look_ups_until = None;
+
         let uses_tls = self.tls.dials_with_tls(ANYONE);
         let mut probes = Vec::new();
         for index in 0..self.join.len() {
@@ -43,14 +44,16 @@ impl Server {
                     continue;
                 }
             };
+
             for remote in remotes {
-                let session = self.tls.session(ANYONE).filter(|_| uses_tls);
+                let session = if uses_tls { self.tls.session(ANYONE) } else { None };
                 probes.push(match self.dial_probe(remote, session, now) {
                     Ok(number) => (probe(remote.to_string(), String::new()), Some(number)),
                     Err(error) => (probe(remote.to_string(), error.to_string()), None),
                 });
             }
         }
+
         let ended = self.connections.begin_survey(now, probes);
         self.inputs.extend(ended.map(Into::into));
     }

@@ -22,6 +22,7 @@ impl Server {
         if self.connected(number, machine, now) && self.is_secured(number, machine, now) {
             self.read(number, machine, now);
         }
+
         match self.links.get_mut(number) {
             Some(link) if link.peer_side.is_none() => self.gateway.on_read(number, link.connection.may_read(), now),
             Some(link) => {
@@ -33,6 +34,7 @@ impl Server {
         self.carry_out_actions();
     }
 
+    /// Alternates between processing the input and reading more, within the connection's allowance for this turn.
     fn read(&mut self, number: u64, machine: &Machine, now: Time) {
         let mut allowance = None;
         // Bytes that were read before a pause come first.
@@ -45,10 +47,14 @@ impl Server {
             })
         {
             let is_peer = link.peer_side.is_some();
-            let Some((connection, buffers)) = link.io(number, &mut self.gateway).filter(|_| left > 0) else {
-                self.ready.note(number);
-                break;
+            let (connection, buffers) = match link.io(number, &mut self.gateway) {
+                Some(io) if left > 0 => io,
+                _ => {
+                    self.ready.note(number);
+                    break;
+                }
             };
+
             // A queued request keeps its whole input buffer alive, so a long frame should get a buffer of exactly its
             // size. The first read is therefore short, to learn the frame's length. Later reads stop at the frame's
             // end, because reading past it would double the buffer.
@@ -57,6 +63,7 @@ impl Server {
                 0 => left,
                 missing => left.min(missing),
             };
+
             let (count, fill) = connection.fill(buffers, now, bytes, &mut self.scratch);
             self.gateway.monitor().metrics.bytes_in += count as u64;
             allowance = Some(left.saturating_sub(count));
@@ -80,6 +87,7 @@ impl Server {
             };
             let role = side.state.role();
             let buffers = &mut side.buffers;
+
             if role == Role::Fresh && first_line::is_no_frame(&buffers.input) {
                 let Some(foreign) = first_line::foreign_on_binary_port(&buffers.input, false) else {
                     return true; // wait for more bytes, until the deadline for HELLO
@@ -87,6 +95,7 @@ impl Server {
                 self.refuse_foreign(number, foreign, now);
                 continue;
             }
+
             match role.next_frame(&mut buffers.input) {
                 Ok(Some((header, body))) => {
                     buffers.frame_taken();
@@ -111,6 +120,7 @@ impl Server {
         if let Some(foreign) = self.unfinished_foreign(number) {
             self.refuse_foreign(number, foreign, now);
         }
+
         let Some(side) = self.links.get(number).and_then(|link| link.peer_side.as_ref()) else {
             return self.gateway.on_input_ended(number);
         };
@@ -143,6 +153,7 @@ impl Server {
                 return self.refuse_link(number, error.code(), &detail, Some(machine), now);
             }
         };
+
         self.gateway.monitor().metrics.frame_in(frame.name());
         let asked = (number, header.request_id);
         match frame {
@@ -183,7 +194,7 @@ impl Server {
                 let action = self.connections.on_probe_reply(number, reply);
                 self.carry_out(action, now);
             }
-            // No role of a peer permits it.
+            // No role of a peer permits a request.
             Frame::Request(_) => {}
         }
     }
@@ -197,6 +208,7 @@ impl Server {
         self.close(number, "refused by the other side", now);
     }
 
+    /// Logs a peer's frame, and makes it an input of the turn, unless an injected fault drops or delays it.
     fn on_peer_frame(&mut self, (number, role): (u64, Role), request_id: u64, frame: Frame, now: Time) {
         let Some(from) = role.peer() else { return };
         let mut summary = FrameSummary {
@@ -205,6 +217,7 @@ impl Server {
         };
         // Read the clock again for the event log, because this frame may have arrived after the poll.
         let at = self.time();
+
         let delivery = self.gateway.faults().on_receive(now, from);
         if delivery == Delivery::Drop {
             return self.drop_frame(at, from, summary, "fault");
@@ -213,6 +226,7 @@ impl Server {
             summary.delayed = span;
         }
         self.gateway.monitor().event_log.push(at, Event::Received(from, summary));
+
         let Some(input) = role.peer_input(request_id, frame) else {
             return;
         };

@@ -125,6 +125,7 @@ impl Server {
         let Some(first) = link.connection.look_at_first_byte() else {
             return false;
         };
+
         if !first_line::is_tls(&[first]) {
             link.connection.decide(None, now);
             return true;
@@ -133,6 +134,8 @@ impl Server {
             self.close(number, "it did not wait for its TLS handshake", now);
             return false;
         }
+
+        // A connection from a member's address is exempt from these limits.
         if !link.is_from_member {
             if self.tls.under_way.len() >= HANDSHAKES_MAX {
                 self.tls.waiting.insert(number);
@@ -147,6 +150,7 @@ impl Server {
                 return false;
             }
         }
+
         let session = if link.port.accepts_tls_1_2() {
             Session::accept_old(certificates.credentials())
         } else {
@@ -156,6 +160,7 @@ impl Server {
         if let Some(state) = link.state() {
             state.restart(now);
         }
+
         link.count(self.gateway.budget());
         self.tls.under_way.insert(number);
         self.arm(number);
@@ -180,6 +185,7 @@ impl Server {
         let Some((connection, buffers)) = link.and_then(|link| link.io(number, &mut self.gateway)) else {
             return false;
         };
+
         let began = self.origin.elapsed();
         let scratch = &mut self.scratch[..SMALL_READ_BYTES]; // data after the handshake has its own read limits
         let (count, fill) = connection.fill(buffers, now, SMALL_READ_BYTES, scratch);
@@ -189,6 +195,7 @@ impl Server {
             self.dirty.note(number);
         }
         self.gateway.monitor().metrics.bytes_in += count as u64;
+
         match fill {
             Fill::Failed(error) => {
                 self.on_read_error(number, &error, now);
@@ -213,6 +220,7 @@ impl Server {
         let name = link.connection.peer_name().cloned();
         let expiry = link.connection.tls().and_then(|session| session.next_expiry(UNIX_EPOCH));
         self.tls.expiries.extend(expiry.map(|at| (number, at)));
+
         if let Some(state) = link.state() {
             state.restart(now); // the time for its HELLO starts now
             state.secured(name);
@@ -251,6 +259,7 @@ impl Server {
         if !is_of_tls || is_called_off || self.gateway.is_lingering(number) {
             return self.close(number, &why, now);
         }
+
         self.gateway.monitor().metrics.tls_failures += 1;
         let role = link.role();
         match role {
@@ -264,6 +273,7 @@ impl Server {
         {
             self.deliver(Input::NoTls { peer }, &why, now);
         }
+
         if !is_refused {
             return self.close(number, &why, now);
         }
@@ -295,8 +305,12 @@ impl Server {
     pub(super) fn note_tls_failure(&mut self, peer: NodeId, why: &str, is_refused: bool, now: Time) {
         if peer == ANYONE {
             // This dial was a probe. The survey reports the reason, so it is not logged here.
-            return self.tls.plain_next.extend((self.tls.security == Security::Allow).then_some(peer));
+            if self.tls.security == Security::Allow {
+                self.tls.plain_next.insert(peer);
+            }
+            return;
         }
+
         let is_first = self.tls.failures.insert(peer, why.to_string()).is_none();
         let falls_back = self.tls.security == Security::Allow && (is_refused || !is_first);
         let address = self.addresses.get(&peer).and_then(PeerAddresses::dialled).unwrap_or_default();
@@ -304,8 +318,11 @@ impl Server {
             self.tls.plain_next.insert(peer);
             // Retry the same address without TLS. Otherwise the dials with and without TLS could alternate between
             // addresses, so that those without always go to an outdated one.
-            self.addresses.get_mut(&peer).into_iter().for_each(PeerAddresses::excuse);
+            if let Some(addresses) = self.addresses.get_mut(&peer) {
+                addresses.excuse();
+            }
         }
+
         if self.gateway.monitor().log_limiter.allow_repeat("tls", peer, now) {
             let then = if falls_back { "; dialling without TLS" } else { "" };
             log::warn!("no TLS connection to {peer} at {address}: {why}{then}");
@@ -327,6 +344,8 @@ impl Server {
         }
     }
 
+    /// Reloads changed TLS files, and checks again the connections that a reload or an expiry concerns, for a limited time
+    /// per turn.
     pub(super) fn keep_certificates_at(&mut self, now: Time, date: SystemTime) {
         let is_asked = std::mem::take(&mut self.tls.must_reload);
         let Some(certificates) = &mut self.tls.certificates else {
@@ -336,6 +355,7 @@ impl Server {
             self.tls.plain_next.clear();
             self.tls.unchecked = self.links.numbers().collect();
         }
+
         let expired = self.tls.expiries.iter().filter(|(_, at)| **at <= date);
         self.tls.unchecked.extend(expired.map(|(number, _)| *number));
         let until = self.origin.elapsed() + HANDSHAKE_TIME_PER_TURN;
@@ -351,17 +371,20 @@ impl Server {
     /// closed and dialled again, because TLS may work with the new files.
     fn check_again(&mut self, number: u64, now: Time, date: SystemTime) {
         let has_expired = self.tls.expiries.remove(&number).is_some_and(|at| at <= date);
-        let link = self.links.get(number);
-        let link = link.filter(|_| !self.gateway.is_lingering(number));
-        let (Some(link), Some(certificates)) = (link, &self.tls.certificates) else {
+        if self.gateway.is_lingering(number) {
+            return;
+        }
+        let (Some(link), Some(certificates)) = (self.links.get(number), &self.tls.certificates) else {
             return;
         };
+
         let Some(session) = link.connection.tls() else {
             if matches!(link.role(), Some(Role::To(_))) {
                 self.close(number, "the TLS files have changed", now);
             }
             return;
         };
+
         match session.check_again(certificates.credentials(), date) {
             Ok(()) => self.tls.expiries.extend(session.next_expiry(date).map(|at| (number, at))),
             // No refusal is sent: the client may have a renewed certificate, and should connect again at once.

@@ -403,7 +403,8 @@ fn above_the_limit_clients_are_refused_politely_and_peers_keep_their_reserve() {
 fn admitted(port: SocketAddr, request: &[u8], welcome: &[u8]) -> Option<Client> {
     let mut client = Client::new(TcpStream::connect(port).unwrap());
     let mut reply = vec![0; welcome.len()];
-    client.stream.write_all(request).and_then(|()| client.stream.read_exact(&mut reply)).ok()?;
+    client.stream.write_all(request).ok()?;
+    client.stream.read_exact(&mut reply).ok()?;
     (reply == welcome).then_some(client)
 }
 

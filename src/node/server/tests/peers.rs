@@ -76,7 +76,8 @@ fn both_sides_give_a_frame_the_same_number() {
 #[test]
 fn a_peers_newer_connection_replaces_its_older_one() {
     let (node, _listener) = node_with_a_played_peer();
-    let [older, mut newer] = [(); 2].map(|()| node.greet(node.hello_of(2)));
+    let older = node.greet(node.hello_of(2));
+    let mut newer = node.greet(node.hello_of(2));
     assert_eq!(older.error(), Some(ErrorCode::Replaced));
     newer.send(0, &Frame::Ping { nonce: 77 });
     assert_eq!(newer.receive_past_pings(), Some((0, Frame::Pong { nonce: 77 })), "pong on the same connection");
@@ -264,7 +265,7 @@ fn a_large_promise_waits_whole_and_unencoded_and_its_repetition_is_dropped_whole
             let side = link.peer_side.as_ref().unwrap();
             side.frames_out + side.relayed.len() as u64
         };
-        [(); 2].map(|()| {
+        std::array::from_fn::<_, 2, _>(|_| {
             let before = frames(server);
             for slot in 1..=PARTS {
                 server.send(NodeId(2), 0, Frame::Paxos(Message::Promise(part(slot))));
