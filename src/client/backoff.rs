@@ -6,10 +6,11 @@ use synod_paxos::time::Time;
 
 /// A random time between zero and `base`·2^`tries`, at most `max`.
 ///
-/// Full jitter prevents that clients which lost the same leader at the same moment return together.
+/// Full jitter keeps clients that lost the same leader at the same moment from retrying together.
 pub fn full_jitter(rng: &mut Rng, base: Duration, max: Duration, tries: u32) -> Duration {
     let ceiling = base.saturating_mul(1 << tries.min(20)).min(max);
-    Duration::from_nanos(rng.u64(0..=u64::try_from(ceiling.as_nanos()).unwrap_or(u64::MAX)))
+    let ceiling_nanos = u64::try_from(ceiling.as_nanos()).unwrap_or(u64::MAX);
+    Duration::from_nanos(rng.u64(0..=ceiling_nanos))
 }
 
 /// Limits the rate of retries after an initial burst. It delays retries and never refuses them. The deadline of the
@@ -33,9 +34,12 @@ impl RetryBudget {
 
     /// Spends one retry and returns the time to wait before it: zero during the burst.
     pub fn spend(&mut self, now: Time) -> Duration {
-        let from = self.paid_back.max(now);
-        self.paid_back = from + self.interval;
-        from.since(now + self.burst)
+        // An idle client saves up no more than one burst: time that has passed is not credited.
+        let start = self.paid_back.max(now);
+        self.paid_back = start + self.interval;
+
+        // Only the debt beyond the burst has to be waited for.
+        start.since(now + self.burst)
     }
 }
 

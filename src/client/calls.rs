@@ -112,14 +112,17 @@ pub(crate) fn cas_with_ttl(key: Bytes, expect: Expect, new: Bytes, ttl: Ttl) -> 
         Expect::Version(version) => Condition::version(key.clone(), version),
     };
     let txn = Txn::when([condition]).then([Action::put_with_ttl(key.clone(), new, ttl)]).otherwise([Action::get(key)]);
+
     transact(txn, |served| {
         let done = txn_done(served)?;
-        Ok(match done.answers.into_iter().next() {
-            _ if done.held => Cas::Swapped { version: done.revision },
-            Some(ActionAnswer::Found { value, .. }) => Cas::Mismatch(Some(value)),
-            Some(ActionAnswer::Failed(error)) => return Err(rejected(error)),
-            _ => Cas::Mismatch(None),
-        })
+        if done.held {
+            return Ok(Cas::Swapped { version: done.revision });
+        }
+        match done.answers.into_iter().next() {
+            Some(ActionAnswer::Found { value, .. }) => Ok(Cas::Mismatch(Some(value))),
+            Some(ActionAnswer::Failed(error)) => Err(rejected(error)),
+            _ => Ok(Cas::Mismatch(None)),
+        }
     })
 }
 

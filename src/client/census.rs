@@ -78,11 +78,13 @@ impl Census {
         mut addresses: Vec<SocketAddr>,
     ) -> Vec<SocketAddr> {
         self.unresolved -= 1;
+
         // Name servers rotate their answers, and all clients must ask the same addresses.
         addresses.sort();
         addresses.dedup();
         addresses.truncate(ADDRESSES_MAX);
         addresses.retain(|address| !self.answers.contains_key(address));
+
         let awaited = addresses.iter().map(|address| (*address, (endpoint, Answer::Awaited)));
         self.answers.extend(awaited);
         if !addresses.is_empty() {
@@ -94,6 +96,7 @@ impl Census {
                 None => self.deadline.max(now + self.patience),
             };
         }
+
         if self.has_one_address() { Vec::new() } else { addresses }
     }
 
@@ -120,6 +123,7 @@ impl Census {
         if self.has_one_address() {
             return Some(Verdict::OneAddress);
         }
+
         let mut clusters: BTreeMap<ClusterId, Vec<(usize, SocketAddr)>> = BTreeMap::new();
         let mut awaited = 0;
         for (address, (endpoint, answer)) in &self.answers {
@@ -129,11 +133,15 @@ impl Census {
                 Answer::Cluster(id) => clusters.entry(*id).or_default().push((*endpoint, *address)),
             }
         }
+
+        // A name that is still being looked up may add any number of nodes.
         if self.unresolved > 0 && now < self.deadline {
             return None;
         }
-        let all = awaited + clusters.values().map(Vec::len).sum::<usize>();
-        match clusters.iter().find(|(_, nodes)| 2 * nodes.len() > all) {
+
+        // Awaited answers count as votes against, so a majority holds whatever they turn out to be.
+        let voters = awaited + clusters.values().map(Vec::len).sum::<usize>();
+        match clusters.iter().find(|(_, nodes)| 2 * nodes.len() > voters) {
             Some((id, nodes)) => Some(Verdict::Cluster(*id, nodes.clone())),
             None if awaited > 0 => None,
             None if clusters.is_empty() && self.unresolved > 0 => Some(Verdict::Unresolved),

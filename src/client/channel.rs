@@ -112,6 +112,7 @@ impl Channel<TcpStream> {
         let Some(session) = &mut self.session else {
             return Ok(());
         };
+
         let mut scratch = vec![0; 16 << 10];
         while session.is_handshaking() {
             session.flush(&mut self.socket)?;
@@ -127,6 +128,7 @@ impl Channel<TcpStream> {
                 Ok(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "unexpected data from the node")),
             }
         }
+
         session.flush(&mut self.socket)
     }
 }

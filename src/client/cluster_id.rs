@@ -43,8 +43,10 @@ impl FromStr for ClusterId {
 
     fn from_str(text: &str) -> Result<ClusterId, NotAClusterId> {
         let is_hex = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let id = u64::from_str_radix(text, 16).ok().filter(|_| is_hex);
-        id.and_then(ClusterId::new).ok_or(NotAClusterId)
+        if !is_hex {
+            return Err(NotAClusterId);
+        }
+        u64::from_str_radix(text, 16).ok().and_then(ClusterId::new).ok_or(NotAClusterId)
     }
 }
 

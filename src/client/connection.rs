@@ -152,6 +152,7 @@ impl Connection {
             Err(error) if is_in_progress(&error) => return Ok(false),
             Err(error) => return Err(error),
         };
+
         refuse_oneself(peer, stream.local_addr()?)?;
         stream.set_nodelay(true)?;
         self.is_dialling = false;
@@ -170,6 +171,7 @@ impl Connection {
         if self.is_dialling {
             return Ok(());
         }
+
         while self.written < self.outbox.len() {
             match self.channel.write(&self.outbox[self.written..]) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
@@ -179,6 +181,7 @@ impl Connection {
                 Err(error) => return Err(error),
             }
         }
+
         self.outbox.clear();
         self.outbox.shrink_to(OUT_BYTES_KEPT);
         self.written = 0;

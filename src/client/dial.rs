@@ -45,25 +45,28 @@ impl Stream {
         Ok(Stream(channel))
     }
 
-    /// As [`Stream::dial`], to a debug port. It knows the user with the secret of `security` from then on.
+    /// Like [`Stream::dial`], but connects to a debug port, and authenticates with the secret of `security`, if any.
     ///
     /// # Errors
-    /// As there, or the node does not know the user (`PermissionDenied`).
+    /// As [`Stream::dial`], or the node does not know the user (`PermissionDenied`).
     pub fn dial_debug(address: &str, timeout: Duration, security: &Security) -> io::Result<Stream> {
         let mut stream = Stream::dial(address, timeout, security)?;
-        if let Some(secret) = security.secret() {
-            stream.write_all(format!("auth {}\n", secret.text()).as_bytes())?;
-            stream.flush()?;
-            let mut reply = Vec::new();
-            let mut byte = [0];
-            // Byte by byte: what follows the line belongs to the caller.
-            while reply.len() < REPLY_BYTES_MAX && stream.read(&mut byte)? == 1 && byte != *b"\n" {
-                reply.push(byte[0]);
-            }
-            if let Some(refusal) = reply.strip_prefix(b"ERR ") {
-                let words = String::from_utf8_lossy(refusal);
-                return Err(io::Error::new(io::ErrorKind::PermissionDenied, words));
-            }
+        let Some(secret) = security.secret() else {
+            return Ok(stream);
+        };
+        stream.write_all(format!("auth {}\n", secret.text()).as_bytes())?;
+        stream.flush()?;
+
+        // Read byte by byte: what follows the line belongs to the caller.
+        let mut reply = Vec::new();
+        let mut byte = [0];
+        while reply.len() < REPLY_BYTES_MAX && stream.read(&mut byte)? == 1 && byte != *b"\n" {
+            reply.push(byte[0]);
+        }
+
+        if let Some(refusal) = reply.strip_prefix(b"ERR ") {
+            let words = String::from_utf8_lossy(refusal);
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, words));
         }
         Ok(stream)
     }
@@ -127,6 +130,8 @@ pub fn look_up(name: &str, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = name.parse() {
         return Ok(vec![address]);
     }
+
+    // The system's resolver blocks and takes no timeout, so it runs on another thread.
     let (sender, receiver) = mpsc::channel();
     spawn(name, move |_, addresses| {
         let _ = sender.send(addresses); // fails after the timeout, when nobody waits any more

@@ -75,6 +75,7 @@ impl Names {
         if let Some(addresses) = self.hosts.get(name) {
             return Some(Ok(addresses.clone()));
         }
+
         match self.names.remove(name) {
             Some(Lookup::Found(addresses)) => return Some(addresses),
             Some(Lookup::Asked(mut dials)) => {
@@ -107,6 +108,7 @@ impl Names {
             *count += 1;
             return Ok(());
         }
+
         let waker = self.waker(registry)?;
         let sender = self.sender.clone();
         spawn(name, move |name, addresses| {

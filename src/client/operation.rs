@@ -154,9 +154,12 @@ impl Operation {
         if let RequestOp::Watch { after, .. } = &mut self.op {
             changes.changes.retain(|change| change.revision > *after);
             changes.revision = changes.revision.max(*after);
-            self.compacted = self.compacted.filter(|_| changes.revision == *after);
+            if changes.revision != *after {
+                self.compacted = None;
+            }
             *after = changes.revision;
         }
+
         self.tries = 0;
         self.failure = None;
         self.unserved_since = None;
@@ -167,6 +170,7 @@ impl Operation {
         if self.compacted.is_none() {
             self.passed_over = 0;
         }
+
         if let Wait::Answer(attempt) = &mut self.wait {
             attempt.sent = now;
             attempt.until = now + WATCH_SILENCE_MAX;
@@ -226,9 +230,10 @@ impl Operation {
         }
     }
 
-    /// From when it is settled instead of repeated. `None`: it is not in doubt, or cannot be settled.
+    /// From when the write is settled instead of repeated. `None`: it is not in doubt, or cannot be settled.
     pub(super) fn settles_at(&self) -> Option<Time> {
-        self.settle_at.filter(|_| self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some()))
+        let can_be_settled = self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some());
+        if can_be_settled { self.settle_at } else { None }
     }
 
     /// The attempts that count for backoffs and timeouts.
@@ -302,6 +307,7 @@ impl Operation {
             Some(_) | None => otherwise,
         };
         failure.tries = self.tries;
+
         if self.fate_open || in_flight {
             End::Unknown(failure)
         } else {

@@ -115,7 +115,7 @@ impl Security {
 
     /// The secret to send on a connection with this protection.
     pub(super) fn secret(&self) -> Option<&Secret> {
-        self.secret.as_ref().filter(|_| self.is_tls())
+        if self.is_tls() { self.secret.as_ref() } else { None }
     }
 
     /// Adds the secret to a HELLO.

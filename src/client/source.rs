@@ -86,6 +86,7 @@ impl Source {
                 }
             }
         }
+
         best_of(results)
     }
 
@@ -109,6 +110,7 @@ impl Source {
         let now = || Time::ZERO + began.elapsed();
         // The dial and the HELLO have `timeout` each.
         let mut census = Census::new(Time::ZERO, 1, timeout / 4, 2 * timeout);
+
         let (sender, receiver) = mpsc::channel();
         for address in census.on_resolved(Time::ZERO, 0, addresses.to_vec()) {
             let sender = sender.clone();
@@ -117,6 +119,7 @@ impl Source {
             thread::Builder::new().name("probe".into()).spawn(greet)?;
         }
         drop(sender);
+
         let mut greetings = Greetings::new();
         while let Ok((address, result)) = receiver.recv_timeout(census.deadline().since(now())) {
             match &result {
@@ -125,17 +128,21 @@ impl Source {
             }
             greetings.insert(address, result);
         }
+
         let verdict = census.verdict(census.deadline()).expect("a census ends at its deadline");
         if verdict == Verdict::OneAddress {
+            // A census greets nobody if there is only one address.
             greetings.insert(addresses[0], Source::greet(addresses[0], timeout, security));
         }
         Ok((verdict, greetings))
     }
 
+    /// Connects to one address and exchanges HELLOs. A node of the wrong cluster is no error: `wrong` records it.
     fn greet(address: SocketAddr, timeout: Duration, security: &Security) -> io::Result<Source> {
         let mut stream = Stream::dial(&address.to_string(), timeout, security)?;
         let hello = security.identify(Frame::Hello(Hello::of_client(String::new(), 0)));
         stream.write_all(&frame::encode_to_bytes(&hello, 0))?;
+
         let mut inbox = BytesMut::new();
         let mut scratch = vec![0; READ_BYTES];
         let (node, cluster, version_max, features) = loop {
@@ -143,6 +150,7 @@ impl Source {
                 let text = String::from_utf8_lossy(&inbox[..inbox.len().min(TEXT_BYTES_MAX)]);
                 return Err(garbled(&format!("it said {:?}", text.lines().next().unwrap_or_default())));
             }
+
             if let Some(frame) = next(&mut inbox, HELLO_BYTES_MAX)? {
                 match frame {
                     Frame::Hello(Hello {
@@ -156,11 +164,13 @@ impl Source {
                     frame => return Err(unexpected(&frame)),
                 }
             }
+
             match stream.read(&mut scratch)? {
                 0 => return Err(ErrorKind::UnexpectedEof.into()),
                 count => inbox.extend_from_slice(&scratch[..count]),
             }
         };
+
         let mut source = Source { stream, inbox, scratch, node, cluster, version_max, features, wrong: None };
         source.wrong = security.binding().check(source.cluster_id()).err();
         Ok(source)
@@ -168,7 +178,7 @@ impl Source {
 
     /// The node's cluster. `None`: it is not founded.
     fn cluster_id(&self) -> Option<ClusterId> {
-        ClusterId::new(self.cluster.1).filter(|_| self.node.founded)
+        if self.node.founded { ClusterId::new(self.cluster.1) } else { None }
     }
 
     /// The HELLO of the node.

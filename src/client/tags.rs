@@ -38,12 +38,16 @@ impl Tags {
 
     /// Sets what the next attempt asks of an endpoint that speaks this version.
     pub(crate) fn prepare(&mut self, op: &mut RequestOp, endpoint: usize, version: u16) {
-        let after_failure = simpler(self.asked).filter(|_| self.lacking == Some(endpoint));
+        let after_failure = if self.lacking == Some(endpoint) { simpler(self.asked) } else { None };
         self.asked = after_failure.unwrap_or(self.wanted);
         self.lacking = None;
-        while let Some(content) = simpler(self.asked).filter(|_| !self.asked.needs().is_in(version)) {
+
+        while !self.asked.needs().is_in(version)
+            && let Some(content) = simpler(self.asked)
+        {
             self.asked = content;
         }
+
         if let Some(range) = range_of(op) {
             range.content = self.asked;
         }
@@ -57,19 +61,24 @@ impl Tags {
 
     /// Brings the values in the answer to the current attempt into the wanted form.
     pub(crate) fn add(&self, served: &mut Served) {
-        match served {
-            _ if self.asked == self.wanted => {}
+        if self.asked == self.wanted {
+            return;
+        }
+        if self.asked == RangeContent::Tagged && are_missing(served) {
             // Leave the reply unchanged, so that the caller sees that the tags are missing and retries in a simpler
             // form.
-            _ if self.asked == RangeContent::Tagged && are_missing(served) => {}
+            return;
+        }
+
+        match served {
             Served::Changes(list) => {
-                for it in &mut list.changes {
-                    it.value = self.completed(it.value.take());
+                for change in &mut list.changes {
+                    change.value = self.completed(change.value.take());
                 }
             }
             Served::Done(done) | Served::StaleDone { done, .. } => {
                 if let Answer::Page(page) = &mut done.answer {
-                    for value in page.entries.iter_mut().map(|it| &mut it.value.value) {
+                    for value in page.entries.iter_mut().map(|entry| &mut entry.value.value) {
                         *value = self.completed(Some(value.clone())).unwrap_or_default();
                     }
                 }
@@ -78,6 +87,7 @@ impl Tags {
         }
     }
 
+    /// Converts a value from the form that was asked for to the wanted one, with default details and tags.
     fn completed(&self, value: Option<Bytes>) -> Option<Bytes> {
         let mut out = Vec::new();
         match self.wanted {
@@ -89,6 +99,7 @@ impl Tags {
             }
             _ => {}
         }
+
         match value {
             Some(value) if self.asked == RangeContent::Values => push_tagged(None, &value, &mut out),
             value => out.extend_from_slice(&value.unwrap_or_default()),

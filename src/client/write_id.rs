@@ -40,6 +40,7 @@ impl FromStr for WriteId {
         if cluster.len() != 16 || client.len() != 32 {
             return Err(NotAWriteId);
         }
+
         let word = |text: &str| u64::from_str_radix(text, 16).map_err(|_| NotAWriteId);
         let id = WriteId {
             cluster: word(cluster)?,
@@ -47,8 +48,12 @@ impl FromStr for WriteId {
             number: word(number)?,
             valid_until: LogTime(word(until)?),
         };
+
         let is_complete = id.client > 0 && id.number > 0 && id.valid_until.0 > 0;
-        if is_complete { Ok(id) } else { Err(NotAWriteId) }
+        if !is_complete {
+            return Err(NotAWriteId);
+        }
+        Ok(id)
     }
 }
 

@@ -82,13 +82,18 @@ impl Writes {
 
     /// The low mark for an attempt: the lowest number whose reply may be needed.
     pub(super) fn low(&self, name: &WriteName) -> u64 {
-        let low = match &self.session {
-            _ if name.session == self.numbers.name() => self.numbers.low(),
-            // The write of another client is settled. Only that client knows which replies it needs.
-            _ if name.valid_until.is_some() => 1,
-            SessionState::Open(numbers) => numbers.low(),
-            SessionState::None | SessionState::Opening(_) => 1,
+        let low = if name.session == self.numbers.name() {
+            self.numbers.low()
+        } else if name.valid_until.is_some() {
+            // Another client's write is being settled. Only that client knows which replies it needs.
+            1
+        } else {
+            match &self.session {
+                SessionState::Open(numbers) => numbers.low(),
+                SessionState::None | SessionState::Opening(_) => 1,
+            }
         };
+
         // In an expired session, no lower number will be repeated.
         low.min(name.number)
     }
@@ -100,6 +105,7 @@ impl Writes {
         {
             numbers.end(name.number);
         }
+
         let Some(valid_until) = name.valid_until else {
             return;
         };
@@ -109,6 +115,7 @@ impl Writes {
             None if is_own => self.numbers.end(name.number),
             Some(_) | None => {}
         }
+
         if let Some(token) = unknown {
             if self.unknown.len() >= UNKNOWN_MAX {
                 self.unknown.pop_front();

@@ -40,6 +40,7 @@ pub(super) fn spawn(endpoints: &[String], options: &Options, security: Security)
     for machine in [machine()?, machine()?, machine()?.eager_for_members()] {
         pool.add(machine);
     }
+
     let mailbox = Arc::new(Mailbox::new(pool.waker()?, options.timeout));
     let mut driver = Driver {
         pool,
@@ -50,12 +51,14 @@ pub(super) fn spawn(endpoints: &[String], options: &Options, security: Security)
         jobs: Jobs::default(),
         error: None,
     };
+
     let run = move || driver.error = driver.run().err();
     thread::Builder::new().name("synod-client".into()).spawn(run)?;
     Ok(mailbox)
 }
 
 impl Driver {
+    /// The thread's loop. After the client begins to close, it runs until all calls and jobs have ended.
     fn run(&mut self) -> io::Result<()> {
         let mut completions = Vec::new();
         let mut was_closing = false;
@@ -65,12 +68,15 @@ impl Driver {
                 self.on_command(command);
             }
             self.admit_calls();
-            if is_closing && !mem::replace(&mut was_closing, true) {
+
+            if is_closing && !was_closing {
+                was_closing = true;
                 self.jobs.wake_all();
             }
             if is_closing && self.calls.is_empty() && self.jobs.is_empty() {
                 break;
             }
+
             let deadlines = [self.mailbox.first_deadline(), self.jobs.fire_timers(now())];
             let wait = deadlines.into_iter().flatten().min().map(|until| until.since(now()));
             self.pool.turn(wait.map(|wait| self.pool.now() + wait), &mut completions)?;
@@ -78,6 +84,7 @@ impl Driver {
                 self.on_completion(ended);
             }
         }
+
         for token in self.watches.keys() {
             self.pool.unwatch(WATCHES, *token);
         }
@@ -181,13 +188,16 @@ impl Drop for Driver {
                 | Command::Run { .. } => {}
             }
         }
+
         for backlog in watches {
             backlog.update(|backlog| backlog.end(Error::NotDone(closed())));
         }
+
         let why = self.error.as_ref().map(ToString::to_string);
         for reply in self.calls.values() {
             abandon(reply, why.as_deref().unwrap_or("the client's thread has panicked"));
         }
+
         self.jobs = Jobs::default();
         self.mailbox.has_ended.update(|has_ended| *has_ended = true);
     }

@@ -122,6 +122,7 @@ impl<T> Keeper<T> {
         if let Err(failure) = self.mailbox.command(command) {
             return End::NotDone(failure);
         }
+
         match reply.wait(Option::take).await {
             Ok(served) => End::Done(served),
             Err(Error::NotDone(failure)) => End::NotDone(failure),
@@ -139,7 +140,9 @@ impl<T> Keeper<T> {
             if given_up.is_ready() || self.mailbox.is_closing() || now() >= at {
                 return Poll::Ready(None);
             }
-            if !std::mem::replace(&mut has_timer, true) {
+
+            if !has_timer {
+                has_timer = true;
                 let waker = context.waker().clone();
                 // This runs on the thread, which therefore still takes commands.
                 let _ = self.mailbox.command(|token| Command::WakeAt { at, token, waker });
@@ -170,6 +173,7 @@ impl<T> Keeper<T> {
             if self.must_stop() {
                 break;
             }
+
             // No wait may delay the notice of the loss.
             let sent = now();
             let lost_at = renewal.until() - notice(renewal.ttl());
@@ -182,6 +186,7 @@ impl<T> Keeper<T> {
                 renewal.on_answer(sent, now(), end);
             }
         }
+
         // If the client is closed under a guard, the work may still run. So the lock is left to expire.
         let given_up = |state: &mut State| state.is_given_up.then(|| state.last_request.take());
         if let Some(request) = self.state.with(given_up) {

@@ -95,16 +95,21 @@ async fn run(keeper: Keeper<Contest>, mut claim: Claim, until: Time, is_done: fn
             if let Some(leave) = claim.leave() {
                 keeper.run(leave, LEAVE_TIMEOUT).await;
             }
-            keeper.report(match is_done(&claim) {
-                true => Ok(Contest::Done),
-                false if keeper.must_stop() => Err(Error::NotDone(closed())),
-                false => Ok(Contest::Busy),
-            });
+
+            let outcome = if is_done(&claim) {
+                Ok(Contest::Done)
+            } else if keeper.must_stop() {
+                Err(Error::NotDone(closed()))
+            } else {
+                Ok(Contest::Busy)
+            };
+            keeper.report(outcome);
         }
         Err(error) => keeper.report(Err(error)),
     }
 }
 
+/// Drives the claim until it holds the lock. `None`: `is_done` is true, `until` has passed, or the keeper must stop.
 async fn wait_for_lock(
     keeper: &Keeper<Contest>,
     claim: &mut Claim,
@@ -133,7 +138,8 @@ async fn wait_for_lock(
     Ok(None)
 }
 
-/// `watch`: the open watch, with its key.
+/// Waits for a change of the key that the claim watches, at most until `until`. `watch` keeps the open watch and its
+/// key between calls.
 async fn wait_for_change(
     keeper: &Keeper<Contest>,
     claim: &mut Claim,
@@ -147,6 +153,7 @@ async fn wait_for_change(
         let changes = Subscription::new(keeper.mailbox.clone(), Range::of_key(key.clone()), after);
         *watch = Some((key, changes));
     }
+
     let next = |context: &Context<'_>| match watch {
         Some((_, changes)) => changes.poll_next(context),
         None => Poll::Pending,

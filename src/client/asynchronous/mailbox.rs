@@ -132,11 +132,13 @@ impl Mailbox {
             let detail = "it belongs to the parent process; connect again after a fork";
             return Err(Failure::new(Cause::Closed, detail));
         }
+
         let mut mail = lock(&self.mail);
         if mail.is_stopped {
             return Err(closed());
         }
         let result = change(&mut mail)?;
+
         if !mem::replace(&mut mail.is_woken, true) {
             drop(mail);
             // This fails only if the poll is broken, which the thread notices itself.
@@ -157,8 +159,15 @@ impl Mailbox {
             mail.calls.insert(mail.last_token, queued);
             Ok(mail.last_token)
         });
-        let token = token.map_err(|failure| reply.with(|reply| *reply = Some(Err(Error::NotDone(failure)))));
-        Pending { mailbox: self.clone(), token: token.ok(), reply }
+
+        let token = match token {
+            Ok(token) => Some(token),
+            Err(failure) => {
+                reply.with(|reply| *reply = Some(Err(Error::NotDone(failure))));
+                None
+            }
+        };
+        Pending { mailbox: self.clone(), token, reply }
     }
 
     /// Passes a command to the thread, with a new token that it may use.
@@ -257,7 +266,9 @@ impl Future for Pending {
 
 impl Drop for Pending {
     fn drop(&mut self) {
-        if let Some(token) = self.token.filter(|_| self.mailbox.is_own()) {
+        if let Some(token) = self.token
+            && self.mailbox.is_own()
+        {
             // Dropped after the mutex is released: the call's waker may own other futures of this client.
             let withdrawn = lock(&self.mailbox.mail).calls.remove(&token);
             drop(withdrawn);

@@ -121,10 +121,13 @@ impl Stream for Entries {
             let Some(query) = &this.next else {
                 return Poll::Ready(None);
             };
+
             let request = || Request::Run(RequestOp::Query(query.clone()));
             let pending = this.pending.get_or_insert_with(|| this.client.mailbox().submit(request()));
             let served = ready!(Pin::new(pending).poll(context));
-            let (query, _) = (this.next.take(), this.pending.take());
+
+            let query = this.next.take();
+            this.pending = None;
             let (_, page) = page_of(served?).map_err(Error::NotDone)?;
             this.next = query.and_then(|query| query.after(&page));
             this.page = page.entries.into_iter();

@@ -59,7 +59,10 @@ impl<T> Signal<T> {
         let result = change(&mut inner.value);
         let wakers = mem::take(&mut inner.wakers);
         drop(inner); // a waker may poll its task at once
-        wakers.into_values().for_each(Waker::wake);
+
+        for waker in wakers.into_values() {
+            waker.wake();
+        }
         result
     }
 

@@ -76,9 +76,12 @@ impl Client {
         let mut claim = options.claim(name, client.options.seed).map_err(Error::NotDone)?;
         let hold = client.wait_for_lock(&mut claim, now() + options.wait, is_done);
         client.interrupt = None;
+
+        // A claim that gives up leaves the queue, so that the waiters behind it need not wait until its place expires.
         if let (Ok(None) | Err(Error::Io(_)), Some(leave)) = (&hold, claim.leave()) {
             let _ = client.run_within(leave, LEAVE_TIMEOUT);
         }
+
         let Some(hold) = hold? else {
             return Ok(if is_done(&claim) { Once::Done } else { Once::Busy });
         };
@@ -86,6 +89,7 @@ impl Client {
         Ok(Once::Held(Box::new(Lock { client, held: Held { hold, renewed }, is_released: false })))
     }
 
+    /// Drives the claim until it holds the lock. `None`: `is_done` is true, or `until` has passed.
     fn wait_for_lock(
         &mut self,
         claim: &mut Claim,
@@ -118,7 +122,8 @@ impl Client {
         Ok(None)
     }
 
-    /// `watch`: the open watch, with its key.
+    /// Waits up to `timeout` for a change of the key that the claim watches. `watch` keeps the open watch and its key
+    /// between calls.
     fn wait_for_change(
         &mut self,
         claim: &mut Claim,
@@ -130,11 +135,13 @@ impl Client {
             thread::sleep(timeout);
             return Ok(());
         };
+
         let key = claim.watched().clone();
         let mut changes = match watch.take().filter(|(watched, _)| *watched == key) {
             Some((_, changes)) => changes,
             None => self.watch(Range::of_key(key.clone()), Some(after))?,
         };
+
         match changes.next_within(timeout) {
             Ok(change) => {
                 if let Some(change) = &change {

@@ -51,6 +51,7 @@ impl Client {
     pub fn members(&mut self) -> Result<MembersView, Error> {
         let timeout = self.options.timeout;
         let mut view = self.request_members(MembersRequest::LIST, timeout)?;
+
         let until = self.pool.now() + LEADER_WAIT.min(timeout);
         while view.leader.is_none() && self.pool.now() < until {
             thread::sleep(PAUSE_MAX);
@@ -103,6 +104,7 @@ impl Client {
                 Err(error) if is_refusal(&error) => error,
                 answer => return answer,
             };
+
             // Each new configuration begins with an election, so there may be no leader for a while.
             let view = loop {
                 match self.members() {
@@ -111,6 +113,7 @@ impl Client {
                     _ => return Err(refusal),
                 }
             };
+
             match goal.after_refusal(config, matches!(refusal, Error::Unknown(_)), &view) {
                 AfterRefusal::Accepted => return Ok(view),
                 AfterRefusal::Repeat => config = view.config,
@@ -119,6 +122,8 @@ impl Client {
         }
     }
 
+    /// Polls the member list until the change is complete, and reports each wait to `on_wait`. If the cluster refuses a
+    /// new node, the change is taken back.
     fn wait_for_goal(
         &mut self,
         goal: Goal<'_>,
@@ -131,12 +136,16 @@ impl Client {
         // The last configuration in which the change could still be cancelled.
         let mut staged_in = None;
         let mut completed_at = None;
+
         loop {
             let stage = goal.stage(&view);
             let now = self.pool.now();
-            if let Some(reason) = goal.refusal(&view).filter(|_| stage != Stage::Absent) {
+            if let Some(reason) = goal.refusal(&view)
+                && stage != Stage::Absent
+            {
                 return Err(self.take_back(goal, &view, reason));
             }
+
             match stage {
                 Stage::Complete if goal.absent_replica(&view).is_none() => return Ok(view),
                 Stage::Complete if now.since(*completed_at.get_or_insert(now)) >= REPLICA_WAIT => return Ok(view),
@@ -145,25 +154,31 @@ impl Client {
                 Stage::Staged => staged_in = Some(view.config),
                 Stage::Switching => staged_in = None,
             }
+
             let reason = problem.take().unwrap_or_else(|| goal.waits_for(&view));
             on_wait(&view, &reason);
             thread::sleep(pause);
             pause = (2 * pause).min(PAUSE_MAX);
+
             let time_left = until.map_or(Duration::MAX, |until| until.since(self.pool.now()));
             if self.is_interrupted() {
                 return Err(Error::Io(io::ErrorKind::Interrupted.into()));
-            } else if time_left.is_zero() && stage == Stage::Complete {
+            }
+            if time_left.is_zero() && stage == Stage::Complete {
                 return Ok(view);
-            } else if time_left.is_zero() {
+            }
+            if time_left.is_zero() {
                 return Err(Error::Unknown(failure(Cause::Deadline, reason)));
             }
+
             match self.request_members(MembersRequest::LIST, time_left) {
                 Ok(next) if next.leader.is_some() && next.config >= view.config => view = next,
                 Ok(_) => problem = Some("the cluster has no leader".into()),
                 Err(Error::NotDone(late)) if late.cause == Cause::Deadline => problem = Some(reason),
-                Err(Error::NotDone(passing)) if Error::NotDone(passing.clone()).is_retryable() => {
-                    problem = Some(passing.cause.words().into());
+                Err(Error::NotDone(transient)) if Error::NotDone(transient.clone()).is_retryable() => {
+                    problem = Some(transient.cause.words().into());
                 }
+                // The leader has accepted the change, so "not done" is true only of the poll.
                 Err(Error::NotDone(lasting)) => return Err(Error::Unknown(lasting)),
                 Err(error) => return Err(error),
             }
@@ -178,6 +193,7 @@ impl Client {
         let until = self.pool.now() + timeout;
         let undone = (self.request_change(undo, timeout))
             .and_then(|accepted| self.wait_for_goal(undo, accepted, Some(until), &mut |_, _| {}));
+
         let refused = |rest| failure(Cause::Code(Code::Refused), format!("{reason}, {rest}"));
         match undone {
             Ok(after) if roles(&after).eq(roles(goal.before)) || inverse == MembersOp::Cancel => {
@@ -217,9 +233,11 @@ impl<'a> Goal<'a> {
         Goal { op, before, is_undo }
     }
 
+    /// How far the change has come in `view`.
     fn stage(self, view: &MembersView) -> Stage {
         let member = |node: NodeId| view.members.iter().find(|member| member.node == node);
         let is_changing = |member: &MemberView| member.target != Some(member.role);
+
         let (is_recorded, is_staged) = match self.op {
             MembersOp::List => return Stage::Complete,
             MembersOp::Leader(node) if view.leader == Some(*node) => return Stage::Complete,
@@ -241,17 +259,23 @@ impl<'a> Goal<'a> {
                 (are_voters_kept && !view.members.iter().any(is_changing), false)
             }
         };
+
         // A leader begins another change only after the last one is complete.
         let has_switched = view.is_complete || view.members.iter().any(is_changing);
         let is_placed = !self.added(view).any(|new| new.problem.starts_with(PROBLEM_MOVED));
-        match (is_recorded, is_staged, has_switched && is_placed) {
-            (false, ..) => Stage::Absent,
-            (true, true, _) => Stage::Staged,
-            (true, false, false) => Stage::Switching,
-            (true, false, true) => Stage::Complete,
+        if !is_recorded {
+            Stage::Absent
+        } else if is_staged {
+            Stage::Staged
+        } else if has_switched && is_placed {
+            Stage::Complete
+        } else {
+            Stage::Switching
         }
     }
 
+    /// Decides from the current `view` whether a refused request has taken effect after all, or can be repeated.
+    ///
     /// `config`: the configuration that the request has named. `may_have_run`: an earlier attempt got no answer.
     fn after_refusal(self, config: u64, may_have_run: bool, view: &MembersView) -> AfterRefusal {
         // An advertised address may replace a requested one, so addresses count only if the request changes no role.
@@ -259,6 +283,7 @@ impl<'a> Goal<'a> {
         if may_have_run && self.stage(view) != Stage::Absent && (changes_roles || self.has_addresses(view)) {
             return AfterRefusal::Accepted;
         }
+
         // After more than one step, a change may have been made and undone.
         let is_unchanged = view.config == config + 1 && roles(view).eq(roles(self.before));
         if is_unchanged && (changes_roles || !may_have_run) {
@@ -285,7 +310,10 @@ impl<'a> Goal<'a> {
 
     /// A new read replica that has not connected.
     fn absent_replica(self, view: &MembersView) -> Option<&MemberView> {
-        let mut added = self.added(view).filter(|_| !self.is_undo);
+        if self.is_undo {
+            return None;
+        }
+        let mut added = self.added(view);
         added.find(|new| new.role == MemberRole::Learner && new.lag.is_none() && !lists(self.before, new.node))
     }
 
@@ -311,7 +339,9 @@ impl<'a> Goal<'a> {
     }
 
     fn waits_for(self, view: &MembersView) -> String {
-        if let Some(absent) = self.absent_replica(view).filter(|_| view.is_complete) {
+        if let Some(absent) = self.absent_replica(view)
+            && view.is_complete
+        {
             return format!("{} {}", absent.node, absent.problem);
         }
         match (self.op, view.leader) {

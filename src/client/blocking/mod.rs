@@ -76,6 +76,7 @@ impl Client {
     pub fn connect_with<E: AsRef<str>>(endpoints: &[E], options: Options, security: Security) -> io::Result<Client> {
         let endpoints = endpoint_list(endpoints)?;
         let options = with_own_ids(options)?;
+
         // Watches, locks and forks have connections of their own.
         let security = security.with_shared_cluster();
         Ok(Client {
@@ -179,14 +180,17 @@ impl Client {
         if self.process != process::id() {
             self.start_again()?;
         }
+
         let mut completions = Vec::with_capacity(1);
         // Handles everything that happened to the connections since the last call, such as their end, before the
         // operation begins.
         let now = self.pool.now();
         self.pool.turn(Some(now), &mut completions)?;
+
         self.token += 1;
         let now = self.pool.now();
         begin(&mut self.pool, now, self.token, self.options.timeout);
+
         loop {
             let until = self.interrupt.as_ref().map(|_| self.pool.now() + INTERRUPT_WAIT_MAX);
             self.pool.turn(until, &mut completions)?;

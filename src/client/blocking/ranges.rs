@@ -139,6 +139,7 @@ impl Iterator for Entries<'_> {
             if let Some(entry) = self.page.next() {
                 return Some(Ok(entry));
             }
+
             let query = self.next.take()?;
             let served = self.client.call(RequestOp::Query(query.clone()));
             match served.and_then(|served| page_of(served).map_err(Error::NotDone)) {

@@ -50,11 +50,13 @@ impl Renewed {
         if !self.is_own() || renewal.is_over() || sent < renewal.renew_at() {
             return;
         }
-        // Without any time left, it may still be there: log time stops while there is no leader.
+
+        // Renew even if no time is left: log time stops while there is no leader, so the lock or lease may still exist.
         let timeout = match renewal.time_left(sent) {
             Duration::ZERO => Duration::MAX,
             left => left,
         };
+
         let end = client.run_within(renewal.request(), timeout);
         let end = end.unwrap_or_else(|error| End::Unknown(Failure::new(Cause::ConnectionLost, error.to_string())));
         self.renewal().on_answer(sent, now(), end);

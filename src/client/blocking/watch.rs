@@ -107,6 +107,7 @@ impl Watch {
                 return false;
             }
         }
+
         for completion in completions {
             match completion.end {
                 End::Done(Served::Changes(KeyChanges { revision, changes, .. })) => {

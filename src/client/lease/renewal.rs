@@ -110,14 +110,18 @@ impl Renewal {
 
     /// Handles the outcome of a renewal that was sent at `sent` and ended at `now`.
     pub fn on_answer(&mut self, sent: Time, now: Time, end: End) {
+        if self.is_over() {
+            return;
+        }
+
         match was_there(&end) {
-            _ if self.is_over() => {}
-            // What has expired does not come back. So it was there all the time, even if the count had run out.
+            // An expired lease does not come back. So this one existed all the time, even if its TTL had run out by the
+            // owner's clock.
             Some(true) => {
                 self.count_from(sent);
                 self.failure = None;
             }
-            // The work that runs gets the time to end in order, although another may have taken over already.
+            // Running work gets time to stop cleanly, although another owner may have taken over already.
             Some(false) => {
                 self.is_gone = true;
                 self.until = self.until.min(now + notice(self.ttl));

@@ -227,12 +227,14 @@ impl Endpoint {
         } else {
             full_jitter(rng, options.backoff_base, options.backoff_max, self.failures)
         };
+
         self.close();
         self.failures = self.failures.saturating_add(1);
         self.retry_at = now + wait;
         self.in_flight = 0;
         self.has_refused = false;
         self.has_served = false;
+
         if trouble.is_foreign {
             self.foreign.get_or_insert(Foreign::Successor);
         }

@@ -176,12 +176,14 @@ impl Links {
         if !list.replaces(&self.members, self.binding.expected().map_or(0, ClusterId::get)) {
             return;
         }
+
         for endpoint in &mut self.endpoints {
             if endpoint.source != Source::Configured {
                 let is_listed = list.addresses.contains(&endpoint.address);
                 endpoint.source = if is_listed { Source::Learned } else { Source::Retired };
             }
         }
+
         for address in &list.addresses {
             self.at_address(address);
         }
@@ -246,15 +248,17 @@ impl Links {
         if self.is_open(self.current) {
             return;
         }
+
         let count = self.endpoints.len();
-        let next = (0..count).map(|step| (self.current + step) % count);
+        let in_turn = (0..count).map(|step| (self.current + step) % count);
         // A connected endpoint, such as a hinted leader, is better than a new dial. But it must not be one that could
         // not serve, since a node that is cut off from its peers stays that way.
-        let chosen = next
+        let chosen = in_turn
             .clone()
             .find(|endpoint| self.is_open(*endpoint) && !self.endpoints[*endpoint].has_refused)
-            .or_else(|| self.next_to_dial(next.clone(), now))
-            .or_else(|| next.clone().find(|endpoint| self.is_open(*endpoint)));
+            .or_else(|| self.next_to_dial(in_turn.clone(), now))
+            .or_else(|| in_turn.clone().find(|endpoint| self.is_open(*endpoint)));
+
         if let Some(chosen) = chosen {
             self.current = chosen;
             self.dial(chosen, now, options, effects);
@@ -330,10 +334,12 @@ impl Links {
                 hello.version_min, hello.version_max
             )));
         }
+
         let cluster = binding::cluster_of(hello);
         self.binding.reconsider(cluster, now);
         self.binding.check(cluster).map_err(|wrong| self.refusal(wrong))?;
         self.clock.learn(node.version, node.log_time, now);
+
         let found = &mut self.endpoints[endpoint];
         let was_slow = self.is_tls && !found.may_become_slow();
         found.greeted(node, cluster.map_or(0, ClusterId::get), hello.version_max, now);
@@ -342,6 +348,7 @@ impl Links {
         if was_slow {
             found.has_refused = false;
         }
+
         let is_hinted = self.hinted == Some(endpoint);
         if is_hinted {
             self.hinted = None;
@@ -389,11 +396,13 @@ impl Links {
             self.endpoints[endpoint].forget_attempts();
             return;
         }
+
         self.endpoints[endpoint].fail(trouble, now, options, &mut self.rng);
         if self.hinted == Some(endpoint) {
             self.hinted = None;
         }
         self.leave(endpoint);
+
         if !self.endpoints.iter().any(Endpoint::is_up) {
             self.unreachable_since.get_or_insert(now);
         }
@@ -422,15 +431,13 @@ impl Links {
         let was_allowed = code == ErrorCode::NotAllowed && self.endpoints[endpoint].has_served();
         // The first release sends no HELLO before this error, which names both ids.
         let is_foreign = code == ErrorCode::WrongCluster && self.binding.bound().is_some();
-        Trouble {
-            lasting: trouble.lasting && !was_allowed,
-            is_foreign,
-            detail: if is_foreign {
-                format!("{}: {}", trouble.detail, WrongCluster::advice(self.binding.is_pinned()))
-            } else {
-                trouble.detail
-            },
-        }
+
+        let detail = if is_foreign {
+            format!("{}: {}", trouble.detail, WrongCluster::advice(self.binding.is_pinned()))
+        } else {
+            trouble.detail
+        };
+        Trouble { lasting: trouble.lasting && !was_allowed, is_foreign, detail }
     }
 
     /// Stops using this endpoint. New attempts go to the hinted leader or else to the next endpoint, and reads to the
@@ -470,6 +477,7 @@ impl Links {
                 self.dial(endpoint, now, options, effects);
             }
         }
+
         self.current != from || self.hinted.is_some()
     }
 
@@ -492,15 +500,17 @@ impl Links {
         if address.is_empty() {
             return None;
         }
-        let is_it = |endpoint: &Endpoint| endpoint.address == address && !endpoint.is_vacant();
-        if let Some(known) = self.endpoints.iter().position(is_it) {
+        let has_address = |endpoint: &Endpoint| endpoint.address == address && !endpoint.is_vacant();
+        if let Some(known) = self.endpoints.iter().position(has_address) {
             return Some(known);
         }
+
         let new = Endpoint::new(address.into(), Source::Learned);
         if let Some(vacant) = self.endpoints.iter().position(Endpoint::is_vacant) {
             self.endpoints[vacant] = new;
             return Some(vacant);
         }
+
         if self.all().filter(|endpoint| endpoint.source != Source::Configured).count() >= LEARNED_MAX {
             return None; // the current endpoint forwards requests, so this costs only time
         }
@@ -612,7 +622,7 @@ impl Links {
     /// Since when no endpoint was reached, if every endpoint has failed.
     pub(super) fn unreachable_since(&self) -> Option<Time> {
         let all_failed = self.all().all(Endpoint::is_unreachable);
-        self.unreachable_since.filter(|_| all_failed)
+        if all_failed { self.unreachable_since } else { None }
     }
 
     /// Called when operations begin to wait. Earlier failures do not count against them.
@@ -625,14 +635,12 @@ impl Links {
         if self.endpoints.iter().any(Endpoint::is_up) {
             return None;
         }
+
         let failures = self.all().filter_map(|endpoint| Some((endpoint.address.as_str(), endpoint.failure()?)));
         let failures: Vec<_> = failures.collect();
-        let down = !self.endpoints.iter().any(Endpoint::is_open);
-        Some(Trouble {
-            lasting: down
-                && failures.len() == self.all().count()
-                && failures.iter().all(|(_, failure)| failure.lasting),
-            ..Trouble::passing(Trouble::summary(&failures))
-        })
+        let all_down = !self.endpoints.iter().any(Endpoint::is_open);
+        let lasting =
+            all_down && failures.len() == self.all().count() && failures.iter().all(|(_, failure)| failure.lasting);
+        Some(Trouble { lasting, ..Trouble::passing(Trouble::summary(&failures)) })
     }
 }

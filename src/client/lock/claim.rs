@@ -194,7 +194,10 @@ impl Claim {
     /// The request that gives up the place in the queue, so that those behind need not wait until it expires. `None`:
     /// there is none.
     pub fn leave(&self) -> Option<RequestOp> {
-        let place = self.place.as_ref().filter(|_| !matches!(self.state, State::Held(_)))?;
+        if matches!(self.state, State::Held(_)) {
+            return None;
+        }
+        let place = self.place.as_ref()?;
         Some(write(Txn::default().then(place.remove())))
     }
 
@@ -204,6 +207,7 @@ impl Claim {
         if let Some(Wait { after, until }) = self.wait {
             return Step::Wait { after, until };
         }
+
         Step::Run(match (&self.state, &self.place) {
             (State::Held(hold), _) => return Step::Done(hold.clone()),
             (State::Confirming(hold), _) => hold.renewal(),
@@ -255,13 +259,12 @@ impl Claim {
             }
             End::NotDone(failure) if self.does_without(failure.cause) => Ok(()),
             end if self.is_answered && (end.is_retryable() || end.is_maybe_done()) => {
-                let after = None;
-                let until = now + PAUSE;
-                self.wait = Some(Wait { after, until });
+                self.wait = Some(Wait { after: None, until: now + PAUSE });
                 Ok(())
             }
             end => Err(end),
         };
+
         self.attempts += 1;
         received
     }
@@ -312,6 +315,7 @@ impl Claim {
         Ok(())
     }
 
+    /// Handles the answer to a transaction that creates the lock's key, joins the queue, or looks at the waiter ahead.
     fn on_transaction(&mut self, (sent, now): (Time, Time), served: Served) -> Result<(), Failure> {
         let Served::Done(Done { revision, answer: Answer::Txn(TxnAnswer { held, mut answers }), .. }) = served else {
             return Err(Failure::new(Cause::Protocol, "unexpected reply to a transaction"));
@@ -324,26 +328,31 @@ impl Claim {
             return Ok(());
         }
 
+        // The answers end with the claim's place in the queue, if it has one, and then the lock.
         let lock = found(answers.pop())?;
         if let Some((lock, _)) = &lock {
             self.is_kept |= is_kept(&lock.value);
             if self.is_own(&lock.value) {
+                // An earlier request, whose outcome was unknown, has created the key.
                 self.state = State::Confirming(self.hold(lock.value.clone(), lock.created, (sent, now)));
                 return Ok(());
             }
         }
+
         if let Some(place) = &self.place {
             self.renew_at = sent + (place.ttl / 3).min(LOOK_EVERY);
             let ticket = found(answers.pop())?.map(|(ticket, _)| ticket);
-            let before = std::mem::replace(&mut self.ticket, ticket).map(|ticket| ticket.created);
+            let previous_ticket = std::mem::replace(&mut self.ticket, ticket).map(|ticket| ticket.created);
             if self.ticket.is_none() && matches!(self.state, State::Joining) {
                 return Err(Failure::new(Cause::Protocol, "the key in the queue was not written"));
             }
-            if self.ticket() != before {
+            // The place is new or gone, so the claim no longer knows who is ahead of it.
+            if self.ticket() != previous_ticket {
                 self.search();
                 return Ok(());
             }
         }
+
         let watched = match &self.state {
             State::Following { created, .. } => {
                 found(answers.into_iter().next())?.filter(|(ahead, _)| ahead.created == *created)
@@ -394,6 +403,7 @@ impl Claim {
         if change.key != self.watched() || after.is_none_or(|after| change.revision <= after) {
             return;
         }
+
         match (&change.value, &self.state) {
             (Some(value), State::Creating) => self.is_kept |= is_kept(value),
             (Some(_), _) => {}

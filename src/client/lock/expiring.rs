@@ -44,7 +44,10 @@ impl Expiring {
 
     /// Removes the lease, if it has one of its own.
     pub(super) fn revoke(&self) -> Option<Action> {
-        self.lease.clone().filter(|_| !self.is_borrowed).map(|lease| Action::Revoke { lease })
+        if self.is_borrowed {
+            return None;
+        }
+        self.lease.clone().map(|lease| Action::Revoke { lease })
     }
 
     pub(super) fn get(&self) -> Action {

@@ -44,10 +44,13 @@ impl Shortlist {
         if !(SHORTLIST_KEYS + 1..SCANNED_KEYS_MAX).contains(&places.len()) {
             return None;
         }
+
+        // Keep only the waiters ahead of this claim. Without a place of its own, every waiter is ahead.
         let ticket = places.binary_search_by_key(&&own[..], |(key, _)| key).ok().and_then(|index| places[index].1);
         places.retain(|(key, created)| {
             key.len() == own.len() && created.is_some() && (ticket.is_none() || *created < ticket)
         });
+
         let mut complete_for = ticket;
         if places.len() > SHORTLIST_KEYS {
             places.select_nth_unstable_by_key(SHORTLIST_KEYS, |(_, created)| Reverse(*created));

@@ -66,11 +66,7 @@ impl ClientMachine {
         match verdict {
             Verdict::OneAddress => self.rebind(now, Binding::chosen(None, now), effects),
             Verdict::Unresolved => {}
-            Verdict::Nobody => {
-                let cluster = None;
-                let until = now;
-                self.rebind(now, Binding::Chosen { cluster, until }, effects);
-            }
+            Verdict::Nobody => self.rebind(now, Binding::Chosen { cluster: None, until: now }, effects),
             Verdict::Cluster(cluster, nodes) => {
                 self.rebind(now, Binding::chosen(Some(*cluster), now), effects);
                 let answered = nodes.iter().map(|(endpoint, _)| *endpoint);
@@ -81,6 +77,7 @@ impl ClientMachine {
                     self.drop_link(now, endpoint, Trouble::passing(detail.clone()), effects);
                 }
                 self.links.clock().doubt();
+
                 for serial in self.operations.find(|_| true) {
                     if let Some(operation) = self.operations.get_mut(serial) {
                         operation.refuse_attempt(Failure::new(Cause::Protocol, detail.clone()));

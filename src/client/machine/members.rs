@@ -48,11 +48,13 @@ impl ClientMachine {
     /// When the current endpoint is asked again. An idle client needs no timer: it asks with its next operation.
     pub(super) fn members_due(&self) -> Option<Time> {
         let is_active = self.operations.callers() > 0 && self.links.up().is_some_and(|current| self.can_ask(current));
-        self.discovery.due().filter(|_| is_active)
+        if is_active { self.discovery.due() } else { None }
     }
 
     pub(super) fn refresh_members(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        if let Some(current) = self.links.up().filter(|_| self.members_due().is_some_and(|due| due <= now)) {
+        if let Some(current) = self.links.up()
+            && self.members_due().is_some_and(|due| due <= now)
+        {
             self.ask_for_members(now, current, effects);
         }
     }

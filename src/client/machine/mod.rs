@@ -131,13 +131,11 @@ impl ClientMachine {
 
     /// When [`Input::Deadline`] must be passed to the machine. `None`: only another input can change anything.
     pub fn deadline(&self) -> Option<Time> {
-        let unreachable = self
-            .options
-            .give_up_unreachable
-            .zip(self.links.unreachable_since())
-            .filter(|_| self.operations.callers() > 0)
-            .map(|(grace, since)| since + grace);
-        let closing = self.closing.filter(|_| !self.closed);
+        let unreachable = match (self.options.give_up_unreachable, self.links.unreachable_since()) {
+            (Some(grace), Some(since)) if self.operations.callers() > 0 => Some(since + grace),
+            _ => None,
+        };
+        let closing = if self.closed { None } else { self.closing };
         let links = self.links.deadline(!self.operations.is_empty());
         [self.operations.wake(), links, unreachable, closing, self.members_due()].into_iter().flatten().min()
     }
@@ -166,6 +164,7 @@ impl ClientMachine {
             Input::Deadline => self.on_deadline(now, effects),
             Input::Close { deadline } => self.closing = Some(deadline),
         }
+
         self.proceed(now, effects);
     }
 
@@ -183,7 +182,8 @@ impl ClientMachine {
         if let Some(failure) = self.refusal_now() {
             return Some(failure);
         }
-        let own = match op {
+
+        let reason = match op {
             RequestOp::Write(Op::Open | Op::Close) => "sessions are opened and closed by the client itself",
             RequestOp::Write(Op::Settle) | RequestOp::WriteOnce { .. } => "the client assigns write ids itself",
             RequestOp::Unwatch { .. } => "watches are ended by the client itself",
@@ -192,7 +192,7 @@ impl ClientMachine {
                 return Some(Failure::new(Cause::Code(code), words));
             }
         };
-        Some(Failure::new(Cause::Code(Code::BadRequest), own))
+        Some(Failure::new(Cause::Code(Code::BadRequest), reason))
     }
 
     /// Why the client currently refuses all new operations: it is closing, or has too many open ones.
@@ -204,16 +204,19 @@ impl ClientMachine {
         is_full.then(|| Failure::new(Cause::TooManyOperations, ""))
     }
 
+    /// Dispatches a frame from a node. A frame that no client expects closes the connection.
     fn on_frame(&mut self, now: Time, endpoint: usize, request_id: u64, frame: Frame, effects: &mut Vec<Effect>) {
         if !self.links.is_open(endpoint) {
             return; // an earlier effect has closed this connection
         }
+
         let frame = match frame {
             Frame::Reply(reply) if Discovery::is_reply(request_id) && self.links.is_up(endpoint) => {
                 return self.on_members(endpoint, reply.outcome);
             }
             other => other,
         };
+
         self.links.heard(endpoint, now);
         match frame {
             Frame::Hello(hello) => self.on_hello(now, endpoint, &hello, effects),
@@ -278,8 +281,10 @@ impl ClientMachine {
         }
         let detail = format!("{}: {}", self.links.get(endpoint).address, trouble.detail);
         self.links.down(endpoint, trouble, now, &self.options);
-        let is_there = |operation: &Operation| operation.attempt().is_some_and(|attempt| attempt.endpoint == endpoint);
-        for serial in self.operations.find(is_there) {
+
+        let is_in_flight_there =
+            |operation: &Operation| operation.attempt().is_some_and(|attempt| attempt.endpoint == endpoint);
+        for serial in self.operations.find(is_in_flight_there) {
             if let Some(operation) = self.operations.get_mut(serial) {
                 operation.lose_attempt(Failure::new(Cause::ConnectionLost, detail.clone()));
                 self.retry(now, serial, Duration::ZERO);
@@ -287,13 +292,16 @@ impl ClientMachine {
         }
     }
 
+    /// Handles every timer that is due: of dials, keepalives, operations and their attempts, and of closing.
     fn on_deadline(&mut self, now: Time, effects: &mut Vec<Effect>) {
         self.links.pass_over_slow(now);
         for endpoint in self.links.overdue(now) {
             self.links.note_overdue(endpoint, &self.options);
             self.drop_link(now, endpoint, Trouble::passing("the connection attempt timed out"), effects);
         }
+
         self.check_keepalives(now, effects);
+
         if self.operations.wake().is_some_and(|wake| wake <= now) {
             for serial in self.operations.late(now) {
                 self.give_up(serial, effects);
@@ -302,6 +310,7 @@ impl ClientMachine {
             self.operations.end_backoffs(now);
             self.operations.set_wake();
         }
+
         if self.closing.is_some_and(|deadline| deadline <= now) {
             self.give_up_callers(effects);
         }
@@ -317,15 +326,17 @@ impl ClientMachine {
                 // An earlier iteration closed this attempt's connection, which already ended the attempt.
                 continue;
             }
+
             let waited = now.since(attempt.sent);
             let detail = format!("no answer for {} ms", waited.as_millis());
             let heard = self.links.get(attempt.endpoint).heard;
             // For a watch, `sent` is the time of its last reply, so an equal time also means silence.
-            let is_silent = heard < attempt.sent || operation.is_watch() && heard == attempt.sent;
+            let is_silent = heard < attempt.sent || (operation.is_watch() && heard == attempt.sent);
             if is_silent && waited >= self.options.attempt_timeout {
                 self.drop_link(now, attempt.endpoint, Trouble::passing(detail), effects);
                 continue;
             }
+
             operation.lose_attempt(Failure::new(Cause::Deadline, detail));
             self.links.answered(attempt.endpoint);
             if operation.is_watch() {
@@ -344,11 +355,13 @@ impl ClientMachine {
         let Some(operation) = self.operations.get(serial) else {
             return;
         };
+
         if operation.is_watch()
             && let Some(attempt) = operation.attempt()
         {
             effects.push(end_watch(attempt));
         }
+
         let end = operation.give_up(otherwise);
         if operation.purpose == Purpose::Open
             && !matches!(end.failure(), Some(failure) if failure.cause == Cause::Deadline)
@@ -359,6 +372,7 @@ impl ClientMachine {
                 self.give_up(waiting, effects);
             }
         }
+
         self.finish(serial, end, effects);
     }
 
@@ -378,6 +392,7 @@ impl ClientMachine {
             };
             return Failure::new(failure.cause, detail);
         }
+
         match self.links.trouble() {
             Some(trouble) if trouble.lasting => Failure::new(Cause::Protocol, trouble.detail),
             Some(trouble) if !trouble.detail.is_empty() => Failure::new(Cause::NoEndpoint, trouble.detail),
@@ -401,13 +416,15 @@ impl ClientMachine {
         if let Some(attempt) = operation.attempt() {
             self.links.answered(attempt.endpoint);
         }
-        let unknown = match (operation.purpose, &end) {
+
+        let token_if_unknown = match (operation.purpose, &end) {
             (Purpose::Caller(token), End::Unknown(_)) => Some(token),
             _ => None,
         };
         if let Some(name) = &operation.name {
-            self.writes.end(name, unknown);
+            self.writes.end(name, token_if_unknown);
         }
+
         match operation.purpose {
             Purpose::Caller(token) => effects.push(Effect::Finished { token, end }),
             Purpose::Open => self.writes.on_open_failed(),
@@ -421,19 +438,23 @@ impl ClientMachine {
         self.give_up_unreachable(now, effects);
         self.refresh_members(now, effects);
         self.send_ready(now, effects);
+
         if let Some(deadline) = self.operations.session_deadline() {
             self.open_session(now, deadline);
             self.send_ready(now, effects);
         }
+
         if self.closing.is_some() && self.operations.callers() == 0 {
             self.close_session(now, effects);
             self.send_ready(now, effects);
         }
+
         if !self.operations.is_empty() {
             self.links.ensure(now, &self.options, effects);
             // The chosen endpoint may be connected already. Then no later event would send these operations.
             self.send_ready(now, effects);
         }
+
         self.links.tidy(now, effects);
     }
 
@@ -475,6 +496,7 @@ impl ClientMachine {
         if self.closed || !self.operations.find(is_close).is_empty() {
             return;
         }
+
         let deadline = self.closing.unwrap_or(now).min(now + CLOSE_TIMEOUT);
         if let Some(session) = self.writes.session()
             && self.links.up().is_some()
@@ -485,6 +507,7 @@ impl ClientMachine {
             self.name(serial, WriteName::in_session(session, 0));
             return;
         }
+
         self.operations.clear();
         self.links.close(effects);
         self.closed = true;

@@ -43,16 +43,18 @@ impl ClientMachine {
                 return;
             }
         }
+
         // Ignore the leader hint of a `Compacted` reply. The leader need not have more history than the others, and
         // following the hint would keep the client from asking them.
         let is_compacted = matches!(reply.outcome, Outcome::Done(Served::Compacted { .. }));
-        let other_way = match reply.leader.as_ref().filter(|_| !is_compacted) {
-            Some((node, address)) => {
+        let other_way = match &reply.leader {
+            Some((node, address)) if !is_compacted => {
                 let leader = (*node, &**address);
                 self.links.follow(endpoint, leader, now, &self.options, effects)
             }
-            None => false,
+            _ => false,
         };
+
         let serial = request_id >> TRY_BITS;
         let Some(operation) = self.operations.get_mut(serial) else {
             return; // its deadline has passed, or another attempt was answered
@@ -61,10 +63,13 @@ impl ClientMachine {
             operation.attempt().is_some_and(|attempt| (attempt.endpoint, attempt.request_id) == (endpoint, request_id));
         let is_watch = operation.is_watch();
         let needs_history = is_watch || operation.op.is_old_read();
+
         if let Some(tags) = &mut operation.tags {
+            // Ignore a reply to an earlier attempt, which may have asked for values in a different form.
+            if !is_awaited {
+                return;
+            }
             let are_missing = match &mut reply.outcome {
-                // Ignore a reply to an earlier attempt, which may have asked for values in a different form.
-                _ if !is_awaited => return,
                 Outcome::Done(served) => {
                     tags.add(served);
                     tags::are_missing(served)
@@ -73,12 +78,15 @@ impl ClientMachine {
                 Outcome::Unknown { .. } => false,
             };
             if are_missing && tags.do_without(endpoint) {
-                effects.extend(operation.attempt().filter(|_| is_watch).map(end_watch));
+                if is_watch {
+                    effects.extend(operation.attempt().map(end_watch));
+                }
                 operation.wait = Wait::Queue;
                 self.links.answered(endpoint);
                 return self.operations.make_ready(serial);
             }
         }
+
         match reply.outcome {
             // A watch goes on from its own position with each attempt, so replies to earlier ones do not count.
             Outcome::Done(Served::Changes(_) | Served::Compacted { .. }) if needs_history && !is_awaited => {}
@@ -100,6 +108,7 @@ impl ClientMachine {
                     self.links.served(endpoint);
                     return self.on_done(now, serial, Served::Compacted { after }, effects);
                 }
+
                 operation.compacted = Some(after);
                 operation.refuse_attempt(Failure::new(Cause::Compacted, ""));
                 self.links.answered(endpoint);
@@ -129,6 +138,7 @@ impl ClientMachine {
                     self.writes.release_unknown();
                 }
                 operation.refuse_attempt(Failure::new(Cause::Code(code), detail));
+
                 if code == Code::NoSpace && !self.waits_for_quota {
                     return self.give_up(serial, effects);
                 }
@@ -163,6 +173,7 @@ impl ClientMachine {
         let Some(operation) = self.operations.get(serial) else {
             return;
         };
+
         // The last attempt of a write may have been a `settle`. The answer `Never` then means that the write was not
         // done.
         let is_never = matches!(&served, Served::Done(done) if done.answer == Answer::Never);
@@ -171,6 +182,7 @@ impl ClientMachine {
         } else {
             End::Done(served)
         };
+
         if operation.purpose == Purpose::Open
             && let End::Done(Served::Done(done)) = &end
             && let Answer::Opened { opened } = done.answer
@@ -181,10 +193,12 @@ impl ClientMachine {
         self.finish(serial, end, effects);
     }
 
+    /// Handles an attempt that a node has refused: gives up, or decides where and when the operation is retried.
     fn on_refused(&mut self, now: Time, serial: u64, refusal: Refusal, effects: &mut Vec<Effect>) {
         let Some(&Operation { tries, name, .. }) = self.operations.get(serial) else {
             return;
         };
+
         let code = refusal.code;
         if let Some(name) = name {
             if name.valid_until.is_some() && matches!(code, Code::TooLate | Code::TooEarly | Code::NumberReused) {
@@ -194,6 +208,7 @@ impl ClientMachine {
                 self.writes.on_session_expired(name.session);
             }
         }
+
         // These refusals mean that another node should be tried. `Other` is a code from a newer version, which says
         // only that this node did nothing.
         let elsewhere = matches!(
@@ -213,12 +228,14 @@ impl ClientMachine {
         if code == Code::ShuttingDown {
             self.ask_leaving_node(now, refusal.endpoint, effects);
         }
+
         let mut operation = self.operations.get_mut(serial);
         if let Some(watch) = operation.as_mut().filter(|operation| operation.compacted.is_some()) {
             // The client is looking for a node with enough history. A node that has not joined yet or is leaving will
             // not supply it, so count that node as tried.
             watch.passed_over += usize::from(matches!(code, Code::NotFounded | Code::ShuttingDown));
         }
+
         let is_handover = operation.is_some_and(|operation| operation.meets_handover(now, code));
         if !code.is_retryable() {
             self.give_up(serial, effects);

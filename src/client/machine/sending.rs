@@ -28,6 +28,7 @@ impl ClientMachine {
         if self.links.is_blocked(now, &self.options) {
             return;
         }
+
         for _ in 0..self.operations.ready() {
             let Some(serial) = self.operations.next_ready() else {
                 return;
@@ -35,6 +36,7 @@ impl ClientMachine {
             let Some(operation) = self.operations.get_mut(serial) else {
                 continue;
             };
+
             let up = if operation.is_for_any_node() {
                 self.links.up_for_reads(now, &self.options, effects)
             } else {
@@ -44,6 +46,7 @@ impl ClientMachine {
                 self.operations.make_ready(serial);
                 continue;
             };
+
             match prepare(now, operation, endpoint, &mut self.links, &mut self.writes) {
                 Readiness::Ready => self.send(now, serial, endpoint, effects),
                 Readiness::Later => self.operations.make_ready(serial),
@@ -60,9 +63,11 @@ impl ClientMachine {
         };
         operation.refuse_attempt(failure);
         operation.passed_over += 1;
+
         // Close the idle connection, so that the next HELLO shows whether the node has been upgraded. An idle
         // connection may not reveal that the node has restarted.
         self.links.close_idle(endpoint, now, effects);
+
         if operation.passed_over >= self.links.all().count() && !operation.is_in_doubt() {
             return match operation.compacted {
                 Some(after) => self.finish(serial, End::Done(Served::Compacted { after }), effects),
@@ -96,6 +101,7 @@ pub(super) fn begin_attempt(
 ) -> (Attempt, Request) {
     let low = operation.name.map_or(0, |name| writes.low(&name));
     let until = operation.attempt_until(now, timeout);
+
     operation.tries += 1;
     operation.attempts += 1;
     let attempt = Attempt {
@@ -104,6 +110,7 @@ pub(super) fn begin_attempt(
         sent: now,
         until,
     };
+
     operation.wait = Wait::Answer(attempt);
     if operation.name.is_some() {
         writes.on_sent(now);
@@ -123,9 +130,10 @@ pub(super) fn prepare(
     if let Some(tags) = &mut operation.tags {
         tags.prepare(&mut operation.op, endpoint, links.version_of(endpoint));
     }
+
     let needs = operation.op.version();
     if links.version_of(endpoint) < needs {
-        // It would close the connection if it got a request that it does not know.
+        // The node would close the connection if it got a request that it does not know.
         let address = &links.get(endpoint).address;
         let detail = format!("{address} runs an older build, which does not know this request");
         return Readiness::Unfit(Failure::new(Cause::Code(Code::NotSupported), detail));
@@ -133,16 +141,19 @@ pub(super) fn prepare(
     if !operation.needs_number() {
         return Readiness::Ready;
     }
+
     let is_bound = operation.is_in_doubt() || operation.is_settle();
     let clock = links.clock();
     // The write's time limit may come from a node with a wrong log clock, such as one that is waiting to be added. If
     // the limit is outdated and the write cannot have run, give it a new name.
-    if let Some(name) = operation.name.filter(|_| !is_bound)
+    if !is_bound
+        && let Some(name) = operation.name
         && name.valid_until.is_some_and(|limit| clock.is_outdated(limit, now, operation.deadline))
     {
         operation.forget_name();
         writes.end(&name, None);
     }
+
     if operation.name.is_none() {
         operation.name = if Capability::WritesWithoutSession.is_in(needs.max(clock.version())) {
             writes.name(clock.valid_until(now, operation.deadline))
@@ -152,6 +163,7 @@ pub(super) fn prepare(
             return Readiness::NeedsSession;
         };
     }
+
     match &mut operation.name {
         None => Readiness::Later,
         Some(name) if name.valid_until.is_none() => Readiness::Ready, // its session belongs to one cluster
@@ -165,6 +177,7 @@ fn check_cluster(name: &mut WriteName, is_bound: bool, endpoint: usize, links: &
         0 => name.cluster, // the node does not know its cluster yet
         cluster => cluster,
     };
+
     if is_bound && name.cluster != 0 && name.cluster != cluster {
         let id = name.cluster;
         let address = &links.get(endpoint).address;

@@ -32,7 +32,9 @@ impl ClientMachine {
         let serial = *self.watches_of(token).first()?;
         let operation = self.operations.get(serial)?;
         let duration = now.since(operation.unserved_since?);
-        let refusal = operation.failure().filter(|_| self.links.trouble().is_none());
+
+        // Without any connection, the connection failures explain more than the watch's last refusal.
+        let refusal = if self.links.trouble().is_none() { operation.failure() } else { None };
         let Failure { cause, detail, .. } = refusal.cloned().unwrap_or_else(|| self.reason(serial));
         Some(Outage { duration, cause, detail })
     }

@@ -55,11 +55,13 @@ impl ClientMachine {
         if !self.operations.is_empty() || matches!(op, RequestOp::Watch { .. }) || self.refusal(&op).is_some() {
             return Err(op);
         }
+
         self.writes.leave_idle_session(now);
         let mut operation = Operation::new(Purpose::Caller(token), op, now, deadline);
         let Readiness::Ready = prepare(now, &mut operation, ENDPOINT, &mut self.links, &mut self.writes) else {
             return Err(operation.op);
         };
+
         let serial = self.operations.next_serial();
         let timeout = self.options.attempt_timeout;
         let (attempt, request) = begin_attempt(now, (serial, &mut operation), ENDPOINT, timeout, &mut self.writes);

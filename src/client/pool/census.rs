@@ -56,6 +56,7 @@ impl Censuses {
             running.clients.insert(client);
             return;
         }
+
         let (timeout, patience) = machine.census_times(now);
         let mut running = Running {
             census: Census::new(now, endpoints.len(), patience, timeout),
@@ -65,6 +66,7 @@ impl Censuses {
             connections: BTreeMap::new(),
             clients: BTreeSet::from([client]),
         };
+
         for (endpoint, name) in endpoints.iter().enumerate() {
             match network.names.ask(name, NO_LINE, network.registry) {
                 Some(addresses) => running.dial(now, endpoint, addresses, &mut self.dials, network),
@@ -98,7 +100,9 @@ impl Censuses {
                 Greeting::Hello(hello) => running.census.on_hello(now, connection.address(), cluster_of(&hello)),
                 Greeting::Failed => running.census.on_failed(connection.address()),
             }
-            running.connections.remove(&token).iter_mut().for_each(Connection::end);
+            if let Some(mut connection) = running.connections.remove(&token) {
+                connection.end();
+            }
         }
     }
 
@@ -143,7 +147,9 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.connections.values_mut().for_each(Connection::end);
+        for connection in self.connections.values_mut() {
+            connection.end();
+        }
     }
 }
 
@@ -154,6 +160,7 @@ enum Greeting {
     Failed,
 }
 
+/// Advances a census connection as far as it can: finishes the dial, sends HELLO, and reads the node's HELLO.
 fn greet(connection: &mut Connection, security: &Security, scratch: &mut [u8]) -> Greeting {
     if connection.is_dialling() {
         match connection.finish_dial() {
@@ -162,6 +169,7 @@ fn greet(connection: &mut Connection, security: &Security, scratch: &mut [u8]) -
             Err(_) => return Greeting::Failed,
         };
     }
+
     loop {
         let outcome = connection.read(scratch, true);
         match (connection.next_frame(), outcome) {

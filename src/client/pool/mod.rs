@@ -135,12 +135,14 @@ impl Pool {
 
     /// Adds a client and returns its number.
     pub fn add(&mut self, mut machine: ClientMachine) -> usize {
-        if !matches!(&machine.configured()[..], [only] if only.parse::<SocketAddr>().is_ok()) {
+        let has_one_address = matches!(&machine.configured()[..], [only] if only.parse::<SocketAddr>().is_ok());
+        if !has_one_address {
             machine.await_census();
         }
         if self.security.is_tls() {
             machine.allow_for_tls();
         }
+
         self.members.push(Member {
             machine,
             lines: Vec::new(),
@@ -271,14 +273,18 @@ impl Pool {
         self.members.iter().all(|member| member.closed)
     }
 
+    /// Polls the sockets until `until` or the first deadline of a client or census, and handles the events.
     fn wait(&mut self, until: Option<Time>) -> io::Result<()> {
         while let Some(client) = self.stepped.pop() {
             self.members[client].is_stepped = false;
             self.set_alarm(client);
         }
+
         let alarm = self.alarms.peek().map(|Reverse((at, _))| *at);
         let earliest = [until, alarm, self.censuses.deadline()].into_iter().flatten().min();
         let timeout = earliest.and_then(|at| self.alarm.timeout(at.since(self.now())));
+
+        // The buffer is moved out, because handling an event borrows the whole pool.
         let mut events = std::mem::replace(&mut self.events, Events::with_capacity(0));
         let polled = self.poll.poll(&mut events, timeout);
         if polled.is_ok() {
@@ -287,6 +293,7 @@ impl Pool {
             }
         }
         self.events = events;
+
         self.take_names();
         match polled {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
@@ -300,11 +307,13 @@ impl Pool {
             let now = self.now();
             return self.censuses.on_event(now, place, &self.security, &mut self.scratch);
         }
+
         let Some(connection) = self.connections.get_mut(place).and_then(Option::as_mut) else {
             return;
         };
         let client = connection.client;
         let endpoint = connection.endpoint;
+
         if connection.is_dialling() {
             match connection.finish_dial() {
                 Ok(false) => return,
@@ -320,6 +329,7 @@ impl Pool {
         } else if event.is_writable() {
             self.flush_one(place);
         }
+
         if event.is_readable() || event.is_read_closed() || event.is_error() {
             self.read(place, event.is_read_closed() || event.is_error());
         }
@@ -333,13 +343,16 @@ impl Pool {
             };
             let client = connection.client;
             let endpoint = connection.endpoint;
+
             let outcome = connection.read(&mut self.scratch, is_ending);
             if connection.wants_flush() {
                 self.dirty.push(place);
             }
+
             let now = self.now();
             self.members[client].machine.on_bytes(now, endpoint);
             self.step_frames(place, now);
+
             match outcome {
                 ReadOutcome::More => {}
                 ReadOutcome::Drained => return,
@@ -354,12 +367,15 @@ impl Pool {
         }
     }
 
+    /// Passes each complete frame that a connection has received to its machine.
     fn step_frames(&mut self, place: usize, now: Time) {
         while let Some(connection) = self.connections.get_mut(place).and_then(Option::as_mut) {
             let client = connection.client;
             let endpoint = connection.endpoint;
             let may_move_on = !connection.is_greeted() && connection.has_rest();
             let mut next = connection.next_frame();
+
+            // If the client refuses the node at this address, the endpoint's other addresses may lead to the right one.
             if let Ok(Some((_, Frame::Hello(hello)))) = &next
                 && may_move_on
                 && let Some(wrong) = self.members[client].machine.refusal_of(hello)
@@ -367,6 +383,7 @@ impl Pool {
                 let connection = self.forget(client, endpoint).expect("it was just read");
                 return self.redial(now, client, endpoint, connection.into_rest(&io::Error::other(wrong)));
             }
+
             // A node that turns a client away sends an ERROR together with its HELLO. A write that began between the two
             // would end as unknown.
             if let Ok(Some((_, Frame::Hello(hello)))) = &next
@@ -376,6 +393,7 @@ impl Pool {
                 machine.on_hello(now, endpoint, hello, &mut self.effects);
                 next = following.map(Some);
             }
+
             let input = match next {
                 Ok(None) => return,
                 Ok(Some((request_id, frame))) => Input::Frame { endpoint, request_id, frame },
@@ -393,6 +411,7 @@ impl Pool {
             let Some((verdict, clients)) = self.censuses.take_verdict(now, is_waiting) else {
                 return;
             };
+
             for client in clients {
                 if !self.members[client].machine.needs_census() {
                     continue;
@@ -437,6 +456,7 @@ impl Pool {
             if self.members[client].alarm != Some(at) {
                 continue; // a later alarm has replaced it
             }
+
             self.members[client].alarm = None;
             if self.members[client].machine.deadline().is_some_and(|deadline| deadline <= now) {
                 self.step(client, now, Input::Deadline);
@@ -470,6 +490,7 @@ impl Pool {
         let machine = &mut self.members[client].machine;
         machine.adopt(now, self.security.binding(), &mut effects);
         machine.step(now, input, &mut effects);
+
         loop {
             for effect in effects.drain(..) {
                 self.carry_out(client, now, effect);
@@ -480,6 +501,7 @@ impl Pool {
             self.members[client].machine.step(now, input, &mut effects);
         }
         self.effects = effects;
+
         let machine = &self.members[client].machine;
         if let Some(cluster) = machine.cluster_id() {
             self.security.share_cluster(cluster);
@@ -488,6 +510,7 @@ impl Pool {
                 Network { registry: self.poll.registry(), names: &mut self.names, security: &self.security };
             self.censuses.join(now, client, machine, &mut network);
         }
+
         if !self.members[client].is_stepped {
             self.members[client].is_stepped = true;
             self.stepped.push(client);
@@ -522,6 +545,7 @@ impl Pool {
     fn connect(&mut self, client: usize, endpoint: usize) {
         let Member { machine, lines, .. } = &mut self.members[client];
         lines.resize(lines.len().max(endpoint + 1), Line::default());
+
         let addresses = self.names.ask(machine.address(endpoint), (client, endpoint), self.poll.registry());
         match addresses {
             None => lines[endpoint].is_looked_up = true,
@@ -542,6 +566,7 @@ impl Pool {
             let network = Network { registry: self.poll.registry(), names: &mut self.names, security: &self.security };
             let is_only_for_census =
                 self.censuses.on_name(now, &name, &addresses, &network) && dials == [census::NO_LINE];
+
             // The place of a learned endpoint may have gone to another address meanwhile.
             dials.retain(|(client, endpoint)| {
                 self.members.get(*client).is_some_and(|Member { machine, lines, .. }| {
@@ -552,6 +577,7 @@ impl Pool {
                 self.names.keep(name, addresses);
                 continue;
             }
+
             for (client, endpoint) in dials {
                 self.members[client].lines[endpoint].is_looked_up = false;
                 if let Err(detail) = self.dial_any(client, endpoint, addresses.clone()) {
@@ -570,16 +596,19 @@ impl Pool {
     fn dial(&mut self, client: usize, endpoint: usize, route: Route) -> Result<(), String> {
         let cluster = self.members[client].machine.cluster_name();
         let mut connection = Connection::dial(route, (client, endpoint), &self.security, cluster)?;
+
         let place = self.free.pop().unwrap_or(self.connections.len());
         if place == self.connections.len() {
             self.connections.push(None);
         }
+
         let interest = Interest::READABLE | Interest::WRITABLE;
         let registry = self.poll.registry();
         if let Err(error) = registry.register(connection.stream(), Token(place), interest) {
             self.free.push(place);
             return Err(error.to_string());
         }
+
         self.connections[place] = Some(connection);
         self.members[client].lines[endpoint].place = Some(place);
         Ok(())
@@ -610,6 +639,7 @@ impl Pool {
         };
         let client = connection.client;
         let endpoint = connection.endpoint;
+
         if let Err(error) = connection.flush() {
             if let Some(detail) = connection.refusal() {
                 return self.step_now(client, Input::Garbled { endpoint, detail });

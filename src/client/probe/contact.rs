@@ -174,6 +174,7 @@ impl Contact {
             let reason = "it runs an older version, which takes commands only at its debug port";
             return Err(ContactError::new(ErrorKind::Unsupported, reason));
         }
+
         let end = match self.call(&Frame::Debug { line: Bytes::new() })? {
             Frame::DebugReply { text } => ReplyEnd::parse(&text),
             _ => None,

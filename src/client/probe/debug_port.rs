@@ -166,7 +166,12 @@ impl DebugPort {
             Ok(false) => return Err(self.failed(ErrorKind::UnexpectedEof.into())),
             Err(error) => return Err(self.failed(error)),
         };
-        let Some(ReplyEnd::Err { code, message }) = self.via.and_then(|_| ReplyEnd::parse(&line)) else {
+
+        // A relaying node reports its own failures to reach the target as error replies.
+        if self.via.is_none() {
+            return Ok(line);
+        }
+        let Some(ReplyEnd::Err { code, message }) = ReplyEnd::parse(&line) else {
             return Ok(line);
         };
         match code.as_str() {
@@ -185,6 +190,7 @@ impl DebugPort {
         let node = self.node;
         let refused = |reason| DebugError::Refused { node, reason };
         self.send(format!("json {command}").as_bytes())?;
+
         let mut answer = Vec::new();
         loop {
             let line = self.next_line()?;
@@ -195,6 +201,7 @@ impl DebugPort {
                 Some(ReplyEnd::Err { code, message }) => return Err(refused(format!("{code}: {message}"))),
             }
         }
+
         serde_json::from_slice(&answer).map_err(|error| refused(format!("the answer is not JSON: {error}")))
     }
 

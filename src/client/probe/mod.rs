@@ -121,6 +121,7 @@ impl Security {
             let client = pool.add(ClientMachine::new(vec![endpoint.clone()], options));
             pool.submit(pool.now(), client, 0, RequestOp::Status, timeout);
         }
+
         let mut answers = vec![None; endpoints.len()];
         let mut completions = Vec::new();
         while answers.iter().any(Option::is_none) {

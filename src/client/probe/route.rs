@@ -44,19 +44,25 @@ impl Routes {
             Ok(port) => return Ok(port),
             Err(error) => error,
         };
-        let mut of_relay = None;
+
+        let mut relay_error = None;
         for relay in &self.relays {
-            match self.through(relay) {
+            let error = match self.through(relay) {
                 Ok(port) => return Ok(port),
-                // The node is silent, and would be for the next relay, too.
-                Err(error) if of_relay.insert(error.clone()).is_timeout() => break,
-                Err(_) => {}
+                Err(error) => error,
+            };
+            let is_silent = error.is_timeout();
+            relay_error = Some(error);
+            if is_silent {
+                // The node would be silent for the next relay, too.
+                break;
             }
         }
+
         // A refused connection needs no confirmation.
         let confirms =
             |relay: &ContactError| relay.kind == ErrorKind::NotConnected && error.kind == ErrorKind::ConnectionRefused;
-        if let Some(relay) = of_relay.filter(|relay| !confirms(relay) && !relay.reason.contains(&error.reason)) {
+        if let Some(relay) = relay_error.filter(|relay| !confirms(relay) && !relay.reason.contains(&error.reason)) {
             error.reason += &format!("; through another node: {relay}");
         }
         Err(error)
@@ -66,6 +72,7 @@ impl Routes {
     fn through(&self, entry: &Entry) -> Result<DebugPort, ContactError> {
         let contact = Contact::open(&entry.address, self.timeout, &self.security)?;
         let cluster = contact.cluster.clone();
+
         // The cluster may have been founded since the last contact.
         if cluster.name != entry.cluster.name || ![0, cluster.id].contains(&entry.cluster.id) {
             let reason = format!("{} now{LEADS_TO}another cluster ({cluster})", entry.address);
@@ -74,6 +81,7 @@ impl Routes {
         if let Some(wrong) = cluster.refusal(&self.security) {
             return Err(denied(wrong.to_string()));
         }
+
         let mut port = self.session(contact, &entry.address)?;
         if port.node() != self.node {
             port.relay_to(self.node);
@@ -90,6 +98,8 @@ impl Routes {
             Ok(stream) => return Ok(DebugPort::new(hello.node, stream)),
             Err(refusal) => refusal,
         };
+
+        // The client port gave no debug session, so try the node's debug port.
         if hello.debug.is_empty() {
             return Err(denied(format!("{refusal}; its debug port is off")));
         }
@@ -104,6 +114,7 @@ impl Routes {
                 _ => Ok(port),
             }
         };
+
         open().map_err(|error: ContactError| match refusal.kind {
             ErrorKind::Unsupported => ContactError::new(error.kind, format!("{refusal}; {address}: {error}")),
             _ => refusal,

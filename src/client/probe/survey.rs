@@ -128,6 +128,7 @@ impl Survey {
             if let Some(split) = survey.split() {
                 return Ok(Err(DebugError::SeveralClusters(split)));
             }
+
             let mut failures = survey.probes.iter().filter_map(|probe| probe.contact.as_ref().err());
             let is_slow = match &opened {
                 Err(DebugError::NoEndpoint(_)) => failures.any(ContactError::is_timeout),
@@ -135,7 +136,10 @@ impl Survey {
                 _ => false,
             };
             if !is_slow || began.elapsed() >= timeout {
-                return Ok(opened.and_then(|port| port.set_timeout(timeout).map(|()| port)));
+                return Ok(opened.and_then(|port| {
+                    port.set_timeout(timeout)?;
+                    Ok(port)
+                }));
             }
         }
     }
@@ -153,6 +157,7 @@ impl Survey {
     pub fn complete(&mut self) -> io::Result<()> {
         self.wait(|_| false);
         self.check_pin()?;
+
         for _ in 0..ROUNDS_MAX {
             self.ask_for_members()?;
             for (node, address) in self.members.clone() {
@@ -209,6 +214,8 @@ impl Survey {
         let answers =
             in_parallel(&mut self.probes, |probe| probe.contact.as_mut().map_err(|error| error.clone())?.status())?;
         let mut rows = self.rows(answers);
+
+        // Members that no probe has reached are asked through other nodes.
         let unreached = rows.iter_mut().filter_map(|row| {
             let node = row.id.filter(|node| row.stray.is_none() && self.probe_of(*node).is_none())?;
             Some((self.routes(node), row))
@@ -216,15 +223,18 @@ impl Survey {
         for group in unreached.collect::<Vec<_>>().chunks_mut(RELAYS_MAX) {
             in_parallel(group, |(routes, row)| row.relay(routes))?;
         }
+
         // A member with an unknown address is probably one of the silent endpoints, and is not listed twice.
         let is_unplaced = |row: &NodeStatus| row.address.is_empty() && row.answer.is_err();
-        if rows.iter().filter(|row| is_unplaced(row)).count() <= rows.iter().filter(|row| row.id.is_none()).count() {
+        let unplaced = rows.iter().filter(|row| is_unplaced(row)).count();
+        let unidentified = rows.iter().filter(|row| row.id.is_none()).count();
+        if unplaced <= unidentified {
             rows.retain(|row| !is_unplaced(row));
         }
         Ok(rows)
     }
 
-    /// `answers`: one for each probe.
+    /// One row for each endpoint, and then one for each other member, by id. `answers` has one entry for each probe.
     fn rows(&self, answers: Vec<Result<Value, ContactError>>) -> Vec<NodeStatus> {
         let mut rows = Vec::new();
         for (probe, answer) in self.probes.iter().zip(answers) {
@@ -237,28 +247,34 @@ impl Survey {
             };
             let is_first_way = id.and_then(|id| self.probe_of(id)).is_some_and(|first| std::ptr::eq(first, probe));
             let stray = self.why_stray(probe);
-            if probe.is_endpoint || (is_first_way && stray.is_none()) {
-                // A name for several nodes stands for none of them. Another cluster may advertise the same names.
-                let address = match &probe.contact {
-                    Ok(Contact { hello, .. })
-                        if probe.resolved.is_some() && stray.is_none() && !hello.advertise.is_empty() =>
-                    {
-                        hello.advertise.clone()
-                    }
-                    _ => probe.place(),
-                };
-                rows.push(NodeStatus { stray, ..NodeStatus::new(id, &address, answer) });
+            let is_listed = probe.is_endpoint || (is_first_way && stray.is_none());
+            if !is_listed {
+                continue;
             }
+
+            // A name for several nodes stands for none of them. Another cluster may advertise the same names.
+            let address = match &probe.contact {
+                Ok(Contact { hello, .. })
+                    if probe.resolved.is_some() && stray.is_none() && !hello.advertise.is_empty() =>
+                {
+                    hello.advertise.clone()
+                }
+                _ => probe.place(),
+            };
+            rows.push(NodeStatus { stray, ..NodeStatus::new(id, &address, answer) });
         }
+
         for (node, address) in &self.members {
             if !rows.iter().any(|row| row.id == Some(*node) && row.stray.is_none()) {
                 rows.push(NodeStatus::new(Some(*node), address, Err(self.why_unreached(*node))));
             }
         }
+
         rows[self.endpoints().count()..].sort_by_key(|row| row.id);
         rows
     }
 
+    /// Adds a probe of `address`, which connects on a thread of its own.
     fn dial(&mut self, address: &str, is_endpoint: bool) -> io::Result<()> {
         let index = self.probes.len();
         let to = address.to_owned();
@@ -268,6 +284,7 @@ impl Survey {
         thread::Builder::new().name("probe".into()).spawn(move || {
             let _ = sender.send((index, Contact::open_all(&to, timeout, &security))); // fails if the survey has ended
         })?;
+
         self.pending += 1;
         self.probes.push(Probe {
             dial: index,
@@ -288,7 +305,10 @@ impl Survey {
         let mut end = None;
         while self.pending > 0 {
             let waited = began.elapsed();
-            end = end.or_else(|| is_enough(self).then(|| waited + waited.max(self.timeout / 4)));
+            if end.is_none() && is_enough(self) {
+                end = Some(waited + waited.max(self.timeout / 4));
+            }
+
             let arrival = match end {
                 Some(end) => self.arrivals.1.recv_timeout(end.saturating_sub(waited)).ok(),
                 None => self.arrivals.1.recv().ok(),
@@ -298,14 +318,19 @@ impl Survey {
         }
     }
 
+    /// Records the result of a dial. A name that leads to several nodes becomes one probe for each.
     fn on_arrival(&mut self, (dial, result): Arrival) {
         self.pending -= 1;
         let index = self.probes.iter().position(|probe| probe.dial == dial);
         let index = index.expect("each dial has a probe");
         let contacts = match result {
             Ok(contacts) => contacts,
-            Err(error) => return self.probes[index].contact = Err(error),
+            Err(error) => {
+                self.probes[index].contact = Err(error);
+                return;
+            }
         };
+
         let dialled = self.probes.remove(index);
         let are_several = contacts.len() > 1;
         let probes = contacts.into_iter().map(|(resolved, contact)| Probe {
@@ -326,6 +351,7 @@ impl Survey {
             probe.is_asked = true;
             probe.contact.as_mut().ok()?.node_list()
         })?;
+
         for list in lists.into_iter().flatten() {
             if Some(list.config) > self.config {
                 let learners = list.nodes.iter().filter(|record| record.role == NodeRole::Learner);
@@ -334,6 +360,7 @@ impl Survey {
             let nodes = list.nodes.into_iter().map(|record| (record.node, record.advertise));
             self.learn(Some(list.config), nodes);
         }
+
         if self.config.is_none() {
             // The first release has no `nodes`, and others refuse it without a user. Their HELLO has the ids.
             let known: Vec<_> = self.own().map(|(_, contact)| contact.member_ids()).collect();
@@ -345,11 +372,15 @@ impl Survey {
     }
 
     fn learn(&mut self, config: Option<u64>, nodes: impl Iterator<Item = (NodeId, String)>) {
+        if config < self.config {
+            return;
+        }
         if config > self.config {
             self.config = config;
             self.members = BTreeMap::new();
         }
-        for (node, address) in nodes.filter(|_| config == self.config) {
+
+        for (node, address) in nodes {
             let known = self.members.entry(node).or_default();
             if known.is_empty() {
                 *known = address;

@@ -44,6 +44,7 @@ impl Count {
                 (snapshot.entries.len() as u64, snapshot.revision)
             }
         };
+
         let limit = match self.range.limit {
             0 => u64::MAX,
             limit => limit.into(),
@@ -69,6 +70,7 @@ impl Task for Count {
             Served::Done(done) => done.revision,
             _ => 0,
         };
+
         match scan.receive(served)? {
             Update::Read(page) => {
                 begun_at.get_or_insert(revision);

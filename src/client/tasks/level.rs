@@ -117,8 +117,11 @@ impl Task for Level {
         let (revision, page) = page_of(served)?;
         let Some(range) = self.range.take() else { return Ok(()) };
         self.revision.get_or_insert(revision);
-        let last = page.entries.last().filter(|_| page.entries.len() == range.limit as usize);
+
+        let is_full = page.entries.len() == range.limit as usize;
+        let last = if is_full { page.entries.last() } else { None };
         let next = page.next.or_else(|| last.map(|entry| next_key(&entry.key)));
+
         let before = self.children.len();
         for entry in page.entries {
             if self.wanted > 0 && !self.folders.is_listed(&entry.key) {
@@ -126,9 +129,13 @@ impl Task for Level {
                 self.wanted -= 1;
             }
         }
+
         // Reads grow while most of their keys are useful.
         let limit = (2 * (self.children.len() - before)).min(PAGE_KEYS_MAX) as u32;
-        let start = next.filter(|_| self.wanted > 0).and_then(|next| self.folders.skip(next, &range));
+        let start = match next {
+            Some(next) if self.wanted > 0 => self.folders.skip(next, &range),
+            _ => None,
+        };
         self.range = start.map(|start| Range { start, limit: limit.max(READ_KEYS_MIN), ..range });
         Ok(())
     }

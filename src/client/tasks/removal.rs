@@ -55,6 +55,7 @@ impl Task for Removal {
             self.keys = page.entries.into_iter().map(|entry| entry.key).collect();
             return Ok(());
         }
+
         let Served::Done(Done { answer: Answer::Txn(txn), .. }) = served else {
             return Err(Failure::new(Cause::Protocol, "unexpected reply to a transaction"));
         };

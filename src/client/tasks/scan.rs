@@ -94,7 +94,7 @@ impl Scan {
 
     /// The revision at which the result is exact, once the scan is complete.
     pub fn revision(&self) -> Option<u64> {
-        self.known_to.filter(|_| matches!(self.state, State::Exact))
+        if matches!(self.state, State::Exact) { self.known_to } else { None }
     }
 
     /// Continues a complete scan for this number of further keys, in place of others that corrections removed. Returns
@@ -117,6 +117,7 @@ impl Scan {
         if page.is_compacted {
             return self.restart();
         }
+
         match &mut self.state {
             State::Reading => {
                 self.on_page(revision, &page);
@@ -151,6 +152,7 @@ impl Scan {
         if let Some(wanted) = &mut self.wanted {
             *wanted = wanted.saturating_sub(u32::try_from(page.count).unwrap_or(u32::MAX));
         }
+
         self.pages_behind += 1;
         let is_far_behind = revision - known_to > REVISIONS_BEHIND_MAX || self.pages_behind >= PAGES_BEHIND_MAX;
         if revision == known_to {
@@ -198,7 +200,8 @@ impl Scan {
 /// What is left of a range after a page of it. `limit`: the limit of the page, at which it ends without a next key.
 fn range_after(range: Range, page: &Page, limit: Option<u32>) -> Option<Range> {
     let is_full = limit.is_some_and(|limit| page.count >= limit.into());
-    let last = page.entries.last().filter(|_| is_full).map(|entry| &entry.key);
+    let last = if is_full { page.entries.last().map(|entry| &entry.key) } else { None };
+
     Some(if range.reverse {
         let end = page.next.clone().or(last.cloned())?;
         Range { end, ..range }

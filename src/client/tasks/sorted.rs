@@ -57,6 +57,7 @@ impl SortedScan {
         const REMOVED: u64 = 0;
         let is_reverse = self.is_reverse;
         let order = |one: &Bytes, other: &Bytes| if is_reverse { other.cmp(one) } else { one.cmp(other) };
+
         let mut added = Vec::new();
         for (key, entry) in mem::take(&mut self.changed) {
             let place = self.entries.binary_search_by(|known| order(&known.key, &key));
@@ -67,6 +68,7 @@ impl SortedScan {
                 (Err(_), None) => {}
             }
         }
+
         self.entries.retain(|entry| entry.value.version != REMOVED);
         if !added.is_empty() {
             self.entries.append(&mut added);
@@ -94,6 +96,7 @@ impl Task for SortedScan {
                 self.changed.clear();
             }
         }
+
         if self.scan.revision().is_some() {
             self.merge();
             let missing = self.limit.saturating_sub(self.entries.len());

@@ -110,6 +110,7 @@ impl Credentials {
             }
             None => (None, None),
         };
+
         let certificates = key.as_ref().map(|key| key.cert.clone()).unwrap_or_default();
         let resolver = Arc::new(Resolver(key.map(Arc::new)));
         let cluster = own.as_ref().map_or_else(String::new, |own| own.name.cluster.clone());
@@ -257,6 +258,7 @@ pub(super) fn unfit(file: &Path, reason: impl Into<String>) -> LoadError {
     LoadError::Unfit { file: file.into(), reason: reason.into() }
 }
 
+/// Reads the CA file, and refuses two likely mistakes: a file with a key, and the certificate of a node or user.
 fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, LoadError> {
     let pem = Pem::read(file)?;
     let authorities = pem.certificates()?;
@@ -265,6 +267,7 @@ fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, LoadErr
                       elsewhere, and give this process the certificate alone";
         return Err(unfit(file, reason));
     }
+
     let names = authorities.iter().filter_map(|found| EndEntityCert::try_from(found).ok());
     if let Some(name) = names.filter_map(|found| name_in(&found).ok()).next() {
         return Err(unfit(
@@ -284,7 +287,7 @@ fn trusted(authorities: &[CertificateDer<'_>], file: &Path, provider: &CryptoPro
     Ok(Trust { roots, algorithms: provider.signature_verification_algorithms })
 }
 
-/// The own certificate with its key.
+/// Reads this process's certificate chain and its private key, and checks that they belong together.
 fn read_key(
     certificate: &Path,
     key: &Path,
@@ -296,6 +299,7 @@ fn read_key(
     let unsupported = "holds a key that is damaged or not supported: use ECDSA P-256 or P-384, Ed25519, or RSA with \
                        2048 to 4096 bits";
     let found = found.map_err(|_| unfit(key, unsupported))?;
+
     let fits = |chain| CertifiedKey::new(chain, found.clone()).keys_match();
     match fits(chain.clone()) {
         Ok(()) | Err(rustls::Error::InconsistentKeys(InconsistentKeys::Unknown)) => Ok(CertifiedKey::new(chain, found)),
@@ -326,6 +330,7 @@ fn read_own(
     let (own, intermediates) = chain.split_first().ok_or_else(|| unfit(file, "holds no certificate"))?;
     let certificate = EndEntityCert::try_from(own).map_err(|error| unfit(file, defect(&error)))?;
     let name = name_in(&certificate).map_err(|cause| unfit(file, cause.to_string()))?;
+
     let check = |usage| {
         let checked = trust.check(&certificate, intermediates, UnixTime::now(), usage, false);
         checked.map_err(|error| match error {
@@ -335,6 +340,7 @@ fn read_own(
             other => unfit(file, defect(&other)),
         })
     };
+
     if matches!(name.who, Who::Node(_)) {
         check(KeyUsage::server_auth())?;
     }

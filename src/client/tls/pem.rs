@@ -23,6 +23,7 @@ impl<'a> Pem<'a> {
         let mut bytes = Vec::new();
         let read = File::open(file).and_then(|opened| opened.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
         let length = read.map_err(|source| LoadError::Unreadable { file: file.into(), source })?;
+
         let reason = match bytes[..] {
             _ if length as u64 > FILE_BYTES_MAX => "is larger than 16 MiB",
             [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "is UTF-16: save it as UTF-8 or ASCII",

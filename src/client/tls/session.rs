@@ -102,6 +102,7 @@ impl Session {
                 return Err(error);
             }
         }
+
         self.flush(socket)
     }
 
@@ -163,6 +164,7 @@ impl Session {
         if self.is_over {
             return discard(socket, out);
         }
+
         loop {
             match self.tls.reader().read(out) {
                 Ok(count) => {
@@ -193,6 +195,7 @@ impl Session {
         if count > 0 {
             return Ok(count);
         }
+
         let when = if self.is_handshaking() {
             "during the TLS handshake"
         } else {
@@ -226,6 +229,7 @@ impl Session {
             }
             return Err(Failure::new(&error, self.credentials.ca_file(), was_handshaking).into());
         }
+
         if was_handshaking && !self.is_handshaking() {
             let certificate = self.tls.peer_certificates().and_then(<[_]>::first);
             let certificate = certificate.and_then(|certificate| EndEntityCert::try_from(certificate).ok());

@@ -208,8 +208,8 @@ fn old_programs_are_welcome_only_where_others_connect() {
     for (mut accepted, is_welcome) in [(Session::accept_old(&node), true), (Session::accept(&node), false)] {
         let (mut near, mut far) = UnixStream::pair().unwrap();
         let thread = std::thread::spawn(move || {
-            let shaken = accepted.complete_handshake(&mut far);
-            shaken.map(|()| accepted.peer().map(|name| name.who.clone()))
+            accepted.complete_handshake(&mut far)?;
+            io::Result::Ok(accepted.peer().map(|name| name.who.clone()))
         });
         let mut client = ClientConnection::new(config.clone(), "localhost".try_into().unwrap()).unwrap();
         assert_eq!(client.complete_io(&mut near).is_ok(), is_welcome);

@@ -32,12 +32,14 @@ impl Validity {
     /// `None`: the certificate cannot be parsed.
     pub(super) fn of(certificate: &CertificateDer<'_>, position: ChainPosition) -> Option<Validity> {
         let certificate = EndEntityCert::try_from(certificate).ok()?;
+
         // `webpki` reveals dates only in the errors of a check, in which they come first.
         let error_at = |seconds| {
             let at = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
             let checked = certificate.verify_for_usage(&[], &[], &[], at, KeyUsage::client_auth(), None, None);
             checked.err()
         };
+
         let Some(webpki::Error::CertExpired { not_after, .. }) = error_at(u64::MAX) else {
             return None;
         };

@@ -88,17 +88,13 @@ impl Trust {
         let mut tried = 1;
         loop {
             let checked = certificate.verify_for_usage(algorithms, roots, intermediates, at, usage, None, None);
+
             // The error names a date at which this certificate is valid, so that everything else can be checked.
+            let may_try_another_date = !enforces_dates && tried < DATES_TRIED_MAX;
             at = match checked {
                 Ok(path) => return Ok(path),
-                Err(webpki::Error::CertExpired { not_after, .. }) if !enforces_dates && tried < DATES_TRIED_MAX => {
-                    not_after
-                }
-                Err(webpki::Error::CertNotValidYet { not_before, .. })
-                    if !enforces_dates && tried < DATES_TRIED_MAX =>
-                {
-                    not_before
-                }
+                Err(webpki::Error::CertExpired { not_after, .. }) if may_try_another_date => not_after,
+                Err(webpki::Error::CertNotValidYet { not_before, .. }) if may_try_another_date => not_before,
                 Err(error) => return Err(error),
             };
             tried += 1;

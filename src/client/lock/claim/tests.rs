@@ -201,10 +201,12 @@ impl Case {
     /// The cell for an outcome.
     fn after(&mut self, end: End) -> &'static str {
         let before = self.start();
-        match self.receive(end).map(|()| self.next_step()) {
-            Ok("pause") if self.start() != before => "pause in another state",
-            Ok(cell) => cell,
-            Err(_) => "ends",
+        if self.receive(end).is_err() {
+            return "ends";
+        }
+        match self.next_step() {
+            "pause" if self.start() != before => "pause in another state",
+            cell => cell,
         }
     }
 
