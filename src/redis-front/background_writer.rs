@@ -55,6 +55,7 @@ impl ProtocolSession for BackgroundWriter {
         if self.cluster.is_busy() {
             return;
         }
+
         let has_receipts = context.now >= self.retry_at && !shared.deliveries.writes.is_empty();
         // Sweeps and receipts alternate, so that neither can starve the other.
         let sweep = if self.is_sweep && has_receipts { None } else { sweeper.begin() };
@@ -68,6 +69,7 @@ impl ProtocolSession for BackgroundWriter {
             }
             None => return,
         };
+
         let task = Task::Request(RequestOp::Write(Op::Program(program.encode())));
         let timeout = shared.timeout();
         self.cluster.set_cluster(*cluster);
@@ -121,17 +123,23 @@ fn note_outcomes(context: &mut Context<'_>, reply: &[u8]) {
         shared.deliveries.writes.pop_front();
         let reply = match outcome {
             OutcomeRef::Committed(mut replies) => {
-                replies.next().inspect(|reply| returned += u64::from(reply == b":1\r\n"))
+                let first = replies.next();
+                if let Some(reply) = first {
+                    returned += u64::from(reply == b":1\r\n");
+                }
+                first
             }
             OutcomeRef::Reply(reply) => Some(reply),
             _ => None,
         };
+
         if let Some([b'-', error @ ..]) = reply {
             let line = format!("a job stays in __popped__ for now: {}", error.trim_ascii().escape_ascii());
             context.shared.monitor.warn("receipt", context.now, &line);
             shared.deliveries.back_off(context.now);
         }
     }
+
     if returned > 0 {
         context.shared.monitor.metrics.returned_jobs += returned;
         log::warn!("jobs that may not have reached a worker have returned to their queues: {returned}");

@@ -56,17 +56,22 @@ impl Channel {
                 judge(Right::Read(keys))
             }
         };
+
+        // Keyspace channels need the right to read the keys that they report.
         if let Some(key) = stored_key(&beginning) {
             return judge_keys(&key, self.is_pattern);
         }
         if self.is_keyspace() {
             return judge_keys(b"", true);
         }
-        let of_locks = lock_prefix(&beginning).map(|prefix| judge_keys(&prefix, true));
-        match of_locks {
+
+        // The channel of a lock is allowed by the right to the lock's keys, or else by the right to the channel itself.
+        let lock_verdict = lock_prefix(&beginning).map(|prefix| judge_keys(&prefix, true));
+        match lock_verdict {
             Some(Ok(())) => Ok(()),
             _ if has_publish => judge_keys(&beginning, self.is_pattern),
-            denied => denied.unwrap_or(Ok(())),
+            Some(denied) => denied,
+            None => Ok(()),
         }
     }
 

@@ -75,19 +75,25 @@ impl ClientQuestion {
         match &self.action {
             Action::List(after) => words.extend(["list".into()].into_iter().chain(after.iter().map(u64::to_string))),
             Action::Kill(filter) => {
-                let kind =
-                    filter.is_subscriber.map_or("any", |is_subscriber| if is_subscriber { "pubsub" } else { "normal" });
+                let kind = match filter.is_subscriber {
+                    None => "any",
+                    Some(true) => "pubsub",
+                    Some(false) => "normal",
+                };
                 words.extend(["kill".into(), kind.into()].into_iter().chain(filter.fields.iter().cloned()));
             }
             Action::Unblock { id, is_error } => words.extend(["unblock".into(), id.to_string(), is_error.to_string()]),
             Action::Notify(flags) => words.extend(["notify".into(), flags.to_string()]),
         }
+
         words.into_iter().map(Bytes::from).collect()
     }
 
+    /// The inverse of [`ClientQuestion::words`]. `None`: the words are no such question.
     pub(super) fn parse(words: &[Bytes]) -> Option<ClientQuestion> {
         let words: Vec<&str> = words.iter().map(|word| str::from_utf8(word).ok()).collect::<Option<_>>()?;
         let (user, rest) = words.split_first()?;
+
         let action = match rest {
             ["list", after @ ..] => Action::List(after.iter().map(|id| id.parse().ok()).collect::<Option<_>>()?),
             ["kill", kind, fields @ ..] => Action::Kill(KillFilter {
@@ -99,7 +105,9 @@ impl ClientQuestion {
             ["notify", flags] => Action::Notify(Flags::parse(flags.as_bytes())?),
             _ => return None,
         };
-        Some(ClientQuestion { user: Some(user.to_string()).filter(|user| !user.is_empty()), action })
+
+        let user = (!user.is_empty()).then(|| user.to_string());
+        Some(ClientQuestion { user, action })
     }
 
     /// Whether it has the id of a client of this node.

@@ -54,14 +54,11 @@ pub(crate) struct SentinelSession(pub(crate) Sentinel);
 
 impl RedisSession {
     pub(crate) fn new(profile: Profile, now: Time) -> RedisSession {
-        let commands = CommandProcessor::of(profile);
-        let cluster = LocalClient::default();
-        let waited = Duration::ZERO;
         RedisSession {
-            commands,
-            cluster,
+            commands: CommandProcessor::of(profile),
+            cluster: LocalClient::default(),
             active_at: now,
-            waited,
+            waited: Duration::ZERO,
             reserved_bytes: None,
             half_time: now,
             default_end: now,
@@ -89,9 +86,11 @@ impl RedisSession {
                     continue;
                 }
             };
+
             if self.commands.is_flushing() {
                 audit_deletion(context, &op);
             }
+
             self.half_time = context.now + timeout / 2;
             self.cluster.set_cluster(front(context).cluster);
             let next = self.cluster.begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
@@ -107,9 +106,11 @@ impl RedisSession {
             LocalStep::End(outcome) => {
                 self.reserved_bytes = None;
                 context.release(self.cluster.release(Occasion::Answered));
+
                 // A shorter stall has left the request most of its time, so it does not explain a refusal.
                 let has_stalled = context.stall() >= front(context).shared.timeout() / 2;
                 self.commands.set_outage(has_stalled || self.cluster.has_lost_leader());
+
                 let ask = run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
                 if let Some(receipt) = self.commands.delivered.take() {
                     self.on_job(context, receipt);
@@ -139,6 +140,7 @@ impl RedisSession {
         if self.is_abandoned(context.client) {
             return context.close();
         }
+
         if self.reserved_bytes.is_none() {
             let budget = &context.shared.budget;
             // The commands and their reply share one limit, so that a large command never uses up the memory for its
@@ -151,6 +153,7 @@ impl RedisSession {
             }
             self.reserved_bytes = Some(if bytes > SMALL_ANSWER_BYTES { bytes } else { 0 });
         }
+
         context.admit(id, request, Cost { has_memory: true, ..Cost::SMALL });
     }
 
@@ -213,7 +216,8 @@ impl ProtocolSession for RedisSession {
         if self.commands.is_waiting() {
             // Other commands confirm nothing, because RQ sends several before it starts the job.
             let received = context.client.buffers.received();
-            if self.job_position.take_if(|at| received > *at && self.commands.is_blocked()).is_some() {
+            let asks_for_next_job = |at: &mut u64| received > *at && self.commands.is_blocked();
+            if self.job_position.take_if(asks_for_next_job).is_some() {
                 context.front.downcast::<RedisFront>().shared.deliveries.confirm(context.client.id);
             }
             if self.is_abandoned(context.client) {
@@ -222,6 +226,7 @@ impl ProtocolSession for RedisSession {
         } else if prepare(&self.commands, context, node) {
             self.waited = context.client.waited(context.service_time());
             let ask = run(context, |input, _, inner| self.commands.receive(input, inner));
+
             context.client.buffers.parsed_bytes = self.commands.parsed_bytes();
             let is_taken = ask.is_some() || self.commands.is_waiting();
             match ask {
@@ -232,6 +237,7 @@ impl ProtocolSession for RedisSession {
                 return Step::Taken;
             }
         }
+
         await_input(&self.commands, context)
     }
 
@@ -315,17 +321,21 @@ impl ProtocolSession for RedisSession {
             context.shared.monitor.connection_error(&context.client.address(), ErrorCode::TooSlow, detail, context.now);
             return context.finish(refusal(detail));
         }
+
         if self.commands.dismissal_deadline().is_some_and(|deadline| deadline <= context.now) {
             return self.commands.dismiss();
         }
+
         context.front.downcast::<RedisFront>().observe(context.shared, node.machine, context.now);
         self.wake(context, |session, context| {
             if !session.cluster.is_busy() {
                 return run(context, |_, _, inner| session.commands.on_timeout(inner));
             }
+
             session.cluster.set_cluster(front(context).cluster);
             session.stop_if_given_up(context.client);
             session.cluster.settle_late(context.clocks(), context.stall().min(front(context).shared.timeout()));
+
             let next = if session.space_deadline().is_some_and(|deadline| deadline <= context.now) {
                 session.cluster.give_up()?
             } else {
@@ -433,9 +443,11 @@ fn complete(
 ) -> Vec<Bytes> {
     let copies =
         exchange.copies().filter(|(id, _)| question.counts_subscribers() && !matches!(answers.get(id), Some(Ok(_))));
-    let mut all: Vec<Bytes> = copies.map(|(_, copy)| question.answer_from(copy)).collect();
+    let mut completed: Vec<Bytes> = copies.map(|(_, copy)| question.answer_from(copy)).collect();
+
     let is_cut_off = |id: NodeId| node.host.peers().get(&id).is_some_and(|peer| !peer.is_up() && !peer.is_absent());
     let is_voter = |id: NodeId| node.machine.replica().membership().contains(id);
+
     let is_missed = |id: NodeId, reason: &str| match question {
         // A silent read replica is left out like one without a connection, so that it cannot fail everybody's commands.
         Question::SlowLog(_) if !is_voter(id) => false,
@@ -444,11 +456,12 @@ fn complete(
         Question::Clients(question) => reason == CONNECTION_LOST || question.names(id.0) && is_cut_off(id),
         _ => question.counts_subscribers() && exchange.is_partial(id),
     };
-    all.extend(answers.into_iter().filter_map(|(id, answer)| match answer {
+
+    completed.extend(answers.into_iter().filter_map(|(id, answer)| match answer {
         Ok(answer) => Some(answer),
         Err(reason) => is_missed(id, &reason).then(|| questions::silence(id)),
     }));
-    all
+    completed
 }
 
 /// Redis clients write a whole pipeline before they read a reply, so unsent output pauses them only at the memory limit.
@@ -467,12 +480,14 @@ fn prepare(commands: &CommandProcessor, context: &mut Context<'_>, node: &Node<'
         context.finish(format!("-NOAUTH {why}; for redis-cli: --tls, --cacert, --cert and --key\r\n"));
         return false;
     }
+
     let has_commands = !commands.needs_input() || !context.client.buffers.input.is_empty();
     let front: &mut RedisFront = context.front.downcast();
     // One look at the machine per poll is enough, because it takes no step while the connections of that poll are read.
     if has_commands && front.observed_at.replace(context.now) != Some(context.now) {
         front.observe(context.shared, node.machine, context.now);
     }
+
     front.facts.clients.0 = context.shared.redis_connections();
     has_commands
 }
@@ -499,6 +514,8 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
     let unix_us = context.unix_us();
     let Context { now, client, shared, front: port, others, .. } = context;
     let port: &mut RedisFront = port.downcast();
+
+    // The front lends its buffer for the step, so that encoding the replies needs no allocation.
     let mut out = std::mem::take(&mut port.out);
     let commands_before = port.shared.counts.commands;
     let mut inner = ProcessorContext {
@@ -520,8 +537,10 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
         is_memory_full: shared.budget.is_full(),
     };
     let result = step(&mut client.buffers.input, &port.view, &mut inner);
+
     client.requests += port.shared.counts.commands - commands_before;
     client.identify_by_certificate(); // after RESET
+
     let denial = port.shared.denial.take();
     let refusals = std::mem::take(&mut port.shared.refusals);
     if let Some(denial) = denial {
@@ -531,6 +550,7 @@ fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mu
     for refusal in refusals.into_iter().rev() {
         context.log_refusal(refusal);
     }
+
     if !out.is_empty() {
         context.write(&mut out);
     }

@@ -271,18 +271,27 @@ impl Exchange {
         self.step_at.is_some_and(|at| at <= now)
     }
 
+    /// Takes in a peer's report: the changes to the peer's table, and its answer to a report of this node.
     pub(crate) fn on_report(&mut self, from: NodeId, report: SubscriberReport, now: Time) {
         let contact = self.contacts.entry(from).or_insert_with(Contact::unheard);
         if contact.run != report.run {
+            // This is the first report of this run of the peer, so what was known of an earlier run is void.
             contact.copy.clear(&self.totals);
             contact.run = report.run;
             contact.held = 0;
         } else if report.stamp <= contact.stamp {
+            // The report is a duplicate, or a later one has overtaken it.
             return;
         }
+
+        // `silent-subscribers-count`: the copy outlasts the peer's lease, so that a count is too high rather than too
+        // low.
         let lease = Duration::from_millis(report.lease_ms.into());
         contact.stamp = report.stamp;
         contact.expires_at = now + lease + lease / 8;
+
+        // Changes apply only to a copy that has reached their base. A base of 0 means that the report has the whole
+        // table.
         contact.has_gap = report.base > contact.copy.version;
         contact.is_owed_answer |= report.wants_answer || contact.has_gap;
         if !contact.has_gap {
@@ -294,6 +303,8 @@ impl Exchange {
             contact.copy.version = report.version;
             contact.copy.is_partial = report.is_partial;
         }
+
+        // The rest of the report answers one of this node's, and is valid only if that was sent in the current run.
         if report.heard_run == self.run && report.heard_stamp <= self.stamp {
             let stamp = report.heard_stamp;
             if std::mem::replace(&mut contact.answered, stamp) < stamp {
@@ -304,14 +315,17 @@ impl Exchange {
             if !contact.has_gap {
                 contact.current = stamp;
             }
+
             if !report.has_gap {
                 contact.renewed = stamp;
             } else if stamp >= contact.repeated_at {
+                // The peer has missed changes, so send them again from the version that it holds.
                 contact.sent = report.held;
                 contact.repeated_at = self.stamp + 1;
                 contact.is_owed_answer = true;
             }
         }
+
         self.step_at = Some(Time::ZERO);
     }
 
@@ -320,10 +334,12 @@ impl Exchange {
     pub(super) fn step(&mut self, now: Time, timeout: Duration) -> Stepped {
         let lease = timeout.max(SUBSCRIBER_LEADERLESS_MAX) + LEASE_MARGIN;
         self.stamp = now.0.max(self.stamp + 1);
+
         // After this time, any lease that this node renewed before its start has ended.
         let is_young = now.since(*self.started_at.get_or_insert(now)) < lease + lease / 8;
         self.update_contacts(now, is_young);
         let has_lost_lease = self.renew_lease(now, lease);
+
         let verdict = |(connection, (wait, since)): (&u64, &(Wait, Time))| {
             let verdict = match *wait {
                 Wait::Counted { may_give_up: true, .. } if now.since(*since) >= timeout => Verdict::Done,
@@ -342,11 +358,15 @@ impl Exchange {
         };
         let verdicts: BTreeMap<u64, Verdict> = self.waits.iter().filter_map(verdict).collect();
         self.waits.retain(|connection, _| !verdicts.contains_key(connection));
+
         self.send(now, lease);
+
+        // Steps go on for as long as a copy can expire, a table is unknown or a connection waits.
         let has_copies = self.contacts.values().any(|contact| !contact.copy.is_empty());
         let is_learning = self.has_unknown_peers() || is_young && self.contacts.len() + 1 < self.peers.voters.len();
         let is_active = has_copies || is_learning || now < self.copies_expire_at || !self.waits.is_empty();
         self.step_at = is_active.then(|| now + RETRY_EVERY);
+
         let decided = verdicts.keys().copied().collect();
         self.verdicts.extend(verdicts);
         Stepped { decided, has_lost_lease }
@@ -365,12 +385,14 @@ impl Exchange {
         for node in self.peers.links.keys() {
             self.contacts.entry(*node).or_insert_with(Contact::unheard);
         }
+
         self.contacts.retain(|node, contact| {
             let link = self.peers.links.get(node).copied();
             if std::mem::replace(&mut contact.link, link.unwrap_or_default()) != contact.link {
                 contact.asked = None;
                 contact.unanswered_since = None;
             }
+
             let has_no_table = matches!(contact.link, Link::Absent | Link::Older);
             contact.is_unknown &= is_young && !has_no_table;
             let is_gone = now >= contact.expires_at || has_no_table;
@@ -379,6 +401,7 @@ impl Exchange {
             }
             link.is_some() || !contact.copy.is_empty()
         });
+
         self.totals.set_partial(self.has_partial_copies());
         self.totals.set_unknown_node(self.has_unknown_peers());
     }
@@ -432,13 +455,15 @@ impl Exchange {
         let is_missing = |(node, contact): &(&NodeId, &Contact)| {
             let heard = self.contacts.values().filter(|other| other.current >= stamp);
             let mut copies = heard.flat_map(|other| &other.copies).filter(|copy| copy.node == **node && copy.run != 0);
+
             match contact.link {
                 _ if contact.current >= stamp => false,
                 Link::Older => false,
-                // It may have started again since the last dial, or a firewall may refuse only this node.
+                // The node may have started again since the last dial, or a firewall may refuse only this node.
                 Link::Absent => copies.next().is_some(),
                 Link::Open(_) | Link::Down => {
-                    let is_newer = |copy: &TableVersion| copy.run != contact.run || copy.version > contact.copy.version;
+                    // `counts-are-complete`: a voter vouches for the silent node if the voter has answered, and has
+                    // not lost that node's table in a restart.
                     let vouched =
                         |other: &Contact| if other.copies.contains(&unknown(**node)) { 0 } else { other.current };
                     let vouches = |voter: &&NodeId| {
@@ -449,19 +474,24 @@ impl Exchange {
                         }
                     };
                     let has_majority = 2 * self.peers.voters.iter().filter(vouches).count() > self.peers.voters.len();
+
                     // The majority knows of a read replica's new subscribers, but not that its last ones have left.
                     let matters = self.peers.voters.contains(node) || !contact.copy.is_empty();
+                    let is_newer = |copy: &TableVersion| copy.run != contact.run || copy.version > contact.copy.version;
                     (matters && contact.is_awaited(since, now)) || !has_majority || copies.any(is_newer)
                 }
             }
         };
+
         self.contacts.iter().find(is_missing).map(|(node, _)| *node)
     }
 
+    /// Queues a report for each connected peer that is owed an answer, or whose answer this node wants.
     fn send(&mut self, now: Time, lease: Duration) {
         let stamp_of = |(wait, _): &(Wait, Time)| if let Wait::Current { stamp } = wait { Some(*stamp) } else { None };
         let wanted_stamp = self.waits.values().filter_map(stamp_of).max();
         let version = self.table.version;
+
         let copy = |(node, contact): (&NodeId, &Contact)| {
             if contact.is_unknown {
                 Some(unknown(*node))
@@ -470,10 +500,14 @@ impl Exchange {
             }
         };
         let copies: Vec<TableVersion> = self.contacts.iter().filter_map(copy).collect();
+
         for contact in self.contacts.values_mut() {
             let Link::Open(connection) = contact.link else { continue };
+
             let is_behind = contact.held < version && (now < self.copies_expire_at || !self.waits.is_empty());
             let is_needed = is_behind || contact.is_unknown || wanted_stamp.is_some();
+            // Whether it is time to ask again. A peer that is late, or of which nothing is needed, is asked only as
+            // often as the lease is renewed.
             let is_time = |(at, stamp): (Time, u64)| {
                 if contact.is_late(now) || !is_needed {
                     now.since(at) >= RENEW_EVERY
@@ -485,10 +519,12 @@ impl Exchange {
             if !std::mem::take(&mut contact.is_owed_answer) && !wants_answer {
                 continue;
             }
+
             if wants_answer {
                 contact.asked = Some((now, self.stamp));
                 contact.unanswered_since.get_or_insert(now);
             }
+
             let (base, counts) = self.table.changes_after(contact.sent);
             let report = SubscriberReport {
                 run: self.run,

@@ -96,10 +96,13 @@ impl OwnTable {
 
     /// Moves an unlisted name into the table, if that then stays within `bytes_max`. Returns whether it has moved.
     fn promote(&mut self, topic: &Topic, bytes_max: usize, totals: &SubscriberCounts) -> bool {
-        let Some(&count) = self.unlisted.counts.get(topic).filter(|_| self.listed.has_room_for(topic, bytes_max))
-        else {
+        let Some(&count) = self.unlisted.counts.get(topic) else {
             return false;
         };
+        if !self.listed.has_room_for(topic, bytes_max) {
+            return false;
+        }
+
         self.unlisted.set(topic, 0, totals);
         self.listed.set(topic, count, totals);
         self.note_change(topic);
@@ -123,11 +126,17 @@ impl OwnTable {
             name: topic.name.clone(),
             count: self.listed.counts.get(topic).copied().unwrap_or(0),
         };
-        let changes = self.version.checked_sub(base).filter(|_| base > 0 && !self.is_empty());
-        match changes.and_then(|changes| self.recent.len().checked_sub(changes as usize)) {
-            Some(first) => (base, BTreeSet::from_iter(self.recent.range(first..)).into_iter().map(row).collect()),
-            None => (0, self.listed.counts.keys().map(row).collect()),
+
+        // Each change raises the version by one and adds one name to `recent`, which keeps only the latest names.
+        if base > 0
+            && !self.is_empty()
+            && let Some(changes) = self.version.checked_sub(base)
+            && let Some(first) = self.recent.len().checked_sub(changes as usize)
+        {
+            let changed = BTreeSet::from_iter(self.recent.range(first..));
+            return (base, changed.into_iter().map(row).collect());
         }
+        (0, self.listed.counts.keys().map(row).collect())
     }
 }
 

@@ -106,16 +106,19 @@ impl Deliveries {
         if self.queues.is_empty() || !matches!(command.spec.name, "blpop" | "brpop" | "blmove" | "brpoplpush") {
             return None;
         }
+
         self.issued += 1;
         let id = receipts::id(self.run, self.issued);
         let prefixes = self.queues.iter().filter_map(|queue| queue.within(db));
         let due_after_ms = (timeout + SILENCE + CONFIRMING).as_millis() as u64;
+
         let mut requests = Vec::new();
         for list in &command.spec.keys(&command.words) {
             if prefixes.clone().any(|prefix| list.key.starts_with(prefix)) {
                 requests.push(ReceiptRequest { list: list.key, id: id.as_bytes(), due_after_ms }.encode());
             }
         }
+
         (!requests.is_empty()).then_some((Receipt { db, number: self.issued }, requests))
     }
 
@@ -169,9 +172,12 @@ impl Deliveries {
         if now < due_at {
             return;
         }
+
         let has_stalled = now.since(due_at) >= STALL;
         let is_leaderless = leaderless_for >= LEADERLESS_MAX && !self.unconfirmed.is_empty();
         self.update_suspicion(node, has_stalled || is_leaderless, now);
+
+        // After a stall, the node first needs time to notice which connections have closed meanwhile.
         self.look_at = Some(now + if has_stalled { GRACE } else { LOOK_EVERY });
         if !has_stalled {
             self.judge_silent_workers(gateway, now);
@@ -179,30 +185,39 @@ impl Deliveries {
         }
     }
 
+    /// Tracks until when a recent failure, of this node or of a link to a voter, may explain why a worker closes its
+    /// connection.
     fn update_suspicion(&mut self, node: &Node<'_>, is_cut_off: bool, now: Time) {
         let voters = node.machine.replica().membership();
         let peers = node.host.peers().values().filter(|peer| voters.contains(peer.node));
         let links = peers.clone().filter(|peer| peer.is_up()).filter_map(|peer| peer.outgoing);
         let before = std::mem::replace(&mut self.links, links.collect());
+
         if is_cut_off {
             self.cut_off_at = now;
         }
-        if is_cut_off || before.iter().any(|link| !self.links.contains(link)) {
+        let has_lost_link = || before.iter().any(|link| !self.links.contains(link));
+        if is_cut_off || has_lost_link() {
             self.suspicious_until = now + SUSPICION;
         } else if self.links.len() == peers.count() {
             self.suspicious_until = self.suspicious_until.min(now + AFTER_REPAIR);
         }
     }
 
+    /// Confirms the jobs of workers that have stayed connected for long enough, or have closed their connections in
+    /// good order.
     fn judge_silent_workers(&mut self, gateway: &Shared, now: Time) {
         let patience = if self.drains_until.is_some() {
             GRACE
         } else {
             gateway.config.redis_timeout + SILENCE
         };
+
         self.unconfirmed.retain(|_, Unconfirmed { receipts, closed_at }| {
             let is_gone = closed_at.is_some_and(|at| now.since(at) >= AFTER_CLOSE);
             for (receipt, replied_at) in receipts.extract_if(.., |(_, at)| is_gone || now.since(*at) >= patience) {
+                // `unconfirmed-job-returns`: if a failure may explain the close, the receipt stays in the store, and
+                // the job returns.
                 if closed_at.is_none_or(|at| at >= self.suspicious_until && replied_at > self.cut_off_at) {
                     self.writes.push_back(receipt.confirmation(self.run));
                 }

@@ -32,6 +32,7 @@ impl RedisFront {
         {
             front.shared.subscribers.set_flags(None, flags);
         }
+
         front.facts.run_id = gateway.random_id();
         front.shared.process = process;
         front.shared.deliveries.run = front.facts.run_id as u64;
@@ -119,6 +120,7 @@ impl Front for RedisFront {
     fn on_turn(&mut self, gateway: &mut Shared, node: &Node<'_>, now: Time) -> Vec<u64> {
         self.shared.scripts.memory_bytes = node.machine.limits().memory().map(|memory| memory.limit);
         self.shared.on_time(now);
+
         if self.shared.subscribers.exchange.is_due(now) {
             self.shared.subscribers.exchange.peers = peers(gateway.config.node, node);
         }
@@ -127,6 +129,7 @@ impl Front for RedisFront {
             gateway.actions.push(Action::Send(link, 0, Box::new(Frame::Subscribers(Box::new(report)))));
         }
         self.send_claims(gateway, node);
+
         let deliveries = &mut self.shared.deliveries;
         if !deliveries.queues.is_empty() {
             deliveries.on_turn(gateway, node, self.leaderless_for, now);
@@ -134,6 +137,7 @@ impl Front for RedisFront {
         if self.sweeper.on_turn(node.machine, now) || !deliveries.writes.is_empty() {
             sessions.push(OWN_SESSION);
         }
+
         if !sessions.is_empty() {
             self.observe(gateway, node.machine, now);
         }
@@ -174,12 +178,13 @@ impl Front for RedisFront {
 
 /// The current state of the peers, for the exchange of subscriber counts.
 fn peers(own: NodeId, node: &Node<'_>) -> Peers {
-    let link = |peer: &Peer| match peer.outgoing.filter(|_| peer.is_up()) {
-        Some(connection) if peer.knows(FEATURE_SUBSCRIBERS) => Link::Open(connection),
-        Some(_) => Link::Older,
-        None if peer.is_absent() => Link::Absent,
-        None => Link::Down,
+    let link = |peer: &Peer| match peer.outgoing {
+        Some(connection) if peer.is_up() && peer.knows(FEATURE_SUBSCRIBERS) => Link::Open(connection),
+        Some(_) if peer.is_up() => Link::Older,
+        _ if peer.is_absent() => Link::Absent,
+        _ => Link::Down,
     };
+
     let replica = node.machine.replica();
     Peers {
         own,

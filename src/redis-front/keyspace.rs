@@ -139,6 +139,7 @@ impl Task {
             0 => Ranges::Unknown,
             _ => Ranges::Known(vec![Range::of_prefix(database::prefix(db))]),
         };
+
         let mut task = Task(match command.spec.name {
             "scan" => Kind::Scan(Scan::new(ScanOptions::parse(args)?, db, has_types, cursors, seed)),
             "keys" => {
@@ -149,8 +150,12 @@ impl Task {
                 let is_count = name == "dbsize";
                 Kind::Walk { pages, is_count, rng: Rng::with_seed(seed), seen: 0, chosen: None }
             }
-            _ => check_flush(args).map(|()| Kind::Flush { ranges, current: None, must_announce: has_types })?,
+            _ => {
+                check_flush(args)?;
+                Kind::Flush { ranges, current: None, must_announce: has_types }
+            }
         });
+
         task.begin_next_range();
         Ok(task)
     }
@@ -188,10 +193,13 @@ impl Task {
             Kind::Walk { pages, rng, seen, chosen, .. } => {
                 for key in pages.receive(page_of(done)?, 0) {
                     *seen += 1;
-                    *chosen = if rng.u64(0..*seen) == 0 { Some(key) } else { chosen.take() };
+                    if rng.u64(0..*seen) == 0 {
+                        *chosen = Some(key);
+                    }
                 }
             }
             Kind::Flush { current: Some(removal), .. } => {
+                // The function libraries are stored as a key, but a flush keeps them.
                 if let Answer::Page(page) = &mut done.answer {
                     page.entries.retain(|entry| entry.key != database::LIBRARIES);
                 }
@@ -199,6 +207,7 @@ impl Task {
             }
             Kind::Flush { ranges: Ranges::Known(_), must_announce, .. } => *must_announce = false,
             Kind::Flush { ranges, .. } => {
+                // Database 0 is one range if the other databases are empty.
                 *ranges = Ranges::Known(if page_of(done)?.count == 0 {
                     vec![Range::default()]
                 } else {
@@ -206,6 +215,7 @@ impl Task {
                 });
             }
         }
+
         self.begin_next_range();
         Ok(())
     }
@@ -267,10 +277,11 @@ impl Pages {
     /// Returns the names in a page that was read with this limit.
     fn receive(&mut self, page: Page, limit: u32) -> Vec<Bytes> {
         let has_more = page.next.is_some() || limit > 0 && page.count >= limit.into();
-        match page.entries.last().filter(|_| has_more) {
-            Some(last) => self.go_on_after(&last.key),
-            None => self.range = None,
+        match page.entries.last() {
+            Some(last) if has_more => self.go_on_after(&last.key),
+            _ => self.range = None,
         }
+
         let name = |mut stored: Bytes| {
             let db = database::owner(&stored)?;
             stored.advance(database::prefix(db).len()); // a slice would allocate a reference count
@@ -300,7 +311,10 @@ impl Scan {
                 (near, Some(search))
             }
         };
+
+        // A cluster without types has only strings, so a scan for another type has nothing to read.
         let is_read = !has_types && options.kind.take().is_some_and(|kind| !is(&kind, "string"));
+
         let pages = Pages { db, range: None };
         let mut scan = Scan { pages, options, seed, search, keys: Vec::new(), is_read, next: None };
         scan.go_to(&start);
@@ -325,8 +339,11 @@ impl Scan {
         if !self.is_read {
             return self.pages.next_op(self.limit());
         }
+        if self.options.kind.is_none() || self.keys.is_empty() {
+            return None;
+        }
+
         // Pages do not show types, so a program reads them.
-        self.options.kind.as_ref().filter(|_| !self.keys.is_empty())?;
         let commands = self.keys.iter().map(|key| vec!["type".into(), key.clone()]).collect();
         let units = vec![RedisUnit { db: self.pages.db, body: Body::Transaction { watched: Vec::new(), commands } }];
         Some(RequestOp::ReadProgram(Program { units, ..Program::default() }.encode()))

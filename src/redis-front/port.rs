@@ -59,9 +59,11 @@ impl RedisFront {
         let config = &gateway.config;
         let state = machine.state();
         let facts = &mut self.facts;
+
         self.cluster = ClusterView::of(machine, now);
         self.position = Position::of(state);
         self.version = machine.upgrade_view().cluster_version();
+
         facts.node = config.node.0;
         facts.nodes = machine.replica().membership().voters().len();
         facts.uptime = now.since(Time::ZERO);
@@ -85,15 +87,22 @@ impl RedisFront {
         if !is_on || !is_due {
             return Vec::new();
         }
+
         if self.is_stopping || machine.member_planner(now).is_leaving(config.node) {
             self.shared.deliveries.drain(self.shared.waiters.has_attempts(), now);
         } else {
             self.shared.deliveries.drains_until = None; // a removed node can be added again
         }
+
+        self.next_look = now + LOOK_EVERY;
         let has_leader = machine.consensus().has_quorum(now);
         self.facts.has_had_leader |= has_leader;
-        self.next_look = now + LOOK_EVERY;
-        self.leaderless_since = self.leaderless_since.or(Some(now)).filter(|_| !has_leader);
+        if has_leader {
+            self.leaderless_since = None;
+        } else {
+            self.leaderless_since.get_or_insert(now);
+        }
+
         // Connections stay open for at least as long as commands wait for a majority.
         let leaderless = self.leaderless_since.map_or(Duration::ZERO, |since| now.since(since));
         self.leaderless_for = leaderless;
@@ -101,6 +110,7 @@ impl RedisFront {
         let is_lost = is_past(REDIS_LEADERLESS_MAX);
         let is_cut_off = is_past(SUBSCRIBER_LEADERLESS_MAX);
         let is_lagging = machine.standing().is_lagging();
+
         if is_ending {
             self.shared.end_subscriptions("this node is shutting down, or was removed");
         } else if is_cut_off {
@@ -108,12 +118,14 @@ impl RedisFront {
         } else if is_lagging {
             self.shared.end_subscriptions("this node is far behind the others");
         }
+
         self.update_figures(machine, now);
+
         let places = places(machine, config.node);
         // A leader that was killed still counts as heard for a moment, but its connection is gone.
         let leader = machine.consensus().leader_hint().map(|(leader, _)| leader.0);
         let is_connected = |leader: &u16| places.iter().any(|place| place.node == *leader && place.is_connected);
-        let leader = leader.filter(|_| has_leader).filter(is_connected);
+        let leader = if has_leader { leader.filter(is_connected) } else { None };
         self.view = View {
             service: config.cluster_name.clone(),
             is_voter: machine.replica().membership().contains(config.node),
@@ -124,6 +136,7 @@ impl RedisFront {
             places,
         };
         self.switch = self.switches.next(&self.view);
+
         let was_lost = std::mem::replace(&mut self.was_lost, is_lost);
         let was_lagging = std::mem::replace(&mut self.was_lagging, is_lagging);
         if is_lost && !was_lost {
@@ -135,6 +148,7 @@ impl RedisFront {
         } else if (was_lost || was_lagging) && self.view.is_serving {
             log::info!("accepting Redis clients again");
         }
+
         vec![(Port::Redis, self.view.is_serving), (Port::Sentinel, !is_lost)]
     }
 

@@ -74,11 +74,14 @@ impl Question {
             Question::ShardSubscribers(channels) => ("shard-subscribers", &channels[..]),
             Question::Clients(question) => ("clients", &question.words()[..]),
         };
+
         let line = names.iter().fold(format!("redis {verb}"), |line, name| line + " " + &BASE64.encode(name));
-        match line.len() <= DEBUG_LINE_BYTES_MAX {
-            true => line,
-            false if self.kind() == Kind::Shard => Question::ShardChannels("*".into()).line(),
-            false => Question::Channels("*".into()).line(),
+        if line.len() <= DEBUG_LINE_BYTES_MAX {
+            line
+        } else if self.kind() == Kind::Shard {
+            Question::ShardChannels("*".into()).line()
+        } else {
+            Question::Channels("*".into()).line()
         }
     }
 
@@ -135,6 +138,7 @@ impl Question {
         let verb = words.next()?;
         let names = words.map(|word| BASE64.decode(word).ok().map(Bytes::from));
         let names: Vec<Bytes> = names.collect::<Option<_>>()?;
+
         Some(match (verb, &names[..]) {
             (b"script", [hash]) => Question::Script(hash.clone()),
             (b"flush-scripts", []) => Question::FlushScripts,
@@ -181,10 +185,12 @@ impl Question {
     /// The numbers of subscribers at this node and at the peers that have answered. There may be more names than were
     /// asked for.
     pub(super) fn counts(&self, subscribers: &Subscribers, answers: &[Bytes]) -> Result<BTreeMap<Bytes, usize>, Error> {
-        let own = self.own_counts(subscribers).filter(|_| answers.iter().all(|answer| answer != TOO_LONG));
+        let is_too_long = answers.iter().any(|answer| answer == TOO_LONG);
+        let own = if is_too_long { None } else { self.own_counts(subscribers) };
         let mut counts = own.ok_or(Error::new(
             "ERR the channels of a node exceed the limit of 1 MiB or of 10 million comparisons: use a narrower pattern",
         ))?;
+
         let lines = contents(answers).filter_map(|content| str::from_utf8(content).ok()).flat_map(str::lines);
         for (name, count) in lines.filter_map(|line| line.split_once(' ')) {
             if let (Ok(name), Ok(count)) = (BASE64.decode(name), count.parse::<u32>()) {

@@ -69,29 +69,32 @@ impl Scripts {
         if self.checked_until > now + CHECK_BURST * CHECK_SHARE {
             return Ok(false);
         }
+
         let wall = || self.clocks.map_or(Duration::ZERO, |clocks| (clocks.wall)());
         let began = wall();
         let checked = lua::check(text);
         let estimate = Duration::from_nanos(lua::compile_steps(text) * synod_engine::program::STEP_NANOS_MAX);
         let cost = estimate.max(wall().saturating_sub(began));
         self.checked_until = self.checked_until.max(now) + cost * CHECK_SHARE;
-        checked.map(|()| true)
+
+        checked?;
+        Ok(true)
     }
 
-    /// Adds a script under its hash. Those that were not used for the longest time make way, and clients load them again.
+    /// Adds a script under its hash. The least recently used scripts are evicted, and clients load those again.
     pub fn insert(&mut self, hash: &[u8], text: &[u8]) {
         if self.get(hash).is_some() {
             return;
         }
+
         // A slice would keep all input that came with it in memory.
         let hash = Bytes::copy_from_slice(hash);
         let text = Bytes::copy_from_slice(text);
         self.uses += 1;
         self.bytes += ENTRY_BYTES + text.len();
         self.by_use.insert(self.uses, hash.clone());
-        let used = self.uses;
-        let is_checked = false;
-        self.texts.insert(hash, Cached { text, used, is_checked });
+        self.texts.insert(hash, Cached { text, used: self.uses, is_checked: false });
+
         while self.bytes > Share::Scripts.bytes(self.memory_bytes)
             && self.texts.len() > 1
             && let Some((_, oldest)) = self.by_use.pop_first()

@@ -157,6 +157,7 @@ impl Shared {
         if std::mem::replace(&mut self.had_programs, has_programs) != has_programs {
             self.check_rights();
         }
+
         let mut noticed = self.subscribers.advance(state).unwrap_or_else(|Gap| {
             self.end_subscriptions("this node has missed messages");
             Vec::new()
@@ -164,6 +165,7 @@ impl Shared {
         if self.subscribers.exchange.is_due(self.now) {
             noticed.extend(self.exchange_counts());
         }
+
         if !self.tracking.is_empty() {
             if self.trackers.take_flush(state) {
                 for connection in &self.tracking {
@@ -173,9 +175,11 @@ impl Shared {
             }
             noticed.extend(self.trackers.advance(state));
         }
+
         if self.must_try_waiters(state) {
             noticed.extend(self.waiters.advance(state, &mut scratch(), &mut self.runner.executor));
         }
+
         noticed.extend(self.signals.keys());
         noticed
     }

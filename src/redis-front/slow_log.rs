@@ -57,12 +57,14 @@ impl SlowLogCommand {
             }
         }
         entries.extend(log.entries());
+
         if !shows_arguments {
             for entry in &mut entries {
                 entry.words.truncate(1);
             }
         }
         entries.sort_by_key(|entry| Reverse(entry.unix_ms));
+
         match self {
             SlowLogCommand::Get(count) => Reply::Array(entries.into_iter().take(count).map(describe).collect()),
             SlowLogCommand::Len => Reply::count(entries.len()),

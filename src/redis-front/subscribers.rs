@@ -133,16 +133,18 @@ impl Subscribers {
 
     /// Ends a subscription that was added.
     pub(super) fn remove(&mut self, connection: u64, topic: &Topic) {
-        let all = &mut self.by_kind[topic.kind as usize];
-        let Some(connections) = all.get_mut(&topic.name) else {
+        let by_name = &mut self.by_kind[topic.kind as usize];
+        let Some(connections) = by_name.get_mut(&topic.name) else {
             return;
         };
+
         connections.remove(&connection);
         self.exchange.set(topic, connections.len());
-        if connections.is_empty() && all.remove(&topic.name).is_some() && topic.kind != Kind::Shard {
+        if connections.is_empty() && by_name.remove(&topic.name).is_some() && topic.kind != Kind::Shard {
             self.keyspace_channels -= usize::from(topic.channel().is_keyspace());
             self.lock_channels.remove(&topic.channel());
         }
+
         let left = self.keyspace_channels + self.lock_channels.len();
         assert!(!self.is_empty() || left == 0, "totals-match-contents: {left} channels without a subscriber");
     }
@@ -179,6 +181,8 @@ impl Subscribers {
         if !self.is_behind(state) {
             return Ok(Vec::new());
         }
+
+        // Only keyspace and lock channels report changes, so without them the changes need not be read.
         if self.keyspace_channels == 0 && self.lock_channels.is_empty() {
             self.position.revision = state.revision();
         }
@@ -187,6 +191,9 @@ impl Subscribers {
             self.position = Position::of(state);
             return Err(Gap);
         };
+
+        // Merge the two lists in the order of the log. Once the turn's work is used up, stop before the next revision
+        // or slot.
         let mut notices = notices.peekable();
         let mut changes = changes.peekable();
         let has_publish = super::has_programs(state.version());
@@ -224,6 +231,7 @@ impl Subscribers {
                 break;
             }
         }
+
         let served = self.awaited.iter().filter(|(_, position)| self.has_passed(**position));
         Ok(self.inboxes.keys().chain(served.map(|(connection, _)| connection)).copied().collect())
     }
@@ -236,16 +244,23 @@ impl Subscribers {
     fn on_change(&mut self, change: &Recorded, has_publish: bool) {
         let is_new = |to: &Subscription| change.revision() > to.since.revision;
         self.work += 1;
-        let event = match change.value() {
-            _ if change.has_expired() => Event::EXPIRED,
-            _ if change.is_by_program() => return, // the program's notices report it instead
-            Some(_) => Event::SET,
-            None => Event::DEL,
+        let event = if change.has_expired() {
+            Event::EXPIRED
+        } else if change.is_by_program() {
+            return; // the program's notices report the change instead
+        } else if change.value().is_some() {
+            Event::SET
+        } else {
+            Event::DEL
         };
+
         if change.is_creation() {
             self.notify(Event::NEW, change.key(), false, &is_new);
         }
         self.notify(event, change.key(), true, &is_new);
+
+        // In a cluster without PUBLISH, the holder of a lock cannot announce its release, so the removal of the key
+        // does.
         if !has_publish && event != Event::SET {
             let release = |lock: &Channel| Some((lock.clone(), lock.release_channel(change.key())?));
             for (lock, channel) in self.lock_channels.iter().filter_map(release).collect::<Vec<_>>() {
@@ -265,6 +280,7 @@ impl Subscribers {
             NoticeContent::Event { key, code } => (key, *code),
         };
         let Some(event) = event_of(code) else { return };
+
         // SET with a TTL has two events. Unless notify-keyspace-events is set, subscribers get only one `set` for it.
         let follows_set = |previous: &Notice| match &previous.what {
             NoticeContent::Event { key: other, code } => other == key && event_of(*code) == Some(Event::SET),
@@ -280,12 +296,14 @@ impl Subscribers {
         if self.keyspace_channels == 0 {
             return;
         }
+
         let choices = std::mem::take(&mut self.flags);
         let mut send = |choice: Option<Flags>, event| {
             for (channel, message) in choice.unwrap_or(Flags::DEFAULT).messages(event, key).iter().flatten() {
                 self.publish(channel, message, &|to| is_new(to) && choices.of(&to.user) == choice);
             }
         };
+
         if is_default && choices.of(&None).is_none() {
             send(None, event.simplified());
         }

@@ -61,9 +61,12 @@ impl Stale {
     fn add(&mut self, key: &[u8], revision: Option<u64>) {
         let Stale::Keys(keys, bytes) = self else { return };
         if let Some(only) = keys.get_mut(key) {
-            *only = only.filter(|_| *only == revision);
+            if *only != revision {
+                *only = None;
+            }
             return;
         }
+
         keys.insert(Bytes::copy_from_slice(key), revision);
         *bytes += size_of::<Bytes>() + key.len();
         if *bytes > STALE_BYTES_MAX {
@@ -158,15 +161,22 @@ impl Trackers {
         !self.late.is_empty() || !self.is_empty() && self.position.0 != state.revision()
     }
 
+    /// Reports the changes that were made to keys before their connections began to track them.
     fn check_late_interests(&mut self, state: &State) {
         let mut late = std::mem::take(&mut self.late);
         for (key, connections) in &mut late {
             connections.retain(|connection, _| self.keys.get(key).is_some_and(|all| all.contains_key(connection)));
         }
+
         let Some(after) = late.values().flat_map(Connections::values).min() else { return };
         let Some(changes) = state.changes_after(*after) else {
-            return late.values().flat_map(Connections::keys).for_each(|connection| self.invalidate_all(*connection));
+            // The node has forgotten these changes, so any of the keys may be stale.
+            for connection in late.values().flat_map(Connections::keys) {
+                self.invalidate_all(*connection);
+            }
+            return;
         };
+
         for change in changes {
             let connections = late.get(change.key()).into_iter().flatten();
             for (connection, _) in connections.filter(|(_, since)| change.revision() > **since) {
@@ -186,13 +196,16 @@ impl Trackers {
         if !self.is_behind(state) {
             return Vec::new();
         }
+
         self.check_late_interests(state);
         let (after, handled) = std::mem::replace(&mut self.position, (state.revision(), 0));
         let Some(changes) = state.changes_after(after) else {
-            let all = self.keys.values().chain(self.prefixes.values()).flat_map(Connections::keys);
-            self.stale.extend(all.map(|connection| (*connection, Stale::Everything)));
+            // The node has forgotten these changes, so any cached key may be stale.
+            let tracking = self.keys.values().chain(self.prefixes.values()).flat_map(Connections::keys);
+            self.stale.extend(tracking.map(|connection| (*connection, Stale::Everything)));
             return self.stale.keys().copied().collect();
         };
+
         // One revision can have any number of changes, so a turn may end within it.
         let mut work = 0;
         let mut position = (after, handled);
@@ -202,21 +215,27 @@ impl Trackers {
             if let Some(last) = revision.replace(change.revision()).filter(|last| *last < change.revision()) {
                 position = (last, 0);
             }
+
             if work > TURN_WORK_MAX {
                 self.position = position;
                 break;
             }
+
             let by_prefix = matching(&self.prefixes, database::split(change.key()).1);
             for (connection, since) in self.keys.get(change.key()).into_iter().chain(by_prefix).flatten() {
-                concerned.extend((change.revision() > *since).then_some(*connection));
+                if change.revision() > *since {
+                    concerned.push(*connection);
+                }
                 work += 1;
             }
             for connection in concerned.drain(..) {
                 self.report(connection, change.key(), change.revision());
             }
+
             work += 1;
             position.1 += 1;
         }
+
         self.own_changes.retain(|(revision, _), _| *revision > self.position.0);
         self.stale.keys().copied().collect()
     }
@@ -233,6 +252,8 @@ fn matching<'a, T>(prefixes: &'a BTreeMap<Bytes, T>, name: &'a [u8]) -> impl Ite
                 end = Bound::Excluded(&name[..common]);
                 return Some(found);
             }
+
+            // Any earlier entry that is a prefix of `name` lies within the part that this entry shares with `name`.
             end = Bound::Included(&name[..common]);
         }
     })

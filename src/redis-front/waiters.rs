@@ -133,6 +133,7 @@ impl Waiters {
         let Waiter { connection, command } = self.waiting.remove(&ticket)?;
         self.trials.remove(&ticket);
         self.verdicts.remove(&connection);
+
         for key in &command.keys {
             let Some(groups) = self.by_key.get_mut(key) else { continue };
             if groups.get_mut(&command.group).is_some_and(|tickets| tickets.remove(&ticket) && tickets.is_empty()) {
@@ -142,6 +143,7 @@ impl Waiters {
                 self.by_key.remove(key);
             }
         }
+
         let left = self.by_key.len();
         assert!(!self.waiting.is_empty() || left == 0, "totals-match-contents: {left} keys without a waiter");
         Some(command)
@@ -178,12 +180,14 @@ impl Waiters {
         self.note_changes(state);
         let mut scratch =
             Scratch { view, executor, replayed: BTreeSet::new(), tried: BTreeSet::new(), served: Vec::new() };
+
         let due = self.trials.iter().filter(|(_, trial)| trial.is_due(state.revision()));
         let (last, others): (Vec<_>, Vec<_>) =
             due.map(|(ticket, trial)| (*ticket, *trial)).partition(|(_, trial)| matches!(trial, Trial::Last(_)));
         for (ticket, trial) in last {
             self.try_waiter(ticket, Some(trial), &mut scratch);
         }
+
         while let Some(key) = self.changed.pop_first() {
             if !self.try_key(&key, &mut scratch) {
                 self.changed.insert(key);
@@ -191,23 +195,30 @@ impl Waiters {
             }
             self.claim(&key);
         }
+
         for (ticket, trial) in others {
             self.try_waiter(ticket, Some(trial), &mut scratch);
         }
+
         self.verdicts.keys().copied().collect()
     }
 
+    /// Notes the awaited keys that have changed since the last call, and those of the attempts that have ended.
     fn note_changes(&mut self, state: &State) {
         let seen = std::mem::replace(&mut self.revision, state.revision());
         let revision = state.revision();
         let by_key = &self.by_key;
         let changed = &mut self.changed;
         let awaited = |key: &[u8]| by_key.get_key_value(key).map(|(key, _)| key.clone());
+
         self.attempts.retain(|_, attempt| {
             let has_ended = attempt.ends_at.is_some_and(|end| end <= revision);
-            changed.extend(attempt.command.keys.iter().filter(|_| has_ended).filter_map(|key| awaited(key)));
+            if has_ended {
+                changed.extend(attempt.command.keys.iter().filter_map(|key| awaited(key)));
+            }
             !has_ended
         });
+
         // A waiter that has had no trial yet needs no earlier change.
         if self.waiting.len() > self.trials.len() {
             match state.changes_after(seen) {
@@ -236,7 +247,8 @@ impl Waiters {
         groups.iter().all(|group| self.try_group(key, group, scratch))
     }
 
-    /// The same for the waiters of one consumer group, or for those without one.
+    /// Tries the waiters of a key that are in one consumer group, or in none. Returns `false` if the turn has no time
+    /// left.
     fn try_group(&mut self, key: &Bytes, group: &Option<Bytes>, scratch: &mut Scratch<'_>) -> bool {
         let mut after = 0;
         while let Some(tickets) = self.by_key.get(key).and_then(|groups| groups.get(group))
@@ -247,7 +259,8 @@ impl Waiters {
             if is_due && !self.try_waiter(ticket, None, scratch) {
                 return false;
             }
-            // What has left one waiter empty-handed has nothing for the others: a group, or an absent key.
+
+            // A consumer group or an absent key that had nothing for one waiter has nothing for the others either.
             let is_exhausted = self.waiting.get(&ticket).is_some_and(|waiter| match waiter.command.kind {
                 None => is_due,
                 Some(Kind::Stream) => false,
@@ -260,15 +273,18 @@ impl Waiters {
         true
     }
 
-    /// Returns `false` if the turn has no time left.
+    /// Runs a waiter's command on the scratch view, and gives it an attempt if it succeeds there. Returns `false` if the
+    /// turn has no time left.
     fn try_waiter(&mut self, ticket: u64, trial: Option<Trial>, scratch: &mut Scratch<'_>) -> bool {
         let Some(Waiter { connection, command }) = self.waiting.get(&ticket) else {
             return true;
         };
         let connection = *connection;
+
         if !matches!(trial, Some(Trial::Last(_))) {
             scratch.replay(&self.attempts);
         }
+
         let succeeds = loop {
             let queues = scratch.sources(command);
             let Some(succeeds) = scratch.succeeds(command, trial == Some(Trial::First)) else {
@@ -281,6 +297,7 @@ impl Waiters {
             }
             self.held.extend(command.keys.iter().cloned());
         };
+
         self.trials.remove(&ticket);
         if succeeds && let Some(command) = self.remove(ticket) {
             scratch.replayed.insert(ticket);
@@ -326,21 +343,24 @@ impl Scratch<'_> {
 
     /// The queues from which a command would take now. A pop takes only from its first key that has an element.
     fn sources<'c>(&mut self, command: &'c Command) -> &'c [Queue] {
-        let Some(wanted) = command.kind.filter(|_| command.queues.len() > 1) else {
-            return &command.queues;
+        let wanted = match command.kind {
+            Some(kind) if command.queues.len() > 1 => kind,
+            _ => return &command.queues,
         };
+
         let first = command.keys.iter().position(|key| self.kind_of(key) == Some(Some(wanted as u8)));
         first.and_then(|first| command.queues.get(first..=first)).unwrap_or_default()
     }
 
     /// Whether a command ends without waiting. `None`: the turn has no time left.
     fn succeeds(&mut self, command: &Command, is_first: bool) -> Option<bool> {
-        if let Some(wanted) = command.kind.filter(|_| !is_first) {
+        if !is_first && let Some(wanted) = command.kind {
             let kinds: Option<Vec<_>> = command.keys.iter().map(|key| self.kind_of(key)).collect();
             if !kinds?.contains(&Some(wanted as u8)) {
                 return Some(false);
             }
         }
+
         let outcome = self.executor.run_program(&command.program, self.view).pop()?;
         Some(!matches!(outcome, Outcome::Blocked(_)))
     }

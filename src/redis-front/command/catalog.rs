@@ -75,17 +75,21 @@ pub(crate) fn keys(words: &[Bytes], with_flags: bool) -> Result<Reply, Error> {
         (command, _) => command,
     };
     let command = command.ok_or(Error::new("ERR Invalid command specified"))?;
+
     if command.keys == NO_KEY {
         return Err(Error::new("ERR The command has no key arguments"));
     }
     if !table::fits_arity(command.arity, words.len()) {
         return Err(Error::new("ERR Invalid number of arguments specified for command"));
     }
+
     let keys = command.keys.find(words, command.is_write());
-    let lacks_keys = keys.len() < if command.keys == Keys::IntoCounted { 2 } else { 1 };
-    if lacks_keys && command.group != "scripting" {
+    let keys_min = if command.keys == Keys::IntoCounted { 2 } else { 1 };
+    // A script may be called without keys.
+    if keys.len() < keys_min && command.group != "scripting" {
         return Err(Error::new("ERR Invalid arguments specified for command"));
     }
+
     let items = keys.into_iter().map(|named| {
         if with_flags {
             Reply::Array(vec![Reply::Bulk(named.key.clone()), key_flags(named.is_written)])
@@ -145,18 +149,22 @@ fn key_specs(keys: Keys, is_write: bool) -> Vec<Reply> {
     };
     let index = |at| numbers("index", &[("index", at)]);
     let up_to = |last, step, limit| numbers("range", &[("lastkey", last), ("keystep", step), ("limit", limit)]);
+
     let range = |is_written, first: i8, last: i8, step| {
+        // In a key specification, a last key that is not negative is relative to the first.
         spec(is_written, index(first), up_to(if last < 0 { last } else { last - first }, step, 0))
     };
     let counted = |is_written, at| {
         spec(is_written, index(at), numbers("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]))
     };
+
     match keys {
         NO_KEY => vec![],
         Keys::Range(first, last, step) => vec![range(is_write, first, last, step)],
         Keys::Counted(at) => vec![counted(is_write, at)],
         Keys::Into { target, first, last } => {
             let mut specs = vec![range(true, target, target, 1), range(false, first, last, 1)];
+            // The groups are listed in the order of their positions in the command.
             specs.rotate_left(usize::from(first < target));
             specs
         }

@@ -18,12 +18,15 @@ fn client_type(kind: &[u8]) -> Parsed<&'static str> {
 pub(super) fn client_kill(words: Words<'_>) -> Parsed {
     let field = |name: &str, value: &[u8]| format!("{name}={}", String::from_utf8_lossy(value));
     let mut filter = KillFilter::default();
+
+    // The old form is `CLIENT KILL address`, without option names.
     if let [address] = words {
         filter.fields.push(field("addr", address));
         filter.includes_caller = true;
         filter.is_old_form = true;
         return Ok(ConnectionCommand::ClientKill(filter).into());
     }
+
     for option in words.chunks(2) {
         match option {
             [name, id] if is(name, "ID") => match number::parse(id) {
@@ -48,6 +51,7 @@ pub(super) fn client_kill(words: Words<'_>) -> Parsed {
             _ => return Err(error::SYNTAX),
         }
     }
+
     Ok(ConnectionCommand::ClientKill(filter).into())
 }
 
@@ -76,6 +80,7 @@ pub(super) fn client_list(words: Words<'_>) -> Parsed {
         }
         _ => return Err(error::SYNTAX),
     }
+
     Ok(ConnectionCommand::ClientList { ids, flag }.into())
 }
 
@@ -98,6 +103,7 @@ pub(super) fn client_setinfo(words: Words<'_>) -> Parsed {
     let [name, value] = words else {
         return Err(Error::arity("client|setinfo"));
     };
+
     let is_version = is(name, "lib-ver");
     if !is_version && !is(name, "lib-name") {
         let name = String::from_utf8_lossy(name);
@@ -108,6 +114,7 @@ pub(super) fn client_setinfo(words: Words<'_>) -> Parsed {
         let text = format!("ERR {name} cannot contain spaces, newlines or special characters.");
         return Err(Error::new(text));
     }
+
     let value = value.clone();
     Ok(ConnectionCommand::ClientSetInfo { is_version, value }.into())
 }

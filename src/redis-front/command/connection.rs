@@ -13,6 +13,7 @@ pub(super) fn hello(words: Words<'_>) -> Parsed {
     let mut login = None;
     let mut name = None;
     let mut options = words.iter();
+
     if let Some(version) = options.next() {
         protocol = match number::parse(version) {
             Some(2) => Some(Protocol::Resp2),
@@ -24,18 +25,25 @@ pub(super) fn hello(words: Words<'_>) -> Parsed {
             }
         };
     }
+
     while let Some(option) = options.next() {
         let value = options.next();
-        if let (true, Some(user), Some(password)) = (is(option, "AUTH"), value, options.as_slice().first()) {
+        if is(option, "AUTH")
+            && let Some(user) = value
+            && let Some(password) = options.as_slice().first()
+        {
             login = Some(Login { user: Some(user.clone()), password: password.clone() });
             options.next();
-        } else if let (true, Some(value)) = (is(option, "SETNAME"), value) {
+        } else if is(option, "SETNAME")
+            && let Some(value) = value
+        {
             name = Some(client_name(value)?);
         } else {
             let option = String::from_utf8_lossy(option);
             return Err(Error::new(format!("ERR Syntax error in HELLO option '{option}'")));
         }
     }
+
     Ok(ConnectionCommand::Hello { protocol, login, name }.into())
 }
 

@@ -16,7 +16,8 @@ const LONG_PATTERN: Error = error::fixed("ERR the pattern can have at most 2048 
 
 pub(super) fn wait(words: Words<'_>) -> Parsed {
     number::integer(&words[0])?;
-    check_timeout(&words[1]).map(|()| ConnectionCommand::Wait.into())
+    check_timeout(&words[1])?;
+    Ok(ConnectionCommand::Wait.into())
 }
 
 pub(super) fn waitaof(words: Words<'_>) -> Parsed {
@@ -26,7 +27,9 @@ pub(super) fn waitaof(words: Words<'_>) -> Parsed {
     if number::parse(&words[1]).is_none_or(|replicas| replicas < 0) {
         return Err(Error::new("ERR value is out of range, must be positive"));
     }
-    check_timeout(&words[2]).map(|()| ConnectionCommand::WaitAof.into())
+    check_timeout(&words[2])?;
+
+    Ok(ConnectionCommand::WaitAof.into())
 }
 
 fn check_timeout(word: &[u8]) -> Parsed<()> {
@@ -88,11 +91,13 @@ pub(super) fn config_set(words: Words<'_>) -> Parsed {
     let (pairs, []) = words.as_chunks::<2>() else {
         return Err(error::SYNTAX);
     };
+
     let mut command = ConnectionCommand::Accepted;
     for [name, value] in pairs {
         let shown = String::from_utf8_lossy(&name[..name.len().min(128)]);
         let failed =
             |why| Error::new(format!("ERR CONFIG SET failed (possibly related to argument '{shown}') - {why}"));
+
         if is(name, "notify-keyspace-events") {
             let flags =
                 Flags::parse(value).ok_or_else(|| failed("Invalid event class character. Use 'Ag$lshzxeKEtmdn'."))?;
@@ -105,6 +110,7 @@ pub(super) fn config_set(words: Words<'_>) -> Parsed {
             return Err(Error::new(format!("ERR Unknown option or number of arguments for CONFIG SET - '{shown}'")));
         }
     }
+
     Ok(command.into())
 }
 

@@ -181,19 +181,25 @@ pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
     let spec = match find(&words) {
         Ok(Some(spec)) => spec,
         not_own => {
+            // The request is no connection command, so it is a data command or has no row in either table.
             let not_data = match data::find(&words) {
                 Ok(spec) if !is_shared(spec.name) => {
                     return Ok(Request::Data(RedisCommand { spec, words, script: None }));
                 }
                 other => other.err(),
             };
-            return unlisted(&words, not_own.err().or(not_data).unwrap_or_else(|| Error::unknown_command(&words)));
+            let error = not_own.err().or(not_data).unwrap_or_else(|| Error::unknown_command(&words));
+            return unlisted(&words, error);
         }
     };
+
     if !fits_arity(spec.arity, words.len()) {
         return Err(Error::arity(spec.name));
     }
-    let parsed = (spec.parse)(&words[if spec.name.contains('|') { 2 } else { 1 }..]);
+
+    // A name such as `client|list` takes two words of the request.
+    let name_words = if spec.name.contains('|') { 2 } else { 1 };
+    let parsed = (spec.parse)(&words[name_words..]);
     Ok(Request::Own(spec, parsed.unwrap_or_else(|error| ConnectionCommand::Invalid(error).into())))
 }
 
@@ -250,14 +256,20 @@ fn container(name: &[u8]) -> Option<&'static str> {
 /// Handles a request that has no row in the table. HELP and the cluster commands get replies of their own, and anything
 /// else fails with `error`.
 fn unlisted(words: &[Bytes], error: Error) -> Parsed<Request> {
-    let command = match (container(&words[0]).or_else(|| data::container(&words[0])), &words[1..]) {
-        (Some(container), [help]) if is(help, "HELP") => ConnectionCommand::Help { container },
-        _ if CLUSTER.into_iter().any(|command| is(&words[0], command)) => {
-            ConnectionCommand::Invalid(Error::new("ERR This instance has cluster support disabled"))
-        }
-        _ if error == Error::unknown_command(words) => return Err(Error::new(format!("{}{POINTER}", error.0))),
-        _ => return Err(error),
+    let container = container(&words[0]).or_else(|| data::container(&words[0]));
+    let command = if let Some(container) = container
+        && let [_, help] = words
+        && is(help, "HELP")
+    {
+        ConnectionCommand::Help { container }
+    } else if CLUSTER.into_iter().any(|command| is(&words[0], command)) {
+        ConnectionCommand::Invalid(Error::new("ERR This instance has cluster support disabled"))
+    } else if error == Error::unknown_command(words) {
+        return Err(Error::new(format!("{}{POINTER}", error.0)));
+    } else {
+        return Err(error);
     };
+
     Ok(Request::Own(&UNLISTED, command.into()))
 }
 
@@ -303,6 +315,7 @@ impl Description {
             ("blocking", spec.is_blocking()),
             ("movablekeys", has_movable_keys),
         ];
+
         let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
         Description { name: spec.name, arity: spec.arity, flags, keys, group: spec.group(), summary: spec.summary }
     }

@@ -27,6 +27,7 @@ pub(super) fn tracking(words: Words<'_>) -> Parsed {
             _ => return Err(error::SYNTAX),
         }
     }
+
     match &words[0] {
         switch if is(switch, "ON") => command(TrackingCommand::On(options)),
         switch if is(switch, "OFF") => command(TrackingCommand::Off),

@@ -49,6 +49,8 @@ fn word(rest: &mut Rest<'_>) -> Result<Vec<u8>, Unbalanced> {
                 continue;
             }
         }
+
+        // A closing quote must end the word.
         if rest.peek().is_some_and(|byte| !is_blank(**byte)) {
             return Err(Unbalanced);
         }

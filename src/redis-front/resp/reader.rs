@@ -127,6 +127,7 @@ impl Reader {
                     if input.len() < length + 2 {
                         return Ok(None);
                     }
+
                     let mut word = input.split_to(length + 2).freeze();
                     word.truncate(length); // Redis does not look at these two bytes, either
                     self.words.push(word);
@@ -138,6 +139,7 @@ impl Reader {
                     if taken == 0 {
                         return Ok(None);
                     }
+
                     input.advance(taken);
                     let left = left - taken as u64;
                     self.state = State::Dropped { missing, left };
@@ -156,6 +158,7 @@ impl Reader {
         if self.is_stranger || self.is_within_request() {
             return None;
         }
+
         let (count, mut rest) = short_number(input, b'*').filter(|(count, _)| *count > 0)?;
         let words = words.get_mut(..count)?;
         for word in &mut *words {
@@ -163,6 +166,7 @@ impl Reader {
             (*word, rest) = after.split_at_checked(length)?;
             rest = rest.get(2..)?; // Redis does not look at these two bytes, either
         }
+
         *input = rest;
         Some(words)
     }
@@ -240,6 +244,7 @@ impl Reader {
         if let Some(other) = first.filter(|first| *first != b'$') {
             return Err(ProtocolError::NoWord(other));
         }
+
         let length = length.filter(|length| (0..=WORD_BYTES_MAX).contains(length));
         let length = length.ok_or(ProtocolError::WordLength)?;
         if self.is_stranger && length > STRANGER_WORD_BYTES_MAX {
@@ -257,6 +262,7 @@ fn short_number(input: &[u8], kind: u8) -> Option<(usize, &[u8])> {
         [first, digit @ b'0'..=b'9', rest @ ..] if *first == kind => (usize::from(digit & 15), rest),
         _ => return None,
     };
+
     loop {
         match rest {
             [b'\r', _, after @ ..] => return Some((number, after)),
@@ -288,12 +294,12 @@ fn take_number(input: &mut BytesMut, too_long: ProtocolError) -> Result<Option<O
 fn take_inline(input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, ProtocolError> {
     let searched = &input[..input.len().min(LINE_BYTES_MAX)];
     let Some(end) = searched.iter().position(|byte| *byte == b'\n') else {
-        return if input.len() > LINE_BYTES_MAX {
-            Err(ProtocolError::LongLine)
-        } else {
-            Ok(None)
-        };
+        if input.len() > LINE_BYTES_MAX {
+            return Err(ProtocolError::LongLine);
+        }
+        return Ok(None);
     };
+
     let line = input.split_to(end + 1);
     if inline::is_http(&line) {
         return Err(ProtocolError::Http);

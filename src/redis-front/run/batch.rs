@@ -114,10 +114,13 @@ impl Failure {
     /// The error to reply with, if a retry of the request would fail in the same way. Like an error in Redis, it fails
     /// only its own command, and not the rest of the pipeline.
     pub fn final_error(&self) -> Option<Error> {
+        if self.is_unknown {
+            return None;
+        }
+
         let detail = &self.detail;
         let cause = RefusalCause::of(self.code, &self.detail);
         Some(match self.code {
-            _ if self.is_unknown => return None,
             Code::NoSpace if cause == Some(RefusalCause::OverQuota) => {
                 Error::new(format!("OOM nothing was done: {detail}"))
             }
@@ -242,6 +245,8 @@ impl Batch {
         let limits = [self.run.part_max, self.run.resent_max.take()];
         self.run.part = limits.into_iter().flatten().fold(self.units.list.len(), usize::min);
         self.run.program.reply_bytes_max = None;
+
+        // Plain GETs or SETs need no executor.
         let is_observed = self.run.version2.as_ref().is_some_and(version2::State::has_watched_keys);
         if !self.run.avoids_native
             && !is_observed
@@ -250,6 +255,7 @@ impl Batch {
             self.run.request = Request::Native(native);
             return BatchStep::Ask(native.request(&self.units, self.run.part));
         }
+
         if self.run.sends_scripts || self.run.version2.is_some() {
             self.run.program.scripts.clone_from(&self.units.scripts.0);
         }
@@ -261,10 +267,14 @@ impl Batch {
             };
             return self.ask_version2(part, op, unix_ms);
         }
+
         self.run.request = Request::Program;
         if !self.units.may_write(self.run.part) {
             return BatchStep::Ask(RequestOp::ReadProgram(self.encode()));
         }
+
+        // The node reserves memory for the reply of a write, so the program names a limit. A unit that needs more is
+        // undone, and runs again.
         let wanted = FIRST_REPLY_BYTES.max(2 * self.run.last_reply_bytes);
         let limit = self.run.spare_bytes.map(|spare| wanted.min(spare).max(self.run.needed_bytes));
         self.run.program.reply_bytes_max = limit.map(|bytes| u32::try_from(bytes).unwrap_or(u32::MAX));
@@ -290,6 +300,7 @@ impl Batch {
             }
             Err(failure) => return self.on_failure(failure, unix_ms),
         };
+
         match (request, answer) {
             (Request::Program, Answer::Program(reply)) => self.on_reply(reply, unix_ms),
             // Only the reply says how many of the units have run.
@@ -319,23 +330,27 @@ impl Batch {
 
     /// A final refusal may be due to one unit, so the units of the request are tried in smaller groups.
     fn on_failure(&mut self, failure: Failure, unix_ms: u64) -> BatchStep {
-        match failure.final_error().filter(|_| !self.run.is_one_command) {
-            None => BatchStep::Failed(failure),
-            Some(_) if self.shrink() => self.ask(unix_ms),
-            Some(error) => {
-                self.units.list[0].may_write = false; // it has changed no key
-                let next = self.refuse(error);
-                self.run.part_max = Some(1); // the next unit is likely to be refused too
-                next
-            }
+        let error = match failure.final_error() {
+            Some(error) if !self.run.is_one_command => error,
+            _ => return BatchStep::Failed(failure),
+        };
+        if self.shrink() {
+            return self.ask(unix_ms);
         }
+
+        self.units.list[0].may_write = false; // it has changed no key
+        let next = self.refuse(error);
+        self.run.part_max = Some(1); // the next unit is likely to be refused too
+        next
     }
 
+    /// Ends the units that a program has run. A unit that lacked reply space or a script's text is sent again.
     fn on_reply(&mut self, reply: Bytes, unix_ms: u64) -> BatchStep {
         let Some((mut count, last)) = self.check_reply(&reply) else {
             return BatchStep::Failed(Failure::unexpected(Code::Other));
         };
         self.run.last_reply_bytes = reply.len();
+
         match last {
             OutcomeRef::NeedsSpace(bytes) if count == 1 => {
                 self.run.needed_bytes = bytes as usize + bytes as usize / 8; // the next element may be a little longer
@@ -348,10 +363,14 @@ impl Batch {
             _ if count < self.run.part => self.run.resent_max = Some(RESENT_FACTOR * count),
             _ => {}
         }
+
         if count == 0 {
             return self.ask(unix_ms);
         }
-        self.run.has_changed_keys |= self.units.may_write(count - usize::from(matches!(last, OutcomeRef::Blocked(_))));
+
+        // A blocked unit has changed nothing.
+        let completed = count - usize::from(matches!(last, OutcomeRef::Blocked(_)));
+        self.run.has_changed_keys |= self.units.may_write(completed);
         self.end(Ends::Program(reply, count))
     }
 
@@ -359,7 +378,11 @@ impl Batch {
     fn check_reply<'a>(&mut self, reply: &'a [u8]) -> Option<(usize, OutcomeRef<'a>)> {
         let mut last = None;
         for (place, outcome) in Outcomes::of(reply).ok()?.enumerate() {
-            let outcome = outcome.ok().filter(|_| place < self.run.part)?;
+            let outcome = outcome.ok()?;
+            if place >= self.run.part {
+                return None;
+            }
+
             if let OutcomeRef::Reply([b'-', error @ ..]) = outcome {
                 self.note_limit(place, error);
             }

@@ -30,7 +30,8 @@ impl Native {
     /// The kind that the first `count` units have in common, if there is one.
     pub(super) fn of_all(units: &Units, count: usize) -> Option<Native> {
         let (first, others) = units.list[..count].split_first()?;
-        first.native.filter(|_| others.iter().all(|unit| unit.native == first.native))
+        let native = first.native?;
+        others.iter().all(|unit| unit.native == first.native).then_some(native)
     }
 
     /// The request for the first `count` units.
@@ -39,20 +40,22 @@ impl Native {
             0 => units.sealed.slice_ref(name),
             db => [database::prefix(db), name].concat().into(),
         };
-        let mut all = units.iter(count).map(|(unit, bytes)| {
+        let mut pairs = units.iter(count).map(|(unit, bytes)| {
             let (name, value) = arguments(bytes);
             (key(unit.db, name), value)
         });
         let value = |value: &[u8]| units.sealed.slice_ref(value);
-        let only = if count == 1 { all.next() } else { None };
+
+        let only = if count == 1 { pairs.next() } else { None };
         match (self, only) {
             (Native::Get, Some((key, _))) => RequestOp::Get { key },
-            (Native::Get, None) => RequestOp::Query(Query::Keys(all.map(|(key, _)| key).collect())),
+            (Native::Get, None) => RequestOp::Query(Query::Keys(pairs.map(|(key, _)| key).collect())),
             (Native::Set, Some((key, bytes))) => {
                 RequestOp::Write(Op::Put { key, value: value(bytes), if_absent: false, want_previous: false })
             }
             (Native::Set, None) => {
-                let then = all.map(|(key, bytes)| Action::Put { key, value: value(bytes), ttl: Ttl::Never }).collect();
+                let then =
+                    pairs.map(|(key, bytes)| Action::Put { key, value: value(bytes), ttl: Ttl::Never }).collect();
                 RequestOp::Write(Op::Txn(Box::new(Txn { then, ..Txn::default() })))
             }
         }
@@ -68,7 +71,10 @@ impl Native {
                 let mut entries = page.entries.into_iter();
                 let values = units.iter(count).map(|(unit, bytes)| {
                     let name = entries.as_slice().first()?.key.strip_prefix(database::prefix(unit.db))?;
-                    (name == arguments(bytes).0).then(|| entries.next())?.map(|entry| entry.value.value)
+                    if name != arguments(bytes).0 {
+                        return None;
+                    }
+                    entries.next().map(|entry| entry.value.value)
                 });
                 Ends::Values(values.collect())
             }

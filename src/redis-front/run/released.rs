@@ -53,9 +53,9 @@ fn next(step: BatchStep) -> Next {
         BatchStep::Ask(op) => Next::Ask(op),
         BatchStep::Failed(failure) => Next::Failed(failure),
         BatchStep::Ended(ends) => {
-            let mut all = Vec::new();
-            ends.for_each(|ended| all.push(ended.keep()));
-            Next::Ended(all)
+            let mut kept = Vec::new();
+            ends.for_each(|ended| kept.push(ended.keep()));
+            Next::Ended(kept)
         }
     }
 }

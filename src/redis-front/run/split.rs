@@ -39,6 +39,7 @@ impl Split {
         if fits || Route::of(command.spec) != Route::Divisible {
             return None;
         }
+
         let step = |keys| RedisCommand {
             spec: command.spec,
             words: [std::slice::from_ref(name), keys].concat(),
@@ -55,16 +56,35 @@ impl Split {
 
     /// Adds the result of a step. After the last one, returns that of the command.
     pub fn add(&mut self, ended: Ended) -> Option<Ended> {
+        if self.error.is_none() {
+            self.accumulate(ended);
+        }
+
+        self.steps_left -= 1;
+        if self.steps_left > 0 {
+            return None;
+        }
+
+        let reply = match self.items.take() {
+            Some(items) => Reply::Written { count: self.count as usize, items },
+            None => Reply::Number(self.count),
+        };
+        Some(self.error.take().unwrap_or(Ended::Reply(reply)))
+    }
+
+    /// Adds the number or the array with which a step has replied. Any other result becomes the command's error.
+    fn accumulate(&mut self, ended: Ended) {
         let reply = match &ended {
             Ended::Program(Outcome::Reply(reply)) => &reply[..],
             _ => b"",
         };
+        if self.held_bytes() + reply.len() > PROGRAM_REPLY_BYTES_MAX {
+            self.error = Some(Ended::Reply(error::REPLY_TOO_LONG.into()));
+            return;
+        }
+
         let head = reply.iter().position(|byte| *byte == b'\r').unwrap_or(0);
         match (reply.first(), reply.get(1..head).and_then(number::parse)) {
-            _ if self.error.is_some() => {}
-            _ if self.held_bytes() + reply.len() > PROGRAM_REPLY_BYTES_MAX => {
-                self.error = Some(Ended::Reply(error::REPLY_TOO_LONG.into()));
-            }
             (Some(b':'), Some(count)) => self.count += count,
             (Some(b'*'), Some(count)) => {
                 self.count += count;
@@ -72,12 +92,5 @@ impl Split {
             }
             _ => self.error = Some(ended),
         }
-        self.steps_left -= 1;
-        (self.steps_left == 0).then(|| {
-            self.error.take().unwrap_or(Ended::Reply(match self.items.take() {
-                Some(items) => Reply::Written { count: self.count as usize, items },
-                None => Reply::Number(self.count),
-            }))
-        })
     }
 }

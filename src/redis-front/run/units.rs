@@ -218,9 +218,12 @@ impl Units {
             Form::Command(spec) => spec,
             Form::Transaction { commands } => return format!("a transaction of {commands} commands"),
         };
-        match encoded::words_of(bytes).nth(1).filter(|_| Route::of(spec) == Route::Script) {
-            Some(hash) => format!("script {}", hash[..hash.len().min(40)].escape_ascii()),
-            None => spec.name.to_uppercase(),
+
+        match encoded::words_of(bytes).nth(1) {
+            Some(hash) if Route::of(spec) == Route::Script => {
+                format!("script {}", hash[..hash.len().min(40)].escape_ascii())
+            }
+            _ => spec.name.to_uppercase(),
         }
     }
 }

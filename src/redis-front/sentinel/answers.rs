@@ -7,11 +7,12 @@ use crate::session::Facts;
 use bytes::Bytes;
 use synod_redis::info::chosen_sections;
 
-/// SENTINEL with the words behind it.
+/// The reply to SENTINEL. `words` begins with the subcommand.
 pub(super) fn sentinel(words: &[Bytes], view: &View, facts: &Facts) -> Reply {
     let Some((subcommand, arguments)) = words.split_first() else {
         return Error::arity("sentinel").into();
     };
+
     let name = subcommand.to_ascii_lowercase();
     let count = match &name[..] {
         b"masters" | b"myid" => 0,
@@ -21,14 +22,15 @@ pub(super) fn sentinel(words: &[Bytes], view: &View, facts: &Facts) -> Reply {
     if arguments.len() != count {
         return Error::arity(&format!("sentinel|{}", String::from_utf8_lossy(&name))).into();
     }
+
     let is_known = arguments.first().is_none_or(|service| *service == view.service);
     match &name[..] {
-        b"get-master-addr-by-name" => match view.chosen().filter(|_| is_known) {
-            Some(place) => {
+        b"get-master-addr-by-name" => match view.chosen() {
+            Some(place) if is_known => {
                 let (host, port) = host_and_port(&place.addresses.store);
                 Reply::Array(vec![Reply::text(host), Reply::text(port)])
             }
-            None => Reply::NullArray,
+            _ => Reply::NullArray,
         },
         _ if !is_known => Error::new("ERR No such master with that name").into(),
         b"masters" => Reply::Array(view.chosen().map(|place| master(place, view)).into_iter().collect()),
@@ -51,6 +53,7 @@ pub(super) fn info(view: &View, facts: &Facts, redis_version: &str, wanted: &[By
         run_id(facts.run_id),
         facts.uptime.as_secs(),
     );
+
     let (status, address) = match view.chosen() {
         Some(place) => ("ok", &place.addresses.store[..]),
         None => ("odown", ":0"),
@@ -60,6 +63,7 @@ pub(super) fn info(view: &View, facts: &Facts, redis_version: &str, wanted: &[By
         view.service,
         1 + view.other_sentinels().count(),
     );
+
     Reply::Text(chosen_sections(&[("Server", server), ("Sentinel", sentinel)], wanted))
 }
 

@@ -70,6 +70,7 @@ impl Sentinel {
         let (old_host, old_port) = host_and_port(from);
         let (host, port) = host_and_port(to);
         let text = format!("{service} {old_host} {old_port} {host} {port}");
+
         let mut out = Vec::new();
         for channel in self.channels.iter().filter(|channel| channel.matches(SWITCH_CHANNEL.as_bytes())) {
             let head = if channel.is_pattern {
@@ -83,8 +84,11 @@ impl Sentinel {
         out
     }
 
+    /// Runs a command of the Sentinel port, and writes its reply.
     fn run(&mut self, words: &[Bytes], view: &View, context: &mut ProcessorContext<'_>) {
         let name = words[0].to_ascii_lowercase();
+
+        // In RESP2, a subscriber could not tell a reply from a message, so it may use only a few commands.
         let is_limited = !self.channels.is_empty() && self.session.protocol() == Protocol::Resp2;
         match &name[..] {
             b"ping" if is_limited => return self.session.reply(&pong_message(words.get(1).cloned()), context),
@@ -95,6 +99,7 @@ impl Sentinel {
             }
             _ => {}
         }
+
         // Redisson sends its password to a Sentinel only after PING has asked for it.
         let is_for_users = matches!(
             &name[..],
@@ -104,6 +109,7 @@ impl Sentinel {
             let error = context.deny(&String::from_utf8_lossy(&name), "this needs a user");
             return self.session.reply(&error.into(), context);
         }
+
         let arguments = &words[1..];
         let reply = match &name[..] {
             b"sentinel" => answers::sentinel(arguments, view, &context.node.facts()),
@@ -126,6 +132,7 @@ impl Sentinel {
             }
             _ => Error::unknown_command(words).into(),
         };
+
         self.session.reply(&reply, context);
     }
 
@@ -141,23 +148,26 @@ impl Sentinel {
         };
         let confirmation =
             |name, count| Reply::Push(vec![Reply::Bulk(Bytes::copy_from_slice(command)), name, Reply::count(count)]);
+
         // UNSUBSCRIBE alone ends all subscriptions, and has a reply even if there is none.
         if names.is_empty() {
             self.session.reply(&confirmation(Reply::Null, self.channels.len()), context);
         }
+
         for name in names {
             if is_new && (name.len() > CHANNEL_BYTES_MAX || self.channels.len() >= SUBSCRIPTIONS_MAX) {
                 let error = Error::new("ERR too many channels, or the name of one is too long");
                 self.session.reply(&error.into(), context);
                 continue;
             }
-            // A copy, so that it does not keep the rest of the request.
+
+            // The name is copied, because a slice would keep the rest of the request in memory.
             let channel = Channel { is_pattern, name: Bytes::copy_from_slice(&name) };
-            _ = if is_new {
-                self.channels.insert(channel)
+            if is_new {
+                self.channels.insert(channel);
             } else {
-                self.channels.remove(&channel)
-            };
+                self.channels.remove(&channel);
+            }
             self.session.reply(&confirmation(Reply::Bulk(name), self.channels.len()), context);
         }
     }

@@ -28,14 +28,18 @@ impl Switches {
     ///
     /// A node without a leader sends none: it may be the one that is cut off, and would draw clients to itself.
     pub fn next(&mut self, view: &View) -> Option<Switch> {
-        let Some(chosen) = view.chosen().filter(|_| view.has_leader) else {
+        if !view.has_leader {
             // This port names a node meanwhile, which may be lost before there is a leader.
             self.usable.extend(view.chosen().map(|place| place.addresses.store.clone()));
             return None;
-        };
-        let to = chosen.addresses.store.clone();
+        }
+
+        let to = view.chosen()?.addresses.store.clone();
         let usable = view.usable().map(|place| place.addresses.store.clone()).collect();
         let before = std::mem::replace(&mut self.usable, usable);
+
+        // Clients must leave the node that was announced last or, if that is still the chosen one, a node that was
+        // lost.
         let left = self.announced.replace(to.clone()).filter(|announced| *announced != to);
         let from = left.or_else(|| before.difference(&self.usable).next().cloned())?;
         Some(Switch { from, to })

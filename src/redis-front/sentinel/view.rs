@@ -37,8 +37,11 @@ impl View {
     /// `None`: this node cannot tell which one serves, and the client should ask another.
     pub fn chosen(&self) -> Option<&Place> {
         let expects_leader = self.is_serving && self.connected() >= self.majority();
-        let usable = self.usable().filter(|_| self.has_leader || expects_leader);
-        usable.min_by_key(|place| (Some(place.node) != self.leader, place.node))
+        if !self.has_leader && !expects_leader {
+            return None;
+        }
+
+        self.usable().min_by_key(|place| (Some(place.node) != self.leader, place.node))
     }
 
     /// The nodes with a Redis port that serve, as far as this node knows.

@@ -111,8 +111,10 @@ impl Blocking {
         context: &mut ProcessorContext<'_>,
     ) -> bool {
         let timeout = command.spec.timeout(&command.words).filter(|timeout| *timeout < TIMEOUT_MAX);
+
         // The `$` of XREAD means the last entry now, which only a linearizable read knows.
         let is_read = !command.spec.is_write();
+
         let blocked = self.0.insert(Box::new(Blocked {
             connection,
             db,
@@ -126,6 +128,7 @@ impl Blocking {
             unblocked: None,
         }));
         context.shared.blocked.insert(connection);
+
         if !is_read {
             blocked.request_trial(Trial::First, context.shared);
         }
@@ -237,6 +240,7 @@ impl Blocked {
         let RedisCommand { spec, words, .. } = &self.command;
         let units = vec![RedisUnit { db: self.db, body: Body::Command(words.clone()) }];
         let keys: Vec<Bytes> = spec.keys(words).iter().map(|named| database::stored_key(self.db, named.key)).collect();
+
         // Each group of a stream is a queue of its own.
         let group = if spec.name == "xreadgroup" { group_of(words) } else { None };
         let taken: Option<&[u8]> = match spec.name {
@@ -246,7 +250,9 @@ impl Blocked {
             _ => Some(b""),
         };
         let queue = |key: &Bytes| Some(crc32fast::hash(key) ^ crc32fast::hash(taken?).rotate_left(1));
+        // The second key of a move is its destination, where the command does not wait for an element.
         let sources = if matches!(spec.name, "blmove" | "brpoplpush") { 1 } else { keys.len() };
+
         let command = waiters::Command {
             queues: keys.iter().take(sources).filter_map(queue).collect(),
             group: group.cloned(),

@@ -66,12 +66,14 @@ impl Clients<'_> {
         let mut questions = Vec::new();
         let mut after = Vec::new();
         let mut has_more = ids.is_none_or(|ids| ids.iter().any(|id| self.is_of_other_node(*id)));
-        while let Some(question) = self.question(Action::List(after.clone()), context).filter(|_| has_more) {
+        while has_more && let Some(question) = self.question(Action::List(after.clone()), context) {
             let pages = texts(self.prepared.partial_answers(&question));
             has_more = pages.clone().any(|page| page.lines().next_back() == Some(MORE));
             let last_id = |page: &str| page.lines().rev().find_map(|line| field(line, "id")?.parse::<u64>().ok());
             let ends: Vec<u64> = pages.filter_map(last_id).collect();
             has_more &= ends.iter().any(|end| !after.contains(end));
+
+            // `after` keeps one id for each node: the last that the node has listed.
             after.retain(|id| ends.iter().all(|end| end / IDS_PER_NODE != id / IDS_PER_NODE));
             after.extend(ends);
             questions.push(question);
@@ -87,13 +89,17 @@ impl Clients<'_> {
             }
             _ => false,
         };
+
         let fits = filter.fields.iter().map(String::len).sum::<usize>() <= FILTER_BYTES_MAX;
-        self.question(Action::Kill(filter.clone()), context)
-            .filter(|_| fits && filter.fields.iter().any(may_be_elsewhere))
+        let question = self.question(Action::Kill(filter.clone()), context)?;
+        (fits && filter.fields.iter().any(may_be_elsewhere)).then_some(question)
     }
 
     pub(super) fn unblock_question(&self, id: u64, is_error: bool, context: &ProcessorContext<'_>) -> Option<Question> {
-        self.question(Action::Unblock { id, is_error }, context).filter(|_| self.is_of_other_node(id))
+        if !self.is_of_other_node(id) {
+            return None;
+        }
+        self.question(Action::Unblock { id, is_error }, context)
     }
 
     /// How many connections the peers have closed or unblocked. Once one has found the client, silent ones do not matter.
@@ -122,11 +128,12 @@ impl Clients<'_> {
             let answers = self.prepared.answers(&question, pipeline, context)?;
             lines.extend(texts(answers).flat_map(str::lines).filter(|line| *line != MORE).map(String::from));
         }
+
         let is_wanted = |line: &String| {
             let id = field(line, "id").and_then(|id| id.parse().ok()).unwrap_or(0);
             let is_subscriber = field(line, "flags").is_some_and(|flags| flags.contains('P'));
-            ids.is_none_or(|ids| ids.contains(&id))
-                && flag.is_none_or(|flag| flag == if is_subscriber { "P" } else { "N" })
+            let own_flag = if is_subscriber { "P" } else { "N" };
+            ids.is_none_or(|ids| ids.contains(&id)) && flag.is_none_or(|flag| flag == own_flag)
         };
         Ok(Reply::Text(lines.into_iter().filter(is_wanted).map(|line| line + "\n").collect()))
     }
@@ -141,19 +148,25 @@ impl Clients<'_> {
             Some(question) => self.count_at_peers(&question, pipeline, context)?,
             None => 0,
         };
+
         for client in self.visible(Right::Admin, context).iter().filter(|client| client.matches(filter)) {
-            match client.connection == self.own.connection {
-                true if !filter.includes_caller => continue,
-                true => replies.end(), // after this reply
-                false => context.shared.killed.push(client.connection),
+            if client.connection != self.own.connection {
+                context.shared.killed.push(client.connection);
+            } else if filter.includes_caller {
+                replies.end(); // after this reply
+            } else {
+                continue;
             }
             count += 1;
         }
-        match filter.is_old_form {
-            true if count == 0 => Err(Error::new("ERR No such client")),
-            true => Ok(OK),
-            false => Ok(Reply::count(count)),
+
+        if !filter.is_old_form {
+            return Ok(Reply::count(count));
         }
+        if count == 0 {
+            return Err(Error::new("ERR No such client"));
+        }
+        Ok(OK)
     }
 
     pub(super) fn unblock(

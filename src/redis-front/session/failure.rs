@@ -74,12 +74,14 @@ impl Pipeline {
         if let Some(error) = failure.final_error() {
             return (error.clone(), error);
         }
+
         let error = self.error_of(failure);
         let rest = if failure.is_unknown {
             Error::new("NOTDONE a command before this one is uncertain, nothing was done")
         } else {
             error.clone()
         };
+
         self.has_changed_keys |= failure.is_unknown;
         self.refusal = Some((rest.clone(), now + REFUSAL_TIME_MAX));
         (error, rest)
@@ -97,6 +99,7 @@ impl Pipeline {
                 "UNCERTAIN the write may have been done or not: wait 3 seconds, then read before you try again",
             );
         }
+
         let words = match failure.code {
             Code::Busy | Code::ShuttingDown if !failure.detail.is_empty() => &failure.detail,
             Code::Busy => "overloaded",
@@ -105,6 +108,7 @@ impl Pipeline {
             Code::NoLeader | Code::NotLeader => "no leader at present",
             code => Cause::Code(code).words(),
         };
+
         let code = match failure.code {
             _ if self.has_changed_keys => "NOTDONE", // the commands before this one would run again
             Code::Busy if !self.has_met_outage => "TRYAGAIN",

@@ -69,11 +69,14 @@ fn memory(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_
     let private = private.into_iter().chain(resident);
     let system = process.and_then(|process| Some(("total_system_memory", process.memory_limit_bytes?)));
     let public = [("maxmemory", facts.quota_bytes)].into_iter().chain(system);
-    let sees_all = may_count(0, context);
+
     let mut lines = String::new();
-    for (name, bytes) in private.filter(|_| sees_all).chain(public) {
+    let sees_all = may_count(0, context);
+    let shown_private = if sees_all { Some(private) } else { None };
+    for (name, bytes) in shown_private.into_iter().flatten().chain(public) {
         let _ = writeln!(lines, "{name}:{bytes}\n{name}_human:{}", human(bytes));
     }
+
     if sees_all {
         let percent = if peak == 0 { 100.0 } else { 100.0 * used as f64 / peak as f64 };
         let _ = writeln!(lines, "used_memory_peak_perc:{percent:.2}%");
@@ -83,6 +86,7 @@ fn memory(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_
     } else {
         lines += "synod_hidden:the used memory and the number of keys need the right to read all keys\n";
     }
+
     let _ = writeln!(lines, "maxmemory_policy:noeviction\nnumber_of_cached_scripts:{scripts}");
     let [libraries, functions] = context.shared.library_counts;
     let _ = writeln!(lines, "number_of_functions:{functions}\nnumber_of_libraries:{libraries}");
@@ -143,6 +147,7 @@ fn stats(facts: &Facts, context: &ProcessorContext<'_>) -> String {
         ("tracking_total_prefixes", prefixes),
         ("total_error_replies", counts.errors.iter().sum()),
     ];
+
     figures.map(|(name, value)| format!("{name}:{value}\n")).concat()
         + &zeros(&[
             "sync_full",

@@ -97,9 +97,9 @@ impl Prepared {
         context: &ProcessorContext<'_>,
     ) -> Result<&[Bytes], Error> {
         match self.find(question) {
-            Some(Some(answers)) => match questions::silent_node(answers).filter(|_| question.needs_all_answers()) {
-                Some(node) => Err(pipeline.unreachable(node)),
-                None => Ok(answers),
+            Some(Some(answers)) => match questions::silent_node(answers) {
+                Some(node) if question.needs_all_answers() => Err(pipeline.unreachable(node)),
+                _ => Ok(answers),
             },
             Some(None) => Err(pipeline.fail(&overload("too many questions to other nodes"), context.now).0),
             None if self.answers.len() >= QUESTIONS_MAX => Err(Error::new(format!(
@@ -125,6 +125,7 @@ impl Prepared {
             Some(Verdict::AskPeers) => question.counts(subscribers, self.answers(question, pipeline, context)?)?,
             Some(Verdict::Done) | None => question.totals(subscribers)?,
         };
+
         Ok(match question {
             Question::Channels(_) | Question::ShardChannels(_) => {
                 let is_shown = |name: &Bytes| context.judge(Right::Read(name)).is_ok();

@@ -106,6 +106,7 @@ impl Profile {
         let local = self.local_address.map(|local| local.to_string()).unwrap_or_default();
         let age = now.since(self.begun).as_secs();
         let idle = now.since(self.active_at).as_secs();
+
         ClientInfo {
             id,
             connection: self.connection,

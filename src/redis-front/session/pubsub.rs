@@ -146,6 +146,7 @@ impl Pubsub {
         if topics.is_empty() {
             return self.push(&self.confirmation("unsubscribe", kind, Reply::Null), protocol, context);
         }
+
         self.change_subscriptions(context, |pubsub, context| {
             for topic in topics {
                 pubsub.remove(&topic, context.shared);
@@ -203,6 +204,7 @@ impl Pubsub {
         if unread_before == 0 {
             self.burst_bytes = 0;
         }
+
         for Delivery { to, channel, message } in context.shared.subscribers.take(self.connection) {
             // `large-entry-ends-no-watch`: a burst does not count against the client, which cannot read any message of
             // a unit before all of them are written.
@@ -211,6 +213,7 @@ impl Pubsub {
             if !self.keeps_up(message.len(), replies, context) {
                 return;
             }
+
             let pattern = (to.kind == Kind::Pattern).then_some(to.name);
             let parts = pattern.into_iter().chain([channel, message]).map(Reply::Bulk);
             let message = Reply::Push([word(to.kind, "message")].into_iter().chain(parts).collect());
@@ -286,11 +289,13 @@ impl Pubsub {
         }
     }
 
+    /// Adds a subscription, unless it would exceed a limit of the connection or the node's free memory.
     fn add(&mut self, topic: &Topic, since: Position, context: &mut ProcessorContext<'_>) -> Result<(), Error> {
         let bytes = SUBSCRIPTION_BYTES + topic.name.len();
         if self.topics.contains(topic) {
             return Ok(());
         }
+
         if topic.name.len() > NAME_BYTES_MAX {
             return Err(Error::new("ERR a channel name or pattern has at most 4096 bytes"));
         }
@@ -305,15 +310,18 @@ impl Pubsub {
         if self.bytes + bytes > BYTES_MAX {
             return Err(Error::new("ERR too many subscriptions: at most 32 MiB, with 512 bytes of overhead for each"));
         }
+
         // The budget counts new subscriptions only after the command has ended. So require that all of this
         // connection's subscriptions fit into the free memory.
         if self.bytes + bytes > context.node.free_large_bytes().max(SURE_BYTES) {
             return Err(CROWDED);
         }
-        // The name must not keep the memory of all input that came with it.
+
+        // The name is copied, because a slice would keep all input that came with it in memory.
         let topic = Topic { name: Bytes::copy_from_slice(&topic.name), ..*topic };
         let subscription = Subscription { since, user: context.restricted_user() };
         context.shared.subscribers.add(self.connection, &topic, subscription, context.node.position());
+
         self.counts[topic.kind as usize] += 1;
         self.starred_bytes = starred_bytes;
         self.bytes += bytes;
@@ -346,7 +354,8 @@ impl Pubsub {
         let unread_bytes = self.unread_bytes(context);
         // At the node's memory limit, only clients that keep up get more, and only a little.
         let is_over_budget = context.is_memory_full && unread_bytes + message_bytes > SMALL_ANSWER_BYTES;
-        if !replies.has_ended() && (is_over_budget || unread_bytes > UNREAD_BYTES_MAX + self.burst_bytes) {
+        let is_too_far_behind = is_over_budget || unread_bytes > UNREAD_BYTES_MAX + self.burst_bytes;
+        if !replies.has_ended() && is_too_far_behind {
             // Close the connection without an error message, which the client would not read either.
             context.shared.killed.push(self.connection);
             let detail = if is_over_budget {
@@ -356,6 +365,7 @@ impl Pubsub {
             };
             replies.drop_client(DropReason::SlowReader, detail);
         }
+
         !replies.has_ended()
     }
 
@@ -392,6 +402,10 @@ fn word(kind: Kind, what: &str) -> Reply {
 }
 
 fn starred_bytes(topic: &Topic) -> usize {
-    let star = topic.name.iter().position(|byte| *byte == b'*').filter(|_| topic.kind == Kind::Pattern);
+    if topic.kind != Kind::Pattern {
+        return 0;
+    }
+
+    let star = topic.name.iter().position(|byte| *byte == b'*');
     star.map_or(0, |star| topic.name.len() - star)
 }

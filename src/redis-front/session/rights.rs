@@ -28,6 +28,7 @@ const NO_PASSWORD: Error = error::fixed(
 pub(super) fn judge(item: &Item<'_>, db: u8, context: &ProcessorContext<'_>) -> Result<(), String> {
     let judge = |needed: Right<'_>| context.judge(needed);
     judge(Right::User)?;
+
     match item {
         Item::Data(command) => judge_data(command, db, context),
         Item::Command(_, Command::Transaction(TransactionCommand::Watch { keys })) => {
@@ -46,7 +47,7 @@ pub(super) fn judge(item: &Item<'_>, db: u8, context: &ProcessorContext<'_>) -> 
             )),
         ) => channels.iter().try_for_each(|channel| judge(Right::Read(channel))),
         Item::Command(_, Command::Connection(ConnectionCommand::SlowLog(SlowLogCommand::Reset))) => judge(Right::Admin),
-        // It shows the commands of all users.
+        // The slow log shows the commands of all users.
         Item::Command(_, Command::Connection(ConnectionCommand::SlowLog(_))) => judge(Right::Monitor),
         _ => Ok(()),
     }
@@ -56,6 +57,7 @@ fn judge_data(command: &CommandRef<'_>, db: u8, context: &ProcessorContext<'_>) 
     if command.route == Route::Paged {
         return keyspace::judge(&command.keep(), db, |needed| context.judge(needed));
     }
+
     for named in command.spec.keys(command.words) {
         let key = if db == 0 {
             Cow::Borrowed(*named.key)
@@ -64,8 +66,12 @@ fn judge_data(command: &CommandRef<'_>, db: u8, context: &ProcessorContext<'_>) 
         };
         context.judge(if named.is_written { Right::Write(&key) } else { Right::Read(&key) })?;
     }
+
     // Even a command without keys takes space in the log.
-    if command.spec.is_write() { context.judge(Right::WriteSome) } else { Ok(()) }
+    if command.spec.is_write() {
+        context.judge(Right::WriteSome)?;
+    }
+    Ok(())
 }
 
 impl ProcessorContext<'_> {
@@ -77,6 +83,7 @@ impl ProcessorContext<'_> {
                  connect may read and write all keys (docs/security.md, \"A Redis password without TLS\")"
             );
         }
+
         match self.identity_of(login) {
             Some(identity) => *self.identity = identity,
             None if self.node.users().is_none() && login.user.is_none() => return Err(NO_PASSWORD),

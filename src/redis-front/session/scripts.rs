@@ -22,6 +22,7 @@ pub(super) fn resolve<T>(
     if context.shared.refuses_scripts {
         return Err(lua::TURNED_OFF);
     }
+
     let by_hash = |name: &str| table::by_name(name.as_bytes()).expect("it is in the table");
     let (spec, hash) = match call.spec.name {
         "eval" => (by_hash("evalsha"), Vec::from(load(call.words[1], context)?).into()),
@@ -29,6 +30,7 @@ pub(super) fn resolve<T>(
         _ => (call.spec, lower_case(call.words[1])),
     };
     let text = context.shared.scripts.get(&hash).ok_or(error::NO_SCRIPT)?;
+
     let words = [&[spec.name.as_bytes(), &hash], &call.words[2..]].concat();
     let mut command = CommandRef::new(spec, Route::Script, &words);
     command.script = Some(&text);

@@ -70,15 +70,19 @@ impl Tracking {
     ) -> Result<(), Error> {
         check_modes(&options, self.is_on.then_some(&self.options))?;
         check_prefixes(&options.prefixes, &self.prefixes())?;
+
         let mut prefixes = std::mem::take(&mut options.prefixes);
         if options.is_broadcast && prefixes.is_empty() {
+            // The empty prefix matches every key.
             prefixes.push(Bytes::new());
         }
+
         context.shared.trackers.targets.extend(target);
         if context.shared.tracking.is_empty() {
             context.shared.trackers.flushes_after = context.node.position().slot;
         }
         context.shared.tracking.insert(connection);
+
         self.is_on = true;
         self.connection = connection;
         self.target = target;
@@ -225,6 +229,7 @@ impl Tracking {
         if !self.is_on {
             return;
         }
+
         let accesses = Access::all_of(report); // `None`: the unit used too many keys to report them
         let connection = self.connection;
         let revision = self.revision_seen;
@@ -232,17 +237,21 @@ impl Tracking {
         if accesses.is_none() && is_cached {
             context.shared.trackers.invalidate_all(connection);
         }
+
         for access in accesses.into_iter().flatten() {
             let key = Bytes::copy_from_slice(access.key);
             let interest = Interest::Key(key.clone());
             let was_tracked = self.interests.contains(&interest);
             let is_tracked = is_cached && access.was_read;
             let trackers = &mut context.shared.trackers;
-            if !is_no_loop && (was_tracked && access.was_changed || is_tracked && access.was_changed_after_read) {
+
+            let is_stale = was_tracked && access.was_changed || is_tracked && access.was_changed_after_read;
+            if !is_no_loop && is_stale {
                 trackers.invalidate(connection, &key);
             } else if is_no_loop && access.was_changed && (was_tracked || self.options.is_broadcast) {
                 trackers.skip_own_change(connection, &key, revision);
             }
+
             if is_tracked && !was_tracked {
                 trackers.look_back(connection, key, revision);
                 self.add(interest, context);
@@ -282,6 +291,7 @@ impl Tracking {
                 (keys.into_keys().map(Interest::Key).collect(), messages)
             }
         };
+
         for interest in forgotten {
             if self.interests.remove(&interest) {
                 context.shared.trackers.remove(self.connection, &interest);
@@ -305,6 +315,7 @@ impl Tracking {
         ];
         let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| Reply::text(flag));
         let prefixes = self.prefixes().into_iter().map(Reply::Bulk);
+
         Reply::fields(vec![
             ("flags", Reply::Set(flags.collect())),
             ("redirect", Reply::Number(self.redirect_id())),
@@ -332,19 +343,23 @@ fn check_modes(new: &TrackingOptions, old: Option<&TrackingOptions>) -> Result<(
             "ERR You can't switch {what} before disabling tracking for this client, and then re-enabling it with a different mode."
         )
     };
-    Err(if !new.is_broadcast && !new.prefixes.is_empty() {
-        Error::new("ERR PREFIX option requires BCAST mode to be enabled")
-    } else if old.is_some_and(|old| old.is_broadcast != new.is_broadcast) {
-        Error::new(switch("BCAST mode on/off"))
-    } else if new.is_broadcast && (new.is_opt_in || new.is_opt_out) {
-        Error::new("ERR OPTIN and OPTOUT are not compatible with BCAST")
-    } else if new.is_opt_in && new.is_opt_out {
-        Error::new("ERR You can't specify both OPTIN mode and OPTOUT mode")
-    } else if old.is_some_and(|old| new.is_opt_in && old.is_opt_out || new.is_opt_out && old.is_opt_in) {
-        Error::new(switch("OPTIN/OPTOUT mode"))
-    } else {
-        return Ok(());
-    })
+
+    if !new.is_broadcast && !new.prefixes.is_empty() {
+        return Err(Error::new("ERR PREFIX option requires BCAST mode to be enabled"));
+    }
+    if old.is_some_and(|old| old.is_broadcast != new.is_broadcast) {
+        return Err(Error::new(switch("BCAST mode on/off")));
+    }
+    if new.is_broadcast && (new.is_opt_in || new.is_opt_out) {
+        return Err(Error::new("ERR OPTIN and OPTOUT are not compatible with BCAST"));
+    }
+    if new.is_opt_in && new.is_opt_out {
+        return Err(Error::new("ERR You can't specify both OPTIN mode and OPTOUT mode"));
+    }
+    if old.is_some_and(|old| new.is_opt_in && old.is_opt_out || new.is_opt_out && old.is_opt_in) {
+        return Err(Error::new(switch("OPTIN/OPTOUT mode")));
+    }
+    Ok(())
 }
 
 fn check_prefixes(new: &[Bytes], old: &[Bytes]) -> Result<(), Error> {
@@ -353,6 +368,7 @@ fn check_prefixes(new: &[Bytes], old: &[Bytes]) -> Result<(), Error> {
             "ERR a connection tracks at most {PREFIXES_MAX} prefixes of {KEY_BYTES_MAX} bytes: use shorter ones"
         )));
     }
+
     for (index, prefix) in new.iter().enumerate() {
         for (others, kind) in [(old, "an existing"), (&new[index + 1..], "another provided")] {
             if let Some(other) = others.iter().find(|other| other.starts_with(prefix) || prefix.starts_with(other)) {

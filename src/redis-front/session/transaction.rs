@@ -100,7 +100,7 @@ impl Transaction {
         self.queue(published(command).map_or(Slot::Data, Slot::Publish), Some(command), bytes)
     }
 
-    /// The same for a command that concerns the connection or the node.
+    /// Queues a command that concerns the connection or the node, and returns the reply that the client gets now.
     pub(super) fn queue_local(
         &mut self,
         command: ConnectionCommand,
@@ -132,9 +132,10 @@ impl Transaction {
             ConnectionCommand::ShardSubscribe { .. } => {
                 ConnectionCommand::Invalid(Error::new("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"))
             }
-            ConnectionCommand::Tracking(TrackingCommand::Caching(is_yes)) => {
-                tracking.queue_caching(is_yes).map_or_else(ConnectionCommand::Invalid, |()| ConnectionCommand::Accepted)
-            }
+            ConnectionCommand::Tracking(TrackingCommand::Caching(is_yes)) => match tracking.queue_caching(is_yes) {
+                Ok(()) => ConnectionCommand::Accepted,
+                Err(error) => ConnectionCommand::Invalid(error),
+            },
             // Later commands of the transaction may call the script.
             ConnectionCommand::ScriptLoad { ref text } => {
                 let _ = scripts::load(text, context); // EXEC reports the error
@@ -142,6 +143,7 @@ impl Transaction {
             }
             command => command,
         };
+
         self.queue(Slot::Local(Box::new(local)), None, bytes)
     }
 

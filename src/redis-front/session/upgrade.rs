@@ -42,8 +42,11 @@ pub(super) fn refusal(item: &Item<'_>, is_in_transaction: bool, context: &Proces
     {
         return Some(Error::needs_version(needed));
     }
+    if context.node.has_programs() {
+        return None;
+    }
+
     let needs_programs = match item {
-        _ if context.node.has_programs() => false,
         Item::Data(command) => !run::has_support(command.spec) || is_in_transaction && command.route == Route::Paged,
         Item::Command(_, Command::Connection(ConnectionCommand::Select(db))) => *db > 0,
         _ => false,
@@ -53,11 +56,16 @@ pub(super) fn refusal(item: &Item<'_>, is_in_transaction: bool, context: &Proces
 
 /// Whether this node must first apply all that is chosen, to learn the cluster's version.
 pub(super) fn must_catch_up(item: &Item<'_>, is_in_transaction: bool, context: &ProcessorContext<'_>) -> bool {
+    // Catch up before a request is refused for needing the upgrade, which may have just finished. Scripts catch up
+    // below for that reason too.
+    if refusal(item, is_in_transaction, context).is_some() {
+        return true;
+    }
+    if context.node.has_programs() {
+        return false;
+    }
+
     match item {
-        // Catch up before a request is refused for needing the upgrade, which may have just finished. The same goes for
-        // scripts below.
-        _ if refusal(item, is_in_transaction, context).is_some() => true,
-        _ if context.node.has_programs() => false,
         // The replies to GET and SET do not depend on the version.
         Item::Data(command) => match command.route {
             Route::Get | Route::Set => false,

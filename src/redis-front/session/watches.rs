@@ -67,7 +67,9 @@ impl Watches {
 
     /// UNWATCH, or the end of a transaction.
     pub(super) fn clear(&mut self) {
-        (self.keys, self.has_changed, self.has_failed) = Default::default();
+        self.keys = Vec::new();
+        self.has_changed = false;
+        self.has_failed = false;
     }
 
     /// Begins a WATCH, and returns its first read. `None`: all its keys are watched already.
@@ -79,25 +81,29 @@ impl Watches {
     ) -> Result<Option<Query>, Error> {
         let by_revision = self.compared_here(context).is_none();
         let prefix = database::prefix(db);
+
         // A key that cannot exist never changes.
         let names = names.iter().filter(|name| !name.is_empty() && prefix.len() + name.len() <= KEY_BYTES_MAX);
-        // These are copies, which do not keep the input in memory.
+        // The keys are copies, because slices would keep the input in memory.
         let mut keys: Vec<Bytes> = names.map(|name| [prefix, name].concat().into()).collect();
         keys.retain(|key| self.keys.binary_search_by(|watched| watched.key.cmp(key)).is_err());
         keys.sort_unstable();
         keys.dedup();
-        let all = || keys.iter().chain(self.keys.iter().map(|watched| &watched.key));
-        if all().count() > KEYS_MAX {
+
+        let old_and_new = || keys.iter().chain(self.keys.iter().map(|watched| &watched.key));
+        if old_and_new().count() > KEYS_MAX {
             if !by_revision {
                 return Err(Error::new("ERR too many watched keys: at most 1024 until synod finish-upgrade has run"));
             }
-            if all().map(|key| size_of::<Watched>() + key.len()).sum::<usize>() > WATCHED_BYTES_MAX {
+            if old_and_new().map(|key| size_of::<Watched>() + key.len()).sum::<usize>() > WATCHED_BYTES_MAX {
                 return Err(Error::new("ERR too many watched keys: at most 1 MiB, with 56 bytes of overhead for each"));
             }
         }
+
         if keys.is_empty() {
             return Ok(None);
         }
+        // A watch by revision needs only the current revision, which a read of no keys returns.
         let query = Query::Keys(if by_revision { Vec::new() } else { keys.clone() });
         let keys = keys.into_iter().map(|key| Watched { key, revision: 0, version: None }).collect();
         Ok(self.read(Box::new(Watching { query, keys, revision: None })))
@@ -115,16 +121,19 @@ impl Watches {
             checked => checked?,
         };
         let Answer::Page(page) = done.answer else { return Err(Failure::unexpected(Code::Other)) };
+
         let revision = *watching.revision.get_or_insert(done.revision);
         for entry in &page.entries {
             if let Ok(place) = watching.keys.binary_search_by(|watched| watched.key.cmp(&entry.key)) {
                 watching.keys[place].version = Some(entry.value.version);
             }
         }
+
         if let Some(query) = watching.query.after(&page) {
             watching.query = query;
             return Ok(self.read(watching));
         }
+
         self.keys.extend(watching.keys.into_iter().map(|watched| Watched { revision, ..watched }));
         self.keys.sort_by(|one, other| one.key.cmp(&other.key));
         Ok(None)

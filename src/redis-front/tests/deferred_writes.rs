@@ -22,7 +22,8 @@ fn writes<const SCANS: usize>(pipeline: &str, meanwhile: fn(&mut Bench)) -> [boo
     let id = bench.connect(Port::Redis, "alice");
     assume_upgraded(&mut bench);
     bench.send(id, pipeline.as_bytes());
-    [(); SCANS].map(|()| {
+
+    std::array::from_fn(|_| {
         let [(asked, _)] = bench.requests().try_into().expect("one request");
         let before = bench.writes;
         meanwhile(&mut bench);

@@ -45,7 +45,9 @@ fn a_request_without_the_right_never_reaches_the_machine() {
 fn a_reply_above_the_memory_limit_is_delivered_and_leaves_space_for_small_ones() {
     let mut bench = Bench::new(None);
     let large = "x".repeat(9 << 20);
-    let [slow, second, small] = [(); 3].map(|()| bench.connect(Port::Redis, "alice"));
+    let slow = bench.connect(Port::Redis, "alice");
+    let second = bench.connect(Port::Redis, "alice");
+    let small = bench.connect(Port::Redis, "alice");
     let get = |bench: &mut Bench, id, value: &str| {
         bench.get(id, Port::Redis);
         let [(asked, _)] = bench.requests().try_into().expect("one request");

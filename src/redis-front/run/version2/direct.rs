@@ -42,6 +42,7 @@ impl Direct {
     pub(super) fn of(words: &[Bytes]) -> Option<Direct> {
         let name = words[0].to_ascii_lowercase();
         let key = valid_key(0, words.get(1)?)?;
+
         let get = Action::Get { key: key.clone() };
         let add = |by| (vec![Action::Add { key: key.clone(), by }], Form::Sum);
         let expire = |ttl| Action::Expire { key: key.clone(), ttl };
@@ -50,6 +51,7 @@ impl Direct {
         let set_for = |unit: TimeUnit, time: &Bytes, value| {
             set(value, SetOptions { ttl: unit.positive(time, "").ok()?, ..SetOptions::PLAIN })
         };
+
         let (actions, form) = match (&name[..], &words[2..]) {
             (b"set", [value, options @ ..]) => return set(value, SetOptions::parse(options).ok()?),
             (b"setex", [time, value]) => return set_for(TimeUnit::Ex, time, value),
@@ -95,6 +97,7 @@ impl Direct {
             (b"pexpireat", [time]) => expire_in(TimeUnit::Pxat, time)?,
             _ => return None,
         };
+
         Some(Direct { conditions: Vec::new(), actions, form })
     }
 
@@ -104,9 +107,11 @@ impl Direct {
             SetCondition::Exists => Test::Exists,
             SetCondition::Equals(value) => Test::Value(value),
         });
+        // SET with GET must return the old value even if its condition fails, but then no action runs.
         if test.is_some() && options.returns_previous {
             return None;
         }
+
         let get = options.returns_previous.then(|| Action::Get { key: key.clone() });
         let put = Action::Put { key: key.clone(), value: value.clone(), ttl: options.ttl };
         Some(Direct {
@@ -120,12 +125,13 @@ impl Direct {
         let (pairs, []) = words.as_chunks::<2>() else {
             return None;
         };
+
         let put = |[key, value]: &[Bytes; 2]| {
             Some(Action::Put { key: valid_key(0, key)?, value: value.clone(), ttl: Ttl::Never })
         };
         let absent = |[key, _]: &[Bytes; 2]| Condition { key: key.clone(), test: Test::Absent };
         Some(Direct {
-            conditions: pairs.iter().filter(|_| if_absent).map(absent).collect(),
+            conditions: if if_absent { pairs.iter().map(absent).collect() } else { Vec::new() },
             actions: pairs.iter().map(put).collect::<Option<_>>()?,
             form: if if_absent { Form::Held } else { Form::First },
         })

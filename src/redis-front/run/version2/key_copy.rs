@@ -113,17 +113,20 @@ impl KeyCopy {
         self.keys.get(key).ok_or(UNDECLARED)
     }
 
-    /// Sets the value unless it is `None`, and the deadline. An absent key then has none.
+    /// Sets the value unless it is `None`, and the deadline. A key that is absent afterwards has no deadline.
     fn change(&mut self, key: &[u8], value: Option<Option<Bytes>>, deadline: Deadline) -> Result<(), Stop> {
         let bytes = value.as_ref().and_then(Option::as_ref).map_or(0, Bytes::len);
         self.spend(ACCESS_STEPS + (bytes / BYTES_PER_STEP) as u64)?;
+
         let now = self.now();
         let slot = self.keys.get_mut(key).ok_or(UNDECLARED)?;
         self.undo.entry(Bytes::copy_from_slice(key)).or_insert_with(|| slot.clone());
+
         if let Some(value) = value {
             slot.value = value;
             slot.has_new_value = true;
         }
+
         match deadline {
             Deadline::Keep => return Ok(()),
             Deadline::At(time) if time <= now => {

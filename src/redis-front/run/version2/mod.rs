@@ -101,12 +101,19 @@ impl State {
             keys.extend(named);
             part += 1;
         }
+
         self.read_bytes = 0;
         if let Some(txn) = self.direct(&units[..part]) {
             return Some((part, write(txn)));
         }
+
         let copy = Box::new(KeyCopy::new(keys, unix_ms));
-        let query = Query::Keys(Some(copy.keys()).filter(|keys| keys.len() <= KEYS_MAX)?);
+        let keys = copy.keys();
+        if keys.len() > KEYS_MAX {
+            return None;
+        }
+
+        let query = Query::Keys(keys);
         let op = RequestOp::Query(query.clone());
         self.request = Some(Request::Read { copy, query, is_first: true });
         Some((part, op))
@@ -120,10 +127,12 @@ impl State {
         if self.has_watched_keys() && units.iter().any(is_command) {
             return None;
         }
+
         let mut txn = Txn { conditions: self.watched.iter().map(condition).collect(), ..Txn::default() };
         let mut forms = Vec::new();
         for words in units.iter().flat_map(commands) {
             let direct = Direct::of(words)?;
+            // A condition applies to the whole transaction, so a command that has one must be alone in it.
             if !direct.conditions.is_empty() && !matches!(units, [unit] if is_command(unit)) {
                 return None;
             }
@@ -131,6 +140,7 @@ impl State {
             txn.conditions.extend(direct.conditions);
             txn.then.extend(direct.actions);
         }
+
         let reads = txn.then.iter().filter(|action| matches!(action, Action::Get { .. })).count();
         self.request = Some(Request::Direct(forms));
         (reads <= DIRECT_READS_MAX && reads < txn.then.len()).then_some(txn)
@@ -149,11 +159,13 @@ impl State {
                 if !self.load(&mut copy, &mut page, part) {
                     return Step::TooLong;
                 }
+
                 if let Some(query) = query.after(&page) {
                     let op = RequestOp::Query(query.clone());
                     self.request = Some(Request::Read { copy, query, is_first: false });
                     return Step::Ask(part, op);
                 }
+
                 let mut program = program.clone();
                 program.units.truncate(part);
                 self.run(&mut copy, &program, is_first, runner)
@@ -171,21 +183,26 @@ impl State {
         self.read_bytes <= if part > 1 { READ_BYTES_MAX } else { PROGRAM_REPLY_BYTES_MAX }
     }
 
+    /// Runs the program on the copy. What it has changed is written by a transaction that holds only if the copy is
+    /// still current.
     fn run(&mut self, copy: &mut KeyCopy, program: &Program, is_one_read: bool, runner: &mut Runner) -> Step {
         let is_broken = |copy: &KeyCopy| self.watched.iter().any(|watched| copy.differs(&watched.key, watched.version));
         if is_broken(copy) && matches!(program.units[0].body, Body::Transaction { .. }) {
             return aborted();
         }
+
         copy.unit_steps = runner.unit_steps;
         let outcomes = runner.executor.run_program(program, copy);
         self.saw_watched_change |= is_broken(copy);
         let part = outcomes.len();
         let then = copy.changes();
+
         // If the keys came in several pages, even a read needs a transaction, to check that none changed between the
         // pages.
         if then.is_empty() && is_one_read {
             return Step::Ended(outcomes);
         }
+
         self.read_bytes += outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>();
         self.request = Some(Request::Write(outcomes));
         Step::Ask(part, write(Txn { conditions: copy.conditions(), then, otherwise: vec![] }))
@@ -218,6 +235,7 @@ fn direct_replies(
         reply.write(protocol, &mut bytes);
         Bytes::from(bytes)
     };
+
     let of_unit = |unit: &RedisUnit| match &unit.body {
         Body::Command(_) => Outcome::Reply(encode(replies.next().unwrap_or(Reply::Null))),
         Body::Transaction { commands, .. } => {

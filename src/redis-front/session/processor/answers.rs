@@ -49,17 +49,23 @@ impl CommandProcessor {
     fn try_answer(&mut self, command: ConnectionCommand, context: &mut ProcessorContext<'_>) -> Result<Reply, Error> {
         Ok(match command {
             ConnectionCommand::Hello { protocol, login, name } => {
-                login.iter().try_for_each(|login| context.log_in(login))?;
+                if let Some(login) = &login {
+                    context.log_in(login)?;
+                }
                 if context.needs_login() {
                     return Err(HELLO_NEEDS_LOGIN);
                 }
+
                 self.replies.set_protocol(protocol.unwrap_or(self.protocol()));
                 if let Some(name) = &name {
                     self.profile.set_name(name);
                 }
                 self.profile.hello(self.protocol(), context.redis_version())
             }
-            ConnectionCommand::Auth(login) => context.log_in(&login).map(|()| OK)?,
+            ConnectionCommand::Auth(login) => {
+                context.log_in(&login)?;
+                OK
+            }
             ConnectionCommand::Ping { message } if self.expects_only_messages() => pong_message(message),
             ConnectionCommand::Ping { message } => message.map_or(Reply::Status("PONG"), Reply::Bulk),
             ConnectionCommand::Echo { message } => Reply::Bulk(message),
@@ -151,6 +157,7 @@ impl CommandProcessor {
         self.watches.clear();
         self.pubsub.clear(context.shared);
         self.tracking.turn_off(context.shared);
+
         // A certificate stays valid.
         if matches!(context.identity, Identity::Secret(_)) {
             *context.identity = Identity::Nobody;
@@ -195,6 +202,7 @@ impl CommandProcessor {
             ('B', self.tracking.is_broadcast()),
         ];
         let flags: String = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
+
         let [channels, patterns, shards] =
             [Kind::Channel, Kind::Pattern, Kind::Shard].map(|kind| self.pubsub.count(kind));
         let state = format!(
@@ -208,6 +216,7 @@ impl CommandProcessor {
             self.protocol().number(),
             self.tracking.redirect_id(),
         );
+
         self.profile.info(now, user, self.pubsub.is_subscriber(), &state)
     }
 }
@@ -228,12 +237,14 @@ fn settings(patterns: &[Bytes], context: &ProcessorContext<'_>) -> Reply {
         let matches = |pattern: &Bytes| glob::matches(&pattern.to_ascii_lowercase(), name.as_bytes());
         patterns.iter().any(matches)
     };
+
     let facts = context.node.facts();
     let variable = [
         ("maxclients", facts.clients.1.to_string()),
         ("maxmemory", facts.quota_bytes.to_string()),
         ("notify-keyspace-events", context.notifications().to_string()),
     ];
+
     let fixed = SETTINGS.into_iter().chain(ENCODING_SETTINGS).map(|(name, value)| (name, value.to_string()));
     let settings = fixed.chain(variable).filter(|(name, _)| is_wanted(name));
     Reply::Map(settings.map(|(name, value)| (Reply::text(name), Reply::text(value))).collect())

@@ -50,6 +50,7 @@ impl CommandProcessor {
         if runs_alone(command) {
             return self.run_alone(command, context);
         }
+
         self.replies.push(published(command).map_or(Pending::Command, Pending::Publish));
         self.batch.add(self.db, command);
         None
@@ -76,16 +77,21 @@ impl CommandProcessor {
     fn run_alone(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let kept = command.keep();
         let has_programs = context.node.has_programs();
+
         if command.route == Route::Blocking {
             let is_due = self.blocking.begin((self.profile.connection(), self.db), kept, context);
             return if is_due { self.attempt(context) } else { None };
-        } else if command.route == Route::Paged && !(has_programs && keyspace::is_quick_in_program(&kept)) {
+        }
+
+        if command.route == Route::Paged && !(has_programs && keyspace::is_quick_in_program(&kept)) {
             match Task::new(&kept, self.db, has_programs, &context.shared.cursors, context.node.unix_us()) {
                 Ok(task) => return self.go_on_keyspace(Box::new(task), context),
                 Err(error) => self.reply(&error.into(), context),
             }
             return None;
-        } else if let Some((split, steps)) = Split::of(&kept, has_programs) {
+        }
+
+        if let Some((split, steps)) = Split::of(&kept, has_programs) {
             self.replies.push(Pending::Split(Box::new(split)));
             for step in &steps {
                 step.lend(|step| self.batch.add(self.db, &step));
@@ -95,6 +101,7 @@ impl CommandProcessor {
             self.replies.push(Pending::Command);
             self.batch.add(self.db, command);
         }
+
         self.begin_batch(context)
     }
 
@@ -133,6 +140,7 @@ impl CommandProcessor {
             }
             _ => Error::new("EXECABORT Transaction discarded because of previous errors.").into(),
         };
+
         self.reply(&reply, context);
         None
     }
@@ -184,6 +192,7 @@ impl CommandProcessor {
         self.go_on(next, context)
     }
 
+    /// Drives the batch until it needs the cluster, has ended or has failed. Writes the replies of its units on the way.
     fn go_on(&mut self, mut next: BatchStep, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let failure = loop {
             let timeout = self.deadline.since(context.service_time());
@@ -207,6 +216,7 @@ impl CommandProcessor {
                     ends.for_each(|ended| self.end_unit(ended, context));
                 }
             }
+
             if self.batch.is_empty() {
                 self.batch.clear();
                 return None;
@@ -215,16 +225,19 @@ impl CommandProcessor {
                 self.abandon_batch(0, (error::UNREAD, error::UNREAD), context);
                 return None;
             }
+
             // The next request of the batch gets a full timeout again.
             self.deadline = context.service_time() + context.shared.timeout();
             next = self.batch.ask(context.unix_ms());
         };
+
         let lacks_space = failure.code == Code::Busy && !failure.is_unknown && self.batch.needs_space();
         if lacks_space && self.blocking.wait_for_space(&mut self.replies, context) {
             self.replies.pop();
             self.batch.clear();
             return None;
         }
+
         // Earlier steps of the same command may have changed keys.
         let is_half_done = self.replies.split().is_some() && self.batch.has_changed_keys();
         let errors = self.fail(&Failure { is_unknown: failure.is_unknown || is_half_done, ..failure }, context.now);
@@ -276,11 +289,14 @@ impl CommandProcessor {
             }
             (Pending::Observed { slots, is_cached }, EndedRef::Program(OutcomeRef::Committed(replies))) => {
                 let replies = Vec::from_iter(replies);
+                // The transaction was wrapped in two commands, OBSERVE and REPORT, whose replies the client must not
+                // see.
                 let (replies, report) = match &replies[..] {
                     [_, replies @ .., report] => (replies, *report),
                     _ => (&[][..], &[][..]),
                 };
                 self.tracking.on_report(report, is_cached, context);
+
                 if let (None, [reply]) = (&slots, replies) {
                     return self.replies.write_encoded(reply, context);
                 }
@@ -314,6 +330,7 @@ impl CommandProcessor {
                 Slot::Local(_) if items.len() > OUTPUT_BYTES_MAX => Some(error::REPLY_TOO_LONG.into()),
                 Slot::Both(command) | Slot::Local(command) => Some(self.answer(*command, context)),
             };
+
             match (local, encoded) {
                 (None, Some(encoded)) => items.extend_from_slice(encoded),
                 (local, _) => local.unwrap_or(Reply::Null).write(self.protocol(), &mut items),
@@ -351,6 +368,7 @@ impl CommandProcessor {
         let received =
             Failure::check(outcome).and_then(|done| task.receive(done).map_err(|_| Failure::unexpected(Code::Other)));
         self.pipeline.note_changes(task.has_changed_keys());
+
         let reply = match received {
             Ok(()) => return self.go_on_keyspace(task, context),
             // Only the announcement of the flush has failed. Tracking clients still get an invalidation for each

@@ -37,6 +37,7 @@ impl CommandProcessor {
             self.ahead = Some(item.keep());
             return self.begin_batch(context);
         }
+
         if let Some(error) = self.refusal(&item, preparation.is_none(), context) {
             self.refuse(&item, error, context);
             return None;
@@ -45,6 +46,7 @@ impl CommandProcessor {
             self.ahead = Some(item.keep());
             return self.prepare(preparation, context);
         }
+
         let is_queued = self.transaction.is_open() && item.is_queued();
         match item {
             Item::Data(command) => return self.run_data(command, context),
@@ -72,6 +74,7 @@ impl CommandProcessor {
             Item::Command(spec, _) => (item.name(), spec.needs),
             Item::Data(_) => (item.name(), Needs::Read),
         };
+
         if self.expects_only_messages() && !name.ends_with("subscribe") && !["ping", "quit", "reset"].contains(&name) {
             return Some(subscriber_refusal(name));
         }
@@ -81,6 +84,7 @@ impl CommandProcessor {
         {
             return Some(context.deny(name, &why));
         }
+
         if context.shared.refuses_flush && matches!(name, "flushall" | "flushdb") {
             return Some(error::FLUSH_OFF);
         }
@@ -88,16 +92,19 @@ impl CommandProcessor {
         {
             return Some(synod_redis::lua::TURNED_OFF);
         }
-        // The others have short replies, or must always run, such as EXEC and QUIT.
+
+        // Commands that need no user are exempt: they have short replies, or must always run, such as EXEC and QUIT.
         if needs != Needs::Nothing && context.unread_bytes() > OUTPUT_BYTES_MAX {
             return Some(error::UNREAD);
         }
-        // The others need no cluster, so the failure of an earlier command does not concern them.
+
+        // The failure of an earlier command concerns only the commands that need the cluster.
         if matches!(needs, Needs::Read | Needs::Channels)
             && let Some(error) = self.pipeline.refusal()
         {
             return Some(error);
         }
+
         // The preparation may show that the upgrade has finished. The request then comes here again.
         if !is_prepared {
             return None;
@@ -107,6 +114,7 @@ impl CommandProcessor {
         {
             return Some(error);
         }
+
         let bytes = self.transaction.bytes() + self.request_bytes;
         let shared = &*context.shared;
         let overflows_transaction =
@@ -194,16 +202,19 @@ impl CommandProcessor {
     fn preparation_at_peers(&self, item: &Item<'_>, context: &ProcessorContext<'_>) -> Option<Preparation> {
         match item {
             Item::Command(_, Command::Connection(command)) if !self.transaction.is_open() => {
-                self.preparation_for(command, context).filter(|_| !self.profile.is_sentinel())
+                if self.profile.is_sentinel() {
+                    return None;
+                }
+                self.preparation_for(command, context)
             }
             Item::Command(_, Command::Transaction(TransactionCommand::Exec)) => {
                 // A transaction with watched keys may be aborted, so it must not change anything at the peers
                 // beforehand. A broken transaction needs no check, because it has dropped its commands.
                 let has_effect =
                     |next: &Preparation| matches!(next, Preparation::Ask(question) if question.has_effect());
-                let mut all =
+                let mut needed =
                     self.transaction.local_commands().filter_map(|command| self.preparation_for(command, context));
-                all.find(|next| !(self.watches.is_conditional() && has_effect(next)))
+                needed.find(|next| !(self.watches.is_conditional() && has_effect(next)))
             }
             _ => None,
         }
@@ -221,6 +232,7 @@ impl CommandProcessor {
             ConnectionCommand::ClientUnblock { id, is_error } => clients().unblock_question(*id, *is_error, context),
             command => peers::question_of(command, context),
         };
+
         question.filter(|question| self.prepared.must_ask(question)).map(Preparation::Ask)
     }
 
@@ -254,7 +266,8 @@ impl CommandProcessor {
             Err(failure) => {
                 let (error, _) = self.fail(&failure, context.now);
                 let was_blocked = self.blocking.end(context.shared);
-                match self.ahead.take_if(|_| !was_blocked) {
+                let item = if was_blocked { None } else { self.ahead.take() };
+                match item {
                     Some(item) => item.lend(|item| self.refuse(&item, error, context)),
                     None => self.reply(&error.into(), context),
                 }
@@ -266,6 +279,7 @@ impl CommandProcessor {
     fn run(&mut self, command: ConnectionCommand, context: &mut ProcessorContext<'_>) {
         let protocol = self.protocol();
         let since = context.node.position().max(self.prepared.cluster_position().unwrap_or_default());
+
         match command {
             ConnectionCommand::ClientReply(mode) => self.replies.set_mode(mode, context),
             ConnectionCommand::Subscribe { channels } => self.pubsub.subscribe(
@@ -330,6 +344,7 @@ impl CommandProcessor {
                 return None;
             }
         };
+
         self.reply(&reply, context);
         None
     }

@@ -19,6 +19,7 @@ impl CommandProcessor {
     pub fn receive(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         self.reader.is_stranger = context.needs_login();
         self.is_upgraded = upgrade::has_all_commands(context.node.version());
+
         let mut ask = None;
         while ask.is_none() && !self.has_ended() && !self.is_waiting() {
             // A full batch runs first, so that a connection holds only one large request.
@@ -44,6 +45,7 @@ impl CommandProcessor {
                 break;
             };
         }
+
         if ask.is_some() && matches!(self.work, Work::CatchUp) {
             self.prepared.arrived_bytes = input.len();
         }
@@ -58,6 +60,7 @@ impl CommandProcessor {
     fn take_subscriptions(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) {
         let Some(position) = self.prepared.cluster_position() else { return };
         let mut arrived_bytes = self.prepared.arrived_bytes.min(input.len());
+
         while !self.has_ended() {
             let mut rest = &input[..arrived_bytes];
             let mut words = [&[][..]; WHOLE_WORDS_MAX];
@@ -65,9 +68,11 @@ impl CommandProcessor {
             let words: Vec<Bytes> = words.iter().copied().map(Bytes::copy_from_slice).collect();
             let bytes = request_bytes(&words);
             let OwnedItem::Other(item) = OwnedItem::of(words) else { return };
+
             if !item.changes_subscriptions() || !self.is_prepared(&item, context) {
                 return;
             }
+
             let taken = arrived_bytes - rest.len();
             input.advance(taken);
             arrived_bytes -= taken;
@@ -111,6 +116,7 @@ impl CommandProcessor {
         if input.is_empty() {
             return None;
         }
+
         let mut rest = &input[..];
         let mut words = [&[][..]; WHOLE_WORDS_MAX];
         let mut ask = None;
@@ -125,13 +131,16 @@ impl CommandProcessor {
                     item.lend(|item| self.take(item, context))
                 }
             };
+
             if asked.is_some() {
                 ask = asked;
                 break;
-            } else if !self.needs_input() || !self.batch.has_room(0) {
+            }
+            if !self.needs_input() || !self.batch.has_room(0) {
                 break;
             }
         }
+
         let taken = input.len() - rest.len();
         input.advance(taken);
         (taken > 0).then_some(ask)
@@ -142,6 +151,7 @@ impl CommandProcessor {
         if input.is_empty() {
             return None;
         }
+
         let queued_bytes = self.transaction.bytes();
         self.reader.set_limit(self.available_bytes(context.shared).saturating_sub(queued_bytes));
         Some(match self.reader.next(input).transpose()? {

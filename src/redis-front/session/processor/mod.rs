@@ -214,7 +214,10 @@ impl CommandProcessor {
 
     /// When the connection must be dismissed, because a failed pipeline has not ended (`pipeline-stops-at-refusal`).
     pub(crate) fn dismissal_deadline(&self) -> Option<Time> {
-        self.pipeline.closes_at().filter(|_| !self.has_ended())
+        if self.has_ended() {
+            return None;
+        }
+        self.pipeline.closes_at()
     }
 
     /// The version of the protocol that the client has chosen.
@@ -267,6 +270,7 @@ impl CommandProcessor {
                 None
             }
         };
+
         self.invalidate(context);
         self.count_commands(context.shared);
         ask
@@ -285,6 +289,7 @@ impl CommandProcessor {
         let verdict = context.shared.waiters.take_verdict(connection);
         let is_due = verdict.is_some_and(|verdict| self.blocking.on_verdict(verdict, &mut self.replies, context));
         let ask = if is_due { self.attempt(context) } else { None };
+
         for signal in context.shared.signals.remove(&connection).unwrap_or_default() {
             match signal {
                 Signal::Unblock(error) => self.blocking.unblock(error, self.is_asking(), &mut self.replies, context),
@@ -293,10 +298,12 @@ impl CommandProcessor {
                 Signal::Invalidate(keys) => self.pubsub.push_invalidation(keys, &mut self.replies, context),
             }
         }
+
         self.pubsub.deliver(&mut self.replies, context);
         if let Some(verdict) = self.pubsub.end_wait(context) {
             self.prepared.note_totals(verdict);
         }
+
         self.invalidate(context);
         self.count_commands(context.shared);
         ask

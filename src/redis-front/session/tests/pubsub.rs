@@ -106,8 +106,8 @@ fn many_messages_are_spread_over_turns_and_none_is_lost_or_repeated() {
     store.advance();
     assert!(store.shared.is_due(&store.log.state));
     for client in clients.iter_mut().rev() {
-        let all = [(); 3].map(|()| messages(client, &mut store).replace(&value, "x")).join(" ");
-        assert_eq!(all.split_whitespace().collect::<Vec<_>>(), ["set", "x"].repeat(10));
+        let turns: Vec<_> = (0..3).map(|_| messages(client, &mut store).replace(&value, "x")).collect();
+        assert_eq!(turns.join(" ").split_whitespace().collect::<Vec<_>>(), ["set", "x"].repeat(10));
     }
 }
 

@@ -146,7 +146,7 @@ fn the_changes_of_one_revision_are_spread_over_turns() {
     writer.serve(&mut store, ask);
     store.advance();
     assert!(store.shared.is_due(&store.log.state));
-    let heard = [(); 2].map(|()| clients[0].listen(&mut store)).join(" ");
+    let heard = [clients[0].listen(&mut store), clients[0].listen(&mut store)].join(" ");
     assert_eq!(heard.matches("key").count(), 1_000);
 }
 
