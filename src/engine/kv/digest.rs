@@ -55,10 +55,12 @@ impl Digest {
         // As `word`, but the shift runs in parallel with adding the next word.
         let next = |mixed: u64, word: u64| ((mixed ^ word) ^ (mixed >> 32)).wrapping_mul(MULTIPLIER);
         let mut mixed = (self.0 ^ bytes.len() as u64).wrapping_mul(MULTIPLIER);
+
         let add = |mixed, chunk: &[u8; 8]| next(mixed, u64::from_be_bytes(*chunk));
         let (blocks, chunks) = chunks.as_chunks::<8>(); // the compiler unrolls a loop of fixed length
         mixed = blocks.iter().fold(mixed, |mixed, block| block.iter().fold(mixed, add));
         mixed = chunks.iter().fold(mixed, add);
+
         let end = match bytes.last_chunk() {
             Some(end) => u64::from_be_bytes(*end),
             None => rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),
@@ -190,6 +192,7 @@ impl Digest {
             Answer::ReplyLost => 25,
             Answer::Elements(_) => 26, // only reads have this answer
         });
+
         self.word(done.slot.0);
         self.word(done.revision);
         if let Some(Versioned { created, version, .. }) = done.answer.carried() {
@@ -234,6 +237,7 @@ impl Digest {
         for length in [txn.conditions.len(), txn.then.len(), txn.otherwise.len()] {
             self.word(length as u64);
         }
+
         for Condition { key, test } in &txn.conditions {
             self.bytes(key.as_ref());
             match test {
@@ -254,6 +258,7 @@ impl Digest {
                 Test::Lease => self.word(6),
             }
         }
+
         for action in txn.actions() {
             self.action(action);
         }

@@ -67,21 +67,26 @@ impl ClientRecords {
         rules: Rules,
     ) -> Admission<'_> {
         let first = self.records.get(id).and_then(|client| client.replies.get(0));
-        if let Some(first) = first.filter(|_| rules.run_writes_once) {
+        if rules.run_writes_once
+            && let Some(first) = first
+        {
             return if first.mark == KEYED && first.number == number {
                 Admission::Repeat(first.done.clone())
             } else {
                 Admission::Refused(Refusal::NumberReused)
             };
         }
+
         let is_full = self.records.len() >= KEYED_CLIENTS_MAX || self.bytes() >= REPLIES_BYTES_MAX / 2;
         if let Some(refusal) = late(now, until).or(is_full.then_some(Refusal::Busy)) {
             return Admission::Refused(refusal);
         }
+
         let kept_until = until.max(LogTime(now.0 + KEY_KEPT_MS));
         if self.records.find(id).is_none() {
             self.insert(id, kept_until, slot);
         }
+
         // A record without a reply is left by a write that was refused when it ran. That write has not used the key.
         let place = self.records.find(id).expect("it was there, or was inserted");
         let (client, content) = self.records.at_mut(place);
@@ -91,6 +96,7 @@ impl ClientRecords {
         move_group(&mut self.by_end, id, client.until, kept_until);
         *client = Client { changed_in: slot, until: kept_until, replies: Replies::new(number, 1) };
         *content = changed(*content, before, client.digest(id));
+
         Admission::Run(Admitted {
             id,
             replies: &mut client.replies,

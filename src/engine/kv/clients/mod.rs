@@ -143,32 +143,41 @@ impl ClientRecords {
         if command.is_keyed() {
             return self.admit_keyed((id, until), command.number, slot, now, rules);
         }
+
         let is_full = self.bytes() >= REPLIES_BYTES_MAX && !matches!(command.op, Op::Settle);
         let refusal = late(now, until).or(is_full.then_some(Refusal::Busy));
+
+        // A new client gets a record only if its write may run.
         let mut place = self.records.find(id);
         if place.is_none() {
-            let has_place = self.records.len() < CLIENTS_MAX;
-            if let Some(refusal) = refusal.or((!has_place).then_some(Refusal::Busy)) {
+            if let Some(refusal) = refusal {
                 return Admission::Refused(refusal);
+            }
+            if self.records.len() >= CLIENTS_MAX {
+                return Admission::Refused(Refusal::Busy);
             }
             self.insert(id, until, slot);
             place = self.records.find(id);
         }
+
         let (client, content) = self.records.at_mut(place.expect("it was there, or was inserted"));
         if client.is_keyed() {
             return Admission::Refused(Refusal::NumberReused);
         }
+
         let head_before = client.head_digest(id);
         let bytes_before = client.replies.bytes();
         client.changed_in = slot;
         let dropped = client.replies.raise_low(command.low);
         self.holdings.subtract(client.replies.owner(), bytes_before - client.replies.bytes());
+
         let settled = client.settled(command.number, until, refusal, rules);
         if settled.is_none() && until > client.until {
             move_group(&mut self.by_end, id, client.until, until);
             client.until = until;
         }
         *content = changed(*content, head_before, client.head_digest(id)).wrapping_sub(dropped);
+
         match settled {
             Some(Ok(done)) => Admission::Repeat(done),
             Some(Err(refusal)) => Admission::Refused(refusal),
@@ -221,6 +230,7 @@ impl ClientRecords {
                 records.get(id).is_some_and(|client| now > client.until)
             }
         };
+
         let mut removed = Vec::new();
         while removed.len() < EXPIRED_MAX
             && let Some((group, id)) = self.by_end.first().copied()
@@ -237,6 +247,7 @@ impl ClientRecords {
             self.holdings.subtract_record(&client.replies);
             removed.push(id);
         }
+
         assert!(
             !self.is_empty() || self.bytes() == 0,
             "totals-match-contents: {} bytes without a client record",

@@ -175,6 +175,7 @@ impl Replies {
         if !self.has_space(number, mark, done) {
             return Err(Refusal::Busy);
         }
+
         let bytes = reply_bytes(done);
         let done = done.clone();
         let kept = Kept { number, mark, done, part };
@@ -185,6 +186,7 @@ impl Replies {
             self.kept.insert(place, kept);
         }
         self.bytes += bytes;
+
         assert!(self.kept.len() as u64 <= IN_FLIGHT_MAX, "kept-replies-are-bounded: {} replies kept", self.kept.len());
         Ok(bytes)
     }
@@ -193,6 +195,7 @@ impl Replies {
     pub(super) fn raise_low(&mut self, low: u64) -> u64 {
         // A late copy of a command has an older mark.
         self.low = self.low.max(low);
+
         let mut dropped: u64 = 0;
         while let Some(kept) = self.kept.front() {
             if kept.number >= self.low {
@@ -202,6 +205,7 @@ impl Replies {
             self.bytes -= reply_bytes(&kept.done);
             self.kept.pop_front();
         }
+
         assert!(
             !self.kept.is_empty() || self.bytes == 0,
             "totals-match-contents: {} bytes without a kept reply",
@@ -280,6 +284,7 @@ pub(super) fn fingerprint<B: AsRef<[u8]>>(op: &Op<B>) -> NonZeroU32 {
         hasher.update(&(u64::from(tag) << 56 | bytes.len() as u64).to_be_bytes());
         hasher.update(bytes);
     };
+
     match op {
         Op::Open | Op::Close | Op::Txn(_) | Op::Settle | Op::Program(_) | Op::Effects(_) | Op::Load(_) => {}
         Op::Put { key, value, if_absent, want_previous } => {
@@ -296,6 +301,7 @@ pub(super) fn fingerprint<B: AsRef<[u8]>>(op: &Op<B>) -> NonZeroU32 {
             part(0, value.as_ref());
         }
     }
+
     NonZeroU32::new(hasher.finalize()).unwrap_or(NonZeroU32::MIN)
 }
 
@@ -315,10 +321,11 @@ pub(in crate::kv) fn reply_bytes(done: &Done) -> usize {
         };
         ACTION_OVERHEAD_BYTES + decimal + value_bytes(answer.carried())
     };
-    REPLY_OVERHEAD_BYTES
-        + match &done.answer {
-            Answer::Txn(txn) => txn.answers.iter().map(answer_bytes).sum(),
-            Answer::Program(reply) => reply.len(),
-            answer => value_bytes(answer.carried()),
-        }
+
+    let carried_bytes = match &done.answer {
+        Answer::Txn(txn) => txn.answers.iter().map(answer_bytes).sum(),
+        Answer::Program(reply) => reply.len(),
+        answer => value_bytes(answer.carried()),
+    };
+    REPLY_OVERHEAD_BYTES + carried_bytes
 }

@@ -162,6 +162,7 @@ impl Sessions {
             *content = changed(*content, before, session.head_digest(id));
             return (session.opened_reply(), None);
         }
+
         let evicted = if self.records.len() >= SESSIONS_MAX { self.pop_first() } else { None };
         let session = Session {
             opened: at.slot,
@@ -208,12 +209,14 @@ impl Sessions {
         let Some((session, content)) = living.filter(|(session, _)| session.opened == opened) else {
             return Admission::Refused(Refusal::SessionExpired);
         };
+
         let before = session.head_digest(id);
         session.touch(at, now);
         let bytes_before = session.replies.bytes();
         let dropped = session.replies.raise_low(command.low);
         self.holdings.subtract(session.replies.owner(), bytes_before - session.replies.bytes());
         *content = changed(*content, before, session.head_digest(id)).wrapping_sub(dropped);
+
         match session.replies.verdict(command.number, fingerprint, rules) {
             Verdict::New => Admission::Run(Admitted {
                 id,

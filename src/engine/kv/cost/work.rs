@@ -14,6 +14,7 @@ impl State {
     /// About the bytes of values that `op` copies although it does not carry them.
     pub(crate) fn rebuilt_bytes<B: AsRef<[u8]>>(&self, op: &Op<B>, open: impl Fn(&[u8]) -> OpenLength) -> usize {
         let length = |key: &[u8]| open(key).estimate(self.value_bytes(key));
+
         let of_action = |action: &Action<B>| match action {
             Action::Append { key, .. } | Action::Expire { key, .. } | Action::Attach { key, .. } => {
                 length(key.as_ref())
@@ -29,6 +30,7 @@ impl State {
             | Action::Revoke { .. }
             | Action::PutWithLease { .. } => 0,
         };
+
         let of_effect = |effect: Effect<'_>| match effect {
             Effect::SetDeadline { key, .. } | Effect::Copy { from: key, .. } => length(key),
             Effect::Write { key, offset, .. } => length(key).max(offset as usize),
@@ -42,6 +44,7 @@ impl State {
             | Effect::ShardPublish { .. }
             | Effect::Event { .. } => 0,
         };
+
         match op {
             Op::Txn(txn) => usize::max(txn.then.iter().map(of_action).sum(), txn.otherwise.iter().map(of_action).sum()),
             Op::Effects(effects) => effects.iter().map(of_effect).sum(),

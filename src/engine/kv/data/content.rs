@@ -142,6 +142,7 @@ pub(in crate::kv) fn of_reply(id: u128, number: u64, valid_until: Option<LogTime
         digest.word(valid_until.0);
     }
     digest.done(done);
+
     if let Some(carried) = done.answer.carried() {
         digest.bytes(&carried.value);
     }
@@ -163,6 +164,7 @@ pub(in crate::kv) fn content_of(sum: u64, summary: &Summary) -> u64 {
     digest.word(sum);
     digest.word(summary.revision);
     digest.word(summary.log_time.0);
+
     if Capability::Upgrades.is_in(summary.version) {
         digest.word(summary.version.into());
     }
@@ -174,6 +176,7 @@ pub(in crate::kv) fn content_of(sum: u64, summary: &Summary) -> u64 {
         digest.word(timeline.is_restored.into());
         digest.word(timeline.floor.0);
     }
+
     digest.value()
 }
 

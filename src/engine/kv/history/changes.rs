@@ -166,6 +166,7 @@ impl Changes {
     ) {
         let last = self.recent.back().map_or(0, Recorded::revision);
         assert!(revision >= last, "changes-without-gaps: revision {revision} after {last}");
+
         let bytes_before = self.bytes;
         let value = value.map(|value| self.keep(value, shared));
         let change = Recorded {
@@ -180,6 +181,7 @@ impl Changes {
         };
         self.bytes += change.head_bytes();
         push_tightly(&mut self.recent, change);
+
         if !self.entry.is_empty() && self.copied_bytes <= self.entry.len() + COPIED_PER_BOUND * self.bound_bytes() {
             self.headroom.add(self.bytes - bytes_before);
         }
@@ -222,22 +224,28 @@ impl Changes {
         if value.is_empty() {
             return Bytes::new();
         }
+
         let is_part = self.entry.as_ptr_range().contains(&value.as_ptr());
         if self.is_new_entry || self.entry.is_empty() || self.blocks.is_empty() {
             push_tightly(&mut self.blocks, Block::default());
             self.is_new_entry = false;
         }
         let block = self.blocks.back_mut().expect("the entry has a block");
-        let bytes = match is_part {
-            true if block.has_entry => 0,
-            true => self.entry.len(),
-            false => value.len(),
+
+        // A slice keeps the whole entry alive, so the entry counts in full, but only once.
+        let bytes = if !is_part {
+            value.len()
+        } else if block.has_entry {
+            0
+        } else {
+            self.entry.len()
         };
         block.last = self.forgotten + self.recent.len() as u64;
         block.bytes += bytes;
         block.has_entry |= is_part;
         self.bytes += bytes;
         self.copied_bytes = self.copied_bytes.saturating_add(if is_part { 0 } else { bytes });
+
         if is_part {
             self.entry.slice_ref(value)
         } else {
@@ -259,6 +267,7 @@ impl Changes {
             }
             self.forgotten += 1;
         }
+
         free_empty_places(&mut self.recent);
         free_empty_places(&mut self.blocks);
         assert!(

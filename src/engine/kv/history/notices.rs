@@ -82,6 +82,7 @@ impl Notices {
             | Effect::Insert { .. }
             | Effect::Cut { .. } => return,
         };
+
         let notice = Notice { slot, revision: 0, what };
         if self.recent.back().is_none_or(|last| last.slot != slot) {
             self.headroom.begin_entry();
@@ -122,6 +123,7 @@ impl Notices {
             self.bytes -= first.bytes();
             self.complete_after = first.slot;
         }
+
         assert!(
             !self.recent.is_empty() || self.bytes == 0,
             "totals-match-contents: {} bytes without a notice",

@@ -145,6 +145,7 @@ impl<'a> Record<'a> {
             Kept::Shared { index } => (&self.chunk.shared[usize::from(index)][..], None),
             Kept::Collection { kind } => (&[][..], Some(kind)),
         };
+
         let term = match term.split_first_chunk() {
             None => Term::Never,
             Some((date, [])) => Term::Date(u64::from_le_bytes(*date)),
@@ -162,12 +163,14 @@ impl Chunk {
         head.created = old.created();
         head.version = old.version();
         head.old_mark = old.mark();
+
         if let Term::Date(number) | Term::Lease(number, _) = term {
             let id = if let Term::Lease(_, id) = term { id } else { &[] };
             self.text.extend_from_slice(&number.to_le_bytes());
             self.text.extend_from_slice(id);
             head.term_bytes = (size_of::<u64>() + id.len()) as u16;
         }
+
         let string = old.value();
         head.value = match (old.kind(), old.shared_value()) {
             (Some(kind), _) => Kept::Collection { kind },
@@ -262,6 +265,7 @@ impl History {
             self.sealed_bytes += full.bytes;
             self.sealed.push_back(full);
         }
+
         while self.bytes() > self.budget_bytes {
             let oldest = self.sealed.pop_front().expect("the open chunk alone is within the budget");
             self.sealed_bytes -= oldest.bytes;
@@ -311,11 +315,13 @@ impl History {
         let mut links = Vec::new();
         let mut last = None;
         for record in self.since((self.unlinked.0, &self.unlinked.1)).take(records_max) {
-            let (revision, key) = *last.insert(record.position());
+            let (revision, key) = record.position();
+            last = Some((revision, key));
             if record.head.version > self.complete_after {
                 links.push((self.partition(|other| other.position() < (record.head.version, key)), revision));
             }
         }
+
         if let Some((revision, key)) = last {
             self.unlinked = (revision, [key, &[0]].concat());
         }

@@ -175,18 +175,22 @@ impl Overlay {
     /// Drops the changes and marks of slots up to `applied`, because the state now contains their results.
     pub fn on_applied(&mut self, applied: Slot) {
         self.lease_mark.take_if(|slot| *slot <= applied);
+
+        // If even the last change is applied, all keys can be dropped without looking them up.
         if self.changed.back().is_some_and(|(slot, _)| *slot <= applied) {
             self.changed.clear();
             for (_, pending) in self.keys.drain() {
                 draft::retire(pending.draft, &mut self.garbage);
             }
         }
+
         while let Some(key) = pop_applied(&mut self.changed, applied) {
             if let Some(place) = self.keys.find(&key).filter(|place| self.keys.at(*place).1.slot <= Some(applied)) {
                 draft::retire(self.keys.remove(place).draft, &mut self.garbage);
             }
         }
         self.keys.shrink(KEPT_KEYS);
+
         while let Some(key) = pop_applied(&mut self.marked, applied) {
             if self.marks.get(&key).is_some_and(|slot| *slot <= applied) {
                 self.marks.remove(&key);

@@ -55,11 +55,13 @@ impl UnitLimits {
 
     /// Whether a unit may have effects of this many bytes.
     pub(super) fn check_effects(&self, bytes: usize) -> Result<(), Stop> {
-        match self.has_chains {
-            true if bytes > self.bytes => Err(Stop::UnitBytes(self.bytes)),
-            false if bytes > EFFECTS_BYTES_MAX => Err(Stop::EffectBytes),
-            _ => Ok(()),
+        if self.has_chains && bytes > self.bytes {
+            return Err(Stop::UnitBytes(self.bytes));
         }
+        if !self.has_chains && bytes > EFFECTS_BYTES_MAX {
+            return Err(Stop::EffectBytes);
+        }
+        Ok(())
     }
 
     /// `units-fit-memory`: whether a unit may take this many bytes until it is applied.
@@ -170,12 +172,15 @@ impl EntryRoom<'_> {
         let logged_bytes = if is_logged { reply_bytes } else { 0 };
         let needs_own_entry = progress.has_earlier_units && !fits(effect_bytes, reply_bytes, self.entry_bytes);
         let needs_chain = effect_bytes + logged_bytes > self.entry_bytes && limits.has_chains;
+
         if !needs_own_entry && (!is_logged || reply_bytes > ANSWER_BYTES_MAX) {
             (self.admit_large_reply)()?;
         }
-        if needs_own_entry || needs_chain && !(self.may_chain)() {
-            Err(Stop::Later)
-        } else if is_logged || !progress.removes_data || effect_bytes == 0 {
+        if needs_own_entry || (needs_chain && !(self.may_chain)()) {
+            return Err(Stop::Later);
+        }
+
+        if is_logged || !progress.removes_data || effect_bytes == 0 {
             // A longer reply is held outside the replicated state, so it does not count towards the reply cache.
             let kept_bytes = if logged_bytes <= ANSWER_BYTES_MAX { logged_bytes } else { 0 };
             let cost = WriteCost {
@@ -183,8 +188,11 @@ impl EntryRoom<'_> {
                 data_bytes,
                 reply_bytes: (REPLY_OVERHEAD_BYTES + kept_bytes) as u64,
             };
-            (self.admit)(cost, progress.allowance.max(progress.least_allowance()))
-        } else if limits.has_chains {
+            return (self.admit)(cost, progress.allowance.max(progress.least_allowance()));
+        }
+
+        // The unit removes data, and its reply would not be logged. So it may not end here.
+        if limits.has_chains {
             Err(Stop::UnitBytes(limits.bytes))
         } else if fits(effect_bytes, reply_bytes, UNIT_BYTES_MAX) {
             Err(Stop::Later)

@@ -96,7 +96,7 @@ impl<'a> Run<'a> {
         Run::over(state, Box::new(overlay), terms)
     }
 
-    /// The same for a caller that runs many programs: moving an overlay costs as much as a small command.
+    /// Takes a boxed overlay, for a caller that runs many programs: moving an overlay costs as much as a small command.
     #[inline]
     pub(crate) fn over(state: &'a State, overlay: Box<Overlay>, terms: Terms<'a>) -> Run<'a> {
         let (absent_by, clock) = match terms.access {
@@ -104,6 +104,7 @@ impl<'a> Run<'a> {
             Access::Read { clock } if state.has(Capability::Timeline) => (state.log_time(), clock),
             Access::Read { .. } => (LogTime(0), None),
         };
+
         Run {
             keys: UnitKeys::new(state, overlay, terms.slot, absent_by),
             terms,

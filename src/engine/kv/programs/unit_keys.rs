@@ -176,6 +176,7 @@ impl<'a> UnitKeys<'a> {
                 }
             }
         });
+
         // The key that was added last has the last place, so removing it moves no other.
         let mut removed_from = Place::MAX;
         while let Some(Changed { place, base_slot_before }) = journal.keys.pop() {
@@ -187,6 +188,7 @@ impl<'a> UnitKeys<'a> {
                 removed_from = place;
             }
         }
+
         resting.retain(|place| *place < removed_from);
         journal.clear(garbage);
         self.usage_before = KeysUsage::default();
@@ -210,7 +212,7 @@ impl<'a> UnitKeys<'a> {
         }
         let stored = store.get(key);
         count(stored.map(|stored| store.found(stored)));
-        let mut draft = stored.filter(|_| !is_replaced).map(Draft::of);
+        let mut draft = if is_replaced { None } else { stored.map(Draft::of) };
         let is_resting = draft.as_mut().and_then(Draft::collection).is_some();
         let pending = Pending { draft, slot: None, base_slot: Slot::ZERO, is_resting, undo: Some(Undo::Whole) };
         let place = self.overlay.keys.insert(key, pending);
@@ -234,10 +236,12 @@ impl<'a> UnitKeys<'a> {
         if count > CUT_IN_PLACE_MAX || self.overlay.journal.change_count() >= JOURNALED_MAX {
             self.keep_whole(place);
         }
+
         let pending = self.overlay.keys.at_mut(place);
         if pending.slot.is_none() && pending.elements().is_some_and(|elements| elements.is_flat()) {
             pending.base_slot = self.slot;
         }
+
         let needs_journal = pending.undo == Some(Undo::ByElement);
         let is_own = pending.base_slot == self.slot;
         let Some(elements) = pending.elements() else { return };
@@ -246,6 +250,7 @@ impl<'a> UnitKeys<'a> {
         } else if !elements.is_flat() {
             self.overlay.garbage.note_growth(PATH_BYTES);
         }
+
         change(elements, &mut |subkey, old| {
             if needs_journal {
                 self.overlay.journal.push(place, Replaced::Element(subkey, old));

@@ -106,6 +106,7 @@ impl Filling {
         if content == RangeContent::Count {
             return;
         }
+
         let value = match content {
             RangeContent::Values => self.value_of(key, stored),
             RangeContent::Tagged | RangeContent::Transitions => Versioned {
@@ -122,6 +123,7 @@ impl Filling {
                 Versioned { value: Bytes::new(), created: stored.created(), version: stored.version() }
             }
         };
+
         let key = if key.len() <= self.key_space.capacity() {
             self.key_space.extend_from_slice(key);
             self.key_space.split().freeze()
@@ -152,6 +154,7 @@ impl Filling {
                 state.detailed_value(version)
             }
         };
+
         let key = Bytes::copy_from_slice(key);
         if content == RangeContent::Values && old.collection.is_some() {
             self.collection.get_or_insert(key.clone());
@@ -175,12 +178,14 @@ impl Filling {
             self.key_space.reserve(SHARED_KEY_BYTES);
             self.page.entries.reserve(RESERVED_ENTRIES_MAX.min(range.limit as usize));
         }
+
         let mut last = None;
         while self.page.count < limit {
             let Some((key, entry)) = entries.next() else { break };
             if self.is_full() {
                 // The next page begins here. Going back, it ends before the last key of this one.
-                self.page.next = if range.reverse { last } else { Some(key) }.map(Bytes::copy_from_slice);
+                let next = if range.reverse { last } else { Some(key) };
+                self.page.next = next.map(Bytes::copy_from_slice);
                 break;
             }
             add(self, key, entry);

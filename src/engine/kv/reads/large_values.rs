@@ -16,6 +16,7 @@ impl State {
         let current = |key: Option<&[u8]>, kept: &Versioned| {
             self.store().get(key?).filter(|stored| stored.is_large() && stored.version() == kept.version)
         };
+
         match answer {
             Answer::Exists { current: kept } | Answer::CasFailed { current: Some(kept) } if is_note(kept) => {
                 let Some(stored) = current(op.key().map(|key| key.as_ref()), kept) else { return false };
@@ -37,6 +38,7 @@ impl State {
                     | Op::Program(_)
                     | Op::Effects(_) => &[],
                 };
+
                 let mut bytes = 0;
                 for (index, answer) in done.answers.iter_mut().enumerate() {
                     if let ActionAnswer::Found { value, .. } = answer
@@ -44,9 +46,9 @@ impl State {
                     {
                         let stored = current(actions.get(index).map(|action| action.key().as_ref()), value);
                         bytes += stored.map_or(0, |stored| stored.value().len());
-                        match stored.filter(|_| bytes <= VALUE_BYTES_MAX) {
-                            Some(stored) => *value = stored.to_versioned(),
-                            None => *answer = ActionAnswer::Failed(ActionError::TooLarge),
+                        match stored {
+                            Some(stored) if bytes <= VALUE_BYTES_MAX => *value = stored.to_versioned(),
+                            _ => *answer = ActionAnswer::Failed(ActionError::TooLarge),
                         }
                     }
                 }

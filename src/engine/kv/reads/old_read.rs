@@ -49,8 +49,11 @@ impl OldRead {
                 let changed = keys.iter().map(|key| &**key).filter(|key| self.unchanged(state, key).is_none());
                 let changed = BTreeSet::from_iter(changed);
                 self.search(state, records_left, changed.len(), |found, (ended, key)| {
-                    found.extend(changed.contains(key).then(|| (key.into(), ended)));
+                    if changed.contains(key) {
+                        found.insert(key.into(), ended);
+                    }
                 })?;
+
                 filling.walk(&Range::default(), keys.iter().map(|key| (&**key, ())), |filling, key, ()| {
                     let recorded = || Some(recorded(state, key, *self.found.get(key)?));
                     if let Some(old) = self.unchanged(state, key).or_else(recorded) {
@@ -62,7 +65,9 @@ impl OldRead {
                 // One more than fits, so that the page ends before any key that was left out.
                 let kept = 1 + PAGE_KEYS_MAX.min(if range.limit == 0 { usize::MAX } else { range.limit as usize });
                 self.search(state, records_left, usize::MAX, |found, (ended, key)| {
-                    found.extend(range.contains(key).then(|| (key.into(), ended)));
+                    if range.contains(key) {
+                        found.insert(key.into(), ended);
+                    }
                     if found.len() > kept {
                         drop(if range.reverse { found.pop_first() } else { found.pop_last() });
                     }
@@ -91,6 +96,7 @@ impl OldRead {
                 self.next = (ended, key.into());
                 return None;
             }
+
             *records_left -= 1;
             if record.existed_at(self.revision) {
                 offer(&mut self.found, record.position());
@@ -107,6 +113,8 @@ impl OldRead {
             .map(|stored| state.store().version_of(stored))
     }
 
+    /// Fills the page with the keys of `range` as they were: the records that the search has found, merged with the
+    /// current keys that have not changed since.
     fn merge(&self, state: &State, range: &Range, filling: &mut Filling) {
         let Some(bounds) = bounds_of(range) else { return };
         let mut current = range_order(range, state.store().range(bounds)).peekable();
@@ -122,12 +130,14 @@ impl OldRead {
                 (key, (stored.version() <= self.revision).then(|| state.store().version_of(stored)))
             })
         });
+
         // Keys that were created later are passed over. Too many of them end the page, which bounds its work.
         let mut newer = 0;
         let bounded = merged.filter(|(_, old)| {
             newer += usize::from(old.is_none());
             old.is_some() || newer > PAGE_KEYS_MAX
         });
+
         filling.walk(range, bounded, |filling, key, old| match old {
             Some(old) => filling.push_old(state, (key, old), range.content, self.unix_ms),
             None => filling.end(),

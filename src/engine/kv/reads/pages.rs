@@ -47,10 +47,12 @@ impl State {
         let Some(changed) = changed.filter(|changed| changed.len() <= CHANGES_MAX) else {
             return filling.mark_compacted();
         };
+
         let is_in_range = |key: &&[u8]| range.contains(key);
         let mut keys: Vec<&[u8]> = changed.map(Recorded::key).filter(is_in_range).collect();
         keys.sort_unstable();
         keys.dedup();
+
         for key in keys {
             if filling.is_full() {
                 filling.page.next = Some(Bytes::copy_from_slice(key));
@@ -66,6 +68,7 @@ impl State {
     fn query_keys(&self, keys: &[Bytes], now: LogTime, filling: &mut Filling) {
         self.store().prefetch_keys(keys.iter().map(|key| &**key));
         filling.page.entries.reserve(keys.len());
+
         for key in keys {
             if filling.is_full() {
                 filling.page.next = Some(key.clone());
@@ -87,6 +90,7 @@ impl State {
             }
             return;
         }
+
         let Some(bounds) = bounds_of(range) else { return };
         let entries = range_order(range, self.store().range(bounds));
         filling.walk(range, entries, |filling, key, stored| {
@@ -119,6 +123,7 @@ impl State {
         let Some(lease) = leases.find(id).filter(|lease| lease.head.deadline > self.log_time()) else {
             return;
         };
+
         for key in leases.keys(lease.head.number, start) {
             if filling.is_full() {
                 filling.page.next = Some(Bytes::copy_from_slice(key));

@@ -75,8 +75,11 @@ impl State {
 
     /// The history's record of this recent change; `None`: it was dropped.
     pub(crate) fn past_change(&self, change: &Recorded) -> Option<PastChange<'_>> {
-        let record = self.store().history.record(change.revision(), change.key());
-        record.filter(|_| change.revision() > self.oldest_revision()).map(PastChange)
+        let record = self.store().history.record(change.revision(), change.key())?;
+        if change.revision() <= self.oldest_revision() {
+            return None;
+        }
+        Some(PastChange(record))
     }
 
     /// Finds the values of a change. `None`: that needs further calls of [`State::link_history`].
@@ -92,6 +95,7 @@ impl State {
                 Some(next.expect("history-lists-what-it-shows: a link leads to no record"))
             }
         };
+
         let mut details = Vec::new();
         if has_details {
             let expires = current.map(|version| self.expires(version.term));

@@ -45,10 +45,12 @@ impl State {
         applied: &mut Vec<Applied>,
     ) {
         let stamp = stamp.into();
+        // Any entry other than the next part abandons the chain that has been collected.
         let chain = self.chain.take();
         if self.is_void(stamp) {
             return self.apply_void(slot);
         }
+
         match content {
             EntryContent::Commands { unix_ms, commands } => {
                 self.apply_at(slot, stamp, unix_ms.unwrap_or(0), (commands, &[]), applied);
@@ -66,6 +68,8 @@ impl State {
         }
     }
 
+    /// Applies an entry that has no effect. Later programs may have expected its changes, so the floor rises and
+    /// rejects their effects (`effects-need-their-base`).
     fn apply_void(&mut self, slot: Slot) {
         self.advance_slot(slot);
         self.timeline.floor = slot;
@@ -76,7 +80,9 @@ impl State {
     /// last slot of a configuration, so a part in that slot is void.
     fn apply_part(&mut self, slot: Slot, stamp: Stamp, part: &Part<impl AsRef<[u8]>>, before: Option<Chain>) {
         let ends_configuration = self.configurations.pending().is_some_and(|next| next.first <= slot.next());
-        self.chain = Chain::after(before, slot, stamp.ballot, part).filter(|_| !ends_configuration);
+        let chain = Chain::after(before, slot, stamp.ballot, part);
+        self.chain = if ends_configuration { None } else { chain };
+
         match &self.chain {
             Some(chain) => {
                 assert!(slot < chain.last(), "chain-is-atomic: the chain that ends in slot {slot} was not completed");
@@ -93,9 +99,13 @@ impl State {
     /// The part cannot be decoded, or the chain holds no batch.
     pub fn complete_chain(&mut self, entry: &Entry) -> Result<Option<Entry>, DecodeError> {
         let slot = self.applied.next();
-        if entry.kind != EntryKind::Part || self.chain.as_ref().is_none_or(|chain| chain.last() != slot) {
+        let is_last_part =
+            entry.kind == EntryKind::Part && self.chain.as_ref().is_some_and(|chain| chain.last() == slot);
+        if !is_last_part {
             return Ok(None);
         }
+
+        // An earlier call for this entry may have joined the parts already.
         if self.chain.as_ref().and_then(Chain::batch).is_none() {
             let (stamp, EntryContent::Part(part)) = body::decode::<&[u8]>(entry)? else {
                 unreachable!("an entry of the kind part decodes to a part");
@@ -121,6 +131,7 @@ impl State {
         self.timeline.voids(stamp)
     }
 
+    /// Applies a batch of commands in order, and pushes the result of each to `applied`.
     fn apply_at<B: AsRef<[u8]>>(
         &mut self,
         slot: Slot,
@@ -130,6 +141,7 @@ impl State {
         applied: &mut Vec<Applied>,
     ) {
         self.begin_entry(slot, stamp, unix_ms);
+
         let clock = Clock {
             log_time: self.log_time,
             stamp: stamp.time,
@@ -137,13 +149,15 @@ impl State {
             takes_large_values: self.has(Capability::LargeValues),
             keeps_unread_values: self.has(Capability::UnreadValues),
         };
+
         let mut index = 0;
-        for together in commands.chunks(PREFETCHED_COMMANDS) {
-            self.prefetch(together);
-            for command in together {
+        for chunk in commands.chunks(PREFETCHED_COMMANDS) {
+            self.prefetch(chunk);
+            for command in chunk {
                 if self.store.revision() >= self.revision_max {
                     return;
                 }
+
                 let author = authors.get(index).map_or(UserNumber::NOBODY, |author| self.enter_author(author));
                 self.store.calendar.begin_write(author);
                 let (effect, refusal) = self.run((command, author), Position { slot, index }, clock);
@@ -154,6 +168,7 @@ impl State {
         }
     }
 
+    /// Loads the memory that these commands will need into the processor's cache. Changes nothing.
     fn prefetch<B: AsRef<[u8]>>(&self, commands: &[Command<B>]) {
         if !self.sessions.is_empty() {
             self.sessions.prefetch(commands);
@@ -177,6 +192,7 @@ impl State {
             self.digest.word(self.store.revision());
             self.digest.word(self.timeline.floor.0.wrapping_add(self.timeline.guarded_until.0));
         }
+
         if !takes_sums || matches!(effect, Applied::Refused(_)) {
             self.digest.command(command);
             self.digest.applied(effect);
@@ -189,7 +205,7 @@ impl State {
         number
     }
 
-    /// A lower version than the current one changes nothing.
+    /// Applies an entry that raises the protocol version. A lower version than the current one changes nothing.
     fn apply_version(&mut self, slot: Slot, stamp: Stamp, version: u16) -> Applied {
         self.begin_entry(slot, stamp, 0);
         self.raise_version(version);
@@ -212,6 +228,7 @@ impl State {
             "apply-without-holes: slot {slot} applied behind slot {}",
             self.applied
         );
+
         self.applied = slot;
         self.digest.word(slot.0);
         self.configurations.advance(slot);
@@ -223,7 +240,9 @@ impl State {
         self.log_time = self.log_time.max(stamp.time);
         self.digest.stamp(stamp);
         self.store.calendar.begin_entry(self.log_time, unix_ms, self.has(Capability::Details));
-        if self.timeline.advance(slot, stamp) {
+
+        let is_restore = self.timeline.advance(slot, stamp);
+        if is_restore {
             let revision = revision_after_restore(self.store.revision(), unix_ms);
             assert!(
                 revision > self.store.revision(),
@@ -233,6 +252,7 @@ impl State {
             self.store.set_revision(revision);
             self.digest.word(revision);
         }
+
         let now = if self.rules.expire_by_log_time { self.log_time } else { self.clock };
         while let Some(expired) = self.sessions.pop_idle(now) {
             self.digest.gone(expired);
@@ -240,6 +260,8 @@ impl State {
         for client in self.clients.remove_expired(now, self.rules) {
             self.digest.client_gone(client);
         }
+
+        // One entry expires a bounded amount, so that many keys with the same deadline cannot stall the node.
         let mut keys = 0;
         let mut bytes = 0;
         while keys < EXPIRED_KEYS_MAX

@@ -54,7 +54,8 @@ impl State {
         (effect, None)
     }
 
-    /// `effects-need-their-base`. The client's record decides first, so a repeat gets the cached reply.
+    /// Applies the effects of a program that the leader has run, unless they rest on a state that did not come about
+    /// (`effects-need-their-base`). The client's record decides first, so a repeat gets the cached reply.
     fn run_effects<B: AsRef<[u8]>>(
         &mut self,
         (command, author): (&Command<B>, UserNumber),
@@ -65,22 +66,24 @@ impl State {
         if self.has_expiry_backlog() {
             self.expired_keys += expire_keys_of(&command.op, &mut self.store, self.log_time, &mut self.digest);
         }
+
         // With a stamp below log time, the program may have used a key that has expired since.
         let is_expected = effects.base >= self.timeline.floor && clock.stamp == clock.log_time;
         let is_valid = self.has(Capability::Timeline) && (is_expected || !self.rules.effects_need_their_base);
-        let mut done = Done {
-            slot: at.slot,
-            revision: 0,
-            answer: match effects.kept_reply() {
-                Some(reply) => Answer::Program(shared_copy(reply)),
-                None => Answer::ReplyLost,
-            },
+        let answer = match effects.kept_reply() {
+            Some(reply) => Answer::Program(shared_copy(reply)),
+            None => Answer::ReplyLost,
         };
+        let mut done = Done { slot: at.slot, revision: 0, answer };
+
         let admitted = admit(&mut self.sessions, &mut self.clients, (command, author), at, clock, self.rules);
         let client = match admitted {
             Ok(client) if is_valid && client.has_space(command.number, &done) => client,
             not_run => {
-                let applied = not_run.map_or_else(|(applied, _)| applied, |_| Applied::Refused(Refusal::Busy));
+                let applied = match not_run {
+                    Ok(_) => Applied::Refused(Refusal::Busy),
+                    Err((applied, _)) => applied,
+                };
                 // These effects are not applied, but later programs of the same leader have seen them. Raising the
                 // floor rejects the effects of those programs too.
                 if self.has(Capability::Timeline) && !effects.encoded.as_ref().is_empty() {
@@ -89,6 +92,8 @@ impl State {
                 return applied;
             }
         };
+
+        // The notices for subscribers are recorded in the same pass in which the store applies the effects.
         let mut has_messages = false;
         let noted = effects.iter().inspect(|effect| {
             has_messages |= match effect {
@@ -106,11 +111,15 @@ impl State {
             };
             self.notices.push(at.slot, *effect);
         });
+
         let guards_fields = effects.is_conditional && Capability::Redis8.is_in(self.version);
         let latest = self.store.apply_effects(noted, clock.log_time, guards_fields);
-        if let Some(latest) = latest.filter(|_| effects.is_conditional) {
+        if effects.is_conditional
+            && let Some(latest) = latest
+        {
             self.timeline.guard(latest);
         }
+
         done.revision = self.store.revision();
         client.keep(command.number, &done).expect("there is space for the reply");
         self.notices.end_program(done.revision);
@@ -121,6 +130,8 @@ impl State {
         Applied::Done(done)
     }
 
+    /// Runs a native write: admits it, decides its answer, caches the reply, and only then commits the
+    /// change. Returns the same pair as [`State::run`].
     fn write<B: AsRef<[u8]>>(
         &mut self,
         (command, author): (&Command<B>, UserNumber),
@@ -130,11 +141,13 @@ impl State {
         if self.has_expiry_backlog() {
             self.expired_keys += expire_keys_of(&command.op, &mut self.store, self.log_time, &mut self.digest);
         }
+
         let has_timeline = self.has(Capability::Timeline);
         let client = match admit(&mut self.sessions, &mut self.clients, (command, author), at, clock, self.rules) {
             Ok(client) => client,
             Err(not_run) => return not_run,
         };
+
         let (answer, change) = match PendingChange::decide(&self.store, &command.op, clock) {
             Ok(decided) => decided,
             Err(refusal) => return (Applied::Refused(refusal), None),
@@ -143,6 +156,7 @@ impl State {
         if let Err(refusal) = client.keep(command.number, &done) {
             return (Applied::Refused(refusal), None);
         }
+
         let guards_keys = has_timeline && matches!(&command.op, Op::Txn(txn) if !txn.conditions.is_empty());
         change.commit(&mut self.store, &mut self.timeline, clock, guards_keys);
         let revision = self.store.revision();
@@ -169,11 +183,12 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
                 other => (other, PendingChange::One(Change::Nothing)),
             }),
             Op::Txn(txn) => {
-                let decided = store.decide_txn(txn, clock, None);
-                decided.map(|(answer, changes)| (Answer::Txn(answer), PendingChange::Many(changes)))
+                let (answer, changes) = store.decide_txn(txn, clock, None)?;
+                Ok((Answer::Txn(answer), PendingChange::Many(changes)))
             }
             Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } => {
-                store.decide(op).map(|(answer, change)| (answer, PendingChange::One(change)))
+                let (answer, change) = store.decide(op)?;
+                Ok((answer, PendingChange::One(change)))
             }
             Op::Open | Op::Close | Op::Program(_) | Op::Effects(_) => {
                 unreachable!("{} is not decided by the store", op.name())
@@ -209,6 +224,7 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
                 for (_, lease) in changes.leases.remaining() {
                     timeline.guard(lease.deadline);
                 }
+
                 store.commit_all(&changes);
             }
         }
@@ -230,6 +246,7 @@ fn admit<'r, B: AsRef<[u8]>>(
         Writer::Session(session) => sessions.admit(session, command, at, clock.log_time, rules),
         Writer::Client { id, valid_until } => clients.admit((id, valid_until), command, at.slot, clock.log_time, rules),
     };
+
     match admission {
         Admission::Run(mut client) => {
             client.set_owner(author);
@@ -244,9 +261,22 @@ fn admit<'r, B: AsRef<[u8]>>(
 /// `due-keys-are-absent`: removes the due keys and leases that `op` names, before the regular expiry reaches them.
 /// Returns the number of keys removed.
 fn expire_keys_of<B: AsRef<[u8]>>(op: &Op<B>, store: &mut Store, now: LogTime, digest: &mut Digest) -> u64 {
-    let (effects, txn) = match op {
-        Op::Effects(effects) => (Some(effects.iter().filter_map(|effect| effect.changed_key())), None),
-        Op::Txn(txn) => (None, Some(txn)),
+    let mut keys = 0;
+    for key in op.keys() {
+        keys += store.expire_key(key.as_ref(), now, digest).map_or(0, |expired| expired.keys);
+    }
+
+    match op {
+        Op::Effects(effects) => {
+            for key in effects.iter().filter_map(|effect| effect.changed_key()) {
+                keys += store.expire_key(key, now, digest).map_or(0, |expired| expired.keys);
+            }
+        }
+        Op::Txn(txn) => {
+            for id in txn.leases() {
+                keys += store.expire_lease(id.as_ref(), now, digest).map_or(0, |expired| expired.keys);
+            }
+        }
         Op::Open
         | Op::Close
         | Op::Settle
@@ -254,15 +284,7 @@ fn expire_keys_of<B: AsRef<[u8]>>(op: &Op<B>, store: &mut Store, now: LogTime, d
         | Op::Del { .. }
         | Op::Cas { .. }
         | Op::Load(_)
-        | Op::Program(_) => (None, None),
-    };
-    let mut keys = 0;
-    for key in op.keys().map(AsRef::as_ref).chain(effects.into_iter().flatten()) {
-        keys += store.expire_key(key, now, digest).map_or(0, |expired| expired.keys);
-    }
-    let Some(txn) = txn else { return keys };
-    for id in txn.leases() {
-        keys += store.expire_lease(id.as_ref(), now, digest).map_or(0, |expired| expired.keys);
+        | Op::Program(_) => {}
     }
     keys
 }

@@ -85,6 +85,7 @@ pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl
         Effect::Put { deadline: Deadline::Never | Deadline::At(_), .. } | Effect::Create { .. } => None, // keeps nothing
         _ => keys.find(key),
     };
+
     let kept = found.and_then(|found| found.lifetime());
     let resolve = |deadline| match deadline {
         Deadline::Never => None,
@@ -92,6 +93,7 @@ pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl
         Deadline::Keep => kept,
     };
     let new = |content, lifetime| Some(Draft { content, lifetime });
+
     match (effect, found.map(|found| found.value)) {
         (Effect::Put { value, deadline, .. }, _) => {
             let value = Bytes::copy_from_slice(value);
@@ -170,10 +172,12 @@ fn written(value: Bytes, offset: u32, part: &[u8]) -> Bytes {
         copy.extend_from_slice(&shared);
         copy
     });
+
     if length > value.capacity() {
         // A series of appends needs spare capacity to take linear time. There is little, because no quota counts it.
         value.reserve_exact(length - value.len() + value.len() / 64);
     }
+
     value.resize(length, 0);
     value[start..end].copy_from_slice(part);
     value.into()

@@ -56,6 +56,7 @@ impl Expiries {
         if expiry.is_leased() {
             return;
         }
+
         let order = (expiry, version);
         let due = Due { expiry, version, place };
         if self.chunks.range(..=order).next_back().is_none() {
@@ -63,6 +64,7 @@ impl Expiries {
             let first = self.chunks.pop_first().map_or_else(Vec::new, |(_, first)| first);
             self.chunks.insert(order, first);
         }
+
         let (_, chunk) = self.chunks.range_mut(..=order).next_back().expect("one begins here");
         let at = match chunk.binary_search_by_key(&order, Due::order) {
             Ok(at) => {
@@ -71,11 +73,13 @@ impl Expiries {
             }
             Err(at) => at,
         };
+
         self.len += 1;
         if chunk.len() < CHUNK_KEYS {
             chunk.insert(at, due);
             return;
         }
+
         // The chunk is full. A key at its end starts a new chunk, so this one stays full. Otherwise the chunk is split.
         let mut later = chunk.split_off(at.max(CHUNK_KEYS / 2));
         if at < CHUNK_KEYS / 2 {
@@ -91,6 +95,7 @@ impl Expiries {
         if expiry.is_leased() {
             return;
         }
+
         let order = (expiry, version);
         let chunk = self.chunks.range_mut(..=order).next_back();
         let found = chunk.and_then(|(bound, chunk)| {
@@ -104,6 +109,7 @@ impl Expiries {
         let Some((bound, is_empty)) = found else {
             panic!("expire-in-order: a key that expires at {} is not listed", expiry.time().0);
         };
+
         self.len -= 1;
         if is_empty {
             self.chunks.remove(&bound);

@@ -18,6 +18,7 @@ impl Store {
             }
             None => !load.if_absent,
         };
+
         match self.get(load.key.as_ref()) {
             Some(stored) if !may_change(stored) => Answer::Exists {
                 current: Versioned { value: bytes::Bytes::new(), created: stored.created(), version: stored.version() },
@@ -34,7 +35,9 @@ impl Store {
         let Ok(lifetime) = clock.lifetime(load.ttl, kept) else {
             return self.commit_draft(key, None, false, true);
         };
-        let mut collection = match load.continues.and_then(|_| self.lend(key)).map(|draft| draft.content) {
+
+        let existing = if load.continues.is_some() { self.lend(key) } else { None };
+        let mut collection = match existing.map(|draft| draft.content) {
             Some(Content::Collection(collection)) => collection,
             _ => Collection::new(load.kind),
         };
@@ -42,6 +45,7 @@ impl Store {
             collection.insert(&[(subkey.as_ref(), value.as_ref())]);
             self.garbage.note_element(subkey.as_ref(), value.as_ref());
         }
+
         let expiry = lifetime.map(|lifetime| Expiry::of(lifetime, 0));
         self.commit_draft(key, Some((Content::Collection(collection), expiry)), false, true);
     }

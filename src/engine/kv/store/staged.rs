@@ -49,6 +49,7 @@ impl Store {
         counts_fields: bool,
     ) -> Option<LogTime> {
         let mut staged = Staged { store: self, now };
+
         // Consecutive insertions into one collection are applied together.
         let mut run = SmallVec::<[Element<'_>; 8]>::new();
         let mut run_key: &[u8] = b"";
@@ -67,6 +68,8 @@ impl Store {
             }
         }
         draft::insert_all(run_key, &run, &mut staged);
+
+        // Commit the final value of each key. A revision has a bounded size, so a program may take several.
         let mut index = 0;
         let mut bytes = 0;
         let mut latest = None;
@@ -75,15 +78,16 @@ impl Store {
             self.prefetch_keys(keys.iter().take(PREFETCHED_KEYS.end).map(|(key, _)| &**key));
         }
         for (key, Staging { draft, was_removed }) in keys.drain_sorted() {
-            let size = key.len()
-                + match draft.as_ref().map(|draft| &draft.content) {
-                    Some(Content::String(value)) => value.len(),
-                    Some(Content::Collection(_)) | None => 0,
-                };
+            let value_bytes = match draft.as_ref().map(|draft| &draft.content) {
+                Some(Content::String(value)) => value.len(),
+                Some(Content::Collection(_)) | None => 0,
+            };
+            let size = key.len() + value_bytes;
             if index == ACTIONS_MAX || bytes + size > REVISION_BYTES_MAX {
                 index = 0;
                 bytes = 0;
             }
+
             let changed = draft.map(|Draft { content, lifetime }| {
                 latest = latest.max(lifetime.and_then(Lifetime::own_deadline));
                 if counts_fields && let Content::Collection(collection) = &content {
@@ -91,11 +95,13 @@ impl Store {
                 }
                 (content, lifetime.map(|lifetime| Expiry::of(lifetime, index)))
             });
+
             self.commit_draft(&key, changed, was_removed, index == 0);
             self.recent.note_program();
             index += 1;
             bytes += size;
         }
+
         keys.shrink(KEPT_KEYS);
         self.staging = keys;
         latest
@@ -132,11 +138,13 @@ impl Store {
             Some((Content::Collection(collection), expiry)) => {
                 self.set(key, b"", Some(stored::Content::Collection(collection)), expiry, is_new);
             }
-            None if self.remove(key, Calendar::mark_write) => {}
-            // The program created the key and removed it. A transaction that watches it must notice that.
             None => {
-                let mark = self.calendar.mark_write();
-                self.note_removal(key, mark, None);
+                let was_stored = self.remove(key, Calendar::mark_write);
+                if !was_stored {
+                    // The program created the key and removed it. A transaction that watches it must notice that.
+                    let mark = self.calendar.mark_write();
+                    self.note_removal(key, mark, None);
+                }
             }
         }
     }

@@ -33,6 +33,7 @@ impl Totals {
             }
         }
         self.elements += elements;
+
         self.content = self.content.wrapping_add(stored.digest());
         self.cache.count(key, stored, u64::wrapping_add);
         if let Some(count) = self.database_of(key) {
@@ -51,6 +52,7 @@ impl Totals {
             }
         }
         self.elements -= elements;
+
         self.content = self.content.wrapping_sub(stored.digest());
         self.cache.count(key, stored, u64::wrapping_sub);
         if let Some(count) = self.database_of(key) {

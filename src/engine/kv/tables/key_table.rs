@@ -90,10 +90,12 @@ impl<V> KeyTable<V> {
         let (key, value) = self.entries.swap_remove(place as usize);
         let listed = self.index.find_entry(self.hasher.hash_one(&key), |at| *at == place);
         listed.expect("map-indexes-agree: each entry is in the table").remove();
+
         if let Some((moved, _)) = self.entries.get(place as usize) {
             let listed = self.index.find_mut(self.hasher.hash_one(moved), |at| *at as usize == self.entries.len());
             *listed.expect("map-indexes-agree: each entry is in the table") = place;
         }
+
         match &mut self.order {
             Some(order) if !self.entries.is_empty() => _ = order.remove(&key),
             order => *order = None,

@@ -57,16 +57,19 @@ impl Order {
         if self.runs.is_empty() {
             self.add(b"", Run::default());
         }
+
         let place = self.by_place.len() as Place;
         let key = keys.key_at(place);
         let (_, &id) = self.run_of(key).expect("no key is below the first bound");
         self.by_place.push(id);
+
         let run = &mut self.runs[id as usize];
         let at = run.find(key, keys).expect_err("map-indexes-agree: a key stands there once");
         if run.slots.len() == run.slots.capacity() {
             run.slots.reserve_exact(GROWTH_KEYS);
         }
         run.slots.insert(at, (run.prefix.head(key), place));
+
         if run.slots.len() == RUN_KEYS {
             self.split(id, at, keys);
         }
@@ -107,10 +110,12 @@ impl Order {
         if len + 2 * GROWTH_KEYS <= slots.capacity() {
             slots.shrink_to(len + GROWTH_KEYS / 2);
         }
-        // Not at each removal, because finding the neighbours takes several searches.
+
+        // Merging is not tried at each removal, because finding the neighbours takes several searches.
         if len <= RUN_KEYS / 4 && len.count_ones() <= 1 {
             self.merge_around(keys.key_at(place), keys);
         }
+
         let last = self.by_place.len() as Place - 1;
         if place != last {
             let (slots, at) = self.locate(last, keys);
@@ -133,11 +138,12 @@ impl Order {
             let found = self.runs[id as usize].find(key, keys);
             Some((floor, id, found.map_or_else(|at| at, |at| at + usize::from(is_after))))
         };
+
         let cuts = [cut(from, false), cut(to, true)];
         let [first, last] = cuts.map(|cut| cut.map_or(Unbounded, |(floor, ..)| Included(floor)));
         let slots = self.by_floor.range((first, last)).flat_map(move |(_, &id)| {
             let slots = &self.runs[id as usize].slots;
-            let [start, end] = cuts.map(|cut| cut.filter(|cut| cut.1 == id).map(|cut| cut.2));
+            let [start, end] = cuts.map(|cut| cut.and_then(|(_, run, at)| (run == id).then_some(at)));
             slots.get(start.unwrap_or(0)..end.unwrap_or(slots.len())).unwrap_or_default()
         });
         slots.map(|(_, place)| *place)
@@ -189,12 +195,14 @@ impl Order {
         if !run.slots.is_empty() && left.slots.len() + run.slots.len() > RUN_KEYS * 3 / 4 {
             return;
         }
+
         left.slots.reserve_exact(run.slots.len());
         for (_, place) in std::mem::take(&mut run.slots) {
             left.slots.push((left.prefix.head(keys.key_at(place)), place));
             self.by_place[place as usize] = previous;
         }
         left.fit_prefix(keys);
+
         self.unused.push(id);
         self.by_floor.remove(&floor.clone());
     }

@@ -204,7 +204,10 @@ impl<E: Keyed, const SHARDS: usize> OrderedMap<E, SHARDS> {
     /// this function are allowed. `free` takes each entry.
     pub(in crate::kv) fn discard(&mut self, keys: usize, free: &mut dyn FnMut(E)) -> bool {
         self.index.pop(); // one shard for each call, since all of them would take long
-        std::iter::from_fn(|| self.entries.pop()).take(keys).for_each(free);
+        for _ in 0..keys {
+            let Some(entry) = self.entries.pop() else { break };
+            free(entry);
+        }
         self.order.discard(keys) || !self.is_empty()
     }
 

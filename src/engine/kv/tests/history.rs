@@ -93,7 +93,9 @@ impl Model {
             let found = keys.iter().filter_map(|key| entries.iter().find(|entry| entry.0 == key)).cloned().collect();
             return (Query::Keys(keys), found);
         }
-        let [start, end] = [(); 2].map(|()| if rng.bool() { key(rng) } else { Bytes::new() });
+        let mut bound = || if rng.bool() { key(rng) } else { Bytes::new() };
+        let start = bound();
+        let end = bound();
         let range = Range { start, end, limit: rng.u32(..4), reverse: rng.bool(), content: RangeContent::Tagged };
         entries.retain(|(key, _)| range.contains(key));
         if range.reverse {

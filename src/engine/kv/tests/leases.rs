@@ -249,7 +249,8 @@ fn a_program_waits_for_an_open_renewal_of_a_lease_that_looks_due() {
     };
     let scan = |view: &mut dyn View| {
         let all = (Bound::Unbounded, Bound::Unbounded);
-        view.scan(all, &mut |_, _| ControlFlow::Continue(())).map(|()| true)
+        view.scan(all, &mut |_, _| ControlFlow::Continue(()))?;
+        Ok(true)
     };
     let get = |key: &'static [u8]| move |view: &mut dyn View| view.get(key).map(|found| found.is_some());
     for open in [Action::keep_alive("l"), Action::revoke("l")] {

@@ -55,7 +55,9 @@ impl Model {
             *known = low.max(*known);
         }
         let known_low = self.lows.get(&client).copied().unwrap_or(1);
-        if let Some((first, answer)) = self.replies.get(&(client, number)).filter(|_| number >= known_low) {
+        if number >= known_low
+            && let Some((first, answer)) = self.replies.get(&(client, number))
+        {
             return match answer {
                 _ if *first != until => Expected::Refused(Refusal::NumberReused),
                 Some(answer) => Expected::Answer(answer.clone()),

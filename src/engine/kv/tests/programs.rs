@@ -401,7 +401,11 @@ fn a_collection_that_is_due_behind_many_keys_is_created_again_without_its_deadli
 #[test]
 fn a_snapshot_has_the_collections_of_its_slot_whatever_happens_to_them() {
     let mut log = Programs::new();
-    log.run(|view| [b"a", b"b", b"c"].into_iter().for_each(|key| fill(view, key, 0..2_000)));
+    log.run(|view| {
+        for key in [b"a", b"b", b"c"] {
+            fill(view, key, 0..2_000);
+        }
+    });
     let summary = log.state.summary();
     let quiet = snapshot(&mut log, usize::MAX, |_| {});
     let mut slices = 0;
@@ -468,7 +472,8 @@ fn a_large_copy_is_freed_in_steps_however_it_leaves_the_overlay() {
             "undone" => run.undo_unit(),
             "removed" => run.emit(Effect::Remove { key }).unwrap(),
             "removed later" => {
-                run.end_unit().and_then(|()| run.begin_unit()).unwrap();
+                run.end_unit().unwrap();
+                run.begin_unit().unwrap();
                 run.emit(Effect::Remove { key }).unwrap();
             }
             _ => {}
@@ -586,7 +591,9 @@ fn a_short_attempt_does_not_sort_a_large_overlay_and_later_scans_need_not() {
         let mut run = Run::new(&log.state, overlay, Terms::after(&log.state, log.now, 0));
         run.limit_attempt(steps);
         run.begin_unit().unwrap();
-        added.for_each(|key: u32| set(&mut run, &key.to_be_bytes(), b"").unwrap());
+        for key in added {
+            set(&mut run, &u32::to_be_bytes(key), b"").unwrap();
+        }
         if let Some(can_scan) = can_scan {
             assert_eq!(run.scan(ALL, &mut |_, _| ControlFlow::Break(())).is_ok(), can_scan);
         }
@@ -644,7 +651,10 @@ fn a_watched_key_has_changed_if_it_came_and_went_or_expired() {
     let has_changed = |log: &mut Programs, key: &'static str, revision| {
         log.run(|view| view.any_changed(&[("other".into(), 0), (key.into(), revision)]).unwrap())
     };
-    log.run(|view| set(view, b"gone", b"").and_then(|()| view.emit(Effect::Remove { key: b"gone" })).unwrap());
+    log.run(|view| {
+        set(view, b"gone", b"").unwrap();
+        view.emit(Effect::Remove { key: b"gone" }).unwrap();
+    });
     assert!(has_changed(&mut log, "gone", 0) && !has_changed(&mut log, "gone", 1));
     let deadline = Deadline::At(LogTime(log.now.0 + 5));
     log.run(|view| view.emit(Effect::Put { key: b"k", value: b"", deadline }).unwrap());
@@ -660,7 +670,10 @@ fn a_watched_key_has_changed_if_it_came_and_went_or_expired() {
 #[test]
 fn a_program_neither_reads_a_marked_key_nor_scans_past_it() {
     let mut log = Programs::new();
-    log.run(|view| [b"a", b"c"].into_iter().for_each(|key| set(view, key, b"").unwrap()));
+    log.run(|view| {
+        set(view, b"a", b"").unwrap();
+        set(view, b"c", b"").unwrap();
+    });
     let attempt = |access: &dyn Fn(&mut dyn View) -> Result<(), Stop>| {
         let mut overlay = Overlay::default();
         overlay.mark(Slot(2), &put("b", "new"));
@@ -687,18 +700,22 @@ fn a_unit_that_meets_a_bound_has_no_effect_even_if_it_ignores_the_error() {
     let mut log = Programs::new();
     let large = vec![0; command::SMALL_VALUE_BYTES_MAX];
     log.run(|view| {
-        set(view, b"a", &large).and_then(|()| set(view, b"b", &large)).unwrap();
+        set(view, b"a", &large).unwrap();
+        set(view, b"b", &large).unwrap();
         assert_eq!(set(view, b"c", &large), Err(Stop::EffectBytes));
         assert_eq!(view.end_unit(), Err(Stop::EffectBytes));
 
-        view.begin_unit().and_then(|()| set(view, b"a", b"")).unwrap();
+        view.begin_unit().unwrap();
+        set(view, b"a", b"").unwrap();
         let steps = view.spend(view.steps_left() + 1);
         assert!(matches!(steps, Err(Stop::Steps(_))));
         assert_eq!((set(view, b"b", b""), view.end_unit()), (steps.clone(), steps));
 
-        view.begin_unit().and_then(|()| set(view, b"kept", &large)).unwrap();
+        view.begin_unit().unwrap();
+        set(view, b"kept", &large).unwrap();
         assert_eq!(set(view, b"", b""), Err(Stop::Invalid(EffectError::EmptyKey)));
-        view.end_unit().and_then(|()| view.begin_unit()).unwrap();
+        view.end_unit().unwrap();
+        view.begin_unit().unwrap();
         set(view, b"a", &large).unwrap();
         assert_eq!(set(view, b"b", &large), Err(Stop::Later), "it may fit a program of its own");
     });
@@ -720,7 +737,10 @@ fn run_of_insertions_logs_the_same_effects() {
         let mut together = log.view();
         together.insert_all(b"key", &elements).unwrap();
         assert!(together.get(b"key") == single.get(b"key"));
-        let [together, single] = [together, single].map(|mut run| run.end_unit().map(|()| run.finish()).unwrap());
+        let [together, single] = [together, single].map(|mut run| {
+            run.end_unit().unwrap();
+            run.finish()
+        });
         assert_eq!(together.encoded, single.encoded);
     }
 }

@@ -77,7 +77,7 @@ fn native_write(rng: &mut Rng, model: &State) -> Op {
             return Op::Load(Box::new(Load {
                 key,
                 kind: KIND,
-                continues: NonZeroU64::new(version).filter(|_| rng.bool()),
+                continues: if version != 0 && rng.bool() { NonZeroU64::new(version) } else { None },
                 if_absent: false,
                 ttl,
                 elements: vec![(value.clone(), value)],
@@ -146,7 +146,8 @@ impl Program {
     }
 
     fn step(self, view: &mut dyn View, rng: &mut Rng, seen: &mut Seen) -> Result<(), Stop> {
-        let (key, from, value) = (key(rng).as_bytes(), key(rng).as_bytes(), &[rng.alphabetic() as u8]);
+        let [key, from] = [key(rng), key(rng)].map(str::as_bytes);
+        let value = &[rng.alphabetic() as u8];
         let at = Deadline::At(LogTime(view.now().0 + rng.u64(1..40)));
         let deadline = [Deadline::Never, Deadline::Keep, at][rng.usize(..3)];
         match rng.u8(..16) {
@@ -279,7 +280,10 @@ fn programs_and_native_writes_in_open_slots_have_the_results_of_a_serial_run() {
         for _ in 0..ENTRIES {
             waiting = leader.propose(rng, waiting.map(|(program, _)| program));
             // A program may also run again too early, and must then wait again.
-            let awaited = waiting.filter(|_| rng.bool()).map_or(Slot::ZERO, |(_, slot)| slot);
+            let awaited = match waiting {
+                Some((_, slot)) if rng.bool() => slot,
+                _ => Slot::ZERO,
+            };
             let open = rng.usize(..=OPEN_MAX).max(rng.usize(..=OPEN_MAX));
             while leader.open.len() > open || leader.applied.state.applied() < awaited {
                 leader.apply();

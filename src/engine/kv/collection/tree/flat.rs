@@ -61,6 +61,7 @@ impl Flat {
         let (upto_later, later) = ends.split_at(2 * indexes.end);
         let before = &self.0[..offset_after(earlier)];
         let after = &self.0[offset_after(upto_later)..offset_after(ends)];
+
         let key_end = before.len() + key.len();
         let value_end = key_end + value.len();
         let own = [key_end, value_end].map(|end| (end as u16).to_le_bytes());
@@ -68,11 +69,14 @@ impl Flat {
         if earlier.len() + own.len() + later.len() > 2 * LEN_MAX || value_end + after.len() > BYTES_MAX {
             return None;
         }
+
         let mut flat =
             joined([before, key, value, after, earlier.as_flattened(), own.as_flattened(), later.as_flattened()]);
-        let (_, all) = Arc::get_mut(&mut flat).expect("it is new").as_rchunks_mut();
+
+        // The later elements have moved, so their end offsets shift by the same amount.
+        let (_, new_ends) = Arc::get_mut(&mut flat).expect("it is new").as_rchunks_mut();
         let shift = (value_end as u16).wrapping_sub(offset_after(upto_later) as u16);
-        for end in all.iter_mut().rev().take(later.len()) {
+        for end in new_ends.iter_mut().rev().take(later.len()) {
             *end = u16::from_le_bytes(*end).wrapping_add(shift).to_le_bytes();
         }
         Some(Flat(flat))

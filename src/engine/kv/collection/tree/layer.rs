@@ -90,7 +90,8 @@ impl Layer {
     pub(super) fn find(&self, key: &[u8], below: Result<usize, usize>) -> Result<usize, usize> {
         let (Ok(rank) | Err(rank)) = below;
         let has_lower_key = |piece: &Piece| piece.own.is_some_and(|own| self.element(own).0 < key);
-        let is_before = |piece: &Piece| piece.below < rank || piece.below == rank && has_lower_key(piece);
+        let is_before = |piece: &Piece| piece.below < rank || (piece.below == rank && has_lower_key(piece));
+
         // Search by rank first, which needs no branches and usually finds the piece. Keys are compared only among
         // pieces with the same rank. The key often comes before or after all of them, so those cases are tried first.
         let mut next = match self.pieces.last() {
@@ -104,16 +105,19 @@ impl Layer {
                 0
             };
         }
+
         let index = match self.pieces.get(next).filter(|piece| piece.below == rank).map(|piece| piece.own) {
             Some(Some(own)) if self.element(own).0 == key => return Ok(self.starts[next]),
             Some(None) => next,
             _ => next.checked_sub(1).ok_or(0usize)?,
         };
+
         let run = self.run(index);
-        match run.start + (rank - self.pieces[index].below) {
-            shifted if shifted >= run.end => Err(run.end),
-            shifted => below.map(|_| shifted).map_err(|_| shifted),
+        let shifted = run.start + (rank - self.pieces[index].below);
+        if shifted >= run.end {
+            return Err(run.end);
         }
+        if below.is_ok() { Ok(shifted) } else { Err(shifted) }
     }
 
     /// `rank` must exist.
@@ -121,10 +125,13 @@ impl Layer {
         let index = self.starts.partition_point(|start| *start <= rank) - 1;
         let Piece { below, own } = self.pieces[index];
         let run = self.run(index);
-        match own.filter(|_| rank < run.start).map(|own| self.element(own)) {
-            Some((key, value)) => Located::Own(key, value),
-            None => Located::Below(below + rank - run.start, below..below + run.len()),
+        if let Some(own) = own
+            && rank < run.start
+        {
+            let (key, value) = self.element(own);
+            return Located::Own(key, value);
         }
+        Located::Below(below + rank - run.start, below..below + run.len())
     }
 
     /// Adds a key that is absent. It gets `rank` in this layer, and would get the rank `below` among the elements below
@@ -132,12 +139,14 @@ impl Layer {
     pub(super) fn insert(&mut self, (rank, below): (usize, usize), key: &[u8], value: &[u8]) {
         let offset = |bytes: usize| u32::try_from(self.bytes.len() + bytes).expect("an element has at most 32 MiB");
         let own = Some(Own { key: offset(0), value: offset(key.len()), end: offset(key.len() + value.len()) });
+
         // Reserve space for both at once. Otherwise a short value after a large key would double the buffer.
         self.bytes.reserve(key.len() + value.len());
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
+
         let index = self.starts.partition_point(|start| *start < rank);
-        // Without checks, the loop is vectorized.
+        // A wrapping add has no overflow check, so the compiler can vectorize the loop.
         for start in &mut self.starts[index..] {
             *start = start.wrapping_add(1);
         }

@@ -34,6 +34,7 @@ impl Root {
     pub(super) fn insert(&mut self, mut run: &[Element<'_>], touched: &mut Touched<'_>) {
         let mut lone_descents = 0;
         let skips_flat = run.len() > flat::LEN_MAX && self.node().is_none();
+
         while let [(key, value), rest @ ..] = run {
             match self {
                 Root::Node(node) => {
@@ -42,6 +43,7 @@ impl Root {
                     if let (_, Some(right)) = Arc::make_mut(node).insert(&mut left, Edges::BOTH, touched) {
                         *node = Arc::new(Node::above(node.clone(), right));
                     }
+
                     let taken = offered - left.len();
                     lone_descents = if taken == 1 { lone_descents + 1 } else { 0 };
                     run = &run[taken..];
@@ -57,6 +59,9 @@ impl Root {
                         run = rest;
                         continue;
                     }
+
+                    // The flat form is full or is skipped. Its elements move into a leaf, and the next iteration
+                    // inserts there.
                     let mut leaf = Leaf::default();
                     for index in 0..flat.len() {
                         let (key, value) = flat.at(index);
@@ -66,7 +71,8 @@ impl Root {
                 }
             }
         }
-        // A long run may only have overwritten a few keys.
+
+        // A long run may only have overwritten a few keys, so the elements may still fit into the flat form.
         if skips_flat
             && let Some(Node::Leaf(leaf)) = self.node().map(Arc::as_ref)
             && leaf.len() <= flat::LEN_MAX

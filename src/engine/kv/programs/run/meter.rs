@@ -56,8 +56,11 @@ impl Meter {
     #[cold]
     fn check(&mut self, steps: u64) -> Result<(), Stop> {
         self.expect(steps)?;
+
         // Work is charged before it is done. So work that exceeds the budget never runs, and is not added to `spent`.
-        if let Some(timer) = self.timer.as_ref().filter(|_| self.spent.saturating_add(steps) >= self.check_at) {
+        if let Some(timer) = &self.timer
+            && self.spent.saturating_add(steps) >= self.check_at
+        {
             timer.check(steps).map_err(|limit| self.reach(limit))?;
             self.check_at = self.spent + steps + Timer::CHECK_STEPS;
         }

@@ -63,7 +63,8 @@ impl Run<'_> {
     #[inline]
     fn open<'k>(&mut self, key: &'k [u8], steps: u64) -> Result<Located<'k>, Stop> {
         let at = self.keys.locate(key);
-        self.touch(at, steps).map(|()| at)
+        self.touch(at, steps)?;
+        Ok(at)
     }
 
     /// Enforces the limit on a collection's layers, by waiting or by flattening them. Must precede each change of an
@@ -73,7 +74,9 @@ impl Run<'_> {
             None => Ok(()),
             Some(Relief::Wait(slot)) => Err(self.meter.wait_for(slot)),
             Some(Relief::Flatten(changes)) => {
-                self.meter.spend(FLATTENED_CHANGE_COST * changes as u64).map(|()| self.keys.flatten(at))
+                self.meter.spend(FLATTENED_CHANGE_COST * changes as u64)?;
+                self.keys.flatten(at);
+                Ok(())
             }
         }
     }
@@ -93,8 +96,8 @@ impl Run<'_> {
         if after > EFFECTS_BYTES_MAX && self.unit_start > 0 {
             return Err(self.meter.stop(Stop::Later)); // a large unit must be the first of its program
         }
-        let checked = self.limits.check_effects(after).and_then(|()| self.check_memory(0));
-        checked.map_err(|stop| self.meter.stop(stop))?;
+        self.limits.check_effects(after).map_err(|stop| self.meter.stop(stop))?;
+        self.check_memory(0).map_err(|stop| self.meter.stop(stop))?;
         self.meter.spend(4 * steps_for(after - before))
     }
 
@@ -106,6 +109,7 @@ impl Run<'_> {
             Some(Value::String(value)) => 2 * steps_for(value.len()),
             _ => 0,
         };
+
         match effect {
             Effect::Copy { .. } => string_steps(key),
             Effect::Write { offset, .. } if is_first => string_steps(key).max(2 * steps_for(offset as usize)),
@@ -157,7 +161,8 @@ impl View for Run<'_> {
         if deadline <= self.keys.absent_by {
             return Ok(true);
         }
-        self.meter.check_deadline(Some(deadline)).map(|()| false)
+        self.meter.check_deadline(Some(deadline))?;
+        Ok(false)
     }
 
     fn has(&self, capability: Capability) -> bool {
@@ -201,8 +206,10 @@ impl View for Run<'_> {
         if is_empty(bounds) {
             return Ok(());
         }
+
         self.meter.expect(SORTED_KEY_COST * self.keys.overlay.keys.unsorted() as u64)?;
         self.keys.overlay.keys.sort();
+
         let keys = &self.keys;
         let meter = &mut self.meter;
         let mark = keys.overlay.first_mark(bounds);
@@ -210,6 +217,7 @@ impl View for Run<'_> {
         let mut stored = store.range(bounds).peekable();
         let mut pending = keys.overlay.keys.range(bounds).peekable();
         loop {
+            // Merge the two sorted sequences. If both have a key, the overlay hides the stored one.
             let is_first = |(key, _): &(&Key, _)| stored.peek().is_none_or(|(other, _)| ***key <= **other);
             let (key, found, open) = if let Some((key, pending)) = pending.next_if(is_first) {
                 stored.next_if(|(other, _)| **other == **key);
@@ -219,6 +227,7 @@ impl View for Run<'_> {
             } else {
                 break;
             };
+
             if mark.is_some_and(|(marked, _)| marked <= key) {
                 break;
             }
@@ -228,9 +237,14 @@ impl View for Run<'_> {
             {
                 return Err(meter.wait_for(slot));
             }
+
             if let Some(found) = found.filter(|found| !found.is_due(keys.absent_by)) {
                 meter.check_deadline(found.deadline)?;
-                let mut resting = open.filter(|_| matches!(found.value, Value::Collection { .. })).cloned();
+                let mut resting = if matches!(found.value, Value::Collection { .. }) {
+                    open.cloned()
+                } else {
+                    None
+                };
                 if let Some(pending) = &mut resting {
                     pending.rest(key, keys.state);
                 }
@@ -241,7 +255,12 @@ impl View for Run<'_> {
                 }
             }
         }
-        mark.map_or(Ok(()), |(_, slot)| Err(meter.wait_for(slot)))
+
+        // The scan has reached a key that an open native write may change (`programs-wait-for-native-writes`).
+        if let Some((_, slot)) = mark {
+            return Err(meter.wait_for(slot));
+        }
+        Ok(())
     }
 
     fn count_keys(&mut self, db: u8) -> Result<Option<u64>, Stop> {
@@ -252,10 +271,13 @@ impl View for Run<'_> {
         if let Some(slot) = mark.map(|(_, slot)| slot).max(keys.overlay.lease_mark()) {
             return Err(meter.wait_for(slot));
         }
+
         let store = keys.state.store();
         let is_in_db = |key: &[u8]| databases::owner(key) == Some(db);
         let is_present = |found: Option<Found<'_>>| found.is_some_and(|found| !found.is_due(keys.absent_by));
         let mut count = store.key_counts()[usize::from(db)].keys;
+
+        // The store's count includes keys that are due but not yet removed.
         let latest = meter.waits_by.map_or(keys.absent_by, |(clock, _)| clock.max(keys.absent_by));
         for (key, stored) in store.due_keys(latest) {
             meter.spend(SCANNED_KEY_COST)?;
@@ -265,6 +287,8 @@ impl View for Run<'_> {
                 None => {}
             }
         }
+
+        // A key in the overlay counts in place of the stored one.
         for (key, pending) in keys.overlay.keys.iter() {
             meter.spend(LOOKUP_COST)?;
             if is_in_db(key) {
@@ -272,6 +296,7 @@ impl View for Run<'_> {
                 count -= u64::from(is_present(store.get(key).map(|stored| store.found(stored))));
             }
         }
+
         Ok(Some(count))
     }
 
@@ -285,6 +310,7 @@ impl View for Run<'_> {
         let mut absent = BTreeMap::new();
         for (key, revision) in keys {
             let at = self.open(key, LOOKUP_COST)?;
+
             // A revision that this node has not reached means that the client's node is ahead. If entries are open,
             // wait for them. If none are, this node cannot be the leader any more.
             let is_ahead = *revision > state.revision();
@@ -294,6 +320,7 @@ impl View for Run<'_> {
             if is_ahead || at.place.is_some() {
                 return Ok(true);
             }
+
             match state.store().get(key) {
                 Some(stored) if stored.version() > *revision => return Ok(true),
                 Some(stored) => {
@@ -310,6 +337,7 @@ impl View for Run<'_> {
                 }
             }
         }
+
         self.any_removed(&absent)
     }
 
@@ -318,6 +346,7 @@ impl View for Run<'_> {
         if let Access::Read { .. } = self.terms.access {
             return Err(Stop::ReadOnly);
         }
+
         effect.check().map_err(Stop::Invalid)?;
         if effect.is_large() && !self.keys.state.has(Capability::LargeValues) {
             return Err(Stop::Invalid(EffectError::NeedsUpgrade));
@@ -342,6 +371,7 @@ impl View for Run<'_> {
             | Effect::ShardPublish { .. }
             | Effect::Event { .. } => {}
         }
+
         let Some(key) = effect.changed_key() else { return self.log(effect, 0) };
         let at = self.keys.locate(key);
         let (source, changes_elements, removes_data) = match effect {
@@ -358,6 +388,7 @@ impl View for Run<'_> {
             | Effect::ShardPublish { .. }
             | Effect::Event { .. } => (at, false, false),
         };
+
         let is_first = !self.keys.has_changed(at);
         let work = self.cost(effect, source, is_first);
         let steps = if changes_elements { work } else { work.min(STRING_COST_MAX) };
@@ -368,6 +399,7 @@ impl View for Run<'_> {
         if changes_elements {
             self.bound_layers(at, 0)?;
         }
+
         self.log(effect, work)?;
         self.removes_data |= removes_data;
         draft::apply(effect, at, &mut self.keys);
@@ -378,9 +410,11 @@ impl View for Run<'_> {
         while let [(subkey, value), rest @ ..] = elements {
             // The first element of each run makes the checks that concern the key.
             self.emit(Effect::Insert { key, subkey, value })?;
+
             let small = rest.iter().take_while(|(subkey, value)| subkey.len() + value.len() <= RUN_ELEMENT_BYTES_MAX);
-            let run;
-            (run, elements) = rest.split_at(small.take(draft::RUN_LEN_MAX).count());
+            let (run, later) = rest.split_at(small.take(draft::RUN_LEN_MAX).count());
+            elements = later;
+
             let at = self.open(key, EFFECT_COST * run.len() as u64)?;
             if !run.is_empty() && self.keys.has_changed(at) {
                 self.bound_layers(at, rest.len())?;
@@ -391,6 +425,7 @@ impl View for Run<'_> {
             {
                 self.meter.spend(EFFECT_COST * run.len() as u64)?;
             }
+
             let before = self.effect_bytes();
             for (subkey, value) in run {
                 let effect = Effect::Insert { key, subkey, value };
@@ -398,6 +433,7 @@ impl View for Run<'_> {
                 self.keys.overlay.effects.push(effect).expect("the key is valid, and the element is small");
             }
             self.check_logged(before)?;
+
             self.prefetch(&mut run.iter().map(|(subkey, _)| (key, *subkey)));
             draft::insert_all(key, run, &mut self.keys);
         }
@@ -483,6 +519,7 @@ impl View for Run<'_> {
             removes_data: self.removes_data,
             yields_to_deletes: self.yields_to_deletes,
         };
+
         if let Some(room) = self.room {
             room.check(progress, &self.limits).inspect_err(|_| self.yields_to_deletes = true)?;
             if room.logs_reply(progress.effect_bytes, bytes, &self.limits) {
@@ -500,6 +537,7 @@ impl View for Run<'_> {
             (None, Access::Write(has_space)) if growth > 0 => has_space(self.growth + growth),
             (None, _) => Ok(()),
         };
+
         if checked.is_ok() {
             self.growth += growth;
             self.unit_start = self.effect_bytes();

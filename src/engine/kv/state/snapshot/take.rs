@@ -31,6 +31,7 @@ impl State {
             bytes: self.store.bytes(),
             timeline: self.timeline,
         };
+
         let parts = [self.store.content(), self.sessions.content(), self.clients.content(), self.users.content()];
         let configurations = self.configurations.iter().map(|part| digest::of_configuration(part));
         summary.content = content_of(configurations.chain(parts).fold(0, u64::wrapping_add), &summary);
@@ -75,9 +76,11 @@ impl State {
         {
             return Ok(true);
         }
+
         let verified = cursor.verify();
         self.snapshot = None;
-        verified.map(|()| false)
+        verified?;
+        Ok(false)
     }
 
     /// Ends a snapshot early.

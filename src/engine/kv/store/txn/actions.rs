@@ -75,17 +75,20 @@ pub(super) fn run<'a, B: AsRef<[u8]>>(
         let due = keys.filter(|key| store.get(key).is_some_and(|stored| store.is_due(stored, now)));
         run.changes.keys.extend(due.map(|key| (Cow::Borrowed(key), None)));
     }
+
     let mut answers = Vec::with_capacity(actions.len());
-    for together in actions.chunks(PREFETCHED_ACTIONS) {
-        if together.len() > 1 {
-            store.prefetch_keys(together.iter().map(|action| action.key().as_ref()));
+    for chunk in actions.chunks(PREFETCHED_ACTIONS) {
+        if chunk.len() > 1 {
+            store.prefetch_keys(chunk.iter().map(|action| action.key().as_ref()));
         }
-        for action in together {
+        for action in chunk {
             if store.collections() > 0 && run.reads_collection(action) {
                 return Err(Refusal::WrongType);
             }
+
             run.index = answers.len();
             let answer = run.action(action);
+            // A transaction must not destroy a value that one of its `get`s could not return.
             match (action, &answer) {
                 (Action::Get { key }, Err(_)) if clock.keeps_unread_values => {
                     run.unread.insert(key.as_ref());
@@ -98,6 +101,7 @@ pub(super) fn run<'a, B: AsRef<[u8]>>(
             answers.push(answer.unwrap_or_else(ActionAnswer::Failed));
         }
     }
+
     Ok((answers, run.changes))
 }
 
@@ -173,8 +177,8 @@ impl<'a> Run<'_, 'a> {
             }
             Action::SetRange { offset, part, .. } => self.set_range(key, *offset as usize, part.as_ref()),
             Action::Grant { ttl_ms, .. } => {
-                let granted = self.changes.leases.grant(self.store.leases(), key, *ttl_ms, self.clock.log_time);
-                granted.map(|()| ActionAnswer::Done)
+                self.changes.leases.grant(self.store.leases(), key, *ttl_ms, self.clock.log_time)?;
+                Ok(ActionAnswer::Done)
             }
             Action::KeepAlive { .. } => {
                 let ttl_ms = self.changes.leases.keep_alive(self.store.leases(), key, self.clock.log_time)?;
@@ -225,9 +229,11 @@ impl<'a> Run<'_, 'a> {
         let Some(current) = self.current(key) else {
             return Ok(ActionAnswer::Absent);
         };
+
         let now = self.clock.log_time.0;
         let deadline = |expiry: Expiry| self.changes.leases.deadline(self.store.leases(), expiry.lifetime());
         let ttl_ms = current.expiry.map(|expiry| deadline(expiry).0.saturating_sub(now));
+
         let bytes = current.value.len();
         let fits = if bytes > SMALL_VALUE_BYTES_MAX {
             self.only_reads
@@ -237,6 +243,7 @@ impl<'a> Run<'_, 'a> {
         if !fits {
             return Err(ActionError::TooLarge);
         }
+
         let value = self.versioned(key).ok_or(ActionError::TooLarge)?;
         self.bytes_left = self.bytes_left.checked_sub(value.value.len()).ok_or(ActionError::TooLarge)?;
         Ok(ActionAnswer::Found { value, ttl_ms })
@@ -248,9 +255,10 @@ impl<'a> Run<'_, 'a> {
         let Some(changed) = self.changes.keys.get(key) else {
             return stored.map(Stored::to_kept);
         };
+
         let changed = changed.as_ref()?;
         let version = self.store.revision() + 1;
-        let kept = stored.filter(|_| !changed.is_new);
+        let kept = if changed.is_new { None } else { stored };
         Some(Versioned {
             value: Bytes::copy_from_slice(&changed.value),
             created: kept.map_or(version, Stored::created),
@@ -304,10 +312,13 @@ impl<'a> Run<'_, 'a> {
 
     /// Checks that a value of this length may be built.
     fn reserve(&mut self, bytes: usize) -> Result<(), ActionError> {
-        if bytes > SMALL_VALUE_BYTES_MAX {
-            let left = self.rewritable_bytes.checked_sub(bytes).filter(|_| bytes <= VALUE_BYTES_MAX);
-            self.rewritable_bytes = left.ok_or(ActionError::TooLarge)?;
+        if bytes <= SMALL_VALUE_BYTES_MAX {
+            return Ok(());
         }
+        if bytes > VALUE_BYTES_MAX || bytes > self.rewritable_bytes {
+            return Err(ActionError::TooLarge);
+        }
+        self.rewritable_bytes -= bytes;
         Ok(())
     }
 

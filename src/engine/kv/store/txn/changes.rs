@@ -36,9 +36,11 @@ impl Store {
     pub(in crate::kv) fn commit_all(&mut self, changes: &Changes<'_>) {
         self.revision += u64::from(!changes.keys.is_empty());
         self.work.bytes += changes.replaced_bytes as u64;
+
         for (id, head) in changes.leases.remaining() {
             self.leases.set(id, head);
         }
+
         let revoked = BTreeSet::from_iter(changes.leases.revoked());
         for (key, change) in &changes.keys {
             match change {
@@ -52,6 +54,7 @@ impl Store {
                 None => drop(self.remove(key, Calendar::mark_write)),
             }
         }
+
         for number in revoked {
             self.leases.remove(number);
         }

@@ -18,6 +18,7 @@ impl Store {
             Some(stored) if stored.collection().is_some() => Err(Refusal::WrongType),
             stored => Ok(stored.map(Stored::value)),
         };
+
         Ok(match &condition.test {
             Test::Absent => current().is_none(),
             Test::Exists => current().is_some(),

@@ -264,7 +264,7 @@ fn one_entry_removes_a_bounded_number_of_keys() {
         log.run(actions.collect());
     }
     log.now.0 += 10;
-    let left = [(); 4].map(|()| {
+    let left: [_; 4] = std::array::from_fn(|_| {
         log.entry(&[]);
         log.state.keys()
     });
