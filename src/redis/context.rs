@@ -182,12 +182,14 @@ impl<'a> CommandContext<'a> {
                 user.may_write(&database::stored_key(self.db, named.key))?;
             }
         }
+
         if spec.is_denied_at_quota() {
             self.allowance = self.allowance.min(self.denied_allowance);
         }
         if self.accesses.is_some() {
             tracking::note_command(self, spec, words);
         }
+
         self.reply_bytes = 0;
         let reply = (spec.run)(self, spec.arguments(words));
         // A script that fails after a write is not undone here: each command that it calls has already reset
@@ -306,7 +308,8 @@ impl<'a> CommandContext<'a> {
 
     /// Copies stored bytes into a reply, within the budget and the limit of a reply.
     pub fn bulk(&mut self, bytes: &[u8]) -> Result<Reply, Error> {
-        self.spend_reply(bytes.len()).map(|()| Reply::copy(bytes))
+        self.spend_reply(bytes.len())?;
+        Ok(Reply::copy(bytes))
     }
 
     /// Whether a pattern matches, within the budget.
@@ -469,6 +472,7 @@ impl CommandContext<'_> {
     /// The name of a random key of the database; `None`: it is empty.
     pub(crate) fn random_key(&mut self) -> Result<Option<Bytes>, Error> {
         let count = self.count_keys()?;
+
         // Draws miss if other databases have most keys. After as many draws as this one has keys, a scan is cheaper.
         for _ in 0..count {
             let drawn = self.view.draw_key().map_err(|stop| remember(&mut self.halt, stop.into()))?;
@@ -481,6 +485,7 @@ impl CommandContext<'_> {
                 }
             }
         }
+
         let mut skipped = self.random() % count.max(1);
         let mut chosen = None;
         self.scan(self.db, b"", b"", &mut |name, _| {
@@ -498,14 +503,19 @@ impl CommandContext<'_> {
     /// All three are names within the database.
     pub fn scan(&mut self, db: u8, prefix: &[u8], from: &[u8], visit: &mut Visitor<'_>) -> Result<(), Error> {
         self.check()?;
+
         let stored_prefix = [database::prefix(db), prefix].concat();
-        self.program.user.as_ref().map_or(Ok(()), |user| user.may_scan(&stored_prefix))?;
+        if let Some(user) = &self.program.user {
+            user.may_scan(&stored_prefix)?;
+        }
+
         let range = synod_proto::kv::Range::of_prefix(Bytes::from(stored_prefix));
         let end = if range.end.is_empty() {
             Bound::Unbounded
         } else {
             Bound::Excluded(&range.end[..])
         };
+
         let mut next = Some([database::prefix(db), prefix.max(from)].concat());
         while let Some(start) = next.take().filter(|start| range.contains(start)) {
             let mut visit_stored = |stored: &[u8], found: Found<'_>| match database::split(stored) {
@@ -538,6 +548,8 @@ impl CommandContext<'_> {
                 _ => effect.changed_key().map_or(Ok(()), |key| user.may_write(key))?,
             }
         }
+
+        // An effect that creates a key is followed by the event `new`, if any subscriber wants that.
         let created = match effect {
             _ if !self.options.subscribers.wants_new_keys() => None,
             Effect::Create { key: database::LIBRARIES, .. } => None,
@@ -547,6 +559,7 @@ impl CommandContext<'_> {
             }
             _ => None,
         };
+
         match self.view.emit(effect) {
             Ok(()) => {
                 self.has_emitted = true;
@@ -599,6 +612,7 @@ impl CommandContext<'_> {
             if elements.size_hint().1 == Some(0) {
                 break;
             }
+
             let mut run = Vec::with_capacity(elements.size_hint().0.min(RUN_LEN_MAX));
             let mut bytes = 0;
             while run.len() < RUN_LEN_MAX
@@ -608,6 +622,7 @@ impl CommandContext<'_> {
                 bytes += subkey.as_ref().len() + value.as_ref().len();
                 run.push((subkey, value));
             }
+
             let run = Vec::from_iter(run.iter().map(|(subkey, value)| (subkey.as_ref(), value.as_ref())));
             self.view.insert_all(key, &run).map_err(|stop| self.halt(stop.into()))?;
         }

@@ -36,18 +36,21 @@ impl Cursors {
     pub(crate) fn issue(&mut self, key: &[u8], rank: usize, subkey: &[u8]) -> u64 {
         let place = (rank / RANK_UNIT + 1).min((1 << RANK_BITS) - 1) as u64;
         let cursor = place << 32 | u64::from(crc32fast::hash(subkey));
+
         let name = (cursor, Bytes::copy_from_slice(key));
         if !self.subkeys.contains_key(&name) {
             self.subkeys.insert(name.clone(), Bytes::copy_from_slice(subkey));
             self.order.push_back(name);
             self.bytes += key.len() + subkey.len() + OVERHEAD_BYTES;
         }
+
         while self.bytes > BYTES_MAX
             && let Some(oldest) = self.order.pop_front()
         {
             let subkey = self.subkeys.remove(&oldest).unwrap_or_default();
             self.bytes -= oldest.1.len() + subkey.len() + OVERHEAD_BYTES;
         }
+
         assert_eq!(self.subkeys.len(), self.order.len(), "totals-match-contents: cursors and their order");
         assert!(self.bytes <= BYTES_MAX, "queues-are-bounded: cursors take {} bytes", self.bytes);
         cursor
@@ -58,9 +61,13 @@ impl Cursors {
         if cursor == 0 {
             return (ranks.start, 0);
         }
+
         if let Some(subkey) = self.subkeys.get(&(cursor, key.clone())) {
             return (elements.rank(subkey).clamp(ranks.start, ranks.end), 0);
         }
+
+        // This node does not know the cursor, so search for the element's hash in both directions from the rank that it
+        // names.
         let near = ((cursor >> 32) as usize).saturating_sub(1).saturating_mul(RANK_UNIT).clamp(ranks.start, ranks.end);
         let mut later = (near..).zip(elements.ranks(near..ranks.end));
         let mut earlier = (0..near).rev().zip(elements.ranks(ranks.start..near).rev());

@@ -100,6 +100,7 @@ impl<'a> Element<'a> {
             let (length, rest) = rest.split_first_chunk()?;
             rest.split_at_checked(u32::from_be_bytes(*length) as usize)
         };
+
         Some(match (kind, subkey) {
             (Kind::Hash, _) => Element::Field(subkey, value),
             (Kind::Set, _) => Element::Item(subkey),
@@ -136,6 +137,7 @@ pub fn in_write_order(kind: Kind, elements: &Tree, skipped: usize) -> impl Exact
         Kind::SortedSet => elements.len() / 2,
         Kind::Stream => elements.rank(&[stream::OWNED]),
     };
+
     elements.ranks(skipped..index_begins).map(move |(subkey, value)| {
         let index = match (kind, subkey) {
             (Kind::SortedSet, _) => {
@@ -266,6 +268,7 @@ impl Builder {
                 "a hash with TTLs cannot have a field of over 16 bytes that begins with sixteen bytes 0xFF".into()
             );
         }
+
         let ttls = self.tree.iter().map(|(field, _)| self.ttls.get(field).copied().unwrap_or(Ttl::Never));
         // A Redis dump has only dates, and an export only durations.
         let longest = ttls.enumerate().max_by_key(|(_, ttl)| match ttl {
@@ -285,10 +288,10 @@ impl Builder {
             self.counters.last_id = self.counters.last_id.max(last);
             self.tree.insert(stream::COUNTERS, &self.counters.encode());
         }
+
         if self.tree.is_empty() {
-            Err(format!("the {} has no elements", self.kind.name()))
-        } else {
-            Ok(self.tree)
+            return Err(format!("the {} has no elements", self.kind.name()));
         }
+        Ok(self.tree)
     }
 }

@@ -77,6 +77,7 @@ impl Error {
     pub fn unknown_command(words: &[Bytes]) -> Error {
         let name = words.first().map_or(&[][..], |name| name);
         let arguments = words.get(1..).unwrap_or_default();
+
         let mut text = format!("ERR unknown command '{}', with args beginning with: ", quoted(name, 0));
         let begun = text.len();
         for argument in arguments {

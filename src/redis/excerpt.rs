@@ -31,14 +31,17 @@ pub fn of(program: &[u8]) -> Option<&[u8]> {
         from.length()?;
     }
     let _protocol = from.byte()?;
+
     let has_user = from.byte()? != 0;
     if has_user {
         from.string()?;
         from.skip_list(Cursor::string)?;
         from.skip_list(Cursor::string)?;
     }
+
     from.skip_list(|script| script.string().and_then(|_| script.string()))?;
     let _units = from.length()?;
+
     Some(&from.0[..from.0.len().min(BYTES_MAX)])
 }
 
@@ -52,6 +55,7 @@ pub fn subject(excerpt: &[u8], is_write: bool) -> Option<Subject> {
             from.skip_list(|watched| watched.string().and_then(|_| watched.take(size_of::<u64>())))?;
             commands = from.length()?;
         }
+
         for _ in 0..commands {
             let words = from.words()?;
             if let Some(spec) = spec_of(&words).filter(|spec| spec.is_write() == is_write) {

@@ -47,6 +47,7 @@ impl program::Executor for Executor {
         let Ok((program, mut units)) = Program::decode_head(program) else {
             return Origin::default();
         };
+
         let mut first = RedisUnit::EMPTY;
         let first = (!units.is_empty() && units.take_into(&mut first).is_ok()).then_some(first);
         let commands = match first.as_ref().map(|unit| &unit.body) {
@@ -54,6 +55,7 @@ impl program::Executor for Executor {
             Some(Body::Transaction { commands, .. }) => commands,
             None => &[],
         };
+
         let mut script = crc32fast::Hasher::new();
         let mut keys = crc32fast::Hasher::new();
         keys.update(first.as_ref().map(|unit| unit.db).as_slice());
@@ -62,6 +64,7 @@ impl program::Executor for Executor {
             for named in spec.iter().flat_map(|spec| spec.keys(words)) {
                 keys.update(named.key);
             }
+
             let name = words.iter().take(match spec {
                 Some(spec) if spec.is_call() => 2,
                 Some(spec) if spec.name.starts_with("function|") => words.len(), // with the code of a library
@@ -71,6 +74,7 @@ impl program::Executor for Executor {
                 script.update(word);
             }
         }
+
         let user = program.user.map_or(0, |user| crc32fast::hash(user.name.as_bytes()));
         keys.update(&user.to_be_bytes());
         let script = u64::from(script.finalize());
@@ -108,6 +112,7 @@ impl Executor {
     ) -> Result<(), DecodeError> {
         let mut units = std::mem::take(&mut self.units);
         units.resize(prefetch::UNITS, RedisUnit::EMPTY);
+
         let mut goes_on = true;
         while goes_on && !encoded.is_empty() {
             let mut count = 0;
@@ -118,9 +123,13 @@ impl Executor {
                     Err(_) => units[count].clear(),
                 }
             }
+
             goes_on = self.run_units(head, &units[..count], view);
-            units[..count].iter_mut().for_each(RedisUnit::clear);
+            for unit in &mut units[..count] {
+                unit.clear();
+            }
         }
+
         self.units = units;
         Ok(())
     }
@@ -136,46 +145,24 @@ impl Executor {
     /// Adds the unit's outcome to the reply, unless it must run later or in a program of its own. Returns whether further
     /// units may run.
     fn run_unit(&mut self, program: &Program, unit: &RedisUnit, view: &mut dyn View) -> bool {
-        let reserved_bytes = program.reply_bytes_max.map_or(usize::MAX, |bytes| bytes as usize);
         let before = self.reply.len();
         let mut needed_bytes = None;
-        let is_first = before == OutcomeWriter::EMPTY_BYTES;
-        let ended = view.begin_unit().map_err(Halt::from).and_then(|()| {
-            let ran = catch_unwind(AssertUnwindSafe(|| run_body(program, unit, self, view)));
-            let ran = ran.unwrap_or_else(|_| {
-                self.caches = Executor::new(self.options.clone()).caches;
-                Err(Halt::Failed(Error::new("ERR nothing was done: internal error, see the log of the node")))
-            });
-            let ran = ran.and_then(|goes_on| {
-                view.charge((REPLY_COPIES * (self.reply.len() - before) / BYTES_PER_STEP) as u64);
-                match self.reply.len() {
-                    bytes if bytes - before > UNIT_REPLY_BYTES_MAX => Err(Halt::Failed(error::REPLY_TOO_LONG)),
-                    // A unit whose reply is too large for the log runs in a program of its own, so that a retry can
-                    // still get the replies of the other units.
-                    bytes if !is_first && bytes > ANSWER_BYTES_MAX => Err(Halt::Later),
-                    // `write-that-ran-is-answered`
-                    bytes if bytes > reserved_bytes => {
-                        needed_bytes = is_first.then_some(bytes as u32);
-                        Err(Halt::Later)
-                    }
-                    bytes => view.reserve_reply(bytes).map(|()| goes_on).map_err(Halt::from),
-                }
-            });
-            match ran {
-                Ok(_) => view.end_unit()?,
-                Err(_) => view.undo_unit(),
-            }
-            ran
-        });
+        let ended = match view.begin_unit() {
+            Ok(()) => self.run_begun_unit(program, unit, view, &mut needed_bytes),
+            Err(stop) => Err(Halt::from(stop)),
+        };
+
         // A unit with a timer runs alone, so the unit after it is only postponed, and must not be recorded.
         let is_slow = view.timer().is_some() || self.reply.len() - before > slow_log::LARGE_REPLY_BYTES;
         if is_slow && !matches!(ended, Err(Halt::Later | Halt::NeedsScript(_))) {
             self.log_slow_unit(program, unit, view);
         }
+
         let halt = match ended {
             Ok(goes_on) => return goes_on,
             Err(halt) => halt,
         };
+        // The unit has halted, so the reason replaces whatever it has written to the reply.
         self.reply.truncate(before);
         let goes_on = matches!(halt, Halt::Failed(_));
         match (halt, needed_bytes) {
@@ -184,11 +171,60 @@ impl Executor {
             (Halt::NeedsScript(hash), _) => self.reply.push(&Outcome::NeedsScript(hash)),
             (Halt::Failed(error), _) => fail(error, &mut self.reply),
         }
+
         if view.reserve_reply(self.reply.len()).is_err() {
             self.reply.truncate(before);
             return false;
         }
         goes_on
+    }
+
+    /// Runs a unit that the view has begun, and then ends or undoes it. If the program's first unit is undone because
+    /// its reply exceeds the reservation, `needed_bytes` gets the size of that reply.
+    #[inline]
+    fn run_begun_unit(
+        &mut self,
+        program: &Program,
+        unit: &RedisUnit,
+        view: &mut dyn View,
+        needed_bytes: &mut Option<u32>,
+    ) -> Result<bool, Halt> {
+        let reserved_bytes = program.reply_bytes_max.map_or(usize::MAX, |bytes| bytes as usize);
+        let before = self.reply.len();
+        let is_first = before == OutcomeWriter::EMPTY_BYTES;
+
+        // A panic fails only this unit. The caches are replaced, because it may have left them half updated.
+        let ran = catch_unwind(AssertUnwindSafe(|| run_body(program, unit, self, view)));
+        let ran = ran.unwrap_or_else(|_| {
+            self.caches = Executor::new(self.options.clone()).caches;
+            Err(Halt::Failed(Error::new("ERR nothing was done: internal error, see the log of the node")))
+        });
+
+        let ran = ran.and_then(|goes_on| {
+            let bytes = self.reply.len();
+            view.charge((REPLY_COPIES * (bytes - before) / BYTES_PER_STEP) as u64);
+            if bytes - before > UNIT_REPLY_BYTES_MAX {
+                return Err(Halt::Failed(error::REPLY_TOO_LONG));
+            }
+            // A unit whose reply is too large for the log runs in a program of its own, so that a retry can still get
+            // the replies of the other units.
+            if !is_first && bytes > ANSWER_BYTES_MAX {
+                return Err(Halt::Later);
+            }
+            // `write-that-ran-is-answered`: a unit is undone if the client's node has not reserved memory for its reply.
+            if bytes > reserved_bytes {
+                *needed_bytes = is_first.then_some(bytes as u32);
+                return Err(Halt::Later);
+            }
+            view.reserve_reply(bytes)?;
+            Ok(goes_on)
+        });
+
+        match ran {
+            Ok(_) => view.end_unit()?,
+            Err(_) => view.undo_unit(),
+        }
+        ran
     }
 
     #[cold]
@@ -217,11 +253,13 @@ fn run_body(program: &Program, unit: &RedisUnit, executor: &mut Executor, view: 
         }
         view.mark_conditional();
     }
+
     let cx = &mut CommandContext::new(view, program, &mut executor.caches, &executor.options, unit.db);
     match &unit.body {
         Body::Command(words) => run_command(cx, words, out),
         Body::Transaction { commands, .. } => run_transaction(cx, commands, out),
     }
+
     let halt = cx.halted().cloned();
     let allowance = cx.allowance;
     let is_blocked = cx.blocked.is_some();
@@ -251,6 +289,7 @@ fn run_transaction(cx: &mut CommandContext<'_>, commands: &[Vec<Bytes>], out: &m
         let reply = spec.and_then(|spec| cx.run(spec, words)).unwrap_or_else(Reply::Error);
         cx.blocked = None; // a blocking command does not wait here
         out.push_item(&reply, cx.protocol); // HELLO may have changed it
+
         let bytes = out.len() - before;
         if bytes > UNIT_REPLY_BYTES_MAX {
             cx.halt(Halt::Failed(error::REPLY_TOO_LONG));

@@ -10,18 +10,21 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     matches_within::<Infallible>(pattern, text, &mut |_| Ok(())) == Ok(true)
 }
 
-/// The same within a budget: `spend` is told regularly how many bytes were compared, and may end the search.
+/// Whether `text` matches, within a budget: `spend` is told regularly how many bytes were compared, and may end the
+/// search.
 pub fn matches_within<E>(pattern: &[u8], text: &[u8], spend: &mut dyn FnMut(u64) -> Result<(), E>) -> Result<bool, E> {
     let mut at = 0;
     let mut read = 0;
     let mut compared = 0;
     // The position after the last star, and the end of the text that the star covers.
     let mut star = None;
+
     let is_match = loop {
         compared += 1;
         if compared > COMPARISONS_PER_REPORT {
             spend(std::mem::take(&mut compared))?;
         }
+
         if pattern.get(at) == Some(&b'*') {
             at += 1;
             if at == pattern.len() {
@@ -30,6 +33,7 @@ pub fn matches_within<E>(pattern: &[u8], text: &[u8], spend: &mut dyn FnMut(u64)
             star = Some((at, read));
             continue;
         }
+
         let Some(byte) = text.get(read) else {
             break at == pattern.len();
         };
@@ -40,6 +44,8 @@ pub fn matches_within<E>(pattern: &[u8], text: &[u8], spend: &mut dyn FnMut(u64)
             read += 1;
             continue;
         }
+
+        // After a mismatch, the last star covers one more byte, and the rest of the pattern is tried again from there.
         let Some((after, covered)) = star else {
             break false;
         };
@@ -47,7 +53,9 @@ pub fn matches_within<E>(pattern: &[u8], text: &[u8], spend: &mut dyn FnMut(u64)
         at = after;
         read = covered + 1;
     };
-    spend(compared).map(|()| is_match)
+
+    spend(compared)?;
+    Ok(is_match)
 }
 
 /// The bytes with which every match begins.

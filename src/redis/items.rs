@@ -39,7 +39,9 @@ impl Items {
     /// Adds a string, within the budget and the limits of a reply.
     #[inline(always)]
     pub(crate) fn bulk(&mut self, cx: &mut CommandContext<'_>, bytes: &[u8]) -> Result<(), Error> {
-        cx.spend_reply(bytes.len()).map(|()| self.push_bulk(bytes))
+        cx.spend_reply(bytes.len())?;
+        self.push_bulk(bytes);
+        Ok(())
     }
 
     /// Adds a string that the caller accounts for.

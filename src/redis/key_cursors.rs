@@ -72,11 +72,13 @@ impl KeyCursors {
     pub fn issue(&mut self, previous: u64, seed: u64, prefix: &[u8], name: &[u8]) -> u64 {
         let lane = if previous == 0 { seed % LANES } else { Cursor(previous).lane() };
         let cursor = Cursor::of(lane, hash(name));
+
         let name = Bytes::copy_from_slice(name);
         self.positions.insert(slot(lane, prefix), name.clone());
         if self.names.insert(cursor, name).is_none() {
             self.order.push_back(cursor);
         }
+
         if self.order.len() > CURSORS_MAX
             && let Some(oldest) = self.order.pop_front()
         {

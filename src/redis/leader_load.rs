@@ -50,9 +50,11 @@ pub fn program(load: &Load, user_name: Option<String>) -> Option<Program> {
     if load.continues != Some(VERSION) {
         return None;
     }
+
     let mut watched = Vec::from_iter(source(load).map(|(key, version)| (key.clone(), version)));
     let writable = watched.iter().map(|(key, _)| key).chain([&load.key]).cloned().collect();
     watched.retain(|(_, version)| *version != 0);
+
     let commands = match load.kind {
         BEGIN_HASH => hash_commands(load, if load.if_absent { "create" } else { "replace" }),
         CONTINUE_HASH => hash_commands(load, "continue"),
@@ -61,6 +63,7 @@ pub fn program(load: &Load, user_name: Option<String>) -> Option<Program> {
         MEASURE => vec![vec!["MEMORY".into(), "USAGE".into(), load.key.clone()]],
         _ => add_commands(load)?.into_iter().chain(expire_if_new(load)).collect(),
     };
+
     Some(Program {
         user: user_name.map(|name| User { name, readable: Vec::new(), writable }),
         units: vec![RedisUnit { db: 0, body: Body::Transaction { watched, commands } }],
@@ -103,8 +106,11 @@ fn add_commands(load: &Load) -> Option<Vec<Vec<Bytes>>> {
         None if load.kind == PUSH_LEFT => ("LPUSH", Kind::List),
         Some(Kind::Stream) | None => return None,
     };
+
     let mut words = vec![name.into(), load.key.clone()];
-    words.extend((kind == Kind::SortedSet).then(|| "NX".into()));
+    if kind == Kind::SortedSet {
+        words.push("NX".into());
+    }
     for (subkey, value) in &load.elements {
         match Element::read(kind, subkey, value) {
             Some(Element::Item(item)) => words.push(Bytes::copy_from_slice(item)),

@@ -18,6 +18,7 @@ pub fn parse(text: &[u8]) -> Option<i64> {
         [b'1'..=b'9', ..] => {}
         _ => return None,
     }
+
     digits.iter().try_fold(0_i64, |sum, digit| {
         let digit = digit.checked_sub(b'0').filter(|digit| *digit < 10)?;
         let sum = sum.checked_mul(10)?;
@@ -98,9 +99,11 @@ pub fn format_double(value: f64) -> String {
     if value.fract() == 0.0 && value.abs() <= (1_u64 << 62) as f64 {
         return (value as i64).to_string();
     }
+
     let scientific = format!("{value:e}");
     let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
     let exponent: i32 = exponent.parse().expect("an exponent is an integer");
+
     // The zeros between the last digit and the point; negative: the digits after the point.
     let zeros = exponent + 1 - digits.bytes().filter(u8::is_ascii_digit).count() as i32;
     if (-6..=7).contains(&zeros) || exponent.abs() < 4 {
@@ -116,6 +119,7 @@ pub(crate) fn with_double(value: f64, take: impl FnOnce(&[u8])) {
         if value as i64 as f64 == value {
             return take(itoa::Buffer::new().format(value as i64).as_bytes());
         }
+
         let mut buffer = zmij::Buffer::new();
         let text = buffer.format_finite(value).as_bytes();
         let places = text.iter().rev().take_while(|byte| **byte != b'.').count();
@@ -138,6 +142,7 @@ pub fn format_general(value: f64, precision: usize) -> String {
     if value.fract() == 0.0 && value.abs() < 10_f64.powi(precision as i32) {
         return if value == 0.0 { value.to_string() } else { (value as i64).to_string() };
     }
+
     let scientific = format!("{value:.places$e}");
     let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
     let exponent: i32 = exponent.parse().expect("an exponent is an integer");
@@ -163,10 +168,12 @@ pub fn add_floats(one: &[u8], other: &[u8]) -> Result<String, Error> {
     if let Ok(sum) = decimal::add(one, other) {
         return Ok(sum);
     }
+
     let sum = double(one)? + double(other)?;
     if !sum.is_finite() {
         return Err(error::FLOAT_OVERFLOW);
     }
+
     let mut text = sum.to_string();
     if text.split_once('.').is_some_and(|(_, fraction)| fraction.len() > 17) {
         text = trim_fraction(&format!("{sum:.17}")).to_string();

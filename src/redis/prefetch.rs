@@ -27,6 +27,7 @@ pub(crate) fn announce(units: &[RedisUnit], view: &dyn View) {
     if keys.clone().next() != keys.clone().next_back() {
         view.prefetch_keys(&mut keys);
     }
+
     let mut elements: Vec<(Cow<'_, [u8]>, &[u8])> = Vec::new();
     let mut members: Vec<(Cow<'_, [u8]>, [Subkey; 2])> = Vec::new();
     for unit in units {
@@ -52,6 +53,7 @@ pub(crate) fn announce(units: &[RedisUnit], view: &dyn View) {
             _ => {}
         }
     }
+
     if !elements.is_empty() {
         view.prefetch(&mut elements.iter().map(|(key, subkey)| (&**key, *subkey)));
     }

@@ -184,7 +184,7 @@ impl Program {
         self.encode_with(self.units.len(), &units)
     }
 
-    /// The same with `count` units that are [encoded](crate::encoded) already, in place of its own.
+    /// Encodes the program with `count` units that are [encoded](crate::encoded) already, in place of its own.
     pub fn encode_with(&self, count: usize, units: &[u8]) -> Bytes {
         let of_prefixes = |prefixes: &[Bytes]| 4 + prefixes.iter().map(|prefix| 4 + prefix.len()).sum::<usize>();
         let of_user = |user: &User| 4 + user.name.len() + of_prefixes(&user.readable) + of_prefixes(&user.writable);
@@ -192,6 +192,7 @@ impl Program {
         let of_client = self.client.as_ref().map_or(0, |address| 8 + address.len());
         let head_bytes = 16 + self.user.as_ref().map_or(0, of_user) + of_scripts + of_client;
         let mut bytes = Vec::with_capacity(head_bytes + units.len());
+
         let out = &mut Writer::new(&mut bytes);
         match self.reply_bytes_max {
             None => out.u8(FORMAT),
@@ -201,12 +202,15 @@ impl Program {
             }
         }
         out.flag(self.protocol == Protocol::Resp3);
+
         out.flag(self.user.is_some());
         if let Some(user) = &self.user {
             put_string(user.name.as_bytes(), out);
             put_strings(&user.readable, out);
             put_strings(&user.writable, out);
         }
+
+        // The client's address travels in the list of scripts, as an entry with an empty hash.
         out.length32(self.scripts.len() + usize::from(self.client.is_some()));
         if let Some(address) = &self.client {
             out.length32(0);
@@ -216,6 +220,7 @@ impl Program {
             put_string(hash, out);
             put_string(text, out);
         }
+
         out.length32(count);
         out.slice(units);
         bytes.into()
@@ -242,6 +247,7 @@ impl Program {
             byte => return Err(DecodeError::Unknown { field: "format", byte }),
         };
         let protocol = if from.flag("protocol")? { Protocol::Resp3 } else { Protocol::Resp2 };
+
         let user = if from.flag("user")? {
             Some(User {
                 name: String::from_utf8_lossy(&take_string(from)?).into_owned(),
@@ -251,14 +257,17 @@ impl Program {
         } else {
             None
         };
+
         let mut client = None;
         let mut scripts = Vec::new();
         for _ in 0..from.u32("count")? {
+            // An entry with an empty hash is the client's address.
             match from.u32("length")? {
                 0 => client = Some(take_string(from)?),
                 length => scripts.push((from.bytes(length as usize, "string")?, take_string(from)?)),
             }
         }
+
         let units = Units { left: from.u32("units")?, from: reader };
         units.check_end()?;
         Ok((Program { protocol, user, client, scripts, reply_bytes_max, units: Vec::new() }, units))
@@ -365,6 +374,7 @@ impl Outcome {
         if is_first {
             out.u8(FORMAT);
         }
+
         out.u8(match self {
             Outcome::Reply(_) => OUTCOME_REPLY,
             Outcome::Committed(_) => OUTCOME_COMMITTED,
@@ -373,9 +383,10 @@ impl Outcome {
             Outcome::NeedsScript(_) => OUTCOME_NEEDS_SCRIPT,
             Outcome::NeedsSpace(_) => OUTCOME_NEEDS_SPACE,
         });
+
         match self {
             Outcome::Reply(bytes) | Outcome::NeedsScript(bytes) => put_string(bytes, out),
-            Outcome::Committed(all) | Outcome::Blocked(all) => put_strings(all, out),
+            Outcome::Committed(strings) | Outcome::Blocked(strings) => put_strings(strings, out),
             Outcome::Aborted => {}
             Outcome::NeedsSpace(bytes) => out.u32(*bytes),
         }
@@ -414,6 +425,7 @@ fn take_unit(from: &mut Reader<'_>, unit: &mut RedisUnit) -> Result<(), DecodeEr
     if unit.db >= database::COUNT {
         return Err(DecodeError::Unknown { field: "database", byte: unit.db });
     }
+
     match (from.u8("unit")?, &mut unit.body) {
         (UNIT_COMMAND, Body::Command(words)) => take_items(from, take_string, words)?,
         (UNIT_COMMAND, body) => *body = Body::Command(take_strings(from)?),
@@ -453,7 +465,8 @@ fn take_list<T>(
     take: impl Fn(&mut Reader<'_>) -> Result<T, DecodeError>,
 ) -> Result<Vec<T>, DecodeError> {
     let mut items = Vec::new();
-    take_items(from, take, &mut items).map(|()| items)
+    take_items(from, take, &mut items)?;
+    Ok(items)
 }
 
 #[inline]

@@ -189,6 +189,7 @@ impl Keys {
         };
         let named = |keys: &'a [W], is_written| keys.iter().map(move |key| NamedKey { key, is_written });
         let copied = |target, sources| named(target, true).chain(named(sources, false)).collect();
+
         match self {
             Keys::Range(0, ..) => Vec::new(),
             Keys::Range(first, last, step) => named(between(first, last), is_write).step_by(step as usize).collect(),

@@ -106,6 +106,8 @@ pub(crate) fn look_up(words: &[Bytes]) -> Result<&'static Spec, NoRow> {
             found.ok_or_else(|| NoRow::Unknown(Error::unknown_subcommand(container, subcommand)))?
         }
     };
+
+    // A positive arity is the exact number of words, and a negative one is the minimum.
     let minimum = usize::from(spec.arity.unsigned_abs());
     if words.len() < minimum || spec.arity > 0 && words.len() > minimum {
         return Err(NoRow::Arity(Error::arity(spec.name)));

@@ -119,7 +119,8 @@ pub(crate) fn note_effect(cx: &mut CommandContext<'_>, effect: Effect<'_>) {
 
 /// Has every node tell its tracking clients to drop their caches.
 pub(crate) fn announce_flush(cx: &mut CommandContext<'_>) -> Result<Reply, Error> {
-    cx.emit(Effect::Event { key: b"*", code: Event::Flush as u8 }).map(|()| OK)
+    cx.emit(Effect::Event { key: b"*", code: Event::Flush as u8 })?;
+    Ok(OK)
 }
 
 fn observe(cx: &mut CommandContext<'_>, _: &[Bytes]) -> Result<Reply, Error> {

@@ -46,11 +46,13 @@ fn setbit(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         b"1" => true,
         _ => return Err(Error::new("ERR bit is not an integer or out of range")),
     };
+
     let key = cx.key(&args[0])?;
     let before = cx.string(&key)?.and_then(|value| value.get(offset / 8)).copied();
     let mut byte = [before.unwrap_or(0)];
     let was_set = operations::get(&byte, offset % 8);
     operations::set(&mut byte, offset % 8, is_set);
+
     if before != Some(byte[0]) {
         write_at(cx, &key, offset / 8, &byte)?;
         cx.notify(&key, Event::Setbit)?;
@@ -76,10 +78,14 @@ fn bitpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let value = cx.string(&key)?;
     let part = part(&args[2..], true)?;
+
     // An absent key has any number of bits that are 0.
     let Some(value) = value else {
         return Ok(Reply::Number(if is_set { -1 } else { 0 }));
     };
+
+    // The searched part doubles in each round, so that the cost depends on where the bit is, and not on the string's
+    // length.
     let bits = operations::range(value.len(), part);
     let mut start = bits.start;
     while start < bits.end {
@@ -90,6 +96,7 @@ fn bitpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         }
         start = end;
     }
+
     // Without an end, the value continues with bits that are 0.
     let is_open = !bits.is_empty() && part.is_none_or(|part| part.end.is_none());
     Ok(if is_open && !is_set { Reply::count(bits.end) } else { Reply::Number(-1) })
@@ -103,14 +110,18 @@ fn bitop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     if operation == BitOperation::Not && args.len() != 3 {
         return Err(Error::new("ERR BITOP NOT must be called with a single source key."));
     }
+
     let to = cx.key(&args[1])?;
     let mut result = copied(cx, &args[2])?;
-    for name in &args[if operation == BitOperation::Not { 2 } else { 3 }..] {
+    // NOT has only one source, which it combines with its own copy.
+    let first_source = if operation == BitOperation::Not { 2 } else { 3 };
+    for name in &args[first_source..] {
         let key = cx.key(name)?;
         let bytes = length(cx, &key)?.max(result.len());
         cx.spend((bytes / BYTES_PER_STEP) as u64)?;
         operations::combine(operation, &mut result, cx.string(&key)?.unwrap_or_default());
     }
+
     if !result.is_empty() {
         cx.put(&to, &result, Deadline::Never)?;
         cx.notify(&to, Event::Set)?;
@@ -120,6 +131,7 @@ fn bitop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::count(result.len()))
 }
 
+/// BITFIELD, or BITFIELD_RO if `may_write` is false.
 fn bitfield(cx: &mut CommandContext<'_>, args: &[Bytes], may_write: bool) -> Result<Reply, Error> {
     let steps = field_steps(&args[1..])?;
     let bytes_of = |field: Field| field.offset / 8..(field.offset + field.bits as usize).div_ceil(8);
@@ -128,14 +140,17 @@ fn bitfield(cx: &mut CommandContext<'_>, args: &[Bytes], may_write: bool) -> Res
     if end > 0 && !may_write {
         return Err(Error::new("ERR BITFIELD_RO only supports the GET subcommand"));
     }
+
     let key = cx.key(&args[0])?;
     // The string grows even if the write then fails with OVERFLOW FAIL.
     let mut has_changed = end > cx.string(&key)?.map_or(0, <[u8]>::len);
     if has_changed {
         write_at(cx, &key, end - 1, &[0])?;
     }
+
     let mut replies = Vec::with_capacity(steps.len());
     for mut step in steps {
+        // Each step runs on a copy of the bytes that its field covers.
         let bytes = bytes_of(step.field);
         let value = cx.string(&key)?.unwrap_or_default();
         let before: Vec<u8> = bytes.clone().map(|at| value.get(at).copied().unwrap_or(0)).collect();
@@ -147,6 +162,7 @@ fn bitfield(cx: &mut CommandContext<'_>, args: &[Bytes], may_write: bool) -> Res
             has_changed = true;
         }
     }
+
     if has_changed {
         cx.notify(&key, Event::Setbit)?;
     }
@@ -178,6 +194,7 @@ fn part(words: &[Bytes], checks_unit: bool) -> Result<Option<Part>, Error> {
         [start, end, unit] => (start, Some(end), Some(unit)),
         _ => return Err(error::SYNTAX),
     };
+
     let is_known = unit.is_none_or(|unit| is(unit, "BIT") || is(unit, "BYTE"));
     let start = integer(start)?;
     if checks_unit && !is_known {
@@ -187,6 +204,7 @@ fn part(words: &[Bytes], checks_unit: bool) -> Result<Option<Part>, Error> {
     if !is_known {
         return Err(error::SYNTAX);
     }
+
     let is_bits = unit.is_some_and(|unit| is(unit, "BIT"));
     Ok(Some(Part { start, end, is_bits }))
 }

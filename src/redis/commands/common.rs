@@ -98,14 +98,19 @@ pub(super) fn lookup<'t>(
 
 /// The rank of a subkey, within the budget.
 pub(super) fn find(cx: &mut CommandContext<'_>, elements: &Tree, subkey: &[u8]) -> Result<Option<usize>, Error> {
-    spend_lookup(cx, subkey).map(|()| elements.find(subkey).ok())
+    spend_lookup(cx, subkey)?;
+    Ok(elements.find(subkey).ok())
 }
 
 /// Removes a subkey. Returns whether it existed.
 pub(super) fn remove(cx: &mut CommandContext<'_>, key: &Key, kind: Kind, subkey: &[u8]) -> Result<bool, Error> {
     spend_lookup(cx, subkey)?;
-    let found = cx.collection(key, kind)?.and_then(|elements| elements.find(subkey).ok());
-    found.map_or(Ok(false), |rank| cx.cut(key, rank..rank + 1).map(|()| true))
+    let Some(rank) = cx.collection(key, kind)?.and_then(|elements| elements.find(subkey).ok()) else {
+        return Ok(false);
+    };
+
+    cx.cut(key, rank..rank + 1)?;
+    Ok(true)
 }
 
 /// Removes the elements with these ranks, with one effect for each run of them. Returns the number of distinct ranks.
@@ -213,12 +218,14 @@ pub(super) fn sample(cx: &mut CommandContext<'_>, length: usize, count: i64) -> 
     if length == 0 {
         return Ok(Vec::new());
     }
+
     let wanted = if count < 0 {
         count.unsigned_abs() as usize
     } else {
         length.min(count as usize)
     };
     cx.spend(LOOKUP_STEPS.saturating_mul(wanted as u64))?;
+
     let mut rng = fastrand::Rng::with_seed(cx.random());
     if count < 0 {
         return Ok((0..wanted).map(|_| rng.usize(..length)).collect());
@@ -226,6 +233,7 @@ pub(super) fn sample(cx: &mut CommandContext<'_>, length: usize, count: i64) -> 
     if wanted == length {
         return Ok((0..length).collect());
     }
+
     // Floyd's algorithm needs one random number for each result.
     let mut chosen = BTreeSet::new();
     for highest in length - wanted..length {
@@ -233,6 +241,7 @@ pub(super) fn sample(cx: &mut CommandContext<'_>, length: usize, count: i64) -> 
             chosen.insert(highest);
         }
     }
+
     let mut ranks: Vec<usize> = chosen.into_iter().collect();
     rng.shuffle(&mut ranks);
     Ok(ranks)
@@ -257,12 +266,16 @@ impl<'a> MultiPop<'a> {
         let Some((keys, [end, options @ ..])) = args[1..].split_at_checked(key_count) else {
             return Err(error::SYNTAX);
         };
+
         let end = End::parse(end, ends)?;
         let count = match options {
             [] => 1,
             [option, count, rest @ ..] if is(option, "count") => {
                 let count = at_least(count, 1, "count should be greater than 0")?;
-                rest.is_empty().then_some(count).ok_or(error::SYNTAX)?
+                if !rest.is_empty() {
+                    return Err(error::SYNTAX);
+                }
+                count
             }
             _ => return Err(error::SYNTAX),
         };

@@ -126,18 +126,20 @@ pub(super) fn remove_ttl(cx: &mut CommandContext<'_>, key: &Key) -> Result<bool,
 fn expire(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit, command: &str) -> Result<Reply, Error> {
     let conditions = conditions(&args[2..])?;
     let ttl = unit.ttl(&args[1], command)?;
+
     let key = cx.key(&args[0])?;
     let (Deadline::At(new), Some(found)) = (deadline(cx, ttl), cx.get(&key)?) else {
         return Ok(Reply::yes(false));
     };
-    let is_refused = is_refused(conditions, found.deadline, new);
-    if !is_refused {
-        if args.len() > 2 {
-            cx.mark_conditional();
-        }
-        set_ttl(cx, &key, ttl)?;
+    if is_refused(conditions, found.deadline, new) {
+        return Ok(Reply::yes(false));
     }
-    Ok(Reply::yes(!is_refused))
+
+    if args.len() > 2 {
+        cx.mark_conditional();
+    }
+    set_ttl(cx, &key, ttl)?;
+    Ok(Reply::yes(true))
 }
 
 /// Whether the given [`CONDITIONS`] refuse a new deadline. No TTL counts as one that ends after any other.
@@ -157,6 +159,7 @@ fn conditions(options: &[Bytes]) -> Result<[bool; 4], Error> {
         };
         given[place] = true;
     }
+
     match given {
         [true, xx, gt, lt] if xx || gt || lt => {
             Err(Error::new("ERR NX and XX, GT or LT options at the same time are not compatible"))

@@ -44,7 +44,7 @@ fn load(cx: &mut CommandContext<'_>, key: &Key) -> Result<Option<Sketch>, Error>
     })
 }
 
-/// Most changes concern a few registers, and should not put 12 KiB into the log.
+/// Stores a sketch. Most changes concern a few registers, so only their blocks go into the log, and not all 12 KiB.
 fn store(cx: &mut CommandContext<'_>, key: &Key, sketch: &Sketch) -> Result<(), Error> {
     let new = sketch.encode();
     let changed = cx.string(key)?.filter(|old| old.len() == new.len()).map(|old| {
@@ -54,8 +54,13 @@ fn store(cx: &mut CommandContext<'_>, key: &Key, sketch: &Sketch) -> Result<(), 
         changed.map(|(number, (_, new))| (number * BLOCK_BYTES, new)).collect::<Vec<_>>()
     });
     cx.spend_bytes(2 * new.len())?;
+
     match changed.filter(|blocks| blocks.len() <= BLOCKS_MAX) {
-        Some(blocks) => blocks.into_iter().try_for_each(|(offset, block)| write_at(cx, key, offset, block))?,
+        Some(blocks) => {
+            for (offset, block) in blocks {
+                write_at(cx, key, offset, block)?;
+            }
+        }
         None => cx.put(key, &new, Deadline::Keep)?,
     }
     cx.notify(key, Event::Pfadd)
@@ -82,15 +87,21 @@ fn union(cx: &mut CommandContext<'_>, names: &[Bytes]) -> Result<([u8; REGISTERS
             is_dense |= sketch.is_dense();
         }
     }
-    cx.spend(PASS_STEPS).map(|()| (registers, is_dense))
+
+    cx.spend(PASS_STEPS)?;
+    Ok((registers, is_dense))
 }
 
 fn pfadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
-    args[1..].iter().try_for_each(|element| cx.spend_bytes(element.len()))?;
+    for element in &args[1..] {
+        cx.spend_bytes(element.len())?;
+    }
+
     if args[1..].len() <= PATCHED_ELEMENTS_MAX && cx.string(&key)?.is_some_and(is_patchable) {
         return add_in_place(cx, &key, &args[1..]).map(Reply::yes);
     }
+
     let found = load(cx, &key)?;
     let mut has_changed = found.is_none();
     let mut sketch = found.unwrap_or_default();
@@ -98,6 +109,7 @@ fn pfadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         cx.spend(raise_steps(&sketch))?;
         has_changed |= sketch.add(element);
     }
+
     if has_changed {
         store(cx, &key, &sketch)?;
     }
@@ -122,6 +134,7 @@ fn add_in_place(cx: &mut CommandContext<'_>, key: &Key, elements: &[Bytes]) -> R
 /// Redis caches the count in the string. Here it is a read, which any node serves, so each node remembers its own counts.
 fn pfcount(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let [name] = args else { return Ok(Reply::Number(estimate(&union(cx, args)?.0))) };
+
     let key = cx.key(name)?;
     cx.spend(PASS_STEPS / 16)?;
     let Some(bytes) = cx.string(&key)? else { return Ok(Reply::Number(0)) };
@@ -129,10 +142,12 @@ fn pfcount(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     if let Some((_, count)) = cx.caches.counts.get(&key[..]).filter(|(known, _)| *known == hash) {
         return Ok(Reply::Number(*count));
     }
+
     let count = match load(cx, &key)?.and_then(|sketch| sketch.cached_count()) {
         Some(count) => count,
         None => estimate(&union(cx, args)?.0),
     };
+
     if cx.caches.counts.len() == COUNTED_KEYS_MAX {
         cx.caches.counts.clear();
     }
@@ -146,6 +161,7 @@ fn pfmerge(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     let (registers, is_dense) = union(cx, args)?;
     let key = cx.key(&args[0])?;
     let mut sketch = load(cx, &key)?.unwrap_or_default();
+
     if is_dense {
         sketch.set_dense(&registers);
     } else {
@@ -158,5 +174,7 @@ fn pfmerge(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
             sketch.raise(index, registers[index]);
         }
     }
-    store(cx, &key, &sketch).map(|()| OK)
+
+    store(cx, &key, &sketch)?;
+    Ok(OK)
 }

@@ -83,7 +83,9 @@ fn rename(cx: &mut CommandContext<'_>, args: &[Bytes], replaces: bool) -> Result
     if from == to || !replaces && cx.get(&to)?.is_some() {
         return Ok(false);
     }
-    relocate(cx, &from, &to, [Event::RenameFrom, Event::RenameTo]).map(|()| true)
+
+    relocate(cx, &from, &to, [Event::RenameFrom, Event::RenameTo])?;
+    Ok(true)
 }
 
 fn move_to(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -112,11 +114,13 @@ fn copy(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
             return Err(error::SYNTAX);
         }
     }
+
     let from = cx.key(&args[0])?;
     let to = cx.key_in(db, &args[1])?;
     if from == to {
         return Err(SAME_KEY);
     }
+
     let copies = cx.get(&from)?.is_some() && (replaces || cx.get(&to)?.is_none());
     if copies {
         cx.emit(Effect::Copy { from: &from, to: &to })?;
@@ -133,6 +137,7 @@ fn encoding(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error>
     let Some(found) = cx.get(&cx.key(&args[0])?)? else {
         return Ok(Reply::Null);
     };
+
     let name = match found.value {
         Value::String(value) if number::parse(value).is_some() => "int",
         Value::String(value) if value.len() <= EMBEDDED_BYTES_MAX => "embstr",
@@ -148,6 +153,7 @@ fn encoding(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error>
             Kind::from_tag(kind).map_or("unknown", |kind| collection_encoding(kind, elements))
         }
     };
+
     cx.spend(INTSET_ELEMENTS_MAX as u64)?;
     Ok(Reply::text(name))
 }
@@ -164,6 +170,7 @@ fn collection_encoding(kind: Kind, elements: &Tree) -> &'static str {
         kind.length(elements) <= COMPACT_ELEMENTS_MAX && elements.iter().all(is_short)
     };
     let is_integer = |(member, _): (&[u8], &[u8])| number::parse(member).is_some();
+
     match kind {
         Kind::Hash if is_compact(0) => "listpack",
         Kind::SortedSet if is_compact(1 + size_of::<f64>()) => "listpack",

@@ -59,6 +59,7 @@ impl ScanOptions {
         let cursor = str::from_utf8(&args[0]).ok().and_then(|cursor| cursor.parse::<u64>().ok());
         // Version 0.2.0 gives cursors with more bits of the same hash.
         let cursor = cursor.ok_or(Error::new("ERR invalid cursor"))? & CURSOR_MASK;
+
         let mut parsed = ScanOptions { cursor, pattern: None, count: SCAN_COUNT, kind: None };
         let mut has_values = true;
         let mut rest = &args[1..];
@@ -112,8 +113,10 @@ fn chunk(
             ControlFlow::Break(())
         }
     })?;
+
     cx.spend_bytes(keys.iter().map(|(name, _)| name.len()).sum())?;
     if let Some((last, _)) = keys.last() {
+        // The smallest name after the last one is that name with a zero byte appended.
         *from = [&last[..], &[0]].concat();
     }
     Ok(keys)
@@ -128,6 +131,7 @@ fn matches(
 ) -> Result<(Items, Option<Bytes>), Error> {
     let pattern = options.pattern.as_deref().unwrap_or(b"*");
     let count = options.count as usize;
+
     let mut found = Items::new(cx);
     while let keys @ [_, ..] = &chunk(cx, (cx.db, prefix), &mut from, count.min(CHUNK_KEYS) + 1)?[..] {
         for (name, kind) in keys {
@@ -151,11 +155,13 @@ fn scan(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let options = ScanOptions::parse(args)?;
     let cursor = Cursor(options.cursor);
     let prefix = glob::prefix(options.pattern.as_deref().unwrap_or_default());
+
     let from = match cx.caches.key_cursors.resume(options.cursor, &prefix) {
         Resume::At(name) => name,
         Resume::Search(near) => search(cx, cursor, &prefix, &near)?,
     };
     let (keys, next) = matches(cx, &options, &prefix, from.into())?;
+
     let cursor = next.map_or(0, |next| {
         let seed = cx.random();
         cx.caches.key_cursors.issue(options.cursor, seed, &prefix, &next)
@@ -176,6 +182,7 @@ fn search(cx: &mut CommandContext<'_>, cursor: Cursor, prefix: &[u8], near: &[u8
         Some(timer) => timer.check(reserve).is_ok(),
         None => cx.steps_left() > reserve && now(cx) < until,
     };
+
     let mut from = near.to_vec();
     let mut must_wrap = !near.is_empty();
     while cx.is_short_attempt() || has_budget(cx) {
@@ -186,6 +193,7 @@ fn search(cx: &mut CommandContext<'_>, cursor: Cursor, prefix: &[u8], near: &[u8
                 return Ok(start);
             }
         }
+
         if keys.is_empty() {
             if !std::mem::take(&mut must_wrap) {
                 break;
@@ -204,6 +212,7 @@ fn flush(cx: &mut CommandContext<'_>, args: &[Bytes], databases: std::ops::Range
     if let Some(user) = &cx.program().user {
         user.may_write(database::prefix(databases.start))?;
     }
+
     for db in databases {
         let mut from = Vec::new();
         while let names @ [_, ..] = &chunk(cx, (db, b""), &mut from, CHUNK_KEYS)?[..] {
@@ -212,5 +221,6 @@ fn flush(cx: &mut CommandContext<'_>, args: &[Bytes], databases: std::ops::Range
             }
         }
     }
+
     crate::tracking::announce_flush(cx)
 }

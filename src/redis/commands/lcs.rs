@@ -58,6 +58,7 @@ fn parse(options: &[Bytes]) -> Result<LcsAnswer, Error> {
             return Err(error::SYNTAX);
         }
     }
+
     Ok(match (has_length, has_places) {
         (true, true) => {
             let text = "ERR If you want both the length and indexes, please just use IDX.";
@@ -79,12 +80,15 @@ pub(super) fn lcs(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, 
     let one = &string(&args[0])?;
     let other = &string(&args[1])?;
     let answer = parse(&args[2..])?;
+
     let cells = (one.len() + 1) * (other.len() + 1);
     if cells * size_of::<u32>() > TABLE_BYTES_MAX {
         let text = "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len";
         return Err(Error::new(text));
     }
     cx.spend(cells as u64 / 3)?;
+
+    // The table is filled by dynamic programming: a cell has the length of the subsequence for a prefix of each string.
     let table = Table::new(one, other);
     let length = Reply::Number(table.at(one.len(), other.len()).into());
     Ok(match answer {
@@ -137,6 +141,7 @@ impl Table {
                 }
                 continue;
             }
+
             let before = parts.last_mut().filter(|part| part.at == (row, column));
             row -= 1;
             column -= 1;

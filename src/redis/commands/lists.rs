@@ -62,6 +62,7 @@ fn push_all(cx: &mut CommandContext<'_>, key: &Key, values: &[Bytes], end: End) 
     let next = outermost.map_or(position::nth(0), |(outermost, _)| beyond(outermost));
     let length = list.len();
     drop(list);
+
     if length == 0 {
         cx.create(key, List)?;
     }
@@ -154,10 +155,12 @@ fn move_element(cx: &mut CommandContext<'_>, names: &[Bytes], from: End, to: End
     let Some((_, value)) = (if from == First { list.first() } else { list.last() }) else {
         return Ok(Reply::Null);
     };
+
     cx.spend_reply(value.len())?;
     let value = Bytes::copy_from_slice(value);
     let length = list.len();
     drop(list);
+
     // The push comes first, so that a list that is rotated is never empty and keeps its TTL.
     let target = cx.key(&names[1])?;
     push_all(cx, &target, std::slice::from_ref(&value), to)?;
@@ -186,11 +189,14 @@ fn lset(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     if list.is_empty() {
         return Err(error::NO_SUCH_KEY);
     }
+
     let rank = rank(&list, &args[1])?.ok_or(error::fixed("ERR index out of range"))?;
     let position = element(&list, rank).0.to_vec();
     drop(list);
+
     cx.insert(&key, &position, &args[2])?;
-    cx.notify(&key, Event::Lset).map(|()| OK)
+    cx.notify(&key, Event::Lset)?;
+    Ok(OK)
 }
 
 fn lrange(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -204,15 +210,18 @@ fn lrange(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 fn ltrim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let start = number::integer(&args[1])?;
     let stop = number::integer(&args[2])?;
+
     let key = cx.key(&args[0])?;
     let length = cx.elements(&key, List)?.len();
     if length == 0 {
         return Ok(OK);
     }
+
     cx.notify(&key, Event::Ltrim)?;
     match common::index_range(start, stop, length) {
         kept if kept.is_empty() => cx.delete(&key)?,
         kept => {
+            // The tail is cut first, because cutting the head shifts all ranks.
             cx.cut(&key, kept.end..length)?;
             cx.cut(&key, 0..kept.start)?;
         }
@@ -250,12 +259,14 @@ fn linsert(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     let Some(&pivot) = occurrences(cx, &list, &args[2], First, 1, 0)?.first() else {
         return Ok(Reply::Number(if length == 0 { 0 } else { -1 }));
     };
+
     let position = match pivot + usize::from(side == Last) {
         0 => position::before(element(&list, 0).0).to_vec(),
         rank if rank == length => position::after(element(&list, pivot).0).to_vec(),
         rank => position::between(element(&list, rank - 1).0, element(&list, rank).0),
     };
     drop(list);
+
     cx.insert(&key, &position, &args[3])?;
     cx.notify(&key, Event::Linsert)?;
     Ok(Reply::count(length + 1))
@@ -293,11 +304,14 @@ fn lpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
             ));
         }
     }
+
     let (_, list) = open(cx, &args[0], List)?;
     let skipped = nth.unsigned_abs() as usize - 1;
     let wanted = if count == Some(0) { 0 } else { skipped + count.unwrap_or(1) };
-    let ranks = occurrences(cx, &list, &args[1], if nth < 0 { Last } else { First }, wanted, searched)?;
+    let from = if nth < 0 { Last } else { First };
+    let ranks = occurrences(cx, &list, &args[1], from, wanted, searched)?;
     cx.spend(4 * ranks.len() as u64)?;
+
     let mut found = ranks.into_iter().skip(skipped).map(Reply::count);
     Ok(if count.is_some() {
         Reply::Array(found.collect())

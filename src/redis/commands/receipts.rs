@@ -64,12 +64,14 @@ pub(super) fn issue(
     if target.is_some_and(|target| requested(target).is_none()) {
         return Ok(());
     }
+
     let head = format!("{} {} ", cx.unix_ms().saturating_add(due_after_ms), lists::ENDS[end as usize]);
     let [head_field, element_field, target_field] = fields(id);
     let mut args = vec![KEY, head_field, [head.as_bytes(), list].concat().into(), element_field, element.clone()];
     if let Some(target) = target {
         args.extend([target_field, target.clone()]);
     }
+
     cx.with_all_rights(|cx| hashes::set(cx, &args, "hset")).map(drop)
 }
 
@@ -81,16 +83,20 @@ fn requeue(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     let Some((end, list)) = head.as_ref().and_then(|head| source(head, cx.unix_ms())) else {
         return Ok(Reply::yes(false));
     };
+
     // If a step below fails, the whole command is undone, and the receipt stays.
     hashes::hdel(cx, &[&[KEY][..], &fields].concat())?;
     let Some(element) = element else { return Ok(Reply::yes(false)) };
+
     // A worker acknowledges a moved job by removing it from the other list.
     if let Some(target) = target
         && lists::lrem(cx, &[target, "1".into(), element.clone()])? == Reply::count(0)
     {
         return Ok(Reply::yes(false));
     }
-    lists::push(cx, &[Bytes::copy_from_slice(list), element], end).map(|_| Reply::yes(true))
+
+    lists::push(cx, &[Bytes::copy_from_slice(list), element], end)?;
+    Ok(Reply::yes(true))
 }
 
 fn fields(id: &[u8]) -> [Bytes; 3] {

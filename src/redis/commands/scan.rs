@@ -26,9 +26,11 @@ fn page(cursor: u64, items: Items) -> Reply {
     Reply::Array(vec![Reply::text(cursor.to_string()), items.into_array()])
 }
 
+/// Replies with one page of a hash, set or sorted set, and the cursor of the next page.
 pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<Reply, Error> {
     // Redis checks the cursor first, and the options only if the key exists.
     let cursor = ScanOptions::parse(&args[1..2])?.cursor;
+
     let key = cx.key(&args[0])?;
     let mut with_due_fields = None;
     let (elements, length) = if kind == Kind::Hash {
@@ -46,6 +48,7 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
     if length == 0 {
         return Ok(page(0, Items::new(cx)));
     }
+
     let (options, has_values) = ScanOptions::parse_for(&args[1..], Some(kind))?;
     if !has_values {
         cx.require(Capability::Redis8)?;
@@ -53,6 +56,7 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
     if options.kind.is_some() {
         return Err(error::SYNTAX);
     }
+
     let is_small = length <= SMALL_LENGTH_MAX && elements.bytes() <= PAGE_BYTES_MAX as u64;
     let ranks = match kind {
         // Pages are in the order of the members, which a change of score does not affect. A set that fits into one page
@@ -65,6 +69,7 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
             start..length.min(start + PAGE_LENGTH_MAX.min(options.count as usize))
         }
     };
+
     let (items, next) = read(cx, &elements, ranks, kind, &options, has_values, with_due_fields.as_ref())?;
     let cursor = if next < length {
         cx.caches.cursors.issue(&key, next, common::element(&elements, next).0)
@@ -106,6 +111,7 @@ fn read(
                 _ => {}
             }
         }
+
         bytes += subkey.len() + value.len();
         next += 1;
         if bytes > PAGE_BYTES_MAX {

@@ -34,6 +34,7 @@ fn dump(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         Some(Value::Collection { elements, .. }) => (elements.bytes(), elements.len() as u64),
     };
     cx.spend(bytes / BYTES_PER_STEP + count * ELEMENT_STEPS)?;
+
     let payload = match cx.get(&key)?.map(|found| found.value) {
         Some(Value::Collection { kind: EXPIRING_HASH, .. }) => {
             let hash = Hash::at(cx, &key)?;
@@ -44,7 +45,9 @@ fn dump(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         }
         value => value.and_then(rdb::payload).ok_or(error::WRONG_TYPE)?,
     };
-    cx.spend_reply(payload.len()).map(|()| Reply::Bulk(payload.into()))
+
+    cx.spend_reply(payload.len())?;
+    Ok(Reply::Bulk(payload.into()))
 }
 
 /// Returns REPLACE, and the unit of the TTL. Accesses are not tracked, so IDLETIME and FREQ are only checked.
@@ -53,6 +56,7 @@ fn options(mut words: &[Bytes]) -> Result<(bool, TimeUnit), Error> {
     let mut unit = TimeUnit::Px;
     let mut has_idle_time = false;
     let mut has_frequency = false;
+
     loop {
         match words {
             [] => return Ok((replaces, unit)),
@@ -85,17 +89,20 @@ fn options(mut words: &[Bytes]) -> Result<(bool, TimeUnit), Error> {
 
 fn restore(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (replaces, unit) = options(&args[3..])?;
+
     let key = cx.key(&args[0])?;
     let exists = cx.get(&key)?.is_some();
     if exists && !replaces {
         return Err(error::fixed("BUSYKEY Target key name already exists."));
     }
+
     let ttl = match integer(&args[1])? {
         ..0 => return Err(error::fixed("ERR Invalid TTL value, must be >= 0")),
         0 => Ttl::Never,
         _ => unit.ttl(&args[1], "restore")?,
     };
     let content = read(cx, &args[2])?;
+
     let deadline = expiry::deadline(cx, ttl);
     let mut has_expired = transfer::has_passed(cx, ttl);
     if let Content::ExpiringHash(hash) = &content {
@@ -103,13 +110,18 @@ fn restore(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
         has_expired |= transfer::has_passed(cx, hash.longest.1);
     }
     if has_expired {
-        return if exists { cx.delete(&key).map(|()| OK) } else { Ok(OK) };
+        if exists {
+            cx.delete(&key)?;
+        }
+        return Ok(OK);
     }
+
     if exists {
         cx.emit(Effect::Remove { key: &key })?;
     }
     write(cx, &args[0], &content, deadline)?;
-    cx.notify(&key, Event::Restore).map(|()| OK)
+    cx.notify(&key, Event::Restore)?;
+    Ok(OK)
 }
 
 fn read(cx: &mut CommandContext<'_>, payload: &[u8]) -> Result<Content, Error> {
@@ -138,5 +150,6 @@ fn write(cx: &mut CommandContext<'_>, name: &Bytes, content: &Content, deadline:
             transfer::add_missing(cx, name, fields)?;
         }
     }
+
     cx.emit(Effect::SetDeadline { key, deadline })
 }

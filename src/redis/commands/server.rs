@@ -44,6 +44,7 @@ fn publish(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<Re
     if channel.len() > CHANNEL_BYTES_MAX {
         return Err(Error::new(format!("ERR a channel name has at most {CHANNEL_BYTES_MAX} bytes")));
     }
+
     cx.spend(cx.options.subscribers.patterns() as u64 * (1 + channel.len() as u64 / 8))?;
     cx.emit(if kind == Shard {
         Effect::ShardPublish { channel, message }
@@ -63,6 +64,7 @@ fn channels(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<R
         return Err(Error::subcommand_syntax("PUBSUB", if kind == Shard { "shardchannels" } else { "channels" }));
     }
     cx.options.subscribers.check_complete()?;
+
     let pattern = args.first().map_or(&b"*"[..], |pattern| pattern);
     let mut names = Vec::new();
     for name in cx.options.subscribers.names(kind) {

@@ -51,12 +51,16 @@ fn add(cx: &mut CommandContext<'_>, name: &Bytes, members: &[Bytes]) -> Result<u
     let key = cx.key(name)?;
     let mut added = 0;
     for members in members.chunks(RUN_LEN_MAX) {
-        members.iter().try_for_each(|member| common::spend_lookup(cx, member))?;
+        for member in members {
+            common::spend_lookup(cx, member)?;
+        }
+
         let set = cx.collection(&key, Set)?;
         let mut new = SmallVec::<[&[u8]; 4]>::with_capacity(members.len());
         new.extend(
             members.iter().map(|member| &member[..]).filter(|member| set.is_none_or(|set| !set.contains(member))),
         );
+
         if set.is_none() {
             cx.create(&key, Set)?;
         }
@@ -65,6 +69,7 @@ fn add(cx: &mut CommandContext<'_>, name: &Bytes, members: &[Bytes]) -> Result<u
         cx.insert_all(&key, new.iter().map(|member| (member, b"")))?;
         added += new.len();
     }
+
     if added > 0 {
         cx.notify(&key, Event::Sadd)?;
     }
@@ -79,6 +84,7 @@ fn smove(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (to, _) = open(cx, &args[1], Set)?;
     let exists = source.contains(&args[2]);
     drop(source);
+
     if exists && from != to {
         common::remove(cx, &from, Set, &args[2])?;
         common::finish_removal(cx, &from, Set, Event::Srem)?;
@@ -127,11 +133,13 @@ fn spop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         return Err(error::SYNTAX);
     }
     let count = common::pop_count(args.get(1))?;
+
     let (key, set) = open(cx, &args[0], Set)?;
     let ranks = common::sample(cx, set.len(), count.unwrap_or(1) as i64)?;
     let popped =
         common::one_or_all(cx, ranks.iter().map(|rank| element(&set, *rank).0), count.map(|_| Items::into_set))?;
     drop(set);
+
     if !ranks.is_empty() {
         common::cut_each(cx, &key, ranks)?;
         common::finish_removal(cx, &key, Set, Event::Spop)?;
@@ -171,6 +179,7 @@ fn sintercard(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Erro
     let count = common::at_least(&args[0], 1, "numkeys should be greater than 0")?;
     let too_many = error::fixed("ERR Number of keys can't be greater than number of args");
     let (names, options) = args[1..].split_at_checked(count).ok_or(too_many)?;
+
     let mut limit = 0;
     for option in options.chunks(2) {
         match option {
@@ -178,6 +187,7 @@ fn sintercard(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Erro
             _ => return Err(error::SYNTAX),
         }
     }
+
     let sets = open_all(cx, names)?;
     Ok(Reply::count(intersection_up_to(cx, &sets, limit)?.len()))
 }
@@ -213,6 +223,7 @@ fn filter<'t>(
                 continue 'members;
             }
         }
+
         members.push(member);
         if members.len() == limit {
             break;

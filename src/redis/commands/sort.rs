@@ -43,9 +43,17 @@ impl<'a> Options<'a> {
         let mut options = Options::default();
         while let [word, rest @ ..] = words {
             words = rest;
+            if is(word, "asc") || is(word, "desc") {
+                options.is_descending = is(word, "desc");
+                continue;
+            }
+            if is(word, "alpha") {
+                options.is_alphabetic = true;
+                continue;
+            }
+
+            // The other options have arguments.
             match rest {
-                _ if is(word, "asc") || is(word, "desc") => options.is_descending = is(word, "desc"),
-                _ if is(word, "alpha") => options.is_alphabetic = true,
                 [offset, limit, rest @ ..] if is(word, "limit") => {
                     options.offset = number::integer(offset)?.max(0) as usize;
                     options.limit = number::integer(limit)?.try_into().ok();
@@ -73,6 +81,7 @@ impl<'a> Options<'a> {
 
 fn sort(cx: &mut CommandContext<'_>, args: &[Bytes], may_store: bool) -> Result<Reply, Error> {
     let options = Options::parse(&args[1..], may_store)?;
+
     let key = cx.key(&args[0])?;
     let (kind, elements) = match cx.get(&key)?.map(|found| found.value) {
         None => (Some(Kind::List), Tree::default()),
@@ -83,9 +92,12 @@ fn sort(cx: &mut CommandContext<'_>, args: &[Bytes], may_store: bool) -> Result<
         Some(kind @ (Kind::List | Kind::Set | Kind::SortedSet)) => page(cx, kind, &elements, &options)?,
         _ => return Err(error::WRONG_TYPE),
     };
+
+    // Without GET, the result is the items themselves, as with `GET #`.
     let patterns = if options.get.is_empty() { &[&b"#"[..]][..] } else { &options.get };
     let wanted = items.into_iter().flat_map(|item| patterns.iter().map(move |pattern| (pattern, item)));
     let values: Vec<_> = wanted.map(|(pattern, item)| resolve(cx, pattern, item)).collect::<Result<_, _>>()?;
+
     let Some(target) = options.target else {
         let mut reply = Items::new(cx);
         for value in values {
@@ -96,6 +108,7 @@ fn sort(cx: &mut CommandContext<'_>, args: &[Bytes], may_store: bool) -> Result<
         }
         return Ok(reply.into_array());
     };
+
     common::store(cx, target, (Kind::List, Event::Sortstore), values.len(), &mut |cx, key| {
         cx.insert_all(key, (0..).map(list::nth).zip(values.iter().map(|value| value.as_deref().unwrap_or_default())))
     })
@@ -113,17 +126,19 @@ fn page<'t>(
         Kind::SortedSet => sorted_set::decode(element).0,
         _ => element.0,
     };
-    let all = elements.len() - kind.length(elements)..elements.len();
+    let item_ranks = elements.len() - kind.length(elements)..elements.len();
     let limit = options.limit.unwrap_or(usize::MAX);
+
     // Applications page through large collections with `BY nosort`, so that must not read the rest.
     if options.is_unsorted && (kind != Kind::Set || options.target.is_some()) {
         let from = if options.is_descending { End::Last } else { End::First };
-        let ranks = from.take(from.skip(all, options.offset), limit);
+        let ranks = from.take(from.skip(item_ranks, options.offset), limit);
         cx.spend(ranks.len() as u64)?;
         return Ok(from.walk(elements, ranks).map(item).collect());
     }
-    cx.spend(all.len() as u64)?;
-    let mut items: Vec<&[u8]> = elements.ranks(all).map(item).collect();
+
+    cx.spend(item_ranks.len() as u64)?;
+    let mut items: Vec<&[u8]> = elements.ranks(item_ranks).map(item).collect();
     if options.is_unsorted {
         sets::order_for_reply(&mut items);
     } else {
@@ -140,9 +155,9 @@ fn sorted<'t>(
     let mut weighted = Vec::new();
     for item in items {
         let weight = options.by.map(|pattern| resolve(cx, pattern, item)).transpose()?;
-        cx.spend(
-            SORTING_STEPS + (item.len() + weight.iter().flatten().map(|text| text.len()).sum::<usize>()) as u64 / 8,
-        )?;
+        let weight_bytes: usize = weight.iter().flatten().map(|text| text.len()).sum();
+        cx.spend(SORTING_STEPS + (item.len() + weight_bytes) as u64 / 8)?;
+
         weighted.push(if options.is_alphabetic {
             (0.0, weight.flatten(), item)
         } else {
@@ -150,9 +165,11 @@ fn sorted<'t>(
             let score =
                 text.filter(|text| !text.is_empty()).map_or(Ok(0.0), |text| number::double(text.trim_ascii_start()));
             let score = score.map_err(|_| error::fixed("ERR One or more scores can't be converted into double"))?;
+            // Adding 0.0 turns -0.0 into 0.0, which `total_cmp` would otherwise tell apart.
             (score + 0.0, None, item)
         });
     }
+
     // Items with equal alphabetic weights keep their order. All other ties are decided by the items.
     let keeps_ties = options.is_alphabetic && options.by.is_some();
     weighted.sort_by(|one, other| {
@@ -166,8 +183,10 @@ fn sorted<'t>(
 /// The value that a pattern names for an item: `#` is the item, `a*b` a string, and `a*b->field` a field of a hash.
 fn resolve<'t>(cx: &mut CommandContext<'_>, pattern: &[u8], item: &'t [u8]) -> Result<Option<Cow<'t, [u8]>>, Error> {
     if pattern == b"#" {
-        return cx.spend_reply(item.len()).map(|()| Some(item.into()));
+        cx.spend_reply(item.len())?;
+        return Ok(Some(item.into()));
     }
+
     cx.spend(4 + (pattern.len() + item.len()) as u64 / 8)?;
     let Some(star) = pattern.iter().position(|byte| *byte == b'*') else {
         return Ok(None);
@@ -177,6 +196,7 @@ fn resolve<'t>(cx: &mut CommandContext<'_>, pattern: &[u8], item: &'t [u8]) -> R
         Some(arrow) if arrow + 2 < rest.len() => (&rest[..arrow], Some(&rest[arrow + 2..])),
         _ => (rest, None),
     };
+
     let key = cx.key(&[&pattern[..star], item, suffix].concat().into())?;
     let value = match (cx.get(&key)?.map(|found| found.value), field) {
         (Some(Value::String(value)), None) => Some(value.to_vec()),
@@ -186,6 +206,7 @@ fn resolve<'t>(cx: &mut CommandContext<'_>, pattern: &[u8], item: &'t [u8]) -> R
         },
         _ => None,
     };
-    let value = value.map(Cow::from);
-    cx.spend_reply(value.as_deref().map_or(0, <[u8]>::len)).map(|()| value)
+
+    cx.spend_reply(value.as_deref().map_or(0, <[u8]>::len))?;
+    Ok(value.map(Cow::from))
 }

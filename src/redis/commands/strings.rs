@@ -80,28 +80,27 @@ impl SetOptions {
         while let Some(word) = words.next() {
             let mut argument = || words.next().ok_or(error::SYNTAX);
             let unit = TimeUnit::of_option(word).filter(|unit| time.is_none_or(|(earlier, _)| earlier == *unit));
-            let condition = match (unit, &parsed.condition) {
-                (Some(unit), _) if parsed.ttl != Ttl::Keep => {
-                    time = Some((unit, argument()?));
-                    continue;
-                }
-                _ if is(word, "GET") => {
-                    parsed.returns_previous = true;
-                    continue;
-                }
-                _ if is(word, "KEEPTTL") && time.is_none() => {
-                    parsed.ttl = Ttl::Keep;
-                    continue;
-                }
-                (_, None | Some(SetCondition::Absent)) if is(word, "NX") => SetCondition::Absent,
-                (_, None | Some(SetCondition::Exists)) if is(word, "XX") => SetCondition::Exists,
-                (_, None | Some(SetCondition::Equals(_))) if is(word, "IFEQ") => {
-                    SetCondition::Equals(argument()?.clone())
-                }
-                _ => return Err(unknown_condition(word)),
-            };
-            parsed.condition = Some(condition);
+
+            if let Some(unit) = unit
+                && parsed.ttl != Ttl::Keep
+            {
+                time = Some((unit, argument()?));
+            } else if is(word, "GET") {
+                parsed.returns_previous = true;
+            } else if is(word, "KEEPTTL") && time.is_none() {
+                parsed.ttl = Ttl::Keep;
+            } else {
+                parsed.condition = Some(match &parsed.condition {
+                    None | Some(SetCondition::Absent) if is(word, "NX") => SetCondition::Absent,
+                    None | Some(SetCondition::Exists) if is(word, "XX") => SetCondition::Exists,
+                    None | Some(SetCondition::Equals(_)) if is(word, "IFEQ") => {
+                        SetCondition::Equals(argument()?.clone())
+                    }
+                    _ => return Err(unknown_condition(word)),
+                });
+            }
         }
+
         if let Some((unit, number)) = time {
             parsed.ttl = unit.positive(number, "set")?;
         }
@@ -130,6 +129,7 @@ fn mget(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
             items.push(&Reply::Null);
             continue;
         };
+
         let bytes = value.len();
         if bytes <= SHORT_BYTES_MAX {
             items.push_bulk(value);
@@ -155,6 +155,7 @@ fn store(cx: &mut CommandContext<'_>, key: &Key, value: &[u8], options: &SetOpti
         }
         cx.mark_conditional();
     }
+
     let deadline = expiry::deadline(cx, options.ttl);
     cx.put(key, value, deadline)?;
     cx.notify(key, Event::Set)?;

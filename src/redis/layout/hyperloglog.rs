@@ -115,6 +115,7 @@ impl Sketch {
         let mut bytes = self.header.to_vec();
         bytes[ENCODING_AT] = u8::from(!self.is_dense());
         bytes[HEADER_BYTES - 1] |= STALE;
+
         match &self.body {
             Body::Sparse(runs, _) => {
                 for run in runs {
@@ -166,6 +167,7 @@ impl Sketch {
                 true
             }
             Body::Sparse(runs, bytes) => raise_run(runs, bytes, index as u16, value).unwrap_or_else(|| {
+                // The change does not fit into the sparse form, so the sketch becomes dense.
                 let mut registers = [0; REGISTERS];
                 self.merge_into(&mut registers);
                 self.set_dense(&registers);
@@ -227,6 +229,8 @@ fn decode_runs(bytes: &[u8]) -> Option<Vec<Run>> {
     let mut start = 0;
     while usize::from(start) < REGISTERS {
         let first = bytes.next()?;
+        // The first two bits tell the three kinds of run apart: a short run of zeros, a long one, and a run of another
+        // value.
         let (length, value) = match first >> 6 {
             0 => (first.into(), 0),
             1 => (u16::from_be_bytes([first & 0x3f, bytes.next()?]), 0),
@@ -235,6 +239,7 @@ fn decode_runs(bytes: &[u8]) -> Option<Vec<Run>> {
         runs.push(Run { start, length: length + 1, value, is_long: first >> 6 == 1 });
         start += length + 1;
     }
+
     (usize::from(start) == REGISTERS && bytes.next().is_none()).then_some(runs)
 }
 
@@ -245,14 +250,19 @@ fn raise_run(runs: &mut Vec<Run>, bytes: &mut usize, index: u16, value: u8) -> O
     if value <= old.value {
         return Some(false);
     }
+
+    // The register splits its run into as many as three.
     let parts = [(old.start, index, old.value), (index, index + 1, value), (index + 1, old.end(), old.value)];
     let parts = parts.into_iter().map(|(start, end, value)| Run::new(start, end, value)).filter(|run| run.length > 0);
     let after = *bytes - old.bytes() + parts.clone().map(|run| run.bytes()).sum::<usize>();
     if value > RUN_VALUE_MAX || after > *bytes && HEADER_BYTES + after > SPARSE_BYTES_MAX {
         return None;
     }
+
     runs.splice(at..=at, parts);
     *bytes = after;
+
+    // Join neighbouring runs that now have the same value.
     let mut at = at.saturating_sub(1);
     for _ in 0..JOIN_ATTEMPTS {
         match runs.get(at..at + 2) {
@@ -283,6 +293,7 @@ fn murmur64a(bytes: &[u8]) -> u64 {
     const FACTOR: u64 = 0xc6a4_a793_5bd1_e995;
     let fold = |word: u64| word ^ word >> 47;
     let (words, tail) = bytes.as_chunks::<8>();
+
     let mut hash = 0xadc8_3b19 ^ (bytes.len() as u64).wrapping_mul(FACTOR);
     for word in words {
         let mixed = fold(u64::from_le_bytes(*word).wrapping_mul(FACTOR)).wrapping_mul(FACTOR);

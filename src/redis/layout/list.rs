@@ -31,7 +31,9 @@ pub fn between(lower: &[u8], upper: &[u8]) -> Vec<u8> {
     let mut is_below_upper = false;
     loop {
         let offset = position.len();
-        let (part, is_done) = match (level(lower, offset), level(upper, offset).filter(|_| !is_below_upper)) {
+        // Once an earlier part is below that of `upper`, `upper` no longer bounds the later parts.
+        let upper_part = if is_below_upper { None } else { level(upper, offset) };
+        let (part, is_done) = match (level(lower, offset), upper_part) {
             (None, None) => (MIDDLE, true),
             (Some(low), None) => (low + STRIDE.min((u64::MAX - low).div_ceil(2)), low < u64::MAX),
             (None, Some(high @ 2..)) => (high - STRIDE.min(high / 2), true),
@@ -42,6 +44,7 @@ pub fn between(lower: &[u8], upper: &[u8]) -> Vec<u8> {
                 (low, false)
             }
         };
+
         position.extend_from_slice(&part.to_be_bytes());
         if is_done {
             return position;

@@ -86,18 +86,23 @@ pub(super) fn load(
 pub(super) fn run(cx: &mut CommandContext<'_>, vm: &Vm, script: &Script, input: Input<'_>) -> Result<Ended, Error> {
     cx.spend(START_STEPS)?;
     cx.mark_conditional();
+
+    // The script's commands may change the database and the protocol, but only until the script ends.
     let db = cx.db;
     let protocol = cx.protocol;
     let seed = cx.random() as u32;
+
     vm.meter.start(cx.steps_left(), cx.timer());
     let memory @ (memory_bytes, _) = (memory_for(cx), cx.is_short_attempt());
     let mut host = Host { cx, is_read_only: script.flags.is_read_only, at_quota: script.flags.at_quota, charged: 0 };
     let mut words = convert::Words::default();
     let ended = vm.run(&script.function, input, seed, memory, &mut |env, request| host.serve(env, request, &mut words));
+
     let steps = vm.meter.total().saturating_sub(host.charged);
     cx.charge(steps);
     cx.db = db;
     cx.protocol = protocol;
+
     let ended = vm.meter.halt().map_or(ended, |why| Err(why.into()));
     if memory_bytes < cx.heap_bytes() && matches!(ended, Err(Failure::Halt(Halt::Memory))) {
         cx.expect(u64::MAX)?;
@@ -128,5 +133,6 @@ fn halt(cx: &mut CommandContext<'_>, failure: Failure) -> Error {
         Failure::Halt(Halt::Recursion) => "the script exceeds the limit of nested calls or tables".into(),
         Failure::Raise(why) => format!("the interpreter failed: {}", convert::line(why.as_bytes())),
     };
+
     cx.halt(context::Halt::Failed(Error::new(format!("ERR nothing was done: {why}"))))
 }

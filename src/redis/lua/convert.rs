@@ -29,6 +29,7 @@ impl Words {
     pub(super) fn set(&mut self, env: Env<'_>, values: &[Value]) -> Result<bool, Halt> {
         self.list.clear();
         self.list.reserve(values.len().max(8));
+
         let mut bytes = 0;
         for value in values {
             let word = match (value, number(value)) {
@@ -40,6 +41,7 @@ impl Words {
                 (_, Some(number)) => format_double(number).into(),
                 _ => return Ok(false),
             };
+
             env.meter.count_value(word.len())?;
             bytes += word.len();
             if bytes > env.meter.memory_bytes.get() {
@@ -106,10 +108,12 @@ fn take_value(env: Env<'_>, encoded: &mut &[u8]) -> Result<Value, Failure> {
         table.raw_set(name, value)?;
         Ok(Value::Table(table))
     };
+
     let head_bytes = encoded.iter().take_while(|byte| **byte != b'\r').count();
     let mut take_line = |bytes: usize| &encoded.split_off(..bytes + 2).expect("the reply is complete")[..bytes];
     let (kind, text) = take_line(head_bytes).split_first().expect("a reply begins with its type");
     let integer = parse(text).unwrap_or(0);
+
     match kind {
         b'$' | b'*' if integer < 0 => Ok(Value::Boolean(false)),
         b'$' => env.string(take_line(integer as usize)),
@@ -192,6 +196,7 @@ impl Replier<'_> {
         if let Some(reply) = self.tagged(table)? {
             return Ok(reply);
         }
+
         let mut items = Vec::new();
         if let Value::Table(map) = table.raw_get("map")? {
             let mut pairs = Vec::new();
@@ -201,12 +206,14 @@ impl Replier<'_> {
             }
             return Ok(Reply::Map(pairs));
         }
+
         if let Value::Table(set) = table.raw_get("set")? {
             for pair in set.pairs::<Value, Value>() {
                 items.push(self.value(&pair?.0, depth)?);
             }
             return Ok(Reply::Set(items));
         }
+
         for item in table.sequence_values::<Value>() {
             items.push(self.value(&item?, depth)?);
         }
@@ -227,6 +234,7 @@ impl Replier<'_> {
         if let Some(digits) = self.bytes(&table.raw_get("big_number")?)? {
             return Ok(Some(Reply::BigNumber(line(&digits).into())));
         }
+
         let Value::Table(verbatim) = table.raw_get("verbatim_string")? else {
             return Ok(None);
         };

@@ -48,17 +48,23 @@ impl Host<'_, '_> {
         env.meter.count(CALL_STEPS)?;
         let protocol = match count(request, 0) {
             0 => {
-                return Ok((Value::Boolean(self.may_run(command(env, &request[1..], words)?.map_err(raise)?)?), false));
+                let words = command(env, &request[1..], words)?.map_err(raise)?;
+                return Ok((Value::Boolean(self.may_run(words)?), false));
             }
-            1 => return self.log(env.meter, count(request, 1), &text(request, 2)).map(|()| (Value::Nil, false)),
+            1 => {
+                self.log(env.meter, count(request, 1), &text(request, 2))?;
+                return Ok((Value::Nil, false));
+            }
             2 => Protocol::Resp2,
             _ => Protocol::Resp3,
         };
+
         let reply = match command(env, &request[1..], words)? {
             Ok(words) => self.call(env.meter, words, protocol)?,
             Err(error) => Reply::Error(error),
         };
         words.list.clear();
+
         let is_error = matches!(reply, Reply::Error(_));
         Ok((convert::to_lua(env, reply, protocol)?, is_error))
     }
@@ -67,12 +73,14 @@ impl Host<'_, '_> {
     fn call(&mut self, meter: &Meter, words: &[Bytes], protocol: Protocol) -> Result<Reply, Halt> {
         self.cx.charge(meter.counted() - self.charged);
         let steps_left = self.cx.steps_left();
+
         self.cx.protocol = protocol;
         let reply = self.find(words).and_then(|spec| self.run(spec, words));
-        self.cx.blocked = None;
+        self.cx.blocked = None; // a blocking command does not wait in a script
         if self.cx.halted().is_some() {
             return Err(Halt::Unit);
         }
+
         // The interpreter reads the clock when `redis.call` returns.
         meter.count(steps_left - self.cx.steps_left())?;
         self.charged = meter.counted();
@@ -102,11 +110,13 @@ impl Host<'_, '_> {
         if !spec.is_allowed_in_scripts() {
             return Err(NOT_ALLOWED);
         }
+
         // Scripts may call the commands of earlier versions at any time, because released builds let them.
         let needed = spec.needs(words.len());
         if needed.version() >= Capability::Redis8.version() {
             self.cx.require(needed)?;
         }
+
         if spec.block_option(words).is_some() {
             let name = String::from_utf8_lossy(&words[0]);
             return Err(Error::new(format!("ERR {name} command is not allowed with BLOCK option from scripts")));
@@ -122,6 +132,7 @@ impl Host<'_, '_> {
         if level <= log::Level::Info {
             meter.spend(LOG_STEPS)?;
         }
+
         let unix_ms = self.cx.unix_ms();
         if log::log_enabled!(level)
             && let Some(left) = self.cx.caches.scripts.log.take(unix_ms)
@@ -151,14 +162,15 @@ fn is_connection_command(name: &[u8]) -> bool {
     CONNECTION_COMMANDS.split(' ').any(|command| is(name, command))
 }
 
+/// The words of the command that a script names. The inner error is the script's to handle, and the outer one ends it.
 fn command<'w>(env: Env<'_>, values: &[Value], words: &'w mut Words) -> Result<Result<&'w [Bytes], Error>, Halt> {
-    Ok(match words.set(env, values)? {
-        false => Err(Error::new("ERR Lua redis lib command arguments must be strings or integers")),
-        true if values.is_empty() => {
-            Err(Error::new("ERR Please specify at least one argument for this redis lib call"))
-        }
-        true => Ok(&words.list),
-    })
+    if !words.set(env, values)? {
+        return Ok(Err(Error::new("ERR Lua redis lib command arguments must be strings or integers")));
+    }
+    if values.is_empty() {
+        return Ok(Err(Error::new("ERR Please specify at least one argument for this redis lib call")));
+    }
+    Ok(Ok(&words.list))
 }
 
 fn raise(error: Error) -> Failure {

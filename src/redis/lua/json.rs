@@ -18,6 +18,7 @@ pub(super) fn encode(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Fa
         env,
         out: Vec::new(),
     };
+
     encoder.value(&arguments[0], 1)?;
     Ok(vec![env.string(&encoder.out)?])
 }
@@ -74,12 +75,13 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// 0 if the table is to become an object.
+    /// The length of the array that a table becomes, or 0 if it is to become an object.
     fn array_len(&self, table: &Table, depth: usize) -> Result<usize, Failure> {
         self.env.reserve(&self.out, 2)?;
         if depth > self.depth_max {
             return Err(Failure::Raise(format!("Cannot serialise, excessive nesting ({depth})")));
         }
+
         let mut last = 0;
         let mut items = 0_usize;
         for pair in table.pairs::<Value, Value>() {
@@ -93,11 +95,16 @@ impl Encoder<'_> {
                 _ => return Ok(0),
             }
         }
-        match self.sparse_ratio > 0 && last > items.saturating_mul(self.sparse_ratio) && last > self.sparse_safe {
-            false => Ok(last),
-            true if self.converts_sparse => Ok(0),
-            true => Err(Failure::Raise("Cannot serialise table: excessively sparse array".into())),
+
+        let is_sparse =
+            self.sparse_ratio > 0 && last > items.saturating_mul(self.sparse_ratio) && last > self.sparse_safe;
+        if !is_sparse {
+            return Ok(last);
         }
+        if !self.converts_sparse {
+            return Err(Failure::Raise("Cannot serialise table: excessively sparse array".into()));
+        }
+        Ok(0)
     }
 
     fn key(&mut self, key: &Value, index: usize) -> Result<(), Failure> {
@@ -130,6 +137,7 @@ impl Encoder<'_> {
             (Value::Nil | Value::Number(_) | Value::LightUserData(_), _) => "null".into(),
             _ => return Err(cannot(value, "type not supported")),
         };
+
         self.env.reserve(&self.out, text.len())?;
         self.out.extend_from_slice(text.as_bytes());
         Ok(())
@@ -138,6 +146,7 @@ impl Encoder<'_> {
     fn string(&mut self, text: &[u8]) -> Result<(), Failure> {
         self.out.push(b'"');
         for part in text.chunks(4096) {
+            // The longest escape, `\u00XX`, takes six bytes.
             self.env.reserve(&self.out, 6 * part.len())?;
             for &byte in part {
                 match byte {
@@ -162,10 +171,12 @@ pub(super) fn decode(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Fa
     if text.len() >= 2 && (text[0] == 0 || text[1] == 0) {
         return Err(Failure::Raise("JSON parser does not support UTF-16 or UTF-32".into()));
     }
+
     env.meter.spend_value(8 * text.len())?;
     let depth_max = count(arguments, 1);
     let is_lenient = arguments[2] == Value::Boolean(true);
     let mut decoder = Decoder { env, text: &text, at: 0, token_start: 0, depth_max, is_lenient };
+
     let first = decoder.token()?;
     let value = env.build(text.len(), || decoder.value(first, 1))?;
     match decoder.token()? {
@@ -216,6 +227,7 @@ impl Decoder<'_> {
             Token::Punctuation(b'{') => b'}',
             other => return Err(self.expected("value", &other)),
         };
+
         let table = self.table(depth)?;
         let mut index = 0;
         while let Some((key, first)) = self.member(close, index)? {
@@ -242,6 +254,7 @@ impl Decoder<'_> {
             other if close == b']' => return Err(self.expected("comma or array end", &other)),
             other => return Err(self.expected("comma or object end", &other)),
         };
+
         match token {
             _ if close == b']' => Ok(Some((Value::Number(index as f64 + 1.0), token))),
             Token::Scalar(key @ Value::String(_)) => match self.token()? {
@@ -257,6 +270,7 @@ impl Decoder<'_> {
         while matches!(self.text.get(self.at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
             self.at += 1;
         }
+
         self.token_start = self.at;
         let rest = &self.text[self.at..];
         let (token, len) = match rest {
@@ -272,10 +286,12 @@ impl Decoder<'_> {
                 None => (Token::Invalid("invalid token"), 0),
             },
         };
+
         self.at += len;
         Ok(token)
     }
 
+    /// Reads a string, from its opening quote on, and decodes its escapes.
     fn string(&mut self) -> Result<Token, Failure> {
         let mut bytes = Vec::new();
         self.at += 1;
@@ -284,6 +300,7 @@ impl Decoder<'_> {
             let plain = memchr::memchr3(b'"', b'\\', 0, rest).unwrap_or(rest.len());
             bytes.extend_from_slice(&rest[..plain]);
             self.at += plain;
+
             let (character, len) = match &rest[plain..] {
                 [b'"', ..] => {
                     self.at += 1;
@@ -302,10 +319,12 @@ impl Decoder<'_> {
                 [b'\\', ..] => break "invalid escape code",
                 _ => break "unexpected end of string",
             };
+
             self.env.meter.spend(2)?;
             bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
             self.at += len;
         };
+
         self.token_start = self.at;
         Ok(Token::Invalid(why))
     }
@@ -325,10 +344,15 @@ fn unicode_escape(text: &[u8]) -> Option<(char, usize)> {
 fn parse_number(text: &[u8], is_lenient: bool) -> Option<(f64, usize)> {
     let len = text.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte)).count();
     let word = str::from_utf8(&text[..len]).ok().filter(|word| !word.starts_with('.'))?;
+
     let is_strict = match word.strip_prefix('-').unwrap_or(word).as_bytes() {
         [b'0', b'x' | b'X' | b'0'..=b'9', ..] => false,
         digits => digits.first().is_some_and(u8::is_ascii_digit),
     };
-    let number = word.parse().ok().or_else(|| crate::number::double(word.as_bytes()).ok());
-    number.filter(|_| is_strict || is_lenient).map(|number| (number, len))
+    if !is_strict && !is_lenient {
+        return None;
+    }
+
+    let number = word.parse().ok().or_else(|| crate::number::double(word.as_bytes()).ok())?;
+    Some((number, len))
 }

@@ -77,7 +77,8 @@ impl<'a> Lexer<'a> {
     /// The kind of the token after the current one.
     pub(super) fn peek(&self) -> Result<Kind, String> {
         let mut ahead = Lexer { edits: Vec::new(), ..*self };
-        ahead.advance().map(|()| ahead.kind)
+        ahead.advance()?;
+        Ok(ahead.kind)
     }
 
     /// Moves to the next token.
@@ -86,6 +87,7 @@ impl<'a> Lexer<'a> {
         self.kind = Kind::End;
         self.skip_space()?;
         self.start = self.end;
+
         let Some(first) = self.byte(0) else { return Ok(()) };
         let is_number = |byte: u8| byte.is_ascii_digit();
         self.kind = if first == b'_' || first.is_ascii_alphabetic() {
@@ -150,9 +152,11 @@ impl<'a> Lexer<'a> {
             let level = signs.iter().position(|byte| *byte != b'=')?;
             (signs[level] == bracket).then_some(level)
         };
+
         let Some(opened) = level(self, b'[') else {
             return Ok(false);
         };
+
         self.end += opened + 2;
         while let Some(byte) = self.byte(0) {
             if byte == b']' && level(self, b']') == Some(opened) {

@@ -176,6 +176,7 @@ pub(super) fn natives(lua: &Lua, meter: &Rc<Meter>, has_redis_8: bool) -> mlua::
         })?;
         table.raw_set(name, function)?;
     }
+
     table.raw_set("flags", FLAGS)?;
     table.raw_set("null", Value::NULL)?;
     table.raw_set("redis_version", crate::info::redis_version(has_redis_8))?;

@@ -61,6 +61,7 @@ impl Meter {
         self.spent.set(0);
         self.check_at.set(Timer::CHECK_STEPS.min(budget));
         self.halt.set(None);
+
         if let Some(clocks) = self.clocks {
             // Reuse a recent reading of the CPU clock, because each one takes a system call. That overcharges the
             // script by less than the reading's age.
@@ -81,6 +82,7 @@ impl Meter {
     pub(super) fn spend(&self, steps: u64) -> Result<(), Halt> {
         let spent = self.spent.get().saturating_add(steps);
         self.spent.set(spent);
+
         let next_check = spent.saturating_add(Timer::CHECK_STEPS);
         let (check_at, is_over) = match self.timer.get() {
             Some(timer) => {
@@ -88,6 +90,7 @@ impl Meter {
             }
             None => (next_check.min(self.budget.get()), spent > self.budget.get() || self.is_overdue()),
         };
+
         self.check_at.set(check_at);
         if is_over {
             self.stop(Halt::Steps);
@@ -127,10 +130,13 @@ impl Meter {
         if self.budget.get() >= COARSE_STEPS && !self.has_ticked() {
             return false;
         }
+
         let now = (clocks.wall)();
         if now < self.due.get() {
             return false;
         }
+
+        // The wall time is over, but only the CPU time that the script has used counts against it.
         let used = (clocks.cpu)().saturating_sub(self.started.get().1);
         let left = (self.time_max() / CPU_SHARE).saturating_sub(used);
         self.due.set(now.saturating_add(left));

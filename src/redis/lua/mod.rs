@@ -66,14 +66,16 @@ fn shebang(text: &[u8]) -> Result<(Flags, &[u8]), Error> {
     if !text.starts_with(b"#!") {
         return Ok((Flags::default(), text));
     }
+
     let end = text.iter().position(|byte| *byte == b'\n');
     let (line, body) = text.split_at(end.ok_or(error::fixed("ERR Invalid script shebang"))?);
     let line = String::from_utf8_lossy(line);
     let mut words = line.split_ascii_whitespace();
-    let mut flags = Flags { at_quota: AtQuota::Denied, ..Flags::default() };
     if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
         return Err(Error::new(format!("ERR Unexpected engine in script shebang: {engine}")));
     }
+
+    let mut flags = Flags { at_quota: AtQuota::Denied, ..Flags::default() };
     for option in words {
         let unknown = || Error::new(format!("ERR Unknown lua shebang option: {option}"));
         for flag in option.strip_prefix("flags=").ok_or_else(unknown)?.split_terminator(',') {

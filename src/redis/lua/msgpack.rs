@@ -53,16 +53,23 @@ fn pack_table(env: Env<'_>, table: &Table, depth: usize, out: &mut Vec<u8>) -> R
             _ => usize::MAX,
         };
     }
+
+    // The table is an array if its keys are exactly 1 to `len`.
     if last == len {
         pack_len(len, (0x90, 16), 0xdc, out);
-        return (1..=len).try_for_each(|index| pack_value(env, &table.raw_get(index)?, depth, out));
+        for index in 1..=len {
+            pack_value(env, &table.raw_get(index)?, depth, out)?;
+        }
+        return Ok(());
     }
+
     pack_len(len, (0x80, 16), 0xde, out);
-    table.pairs::<Value, Value>().try_for_each(|pair| {
+    for pair in table.pairs::<Value, Value>() {
         let (key, value) = pair?;
         pack_value(env, &key, depth, out)?;
-        pack_value(env, &value, depth, out)
-    })
+        pack_value(env, &value, depth, out)?;
+    }
+    Ok(())
 }
 
 /// A tag, and the lowest `bytes` bytes of a number.
@@ -103,6 +110,7 @@ pub(super) fn unpack(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Fa
     let bytes = text(arguments, 0);
     let limit = count(arguments, 1);
     let mut reader = Reader { env, rest: &bytes[count(arguments, 2)..] };
+
     let mut values = vec![Value::Nil];
     while !reader.rest.is_empty() && values.len() <= limit {
         if values.len() >= RESULTS_MAX {
@@ -111,6 +119,7 @@ pub(super) fn unpack(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Fa
         }
         values.push(env.build(reader.rest.len(), || reader.value(0))?);
     }
+
     values[0] = Value::Number(if reader.rest.is_empty() {
         -1.0
     } else {

@@ -66,9 +66,11 @@ pub(super) fn rewrite(chunk: Chunk, script: &[u8]) -> Parsed<Rewritten> {
     if parser.lexer.kind != Kind::End {
         return Err(parser.lexer.error("'<eof>' expected"));
     }
+
     let mut edits = parser.lexer.edits;
     edits.reverse();
     edits.sort_by_key(|(offset, edit)| (*offset, *edit != Edit::Close));
+
     let mut source = Vec::from(PROLOGUE);
     let mut copied = 0;
     let tokens = parser.tokens + edits.len() as u64;
@@ -83,6 +85,7 @@ pub(super) fn rewrite(chunk: Chunk, script: &[u8]) -> Parsed<Rewritten> {
         source.extend_from_slice(text.as_bytes());
         copied = offset + replaced;
     }
+
     source.extend_from_slice(&script[copied..]);
     source.extend_from_slice(b"\nend");
     Ok(Rewritten { source, tokens })
@@ -152,7 +155,8 @@ impl Parser<'_> {
         if self.fixed() != text {
             return Ok(false);
         }
-        self.advance().map(|()| true)
+        self.advance()?;
+        Ok(true)
     }
 
     fn expect(&mut self, text: &str) -> Parsed {
@@ -194,7 +198,8 @@ impl Parser<'_> {
     fn descend(&mut self) -> Parsed<usize> {
         self.depth += 1;
         let outer = std::mem::take(&mut self.height);
-        self.check_levels().map(|()| outer)
+        self.check_levels()?;
+        Ok(outer)
     }
 
     fn ascend(&mut self, outer: usize) -> Parsed {
@@ -255,6 +260,7 @@ impl Parser<'_> {
         if !matches!(keyword, "if" | "while" | "do" | "for" | "repeat" | "function" | "local" | "return" | "break") {
             return self.call_or_assignment();
         }
+
         self.advance()?;
         match keyword {
             "if" => self.branches()?,
@@ -278,15 +284,18 @@ impl Parser<'_> {
             self.expect("then")?;
             let after_condition = self.operations;
             self.block()?;
+            // Only one branch runs, so each starts from the count after its condition, and the highest count is kept.
             most = most.max(std::mem::replace(&mut self.operations, after_condition));
             if !self.accept("elseif")? {
                 break;
             }
             links += 1;
         }
+
         if self.accept("else")? {
             self.block()?;
         }
+
         self.operations = self.operations.max(most);
         self.height += links;
         Ok(())
@@ -294,17 +303,28 @@ impl Parser<'_> {
 
     fn repetition(&mut self, keyword: &str, line: usize) -> Parsed {
         match keyword {
-            "while" => self.expression().and_then(|()| self.expect("do"))?,
-            "for" => self.for_head().and_then(|()| self.expect("do"))?,
+            "while" => {
+                self.expression()?;
+                self.expect("do")?;
+            }
+            "for" => {
+                self.for_head()?;
+                self.expect("do")?;
+            }
             _ => {}
         }
+
         self.function.loops += 1;
         self.block()?;
         self.function.loops -= 1;
-        match keyword {
-            "repeat" => self.close("until", keyword, line).and_then(|()| self.expression())?,
-            _ => self.close("end", keyword, line)?,
+
+        if keyword == "repeat" {
+            self.close("until", keyword, line)?;
+            self.expression()?;
+        } else {
+            self.close("end", keyword, line)?;
         }
+
         // A `break` may have skipped the checkpoints of the body.
         self.operations = OPERATIONS_MAX;
         Ok(())
@@ -318,6 +338,7 @@ impl Parser<'_> {
             self.expression()?;
             return if self.accept(",")? { self.expression() } else { Ok(()) };
         }
+
         if !matches!(self.fixed(), "," | "in") {
             return Err(self.lexer.error("'=' or 'in' expected"));
         }
@@ -349,15 +370,19 @@ impl Parser<'_> {
         if self.accept("=")? { self.list(Self::expression) } else { Ok(()) }
     }
 
+    /// Parses a function from its parameters to its `end`, and then restores the state of the enclosing function.
     fn function_body(&mut self, line: usize) -> Parsed {
         self.functions += 1;
         if self.functions > FUNCTIONS_MAX {
             let limit = format!("the script exceeds the limit of {FUNCTIONS_MAX} functions");
             return Err(self.lexer.error(&limit));
         }
-        let outer = (self.function, self.operations);
+
+        let outer_function = self.function;
+        let outer_operations = self.operations;
         self.function = Function::default();
         self.operations = 0;
+
         self.expect("(")?;
         let mut has_more = self.fixed() != ")";
         while has_more {
@@ -372,13 +397,16 @@ impl Parser<'_> {
             has_more = self.accept(",")?;
         }
         self.expect(")")?;
+
         let body = self.lexer.previous.0;
         self.block()?;
         let Function { has_varargs, uses_varargs, names_arg, .. } = self.function;
         if has_varargs && names_arg {
             self.lexer.edits.push((body, Edit::Insert(if uses_varargs { ARG_NIL } else { ARG_TABLE })));
         }
-        (self.function, self.operations) = outer;
+
+        self.function = outer_function;
+        self.operations = outer_operations;
         self.function.names_arg |= names_arg;
         self.close("end", "function", line)
     }
@@ -388,6 +416,7 @@ impl Parser<'_> {
         if target == Suffixed::Call {
             return Ok(());
         }
+
         while target == Suffixed::Variable {
             if !self.accept(",")? {
                 self.expect("=")?;
@@ -416,12 +445,14 @@ impl Parser<'_> {
             self.simple()?;
         }
         self.checkpoint(start);
+
         while let Some((_, right)) = priorities(self.lexer.kind).filter(|(left, _)| *left > limit) {
             let is_logical = matches!(self.fixed(), "and" | "or");
             let is_concatenation = self.fixed() == "..";
             if is_concatenation && !is_text {
                 self.wrap(start, DIGITS);
             }
+
             self.advance()?;
             if is_logical {
                 self.optional(|parser| parser.operand(right).map(drop))?;
@@ -432,11 +463,14 @@ impl Parser<'_> {
                 }
                 self.operations += 1;
             }
+
             is_text = is_concatenation;
             self.height += 1;
             self.checkpoint(start);
         }
-        self.ascend(outer).map(|()| is_text)
+
+        self.ascend(outer)?;
+        Ok(is_text)
     }
 
     fn simple(&mut self) -> Parsed {
@@ -449,7 +483,10 @@ impl Parser<'_> {
             }
             Kind::Fixed("...") => Err(self.lexer.error("cannot use '...' outside a vararg function")),
             Kind::Fixed("{") => self.table(),
-            Kind::Fixed("function") => self.advance().and_then(|()| self.function_body(self.lexer.line)),
+            Kind::Fixed("function") => {
+                self.advance()?;
+                self.function_body(self.lexer.line)
+            }
             _ => self.suffixed().map(drop),
         }
     }
@@ -467,6 +504,7 @@ impl Parser<'_> {
         } else {
             return Err(self.lexer.error("unexpected symbol"));
         };
+
         while matches!(self.lexer.kind, Kind::Fixed("." | "[" | ":" | "(" | "{") | Kind::Literal { is_string: true }) {
             self.checkpoint(start);
             last = self.suffix()?;
@@ -478,12 +516,15 @@ impl Parser<'_> {
 
     fn suffix(&mut self) -> Parsed<Suffixed> {
         if self.accept(".")? {
-            return self.name().map(|()| Suffixed::Variable);
+            self.name()?;
+            return Ok(Suffixed::Variable);
         }
         if self.accept("[")? {
             self.expression()?;
-            return self.expect("]").map(|()| Suffixed::Variable);
+            self.expect("]")?;
+            return Ok(Suffixed::Variable);
         }
+
         if self.accept(":")? {
             self.name()?;
         }
@@ -518,6 +559,7 @@ impl Parser<'_> {
                 self.name()?;
                 self.advance()?;
             }
+
             self.expression()?;
             if !self.accept(",")? && !self.accept(";")? {
                 break;

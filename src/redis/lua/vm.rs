@@ -134,6 +134,7 @@ impl Vm {
         let meter = Rc::new(Meter::new(clocks));
         let natives = library::natives(&lua, &meter, has_redis_8)?;
         let shared = lua.create_table()?;
+
         // Luau runs functions such as `type` and `select` without a call only if their environment is marked as safe. Marking
         // the real globals would also resolve the names in scripts there, outside the sandbox.
         let builtins = lua.create_table_from(lua.globals().pairs::<Value, Value>().flatten())?;
@@ -142,17 +143,21 @@ impl Vm {
             let chunk = lua.load(&bytecode[..]).set_name("=library").set_mode(ChunkMode::Binary);
             chunk.set_environment(builtins.clone()).call::<()>((&natives, &shared))?;
         }
+
         let globals: [Table; 2] = [shared.get("globals")?, shared.get("library_globals")?];
         for globals in &globals {
             globals.set_safeenv(true);
         }
+
         let pacing = Rc::new(Cell::new(None));
         let interrupted = meter.clone();
         let paced = Rc::clone(&pacing);
         lua.set_interrupt(move |lua| {
             let steps = INTERRUPT_STEPS + collect_if_due(lua, &paced);
-            Ok(interrupted.spend(steps).map(|()| VmState::Continue)?)
+            interrupted.spend(steps)?;
+            Ok(VmState::Continue)
         });
+
         let helpers = (shared.get("checkpoint")?, shared.get("digits")?, shared.get("arg")?);
         let library = shared.get("library")?;
         Ok(Vm { helpers, library, pacing, run: shared.get("run")?, lua, meter, has_redis_8, globals })

@@ -40,6 +40,7 @@ pub(super) fn listpack(mut bytes: &[u8]) -> Option<Words> {
     let rest = &mut bytes;
     let mut words = Vec::new();
     take(rest, 6)?; // the length and the count
+
     while **rest != [END] {
         let before = rest.len();
         let tag = unsigned(rest, 1)?;
@@ -52,6 +53,7 @@ pub(super) fn listpack(mut bytes: &[u8]) -> Option<Words> {
             0xf1..=0xf4 => integer(rest, [2, 3, 4, 8][tag as usize - 0xf1])?,
             _ => return None,
         });
+
         let is_padded = rest.first() == Some(&0);
         take(rest, trailer_bytes(before - rest.len()) + usize::from(is_padded))?;
     }
@@ -122,10 +124,12 @@ pub(super) fn ziplist(mut bytes: &[u8]) -> Option<Words> {
     let rest = &mut bytes;
     let mut words = Vec::new();
     take(rest, 10)?; // the length, the offset of the last word, and the count
+
     while **rest != [END] {
         if unsigned(rest, 1)? == 0xfe {
             take(rest, 4)?; // the length of the previous word
         }
+
         let tag = unsigned(rest, 1)?;
         words.push(match tag {
             ..0x40 => text(rest, tag)?,

@@ -195,6 +195,7 @@ impl<R: BufRead> Source<R> {
         if has_checksum && ![0, computed].contains(&u64::from_le_bytes(self.array()?)) {
             return Err(damaged("its checksum is wrong"));
         }
+
         let mut rest = Vec::new();
         let read = self.reader.by_ref().take(END_MARK_BYTES as u64 + 1).read_to_end(&mut rest);
         read.map_err(|error| failed(&error))?;

@@ -55,11 +55,18 @@ pub fn read_value<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<
         23.. if source.is_valkey() => return Err(unknown_type(tag)),
         0 => Ok(Content::String(source.string()?.into())),
         6 => return Err(MODULE.into()), // only the module knows where it ends
-        7 => skip_module_data(source).map(|()| Err(MODULE.into()))?,
-        28 => skip_array(source).map(|()| Err("the value is an array, a type that Synod does not have".into()))?,
+        7 => {
+            skip_module_data(source)?;
+            Err(MODULE.into())
+        }
+        28 => {
+            skip_array(source)?;
+            Err("the value is an array, a type that Synod does not have".into())
+        }
         29 | 31 => return Err(INLINE_TEMPLATE.into()),
         _ => read_collection(source, tag)?,
     };
+
     Ok(match (source.take_unsupported(), content) {
         (Some(why), _) => Err(why),
         (_, Ok(Content::String(value))) if value.len() > VALUE_BYTES_MAX => {
@@ -94,6 +101,7 @@ fn read_templated<R: BufRead>(source: &mut Source<R>, is_packed: bool, builder: 
         Some(words) => number(words.first())?,
         None => source.length()?,
     };
+
     let Template { fields, unsupported } =
         source.templates.get(&id).cloned().ok_or_else(|| damaged("a hash has an unknown template"))?;
     if packed.as_ref().is_some_and(|words| words.len() != 1 + fields.len()) {
@@ -102,11 +110,13 @@ fn read_templated<R: BufRead>(source: &mut Source<R>, is_packed: bool, builder: 
     if let Some(why) = unsupported {
         source.note_unsupported(why);
     }
+
     let mut values = packed.into_iter().flatten().skip(1);
-    fields.iter().try_for_each(|field| {
+    for field in fields.iter() {
         let value = values.next().map_or_else(|| source.string(), Ok)?;
-        add(source, builder, &Element::Field(field, &value))
-    })
+        add(source, builder, &Element::Field(field, &value))?;
+    }
+    Ok(())
 }
 
 /// Reads past a module's id and what it has saved.
@@ -131,6 +141,7 @@ fn skip_array<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
     let count = source.length()?;
     let has_cursor = source.length()? != 0;
     source.skip_lengths(has_cursor.into())?;
+
     for _ in 0..count {
         source.skip_lengths(1)?; // the index
         match source.length()? {
@@ -154,20 +165,24 @@ fn read_expiring_fields<R: BufRead>(source: &mut Source<R>, tag: u8, builder: &m
         };
         add(source, builder, &Element::ExpiringField(field, value, Ttl::At(date_ms)))
     };
+
     if tag == 23 || tag == 25 {
-        return words(source, packed::listpack)?.chunks(3).try_for_each(|words| {
+        for words in words(source, packed::listpack)?.chunks(3) {
             let expiry = number(words.get(2))?;
-            add_field(source, &words[0], &words[1], expiry)
-        });
+            add_field(source, &words[0], &words[1], expiry)?;
+        }
+        return Ok(());
     }
+
     let is_expiry_last = tag == 22 && source.is_valkey();
-    (0..source.length()?).try_for_each(|_| {
+    for _ in 0..source.length()? {
         let expiry = (!is_expiry_last).then(|| source.length()).transpose()?;
         let field = source.string()?;
         let value = source.string()?;
         let expiry = expiry.map_or_else(|| source.time_ms(), Ok)?;
-        add_field(source, &field, &value, expiry)
-    })
+        add_field(source, &field, &value, expiry)?;
+    }
+    Ok(())
 }
 
 fn read_collection<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<Content, String>, String> {
@@ -194,6 +209,7 @@ fn read_collection<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result
         30 | 32 => (Kind::Hash, Encoding::Templated { is_packed: tag == 30 }),
         _ => return Err(unknown_type(tag)),
     };
+
     let mut builder = Builder::new(kind);
     match encoding {
         Encoding::Packed(unpack) => words(source, unpack).and_then(|words| add_words(source, &mut builder, &words))?,
@@ -279,13 +295,18 @@ fn read_stream<R: BufRead>(source: &mut Source<R>, version: u8, builder: &mut Bu
             add_entries(source, builder, Id(u128::from_be_bytes(base)), &words)?;
         }
     }
+
     let mut counters = Counters { entries_added: source.length()?, last_id: read_id(source)?, ..Counters::default() };
     if version >= 2 {
         source.skip_lengths(2)?; // the first id
-        (counters.max_deleted_id, counters.entries_added) = (read_id(source)?, source.length()?);
+        counters.max_deleted_id = read_id(source)?;
+        counters.entries_added = source.length()?;
     }
     add(source, builder, &Element::Counters(counters))?;
-    (0..source.length()?).try_for_each(|_| read_group(source, version, counters, builder))?;
+
+    for _ in 0..source.length()? {
+        read_group(source, version, counters, builder)?;
+    }
     if version >= 4 {
         skip_producers(source)?;
     }
@@ -314,12 +335,14 @@ fn add_entries<R: BufRead>(
     let entries = number::<u64>(head.first())?.saturating_add(number(head.get(1))?);
     let shared = take(number(head.get(2))?)?;
     take(1)?;
+
     for _ in 0..entries {
         let head = take(3)?;
         let flags: u64 = number(head.first())?;
         let ms = number(head.get(1))?;
         let sequence = number(head.get(2))?;
         let id = Id::new(base.ms().wrapping_add_signed(ms), base.sequence().wrapping_add_signed(sequence));
+
         let fields = if flags & SAME_FIELDS != 0 {
             shared.iter().zip(take(shared.len())?).flat_map(|(field, value)| [&field[..], value]).collect()
         } else {
@@ -357,9 +380,14 @@ fn read_group<R: BufRead>(
         _ => Some(source.length()?).filter(|read| *read != u64::MAX),
     };
     add(source, builder, &Element::Group(&name, Group { last_id, entries_read }))?;
+
+    // The group lists its pending entries first. Each consumer then names the ids of those that it owns.
     let mut unowned = BTreeMap::new();
     for _ in 0..source.length()? {
-        unowned.insert(Id(u128::from_be_bytes(source.array()?)), (source.time_ms()?, source.length()?));
+        let id = Id(u128::from_be_bytes(source.array()?));
+        let delivered_ms = source.time_ms()?;
+        let deliveries = source.length()?;
+        unowned.insert(id, (delivered_ms, deliveries));
     }
     let mut read_owned = |source: &mut Source<R>, builder: &mut Builder, owner: &[u8]| {
         (0..source.length()?).try_for_each(|_| {
@@ -370,6 +398,7 @@ fn read_group<R: BufRead>(
             add(source, builder, &Element::Pending(&name, id, pending))
         })
     };
+
     for _ in 0..source.length()? {
         let owner = source.string()?;
         let seen_ms = source.time_ms()?;
@@ -384,5 +413,9 @@ fn read_group<R: BufRead>(
     if version >= 5 {
         read_owned(source, builder, b"")?; // XNACK has released them, and any consumer can claim them
     }
-    unowned.is_empty().then_some(()).ok_or_else(|| damaged("a pending entry has no consumer"))
+
+    if !unowned.is_empty() {
+        return Err(damaged("a pending entry has no consumer"));
+    }
+    Ok(())
 }

@@ -121,18 +121,21 @@ impl Output {
     fn stream(&mut self, elements: &Tree) {
         let entries = elements.prefix(&[ENTRY]);
         let entries: Vec<(Id, &[u8])> = entries.map(|(subkey, fields)| (Id::of_subkey(subkey), fields)).collect();
+
         self.raw(&[19]);
         self.count(entries.len().div_ceil(NODE_ENTRIES));
         for entries in entries.chunks(NODE_ENTRIES) {
             self.string(&entries[0].0.0.to_be_bytes());
             self.string(&node(entries));
         }
+
         let counters = Counters::decode(elements.get(COUNTERS).unwrap_or_default());
         self.count(entries.len());
         self.id(counters.last_id);
         self.id(entries.first().map_or(Id::ZERO, |(id, _)| *id));
         self.id(counters.max_deleted_id);
         self.length(counters.entries_added);
+
         self.count(elements.prefix(&[GROUP]).len());
         for (subkey, value) in elements.prefix(&[GROUP]) {
             self.group(elements, &subkey[1..], Group::decode(value));
@@ -143,6 +146,7 @@ impl Output {
         self.string(name);
         self.id(group.last_id);
         self.length(group.entries_read.unwrap_or(u64::MAX));
+
         let pending = stream::pending_prefix(name);
         let consumers = stream::consumers_prefix(name);
         self.count(elements.prefix(&pending).len());
@@ -152,6 +156,7 @@ impl Output {
             self.raw(&pending.delivered_ms.to_le_bytes());
             self.length(pending.deliveries);
         }
+
         self.count(elements.prefix(&consumers).len());
         for (subkey, value) in elements.prefix(&consumers) {
             let consumer = &subkey[consumers.len()..];
@@ -174,6 +179,7 @@ fn node(entries: &[(Id, &[u8])]) -> Vec<u8> {
     for number in [entries.len() as i64, 0, 0, 0] {
         pack.number(number);
     }
+
     for (id, fields) in entries {
         let words = stream::decode_fields(fields).count() as i64;
         let ms = id.ms().wrapping_sub(base.ms()) as i64;

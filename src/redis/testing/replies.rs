@@ -111,7 +111,11 @@ fn keep_shape(value: &mut Value) {
         Value::Bulk(_, bytes) => bytes.clear(),
         Value::Line(line) if line.starts_with(',') => line.truncate(1),
         Value::Line(_) => {}
-        Value::Many(_, items) => items.iter_mut().for_each(keep_shape),
+        Value::Many(_, items) => {
+            for item in items {
+                keep_shape(item);
+            }
+        }
     }
 }
 
@@ -120,7 +124,11 @@ fn drop_sign_of_zero(value: &mut Value) {
     match value {
         Value::Bulk(_, bytes) if bytes == b"-0" => *bytes = b"0".to_vec(),
         Value::Line(line) if line == ",-0" => *line = ",0".into(),
-        Value::Many(_, items) => items.iter_mut().for_each(drop_sign_of_zero),
+        Value::Many(_, items) => {
+            for item in items {
+                drop_sign_of_zero(item);
+            }
+        }
         _ => {}
     }
 }
@@ -129,7 +137,11 @@ fn drop_sign_of_zero(value: &mut Value) {
 fn drop_cached_count(value: &mut Value) {
     match value {
         Value::Bulk(_, bytes) if bytes.starts_with(b"HYLL") => bytes[8..16].fill(0),
-        Value::Many(_, items) => items.iter_mut().for_each(drop_cached_count),
+        Value::Many(_, items) => {
+            for item in items {
+                drop_cached_count(item);
+            }
+        }
         _ => {}
     }
 }
@@ -138,7 +150,11 @@ fn drop_cached_count(value: &mut Value) {
 fn drop_limit(value: &mut Value) {
     match value {
         Value::Line(line) => line.truncate(line.find(": the limit is 16 MiB").unwrap_or(line.len())),
-        Value::Many(_, items) => items.iter_mut().for_each(drop_limit),
+        Value::Many(_, items) => {
+            for item in items {
+                drop_limit(item);
+            }
+        }
         Value::Bulk(..) => {}
     }
 }

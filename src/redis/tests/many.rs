@@ -11,7 +11,8 @@ use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 fn many_arguments_equal_single_commands() {
     for (seed, protocol) in [(1, Protocol::Resp2), (2, Protocol::Resp3)] {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let [mut together, mut single] = [(); 2].map(|()| Store::default());
+        let mut together = Store::default();
+        let mut single = Store::default();
         together.program.protocol = protocol;
         single.program.protocol = protocol;
         for (command, element, read) in [
@@ -75,7 +76,8 @@ fn pfcount_is_remembered_until_the_value_changes() {
     let dense = format!("PFADD p {}", Vec::from_iter((0..3000).map(|number| number.to_string())).join(" "));
     for change in ["PFADD p a", "PFADD p b", &dense, "PFADD p c d e f g", "SETRANGE p 9000 xxxxxxxx"] {
         store.ask(change);
-        let [first, second] = [(); 2].map(|()| store.steps_of(vec![words("PFCOUNT p")]));
+        let first = store.steps_of(vec![words("PFCOUNT p")]);
+        let second = store.steps_of(vec![words("PFCOUNT p")]);
         assert!(5 * second < first, "{first} steps, and then {second}");
         let remembered = store.ask("PFCOUNT p");
         store.executor = Executor::default();
@@ -114,7 +116,9 @@ fn pfadd_in_place_equals_pfadd_of_many() {
     store.ask(&format!("PFADD few {}", elements[..3000].join(" ")));
     store.ask("SETBIT few 120 0"); // the cached count is now valid, as after PFCOUNT in Redis
     for few in elements[3000..].chunks(10) {
-        assert_eq!([(); 2].map(|()| store.ask(&format!("PFADD few {}", few.join(" ")))), [":1", ":0"]);
+        let command = format!("PFADD few {}", few.join(" "));
+        assert_eq!(store.ask(&command), ":1");
+        assert_eq!(store.ask(&command), ":0");
     }
     assert_eq!(store.call(words("GET few")).strings(), store.call(words("GET many")).strings());
 }

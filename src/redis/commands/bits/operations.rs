@@ -102,11 +102,12 @@ fn count_ones(bytes: &[u8]) -> usize {
     })
 }
 
-/// The position of the first bit like this; `None`: there is none.
+/// The position of the first bit among `bits` that equals `is_set`; `None`: there is none.
 pub(super) fn position(value: &[u8], is_set: bool, bits: Range<usize>) -> Option<usize> {
     let skipped = if is_set { &[0; BLOCK_BYTES] } else { &[0xff; BLOCK_BYTES] };
     let mut offset = bits.start;
     while offset < bits.end {
+        // Skip whole blocks, and then whole bytes, that cannot contain the bit.
         let rest = &value[offset / 8..bits.end.div_ceil(8)];
         let blocks = BLOCK_BYTES * rest.as_chunks().0.iter().take_while(|block| *block == skipped).count();
         match blocks + rest[blocks..].iter().take_while(|byte| **byte == skipped[0]).count() {
@@ -127,6 +128,7 @@ pub(super) fn range(bytes: usize, part: Option<Part>) -> Range<usize> {
     if start < 0 && end < 0 && start > end {
         return 0..0;
     }
+
     let place = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
     let start = place(start);
     let end = place(end).min(length - 1);
@@ -190,6 +192,7 @@ fn fit(number: i128, step: &FieldStep) -> Option<i128> {
     if (least..=most).contains(&number) {
         return Some(number);
     }
+
     match step.overflow {
         Overflow::Fail => None,
         Overflow::Saturate => Some(number.clamp(least, most)),

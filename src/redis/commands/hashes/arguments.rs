@@ -56,6 +56,7 @@ pub(super) fn of_hexpire(mut args: &[Bytes]) -> Result<(&[Bytes], [bool; 4]), Er
             fields = Some(take_counted(&mut args, 1, "Parameter `numFields` should be greater than 0")?);
         }
     }
+
     let fields = fields.ok_or(NO_FIELDS)?;
     if conditions.iter().filter(|is_given| **is_given).count() > 1 {
         return Err(error::fixed("ERR Multiple condition flags specified"));
@@ -82,6 +83,7 @@ impl<'a> Options<'a> {
             ("PERSIST", Deadline::Never)
         };
         let only_one = |names: &str| Error::new(format!("ERR Only one of {names} arguments can be specified"));
+
         let mut options = Options::default();
         while let Some(word) = args.split_off_first() {
             let unit = TimeUnit::of_option(word);
@@ -107,7 +109,11 @@ impl<'a> Options<'a> {
                 options.words = take_counted(&mut args, 1 + usize::from(has_values), "invalid number of fields")?;
             }
         }
-        if options.words.is_empty() { Err(NO_FIELDS) } else { Ok(options) }
+
+        if options.words.is_empty() {
+            return Err(NO_FIELDS);
+        }
+        Ok(options)
     }
 }
 

@@ -90,6 +90,7 @@ impl<'a> Edit<'a> {
             Entry::Occupied(named) => return Ok(named.into_mut()),
             Entry::Vacant(vacant) => vacant,
         };
+
         let ttls = self.before.ttls();
         let deadline_rank = if ttls.is_some() {
             find(cx, &self.before.elements, &by_field(name))?
@@ -97,6 +98,8 @@ impl<'a> Edit<'a> {
             None
         };
         let deadline = deadline_rank.and_then(|rank| ttls?.deadline_at(rank));
+
+        // A field that has a deadline is known to be present, so it needs no second search.
         let is_index = ttls.is_some() && is_reserved(name);
         let stored_rank = if is_index || deadline.is_some() {
             None
@@ -104,6 +107,7 @@ impl<'a> Edit<'a> {
             find(cx, &self.before.elements, name)?
         };
         let is_present = deadline.is_some() || stored_rank.is_some();
+
         let field = vacant.insert(Field {
             is_present,
             deadline,
@@ -112,6 +116,8 @@ impl<'a> Edit<'a> {
             deadline_rank,
             stored_deadline: deadline,
         });
+
+        // `due-fields-are-hidden`: the command must find a due field absent.
         if deadline.is_some_and(|deadline| deadline <= cx.absent_by()) {
             self.has_purged |= field.remove();
         }
@@ -137,12 +143,14 @@ impl<'a> Edit<'a> {
         if (had_ttls || adds_ttls) && self.has_reserved_field() {
             return Err(RESERVED_FIELD);
         }
+
         let outdated = self.outdated_ranks(cx)?;
         let Edit { key, before, fields, has_purged } = self;
         if before.elements.is_empty() && fields.values().any(|field| field.new_value.is_some()) {
             cx.create(&key, Kind::Hash)?;
         }
         drop(before);
+
         if adds_ttls {
             // A TTL takes memory now and frees it later, so it must leave the consumers their part of the reserve.
             cx.allowance = cx.allowance.min(Allowance::HalfReserve);
@@ -150,16 +158,20 @@ impl<'a> Edit<'a> {
                 cx.emit(Effect::SetKind { key: &key, kind: EXPIRING_HASH })?;
             }
         }
+
         cut_each(cx, &key, outdated)?;
         let present = fields.iter().filter(|(_, field)| field.is_present);
         cx.insert_all(&key, present.filter_map(|(name, field)| Some((name, field.new_value?))))?;
+
         let changed = fields.iter().filter(|(_, field)| field.deadline != field.stored_deadline);
         let deadlines = changed.filter_map(|(name, field)| Some((name, field.deadline?)));
         cx.insert_all(&key, deadlines.clone().map(|(name, time)| (by_field(name), time.0.to_be_bytes())))?;
         cx.insert_all(&key, deadlines.map(|(name, time)| (by_time(time, name), b"")))?;
+
         for event in [has_purged.then_some(Event::Hexpired)].iter().chain(events).flatten() {
             cx.notify(&key, *event)?;
         }
+
         let has_lost_ttl = |field: &Field<'_>| field.stored_deadline.is_some() && field.deadline.is_none();
         if events.contains(&Some(Event::Hdel)) || fields.values().any(has_lost_ttl) {
             finish_removal(cx, &key)?;
@@ -174,7 +186,7 @@ impl<'a> Edit<'a> {
             || self.before.ttls().is_none() && is_stored()
     }
 
-    /// The ranks of the fields and the index elements that go.
+    /// The ranks of the fields and the index elements that must be removed.
     fn outdated_ranks(&self, cx: &mut CommandContext<'_>) -> Result<Vec<usize>, Error> {
         let mut ranks = Vec::new();
         for (name, field) in &self.fields {

@@ -69,7 +69,8 @@ impl Hash {
     /// The stored deadline of a field, even if it has passed.
     pub(super) fn deadline(&self, cx: &mut CommandContext<'_>, field: &[u8]) -> Result<Option<LogTime>, Error> {
         let Some(ttls) = self.ttls() else { return Ok(None) };
-        spend_lookup(cx, field).map(|()| ttls.deadline(field))
+        spend_lookup(cx, field)?;
+        Ok(ttls.deadline(field))
     }
 
     /// The number of fields, including due ones.
@@ -106,6 +107,7 @@ impl Hash {
     /// Random ranks of fields that are not due. `count`: as for [`sample`].
     pub(super) fn sample(&self, cx: &mut CommandContext<'_>, count: i64) -> Result<Vec<usize>, Error> {
         let stored_len = self.stored_len();
+
         // With many due fields, surplus draws are cheaper than finding them all.
         let draws = count.saturating_mul(DRAWS_PER_FIELD);
         if draws.unsigned_abs() < self.due(cx)?.len() as u64 {
@@ -119,6 +121,7 @@ impl Hash {
                 }
             }
         }
+
         // For each due field, the number of live ones before it.
         let gaps = Vec::from_iter(self.hidden_ranks(cx)?.into_iter().enumerate().map(|(hidden, rank)| rank - hidden));
         let drawn = sample(cx, stored_len - gaps.len(), count)?;
@@ -130,6 +133,7 @@ impl Hash {
         let Some(ttls) = self.ttls() else { return Ok(Vec::new()) };
         let due = self.due(cx)?;
         let stored_len = self.stored_len();
+
         let walk_steps = WALK_STEPS * stored_len as u64 + self.elements.bytes() / (8 * BYTES_PER_STEP as u64);
         if walk_steps < 2 * LOOKUP_STEPS * due.len() as u64 {
             cx.spend(walk_steps)?;
@@ -137,6 +141,7 @@ impl Hash {
             let fields = ttls.fields_from(0).enumerate();
             return Ok(fields.filter_map(|(rank, (_, deadline))| (deadline? <= now).then_some(rank)).collect());
         }
+
         let mut ranks = Vec::new();
         for (_, field) in due.filter_map(|rank| ttls.listed_at(rank)) {
             spend_lookup(cx, field)?;

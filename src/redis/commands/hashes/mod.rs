@@ -51,17 +51,20 @@ pub(super) fn set(cx: &mut CommandContext<'_>, args: &[Bytes], name: &str) -> Re
     let (pairs, []) = args[1..].as_chunks() else {
         return Err(Error::arity(name));
     };
+
     let key = cx.key(&args[0])?;
     let Ok(plain) = cx.collection(&key, Kind::Hash) else {
         let edit = Edit::open(cx, &args[0])?;
         return ttls::set_pairs(cx, edit, pairs, Deadline::Never);
     };
+
     let before = plain.map_or(0, |hash| hash.len());
     if before == 0 {
         cx.create(&key, Kind::Hash)?;
     }
     cx.insert_all(&key, pairs.iter().map(|[field, value]| (field, value)))?;
     cx.notify(&key, Event::Hset)?;
+
     Ok(cx.collection(&key, Kind::Hash)?.map_or(0, |hash| hash.len() - before))
 }
 
@@ -70,12 +73,16 @@ pub(super) fn hdel(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply,
         Err(error) if error == error::WRONG_TYPE => {}
         plain => return plain,
     }
+
+    // The key is no plain hash, but may be a hash with TTLs.
     let mut edit = Edit::open(cx, &args[0])?;
     let mut removed = 0;
     for name in &args[1..] {
         removed += usize::from(edit.field(cx, name)?.remove());
     }
-    edit.commit(cx, &[(removed > 0).then_some(Event::Hdel)]).map(|()| Reply::count(removed))
+
+    edit.commit(cx, &[(removed > 0).then_some(Event::Hdel)])?;
+    Ok(Reply::count(removed))
 }
 
 fn hsetnx(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -148,6 +155,7 @@ fn hincrbyfloat(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Er
     if number::double(&args[2])?.is_infinite() {
         return Err(error::fixed("ERR value is NaN or Infinity"));
     }
+
     let key = cx.key(&args[0])?;
     let sum = number::add_floats(Hash::at(cx, &key)?.get(cx, &args[1])?.unwrap_or(b"0"), &args[2]);
     let sum = sum.map_err(|error| {
@@ -157,6 +165,7 @@ fn hincrbyfloat(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Er
             error
         }
     })?;
+
     store_sum(cx, &key, args, &sum, Event::Hincrbyfloat)?;
     Ok(Reply::text(sum))
 }
@@ -179,9 +188,11 @@ fn hrandfield(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Erro
     let hash = Hash::open(cx, &args[0])?;
     let ranks = hash.sample(cx, arguments.map_or(1, |(count, _)| count))?;
     let mut chosen = ranks.into_iter().map(|rank| element(&hash.elements, rank));
+
     let Some((_, has_values)) = arguments else {
         return chosen.next().map_or(Ok(Reply::Null), |(field, _)| cx.bulk(field));
     };
+
     let mut items = Items::new(cx);
     for (field, value) in chosen {
         if has_values && cx.protocol == Protocol::Resp3 {

@@ -34,6 +34,7 @@ pub fn units(state: &State, now: LogTime) -> Vec<RedisUnit> {
     let mut units = Vec::new();
     let mut fields = 0;
     let mut keys_bytes = 0;
+
     // One hash with many due fields must not delay the events of the others.
     let share = FIELDS_MAX / state.due_hashes(now).take(FIELDS_MAX / UNIT_FIELDS_MAX).count().max(1);
     for (key, ttls) in state.due_hashes(now) {
@@ -57,6 +58,7 @@ fn sweep(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let Some(hash) = cx.get(&key)?.and_then(|found| Hash::of(found.value)) else { return Ok(OK) };
     let Some(ttls) = hash.ttls() else { return Ok(OK) };
+
     let due = hash.due(cx)?;
     if (1..hash.stored_len()).contains(&due.len()) {
         // The view charges for a removed element by the mean size of all.
@@ -73,9 +75,12 @@ fn sweep(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
                 break;
             }
         }
+
         drop(hash);
         cut_each(cx, &key, ranks)?;
         cx.notify(&key, Event::Hexpired)?;
     }
-    finish_removal(cx, &key).map(|()| OK)
+
+    finish_removal(cx, &key)?;
+    Ok(OK)
 }

@@ -50,8 +50,10 @@ fn load(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (mut ttl, mode) = split_ttl(&args[1])?;
     let mut fields = Vec::new();
     for [field, value] in args[2..].as_chunks().0 {
-        fields.push(split_ttl(value).map(|(ttl, value)| (&field[..], value, ttl))?);
+        let (field_ttl, value) = split_ttl(value)?;
+        fields.push((&field[..], value, field_ttl));
     }
+
     let key = cx.key(&args[0])?;
     match (mode, cx.get(&key)?.is_some()) {
         (b"replace", true) => cx.delete(&key)?,
@@ -64,10 +66,12 @@ fn load(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     if has_passed(cx, ttl) {
         return Ok(Reply::count(0));
     }
+
     let added = add_missing(cx, &args[0], fields.into_iter())?;
     if added > 0 {
         cx.notify(&key, Event::Hset)?;
     }
+
     if let deadline @ Deadline::At(_) = expiry::deadline(cx, ttl)
         && cx.get(&key)?.is_some()
     {
@@ -100,6 +104,7 @@ pub(in crate::commands) fn add_missing<'a>(
             Ttl::At(date_ms) => Ttl::At(date_ms.min(DATE_MS_MAX)),
             Ttl::Never | Ttl::Keep => ttl,
         };
+
         let field = edit.field(cx, name)?;
         if !field.is_present && !has_passed(cx, ttl) {
             field.set(value);
@@ -107,7 +112,9 @@ pub(in crate::commands) fn add_missing<'a>(
             added += 1;
         }
     }
-    edit.commit(cx, &[]).map(|()| added)
+
+    edit.commit(cx, &[])?;
+    Ok(added)
 }
 
 /// The fields that are not due, each with the Unix time of its expiry in milliseconds. Redis accepts those times.

@@ -78,12 +78,15 @@ fn set_deadlines<'a>(
         };
         items.push(&Reply::Number(code));
     }
-    edit.commit(cx, &[event]).map(|()| items.into_array())
+
+    edit.commit(cx, &[event])?;
+    Ok(items.into_array())
 }
 
 fn show(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit) -> Result<Reply, Error> {
     let hash = Hash::open(cx, &args[0])?;
     let origin = if unit.is_date() { cx.unix_ms() } else { 0 };
+
     let mut items = Items::new(cx);
     for name in only_fields(&args[1..])? {
         cx.spend(LOOKUP_STEPS)?; // beside the search: its long subkey, and the number in the reply
@@ -126,12 +129,15 @@ fn get_and_expire<'a>(
         }
         event = edit.field(cx, name)?.expire(deadline, cx.now()).or(event);
     }
-    edit.commit(cx, &[event]).map(|()| items.into_array())
+
+    edit.commit(cx, &[event])?;
+    Ok(items.into_array())
 }
 
 fn hsetex(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let options = Options::parse(cx, &args[1..], "hsetex")?;
     let (pairs, _) = options.words.as_chunks();
+
     let mut edit = Edit::open(cx, &args[0])?;
     if let Some(wanted) = options.if_present {
         for [name, _] in pairs {
@@ -141,7 +147,9 @@ fn hsetex(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         }
         cx.mark_conditional();
     }
-    set_pairs(cx, edit, pairs, options.deadline.unwrap_or(Deadline::Never)).map(|_| Reply::yes(true))
+
+    set_pairs(cx, edit, pairs, options.deadline.unwrap_or(Deadline::Never))?;
+    Ok(Reply::yes(true))
 }
 
 /// Sets fields with their deadline. Returns the number of new fields.
@@ -159,5 +167,7 @@ pub(super) fn set_pairs<'a>(
         field.set(value);
         of_deadline = field.expire(deadline, cx.now()).filter(|event| *event != Event::Hpersist);
     }
-    edit.commit(cx, &[Some(Event::Hset), of_deadline]).map(|()| added)
+
+    edit.commit(cx, &[Some(Event::Hset), of_deadline])?;
+    Ok(added)
 }

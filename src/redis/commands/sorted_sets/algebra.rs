@@ -103,40 +103,47 @@ impl Request {
         }
         let (names, mut options) = args[1..].split_at_checked(count as usize).ok_or(error::SYNTAX)?;
         let inputs = names.iter().map(|name| Input::open(cx, name)).collect::<Result<_, _>>()?;
+
         let sum = |one, other| zero_if_nan(one + other);
         let mut request = Request { operation, inputs, aggregate: sum, with_scores: false, limit: 0 };
         let has_weights = operation != Operation::Difference && output != Output::Count;
         while let [word, rest @ ..] = options {
-            options = match rest {
-                _ if has_weights && is(word, "weights") && rest.len() >= names.len() => {
-                    for (input, weight) in request.inputs.iter_mut().zip(rest) {
-                        input.weight =
-                            number::double(weight).map_err(|_| error::fixed("ERR weight value is not a float"))?;
-                    }
-                    &rest[names.len()..]
+            options = if has_weights && is(word, "weights") && rest.len() >= names.len() {
+                for (input, weight) in request.inputs.iter_mut().zip(rest) {
+                    input.weight =
+                        number::double(weight).map_err(|_| error::fixed("ERR weight value is not a float"))?;
                 }
-                [name, rest @ ..] if has_weights && is(word, "aggregate") => {
-                    request.aggregate = match name {
-                        _ if is(name, "sum") => sum,
-                        _ if is(name, "min") => |one, other| if other < one { other } else { one },
-                        _ if is(name, "max") => |one, other| if other > one { other } else { one },
-                        _ => return Err(error::newer_option(name, &["COUNT"]).unwrap_or(error::SYNTAX)),
-                    };
-                    rest
-                }
-                [limit, rest @ ..] if output == Output::Count && is(word, "limit") => {
-                    request.limit = common::at_least(limit, 0, "LIMIT can't be negative")?;
-                    rest
-                }
-                _ if output == Output::Reply && is(word, "withscores") => {
-                    request.with_scores = true;
-                    rest
-                }
-                _ => return Err(error::SYNTAX),
+                &rest[names.len()..]
+            } else if let [name, rest @ ..] = rest
+                && has_weights
+                && is(word, "aggregate")
+            {
+                request.aggregate = if is(name, "sum") {
+                    sum
+                } else if is(name, "min") {
+                    |one, other| if other < one { other } else { one }
+                } else if is(name, "max") {
+                    |one, other| if other > one { other } else { one }
+                } else {
+                    return Err(error::newer_option(name, &["COUNT"]).unwrap_or(error::SYNTAX));
+                };
+                rest
+            } else if let [limit, rest @ ..] = rest
+                && output == Output::Count
+                && is(word, "limit")
+            {
+                request.limit = common::at_least(limit, 0, "LIMIT can't be negative")?;
+                rest
+            } else if output == Output::Reply && is(word, "withscores") {
+                request.with_scores = true;
+                rest
+            } else {
+                return Err(error::SYNTAX);
             };
         }
+
         if operation != Operation::Difference {
-            // This also fixes the order of additions, and thus their rounding, as in Redis.
+            // Starting with the smallest input also fixes the order of additions, and thus their rounding, as in Redis.
             request.inputs.sort_by_key(Input::len);
         }
         Ok(request)
@@ -164,6 +171,7 @@ impl Request {
                 is_same
             });
         };
+
         let mut distinct = 0;
         for input in &self.inputs {
             // A request can name one set many times, which must not multiply the memory.
@@ -176,6 +184,7 @@ impl Request {
                 result.push((member, score));
             }
         }
+
         merge(&mut result);
         Ok(result)
     }
@@ -191,6 +200,7 @@ impl Request {
                     _ => continue 'members,
                 }
             }
+
             spend_sorting(cx, member)?;
             result.push((member, total));
             if result.len() == self.limit {

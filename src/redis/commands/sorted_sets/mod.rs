@@ -114,10 +114,12 @@ impl Members {
         if ranks.is_empty() {
             return Ok(());
         }
+
         cx.notify(key, event)?;
         if ranks.len() == length {
             return cx.delete(key);
         }
+
         let mut by_member = Vec::new();
         for (member, _) in self.walk(ranks.clone(), First) {
             cx.spend(LOOKUP_STEPS)?;
@@ -125,6 +127,7 @@ impl Members {
             by_member.push(self.0.rank(&member_subkey(member)));
         }
         drop(self);
+        // The index by score has the higher ranks, so cutting it first leaves the ranks of the members valid.
         cx.cut(key, length + ranks.start..length + ranks.end)?;
         common::cut_each(cx, key, by_member).map(drop)
     }
@@ -206,30 +209,37 @@ impl AddOptions {
     fn parse(mut words: &[Bytes], is_increment: bool) -> Result<(AddOptions, &[[Bytes; 2]]), Error> {
         let mut options = AddOptions { is_increment, ..AddOptions::default() };
         while let Some((word, rest)) = words.split_first() {
-            *match word {
-                _ if is(word, "nx") => &mut options.only_new,
-                _ if is(word, "xx") => &mut options.only_existing,
-                _ if is(word, "gt") => &mut options.only_greater,
-                _ if is(word, "lt") => &mut options.only_less,
-                _ if is(word, "ch") => &mut options.counts_changes,
-                _ if is(word, "incr") => &mut options.is_increment,
-                _ => break,
-            } = true;
+            if is(word, "nx") {
+                options.only_new = true;
+            } else if is(word, "xx") {
+                options.only_existing = true;
+            } else if is(word, "gt") {
+                options.only_greater = true;
+            } else if is(word, "lt") {
+                options.only_less = true;
+            } else if is(word, "ch") {
+                options.counts_changes = true;
+            } else if is(word, "incr") {
+                options.is_increment = true;
+            } else {
+                break;
+            }
             words = rest;
         }
+
         let (pairs @ [_, ..], []) = words.as_chunks() else {
             return Err(error::SYNTAX);
         };
-        let conflict = if options.only_new && options.only_existing {
-            "ERR XX and NX options at the same time are not compatible"
-        } else if u8::from(options.only_new) + u8::from(options.only_greater) + u8::from(options.only_less) > 1 {
-            "ERR GT, LT, and/or NX options at the same time are not compatible"
-        } else if options.is_increment && pairs.len() > 1 {
-            "ERR INCR option supports a single increment-element pair"
-        } else {
-            return Ok((options, pairs));
-        };
-        Err(error::fixed(conflict))
+        if options.only_new && options.only_existing {
+            return Err(error::fixed("ERR XX and NX options at the same time are not compatible"));
+        }
+        if u8::from(options.only_new) + u8::from(options.only_greater) + u8::from(options.only_less) > 1 {
+            return Err(error::fixed("ERR GT, LT, and/or NX options at the same time are not compatible"));
+        }
+        if options.is_increment && pairs.len() > 1 {
+            return Err(error::fixed("ERR INCR option supports a single increment-element pair"));
+        }
+        Ok((options, pairs))
     }
 
     /// The score that a member gets; `None`: the options forbid the change.
@@ -273,6 +283,7 @@ fn add_scored(
         let length = members.len();
         let mut written = SmallVec::<[Scored<'_>; 2]>::new();
         let mut old_ranks = Vec::new();
+
         // A member that is named several times gets its scores one after the other.
         for repeats in run.chunk_by(|one, next| one.0 == next.0) {
             let member = repeats[0].0;
@@ -285,6 +296,7 @@ fn add_scored(
                     changed += 1;
                 }
             }
+
             let Some(new) = new else { continue };
             written.push((member, new));
             match old {
@@ -292,6 +304,7 @@ fn add_scored(
                 None => added += 1,
             }
         }
+
         drop(members);
         if length == 0 && added > 0 {
             cx.create(&key, SortedSet)?;
@@ -301,6 +314,7 @@ fn add_scored(
         }
         index(cx, &key, &mut written)?;
     }
+
     if changed > 0 {
         cx.notify(&key, if options.is_increment { Event::Zincr } else { Event::Zadd })?;
     }
@@ -321,6 +335,8 @@ fn zrem(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         }
     }
     drop(members);
+
+    // Each member has two elements: one by name, and one by score.
     let removed = common::cut_each(cx, &key, ranks)? / 2;
     if removed > 0 {
         common::finish_removal(cx, &key, SortedSet, Event::Zrem)?;
@@ -347,6 +363,7 @@ fn rank(cx: &mut CommandContext<'_>, args: &[Bytes], from: End) -> Result<Reply,
         [_] => return Err(error::SYNTAX),
         _ => return Err(Error::arity(if from == First { "zrank" } else { "zrevrank" })),
     };
+
     let (_, members) = Members::open(cx, &args[0])?;
     let Some(score) = members.score(cx, &args[1])? else {
         return Ok(if with_score { Reply::NullArray } else { Reply::Null });

@@ -39,11 +39,15 @@ impl<'a> Boundary<'a> {
     fn of_score(word: &[u8], is_upper: bool) -> Result<Boundary<'a>, Error> {
         let (is_open, text) = word.strip_prefix(b"(").map_or((false, word), |text| (true, text));
         let score = number::lenient_double(text).ok_or(error::fixed("ERR min or max is not a float"))?;
-        Ok(match is_open == is_upper {
-            true => Boundary::BeforeScore(score),
-            false if score == f64::INFINITY => Boundary::End,
-            false => Boundary::BeforeScore(score.next_up()),
-        })
+
+        // An open upper bound and a closed lower bound both lie just before the score.
+        if is_open == is_upper {
+            Ok(Boundary::BeforeScore(score))
+        } else if score == f64::INFINITY {
+            Ok(Boundary::End)
+        } else {
+            Ok(Boundary::BeforeScore(score.next_up()))
+        }
     }
 
     fn of_member(word: &'a [u8], is_upper: bool) -> Result<Boundary<'a>, Error> {
@@ -61,10 +65,14 @@ impl<'a> Boundary<'a> {
         let (bound, is_after) = match self {
             Boundary::Start => return Ok(0),
             Boundary::End => return Ok(members.len()),
-            Boundary::BeforeScore(score) => return cx.spend(LOOKUP_STEPS).map(|()| members.rank(score, b"")),
+            Boundary::BeforeScore(score) => {
+                cx.spend(LOOKUP_STEPS)?;
+                return Ok(members.rank(score, b""));
+            }
             Boundary::BeforeMember(bound) => (bound, false),
             Boundary::AfterMember(bound) => (bound, true),
         };
+
         // As in Redis, the result is only meaningful if members and scores are in the same order.
         let mut low = 0;
         let mut high = members.len();
@@ -126,17 +134,25 @@ impl<'a> Query<'a> {
         let mut options = &args[2..];
         while let [word, rest @ ..] = options {
             options = rest;
-            match rest {
-                _ if !is_store && is(word, "withscores") => with_scores = true,
-                [first, count, rest @ ..] if is(word, "limit") => {
-                    (offset, limit, options) = (number::integer(first)?, number::integer(count)?, rest);
-                }
-                _ if from.is_none() && is(word, "rev") => from = Some(End::Last),
-                _ if by.is_none() && is(word, "bylex") => by = Some(By::Lex),
-                _ if by.is_none() && is(word, "byscore") => by = Some(By::Score),
-                _ => return Err(error::SYNTAX),
+            if !is_store && is(word, "withscores") {
+                with_scores = true;
+            } else if let [first, count, rest @ ..] = rest
+                && is(word, "limit")
+            {
+                offset = number::integer(first)?;
+                limit = number::integer(count)?;
+                options = rest;
+            } else if from.is_none() && is(word, "rev") {
+                from = Some(End::Last);
+            } else if by.is_none() && is(word, "bylex") {
+                by = Some(By::Lex);
+            } else if by.is_none() && is(word, "byscore") {
+                by = Some(By::Score);
+            } else {
+                return Err(error::SYNTAX);
             }
         }
+
         let by = by.unwrap_or(By::Rank);
         let from = from.unwrap_or(End::First);
         if by == By::Rank && limit != -1 {
@@ -146,6 +162,8 @@ impl<'a> Query<'a> {
         if by == By::Lex && with_scores {
             return Err(error::fixed("ERR syntax error, WITHSCORES not supported in combination with BYLEX"));
         }
+
+        // A reversed range of scores or members names its upper bound first.
         let bounds = if from == End::Last && by != By::Rank {
             Bounds::parse(by, &args[1], &args[0])?
         } else {

@@ -105,7 +105,8 @@ impl<'a> GroupHandle<'a> {
     fn owner(&self, cx: &mut CommandContext<'_>, id: Id) -> Result<Option<Vec<u8>>, Error> {
         let stream = self.stream(cx)?;
         let owner = self.pending(cx, &stream, id)?.map(|pending| pending.owner.to_vec());
-        cx.spend_bytes(owner.as_ref().map_or(0, Vec::len)).map(|()| owner)
+        cx.spend_bytes(owner.as_ref().map_or(0, Vec::len))?;
+        Ok(owner)
     }
 
     /// Records a delivery. Another consumer that had the entry loses it.
@@ -134,6 +135,7 @@ impl<'a> GroupHandle<'a> {
             }
         }
         drop(stream);
+
         common::cut_each(cx, &self.key, owned)?; // these ranks are higher, so the others stay valid
         common::cut_each(cx, &self.key, pending)
     }
@@ -219,8 +221,12 @@ impl History {
         if self.length == 0 || group.last_id.max(self.counters.max_deleted_id) < self.first_id {
             return Some(self.length as i64);
         }
+
         let added = self.counters.entries_added;
-        let counted = group.entries_read.filter(|_| added > 0 && !self.has_gap_from(group.last_id));
+        let counted = match group.entries_read {
+            Some(read) if added > 0 && !self.has_gap_from(group.last_id) => Some(read),
+            _ => None,
+        };
         counted.or_else(|| self.added_up_to(group.last_id)).map(|read| added.wrapping_sub(read) as i64)
     }
 }
@@ -257,10 +263,12 @@ pub(super) fn create(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
     if args.len() > 6 {
         return Err(Error::subcommand_syntax("XGROUP", "CREATE"));
     }
+
     let last_id = match &args[2][..] {
         b"$" => stream.as_ref().map_or(Id::ZERO, |stream| stream.counters().last_id),
         id => ids::strict(id)?,
     };
+
     match stream.map(|stream| stream.group(&args[1])) {
         Some(Some(_)) => return Err(error::fixed("BUSYGROUP Consumer Group name already exists")),
         Some(None) => {}
@@ -270,7 +278,8 @@ pub(super) fn create(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
         }
     }
     cx.insert(&key, &layout::group_subkey(&args[1]), &Group { last_id, entries_read }.encode())?;
-    cx.notify(&key, Event::XgroupCreate).map(|()| OK)
+    cx.notify(&key, Event::XgroupCreate)?;
+    Ok(OK)
 }
 
 pub(super) fn set_id(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -279,12 +288,14 @@ pub(super) fn set_id(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
     if args.len() > 5 {
         return Err(Error::subcommand_syntax("XGROUP", "SETID"));
     }
+
     let last_id = match &args[2][..] {
         b"$" => handle.stream(cx)?.counters().last_id,
         id => ids::or_extreme(id, 0)?,
     };
     handle.save(cx, Group { last_id, entries_read })?;
-    cx.notify(&handle.key, Event::XgroupSetid).map(|()| OK)
+    cx.notify(&handle.key, Event::XgroupSetid)?;
+    Ok(OK)
 }
 
 pub(super) fn destroy(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -314,6 +325,7 @@ pub(super) fn delete_consumer(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Re
     if !common::remove(cx, &handle.key, Kind::Stream, &handle.consumer_subkey(&args[2]))? {
         return Ok(Reply::Number(0));
     }
+
     let stream = handle.stream(cx)?;
     let owned = layout::owned_prefix(handle.name, &args[2]);
     let mut ranks = Vec::new();
@@ -323,6 +335,7 @@ pub(super) fn delete_consumer(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Re
         ranks.extend(stream.0.find(&Id::of_subkey(subkey).subkey(&handle.pending_prefix)));
     }
     drop(stream);
+
     let count = ranks.len();
     common::cut_each(cx, &handle.key, ranks)?;
     handle.cut_prefix(cx, &owned)?;

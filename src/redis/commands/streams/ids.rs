@@ -74,12 +74,14 @@ impl NewId {
     pub(super) fn after(self, last: Id, unix_ms: u64) -> Result<Id, Error> {
         let exhausted = error::fixed("ERR The stream has exhausted the last possible ID, unable to add more items");
         let next = Id(last.0.checked_add(1).ok_or(exhausted)?);
+
         let id = match self {
             NewId::Now => Id::new(unix_ms, 0).max(next),
             NewId::InMillisecond(ms) if ms == next.ms() => next,
             NewId::InMillisecond(ms) => Id::new(ms, 0),
             NewId::Exactly(id) => id,
         };
+
         if id < next {
             return Err(error::fixed(
                 "ERR The ID specified in XADD is equal or smaller than the target stream top item",

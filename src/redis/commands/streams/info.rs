@@ -30,7 +30,8 @@ fn unsigned(number: u64) -> Reply {
 
 /// A map with named fields, within the budget.
 fn map(cx: &mut CommandContext<'_>, fields: Fields) -> Result<Reply, Error> {
-    cx.spend(ITEM_STEPS * fields.len() as u64).map(|()| Reply::fields(fields))
+    cx.spend(ITEM_STEPS * fields.len() as u64)?;
+    Ok(Reply::fields(fields))
 }
 
 fn all_groups(stream: &Stream) -> impl ExactSizeIterator<Item = (&[u8], Group)> {
@@ -48,6 +49,7 @@ fn position(history: &History, group: Group) -> [(&'static str, Reply); 3] {
 pub(super) fn consumers(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let handle = GroupHandle::of_subcommand(cx, args, error::NO_SUCH_KEY)?;
     let stream = handle.stream(cx)?;
+
     let mut described = Vec::new();
     let now = cx.unix_ms();
     let since = |time: u64| unsigned(now.saturating_sub(time));
@@ -66,6 +68,7 @@ pub(super) fn consumers(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<R
 pub(super) fn groups(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let stream = open(cx, &args[0])?;
     let history = History::of(&stream);
+
     let mut described = Vec::new();
     let count = |prefix: Vec<u8>| Reply::count(stream.0.prefix_ranks(&prefix).len());
     for (name, group) in all_groups(&stream) {
@@ -91,6 +94,7 @@ pub(super) fn stream(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
         }),
         _ => return Err(Error::subcommand_syntax("XINFO", "STREAM")),
     };
+
     let counters = stream.counters();
     let entries = stream.entries();
     // There is no radix tree, but clients expect its fields. These are its sizes in Redis if entries are small.
@@ -104,22 +108,28 @@ pub(super) fn stream(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
         ("entries-added", unsigned(counters.entries_added)),
         ("recorded-first-entry-id", id_reply(stream.id_at(First).unwrap_or_default())),
     ];
+
     if let Some(count) = full_count {
         fields.push(("entries", stream.entry_replies(cx, entries, First, count)?.into_array()));
         let groups = all_groups(&stream).map(|(name, group)| full_group(cx, &stream, name, group, count));
         fields.push(("groups", Reply::Array(groups.collect::<Result<_, _>>()?)));
     } else {
-        let mut entry = |end: End| {
-            let Some((subkey, fields)) = end.walk(&stream.0, entries.clone()).next() else { return Ok(Reply::Null) };
+        let mut entry = |end: End| -> Result<Reply, Error> {
+            let Some((subkey, fields)) = end.walk(&stream.0, entries.clone()).next() else {
+                return Ok(Reply::Null);
+            };
             let mut items = Items::new(cx);
-            super::push_entry(cx, &mut items, Id::of_subkey(subkey), fields).map(|()| items.into_array())
+            super::push_entry(cx, &mut items, Id::of_subkey(subkey), fields)?;
+            Ok(items.into_array())
         };
         let groups = Reply::count(all_groups(&stream).len());
         fields.extend([("groups", groups), ("first-entry", entry(First)?), ("last-entry", entry(Last)?)]);
     }
+
     map(cx, fields)
 }
 
+/// A group as XINFO STREAM FULL shows it, with at most `count` pending entries in each list.
 fn full_group(
     cx: &mut CommandContext<'_>,
     stream: &Stream,
@@ -141,6 +151,7 @@ fn full_group(
         }
         Ok(Reply::Array(items))
     };
+
     let mut consumers = Vec::new();
     for Consumer { name, activity, owned } in stream.consumers(cx, name)? {
         let fields = vec![
@@ -152,6 +163,7 @@ fn full_group(
         ];
         consumers.push(map(cx, fields)?);
     }
+
     let pending = stream.0.prefix_ranks(&prefix);
     let mut fields = vec![("name", cx.bulk(name)?)];
     fields.extend(position(&History::of(stream), group));

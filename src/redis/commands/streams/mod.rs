@@ -153,20 +153,24 @@ fn xadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     if new_id == NewId::Exactly(Id::ZERO) {
         return Err(error::fixed("ERR The ID specified in XADD must be greater than 0-0"));
     }
+
     let (key, stream) = Stream::open(cx, &args[0])?;
     let old = stream.map(|stream| stream.counters());
     if old.is_none() && options.must_exist {
         return Ok(Reply::Null);
     }
+
     let mut counters = old.unwrap_or_default();
     counters.last_id = new_id.after(counters.last_id, cx.unix_ms())?;
     counters.entries_added = counters.entries_added.saturating_add(1);
+
     if old.is_none() {
         cx.create(&key, Kind::Stream)?;
     }
     cx.insert(&key, COUNTERS, &counters.encode())?;
     cx.insert(&key, &counters.last_id.subkey(ENTRIES), &layout::encode_fields(fields))?;
     cx.notify(&key, Event::Xadd)?;
+
     if let Some(trim) = trim {
         trim.apply(cx, &key)?;
     }
@@ -185,6 +189,7 @@ fn xdel(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let Some(stream) = stream else {
         return Ok(Reply::Number(0));
     };
+
     let mut counters = stream.counters();
     let mut ranks = Vec::new();
     for id in ids::all(&args[1..])? {
@@ -194,6 +199,7 @@ fn xdel(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         }
     }
     drop(stream);
+
     let removed = common::cut_each(cx, &key, ranks)?;
     if removed > 0 {
         cx.insert(&key, COUNTERS, &counters.encode())?;
@@ -220,6 +226,7 @@ fn xsetid(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
             return too_small("the provided max_deleted_entry_id");
         }
     }
+
     let (key, stream) = Stream::open(cx, &args[0])?;
     let stream = stream.ok_or(error::NO_SUCH_KEY)?;
     let old = stream.counters();
@@ -232,13 +239,15 @@ fn xsetid(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     if entries_added.is_some_and(|added| added < stream.entries().len() as u64) {
         return Err(error::fixed("ERR The entries_added specified in XSETID is smaller than the target stream length"));
     }
+
     let counters = Counters {
         last_id,
         max_deleted_id: if max_deleted_id == Id::ZERO { old.max_deleted_id } else { max_deleted_id },
         entries_added: entries_added.unwrap_or(old.entries_added),
     };
     cx.insert(&key, COUNTERS, &counters.encode())?;
-    cx.notify(&key, Event::Xsetid).map(|()| OK)
+    cx.notify(&key, Event::Xsetid)?;
+    Ok(OK)
 }
 
 fn range(cx: &mut CommandContext<'_>, args: &[Bytes], from: End) -> Result<Reply, Error> {
@@ -252,6 +261,7 @@ fn range(cx: &mut CommandContext<'_>, args: &[Bytes], from: End) -> Result<Reply
             _ => return Err(error::SYNTAX),
         }
     }
+
     match Stream::open(cx, &args[0])?.1 {
         None => Ok(Reply::Array(Vec::new())),
         Some(_) if count == 0 => Ok(Reply::NullArray),

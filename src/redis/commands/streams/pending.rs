@@ -44,16 +44,20 @@ pub(super) fn xpending(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Re
     let count = number::integer(count)?.max(0) as usize;
     let first = ids::interval_start(start)?;
     let last = ids::interval_end(end)?;
+
     let (handle, _) = open(cx, args)?;
     let stream = handle.stream(cx)?;
     let owned = consumer.first().map(|consumer| layout::owned_prefix(handle.name, consumer));
+
     let mut items = Items::new(cx);
     for (subkey, value) in stream.0.ranks(stream.ranks(owned.as_ref().unwrap_or(&handle.pending_prefix), first, last)) {
         if items.len() == count {
             break;
         }
+
         let id = Id::of_subkey(subkey);
         cx.spend(1)?;
+        // The index of a consumer's own entries has only their ids, so the details need a lookup.
         let pending = if owned.is_some() {
             handle.pending(cx, &stream, id)?
         } else {
@@ -80,6 +84,7 @@ fn summary(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
         let outermost = end.walk(&stream.0, ranks.clone()).next();
         outermost.map_or(Reply::Null, |(subkey, _)| id_reply(Id::of_subkey(subkey)))
     });
+
     let mut owners = Vec::new();
     for consumer in stream.consumers(cx, handle.name)?.iter().filter(|consumer| !consumer.owned.is_empty()) {
         owners.push(Reply::Array(vec![cx.bulk(consumer.name)?, Reply::text(consumer.owned.len().to_string())]));
@@ -123,17 +128,20 @@ impl<'a> Takeover<'a> {
     fn take(&mut self, cx: &mut CommandContext<'_>, id: Id) -> Result<(), Error> {
         let stream = self.handle.stream(cx)?;
         let Some(fields) = stream.fields(cx, id)? else {
+            // The entry was deleted from the stream, so it is dropped from the pending entries too.
             drop(stream);
             if self.handle.remove_pending(cx, &[id])? > 0 {
                 self.deleted.push(id_reply(id));
             }
             return Ok(());
         };
+
         let earlier = match self.handle.pending(cx, &stream, id)? {
             Some(pending) if idle_ms(cx, &pending) >= self.min_idle_ms => pending.deliveries,
             None if self.is_forced => 1,
             _ => return Ok(()),
         };
+
         if self.is_only_id {
             self.claimed.push_bulk(&id_text(id));
         } else {
@@ -141,6 +149,7 @@ impl<'a> Takeover<'a> {
             push_entry(cx, &mut self.claimed, id, fields)?;
         }
         drop(stream);
+
         let deliveries = self.deliveries.unwrap_or(earlier.saturating_add(u64::from(!self.is_only_id)));
         self.handle.set_pending(cx, id, Pending { delivered_ms: self.delivered_ms, deliveries, owner: self.consumer })
     }
@@ -154,15 +163,24 @@ pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
     let (handle, group) = open(cx, args)?;
     let mut takeover = Takeover::new(cx, handle, &args[2], integer_argument(&args[3], "min-idle-time", "XCLAIM")?);
     let wanted: Vec<Id> = args[4..].iter().map_while(|word| ids::strict(word).ok()).collect();
+
     let now = cx.unix_ms();
     let mut last_id = Id::ZERO;
     let past = |time: i64| u64::try_from(time).map_or(now, |time| time.min(now));
     let mut options = &args[4 + wanted.len()..];
     while let [name, rest @ ..] = options {
         options = rest;
+        if is(name, "force") {
+            takeover.is_forced = true;
+            continue;
+        }
+        if is(name, "justid") {
+            takeover.is_only_id = true;
+            continue;
+        }
+
+        // The other options have a value.
         match rest {
-            _ if is(name, "force") => takeover.is_forced = true,
-            _ if is(name, "justid") => takeover.is_only_id = true,
             [value, rest @ ..] if is(name, "idle") => {
                 let idle = integer_argument(value, "IDLE option", "XCLAIM")?;
                 takeover.delivered_ms = past((now as i64).saturating_sub(idle));
@@ -185,10 +203,13 @@ pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
             }
         }
     }
+
     if last_id > group.last_id {
         takeover.handle.save(cx, Group { last_id, ..group })?;
     }
-    wanted.into_iter().try_for_each(|id| takeover.take(cx, id))?;
+    for id in wanted {
+        takeover.take(cx, id)?;
+    }
     takeover.handle.touch_consumer(cx, takeover.consumer, takeover.claimed.len() > 0)?;
     Ok(takeover.claimed.into_array())
 }
@@ -216,10 +237,12 @@ pub(super) fn xautoclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<
             _ => return Err(error::SYNTAX),
         }
     }
+
     let (handle, _) = open(cx, args)?;
     let stream = handle.stream(cx)?;
     let ranks = stream.ranks(&handle.pending_prefix, first, Id::MAX);
     let mut candidates = stream.0.ranks(ranks).map(|(subkey, _)| Id::of_subkey(subkey));
+
     let mut takeover = Takeover { is_only_id, ..Takeover::new(cx, handle, &args[2], min_idle_ms) };
     for id in candidates.by_ref().take(count * ATTEMPTS_PER_ENTRY) {
         takeover.take(cx, id)?;
@@ -228,6 +251,7 @@ pub(super) fn xautoclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<
         }
     }
     takeover.handle.touch_consumer(cx, takeover.consumer, takeover.claimed.len() > 0)?;
+
     let cursor = id_reply(candidates.next().unwrap_or_default());
     Ok(Reply::Array(vec![cursor, takeover.claimed.into_array(), Reply::Array(takeover.deleted)]))
 }

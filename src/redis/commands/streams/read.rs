@@ -28,14 +28,14 @@ struct Request<'a> {
 impl<'a> Request<'a> {
     fn parse(mut words: &'a [Bytes], is_group_read: bool) -> Result<Request<'a>, Error> {
         let only_for_groups = |option: &str| {
-            if is_group_read {
-                Ok(())
-            } else {
-                Err(Error::new(format!(
-                    "ERR The {option} option is only supported by XREADGROUP. You called XREAD instead."
-                )))
+            if !is_group_read {
+                let text =
+                    format!("ERR The {option} option is only supported by XREADGROUP. You called XREAD instead.");
+                return Err(Error::new(text));
             }
+            Ok(())
         };
+
         let mut request =
             Request { member: None, count: usize::MAX, may_block: false, needs_ack: true, names: &[], ids: &[] };
         loop {
@@ -101,13 +101,17 @@ fn reply(cx: &CommandContext<'_>, found: Vec<(Reply, Reply)>) -> Reply {
 
 pub(super) fn xread(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let request = Request::parse(args, false)?;
+
     let mut found = Vec::new();
     let mut positions = Vec::new();
     for (name, id) in request.names.iter().zip(request.ids) {
         let key = cx.key(name)?;
         let stream = Stream::of(cx, &key)?;
         let after = match &id[..] {
-            b"+" => cx.require(Capability::Redis8).map(|()| Id::ZERO)?,
+            b"+" => {
+                cx.require(Capability::Redis8)?;
+                Id::ZERO
+            }
             b"$" => stream.counters().last_id,
             b">" => {
                 let text = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
@@ -116,12 +120,15 @@ pub(super) fn xread(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply
             id => ids::strict(id)?,
         };
         positions.push(after);
+
         let (end, count) = if id == "+" { (Last, 1) } else { (First, request.count) };
         let entries = stream.entry_replies(cx, stream.ranks_after(ENTRIES, after), end, count)?;
         if entries.len() > 0 {
             found.push((Reply::Bulk(name.clone()), entries.into_nested_array()));
         }
     }
+
+    // A blocked command runs again with the ids that were resolved here, because `$` would mean a later entry by then.
     if found.is_empty() && request.may_block {
         let before_ids = args[..args.len() - positions.len()].iter().cloned();
         cx.blocked = Some(before_ids.chain(positions.iter().map(|id| id.to_string().into())).collect());
@@ -132,6 +139,8 @@ pub(super) fn xread(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply
 pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let request = Request::parse(args, true)?;
     let (group, consumer) = request.member.ok_or(error::fixed("ERR Missing GROUP option for XREADGROUP"))?;
+
+    // All groups and ids are checked before any entry is delivered.
     let mut reads = Vec::new();
     for (name, id) in request.names.iter().zip(request.ids) {
         let opened = GroupHandle::open(cx, name, group)?;
@@ -150,6 +159,7 @@ pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<
         };
         reads.push((name, handle, after));
     }
+
     let mut found = Vec::new();
     for (name, handle, after) in reads {
         let entries = match after {
@@ -161,6 +171,7 @@ pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<
             found.push((Reply::Bulk(name.clone()), entries.into_nested_array()));
         }
     }
+
     if found.is_empty() && request.may_block {
         cx.blocked = Some(args.to_vec());
     }
@@ -181,6 +192,7 @@ fn deliver_new(
     if ranks.is_empty() {
         return Ok(entries);
     }
+
     if !request.needs_ack {
         cx.mark_consuming(); // the group never gets these entries again
     }
@@ -189,18 +201,23 @@ fn deliver_new(
     // After XGROUP SETID, entries may be delivered again that another consumer still has.
     let may_have_owners = !stream.ranks_after(&handle.pending_prefix, group.last_id).is_empty();
     drop(stream);
+
     for id in &ids {
         history.advance(&mut group, *id);
     }
+
     let pending = Pending { delivered_ms: cx.unix_ms(), deliveries: 1, owner };
     if request.needs_ack && may_have_owners {
-        ids.iter().try_for_each(|id| handle.set_pending(cx, *id, pending))?;
+        for id in &ids {
+            handle.set_pending(cx, *id, pending)?;
+        }
     } else if request.needs_ack {
         let owned = layout::owned_prefix(handle.name, owner);
         for (prefix, value) in [(&handle.pending_prefix, pending.encode()), (&owned, Vec::new())] {
             cx.insert_all(&handle.key, ids.iter().map(|id| (id.subkey(prefix), &value)))?;
         }
     }
+
     handle.save(cx, group)?;
     Ok(entries)
 }
@@ -215,6 +232,7 @@ fn deliver_again(
 ) -> Result<Items, Error> {
     let stream = handle.stream(cx)?;
     let ranks = First.take(stream.ranks_after(&layout::owned_prefix(handle.name, owner), after), count);
+
     let mut entries = Items::new(cx);
     for id in stream.0.ranks(ranks).map(|(subkey, _)| Id::of_subkey(subkey)) {
         let Some(fields) = stream.fields(cx, id)? else {

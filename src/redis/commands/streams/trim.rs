@@ -54,6 +54,7 @@ impl Options {
                         let text = "ERR syntax error, MAXLEN and MINID options at the same time are not compatible";
                         return Err(error::fixed(text));
                     }
+
                     let has_mark = rest.len() > 1 && matches!(&rest[0][..], b"~" | b"=");
                     options.is_approximate = has_mark && rest[0] == "~";
                     let rest = &rest[usize::from(has_mark)..];
@@ -105,15 +106,17 @@ impl Trim {
             Threshold::MaxLength(length) => entries.len().saturating_sub(length),
             Threshold::MinId(id) => stream.0.rank(&id.subkey(ENTRIES)) - entries.start,
         };
+
         if let Some(limit) = self.approximate_limit {
             count = count.min(limit);
             if count < entries.len() {
                 cx.spend(count as u64)?;
-                count =
-                    whole_blocks(stream.0.ranks(entries.start..entries.start + count).map(|(_, fields)| fields.len()));
+                let oldest = stream.0.ranks(entries.start..entries.start + count);
+                count = whole_blocks(oldest.map(|(_, fields)| fields.len()));
             }
         }
         drop(stream);
+
         if count > 0 {
             cx.cut(key, entries.start..entries.start + count)?;
             cx.notify(key, Event::Xtrim)?;

@@ -13,6 +13,7 @@ pub(super) fn parse(text: &[u8]) -> Result<(&[u8], &[u8]), Error> {
     let text = text.strip_prefix(b"#!").ok_or(error::fixed("ERR Missing library metadata"))?;
     let end = memchr::memchr(b'\n', text).ok_or(error::fixed("ERR Invalid library metadata"))?;
     let (line, body) = text.split_at(end);
+
     let mut words = line.split(u8::is_ascii_whitespace);
     let engine = words.next().unwrap_or_default();
     let mut name = None;
@@ -24,6 +25,8 @@ pub(super) fn parse(text: &[u8]) -> Result<(&[u8], &[u8]), Error> {
             return Err(error::fixed("ERR Invalid metadata value, name argument was given multiple times"));
         }
     }
+
+    // The name may be in double or single quotes.
     let ([b'"', name @ .., b'"'] | [b'\'', name @ .., b'\''] | name) =
         name.ok_or(error::fixed("ERR Library name was not given"))?;
     if name.is_empty() || !name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_') {
@@ -34,6 +37,7 @@ pub(super) fn parse(text: &[u8]) -> Result<(&[u8], &[u8]), Error> {
     if name.len() > NAME_BYTES_MAX {
         return Err(Error::new(format!("ERR a library name has at most {NAME_BYTES_MAX} bytes")));
     }
+
     if !is(engine, "lua") {
         return Err(Error::new(format!("ERR Engine '{}' not found", quoted(engine, 0))));
     }

@@ -65,25 +65,31 @@ fn fcall(cx: &mut CommandContext<'_>, args: &[Bytes], is_read_only: bool) -> Res
     let function = libraries.function(&args[0]).ok_or(error::fixed("ERR Function not found"))?;
     let key_count = number::parse(&args[1]).ok_or(error::fixed("ERR Bad number of keys provided"))?;
     let input = Input { function: Some(function.name), ..call::input(key_count, &args[2..])? };
+
     let has = |wanted| function.flags().any(|flag| flag == wanted);
     let at_quota = if has("allow-oom") { AtQuota::Allowed } else { AtQuota::Denied };
     let flags = Flags { is_read_only: has("no-writes"), at_quota };
     if is_read_only && !flags.is_read_only {
         return Err(error::fixed("ERR Can not execute a script with write flag using *_ro command."));
     }
+
     let library = compiled(cx, &vm, function.hash, |cx| {
         let text = libraries.text(function.library).unwrap_or_default();
-        if hash_of(cx, text)? == function.hash {
-            return Ok(text);
+        if hash_of(cx, text)? != function.hash {
+            let name = quoted(function.library, 0);
+            return Err(Error::new(format!(
+                "ERR the library '{name}' is damaged: run FUNCTION DELETE, and load it again"
+            )));
         }
-        let name = quoted(function.library, 0);
-        Err(Error::new(format!("ERR the library '{name}' is damaged: run FUNCTION DELETE, and load it again")))
+        Ok(text)
     })?;
+
     call::run(cx, &vm, &Script { flags, ..library }, input)?.into_reply(Chunk::Library, function.name)
 }
 
 fn hash_of(cx: &mut CommandContext<'_>, text: &[u8]) -> Result<String, Error> {
-    cx.spend(text.len() as u64 / 2).map(|()| sha1_hex(text))
+    cx.spend(text.len() as u64 / 2)?;
+    Ok(sha1_hex(text))
 }
 
 /// The library with this hash: from the cache, or else from its text.
@@ -114,6 +120,7 @@ fn load(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     if let Some(unknown) = options.iter().find(|option| !is(option, "replace")) {
         return Err(Error::new(format!("ERR Unknown option given: {}", quoted(unknown, 0))));
     }
+
     cx.spend_bytes(text.len())?;
     let (name, _) = header::parse(text)?;
     match Libraries::read(cx)?.text(name) {
@@ -128,6 +135,7 @@ fn load(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
             store(cx, &[library], Policy::Replace)?;
         }
     }
+
     cx.bulk(name)
 }
 
@@ -141,6 +149,7 @@ fn register<'t>(cx: &mut CommandContext<'_>, vm: &Vm, text: &'t [u8]) -> Result<
         Ended::Returned(_) => return Err(error::fixed("ERR No functions registered")),
         Ended::Raised(why, _) => return Err(Error::new(format!("ERR Error registering functions: {why}"))),
     };
+
     let functions = descriptions.iter().filter_map(|description| match description {
         Reply::Bulk(description) => Some([hash.as_bytes(), name, description].join(&b' ')),
         _ => None,
@@ -155,12 +164,15 @@ fn store(cx: &mut CommandContext<'_>, new: &[Library<'_>], policy: Policy) -> Re
     } else {
         Libraries::read(cx)?
     };
+
     let mut names = BTreeSet::new();
     for library in new {
         if !names.insert(library.name) || policy == Policy::Append && old.text(library.name).is_some() {
             return Err(Error::new(format!("ERR Library {} already exists", quoted(library.name, 0))));
         }
     }
+
+    // A new function may take the name of an old one only if that one's library is being replaced.
     let mut function_names = BTreeSet::new();
     for function in new.iter().flat_map(|library| &library.functions).filter_map(|value| Function::decode(value)) {
         cx.spend(2 * LOOKUP_STEPS)?;
@@ -170,6 +182,7 @@ fn store(cx: &mut CommandContext<'_>, new: &[Library<'_>], policy: Policy) -> Re
             return Err(Error::new(format!("ERR Function {} already exists", quoted(name, 0))));
         }
     }
+
     if policy == Policy::Flush {
         stored::remove_all(cx)?;
     } else {
@@ -192,7 +205,9 @@ fn flush(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         [_] => return Err(error::fixed("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")),
         _ => return Err(Error::subcommand_syntax("FUNCTION", "FLUSH")),
     }
-    stored::remove_all(cx).map(|()| OK)
+
+    stored::remove_all(cx)?;
+    Ok(OK)
 }
 
 fn dump(cx: &mut CommandContext<'_>, _: &[Bytes]) -> Result<Reply, Error> {
@@ -208,6 +223,7 @@ fn dump(cx: &mut CommandContext<'_>, _: &[Bytes]) -> Result<Reply, Error> {
 fn restore(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let vm = call::interpreter(cx)?;
     may_change(cx)?;
+
     let policy = match &args[1..] {
         [] => Policy::Append,
         [policy] if is(policy, "append") => Policy::Append,
@@ -220,9 +236,11 @@ fn restore(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
         }
         _ => return Err(Error::subcommand_syntax("FUNCTION", "RESTORE")),
     };
+
     let texts = unpack(cx, &args[0])?;
     let libraries: Vec<_> = texts.iter().map(|text| register(cx, &vm, text)).collect::<Result<_, _>>()?;
-    store(cx, &libraries, policy).map(|()| OK)
+    store(cx, &libraries, policy)?;
+    Ok(OK)
 }
 
 /// The texts in a reply of FUNCTION DUMP.
@@ -230,11 +248,13 @@ fn unpack(cx: &mut CommandContext<'_>, payload: &[u8]) -> Result<Vec<Vec<u8>>, E
     cx.spend(2 * payload.len() as u64 / PAYLOAD_BYTES_PER_STEP)?;
     let source = rdb::verified(payload, cx.steps_left());
     let mut source = source.ok_or(error::fixed("ERR DUMP payload version or checksum are wrong"))?;
+
     let mut texts = Vec::new();
     while let Ok(tag) = source.byte() {
         if tag != rdb::LIBRARY {
             return Err(error::fixed("ERR given type is not a function"));
         }
+
         let spent = source.steps();
         let text = source.string();
         cx.spend(LOOKUP_STEPS + source.steps() - spent)?;
@@ -265,6 +285,7 @@ fn list(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     if with_code {
         may_read_code(cx)?;
     }
+
     let libraries = Libraries::read(cx)?;
     let mut names = BTreeSet::new();
     let mut lower_case = Vec::new();
@@ -275,10 +296,12 @@ fn list(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
             names.insert(name);
         }
     }
+
     let mut by_library = BTreeMap::<_, Vec<_>>::new();
     for (_, function) in libraries.functions(cx, &names)? {
         by_library.entry(function.library).or_default().push(function);
     }
+
     let mut replies = Vec::new();
     for name in names {
         let functions = by_library.get(name).into_iter().flatten().map(|function| describe(cx, function));

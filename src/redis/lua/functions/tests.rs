@@ -38,7 +38,9 @@ fn library_variables_are_reset_for_each_call() {
         "cjson.encode_max_depth(1) redis.setresp(3) local function f() return cjson.encode({{}}) == '[{}]' end",
     ] {
         let mut store = store_with(&format!("{code} redis.register_function('f', f)"));
-        assert_eq!([(); 5].map(|()| store.ask("FCALL f 0")), [":1"; 5], "{code}");
+        for _ in 0..5 {
+            assert_eq!(store.ask("FCALL f 0"), ":1", "{code}");
+        }
     }
 }
 
@@ -48,7 +50,7 @@ fn stateless_function_skips_the_top_level() {
         "local PREFIX = 'a:' local function key(name) return PREFIX .. name end for _ = 1, 2000 do end \
          redis.register_function{FUNCTION_NAME='f', Callback=function() return redis.call('incr', key('n')) end}",
     );
-    let [first, _, third] = [(); 3].map(|()| store.steps_of(vec![words("FCALL f 0")]));
+    let [first, _, third] = std::array::from_fn(|_| store.steps_of(vec![words("FCALL f 0")]));
     assert!(third < first / 5, "{first} and {third} steps");
     assert_eq!(store.ask("GET a:n"), "$\"3\"");
 }

@@ -120,11 +120,13 @@ impl Shape {
     fn reach(self, latitude: f64) -> [f64; 2] {
         /// Degrees that absorb rounding errors: about a metre.
         const MARGIN: f64 = 1e-5;
+
         let latitude = latitude.abs().to_radians();
         let widened = |angle: f64, latitude: f64| {
             let sine = angle.min(FRAC_PI_2).sin() / latitude.cos();
             if sine < 1.0 { sine.asin() } else { f64::INFINITY } // it contains a pole, or goes around it
         };
+
         let radians = match self {
             Shape::Circle { radius_m } => [widened(radius_m / EARTH_RADIUS_M, latitude), radius_m / EARTH_RADIUS_M],
             Shape::Box { width_m, height_m } => {
@@ -166,16 +168,20 @@ impl Area {
             let columns: usize = self.columns.iter().map(|cells| coarse(cells, level).len()).sum();
             columns as u64 * coarse(&self.rows, level).len() as u64
         };
+
         // A square has 2^level cells on each side. From level 1 on, a double holds its bounds exactly.
         let mut level = 1;
         while count(level) > SQUARES_MAX {
             level += 1;
         }
+
         let mut squares = Vec::with_capacity(SQUARES_MAX as usize);
         for column in self.columns.iter().flat_map(|cells| coarse(cells, level)) {
             squares.extend(coarse(&self.rows, level).map(|row| interleave(column, row)));
         }
         squares.sort_unstable();
+
+        // Squares with consecutive numbers form one range of scores.
         let first_score = |square: u64| (square << (2 * level)) as f64;
         let runs = squares.chunk_by(|one, next| next - one <= 1);
         runs.map(|run| first_score(run[0])..first_score(run[run.len() - 1] + 1)).collect()

@@ -38,18 +38,23 @@ fn geoadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let mut options = AddOptions::default();
     let mut rest = &args[1..];
     while let Some(word) = rest.first() {
-        match word {
-            _ if is(word, "nx") => options.only_new = true,
-            _ if is(word, "xx") => options.only_existing = true,
-            _ if is(word, "ch") => options.counts_changes = true,
-            _ => break,
+        if is(word, "nx") {
+            options.only_new = true;
+        } else if is(word, "xx") {
+            options.only_existing = true;
+        } else if is(word, "ch") {
+            options.counts_changes = true;
+        } else {
+            break;
         }
         rest = &rest[1..];
     }
+
     let (places @ [_, ..], []) = rest.as_chunks() else { return Err(error::SYNTAX) };
     if options.only_new && options.only_existing {
         return Err(error::SYNTAX);
     }
+
     cx.spend(POSITION_STEPS * places.len() as u64)?;
     let mut given = Vec::with_capacity(places.len());
     for [longitude, latitude, member] in places {

@@ -66,6 +66,7 @@ fn search_circle(
 ) -> Result<Reply, Error> {
     let shape = centre.is_some().then(|| words::circle(&args[0], &args[1])).transpose()?;
     let mut search = Search { centre, shape, ..Search::default() };
+
     let mut options = &args[2..];
     while let [name, values @ ..] = options {
         options = match values {
@@ -77,6 +78,7 @@ fn search_circle(
             _ => search.take_option(name, values)?,
         };
     }
+
     search.check_target("STORE option in GEORADIUS")?;
     search.run(cx, members, Event::Georadiusstore)
 }
@@ -84,6 +86,7 @@ fn search_circle(
 /// `args` begins with the key to search.
 pub(super) fn geosearch(cx: &mut CommandContext<'_>, args: &[Bytes], target: Option<&Bytes>) -> Result<Reply, Error> {
     let (_, members) = Members::open(cx, &args[0])?;
+
     let mut search = Search { target, ..Search::default() };
     let mut is_from_member = None;
     let mut options = &args[1..];
@@ -114,6 +117,7 @@ pub(super) fn geosearch(cx: &mut CommandContext<'_>, args: &[Bytes], target: Opt
             _ => search.take_option(name, values)?,
         };
     }
+
     let command = if target.is_some() { "GEOSEARCHSTORE" } else { "GEOSEARCH" };
     search.check_target(command)?;
     let missing = match (is_from_member, search.shape) {
@@ -135,19 +139,26 @@ fn position_of(cx: &mut CommandContext<'_>, members: &Members, member: &[u8]) ->
 impl Search<'_> {
     /// Reads an option that all searches have, and returns the words after it.
     fn take_option<'w>(&mut self, name: &[u8], values: &'w [Bytes]) -> Result<&'w [Bytes], Error> {
-        match values {
-            _ if is(name, "asc") => self.from = Some(End::First),
-            _ if is(name, "desc") => self.from = Some(End::Last),
-            _ if is(name, "any") => self.takes_any = true,
-            _ if is(name, "withdist") => self.with_distance = true,
-            _ if is(name, "withhash") => self.with_score = true,
-            _ if is(name, "withcoord") => self.with_position = true,
-            [count, rest @ ..] if is(name, "count") => {
-                let count @ 1.. = number::integer(count)? else { return Err(error::fixed("ERR COUNT must be > 0")) };
-                self.count = Some(count as usize);
-                return Ok(rest);
-            }
-            _ => return Err(error::SYNTAX),
+        if is(name, "asc") {
+            self.from = Some(End::First);
+        } else if is(name, "desc") {
+            self.from = Some(End::Last);
+        } else if is(name, "any") {
+            self.takes_any = true;
+        } else if is(name, "withdist") {
+            self.with_distance = true;
+        } else if is(name, "withhash") {
+            self.with_score = true;
+        } else if is(name, "withcoord") {
+            self.with_position = true;
+        } else if let [count, rest @ ..] = values
+            && is(name, "count")
+        {
+            let count @ 1.. = number::integer(count)? else { return Err(error::fixed("ERR COUNT must be > 0")) };
+            self.count = Some(count as usize);
+            return Ok(rest);
+        } else {
+            return Err(error::SYNTAX);
         }
         Ok(values)
     }
@@ -184,12 +195,14 @@ impl Search<'_> {
         let area = Area::new(centre, shape);
         let scores = area.scores();
         cx.spend(2 * LOOKUP_STEPS * scores.len() as u64)?;
+
         let ranks = Vec::from_iter(
             scores.into_iter().map(|range| members.rank(range.start, b"")..members.rank(range.end, b"")),
         );
         if !self.takes_any {
             cx.expect(ranks.iter().map(|ranks| CANDIDATE_STEPS * ranks.len() as u64).sum())?;
         }
+
         let mut matches = Vec::new();
         let occupied = ranks.into_iter().filter(|ranks| !ranks.is_empty());
         for (member, score) in occupied.flat_map(|ranks| members.walk(ranks, End::First)) {
@@ -197,6 +210,7 @@ impl Search<'_> {
                 cx.spend(CANDIDATE_STEPS)?;
                 continue;
             }
+
             cx.spend(CANDIDATE_STEPS + DISTANCE_STEPS)?;
             if let Some(distance_m) = area.distance_m(Position::of_score(score)) {
                 matches.push(Match { member, score, distance: distance_m / unit_m });
@@ -212,16 +226,19 @@ impl Search<'_> {
         if self.from.is_none() && (self.count.is_none() || self.takes_any) {
             return Ok(());
         }
+
         let sign = if self.from == Some(End::Last) { -1.0 } else { 1.0 };
         let order = |one: &Match<'_>, other: &Match<'_>| (sign * one.distance).total_cmp(&(sign * other.distance));
         let kept = matches.len().min(self.count.unwrap_or(usize::MAX));
         cx.spend((matches.len() + kept * kept.max(1).ilog2() as usize / 2) as u64)?;
+
         if kept < matches.len() {
             // Members at one distance keep their order, so that a larger COUNT only extends the reply.
             let mut distances = Vec::from_iter(matches.iter().map(|found| sign * found.distance));
             let (_, last, _) = distances.select_nth_unstable_by(kept - 1, f64::total_cmp);
             matches.retain(|found| sign * found.distance <= *last);
         }
+
         matches.sort_by(order);
         matches.truncate(kept);
         Ok(())
@@ -231,6 +248,7 @@ impl Search<'_> {
         if self.with_position {
             cx.spend(POSITION_STEPS * matches.len() as u64)?;
         }
+
         let mut items = Items::new(cx);
         for found in matches {
             if self.details() > 0 {

@@ -42,7 +42,9 @@ impl Subject {
 /// Redis lists libraries and functions in no particular order.
 fn sort_records(value: &mut Value) {
     if let Value::Many(_, items) = value {
-        items.iter_mut().for_each(sort_records);
+        for item in items.iter_mut() {
+            sort_records(item);
+        }
         if items.iter().all(|item| matches!(item, Value::Many(..))) {
             items.sort_by_key(Value::to_string);
         }
