@@ -64,30 +64,31 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
         let what = format!("its revision {} is too high to start a new cluster", header.summary.revision);
         reader.damage(0, what)
     })?;
-    let mut all = Checker::new(header.summary);
+
+    // One pass checks the backup as it is, and computes the summary of its data alone, which the new cluster gets.
+    let mut whole = Checker::new(header.summary);
     let mut keys = Checker::new(restored);
     loop {
         let at = reader.at();
-        let checked = match reader.next_block()? {
-            Some(block) => block.for_each(|item| {
-                let is_key = item.is_data();
-                let alone = if is_key { keys.add(&item) } else { Ok(()) };
-                all.add(&item).and(alone).map_err(|error| error.to_string())
-            }),
-            None => {
-                all.finish().map_err(|error| reader.damage(at, error.to_string()))?;
-                let beginning = Header {
-                    cluster_id: 0,
-                    summary: keys.found(), // `restore-drops-sessions`
-                    config: 0,
-                    members: Vec::new(),
-                    taken_unix_ms: 0,
-                };
-                return Ok(Proven { header, beginning });
-            }
+        let Some(block) = reader.next_block()? else {
+            whole.finish().map_err(|error| reader.damage(at, error.to_string()))?;
+            break;
         };
+        let checked = block.for_each(|item| {
+            let among_keys = if item.is_data() { keys.add(&item) } else { Ok(()) };
+            whole.add(&item).and(among_keys).map_err(|error| error.to_string())
+        });
         checked.map_err(|what| reader.damage(at, what))?;
     }
+
+    let beginning = Header {
+        cluster_id: 0,
+        summary: keys.found(), // `restore-drops-sessions`
+        config: 0,
+        members: Vec::new(),
+        taken_unix_ms: 0,
+    };
+    Ok(Proven { header, beginning })
 }
 
 /// The summary with which the new cluster begins (`restore-raises-revision`). `None`: the revision would be too high.
@@ -119,17 +120,21 @@ pub fn set_date<F: File>(file: F, path: &str, unix_ms: u64) -> Result<(), OpenEr
     if length < (new.len() + TRAILER_BYTES) as u64 {
         return Err(reader.damage(reader.at(), "the trailer is missing".into()));
     }
+
     let mut file = reader.into_file();
     let mut stated = [0; 4];
     let crc_at = length - stated.len() as u64;
     let read = file.read_exact_at(&mut stated, crc_at);
     read.map_err(|source| Failure::new("read", path, source))?;
+
     let mut crc = Hasher::new_with_initial(crc32fast::hash(&old) ^ crc32fast::hash(&new));
     let rest = crc_at - new.len() as u64;
     crc.combine(&Hasher::new_with_initial_len(u32::from_be_bytes(stated), rest));
-    file.write_all_at(&mut [IoSlice::new(&new)], 0)
-        .and_then(|()| file.write_all_at(&mut [IoSlice::new(&crc.finalize().to_be_bytes())], crc_at))
-        .map_err(|source| Failure::new("write to", path, source).into())
+
+    let write_failed = |source| Failure::new("write to", path, source);
+    file.write_all_at(&mut [IoSlice::new(&new)], 0).map_err(write_failed)?;
+    file.write_all_at(&mut [IoSlice::new(&crc.finalize().to_be_bytes())], crc_at).map_err(write_failed)?;
+    Ok(())
 }
 
 /// The error for a file that is whole but is not the backup that it is said to be.
@@ -155,12 +160,16 @@ pub fn begin_cluster<F: File, Fs: Files>(file: F, path: &str, proven: &Proven, f
     written
 }
 
+/// Copies the data of a proven backup, without its sessions and clients, into a published snapshot in `files`.
 fn write_keys<F: File, Fs: Files>(file: F, path: &str, proven: &Proven, files: &Fs) -> Result<(), OpenError> {
     let mut reader = SnapshotReader::over(file, path)?;
     let mut writer = SnapshotWriter::begin(files, &proven.beginning)?;
+
     loop {
         let at = reader.at();
         let Some(block) = reader.next_block()? else { break };
+
+        // The callback can only report damage of the backup, so a failure of the writer is passed out in `failed`.
         let mut failed: Option<Failure> = None;
         let given = block.for_each(|item| {
             if item.is_data() {
@@ -174,6 +183,7 @@ fn write_keys<F: File, Fs: Files>(file: F, path: &str, proven: &Proven, files: &
             }
             Ok(())
         });
+
         if let Some(failure) = failed {
             return Err(failure.into());
         }
@@ -182,6 +192,7 @@ fn write_keys<F: File, Fs: Files>(file: F, path: &str, proven: &Proven, files: &
             writer.sync()?;
         }
     }
+
     writer.finish()?;
     writer.sync()?;
     Ok(publish(files, writer.slot())?)

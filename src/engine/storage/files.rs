@@ -307,6 +307,7 @@ impl Files for Disk {
                 let directory = self.directory.display();
                 log::warn!("the data directory {directory} is open to other users (mode {:o})", found.mode() & 0o777);
             }
+
             // The process that created the directory may not have synced its name. The parent may be unreadable for
             // this user.
             if let Err(error) = sync_path(parent_of(&self.directory)) {
@@ -317,6 +318,7 @@ impl Files for Disk {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
             changed.iter().try_for_each(|directory| sync_path(directory))?;
         }
+
         warn_if_volatile(&self.directory);
         Ok(())
     }
@@ -326,6 +328,7 @@ impl Files for Disk {
             let directory = self.open_with(".", OFlags::RDONLY).map_err(LockError::Io)?;
             self.locked.get_or_init(|| directory);
         }
+
         let mut file = self.open_with(LOCK_NAME, OFlags::RDWR | OFlags::CREATE).map_err(LockError::Io)?;
         match file.try_lock() {
             Ok(()) => {}
@@ -335,6 +338,7 @@ impl Files for Disk {
             }
             Err(fs::TryLockError::Error(error)) => return Err(LockError::Io(error)),
         }
+
         // The next process that tries to lock the directory reads this id for its message. The lock itself belongs to
         // the kernel and ends with this process. The file is overwritten without being emptied first, since a full disk
         // might not give the block back.

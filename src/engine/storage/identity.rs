@@ -107,7 +107,7 @@ impl Identity {
         Identity::read_from(files, IDENTITY_NAME, retry)
     }
 
-    /// The same for a file of any name.
+    /// Reads an identity from a file of any name. `None`: there is no such file.
     pub(super) fn read_from<Fs: Files>(files: &Fs, name: &str, retry: Retry) -> Result<Option<Identity>, OpenError> {
         let path = files.path(name);
         let failed = |source| Failure::new("read", path.clone(), source);
@@ -116,6 +116,7 @@ impl Identity {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(failed(error).into()),
         };
+
         let damage = |what| Damage { file: path.clone(), offset: 0, kind: DamageKind::Identity, what };
         let length = file.length().map_err(failed)?;
         if length > FILE_BYTES_MAX {
@@ -123,6 +124,7 @@ impl Identity {
         }
         let mut bytes = vec![0; length as usize];
         unreadable::read(&file, &path, &mut bytes, 0, retry)??;
+
         match Identity::parse(&bytes) {
             Ok(identity) => Ok(Some(identity)),
             Err(IdentityFault::Newer(found)) => {
@@ -193,6 +195,7 @@ fn decode_content(content: &[u8]) -> Result<Identity, DecodeError> {
     let count = from.items(stated, START_BYTES, "starts")?;
     let starts = (0..count).map(|_| Start::take(&mut from, "start")).collect::<Result<Vec<Start>, DecodeError>>()?;
     from.finish()?;
+
     if !starts.is_sorted_by(|a, b| a.counter < b.counter) {
         return Err(DecodeError::NotAscending { field: "starts" });
     }

@@ -169,6 +169,7 @@ pub(crate) fn walk<Fs: Files>(
     read: impl FnOnce(&Fs::File, Give<'_>) -> Result<(), Ended>,
 ) -> Result<(), Failure> {
     let file = directory::open(files, name)?;
+
     let mut first_unreadable = None;
     let walked = read(&file, &mut |_, offset, part| {
         if matches!(part, Part::Damage(DamageKind::Unreadable, _)) {
@@ -177,10 +178,15 @@ pub(crate) fn walk<Fs: Files>(
         take(part);
         Ok(())
     });
+
     if let Err(Ended::Failed(failure)) = walked {
         return Err(failure);
     }
-    first_unreadable.map_or(Ok(()), |offset| unreadable::confirm(files, &unreadable::damage(&files.path(name), offset)))
+
+    match first_unreadable {
+        Some(offset) => unreadable::confirm(files, &unreadable::damage(&files.path(name), offset)),
+        None => Ok(()),
+    }
 }
 
 fn newer(found: u32, supported: u32) -> String {
@@ -205,6 +211,7 @@ impl<'a, F: File> Window<'a, F> {
         if at >= self.at && begin + count <= self.slice.len() {
             return Ok(&self.slice[begin..begin + count]);
         }
+
         let left = self.length.saturating_sub(at) as usize;
         super::buffer::resize(&mut self.slice, count.max(SLICE_BYTES).min(left));
         let range = at - at % BLOCK_BYTES..at + self.slice.len() as u64;

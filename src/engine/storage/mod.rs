@@ -131,12 +131,14 @@ impl<Fs: Files> Storage<Fs> {
     pub fn open(files: Fs, options: &Options) -> Result<(Storage<Fs>, Identity), OpenError> {
         let lock = take_directory(&files)?;
         let mut rng = Rng::with_seed(options.seed);
+
         let identity = Identity::read(&files)?;
         match &identity {
             Some(identity) => check_owner(&files, identity, options)?,
             None => restore::refuse_unfinished(&files)?,
         }
         remove_temporary_files(&files)?;
+
         let mut identity = match identity {
             Some(identity) => identity,
             None => found_directory(&files, options, &mut rng)?,
@@ -144,6 +146,7 @@ impl<Fs: Files> Storage<Fs> {
         identity.format = identity.format.max(DISK_FORMAT_OF_VERSION_1);
         let wal = Wal::open(files.clone(), &identity, options.segment_bytes)?;
         let mark = SyncedMark::read(&files, identity.log_id)?;
+
         identity.begin_start(rng.u64(..));
         // The sync of the directory also covers names that an earlier process may have created without a sync.
         identity.replace(&files)?;
@@ -193,15 +196,18 @@ impl<Fs: Files> Storage<Fs> {
             5 => format::DISK_FORMAT_OF_VERSION_5,
             6.. => DISK_FORMAT,
         };
+
         if self.identity.format >= format {
             return Ok(());
         }
+
         let raised = Identity { format, ..self.identity.clone() };
         match raised.replace(&self.files) {
             Ok(()) => {}
             Err(failure) if failure.may_pass() => return Ok(()),
             Err(failure) => return Err(failure.into()),
         }
+
         // At a first start this is only a debug message: every new cluster gets here just after its founding, and no
         // older build has ever used its directories.
         let is_first_start = self.identity.starts.len() == 1;
@@ -210,6 +216,7 @@ impl<Fs: Files> Storage<Fs> {
             "{} has format {format}: builds without version {version} of the protocol cannot open it any more",
             self.files.directory()
         );
+
         self.wal.set_format(format);
         self.identity = raised;
         Ok(())
@@ -278,6 +285,7 @@ pub fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), Ope
     };
     check_owner(files, &identity, options)?;
     remove_temporary_files(files)?;
+
     let mut log = names(files)?;
     log.retain(|name| segment::segment_of(name).is_some());
     // Without a log, an earlier start may have crashed after it replaced the identity. Its copy is the right one.
@@ -289,9 +297,11 @@ pub fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), Ope
         rename(files, &name, &format!("{name}{DAMAGED_SUFFIX}"))?;
     }
     sync_directory(files)?;
+
     let mut rng = Rng::with_seed(options.seed);
     identity.log_id = rng.u64(..);
     identity.write_as(files, identity::IDENTITY_NAME)?;
+
     // A PEER record about this node itself marks the loss. No real start has the default counter, so it shows that the
     // node noticed the loss without a peer's report.
     let mark = Record::Peer { node: identity.node, incarnation: identity.incarnation, start: Start::default() };
@@ -307,6 +317,7 @@ fn archive_earlier_log<Fs: Files>(files: &Fs, log_id: u64) -> Result<(), OpenErr
         Err(OpenError::Failed(failure)) => return Err(failure.into()),
         _ => {}
     }
+
     let mut earlier = names(files)?;
     let is_of_log = |name: &str| name == identity::IDENTITY_NAME || segment::segment_of(name).is_some();
     earlier.retain(|name| name.strip_suffix(DAMAGED_SUFFIX).is_some_and(is_of_log));
@@ -349,6 +360,7 @@ fn remove_temporary_files<Fs: Files>(files: &Fs) -> Result<(), Failure> {
             has_removed = true;
         }
     }
+
     if has_removed {
         sync_directory(files)?;
     }
@@ -368,6 +380,7 @@ fn found_directory<Fs: Files>(files: &Fs, options: &Options, rng: &mut Rng) -> R
         // An earlier process was interrupted before the identity was durable.
         remove(files, &name)?;
     }
+
     let identity = Identity {
         format: DISK_FORMAT_OF_VERSION_1,
         node: options.node,
@@ -385,6 +398,7 @@ fn is_unused<Fs: Files>(files: &Fs, name: &str) -> Result<bool, OpenError> {
     let failed = |source| Failure::new("read", files.path(name), source);
     let file = files.open(name).map_err(failed)?;
     let length = file.length().map_err(failed)?;
+
     let mut slice = vec![0; reader::SLICE_BYTES];
     let mut at = u64::from(segment::UNITS_BEGIN);
     while at < length {

@@ -34,13 +34,17 @@ impl<Fs: Files> Storage<Fs> {
             return Ok(Vec::new()); // `passing-error-costs-no-file`
         };
         let is_there = |name: &String| names.binary_search(name).is_ok();
+
         self.mark.check(&self.files);
         self.set_strays_aside(&names)?;
+
         // One attempt for each loss: on a full disk, each would log a warning.
         let has_spare = is_there(&replacement::spare_name(IDENTITY_NAME));
-        if std::mem::replace(&mut self.has_spare, has_spare) && !has_spare {
+        let had_spare = std::mem::replace(&mut self.has_spare, has_spare);
+        if had_spare && !has_spare {
             unless_missing(replacement::keep_space(&self.files, IDENTITY_NAME, self.identity.encode().len()))?;
         }
+
         let others = snapshots.iter().map(|slot| snapshot_name(*slot)).chain([IDENTITY_NAME.into()]);
         let missing = others.filter(|name| !is_there(name)).chain(self.wal.find_missing(is_there).map(segment_name));
         let mut found = Vec::from_iter(missing.map(|name| Damage::missing(self.files.path(&name))));
@@ -73,6 +77,7 @@ impl<Fs: Files> Storage<Fs> {
         let has_snapshot =
             |name: String| is_readable(&name) && SnapshotReader::open_with(&self.files, &name, Retry::NoWait).is_ok();
         let is_own = |found: Identity| found.starts == self.identity.starts;
+
         self.files.is_in_place()
             && self.files.holds(&self.lock)
             && Identity::read_with(&self.files, Retry::NoWait).is_ok_and(|found| found.is_some_and(is_own))

@@ -71,6 +71,7 @@ pub(crate) fn fingerprint<Fs: Files>(files: &Fs) -> Result<u32, Failure> {
         let failed = |source| Failure::new("read", files.path(name), source);
         let file = files.open(name).map_err(failed)?;
         let length = file.length().map_err(failed)?;
+
         crc.update(name.as_bytes());
         for at in (0..length).step_by(SLICE_BYTES) {
             resize(&mut slice, (length - at).min(SLICE_BYTES as u64) as usize);

@@ -137,6 +137,7 @@ impl<Fs: Files> LogReader<Fs> {
             Some((segment, file)) if segment == at.segment => file,
             _ => self.files.open(&name).map_err(failed)?,
         };
+
         let offset = u64::from(at.offset);
         let left = file.length().map_err(failed)?.saturating_sub(offset) as usize;
         super::buffer::resize(&mut slice, wanted.min(left));
@@ -145,6 +146,7 @@ impl<Fs: Files> LogReader<Fs> {
         if count < slice.len() {
             unreadable::read(&file, &path, &mut slice[count..], offset + count as u64, self.retry)??;
         }
+
         self.slice = slice;
         self.slice_at = at;
         self.open = Some((at.segment, file));
@@ -190,6 +192,7 @@ impl<Fs: Files> LogReader<Fs> {
         if first == 1 {
             return Ok(begin);
         }
+
         match self.header_at(begin, size, log_id)? {
             Ok(unit) if unit.synced.segment + 1 == first => Ok(unit.synced),
             Ok(unit) => {
@@ -207,6 +210,7 @@ impl<Fs: Files> LogReader<Fs> {
             Ok(None) => return Ok(None),
             Err(BadPart { at, kind, fault }) => return Err(self.refusal(at, kind, fault)),
         };
+
         let content = match place.read(self) {
             Ok(Ok(record)) => Content::Record(record),
             Ok(Err(fault)) => {
@@ -216,6 +220,7 @@ impl<Fs: Files> LogReader<Fs> {
             Err(ReadError::Damage(unreadable)) => self.head_alone(&place, unreadable, covered)?,
             Err(error) => return Err(error),
         };
+
         let RecordPlace { at, bytes, .. } = place;
         let bytes = bytes as u32;
         Ok(Some(Found { content, at, bytes }))

@@ -67,6 +67,7 @@ impl<Fs: Files> Recovery<'_, Fs> {
         let mut end = self.reader.end_before_first(self.segments, self.log_id)?;
         let mut next = self.unit_after(end)?;
         while let Some(unit) = next {
+            // The header of the next unit proves that this one was synced, so look ahead before passing on its records.
             next = self.unit_after(unit.end())?;
             if next.is_none() {
                 return self.finish(unit, end, give);
@@ -74,6 +75,7 @@ impl<Fs: Files> Recovery<'_, Fs> {
             self.walk(unit, self.covered, give)?;
             end = unit.end();
         }
+
         self.refuse_if_lost(end)?;
         self.clear(end)?;
         Ok(end)
@@ -122,9 +124,11 @@ impl<Fs: Files> Recovery<'_, Fs> {
         if self.is_read_only {
             return Ok(());
         }
+
         let name = segment_name(unit.at.segment);
         let failed = |source| Failure::new("write again", self.files.path(&name), source);
         let mut file = self.files.open(&name).map_err(failed)?;
+
         let mut at = unit.at;
         while at < unit.end() {
             let count = self.reader.slice_bytes().min((unit.end().offset - at.offset) as usize);
@@ -141,6 +145,7 @@ impl<Fs: Files> Recovery<'_, Fs> {
         if self.is_read_only {
             return Ok(());
         }
+
         for (&segment, &size) in self.segments.range(end.segment..) {
             let from = end.max(beginning_of(segment)).offset;
             let name = segment_name(segment);
@@ -163,11 +168,13 @@ impl<Fs: Files> Recovery<'_, Fs> {
             }
             Rest::Unused => return self.refuse_if_short(end),
         };
+
         // The missing unit began at `end` or at the beginning of the next segment. The header of the unit after it
         // shows which.
         let next = beginning_of(end.segment + 1);
         let is_in_next = stray.synced.segment > end.segment && self.segments.contains_key(&next.segment);
         let at = if is_in_next { next } else { end };
+
         let header = self.reader.header_at(at, self.segments[&at.segment], self.log_id)?;
         let what = header.map_or_else(|fault| fault.to_string(), |_| "a unit that does not continue the log".into());
         Err(self.reader.damage(at, DamageKind::UnitHeader, proven_by(stray, &what)).into())
@@ -195,6 +202,7 @@ impl<Fs: Files> Recovery<'_, Fs> {
                 return Err(block.into());
             }
         }
+
         if !self.is_read_only {
             unreadable::confirm(self.files, &block)?;
             log::warn!("{block}; it is unused space after the end of the log, and is written again: check the disk");
@@ -213,10 +221,12 @@ impl<Fs: Files> Recovery<'_, Fs> {
             Rest::Unreadable(block) => return Err(block.into()), // it may hide that later unit
             Rest::Unused => self.refuse_if_short(torn.at)?,
         }
+
         if self.is_read_only {
             self.torn_tail = Some(damage);
             return Ok(torn.at);
         }
+
         let name = segment_name(torn.at.segment);
         let path = self.files.path(&name);
         let offset = torn.at.offset;
@@ -225,6 +235,8 @@ impl<Fs: Files> Recovery<'_, Fs> {
             "{path}: torn tail at offset {offset}: {}; {bytes} bytes that were never synced are cut off",
             damage.what
         );
+
+        // The torn unit is replaced by an empty one.
         let empty = UnitHeader { length: 0, records: 0, ..torn };
         let failed = |source| Failure::new("cut the torn tail of", path.clone(), source);
         let mut file = self.files.open(&name).map_err(failed)?;

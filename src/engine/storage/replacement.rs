@@ -22,17 +22,18 @@ pub(super) fn spare_name(name: &str) -> String {
 pub(super) fn replace<Fs: Files>(files: &Fs, name: &str, bytes: &[u8]) -> Result<(), Failure> {
     let spare = spare_name(name);
     let failed = |source| Failure::new("write", files.path(&spare), source);
-    let mut file = match files.open(&spare) {
+    let opened = match files.open(&spare) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => files.create(&spare),
         opened => opened,
-    }
-    .map_err(failed)?;
+    };
+    let mut file = opened.map_err(failed)?;
+
     // Whole blocks are written, since the spare file may have become unreadable.
     let padding = &ZEROS[..bytes.len().next_multiple_of(BLOCK_BYTES as usize) - bytes.len()];
-    let written = file.write_all_at(&mut [IoSlice::new(bytes), IoSlice::new(padding)], 0);
-    written.map_err(failed)?;
+    file.write_all_at(&mut [IoSlice::new(bytes), IoSlice::new(padding)], 0).map_err(failed)?;
     file.truncate(bytes.len() as u64).map_err(failed)?;
     file.sync().map_err(failed)?;
+
     files.rename(&spare, name).map_err(failed)?;
     directory::sync_directory(files)
 }
@@ -49,6 +50,7 @@ pub(super) fn keep_space<Fs: Files>(files: &Fs, name: &str, bytes: usize) -> Res
         file.write_zeros(0, length)?;
         file.sync()
     });
+
     match kept.map_err(|source| Failure::new("reserve space in", files.path(&spare), source)) {
         Err(failure) if failure.is_no_space() => {
             log::warn!("{failure}; the next start needs a few kilobytes of disk space");

@@ -72,11 +72,12 @@ impl<Fs: Files> Restore<Fs> {
     /// backup must not spoil it.
     pub fn begin(files: Fs) -> Result<Restore<Fs>, RestoreError> {
         if content(&files)? == Content::Nothing {
-            let directory = files.directory();
-            let marked = files.create_directory().and_then(|()| files.create(MARKER_NAME));
-            marked.map_err(|source| OpenError::CannotWrite { directory, source })?;
+            let cannot_write = |source| OpenError::CannotWrite { directory: files.directory(), source };
+            files.create_directory().map_err(cannot_write)?;
+            files.create(MARKER_NAME).map_err(cannot_write)?;
             sync_directory(&files)?;
         }
+
         let lock = take_directory(&files)?;
         let content = content(&files)?; // a node may have started before the lock was taken
         Ok(Restore { files, content, _lock: lock })
@@ -153,6 +154,7 @@ fn content<Fs: Files>(files: &Fs) -> Result<Content, RestoreError> {
         names => names?,
     };
     names.retain(|name| name != OF_NEW_VOLUME && name != LOCK_NAME && name != SYNCED_NAME);
+
     let is_marked = names.iter().any(|name| name == MARKER_NAME);
     let is_left_over = |name: &String| is_temporary_snapshot(name) || (is_marked && is_of_restore(name));
     match names.as_slice() {

@@ -191,19 +191,18 @@ impl<Fs: Files> Storage<Fs> {
     /// so the error may still pass.
     pub fn scrub(&self, scrub: &mut Scrub<Fs>, snapshots: &[Slot], bytes_max: usize) -> Result<Step, StorageError> {
         match &mut scrub.stage {
-            Stage::Log(walk) => match self.wal.extent() {
-                Some(extent) => {
-                    let most = SLICE_BYTES.min(self.wal.slice_bytes()).max(HEAD_BYTES_MAX * 2);
-                    super::buffer::resize(&mut scrub.slice, bytes_max.clamp(HEAD_BYTES_MAX * 2, most));
-                    let step = walk.step(&self.files, &extent, &mut scrub.slice)?;
-                    if step.is_done {
-                        scrub.slice = Vec::new();
-                        scrub.stage = Stage::Snapshots(None, None);
-                    }
-                    Ok(Step { is_done: false, ..step })
+            Stage::Log(walk) => {
+                let Some(extent) = self.wal.extent() else { return Ok(Step::default()) };
+                let most = SLICE_BYTES.min(self.wal.slice_bytes()).max(HEAD_BYTES_MAX * 2);
+                super::buffer::resize(&mut scrub.slice, bytes_max.clamp(HEAD_BYTES_MAX * 2, most));
+
+                let step = walk.step(&self.files, &extent, &mut scrub.slice)?;
+                if step.is_done {
+                    scrub.slice = Vec::new();
+                    scrub.stage = Stage::Snapshots(None, None);
                 }
-                None => Ok(Step::default()),
-            },
+                Ok(Step { is_done: false, ..step })
+            }
             Stage::Snapshots(under_way, last) => {
                 let step = scrub_snapshot(&self.files, under_way, last, snapshots)?;
                 if step.is_done {
@@ -228,6 +227,7 @@ impl<Fs: Files> Storage<Fs> {
             Err(OpenError::Failed(_)) => Some(unreadable::damage(&self.files.path(IDENTITY_NAME), 0)),
             Err(other) => Some(damage(other.to_string())),
         };
+
         let place = Place::Identity;
         Ok(Step {
             bytes: self.identity.encode().len() as u64,
@@ -251,15 +251,17 @@ impl<Fs: Files> LogScrub<Fs> {
         LogScrub { at: beginning_of(segment), file: None, chain: None, unit: None }
     }
 
+    /// Reads and checks the next slice of the synced log.
     fn step(&mut self, files: &Fs, extent: &Extent<'_>, slice: &mut [u8]) -> Result<Step, StorageError> {
         let first = *extent.segments.keys().next().expect("a log has a segment");
         if self.at.segment < first {
             *self = LogScrub::at(first); // truncation removed the segment
         }
-        let size = extent.segments.get(&self.at.segment);
-        let Some(&size) = size.filter(|_| self.at < extent.synced) else {
-            return Ok(Step { is_done: true, ..Step::default() });
+        let size = match extent.segments.get(&self.at.segment) {
+            Some(&size) if self.at < extent.synced => size,
+            _ => return Ok(Step { is_done: true, ..Step::default() }),
         };
+
         let is_last = self.at.segment == extent.synced.segment;
         let limit = if is_last { extent.synced.offset } else { size };
         let count = slice.len().min((limit - self.at.offset) as usize);
@@ -269,10 +271,11 @@ impl<Fs: Files> LogScrub<Fs> {
                 let segment = self.at.segment;
                 let bad = self.check_slice(&slice[..readable], limit, is_last, extent.log_id);
                 // `scrub-ignores-old-units`: the units of the segment may end before the block.
-                bad.or(unreadable.filter(|_| self.at.segment == segment))
+                if self.at.segment == segment { bad.or(unreadable) } else { bad }
             }
             bad => bad,
         };
+
         let mut step = bad.map(|bad| self.continue_after(bad, files)).unwrap_or_default();
         step.bytes = count as u64;
         Ok(step)
@@ -283,6 +286,7 @@ impl<Fs: Files> LogScrub<Fs> {
         if self.file.is_some() {
             return Ok(None);
         }
+
         let name = segment_name(self.at.segment);
         forget_cached(files, &name);
         let opened = check_header(files, self.at.segment, log_id, Retry::NoWait)
@@ -300,6 +304,7 @@ impl<Fs: Files> LogScrub<Fs> {
             Err(OpenError::Damage(damage)) => (damage.kind, damage.what),
             Err(other) => (DamageKind::SegmentHeader, other.to_string()),
         };
+
         let at = Position { offset: 0, ..self.at };
         Ok(Some(Bad::new(at, kind, what)))
     }
@@ -353,6 +358,7 @@ impl<Fs: Files> LogScrub<Fs> {
             let Ok(bytes) = slice.bytes_at(self.at, usize::MAX);
             return in_unit.check_body(bytes);
         }
+
         let Ok(next) = in_unit.records.next(slice);
         match next {
             Ok(Some(place)) => {
@@ -378,6 +384,7 @@ impl<Fs: Files> LogScrub<Fs> {
         self.chain = self.unit.take().map(|in_unit| in_unit.records.header().end());
     }
 
+    /// Checks the header of the unit at the current position, and that this unit continues the one before it.
     fn check_unit_header(&mut self, slice: &mut Slice<'_>, limit: u32, is_last: bool, log_id: u64) -> Checked {
         let bad = |at, what| Checked::Bad(Bad::new(at, DamageKind::UnitHeader, what));
         let left = limit - self.at.offset;
@@ -388,6 +395,7 @@ impl<Fs: Files> LogScrub<Fs> {
                 (true, _) => bad(self.at, "no unit begins here, and the log was synced further".into()),
             };
         }
+
         let Ok(header) = header_at(slice, self.at, limit, Some(log_id));
         let unit = match header {
             Ok(unit) => unit,
@@ -399,6 +407,7 @@ impl<Fs: Files> LogScrub<Fs> {
             Err(_) if !is_last && self.at != beginning_of(self.at.segment) => return Checked::SegmentEnds,
             Err(fault) => return bad(self.at, fault.to_string()),
         };
+
         if let Some(chain) = self.chain.take().filter(|chain| *chain != unit.synced) {
             let name = segment_name(unit.at.segment);
             let Position { offset, .. } = unit.at;
@@ -408,6 +417,7 @@ impl<Fs: Files> LogScrub<Fs> {
             );
             return bad(chain, what); // the next slice reads the unit itself
         }
+
         let records = UnitReader::new(unit);
         self.unit = Some(InUnit { records, body: None });
         Checked::Bytes(UNIT_HEADER_BYTES)
@@ -425,6 +435,7 @@ impl<Fs: Files> LogScrub<Fs> {
             (DamageKind::UnitHeader, None) if bad.at != self.at => {}
             _ => *self = LogScrub::at(self.at.segment + 1),
         }
+
         let damage = Damage {
             file: files.path(&segment_name(bad.at.segment)),
             offset: bad.at.offset.into(),
@@ -447,6 +458,7 @@ impl InUnit {
         let Some(mut body) = self.body.take() else {
             return Checked::Bytes(0);
         };
+
         let count = body.left.min(bytes.len());
         body.crc.update(&bytes[..count]);
         body.left -= count;
@@ -454,6 +466,7 @@ impl InUnit {
             self.body = Some(body);
             return if count == 0 { Checked::More } else { Checked::Bytes(count) };
         }
+
         let computed = body.crc.finalize();
         let stated = body.stated;
         if computed == stated {
@@ -482,21 +495,23 @@ fn scrub_snapshot<Fs: Files>(
         && snapshots.contains(&slot)
     {
         let begin = reader.at();
-        let more = reader.next_block().map(|block| block.is_some());
+        let has_more = reader.next_block().map(|block| block.is_some());
         let bytes = reader.at() - begin;
-        return match more {
-            Ok(more) => {
-                *under_way = more.then_some((slot, reader));
+        return match has_more {
+            Ok(has_more) => {
+                *under_way = has_more.then_some((slot, reader));
                 Ok(Step { bytes, ..Step::default() })
             }
             Err(error) => found_in_snapshot(files, slot, begin, error),
         };
     }
+
     let next = snapshots.iter().find(|slot| last.is_none_or(|last| **slot < last));
     let Some(&slot) = next else {
         return Ok(Step { is_done: true, ..Step::default() });
     };
     *last = Some(slot);
+
     let name = snapshot_name(slot);
     forget_cached(files, &name);
     match SnapshotReader::open_with(files, &name, Retry::NoWait) {
@@ -528,6 +543,7 @@ fn found_in_snapshot<Fs: Files>(files: &Fs, slot: Slot, offset: u64, error: Open
             what: other.to_string(),
         },
     };
+
     let place = Place::Snapshot(slot);
     Ok(Step { found: Some(Finding { place, damage }), ..Step::default() })
 }

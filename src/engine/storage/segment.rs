@@ -55,16 +55,19 @@ pub(super) fn check_header<Fs: Files>(files: &Fs, segment: u32, log_id: u64, ret
     let failed = |source| Failure::new("read", path.clone(), source);
     let file = files.open(&name).map_err(failed)?;
     let length = file.length().map_err(failed)?;
+
     let damage = |what: String| Damage { file: path.clone(), offset: 0, kind: DamageKind::SegmentHeader, what };
     if length < u64::from(UNITS_BEGIN) {
         return Err(damage(format!("the file is {length} bytes long, too short for a segment's header")).into());
     }
+
     let mut header = [0; SEGMENT_HEADER_BYTES];
     unreadable::read(&file, &path, &mut header, 0, retry)??;
     let stated = decode_header(&header, segment, log_id).map_err(|fault| match fault {
         HeaderFault::Newer(found) => OpenError::NewerFormat { file: path.clone(), found, supported: DISK_FORMAT },
         HeaderFault::Bad(what) => damage(what).into(),
     })?;
+
     if u64::from(stated) != length {
         return Err(damage(format!("the file is {length} bytes long, its header says {stated}")).into());
     }
@@ -111,16 +114,19 @@ impl SegmentHeader {
         if magic != SEGMENT_MAGIC {
             return Err(HeaderFault::Bad("segment header has a wrong magic number".into()));
         }
+
         let format = from.u32("format").map_err(words)?;
         let segment = from.u32("segment").map_err(words)?;
         from.u32("reserved").map_err(words)?;
         let size = from.u32("size").map_err(words)?;
         let log_id = from.u64("log id").map_err(words)?;
         let stated = from.u32("crc").map_err(words)?;
+
         let computed = crc32fast::hash(&bytes[..SEGMENT_HEADER_BYTES - 4]);
         if stated != computed {
             return Err(HeaderFault::Bad(format!("segment header has crc {computed:08x}, expected {stated:08x}")));
         }
+
         // The format is checked after the checksum, so that a flipped bit is damage and not a newer format. A format
         // with another place for the checksum is recognised by `IDENTITY`, which is read first.
         if format > DISK_FORMAT {
@@ -162,11 +168,16 @@ impl<F: File> NewSegment<F> {
         assert!(size > UNITS_BEGIN, "a segment of {size} bytes has no room for units");
         let name = temporary_name(segment);
         let failed = |source| Failure::new("create", files.path(&name), source);
-        let made = match spare {
-            Some(spare) => files.rename(&temporary_name(spare), &name).and_then(|()| files.open(&name)),
+
+        let opened = match spare {
+            Some(spare) => {
+                files.rename(&temporary_name(spare), &name).map_err(failed)?;
+                files.open(&name)
+            }
             None => files.create(&name),
         };
-        let mut file = made.map_err(failed)?;
+        let mut file = opened.map_err(failed)?;
+
         let header = header.encode();
         if let Err(source) = file.write_all_at(&mut [IoSlice::new(&header)], 0) {
             let failure = failed(source);
@@ -176,6 +187,7 @@ impl<F: File> NewSegment<F> {
             }
             return Err(failure);
         }
+
         let written = if spare.is_some() { size } else { header.len() as u32 };
         Ok(NewSegment { segment, size, written, file })
     }
@@ -204,9 +216,11 @@ impl<F: File> NewSegment<F> {
             self.file.begin_write_out(self.written.into(), count.into());
             self.written += count;
         }
+
         if self.written < self.size {
             return Ok(false);
         }
+
         self.file.sync().map_err(failed)?;
         rename(files, &name, &segment_name(self.segment))?;
         sync_directory(files)?;

@@ -30,7 +30,11 @@ pub(super) struct SyncedMark<F> {
 impl<F: File> SyncedMark<F> {
     pub(super) fn read<Fs: Files<File = F>>(files: &Fs, log_id: u64) -> Result<SyncedMark<F>, Failure> {
         let mut bytes = [0; MARK_BYTES];
-        let read = files.open(SYNCED_NAME).and_then(|file| file.read_exact_at(&mut bytes, 0).map(|()| file));
+        let read = files.open(SYNCED_NAME).and_then(|file| {
+            file.read_exact_at(&mut bytes, 0)?;
+            Ok(file)
+        });
+
         let is_absent = |kind| matches!(kind, io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof);
         match read {
             Ok(file) => Ok(SyncedMark { log_id, file: Some(file), position: decode(&bytes, log_id) }),

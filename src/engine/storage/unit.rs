@@ -123,6 +123,7 @@ impl UnitHeader {
         out.u32(self.synced.segment);
         out.u32(self.synced.offset);
         out.u64(self.log_id);
+
         let crc = crc32fast::hash(&bytes);
         Writer::new(&mut bytes).u32(crc);
         bytes.try_into().expect("the fields above are 40 bytes")
@@ -146,20 +147,24 @@ impl UnitHeader {
         if bytes.iter().all(|&byte| byte == 0) {
             return Err("zeros where a unit should begin".into());
         }
+
         let mut from = Reader::copying(bytes);
         let magic = from.u32("magic").map_err(truncated)?;
         if magic != UNIT_MAGIC {
             return Err(format!("no unit begins here (magic {magic:08x})"));
         }
+
         let mut field = |name| from.u32(name).map_err(truncated);
         let [segment, offset, length] = [field("segment")?, field("offset")?, field("length")?];
         let [records, synced_segment, synced_offset] = [field("records")?, field("synced")?, field("synced")?];
         let found_id = from.u64("log id").map_err(truncated)?;
         let stated = from.u32("crc").map_err(truncated)?;
+
         let computed = crc32fast::hash(&bytes[..UNIT_HEADER_BYTES - 4]);
         if stated != computed {
             return Err(format!("unit header has crc {computed:08x}, expected {stated:08x}"));
         }
+
         Ok(UnitHeader {
             at: Position { segment, offset },
             length,
@@ -219,6 +224,7 @@ fn check_prefix(bytes: &[u8], at: Position) -> Result<u8, String> {
     let segment = from.u32("segment").map_err(words)?;
     let offset = from.u32("offset").map_err(words)?;
     let stated = from.u32("crc").map_err(words)?;
+
     let computed = head_crc(prefix, head);
     if stated != computed {
         return Err(format!("record head has crc {computed:08x}, expected {stated:08x}"));
@@ -284,12 +290,14 @@ impl UnitBuffer {
         self.bytes.resize(begin + RECORD_PREFIX_BYTES, 0);
         record.encode_head(&mut self.bytes);
         let head = begin..self.bytes.len();
+
         let body = record.body();
         let length = head.len() + body.map_or(0, Bytes::len);
         if self.length + length > bytes_max {
             self.bytes.truncate(begin);
             return false;
         }
+
         let head_length = u16::try_from(head.len() - RECORD_PREFIX_BYTES).expect("HEAD_BYTES_MAX is far below 64 KiB");
         self.bytes[begin] = record.kind().byte();
         self.bytes[begin + 2..begin + 4].copy_from_slice(&head_length.to_be_bytes());
@@ -298,6 +306,7 @@ impl UnitBuffer {
             Some(body) => self.bytes.extend_from_slice(body),
             None => {}
         }
+
         self.records.push(Placed { slot: slot_of(record), offset: self.length as u32, length: length as u32, head });
         self.length += length;
         true
@@ -313,6 +322,7 @@ impl UnitBuffer {
             log_id,
         };
         self.bytes[..UNIT_HEADER_BYTES].copy_from_slice(&header.encode());
+
         for record in &self.records {
             let (prefix, head) = self.bytes[record.head.clone()].split_at_mut(RECORD_PREFIX_BYTES);
             prefix[4..8].copy_from_slice(&at.segment.to_be_bytes());

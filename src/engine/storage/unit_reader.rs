@@ -115,6 +115,7 @@ pub(super) fn record_at<B: LogBytes>(
     if left < RECORD_PREFIX_BYTES {
         return bad(format!("{left} bytes left over after the unit's last record"));
     }
+
     let prefix = bytes.bytes_at(at, RECORD_PREFIX_BYTES)?;
     if prefix.len() < RECORD_PREFIX_BYTES {
         return Ok(Err(Fault::Cut));
@@ -124,6 +125,7 @@ pub(super) fn record_at<B: LogBytes>(
         Ok(count) => return bad(format!("record head of {count} bytes, {left} are left in the unit")),
         Err(what) => return bad(what),
     };
+
     let head = bytes.bytes_at(at, head_bytes)?;
     if head.len() < head_bytes {
         return Ok(Err(Fault::Cut));
@@ -132,6 +134,7 @@ pub(super) fn record_at<B: LogBytes>(
         Ok(head) => head,
         Err(fault) => return Ok(Err(fault)),
     };
+
     let bytes = head_bytes + head.body.map_or(0, |body| body.length);
     if bytes > left {
         return bad(format!("record of {bytes} bytes, {left} are left in the unit"));
@@ -175,6 +178,7 @@ impl UnitReader {
             let what = format!("the unit holds {seen} records, its header says {}", unit.records);
             return Ok(Err(BadPart { at: unit.at, kind: DamageKind::UnitHeader, fault: Fault::Bad(what) }));
         }
+
         let kind = DamageKind::RecordHead;
         match record_at(bytes, at, unit.end_offset())? {
             Ok(place) => {

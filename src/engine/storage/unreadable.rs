@@ -72,6 +72,8 @@ pub(super) fn read_prefix<F: File>(file: &F, buffer: &mut [u8], offset: u64, ret
     if try_read(file, buffer, offset)? {
         return Ok(buffer.len());
     }
+
+    // Some block is unreadable. Read block by block to find it.
     let mut done = 0;
     let mut retries = 0;
     while done < buffer.len() {
@@ -133,6 +135,7 @@ pub(crate) fn probe<Fs: Files>(files: &Fs, damage: &Damage) -> Probe {
         let has_data = |name: &&String| matches!(Place::of(name), Some(Place::Segment(_) | Place::Snapshot(_)));
         names.iter().filter(has_data).any(|name| returns_block(name))
     };
+
     // The block is read last: a disk that comes back between the two reads must not make it look damaged.
     let was_disk_up = is_disk_up();
     match read(own, damage.offset) {
@@ -167,8 +170,9 @@ pub(crate) fn confirmed<T, Fs: Files>(files: &Fs, read: Result<T, OpenError>) ->
 /// Whether the disk returned all of the bytes.
 fn try_read<F: File>(file: &F, buffer: &mut [u8], offset: u64) -> io::Result<bool> {
     match file.read_exact_at(buffer, offset) {
+        Ok(()) => Ok(true),
         Err(error) if is_unreadable(&error) => Ok(false),
-        read => read.map(|()| true),
+        Err(error) => Err(error),
     }
 }
 

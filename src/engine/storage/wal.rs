@@ -142,6 +142,7 @@ impl<Fs: Files> Wal<Fs> {
         let log_id = identity.log_id;
         let header = SegmentHeader { format: identity.format, segment: 1, size, log_id };
         let mut new_segment = NewSegment::begin(files, header, None)?;
+
         if !records.is_empty() {
             let mut unit = UnitBuffer::default();
             let taken = unit.fill(records, (size - segment::UNITS_BEGIN) as usize);
@@ -149,6 +150,7 @@ impl<Fs: Files> Wal<Fs> {
             unit.place(beginning_of(1), beginning_of(1), log_id);
             new_segment.put_unit(files, &unit)?;
         }
+
         new_segment.advance(files, size)?;
         Ok(())
     }
@@ -172,11 +174,13 @@ impl<Fs: Files> Wal<Fs> {
             }
             segments.insert(number, segment::check_header(&files, number, log_id, Retry::Wait)?);
         }
+
         if segments.is_empty() {
             let file = files.path(&segment_name(1));
             let reason = "IDENTITY is there, which is written only behind it".into();
             return Err(OpenError::Missing { file, reason });
         }
+
         Ok(Wal {
             reader: LogReader::new(files.clone(), slice_bytes(segment_bytes)),
             ahead: Ahead::new(files.clone(), identity, segment_bytes, AHEAD_SLICE_BYTES),
@@ -236,9 +240,11 @@ impl<Fs: Files> Wal<Fs> {
             Some(refused) => &records[..refused.records], // `refused-write-repeats`
             None => records,
         };
+
+        // The buffer is reused for each unit. It is moved out because `write` borrows the whole log.
         let mut buffer = std::mem::take(&mut self.buffer);
         let taken = buffer.fill(records, bytes_max);
-        let is_written = if taken == 0 {
+        let had_space = if taken == 0 {
             let bytes = records[0].body().map_or(0, |body| body.len());
             Err(StorageError::TooLarge { bytes, bytes_max })
         } else {
@@ -246,7 +252,8 @@ impl<Fs: Files> Wal<Fs> {
         };
         buffer.clear();
         self.buffer = buffer;
-        let written = &records[..if is_written? { taken } else { 0 }];
+
+        let written = if had_space? { &records[..taken] } else { &[] };
         for record in written {
             if let Record::Installed { slot } = record {
                 self.index.forget_upto(*slot);
@@ -265,6 +272,8 @@ impl<Fs: Files> Wal<Fs> {
         if let Some(refused) = self.refused {
             assert!(refused == attempt, "refused-write-repeats: {attempt:?} after {refused:?}");
         }
+
+        // A unit that does not fit into the current segment goes into the next one, which must be opened first.
         let mut next = None;
         if at.segment != self.tip()?.end.segment {
             next = self.open_ahead(at.segment)?;
@@ -272,6 +281,7 @@ impl<Fs: Files> Wal<Fs> {
                 return Ok(false);
             }
         }
+
         let size = self.segments[&at.segment];
         let log_id = self.log_id;
         let tip = self.tip()?;
@@ -280,11 +290,13 @@ impl<Fs: Files> Wal<Fs> {
         buffer.place(at, synced, log_id);
         let end = at.plus(buffer.length() as u32);
         assert!(end.offset <= size, "log-space-is-allocated: a unit ends at {end} in a segment of {size} bytes");
+
         let mut pieces = buffer.pieces();
         pieces.push(IoSlice::new(&ZEROS[..rest_of_page(end.offset, size)]));
         let file = next.as_mut().or(tip.file.as_mut()).expect("a synced log has its segment");
         if let Err(source) = file.write_all_at(&mut pieces, at.offset.into()) {
             let failure = Failure::new("write to", self.files.path(&segment_name(at.segment)), source);
+            // A full disk is the only failure after which the log stays usable (`failed-sync-is-final`).
             if failure.is_no_space() {
                 self.note_refused(attempt, &failure);
                 return Ok(false);
@@ -292,6 +304,7 @@ impl<Fs: Files> Wal<Fs> {
             self.state = State::Broken;
             return Err(failure.into());
         }
+
         if next.is_some() {
             tip.file = next;
             tip.is_left = false;
@@ -300,6 +313,8 @@ impl<Fs: Files> Wal<Fs> {
         if self.refused.take().is_some() {
             log::info!("the disk has space again: the log continues at {at}");
         }
+
+        // Remember where each entry is, for peers that catch up and for truncation.
         for record in buffer.records() {
             if let Some(slot) = record.slot {
                 let place = Place { at: at.plus(record.offset), bytes: record.length };
@@ -310,8 +325,8 @@ impl<Fs: Files> Wal<Fs> {
         Ok(true)
     }
 
-    /// A disk without space refuses even to overwrite allocated bytes if the file system copies on write or a quota is
-    /// exceeded.
+    /// Remembers a unit for which the disk had no space. A disk without space refuses even to overwrite allocated bytes
+    /// if the file system copies on write or a quota is exceeded.
     fn note_refused(&mut self, attempt: Refused, failure: &Failure) {
         if self.refused.replace(attempt).is_none() {
             log::error!("{failure}; this node stops voting until there is space: free some disk space");
@@ -327,6 +342,7 @@ impl<Fs: Files> Wal<Fs> {
         if tip.synced == tip.end {
             return Ok(());
         }
+
         let mut file = self.begin_sync()?;
         self.end_sync(file.sync().map(|()| file))
     }
@@ -350,6 +366,7 @@ impl<Fs: Files> Wal<Fs> {
             }
             Err(source) => return Err(self.fail(segment, "sync", source)),
         }
+
         self.truncation.note_synced();
         Ok(())
     }
@@ -386,9 +403,11 @@ impl<Fs: Files> Wal<Fs> {
         let ahead = end.segment + 1;
         let has_size = !file.length().is_ok_and(|bytes| bytes != self.segments[&current].into());
         let is_current_there = self.files.is_named(&segment_name(current), file) && has_size;
+
         if !is_there(&segment_name(ahead)) {
             self.segments.remove(&ahead);
         }
+
         if is_current_there {
             (self.first_segment()..current).rfind(|segment| !is_there(&segment_name(*segment)))
         } else {
@@ -405,8 +424,10 @@ impl<Fs: Files> Wal<Fs> {
     pub(crate) fn drop_ahead(&mut self) -> Result<(), StorageError> {
         let ahead = self.tip()?.end.segment + 1;
         let name = segment_name(ahead);
+        let failed = |source| Failure::new("remove", self.files.path(&name), source);
         let removed = self.files.remove(&name).and_then(|()| self.files.sync_directory());
-        unless_missing(removed.map_err(|source| Failure::new("remove", self.files.path(&name), source)))?;
+        unless_missing(removed.map_err(failed))?;
+
         self.segments.remove(&ahead);
         Ok(())
     }
@@ -416,11 +437,12 @@ impl<Fs: Files> Wal<Fs> {
     pub(crate) fn leave_segments(&mut self, upto: u32) -> bool {
         self.spares.note_damaged(upto);
         let has_next = self.ahead_room() > 0 && self.refused.is_none(); // `refused-write-repeats`
+
         let Ok(tip) = self.tip() else { return false };
         if tip.end.segment == upto && has_next {
             tip.is_left = true;
         }
-        tip.end.segment > upto || tip.is_left && tip.end.segment == upto
+        tip.end.segment > upto || (tip.is_left && tip.end.segment == upto)
     }
 
     /// Whether the current segment is damaged and the next one is being created. Each turn continues that.
@@ -441,10 +463,12 @@ impl<Fs: Files> Wal<Fs> {
         if self.ahead.is_paused() {
             return Ok(());
         }
-        match self.ahead_due()?.min(self.ahead.slice_bytes) {
-            0 => Ok(()),
-            bytes => self.advance_ahead(bytes).map(|_| ()),
+
+        let bytes = self.ahead_due()?.min(self.ahead.slice_bytes);
+        if bytes > 0 {
+            self.advance_ahead(bytes)?;
         }
+        Ok(())
     }
 
     /// Bytes of the segment ahead that are overdue, in whole slices except for the last.
@@ -453,12 +477,11 @@ impl<Fs: Files> Wal<Fs> {
         if self.segments.contains_key(&(end.segment + 1)) {
             return Ok(0);
         }
-        Ok(if self.spares.is_damaged(end.segment) {
-            // the next write must not wait until this segment is full
-            self.ahead.rest()
-        } else {
-            self.ahead.due(end.offset, self.segments[&end.segment])
-        })
+        if self.spares.is_damaged(end.segment) {
+            // The next write must not wait until the damaged segment is full.
+            return Ok(self.ahead.rest());
+        }
+        Ok(self.ahead.due(end.offset, self.segments[&end.segment]))
     }
 
     /// Creates the whole segment ahead at once. Returns false if the disk has no space for it.
@@ -472,6 +495,7 @@ impl<Fs: Files> Wal<Fs> {
         if self.segments.contains_key(&next) {
             return Ok(true);
         }
+
         let left = self.rest();
         match self.ahead.advance(next, bytes_max, &mut self.spares, left) {
             Ok(Some(size)) => {
@@ -496,6 +520,7 @@ impl<Fs: Files> Wal<Fs> {
         if needed <= self.rest() {
             return Ok(true);
         }
+
         let is_ready = !self.ahead.is_paused() && self.make_ahead()?;
         Ok(is_ready && needed <= self.ahead_room())
     }
@@ -508,6 +533,7 @@ impl<Fs: Files> Wal<Fs> {
         if self.refused.is_some() {
             return Ok(0);
         }
+
         let segment = u64::from(self.segment_bytes);
         let free = self.files.free_bytes().map_err(failed)?.saturating_add(self.spare_bytes());
         let segments = if self.ahead.is_paused() {
@@ -597,12 +623,11 @@ impl<Fs: Files> Wal<Fs> {
 
     /// The largest unit for which there is or will be a place.
     fn unit_bytes_max(&self) -> usize {
-        let new = (self.segment_bytes - segment::UNITS_BEGIN) as usize;
-        match self.ahead_room() {
-            0 => new,
-            ahead => ahead,
-        }
-        .max(self.rest())
+        let in_next_segment = match self.ahead_room() {
+            0 => (self.segment_bytes - segment::UNITS_BEGIN) as usize,
+            room => room,
+        };
+        in_next_segment.max(self.rest())
     }
 }
 

@@ -98,6 +98,7 @@ impl LogWalk {
                 }
             }
         };
+
         self.units(bytes, segment, path, give)
     }
 
@@ -153,6 +154,7 @@ impl LogWalk {
         Ok(())
     }
 
+    /// Reads the units of a segment. After a bad header, it searches for the next good one.
     fn units<F: File>(
         &mut self,
         bytes: &mut FileBytes<'_, F>,
@@ -173,6 +175,7 @@ impl LogWalk {
                         let unused = bytes.window.length().saturating_sub(offset);
                         return Ok(give(path, offset, Part::Unused(unused))?);
                     };
+
                     let next = next.at.offset;
                     let what = format!("{fault}; {} bytes to offset {next} are not a valid unit", next - at.offset);
                     self.bad(path, offset, DamageKind::UnitHeader, what, at);
@@ -180,6 +183,7 @@ impl LogWalk {
                     continue;
                 }
             };
+
             self.log_id = Some(unit.log_id);
             self.flush(give)?; // a later unit exists, so the earlier ones were synced
             self.check_chain(unit, offset, path, give)?;
@@ -222,6 +226,7 @@ impl LogWalk {
                     return Ok(());
                 }
             };
+
             let offset = bytes.offset(place.at);
             match place.read(bytes)? {
                 Ok(record) => give(path, offset, Part::Record(record))?,

@@ -55,6 +55,7 @@ impl<'a, F: File> Walk<'a, F> {
             if magic == TRAILER_MAGIC && self.window.length() - at >= TRAILER_BYTES as u64 {
                 return self.trailer(at, give);
             }
+
             match self.head_at(at)? {
                 Ok(head) => at = self.block(at, head, give)?,
                 Err(what) => {
@@ -86,6 +87,7 @@ impl<'a, F: File> Walk<'a, F> {
                 return Ok(None);
             }
         };
+
         let bytes = &bytes[..header_bytes];
         self.crc.update(bytes);
         match check_header(bytes) {
@@ -113,6 +115,7 @@ impl<'a, F: File> Walk<'a, F> {
         if !bytes.starts_with(&BLOCK_MAGIC.to_be_bytes()) {
             return Ok(Err("neither a block nor the trailer".into()));
         }
+
         Ok(BlockHead::parse(bytes).and_then(|head| {
             let bytes = BLOCK_HEAD_BYTES as u64 + u64::from(head.length);
             if bytes > left {
@@ -130,10 +133,12 @@ impl<'a, F: File> Walk<'a, F> {
         }
         let part = Part::Block { number: head.number, items: head.items, bytes: head.length };
         give(self.path, at, part)?;
+
         let begin = at + BLOCK_HEAD_BYTES as u64;
         let bytes = self.window.read(at, BLOCK_HEAD_BYTES + head.length as usize)?.to_vec();
         self.crc.update(&bytes);
         let bytes = &bytes[BLOCK_HEAD_BYTES..];
+
         let computed = crc32fast::hash(bytes);
         if computed == head.crc {
             self.items(begin, bytes, head.items, give)?;
@@ -143,6 +148,7 @@ impl<'a, F: File> Walk<'a, F> {
             let what = format!("block {number} has crc {computed:08x}, expected {stated:08x}");
             self.damage(at, DamageKind::SnapshotBlock, what, give)?;
         }
+
         self.blocks = head.number;
         self.items += u64::from(head.items);
         Ok(begin + u64::from(head.length))
@@ -164,6 +170,7 @@ impl<'a, F: File> Walk<'a, F> {
                 self.damage(offset, DamageKind::SnapshotBlock, error.to_string(), give)?;
             }
         }
+
         match from.finish() {
             Ok(()) => Ok(()),
             Err(error) => self.damage(begin, DamageKind::SnapshotBlock, error.to_string(), give),
@@ -175,6 +182,7 @@ impl<'a, F: File> Walk<'a, F> {
         let Trailer { blocks, items, content, crc } = Trailer::parse(&bytes);
         let part = Part::Trailer { blocks, items, content };
         give(self.path, at, part)?;
+
         self.crc.update(&bytes[..TRAILER_BYTES - 4]);
         let computed = self.crc.clone().finalize();
         let behind = self.window.length() - at - TRAILER_BYTES as u64;
@@ -192,6 +200,7 @@ impl<'a, F: File> Walk<'a, F> {
         } else {
             checked.and_then(Result::err).map(|error| error.to_string())
         };
+
         match what {
             Some(what) => self.damage(at, DamageKind::SnapshotTrailer, what, give),
             None => Ok(()),

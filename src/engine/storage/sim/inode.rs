@@ -89,10 +89,12 @@ impl Inode {
         if bytes.is_empty() {
             return;
         }
+
         if self.cache.len() < end {
             resize(&mut self.cache, end);
         }
         self.cache[offset..end].copy_from_slice(bytes);
+
         let mut unreadable = std::mem::take(&mut self.unreadable);
         unreadable.retain(|&block, _| !self.covers(&(offset as u64..end as u64), block));
         self.unreadable = unreadable;

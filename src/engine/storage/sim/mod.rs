@@ -185,6 +185,7 @@ impl SimDisk {
         for inode in inodes.iter_mut() {
             inode.crash(rng);
         }
+
         let kept = rng.usize(0..=renames.len());
         let in_order = rng.bool(); // a journal keeps names in order, other file systems do not
         let changes: Vec<NameChange> = renames
@@ -195,6 +196,7 @@ impl SimDisk {
         for change in changes {
             change.apply(&mut inner.names_durable);
         }
+
         inner.names = inner.names_durable.clone();
         inner.drop_unnamed();
     }
@@ -413,6 +415,7 @@ impl Files for SimDisk {
                 }
             }
         };
+
         self.inner.borrow().check_power()?;
         Ok(self.file(inode))
     }
@@ -479,14 +482,17 @@ impl SimFile {
 }
 
 impl File for SimFile {
+    /// Writes as much as the planned fault and the free space allow. A write that fails may still leave a prefix.
     fn write_at(&mut self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {
         self.check_life()?;
         let mut inner = self.inner.borrow_mut();
         let bytes = buffers.iter().map(|buffer| &buffer[..]).collect::<Vec<&[u8]>>().concat();
+
         let fault = inner.begin(Op::Write);
         if fault.is_ok() && inner.inodes[self.inode].fails_write(offset..offset + bytes.len() as u64) {
             return Err(inner.fire(Op::Write));
         }
+
         let mut count = bytes.len();
         if fault.is_err() || matches!(fault, Ok(Some(Fault::Short))) {
             count = inner.rng.usize(0..=count.saturating_sub(1));
@@ -494,6 +500,7 @@ impl File for SimFile {
         if matches!(&fault, Err(error) if error.kind() == io::ErrorKind::Interrupted) {
             count = 0;
         }
+
         let end = (offset as usize) + count;
         let inode = &inner.inodes[self.inode];
         let copied = if inner.copies_on_write {
@@ -507,6 +514,7 @@ impl File for SimFile {
         };
         count = count.saturating_sub(missing as usize);
         inner.inodes[self.inode].write(&bytes[..count], offset as usize);
+
         fault?;
         inner.check_power()?;
         if count == 0 && missing > 0 {
@@ -526,12 +534,14 @@ impl File for SimFile {
         let short = inner.begin(Op::Read)? == Some(Fault::Short);
         let left = inner.inodes[self.inode].length().saturating_sub(offset as usize);
         let count = buffer.len().min(if short { left.min(1) } else { left });
+
         let is_down = inner.reads_before_outage == 0 && inner.failing_reads > 0;
         inner.reads_before_outage = inner.reads_before_outage.saturating_sub(1);
         inner.failing_reads -= u64::from(is_down);
         if is_down || inner.inodes[self.inode].fails_read(offset..offset + count as u64) {
             return Err(inner.fire(Op::Read));
         }
+
         inner.inodes[self.inode].read(&mut buffer[..count], offset as usize);
         Ok(count)
     }
@@ -591,6 +601,7 @@ impl Inner {
         if op != Op::Read {
             self.changes += 1;
         }
+
         let mut due = None;
         self.faults.retain_mut(|(kind, nth, fault)| {
             if *kind != op {
@@ -602,6 +613,7 @@ impl Inner {
             }
             *nth > 0
         });
+
         let Some(fault) = due else { return Ok(None) };
         *self.fired.entry((op, fault)).or_default() += 1;
         match fault {

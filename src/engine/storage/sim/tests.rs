@@ -9,7 +9,10 @@ fn write(file: &mut SimFile, bytes: &[u8], offset: u64) -> io::Result<()> {
 #[test]
 fn final_name_before_the_sync_is_noted() {
     let disk = SimDisk::new(1);
-    let rename = |from, to| disk.rename(from, to).map(|()| disk.take_early_name()).unwrap();
+    let rename = |from, to| {
+        disk.rename(from, to).unwrap();
+        disk.take_early_name()
+    };
     let mut file = disk.create("a.tmp").unwrap();
     write(&mut file, b"unsynced", 0).unwrap();
     assert_eq!(rename("a.tmp", "b.tmp"), None);

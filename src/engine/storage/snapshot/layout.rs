@@ -57,6 +57,7 @@ impl Header {
             out.u32(self.format());
             out.length32(self.encoded_bytes());
             out.u64(self.cluster_id);
+
             let Summary {
                 slot,
                 revision,
@@ -76,10 +77,12 @@ impl Header {
             for word in [digest, content, keys, sessions, bytes, self.config] {
                 out.u64(word);
             }
+
             out.length8(self.members.len());
             for member in &self.members {
                 member.put(out);
             }
+
             if self.format() > FORMAT_1 {
                 out.u64(clients);
                 out.u16(version);
@@ -117,6 +120,7 @@ impl Header {
         let format = from.u32("format")?;
         from.u32("length")?;
         let cluster_id = from.u64("cluster id")?;
+
         let mut summary = Summary {
             slot: Slot::take(&mut from, "slot")?,
             revision: from.count("revision")?,
@@ -128,11 +132,13 @@ impl Header {
             bytes: from.count("bytes")?,
             ..Summary::default()
         };
+
         let config = from.count("config")?;
         let count = usize::from(from.u8("member count")?);
         let count = from.items(count, 2, "member count")?;
         let members =
             (0..count).map(|_| NodeId::take(&mut from, "member")).collect::<Result<Vec<NodeId>, DecodeError>>()?;
+
         if format > FORMAT_1 {
             summary.clients = from.count("clients")?;
             summary.version = from.u16("version")?;
@@ -148,6 +154,7 @@ impl Header {
             };
             taken_unix_ms = from.count("taken")?;
         }
+
         from.finish()?;
         Ok(Header { cluster_id, summary, config, members, taken_unix_ms })
     }
@@ -162,6 +169,7 @@ pub(in crate::storage) fn check_prefix(bytes: &[u8], path: &str) -> Result<usize
     if magic != SNAPSHOT_MAGIC {
         return Err(damage_of(path, 0, DamageKind::SnapshotHeader, "snapshot header has a wrong magic number".into()));
     }
+
     let found = from.u32("format").map_err(words)?;
     let length = from.u32("length").map_err(words)? as usize;
     // Every format has the length at this place, and the checksum at the end of the header.
@@ -225,6 +233,7 @@ impl BlockHead {
         if stated != computed {
             return Err(format!("block head has crc {computed:08x}, expected {stated:08x}"));
         }
+
         let _magic = content.get_u32();
         let head = BlockHead {
             number: content.get_u32(),
@@ -232,6 +241,7 @@ impl BlockHead {
             items: content.get_u32(),
             crc: content.get_u32(),
         };
+
         if head.length == 0 || head.length as usize > BLOCK_BYTES_MAX {
             return Err(format!("block of {} bytes, at most {BLOCK_BYTES_MAX}", head.length));
         }

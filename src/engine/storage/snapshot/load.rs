@@ -43,15 +43,17 @@ impl<F: File> Loading<F> {
     pub fn step(&mut self) -> Result<Option<State>, OpenError> {
         let begin = self.reader.at();
         let loader = &mut self.loader;
-        let loaded = match self.reader.next_block()? {
-            Some(block) => block.for_each(|item| loader.add(item).map_err(|error| error.to_string())).map(|()| None),
-            None => {
-                let used = Loader::new(*loader.summary(), State::new());
-                let loader = std::mem::replace(loader, used);
-                loader.finish().map(Some).map_err(|error| error.to_string())
-            }
+        let Some(block) = self.reader.next_block()? else {
+            // Finishing consumes the loader, so an empty one takes its place.
+            let placeholder = Loader::new(*loader.summary(), State::new());
+            let finished = std::mem::replace(loader, placeholder).finish();
+            let state = finished.map_err(|error| self.reader.damage(begin, error.to_string()))?;
+            return Ok(Some(state));
         };
-        loaded.map_err(|what| self.reader.damage(begin, what))
+
+        let added = block.for_each(|item| loader.add(item).map_err(|error| error.to_string()));
+        added.map_err(|what| self.reader.damage(begin, what))?;
+        Ok(None)
     }
 
     /// Loads the rest.

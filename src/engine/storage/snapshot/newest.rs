@@ -75,6 +75,7 @@ impl<Fs: Files> Storage<Fs> {
                 damaged: restart.damaged.iter().map(|(_, damage)| damage.clone()).collect(),
             });
         }
+
         for (slot, _) in &restart.damaged {
             self.set_aside(*slot)?;
         }
@@ -87,12 +88,14 @@ impl<Fs: Files> Storage<Fs> {
         let name = snapshot_name(slot);
         let aside = format!("{name}{DAMAGED_SUFFIX}");
         let failed = |source| Failure::new("rename", self.files.path(&name), source);
+
         for old in self.files.list().map_err(failed)? {
             let old_slot = old.strip_suffix(DAMAGED_SUFFIX).and_then(snapshot_of);
             if old_slot.is_some_and(|old_slot| old_slot < slot) {
                 directory::remove(&self.files, &old)?;
             }
         }
+
         self.files.rename(&name, &aside).map_err(failed)?;
         directory::sync_directory(&self.files)?;
         log::warn!("{} was damaged, and was renamed to {aside}", self.files.path(&name));

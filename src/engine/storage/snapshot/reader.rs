@@ -83,11 +83,13 @@ impl<F: File> SnapshotReader<F> {
         let failed = |source| Failure::new("read", path.clone(), source);
         let length = file.length().map_err(failed)?;
         let damage = |what: String| damage_of(&path, 0, DamageKind::SnapshotHeader, what);
+
         let mut bytes = vec![0; HEADER_BYTES_MAX.min(length as usize)];
         unreadable::read(&file, &path, &mut bytes, 0, retry)??;
         let header_bytes = check_prefix(&bytes, &path)?;
         bytes.truncate(header_bytes);
         let header = check_header(&bytes).map_err(damage)?;
+
         let mut crc = Hasher::new();
         crc.update(&bytes);
         Ok(SnapshotReader {
@@ -133,16 +135,21 @@ impl<F: File> SnapshotReader<F> {
         if self.is_finished {
             return Ok(None);
         }
+
         let offset = self.at;
         let left = self.length - offset;
         if left < TRAILER_BYTES as u64 {
             return Err(self.damage(offset, format!("{left} bytes left where a block or the trailer was expected")));
         }
+
         let mut bytes = [0; TRAILER_BYTES];
         self.read(&mut bytes, offset)?;
         match Reader::copying(&bytes).u32("magic") {
             Ok(BLOCK_MAGIC) => self.read_block(&bytes[..BLOCK_HEAD_BYTES], left).map(Some),
-            Ok(TRAILER_MAGIC) => self.read_trailer(&bytes).map(|()| None),
+            Ok(TRAILER_MAGIC) => {
+                self.read_trailer(&bytes)?;
+                Ok(None)
+            }
             _ => Err(self.damage(offset, "neither a block nor the trailer".into())),
         }
     }
@@ -154,6 +161,7 @@ impl<F: File> SnapshotReader<F> {
         if bytes > left {
             return Err(self.damage(offset, format!("block of {bytes} bytes, {left} are left in the file")));
         }
+
         let mut block = std::mem::take(&mut self.block);
         resize(&mut block, head.length as usize);
         self.read(&mut block, offset + BLOCK_HEAD_BYTES as u64)?;
@@ -163,6 +171,7 @@ impl<F: File> SnapshotReader<F> {
             let what = format!("block {} has crc {computed:08x}, expected {:08x}", head.number, head.crc);
             return Err(self.damage(offset, what));
         }
+
         self.crc.update(head_bytes);
         self.crc.update(&self.block);
         self.at += bytes;
@@ -175,15 +184,13 @@ impl<F: File> SnapshotReader<F> {
         let offset = self.at;
         self.crc.update(&bytes[..TRAILER_BYTES - 4]);
         let computed = self.crc.clone().finalize();
-        match self.check_trailer(bytes, computed) {
-            Ok(()) => {
-                self.at += TRAILER_BYTES as u64;
-                self.is_finished = true;
-                self.block = Vec::new();
-                Ok(())
-            }
-            Err(what) => Err(damage_of(&self.path, offset, DamageKind::SnapshotTrailer, what)),
-        }
+        self.check_trailer(bytes, computed)
+            .map_err(|what| damage_of(&self.path, offset, DamageKind::SnapshotTrailer, what))?;
+
+        self.at += TRAILER_BYTES as u64;
+        self.is_finished = true;
+        self.block = Vec::new();
+        Ok(())
     }
 
     fn check_trailer(&self, bytes: &[u8], computed: u32) -> Result<(), String> {
@@ -199,6 +206,7 @@ impl<F: File> SnapshotReader<F> {
         if content != self.header.summary.content {
             return Err("header and trailer state different digests of the content".into());
         }
+
         let behind = self.length - self.at - TRAILER_BYTES as u64;
         if behind > 0 {
             return Err(format!("{behind} bytes after the trailer"));

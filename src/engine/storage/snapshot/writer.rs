@@ -83,6 +83,7 @@ impl<F: File> SnapshotWriter<F> {
             unsynced: 0,
             crc: Hasher::new(),
         };
+
         writer.put(&header.encode())?;
         writer.begin_block();
         Ok(writer)
@@ -133,6 +134,7 @@ impl<F: File> SnapshotWriter<F> {
         if self.block_items == 0 {
             return Ok(());
         }
+
         self.blocks += 1;
         self.items += u64::from(self.block_items);
         let length = self.block.len() - BLOCK_HEAD_BYTES;
@@ -143,6 +145,7 @@ impl<F: File> SnapshotWriter<F> {
             crc: crc32fast::hash(&self.block[BLOCK_HEAD_BYTES..]),
         };
         self.block[..BLOCK_HEAD_BYTES].copy_from_slice(&head.encode());
+
         let block = std::mem::take(&mut self.block);
         let written = self.put(&block);
         self.block = block;

@@ -138,18 +138,21 @@ impl<Fs: Files> Ahead<Fs> {
                 let source = std::io::ErrorKind::StorageFull.into();
                 return Err(Failure::new("preallocate", self.files.path(&segment_name(number)), source));
             }
+
             let spare = spares.take();
             let header =
                 SegmentHeader { format: self.format, segment: number, size: self.segment_bytes, log_id: self.log_id };
             let segment = NewSegment::begin(&self.files, header, spare)?;
             self.progress = Progress::Creating(segment);
         }
+
         let Progress::Creating(segment) = &mut self.progress else {
             return Ok(None);
         };
         if !segment.advance(&self.files, bytes_max)? {
             return Ok(None);
         }
+
         let size = segment.size();
         self.progress = Progress::Idle;
         self.is_full_logged = false;

@@ -68,6 +68,8 @@ impl<Fs: Files> Wal<Fs> {
         self.scan(covered, None, true, give)
     }
 
+    /// Reads the whole log: passes each record to `give`, and rebuilds the index of slots and what truncation
+    /// knows about each segment.
     fn scan(
         &mut self,
         covered: Slot,
@@ -76,6 +78,7 @@ impl<Fs: Files> Wal<Fs> {
         give: &mut dyn FnMut(Record),
     ) -> Result<Scan, OpenError> {
         assert!(matches!(self.state, State::Unread), "the log is read back once");
+
         let index = &mut self.index;
         let truncation = &mut self.truncation;
         let first = *self.segments.keys().next().expect("a log has a segment");
@@ -89,6 +92,7 @@ impl<Fs: Files> Wal<Fs> {
             is_read_only,
             torn_tail: None,
         };
+
         let mut outlived = Vec::new();
         let end = recovery.run(&mut |found: Found| {
             if let Some(slot) = found.slot() {
@@ -107,6 +111,7 @@ impl<Fs: Files> Wal<Fs> {
                 give(record);
             }
         })?;
+
         let torn_tail = recovery.torn_tail;
         self.check_beginning(first)?;
         self.reader.close();
@@ -140,6 +145,7 @@ impl<Fs: Files> Wal<Fs> {
     ) -> Result<Vec<Entry>, StorageError> {
         self.reader.forget();
         self.reader.retry = retry;
+
         let mut entries = Vec::new();
         let mut bytes = 0;
         let mut slot = first;
@@ -149,6 +155,7 @@ impl<Fs: Files> Wal<Fs> {
             if bytes > bytes_max && !entries.is_empty() {
                 break;
             }
+
             match self.reader.known_record(place.at, place.bytes, bytes_max)? {
                 Record::Accepted { slot: found, entry, .. }
                 | Record::Learned { slot: found, entry }
@@ -187,11 +194,14 @@ impl<Fs: Files> Wal<Fs> {
     fn reread_slice(&mut self, restart: bool) -> Result<(Vec<Record>, bool), StorageError> {
         self.reader.forget();
         self.reader.retry = Retry::Wait;
-        let resumed = self.reread.take().filter(|_| !restart);
-        let mut at = match resumed {
+        if restart {
+            self.reread = None;
+        }
+        let mut at = match self.reread.take() {
             Some(at) => at,
             None => Reread { end: self.reader.end_before_first(&self.segments, self.log_id)?, unit: None },
         };
+
         let mut records = Vec::new();
         let mut bytes = 0;
         while bytes < self.reader.slice_bytes() {
@@ -203,6 +213,7 @@ impl<Fs: Files> Wal<Fs> {
                 None => return Ok((records, false)),
             }
         }
+
         self.reread = Some(at);
         Ok((records, true))
     }
@@ -217,6 +228,7 @@ impl<Fs: Files> Wal<Fs> {
                 at.end = unit.header().end();
                 at.unit = None;
             }
+
             if at.end == synced {
                 return Ok(None);
             }

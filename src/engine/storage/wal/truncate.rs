@@ -193,6 +193,8 @@ impl<Fs: Files> Wal<Fs> {
         let tip = self.end().map_or(1, |end| end.segment);
         let mut older = self.segments.range(..tip);
         let mut keep = older.find(|(segment, _)| highest(**segment) > slot).map_or(tip, |(segment, _)| *segment);
+
+        // Older segments with entries that peers still want stay too, as far as `extra_bytes` allows.
         let mut extra = 0;
         for (&segment, &size) in self.segments.range(..keep).rev() {
             extra += u64::from(size);
@@ -246,6 +248,7 @@ impl<Fs: Files> Wal<Fs> {
         let Some((segment, length)) = self.spares.to_delete.last_mut() else {
             return Ok(());
         };
+
         let name = temporary_name(*segment);
         if *length > bytes_max {
             *length -= bytes_max;
@@ -255,6 +258,7 @@ impl<Fs: Files> Wal<Fs> {
                 cut => return Ok(cut?),
             }
         }
+
         self.spares.to_delete.pop();
         unless_missing(remove(&self.files, &name))?;
         Ok(())
@@ -274,6 +278,7 @@ impl<Fs: Files> Wal<Fs> {
             first < end.segment,
             "log-reaches-older-snapshot: removing segment {first} of a log that ends at {end}"
         );
+
         let name = segment_name(first);
         let is_spare = self.is_reusable(first);
         self.reader.close();
@@ -281,6 +286,7 @@ impl<Fs: Files> Wal<Fs> {
         // A file may be overwritten only after the loss of its name is durable. Otherwise a crash could bring the name
         // back with other content.
         unless_missing(sync_directory(&self.files))?;
+
         let size = self.segments.remove(&first).unwrap_or_default();
         match taken {
             Some(()) if is_spare => self.spares.segments.push(first),
