@@ -93,14 +93,15 @@ impl MessageDetail {
             Message::Accept { entry, .. } => MessageDetail::Entry { checksum: entry.crc },
             Message::PreVoteAnswer { granted, .. } => MessageDetail::Answer { granted: *granted },
             Message::Nack { promised, .. } => MessageDetail::Refusal { promised: *promised },
-            Message::Promise(promise) => {
-                promise.accepted.first().map_or(MessageDetail::NoVotes, |vote| MessageDetail::Votes {
+            Message::Promise(promise) => match promise.accepted.first() {
+                None => MessageDetail::NoVotes,
+                Some(vote) => MessageDetail::Votes {
                     count: u32::try_from(promise.accepted.len()).unwrap_or(u32::MAX),
                     slot: vote.slot,
                     ballot: vote.ballot,
                     checksum: vote.entry.crc,
-                })
-            }
+                },
+            },
             _ => return None,
         })
     }
@@ -125,6 +126,7 @@ impl FrameSummary {
             }
             _ => (None, None, None, None),
         };
+
         FrameSummary {
             name: frame.name(),
             ballot,

@@ -48,6 +48,7 @@ impl Share {
             Share::Watches => (16, 8 * MIB, 64 * MIB),
             Share::Scripts => (32, 4 * MIB, 32 * MIB),
         };
+
         let bytes = match memory_bytes {
             Some(memory) if memory / fraction < least => least,
             Some(memory) if memory / fraction < most => memory / fraction,

@@ -82,6 +82,8 @@ pub fn recover_with_history<F: Files>(
         Err(RecoverError::Directory(error)) => unreadable::confirm_error(&files, error),
         opened => return opened,
     };
+
+    // A node with peers survives the loss of its log: it sets the log aside, and starts again without it.
     if !error.is_loss_of_memory() || is_alone(&files, &settings).map_err(RecoverError::Directory)? {
         return Err(RecoverError::Directory(error));
     }
@@ -90,12 +92,14 @@ pub fn recover_with_history<F: Files>(
         Err(OpenError::Missing { .. }) => return Err(RecoverError::Directory(error)), // no file names the owner
         Err(other) => return Err(RecoverError::Directory(other)),
     }
+
     log::error!("{}", error.finding());
     log::error!(
         "this node's promises are lost with its log, which is kept as *{DAMAGED_SUFFIX}: it votes again once \
          it has recovered them from its peers (docs/troubleshooting.md, \"Damage\")"
     );
     watch(Progress::LogLost);
+
     recover_once(files, options, settings, history_bytes, &findings(error), &mut watch)
 }
 
@@ -108,6 +112,8 @@ fn is_alone<F: Files>(files: &F, settings: &Settings) -> Result<bool, OpenError>
     }
 }
 
+/// One attempt to start: opens the directory, loads the newest intact snapshot, and replays the log over it. `lost`
+/// is the damage for which an earlier attempt has set the log aside.
 fn recover_once<F: Files>(
     files: F,
     options: &Options,
@@ -123,14 +129,17 @@ fn recover_once<F: Files>(
         past_starts: identity.past_starts().to_vec(),
         ..settings
     };
+
     let proposal_bytes = settings.window_bytes as u64;
     let mut machine = Machine::new(settings);
     machine.adjust(Adjustment::HistoryBytes(history_bytes));
+
     let mut restart = storage.newest_snapshot(&machine.settings().empty_state()).map_err(RecoverError::Directory)?;
     let base = restart.slot();
     if let Some(state) = restart.state.take() {
         machine.restore(state);
     }
+
     let mut applied = Ok(());
     let recovered = storage.recover_over(base, |record| {
         watch(Progress::Record(&record));
@@ -144,23 +153,28 @@ fn recover_once<F: Files>(
     }
     applied.map_err(RecoverError::CannotApply)?;
     machine.identity().check_options().map_err(RecoverError::OptionsMismatch)?;
+
     // Before the founding, a snapshot can only come from a restore. If it is damaged, the start must fail, because the
     // node would otherwise count as empty.
     let is_unfounded = machine.identity().cluster_id() == 0 && !machine.consensus().has_lost_memory();
     if is_unfounded && let Some((slot, damage)) = restart.damaged.first() {
         let reader = SnapshotReader::open(storage.files(), &snapshot_name(*slot));
-        return Err(RecoverError::Directory(match reader.map_or(0, |reader| reader.header().cluster_id) {
+        let error = match reader.map_or(0, |reader| reader.header().cluster_id) {
             0 => OpenError::DamagedRestore(damage.clone()),
             cluster_id => OpenError::StrayedSnapshot { file: damage.file.clone(), cluster_id },
-        }));
+        };
+        return Err(RecoverError::Directory(error));
     }
+
     storage.check_reach(&restart).map_err(RecoverError::Directory)?;
     note_origin(&mut machine, &storage, restart.header.as_ref())?;
+
     // `one-id-one-store`: this may be a copy of a directory that went on to found a cluster.
     if is_unfounded && !identity.past_starts().is_empty() {
         identity = storage.renew_incarnation().map_err(|failure| RecoverError::Directory(failure.into()))?;
         machine.renew_incarnation(identity.incarnation);
     }
+
     let damaged = restart.damaged.drain(..).map(|(_, damage)| damage);
     let damage = damaged.chain(survived).collect();
     let newest = restart.header.as_ref().map(|header| header.summary);
@@ -201,6 +215,7 @@ fn note_origin<F: Files>(
     let Some(Header { cluster_id, summary, .. }) = newest else {
         return machine.begin_from(Origin::Empty).map_err(RecoverError::OptionsMismatch);
     };
+
     let file = storage.files().path(&snapshot_name(summary.slot));
     let origin = Origin::of(*cluster_id, Base { slot: summary.slot, digest: summary.digest });
     let is_known = *cluster_id == 0 || machine.identity().cluster_id() != 0 || machine.consensus().has_lost_memory();
@@ -208,6 +223,7 @@ fn note_origin<F: Files>(
         let cluster_id = *cluster_id;
         return Err(RecoverError::Directory(OpenError::StrayedSnapshot { file, cluster_id }));
     }
+
     let begun = machine.begin_from(origin);
     begun.map_err(|words| RecoverError::OptionsMismatch(format!("{file}: {words}")))
 }

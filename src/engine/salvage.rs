@@ -196,9 +196,11 @@ pub fn salvage_span<Fs: Files>(
     on_applied: &mut dyn FnMut(&Entry, &Replay),
 ) -> Result<Salvaged, SalvageError> {
     assert!(!directories.is_empty(), "salvage needs a directory");
+
     let before = directories.iter().map(fingerprint);
     let before = before.collect::<Result<Vec<u32>, Failure>>().map_err(OpenError::from)?;
     let salvaged = read_and_apply(directories, options, on_damage, span, on_applied);
+
     // Check for changes even if the salvage failed, because a log that is being written can look damaged.
     for (files, before) in directories.iter().zip(before) {
         match fingerprint(files).map_err(OpenError::from) {
@@ -210,6 +212,8 @@ pub fn salvage_span<Fs: Files>(
     salvaged
 }
 
+/// Picks an entry for each slot after the newest usable snapshot, applies them in order, and reports how complete the
+/// result is.
 fn read_and_apply<Fs: Files>(
     disks: &[Fs],
     options: &Options,
@@ -222,6 +226,7 @@ fn read_and_apply<Fs: Files>(
         Span::UpTo(target) => (Some(target), Some(target)),
         Span::Since(target) => (Some(target), None),
     };
+
     let base = newest_snapshot(disks, target)?;
     let covered = base.state.applied();
     let directories = disks.iter().map(|files| Directory::read(files, covered, on_damage));
@@ -236,6 +241,7 @@ fn read_and_apply<Fs: Files>(
     let Base { state, damaged, later, .. } = base;
     let mut replay = Replay::new(state, stop);
     replay.may_lack_entries = true;
+
     // `configs` has the number of the configuration after each switch. `short` is the first configuration in which too
     // few voters were read and a slot is undecided.
     let mut configs = BTreeMap::from([(covered, voters.config)]);
@@ -244,17 +250,20 @@ fn read_and_apply<Fs: Files>(
         if replay.is_done() {
             break;
         }
+
         let pick = picks.get(&slot);
         let is_undecided = !pick.is_some_and(|(sighting, _)| sighting.is_chosen());
         if short.is_none() && is_undecided && !voters.coverage(&directories).is_complete() {
             short = Some(voters.clone());
         }
+
         let entry = match pick {
             Some((sighting, index)) if !options.skip.contains(&slot) => directories[*index].entry(slot, *sighting)?,
             _ => body::noop(LogTime(0)),
         };
         replay.apply(slot, &entry)?;
         on_applied(&entry, &replay);
+
         if replay.state.configurations().number() != voters.config
             && let Some(next) = Voters::of(&replay.state)
         {
@@ -268,6 +277,7 @@ fn read_and_apply<Fs: Files>(
     } else if let Some(target) = target {
         check_end(&replay, target, stop.is_some(), &later)?;
     }
+
     let state = replay.state;
     let counted = short.as_ref().unwrap_or(&voters);
     let coverage = counted.coverage(&directories);
@@ -278,11 +288,13 @@ fn read_and_apply<Fs: Files>(
     if state.applied() == Slot::ZERO {
         return Err(SalvageError::NoData);
     }
+
     let mut sources: Vec<Source> = directories.iter().map(|one| one.source(counted, &directories)).collect();
     for source in &mut sources {
         let at_its_slot = configs.range(..=source.chosen_upto).next_back();
         source.config = source.config.max(at_its_slot.map_or(0, |(_, config)| *config));
     }
+
     let damaged_logs = directories.iter().filter(|one| one.has_damaged_log()).map(|one| one.name.clone()).collect();
     let outlived = directories.into_iter().flat_map(|directory| directory.outlived);
     Ok(Salvaged {
@@ -338,9 +350,12 @@ fn check_cluster<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Resul
     let first = others.iter().find(|directory| directory.cluster_id != 0).or(others.first());
     let first = first.copied().unwrap_or(&directories[0]);
     let mixed = |other: &String| SalvageError::MixedClusters { first: first.name.clone(), other: other.clone() };
+
     if let Some(other) = others.iter().find(|other| ![0, first.cluster_id].contains(&other.cluster_id)) {
         return Err(mixed(&other.name));
     }
+
+    // A directory belongs to the cluster if a chain of directories that belong together links it to the first.
     let mut proven = vec![first];
     while let Some(index) = others.iter().position(|other| proven.iter().any(|known| known.belongs_with(other))) {
         proven.push(others.remove(index));
@@ -348,6 +363,7 @@ fn check_cluster<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Resul
     if let Some(other) = others.first() {
         return Err(SalvageError::UnknownCluster { first: first.name.clone(), other: other.name.clone() });
     }
+
     if let Some((path, header)) = &base.origin {
         let is_own = match header.cluster_id {
             0 => proven.iter().all(|directory| directory.may_begin_with(header)),
@@ -407,6 +423,7 @@ fn pick<Fs: Files>(directories: &[Directory<Fs>], covered: Slot) -> Result<Picks
             }
         }
     }
+
     // Where one log is truncated, the vote in another may have lost against an entry that is gone.
     let truncated = directories.iter().map(Directory::needs).max().unwrap_or_default();
     let is_chosen = |slot: &Slot| picks.get(slot).is_some_and(|(sighting, _)| sighting.is_chosen());
@@ -437,6 +454,7 @@ fn last_slot(
         (Some(_), Some(AfterGap::Keep)) => return Err(SalvageError::GapTooLong(missing)),
         (Some(gap), Some(AfterGap::Drop) | None) => Slot(gap.start().0 - 1),
     };
+
     let is_decided = gaps.is_empty() || options.after_gap.is_some();
     match options.skip.iter().find(|slot| **slot <= covered || **slot > last) {
         Some(&slot) if is_decided => Err(SalvageError::CannotSkip { slot, covered, last }),
@@ -498,6 +516,7 @@ pub fn write_backup<F: File>(state: &mut State, origin: &Header, file: F, path: 
     write_state(state, origin.cluster_id, &voters, file, path)
 }
 
+/// Writes `state` into `file` as one complete snapshot.
 fn write_state<F: File>(
     state: &mut State,
     cluster_id: u64,
@@ -512,10 +531,13 @@ fn write_state<F: File>(
         members: voters.incarnations.keys().copied().collect(),
         taken_unix_ms: 0,
     };
+
     let mut writer = SnapshotWriter::in_file(file, path.into(), &header, 0)?;
     loop {
-        let more = state.next_of_snapshot(writer.room(), &mut |item| writer.add(item));
-        if !more.map_err(|mismatch| Failure::new("write", path, std::io::Error::other(mismatch.to_string())))? {
+        let has_more = state.next_of_snapshot(writer.room(), &mut |item| writer.add(item));
+        let has_more =
+            has_more.map_err(|mismatch| Failure::new("write", path, std::io::Error::other(mismatch.to_string())))?;
+        if !has_more {
             return writer.finish();
         }
         if writer.room() == 0 {

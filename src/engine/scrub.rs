@@ -131,6 +131,7 @@ impl<Fs: Files> Scrubber<Fs> {
         if let Some(suspect) = self.suspect.take() {
             return Ok(self.probe(now, suspect, storage, snapshots));
         }
+
         let pass = self.pass.get_or_insert_with(|| Pass { scrub: Scrub::begin(), began: now, bytes: 0 });
         let step = storage.scrub(&mut pass.scrub, snapshots, SLICE_BYTES);
         let step = step.map_err(Fatal::Storage)?;
@@ -144,6 +145,7 @@ impl<Fs: Files> Scrubber<Fs> {
             self.pass = None;
             self.next_at = Some(now + self.pace.rest);
         }
+
         match step.found {
             Some(finding) if finding.damage.kind == DamageKind::Unreadable => {
                 self.suspect = Some(Suspect::new(now, finding, true));
@@ -164,11 +166,14 @@ impl<Fs: Files> Scrubber<Fs> {
         if !is_in_use {
             return None;
         }
+
         match unreadable::probe(storage.files(), damage) {
             Probe::Readable => {
                 let Damage { file, offset, .. } = damage;
                 log::warn!("a read of {file} at offset {offset} failed with a transient error: check the disk");
-                if let Some(pass) = self.pass.as_mut().filter(|_| suspect.is_from_pass) {
+                if suspect.is_from_pass
+                    && let Some(pass) = &mut self.pass
+                {
                     pass.scrub.return_to(*place);
                 }
                 return None;
@@ -178,6 +183,7 @@ impl<Fs: Files> Scrubber<Fs> {
             Probe::Unreadable => suspect.failures += 1,
             Probe::DiskDown => suspect.failures = 0,
         }
+
         suspect.probe_at = now + RETRY_AFTER;
         self.suspect = Some(suspect);
         None

@@ -172,10 +172,12 @@ impl<Fs: Files> Snapshots<Fs> {
             // Only the newest is ever offered, so the digests of the others do not matter.
             kept.push(SnapshotInfo { slot, bytes, content, at: None });
         }
+
         // The others were about to be removed when the process ended, or the log does not continue from them.
         let needed = storage.wal().needs();
         let usable = kept.iter().take(2).take_while(|kept| kept.slot >= needed).count();
         let unusable = kept.split_off(usable);
+
         Ok(Snapshots {
             snapshot_bytes,
             thresholds: Thresholds::REAL,
@@ -242,9 +244,11 @@ impl<Fs: Files> Snapshots<Fs> {
         if !log_has_room {
             return self.make_room_for_log(context);
         }
+
         self.serve_pieces(context)?;
         self.clear_damage_of_lost_log(context);
         self.continue_repair(context);
+
         // Freeing a lot of space takes as long as writing it, so removal steps alternate with writing steps.
         self.has_removed = !self.has_removed && self.has_to_remove(context.storage);
         if self.has_removed {
@@ -257,6 +261,7 @@ impl<Fs: Files> Snapshots<Fs> {
                 self.begin_write(context)?;
             }
         }
+
         self.truncate_log(context);
         let spare_bytes = if self.keeps_extra_files() { self.interval() } else { 0 };
         context.storage.wal_mut().keep_spares(spare_bytes);
@@ -335,6 +340,7 @@ impl<Fs: Files> Snapshots<Fs> {
         is_sent && context.storage.wal().bytes() + copied + self.interval() < log_bytes_max
     }
 
+    /// Begins a snapshot of the current state. If the disk lacks the space for it, makes room instead.
     fn begin_write(&mut self, context: &mut TurnContext<'_, Fs>) -> Result<(), Fatal> {
         let expected_bytes = context.machine.state().snapshot_bytes();
         let lacking_bytes = self.lacking_bytes(expected_bytes, context)?;
@@ -342,14 +348,17 @@ impl<Fs: Files> Snapshots<Fs> {
             self.make_room(lacking_bytes, context);
             return Ok(());
         }
+
         self.disk.is_awaited = false;
         self.disk.reused_bytes = self.retired.spare_bytes();
+
         let since = context.storage.wal().end().unwrap_or(self.since);
         let header = context.begin_snapshot();
         self.is_requested = false;
         self.owed_bytes = 0;
         self.copied_at_begin = context.copied();
         self.copied_and_paid = context.copied();
+
         let files = context.storage.files();
         let writer = match self.retired.take_spare() {
             Some((slot, bytes)) => SnapshotWriter::begin_over(files, &header, slot, bytes),
@@ -365,6 +374,7 @@ impl<Fs: Files> Snapshots<Fs> {
         }
     }
 
+    /// Writes the next slice of a snapshot, or publishes it once both it and the log up to its beginning are synced.
     fn continue_write(
         &mut self,
         mut write: SnapshotWrite<Fs::File>,
@@ -373,6 +383,7 @@ impl<Fs: Files> Snapshots<Fs> {
         if write.is_synced() && context.machine.consensus().is_synced(write.record()) {
             return self.publish(&write, context);
         }
+
         let before = write.written_bytes();
         // A turn that copies large values appends little to the log, so a slice sized by the log alone would not keep
         // up.
@@ -380,6 +391,7 @@ impl<Fs: Files> Snapshots<Fs> {
         self.copied_and_paid += for_copies;
         let owed_bytes = if self.is_urgent() { u64::MAX } else { self.owed_bytes };
         let bytes = owed_bytes.min(self.thresholds.snapshot_slice_bytes).max(for_copies);
+
         let written = write.step(bytes, &self.thresholds, context.machine);
         self.owed_bytes = self.owed_bytes.saturating_sub(write.written_bytes() - before);
         match written {
@@ -391,6 +403,7 @@ impl<Fs: Files> Snapshots<Fs> {
             }
             Err(WriteError::State(mismatch)) => return Err(broken_state(mismatch)),
         }
+
         // Keeping the older snapshot (`log-reaches-older-snapshot`) may cost one interval of log, and one more while a
         // snapshot is written. Beyond that, it is given up.
         if self.kept.len() > 1 && context.storage.wal().bytes_from(write.since()) > self.interval() {
@@ -408,6 +421,7 @@ impl<Fs: Files> Snapshots<Fs> {
             "named-snapshot-is-whole: the snapshot of slot {slot}, or record {}, is not synced",
             write.record()
         );
+
         if !context.machine.consensus().is_sound() {
             self.abandon(slot, context); // it may contain a wrong state
             return Ok(());
@@ -415,6 +429,7 @@ impl<Fs: Files> Snapshots<Fs> {
         if let Err(failure) = publish(context.storage.files(), slot) {
             return self.postpone(slot, failure, context);
         }
+
         let bytes = write.written_bytes();
         let info = SnapshotInfo { slot, bytes, content: write.content(), at: Some(context.now) };
         self.kept.insert(0, info);
@@ -422,6 +437,7 @@ impl<Fs: Files> Snapshots<Fs> {
         self.not_before = Time::ZERO;
         let took = context.now.since(write.began());
         context.note(Note::SnapshotTaken { slot, bytes, took });
+
         if !self.retired.has_room() {
             self.drop_fallback(0, context); // `deletes-free-the-disk`
         } else if self.kept.len() > 2 {
@@ -469,6 +485,7 @@ impl<Fs: Files> Snapshots<Fs> {
         if !self.keeps_extra_files() {
             self.disk.removed_at = Some(context.now);
         }
+
         let cut_bytes = self.thresholds.file_cut_bytes;
         if !self.retired.is_empty() {
             return unless_missing(self.retired.step(context.storage.files(), cut_bytes)).map(drop).map_err(failed);
@@ -489,12 +506,14 @@ impl<Fs: Files> Snapshots<Fs> {
             return;
         }
         self.truncate_at = None;
+
         let slot = match self.kept.as_slice() {
             [_, older, ..] => older.slot,
             // No start is possible without it, so the log before it is unusable.
             [only] if only.slot == self.needed => only.slot,
             _ => return,
         };
+
         let wal = context.storage.wal();
         let wanted = context.machine.snapshot_access().wanted_by_peers(context.now).unwrap_or(slot);
         let extra_bytes = if self.keeps_extra_files() { self.snapshot_bytes } else { 0 };
@@ -502,6 +521,7 @@ impl<Fs: Files> Snapshots<Fs> {
         let is_kept_for_peer = wal.first_to_keep(slot, slot, 0) > segment;
         let is_truncated = segment <= wal.first_segment()
             || context.machine.snapshot_access().write_checkpoint(segment, slot, context.directives);
+
         if is_kept_for_peer || !is_truncated {
             self.truncate_at = Some(context.now + PEER_LOG_CHECK_EVERY);
         }

@@ -66,17 +66,21 @@ impl Timer {
         let elapsed = self.elapsed();
         let work = time_of(steps);
         let time = self.limit.time;
-        // The CPU clock takes a system call.
-        let cpu = || (self.clocks.cpu)().saturating_sub(self.cpu);
+
+        // Reading the CPU clock takes a system call, so it is read only once the wall clock has reached the limit.
         if elapsed + work < time {
-            Ok(())
-        } else if elapsed >= WALL_FACTOR * time && cpu() < time {
-            Err(TimeLimit { time: WALL_FACTOR * time, ..self.limit })
-        } else if cpu() + work >= time || elapsed + work >= WALL_FACTOR * time {
-            Err(self.limit)
-        } else {
-            Ok(())
+            return Ok(());
         }
+
+        let cpu = || (self.clocks.cpu)().saturating_sub(self.cpu);
+        let wall_time = WALL_FACTOR * time;
+        if elapsed >= wall_time && cpu() < time {
+            return Err(TimeLimit { time: wall_time, ..self.limit });
+        }
+        if cpu() + work >= time || elapsed + work >= wall_time {
+            return Err(self.limit);
+        }
+        Ok(())
     }
 }
 

@@ -40,9 +40,11 @@ pub(crate) fn is_only_voter<Fs: Files>(files: &Fs, own: NodeId) -> Result<bool, 
             Err(error) => return Err(error),
         }
     }
+
     for name in directory::names(files)? {
         read_segment(files, &name, &mut evidence)?;
     }
+
     let may_have_grown = evidence.config_in_use > evidence.config && evidence.has_seen_others;
     Ok(evidence.voters == [own] && !may_have_grown)
 }

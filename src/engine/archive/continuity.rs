@@ -39,7 +39,8 @@ impl Head {
         if self.applied.slot < end.slot || self.applied.revision < end.revision {
             return Some(Link::Rewound);
         }
-        let is_same_entry = self.crc.filter(|_| end.crc != 0).map(|crc| crc == end.crc);
+
+        let is_same_entry = if end.crc == 0 { None } else { self.crc.map(|crc| crc == end.crc) };
         let is_same = self.digest.map(|digest| digest == end.digest).or(is_same_entry)?;
         Some(if is_same { Link::Continued } else { Link::Rewound })
     }

@@ -47,6 +47,7 @@ impl<R: BufRead> LogReader<R> {
 /// Reads and verifies one frame, which must begin with slot `next`, and must not go beyond `last`.
 pub fn read_frame(from: &mut impl Read, next: Slot, last: Slot) -> io::Result<Vec<Entry>> {
     let broken = |error: &dyn std::error::Error| invalid(&format!("the frame of slot {next}: {error}"));
+
     let mut buffer = BytesMut::new();
     let mut missing = HEADER_BYTES;
     let (header, body) = loop {
@@ -58,6 +59,7 @@ pub fn read_frame(from: &mut impl Read, next: Slot, last: Slot) -> io::Result<Ve
             None => missing = frame::bytes_missing(&buffer),
         }
     };
+
     match frame::decode(header, body).map_err(|error| broken(&error))? {
         Frame::Paxos(Message::Chosen { first, entries, .. })
             if first == next && (next.0..=last.0).contains(&(next.0 + entries.len() as u64 - 1)) =>

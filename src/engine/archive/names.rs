@@ -119,6 +119,7 @@ impl LogName {
     pub fn parse(name: &str) -> Option<LogName> {
         let fields = Vec::from_iter(name.strip_suffix(".log")?.split('-'));
         let [time, first, last, revision, digest, crc] = fields[..] else { return None };
+
         let count = |text: &str| text.parse().ok().filter(|count| *count <= COUNT_MAX);
         let end = Position {
             slot: Slot(count(last)?),
@@ -128,7 +129,10 @@ impl LogName {
             crc: u32::from_str_radix(crc, 16).ok()?,
         };
         let parsed = LogName { first: Slot(count(first)?), end };
-        ((1..=end.slot.0 + 1).contains(&parsed.first.0) && parsed.to_string() == name).then_some(parsed)
+
+        // Printing the name again rejects other spellings of the same numbers.
+        let is_in_order = (1..=end.slot.0 + 1).contains(&parsed.first.0);
+        (is_in_order && parsed.to_string() == name).then_some(parsed)
     }
 }
 

@@ -28,6 +28,7 @@ pub fn expired(
 ) -> Vec<Expired> {
     let is_old = |unix_ms| now_ms.checked_sub(unix_ms).is_some_and(|age_ms| Duration::from_millis(age_ms) >= keep);
     let mut folders = Vec::from_iter(folders.iter().copied().filter(|folder| is_old(folder.unix_ms)));
+
     let mut expired = Vec::new();
     while let Some(base) = folders.pop() {
         if backup_ms(&base).is_some_and(is_old) {

@@ -53,10 +53,12 @@ impl DamagedLog {
         if segments.is_empty() {
             return Ok(None);
         }
+
         // Segments of a log that was set aside earlier may be left, and the node may have been in another cluster then.
         let aside = format!("{IDENTITY_NAME}{DAMAGED_SUFFIX}");
         let aside = if names.contains(&aside) { log_id(files, &aside)? } else { None };
         let is_wanted = |id: u64| id == identity.log_id || aside.is_none_or(|aside| aside == id);
+
         let mut log = DamagedLog::default();
         for name in segments {
             log.read_segment(files, name, (identity.node, covered), is_wanted)?;
@@ -90,6 +92,7 @@ impl DamagedLog {
             Part::Damage(..) => self.close(std::mem::take(&mut stretch)),
             _ => {}
         };
+
         // If its header is damaged, the walk takes the number of a segment from its name.
         let path = files.path(name.strip_suffix(DAMAGED_SUFFIX).unwrap_or(name));
         walk(files, name, &mut take, |file, give| {
@@ -120,6 +123,7 @@ impl DamagedLog {
             }
             _ => return self.records.add(own, record),
         };
+
         if slot > covered {
             stretch.entries.insert(slot, (rank, entry));
         }

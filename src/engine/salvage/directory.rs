@@ -128,6 +128,7 @@ impl<Fs: Files> Directory<Fs> {
     pub(super) fn read(files: &Fs, covered: Slot, on_damage: OnDamage) -> Result<Directory<Fs>, SalvageError> {
         let name = files.directory();
         let identity = read_only::identity(files)?;
+
         let mut records = Records::default();
         let add = &mut |record| records.add(identity.node, record);
         let (log, outlived, torn_tail) = match ReadOnlyLog::read(files, &identity, covered, add) {
@@ -138,12 +139,14 @@ impl<Fs: Files> Directory<Fs> {
             }
             Err(error) => return Err(error.into()),
         };
+
         // Once a node has recovered from its peers, its new log has everything that the old one could add.
         let damaged = match records.recovered_in {
             Some(_) => None,
             None => DamagedLog::read(files, &identity, log.is_none(), covered).map_err(OpenError::from)?,
         };
         let damaged = damaged.filter(|old| !records.is_founded || records.shares_incarnation_with(&old.records));
+
         let snapshot = newest_header(files)?;
         let roster = records.founders().or_else(|| damaged.as_ref()?.records.founders()).cloned().unwrap_or_default();
         let cluster_id = if roster.is_empty() {
@@ -154,6 +157,7 @@ impl<Fs: Files> Directory<Fs> {
         if cluster_id == 0 && damaged.is_none() && !records.has_lost_state {
             return Err(SalvageError::NeverJoined(name));
         }
+
         Ok(Directory { name, cluster_id, roster, outlived, identity, snapshot, torn_tail, records, log, damaged })
     }
 
@@ -228,6 +232,7 @@ impl<Fs: Files> Directory<Fs> {
     pub(super) fn lost_state(&self, voters: &Voters, all: &[Directory<Fs>]) -> Option<&'static str> {
         let named = voters.incarnations.get(&self.node())?;
         let is_entitled = *named == Some(self.incarnation()) || self.records.recovered_in == Some(voters.config);
+
         if self.log.is_none() {
             Some("its log is damaged")
         } else if self.log.as_ref().is_some_and(|log| log.has_lost_end) {
@@ -247,11 +252,13 @@ impl<Fs: Files> Directory<Fs> {
         for (slot, sighting) in self.sightings_after(Slot::ZERO) {
             *sightings.entry(slot).or_default() |= sighting.is_chosen();
         }
+
         let own_snapshot = self.snapshot.as_ref().map_or(Slot::ZERO, |header| header.summary.slot);
         let mut chosen_upto = self.logs().map(|log| log.watermark).fold(own_snapshot, Slot::max);
         while sightings.get(&chosen_upto.next()) == Some(&true) {
             chosen_upto = chosen_upto.next();
         }
+
         Source {
             directory: self.name.clone(),
             node: self.identity.node,

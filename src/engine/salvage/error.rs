@@ -86,6 +86,7 @@ pub fn describe_gaps(gaps: &[RangeInclusive<Slot>]) -> String {
         }
     };
     let listed: Vec<String> = gaps.iter().take(GAPS_SHOWN_MAX).map(one).collect();
+
     let noun = match gaps {
         [gap] if gap.start() == gap.end() => "slot",
         _ => "slots",
@@ -106,18 +107,18 @@ fn is_in_log(error: &OpenError) -> bool {
 
 fn describe_unreadable(error: &OpenError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let finding = error.finding();
-    match error {
-        _ if is_in_log(error) => write!(
-            f,
-            "{finding}; add --past-damage to use what can still be read of this log, or leave this directory out"
-        ),
-        OpenError::Damage(_) | OpenError::NoSnapshot { .. } => write!(
+    if is_in_log(error) {
+        write!(f, "{finding}; add --past-damage to use what can still be read of this log, or leave this directory out")
+    } else if matches!(error, OpenError::Damage(_) | OpenError::NoSnapshot { .. }) {
+        write!(
             f,
             "{finding}; leave this directory out. If it is the only one, `synod restore` accepts an undamaged snap-*.snap \
-             of it as a backup, without the later writes"
-        ),
-        _ if error.is_read_outage() => write!(f, "{error}"),
-        _ => write!(f, "{finding}"),
+                 of it as a backup, without the later writes"
+        )
+    } else if error.is_read_outage() {
+        write!(f, "{error}")
+    } else {
+        write!(f, "{finding}")
     }
 }
 

@@ -110,23 +110,26 @@ impl Replay {
         self.state.free_past();
         let before = RestorePoint::of(&self.state);
         self.revision_before = before.revision;
+
         let cannot_decode = |reason| SalvageError::CannotDecode { slot, reason };
         let batch = completed_batch(slot, entry, &mut self.state).map_err(cannot_decode)?;
         let entry = batch.as_ref().unwrap_or(entry);
         let (stamp, content) = decode_entry(slot, entry, PROTOCOL_VERSION_MAX).map_err(cannot_decode)?;
+
         let unix_ms = if self.state.is_void(stamp) { 0 } else { date_of(&content) };
         if let Some(target @ Target::Date(date)) = self.target
             && date < unix_ms
         {
             self.later_ms = Some(unix_ms);
-            let nearest = Nearest { before: None, after: Some(RestorePoint { unix_ms, ..before }) };
-            return if self.unix_ms == 0 {
-                Err(SalvageError::OutOfReach { target, nearest })
-            } else {
-                Ok(())
-            };
+            if self.unix_ms == 0 {
+                // No earlier entry had a date, so nothing shows that the state is from before the target.
+                let nearest = Nearest { before: None, after: Some(RestorePoint { unix_ms, ..before }) };
+                return Err(SalvageError::OutOfReach { target, nearest });
+            }
+            return Ok(());
         }
         self.unix_ms = self.unix_ms.max(unix_ms);
+
         if self.may_lack_entries {
             self.state.raise_version(implied_capability(stamp, &content).version());
         }
@@ -135,12 +138,15 @@ impl Replay {
         self.state.share(&entry.body);
         catch_panic(slot, || self.state.apply_entry(slot, stamp, &content, &mut applied))
             .map_err(SalvageError::Panic)?;
+
         if is_restored {
             self.revision_before = self.state.changes_known_after(); // `restore-raises-revision`
         }
         self.check_revision(before, &applied)
     }
 
+    /// Fails if the entry has passed over the target revision, and names the nearest revisions that can be reached.
+    ///
     /// One step can raise the revision by more than one: a restore, or a write that finds its keys expired.
     fn check_revision(&self, mut before: RestorePoint, applied: &[Applied]) -> Result<(), SalvageError> {
         let wanted = self.state.revision_max;
@@ -148,6 +154,7 @@ impl Replay {
         if after.revision <= wanted {
             return Ok(());
         }
+
         for applied in applied {
             if let Applied::Done(done) = applied
                 && (before.revision + 1..wanted).contains(&done.revision)

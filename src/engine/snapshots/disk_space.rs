@@ -100,17 +100,23 @@ impl<Fs: Files> Snapshots<Fs> {
         if context.now >= self.disk.measure_at || free_bytes > self.disk.bytes {
             self.measure_disk(context)?;
         }
+
         let wal = context.storage.wal();
         let outlook = self.outlook(context.machine, wal);
         self.disk.has_fitted |= outlook.holds_data();
         self.disk.is_tight = outlook.is_tight();
         let usage = context.machine.state().usage();
         let mut limits = outlook.limits(usage, context.machine.settings().disk_reserve);
-        let is_high = usage > limits.data_bytes / 10 * if self.disk.has_warned { 7 } else { 8 };
-        if !std::mem::replace(&mut self.disk.has_warned, is_high) && is_high {
+
+        // The threshold is lower after a warning, so that data near it does not repeat the warning.
+        let warning_tenths = if self.disk.has_warned { 7 } else { 8 };
+        let is_high = usage > limits.data_bytes / 10 * warning_tenths;
+        if is_high && !self.disk.has_warned {
             let [used, held] = [usage, limits.data_bytes].map(round_size);
             log::warn!("the data takes {used}, and the disk can hold about {held}; `synod doctor` says what to do");
         }
+        self.disk.has_warned = is_high;
+
         if self.disk.has_fitted {
             let unapplied = waiting_bytes + wal.bytes_after(context.machine.state().snapshot_slot());
             let is_freeing = self.is_freeing(&outlook, context.machine);
@@ -122,6 +128,7 @@ impl<Fs: Files> Snapshots<Fs> {
             let will_pass = is_freeing || outlook.holds_data();
             limits.leading_bytes = outlook.reserve.saturating_sub(if will_pass { unapplied } else { 0 });
         }
+
         context.machine.disk = limits;
         self.set_room(free_bytes >= Self::roomy_bytes(context));
         if !self.retired.has_room() && outlook.next_fits() {
@@ -209,9 +216,11 @@ impl<Fs: Files> Snapshots<Fs> {
         if self.retired.remove_spare() || has_log_files(context.storage) || self.drop_fallback(lacking_bytes, context) {
             return;
         }
+
         if self.kept.len() > 1 {
             return self.retire_oldest(context);
         }
+
         if self.not_before == Time::ZERO {
             context.note(Note::SnapshotPutOff { bytes: context.machine.state().snapshot_bytes() });
         }

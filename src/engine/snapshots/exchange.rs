@@ -122,6 +122,7 @@ impl<Fs: Files> Snapshots<Fs> {
             self.abandon(write.slot(), context);
         }
         self.retire_discarded(context.storage.files());
+
         let lacking_bytes = self.lacking_bytes(offer.bytes, context)?;
         self.disk.is_awaited |= lacking_bytes > 0; // the spare segments go, so that the next offer may fit
         self.retired.remove_spare();
@@ -131,6 +132,7 @@ impl<Fs: Files> Snapshots<Fs> {
             self.transfer.refuse(from, slot, reason, &mut context.transfer());
             return Ok(());
         }
+
         let files = context.storage.files();
         let name = temporary_name(slot);
         match files.create(&name).map_err(|source| Failure::new("create", files.path(&name), source)) {
@@ -168,10 +170,12 @@ impl<Fs: Files> Snapshots<Fs> {
         let loaded = self.transfer.load(&mut context.transfer())?;
         self.retire_discarded(context.storage.files());
         let Some((slot, state)) = loaded else { return Ok(()) };
+
         if let Err(failure) = publish(context.storage.files(), slot) {
             self.replaced.push(state);
             return self.transfer.on_failure(slot, failure, &mut context.transfer());
         }
+
         while !self.kept.is_empty() {
             self.retire_oldest(context);
         }
@@ -179,6 +183,7 @@ impl<Fs: Files> Snapshots<Fs> {
         self.needed = slot;
         self.retire_damaged(slot, context);
         self.since = context.storage.wal().end().unwrap_or(self.since);
+
         let replaced = context.machine.install(context.now, state, context.directives);
         self.replaced.push(replaced);
         Ok(())

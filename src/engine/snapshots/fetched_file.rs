@@ -92,6 +92,7 @@ impl<F: File> FetchedFile<F> {
         machine: &Machine,
     ) -> Result<Option<Proven>, Defect> {
         self.sync(files, sync_bytes)?;
+
         match std::mem::replace(&mut self.stage, Stage::Receiving) {
             Stage::Receiving => {}
             Stage::Syncing => {
@@ -143,6 +144,7 @@ impl<F: File> FetchedFile<F> {
             self.check_header(reader.header(), machine.identity().cluster_id())?;
             return Ok(Stage::Proven(Proven::Checked));
         };
+
         let checked = block.for_each(|item| checker.add(&item).map_err(|error| error.to_string()));
         checked.map_err(|what| reader.damage(begin, what))?;
         Ok(Stage::Checking(checking))

@@ -88,6 +88,7 @@ impl MemoryBackup {
             }
             return Ok(());
         };
+
         self.served_at = context.now;
         let machine = &context.machine;
         let may_serve = machine.consensus().is_sound() && machine.identity().check_belongs().is_ok();
@@ -111,7 +112,8 @@ impl MemoryBackup {
         };
         let Some(bytes) = image.bytes else {
             image.writer.file_mut().forget_before(u64::MAX);
-            return image.encode_block(context).map(|()| None);
+            image.encode_block(context)?;
+            return Ok(None);
         };
         let end = offset.saturating_add(length.into());
         if slot != image.writer.slot() || end > bytes {

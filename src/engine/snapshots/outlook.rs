@@ -112,6 +112,7 @@ impl Outlook {
         // The first few keys say nothing about the later ones.
         let usage_per_byte = (usage as f64 / self.largest.max(snapshot_bytes / 8) as f64).max(1.0);
         let as_usage = |bytes: u64| (bytes as f64 * usage_per_byte) as u64;
+
         DiskLimits {
             data_bytes: as_usage(snapshot_bytes),
             relief_bytes: if self.next_fits() { 0 } else { as_usage(self.disk.saturating_sub(self.kept)) },

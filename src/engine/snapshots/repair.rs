@@ -73,6 +73,7 @@ impl<Fs: Files> Snapshots<Fs> {
         if self.damage.add(found.clone()) {
             context.note(Note::DamageFound(found));
         }
+
         let repaired = match place {
             Place::Segment(segment) if context.storage.wal().is_ahead(segment) => {
                 context.storage.wal_mut().drop_ahead()
@@ -134,15 +135,18 @@ impl<Fs: Files> Snapshots<Fs> {
             return;
         };
         self.kept.remove(place);
+
         let files = context.storage.files();
         if self.kept.first().is_some_and(|newest| newest.slot > slot) {
             let path = files.path(&snapshot_name(slot));
             self.retired.retire(slot, true);
             return self.clear_damage(|found| found.file == path, context);
         }
+
         self.repair.snapshots.insert(slot);
         self.request();
-        // It is offered from now on. The digest of a snapshot from before this start was not read yet.
+        // The newest intact snapshot is offered from now on. If it is from before this start, its digest was not read
+        // yet.
         if let Some(newest) = self.kept.first_mut()
             && let Ok(reader) = SnapshotReader::open_with(files, &snapshot_name(newest.slot), Retry::NoWait)
         {
@@ -200,7 +204,7 @@ impl<Fs: Files> Snapshots<Fs> {
 
     /// Why the repair cannot continue at present.
     pub(crate) fn repair_waits_for(&self) -> Option<&'static str> {
-        self.repair.obstacle.filter(|_| self.repair.is_under_way())
+        if self.repair.is_under_way() { self.repair.obstacle } else { None }
     }
 
     /// The slots of the snapshots that a start may use, for the scrub.
@@ -214,10 +218,12 @@ impl<Fs: Files> Snapshots<Fs> {
         if !self.repair.is_under_way() {
             return;
         }
+
         self.repair.obstacle = self.obstacle(context);
         if !self.repair.snapshots.is_empty() && self.write.is_none() {
             self.request(); // again, in case the last attempt was given up
         }
+
         let Some(segment) = self.repair.segment else { return };
         if context.storage.wal().first_segment() > segment {
             self.repair.segment = None;
@@ -227,6 +233,7 @@ impl<Fs: Files> Snapshots<Fs> {
             };
             return self.clear_damage(is_gone, context);
         }
+
         if !context.machine.consensus().remembers_votes() {
             return;
         }
@@ -234,6 +241,7 @@ impl<Fs: Files> Snapshots<Fs> {
             self.repair.is_making_segment = context.storage.wal().is_making_way();
             return;
         }
+
         let Some(slot) = self.repair.slot else {
             return self.rewrite_votes(segment, context);
         };
@@ -271,6 +279,7 @@ impl<Fs: Files> Snapshots<Fs> {
         let applied = context.machine.state().applied();
         let mut slots = context.storage.wal().slots_up_to_segment(segment, applied);
         slots.retain(|slot| context.machine.consensus().holds(*slot));
+
         if slots.is_empty() {
             self.repair.slot = Some(applied);
         } else {

@@ -97,6 +97,7 @@ impl<F: File> RetiredFiles<F> {
         let Some(mut file) = self.queue.pop_front() else {
             return Ok(());
         };
+
         if file.withdrawn.is_none() {
             withdraw(files, file.slot)?;
             file.open(files)?;
@@ -138,10 +139,12 @@ impl<F: File> RetiredFile<F> {
         {
             *length -= cut_bytes;
             match file.truncate(*length).map_err(|source| Failure::new("cut", files.path(&name), source)) {
+                Ok(()) => return Ok(false),
                 Err(failure) if failure.is_no_space() => {} // a copy-on-write disk can still remove the whole file
-                cut => return cut.map(|()| false),
+                Err(failure) => return Err(failure),
             }
         }
+
         directory::remove(files, &name)?;
         Ok(true)
     }

@@ -213,6 +213,7 @@ impl<F: File> SnapshotTransfer<F> {
                 self.hold(request, context.now); // a client gets its pieces in order
                 continue;
             }
+
             let mut piece = None;
             if kept.iter().any(|kept| kept.slot == slot) {
                 match read(context.files, request)? {
@@ -230,6 +231,7 @@ impl<F: File> SnapshotTransfer<F> {
                     }
                 }
             }
+
             let newest = kept.first().filter(|newest| newest.slot >= slot.max(Slot(1)));
             match (piece, from, newest) {
                 (Some(piece), ..) => context.send(from, Transfer::chunk(slot, offset, piece)),
@@ -290,11 +292,14 @@ impl<F: File> SnapshotTransfer<F> {
         if !is_useful || self.is_loading() || is_declined {
             return false;
         }
-        // It answers a request for entries, or the source no longer has the requested snapshot and offers its next one.
+
+        // Either the offer answers a request for entries, or the source no longer has the requested snapshot and offers
+        // its next one.
         let is_next = source == Some(from) && !is_known;
         if !is_next && (source.is_some() || !context.machine.snapshot_access().begin_fetch(context.now, from)) {
             return false;
         }
+
         if is_known {
             self.continue_with(from, context);
         } else {
@@ -346,8 +351,10 @@ impl<F: File> SnapshotTransfer<F> {
         let Some(fetch) = self.fetch.as_mut().filter(is_requested) else {
             return Ok(());
         };
+
         fetch.piece_time = context.now.since(fetch.arrived_at);
         fetch.arrived_at = context.now;
+
         let Some(length) = fetch.pieces.missing_length(offset) else {
             // The missing pieces may wait behind this second copy, and requesting them again would cause further copies.
             fetch.extend_deadline(context);
@@ -361,6 +368,7 @@ impl<F: File> SnapshotTransfer<F> {
             }
             return Ok(());
         }
+
         fetch.file.write(offset, bytes, context.files)?;
         fetch.pieces.arrived(offset);
         fetch.silences = 0;
@@ -592,13 +600,18 @@ fn read<Fs: Files>(files: &Fs, request: Request) -> Result<Result<Option<Bytes>,
     let Some(file) = unless_missing(files.open(&name).map_err(op)).map_err(failed)? else {
         return Ok(Err(Damage::missing(files.path(&name))));
     };
+
     let end = request.offset.saturating_add(request.length.into());
     if file.length().map_err(op).map_err(failed)? < end {
         return Ok(Ok(None));
     }
+
     let mut bytes = vec![0; request.length as usize];
     let read = unreadable::read(&file, &files.path(&name), &mut bytes, request.offset, Retry::NoWait);
-    Ok(read.map_err(failed)?.map(|()| Some(bytes.into())))
+    match read.map_err(failed)? {
+        Ok(()) => Ok(Ok(Some(bytes.into()))),
+        Err(damage) => Ok(Err(damage)),
+    }
 }
 
 #[cfg(test)]

@@ -109,15 +109,17 @@ impl<F: File> SnapshotWrite<F> {
         Ok(())
     }
 
+    /// Writes about `bytes` of blocks, and at least one. After the last item it finishes the file.
     fn write_blocks(&mut self, bytes: u64, thresholds: &Thresholds, machine: &mut Machine) -> Result<(), WriteError> {
         let writer = &mut self.writer;
         let block_bytes = thresholds.snapshot_block_bytes;
         let until = writer.written() + bytes.max(block_bytes as u64);
+
         while writer.written() < until {
             let room = writer.room_within(block_bytes);
-            let more = machine.snapshot_access().next_items(room, &mut |item| writer.add(item));
-            let more = more.map_err(WriteError::State)?;
-            if !more {
+            let has_more = machine.snapshot_access().next_items(room, &mut |item| writer.add(item));
+            let has_more = has_more.map_err(WriteError::State)?;
+            if !has_more {
                 self.stage = Stage::Cutting;
                 writer.finish()?;
             } else if writer.room_within(block_bytes) == 0 {
@@ -125,10 +127,11 @@ impl<F: File> SnapshotWrite<F> {
             } else {
                 break; // many keys were skipped, since they are newer than the snapshot
             }
+
             if writer.unsynced() >= thresholds.snapshot_sync_bytes {
                 writer.sync()?;
             }
-            if !more {
+            if !has_more {
                 break;
             }
         }
