@@ -152,7 +152,7 @@ impl Units {
         }
     }
 
-    /// Lets requests share the bytes.
+    /// Freezes the encoded units, so that a request can refer to a slice of them without a copy.
     pub(super) fn seal(&mut self) {
         if !self.open.is_empty() {
             self.expected_bytes = self.open.len().min(EXPECTED_BYTES_MAX);
