@@ -145,7 +145,9 @@ fn upgrade(from: Release) {
     assert_eq!(versions(&cluster), [from.protocol; 3]);
     check();
     if has_scripts {
-        redis_8::assert_refused(&cluster);
+        if from.protocol < redis_8::PROTOCOL {
+            redis_8::assert_refused(&cluster);
+        }
         restart(&mut cluster, 3, &release);
         check();
         restart(&mut cluster, 3, &present);
@@ -162,7 +164,7 @@ fn upgrade(from: Release) {
     check();
     use_version_2(&present, &endpoints, directory.path());
     if has_scripts {
-        redis_8::assert_served(&cluster, &release);
+        redis_8::assert_served(&cluster, &release, from.protocol);
     }
     for build in [&release, &present] {
         let output = build.synod(&endpoints, &["get", "by-release"]);

@@ -4,6 +4,8 @@ use crate::builds::Build;
 use crate::support::TestCluster;
 use crate::support::redis::Redis;
 
+/// The protocol version that brought these commands.
+pub(crate) const PROTOCOL: u64 = 6;
 /// Writes, with their replies.
 const WRITES: [(&[&str], &str); 2] = [
     (&["HSETEX", "session", "EX", "3600", "FIELDS", "1", "token", "value"], ":1"),
@@ -27,8 +29,8 @@ pub(crate) fn assert_refused(cluster: &TestCluster) {
     }
 }
 
-/// The release still lists a hash with TTLs, but must not export it without them.
-pub(crate) fn assert_served(cluster: &TestCluster, release: &Build) {
+/// The release, which speaks `protocol`, lists a hash with TTLs. It exports the hash with them, or else not at all.
+pub(crate) fn assert_served(cluster: &TestCluster, release: &Build, protocol: u64) {
     let mut redis = Redis::connect(cluster.redis_address(1));
     for (words, reply) in WRITES {
         assert_eq!(redis.call(words), reply);
@@ -37,5 +39,11 @@ pub(crate) fn assert_served(cluster: &TestCluster, release: &Build) {
     assert_eq!(redis.ask("FCALL one 0"), ":1");
     assert!(redis.whole_reply(&["INFO", "server"]).contains("redis_version:8.0.0"));
     assert_eq!(crate::succeed(&release.synod(&cluster.endpoints(), &["list", "session"])), "session\n");
-    crate::assert_refused(&release.synod(&cluster.endpoints(), &["export"]), "newer");
+
+    if protocol < PROTOCOL {
+        crate::assert_refused(&release.synod(&cluster.endpoints(), &["export"]), "newer");
+    } else {
+        let exported = crate::succeed(&release.synod(&cluster.endpoints(), &["export", "session"]));
+        assert!(exported.contains("ttl"), "{exported}");
+    }
 }
