@@ -278,7 +278,7 @@ pub(crate) fn instructions(settings: &Settings, driver: &mut Driver) {
         });
 
         if tool != Tool::Strace {
-            return;
+            continue;
         }
         for (build, counts) in &counts {
             for (load, roles) in loads.iter().map(|load| load.name()).zip(counts) {
