@@ -57,8 +57,8 @@ fn check_earlier_clusters(histories: &[History], progress: &mut Progress) -> Cli
     Err(CliError::not_done(words))
 }
 
-/// Loads the newest usable backup before `target`, and replays the log up to it. `None` means the end of the archive.
-/// If the target is out of reach, the error names the nearest points that can be restored.
+/// Loads the newest usable backup before `target`, and replays the log up to the target, or without one to the end of
+/// the archive. If the target is out of reach, the error names the nearest points that can be restored.
 fn restore_from(
     histories: &[History],
     target: Option<Target>,

@@ -25,7 +25,7 @@ pub(super) struct Node {
 pub(super) enum Holds {
     /// Nothing, and it knows of no loss.
     Nothing,
-    /// A backup from which no cluster is founded yet. Only admins are told the digest.
+    /// A backup from which no cluster is founded yet. The digest needs the monitor right and read access to all keys.
     Backup { slot: u64, digest: Option<String> },
     /// Less than it has promised and voted for: it was emptied, is an old copy, or its log was damaged.
     Remains,
@@ -73,7 +73,7 @@ pub(super) struct State {
     pub(super) has_certificate: bool,
     pub(super) differs: bool,
     pub(super) votes: bool,
-    /// Only admins are told.
+    /// `None`: the user lacks the monitor right.
     pub(super) is_damaged: Option<bool>,
     /// Whether the node's files are incomplete and cannot be repaired, so that its data is whole only in memory.
     pub(super) is_stranded: bool,

@@ -133,7 +133,7 @@ fn missing_nodes(nodes: &[Node]) -> Vec<String> {
 
 /// For each distinct backup, the nodes that hold it and its slot. The highest slot comes first.
 fn nodes_by_backup(nodes: &[Node]) -> Vec<(Vec<NodeId>, u64)> {
-    // Only admins are told the digest. Unless every backup has one, only the slots are compared.
+    // A user may lack the rights to see the digest. Unless every backup has one, only the slots are compared.
     let has_digests = !states(nodes).any(|state| matches!(state.holds, Holds::Backup { digest: None, .. }));
 
     let mut backups: BTreeMap<_, BTreeSet<NodeId>> = BTreeMap::new();
@@ -405,7 +405,7 @@ impl<'a> Founded<'a> {
             return Some(Diagnosis::NoMajority { salvage: Some(self.copies_without(&silent)), silent });
         }
 
-        // Only admins are told of damaged files, with which the restart that `Diverged` advises can lose data.
+        // `Diverged` advises a restart, which can lose data if files are damaged. Only the monitor right shows that.
         let may_be_damaged = self.members.iter().any(|state| state.differs && state.is_damaged.is_none());
         if may_be_damaged {
             return Some(Diagnosis::DivergedMaybeDamaged { node });

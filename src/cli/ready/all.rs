@@ -67,7 +67,7 @@ fn check(survey: &Survey, except: &[NodeId], required: &[NodeId]) -> CliResult<&
             continue;
         }
 
-        // With `--except`, other read replicas are not asked. One that does not answer is no obstacle either.
+        // A read replica is asked only without `--except`, and is no obstacle if it does not answer.
         match except.is_empty().then(|| node::why_not("ready", survey.open(node)?)) {
             Some(Ok(None)) => {}
             Some(Ok(Some(reason))) => {
