@@ -67,7 +67,7 @@ impl Timer {
         let work = time_of(steps);
         let time = self.limit.time;
 
-        // Reading the CPU clock takes a system call, so it is read only once the wall clock has reached the limit.
+        // Reading the CPU clock takes a system call, so it is skipped while the wall clock leaves time for the work.
         if elapsed + work < time {
             return Ok(());
         }

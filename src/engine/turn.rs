@@ -381,7 +381,7 @@ impl<F: Files> Turn<F> {
         self.after_gather(env)
     }
 
-    /// Adds the inputs that come from the disk, the end of a background sync and the free space, and returns the time.
+    /// Adds the inputs from the disk: the end of a background sync, and the free space. Returns the current time.
     fn after_gather(&mut self, env: &mut impl Environment<F::File>) -> Result<Time, Fatal> {
         self.with_files(env, |turn, env| {
             if let Some(synced) = turn.end_sync(false, env)? {
@@ -499,7 +499,8 @@ impl<F: Files> Turn<F> {
         Ok(())
     }
 
-    /// Reports what was applied to the clients that watch it. This comes after all other output, which it must not delay.
+    /// Reports what was applied to the clients that watch it. This comes after all other output, which it must not
+    /// delay.
     fn report_changes(&mut self, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         let now = env.now();
         self.machine.report_changes(now, &mut |connection| env.has_room(connection), &mut self.directives);

@@ -211,8 +211,8 @@ impl Budget {
             return Some(READ_BUDGET_BYTES);
         }
 
-        // One client at a time may complete a long request. Otherwise such requests could fill the memory, and none
-        // of them could be completed.
+        // Near the limit, only one client at a time may complete a long request. Otherwise such requests could fill the
+        // memory, and none of them could be completed.
         if let Begun::Long { missing } = begun {
             if self.waits_for(id) {
                 return Some(missing.max(SMALL_READ_BYTES));

@@ -37,7 +37,8 @@ pub struct Applier {
 pub(super) enum Step {
     /// An entry was applied, and the clients that waited for it were answered.
     Applied,
-    /// The configuration that this node proposed was applied. The batch holds the clients that wait for the new members.
+    /// The configuration that this node proposed was applied. The batch holds the clients that wait for the new
+    /// members.
     ChangedMembers(Box<ProposedBatch>),
     /// Nothing was applied: no entry is chosen, the rest is left to the next turn, or the node has halted.
     Done,
@@ -109,7 +110,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Applies the next chosen entry, or halts the node if it cannot be applied. A batch above `entry_bytes` is a chain.
+    /// Applies the next chosen entry, or halts the node if it cannot be applied. A batch above `entry_bytes` is a
+    /// chain.
     #[inline]
     pub(super) fn apply_next(
         &mut self,
@@ -207,7 +209,8 @@ impl Applier {
         self.work.pause_for(bytes.sum())
     }
 
-    /// Applies one entry to the state. Returns the results of its commands, unless it is void, or a part without its batch.
+    /// Applies one entry to the state. Returns the results of its commands, or `None` if the entry is void or is a part
+    /// that does not complete its chain.
     fn apply_entry(
         &mut self,
         (slot, entry): (Slot, &Entry),

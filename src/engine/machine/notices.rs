@@ -87,7 +87,8 @@ impl Notices {
         }
     }
 
-    /// Tells the operator once if a recovery has waited for `STUCK_AFTER` without any change in the number of peers heard.
+    /// Tells the operator once if a recovery has waited for `STUCK_AFTER` without any change in the number of peers
+    /// heard.
     fn report_recovery(&mut self, now: Time, replica: &Replica, identity: &Identity, directives: &mut Vec<Directive>) {
         let is_newest = replica.membership().number >= identity.members.newest().number;
         let peers = match (identity.witnesses(), replica.recovery()) {

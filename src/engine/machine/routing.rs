@@ -361,7 +361,7 @@ impl Machine {
         self.clients.await_change(now, EntryKind::Config, requester, deadline)
     }
 
-    /// Handles a Paxos message. Some messages concern clients, and go there before or instead of the replica.
+    /// Handles a Paxos message. Messages about read indexes and pauses go to `Clients` or the read path first.
     fn on_message(
         &mut self,
         now: Time,
@@ -600,7 +600,8 @@ impl Machine {
         self.clients.split_long_replies(now, &mut directives[earlier..]);
     }
 
-    /// Applies chosen entries, as many as this turn allows. Returns `false` if one cannot be applied: the node stops there.
+    /// Applies chosen entries, as many as this turn allows. Returns `false` if one cannot be applied: the node stops
+    /// there.
     fn apply_or_halt(&mut self, now: Time, directives: &mut Vec<Directive>) -> bool {
         if !self.settings.rules.expire_by_log_time {
             self.state.look_at_clock(now);

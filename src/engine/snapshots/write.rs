@@ -109,7 +109,7 @@ impl<F: File> SnapshotWrite<F> {
         Ok(())
     }
 
-    /// Writes about `bytes` of blocks, and at least one. After the last item it finishes the file.
+    /// Writes about `bytes` of blocks, or fewer if many keys are skipped. After the last item it finishes the file.
     fn write_blocks(&mut self, bytes: u64, thresholds: &Thresholds, machine: &mut Machine) -> Result<(), WriteError> {
         let writer = &mut self.writer;
         let block_bytes = thresholds.snapshot_block_bytes;

@@ -105,8 +105,8 @@ impl<F: Files> Turn<F> {
         Ok(Input::Synced { up_to })
     }
 
-    /// `format-follows-version`: raises the format of the files to the state's version, which may have changed through an
-    /// entry, through a snapshot, or at the start.
+    /// `format-follows-version`: raises the format of the files to the state's version, which may have changed through
+    /// an entry, through a snapshot, or at the start.
     pub(super) fn raise_format(&mut self) -> Result<(), Fatal> {
         let version = self.machine.state().version();
         self.storage.raise_format(version).map_err(Fatal::Storage)

@@ -96,8 +96,8 @@ impl QuotaCheck<'_> {
         }
     }
 
-    /// Checks that `growth` more bytes fit beside the bytes in use and the `pending` ones. The limit is the quota plus the
-    /// part of the reserve that `allowance` grants. The error is the message for the client.
+    /// Checks that `growth` more bytes fit beside the bytes in use and the `pending` ones. The limit is the quota plus
+    /// the part of the reserve that `allowance` grants. The error is the message for the client.
     fn check(&self, growth: u64, pending: u64, allowance: Allowance) -> Result<(), String> {
         let limit = self.limit.0.bytes();
         let is_lowered = self.limit.0.is_lowered();

@@ -57,7 +57,8 @@ impl Exports {
         self.garbage.step()
     }
 
-    /// The elements of `version` of `key` from `rank` on; version 0 means the current one. `None`: the key holds a string.
+    /// The elements of `version` of `key` from `rank` on; version 0 means the current one. `None`: the key holds a
+    /// string.
     pub(super) fn page(
         &mut self,
         (key, version, rank): (&Bytes, u64, u64),

@@ -20,8 +20,8 @@ use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 
 impl Clients {
-    /// Handles a request at a node that does not lead. A read waits for a read index, if the leader sends any. Every other
-    /// request is forwarded to the leader, with the client's own session and number.
+    /// Handles a request at a node that does not lead. A read waits for a read index, if the leader sends any. Every
+    /// other request is forwarded to the leader, with the client's own session and number.
     pub(super) fn forward(
         &mut self,
         now: Time,
@@ -76,8 +76,8 @@ impl Clients {
         Ok(())
     }
 
-    /// Handles the leader's reply to a forwarded request. The leader asks for the next part of a long request, sends a part
-    /// of a long reply, or ends the request. `heartbeat` is the last one that this node has received.
+    /// Handles the leader's reply to a forwarded request. The leader asks for the next part of a long request, sends a
+    /// part of a long reply, or ends the request. `heartbeat` is the last one that this node has received.
     pub(in crate::machine) fn on_forward_reply(
         &mut self,
         (now, heartbeat): (Time, HeartbeatId),

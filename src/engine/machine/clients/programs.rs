@@ -223,7 +223,7 @@ impl Programs {
 
         self.mark_native_writes(batch, next.slot);
 
-        // The program asks for space through these callbacks while it runs. The cells keep what it asked for and what
+        // The program asks for space through these callbacks while it runs. The cells keep what was granted and what
         // was refused, which decides below what becomes of the write.
         let admitted = Cell::new(WriteCost::default());
         let shortage = Cell::new(None);

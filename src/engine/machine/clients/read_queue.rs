@@ -246,8 +246,8 @@ impl ReadQueue {
         !self.stale.is_empty()
     }
 
-    /// Takes the stale reads whose slot is applied, except those for which `is_held` returns true. Each query uses up one
-    /// of `pages`, and stays queued if none is left.
+    /// Takes the stale reads whose slot is applied, except those for which `is_held` returns true. Each query uses up
+    /// one of `pages`, and stays queued if none is left.
     pub(super) fn take_stale(
         &mut self,
         applied: Slot,

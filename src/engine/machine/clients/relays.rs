@@ -78,8 +78,8 @@ impl Relays {
         self.bytes
     }
 
-    /// Adds a relay. Returns its number, and the first request to send. `takes_parts`: whether the leader `to` accepts a
-    /// write in parts.
+    /// Adds a relay. Returns its number, and the first request to send. `takes_parts`: whether the leader `to` accepts
+    /// a write in parts.
     pub(super) fn add(
         &mut self,
         (id, to): (RequestId, NodeId),

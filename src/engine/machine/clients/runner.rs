@@ -174,8 +174,8 @@ impl Runner {
         (end, ran)
     }
 
-    /// Makes one attempt of a program, within the steps and the time that such an attempt may take, and charges its steps
-    /// to the turn.
+    /// Makes one attempt of a program, within the steps and the time that such an attempt may take, and charges its
+    /// steps to the turn.
     fn run(
         &mut self,
         call: Call<'_>,

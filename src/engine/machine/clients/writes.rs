@@ -482,8 +482,9 @@ impl Writes {
 }
 
 impl Forming<'_> {
-    /// Adds a write to the batch. A program is run first, and its effects are added in its place. `behind` is the number of
-    /// programs that wait behind it. Every check comes before the push, because a command in the batch must have a waiter.
+    /// Adds a write to the batch. A program is run first, and its effects are added in its place. `behind` is the
+    /// number of programs that wait behind it. Every check comes before the push, because a command in the batch must
+    /// have a waiter.
     fn add(
         &mut self,
         write: &QueuedWrite,

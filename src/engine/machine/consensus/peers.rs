@@ -40,7 +40,7 @@ impl Consensus {
         Some(is_of_configuration)
     }
 
-    /// Handles a message that [`Consensus::screen`] has passed. Some messages concern the identity of a node, and go there
+    /// Handles a message that [`Consensus::screen`] has passed. Some messages go to this node's `Identity`,
     /// before or instead of the replica.
     #[inline]
     pub(in crate::machine) fn on_message(

@@ -209,7 +209,8 @@ impl Fitness<'_> {
         ))
     }
 
-    /// `list-has-majority`: checks that the `--cluster` list of each future voter names a majority of the future voters.
+    /// `list-has-majority`: checks that the `--cluster` list of each future voter names a majority of the future
+    /// voters.
     fn check_lists(&self, next: &[Member]) -> Result<(), String> {
         let voters = plan::voters(next);
         let is_short = |node: &NodeId| {

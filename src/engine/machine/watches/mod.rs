@@ -563,8 +563,9 @@ impl Watch {
         self.position.is_some_and(|position| (known_after(&self.range, state)..state.revision()).contains(&position))
     }
 
-    /// The next changes for this watch: whole revisions, up to about the size of a page. `revisions` begins at the watch's
-    /// position. `changes` must include every change in the watched range after that position, up to the last revision.
+    /// The next changes for this watch: whole revisions, up to about the size of a page. `revisions` begins at the
+    /// watch's position. `changes` must include every change in the watched range after that position, up to the last
+    /// revision.
     fn next<'a>(
         &self,
         revisions: RangeInclusive<u64>,
