@@ -304,7 +304,7 @@ impl Exchange {
             contact.copy.is_partial = report.is_partial;
         }
 
-        // The rest of the report answers one of this node's, and is valid only if that was sent in the current run.
+        // The rest of the report answers a report of this node. An answer to a report of an earlier run is ignored.
         if report.heard_run == self.run && report.heard_stamp <= self.stamp {
             let stamp = report.heard_stamp;
             if std::mem::replace(&mut contact.answered, stamp) < stamp {

@@ -273,8 +273,8 @@ impl Waiters {
         true
     }
 
-    /// Runs a waiter's command on the scratch view, and gives it an attempt if it succeeds there. Returns `false` if the
-    /// turn has no time left.
+    /// Runs a waiter's command on the scratch view, and gives it an attempt if it succeeds there. Returns `false` if
+    /// the turn has no time left.
     fn try_waiter(&mut self, ticket: u64, trial: Option<Trial>, scratch: &mut Scratch<'_>) -> bool {
         let Some(Waiter { connection, command }) = self.waiting.get(&ticket) else {
             return true;

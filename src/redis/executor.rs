@@ -211,7 +211,8 @@ impl Executor {
             if !is_first && bytes > ANSWER_BYTES_MAX {
                 return Err(Halt::Later);
             }
-            // `write-that-ran-is-answered`: a unit is undone if the client's node has not reserved memory for its reply.
+            // `write-that-ran-is-answered`: a unit is undone if the client's node has not reserved memory for its
+            // reply.
             if bytes > reserved_bytes {
                 *needed_bytes = is_first.then_some(bytes as u32);
                 return Err(Halt::Later);

@@ -215,7 +215,8 @@ impl Run {
         }
     }
 
-    /// Checks that `node` may join the store with cluster id `id`, given the commands so far and the other stores that live.
+    /// Checks that `node` may join the store with cluster id `id`, given the commands so far and the other stores that
+    /// live.
     fn check_store(&mut self, node: usize, id: u64) -> Result<(), Violation> {
         let fail = |rule, what: String| {
             let text = format!("n{} is founded with cluster {id:016x}, {what}", node + 1);

@@ -142,7 +142,8 @@ impl Search<'_, '_> {
         (0..chances).any(|more| self.try_out(Options { luck: luck.wrapping_add(more), ..candidate.clone() }))
     }
 
-    /// Runs `candidate` within the budget. If it fails in the same way, it becomes the best run. Returns whether it did.
+    /// Runs `candidate` within the budget. If it fails in the same way, it becomes the best run. Returns whether it
+    /// did.
     fn try_out(&mut self, candidate: Options) -> bool {
         if self.is_spent() {
             return false;

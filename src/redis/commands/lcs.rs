@@ -88,7 +88,8 @@ pub(super) fn lcs(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, 
     }
     cx.spend(cells as u64 / 3)?;
 
-    // The table is filled by dynamic programming: a cell has the length of the subsequence for a prefix of each string.
+    // The table is filled by dynamic programming: a cell has the length of the longest common subsequence of a prefix
+    // of each string.
     let table = Table::new(one, other);
     let length = Reply::Number(table.at(one.len(), other.len()).into());
     Ok(match answer {

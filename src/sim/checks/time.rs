@@ -150,7 +150,8 @@ impl TimeCheck {
         Ok(Some(created))
     }
 
-    /// Checks that the stamp of an entry does not move log time back, and that its date is not too far ahead of the true date.
+    /// Checks that the stamp of an entry does not move log time back, and that its date is not too far ahead of the
+    /// true date.
     fn check_stamp(&self, before: &State, stamp: Stamp, content: &EntryContent, created: Time) -> CheckResult {
         let slot = before.applied().next();
         if stamp.time < before.log_time() {
@@ -214,7 +215,8 @@ impl TimeCheck {
         Ok(())
     }
 
-    /// Records, for each key and lease with a TTL that `op` has written, until when it must live and by when it must be gone.
+    /// Records, for each key and lease with a TTL that `op` has written, until when it must live and by when it must be
+    /// gone.
     fn note_lifetimes(&mut self, slot: Slot, op: &Op, (arrived, created): (Time, Time), after: &Expected) {
         let (is_conditional, keys) = match op {
             Op::Effects(effects) => {

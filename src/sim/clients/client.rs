@@ -233,7 +233,7 @@ impl SimClient {
         let drawn = Duration::from_millis(rng.u64(100..=self.mix.deadline_ms));
         let at_least = if patience.is_none() && rng.bool() { self.seen_slot } else { Slot::ZERO };
 
-        // All other operations use a separate generator, so that they do not change the plain operations of a seed.
+        // Only plain operations are drawn from `rng`, so that other kinds do not change the plain ones of a seed.
         let mut other = Rng::with_seed(!rng.clone().u64(..));
         // Mostly some seconds later, when the write can no longer run.
         let settles = newer == Newer::Any && !unknown.is_empty() && other.u8(0..SETTLES) == 0;

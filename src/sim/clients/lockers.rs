@@ -272,7 +272,8 @@ impl Lockers {
         }
     }
 
-    /// Checks `lock-in-order`. Clients may learn of their locks in another order than they got them, so tokens give the order.
+    /// Checks `lock-in-order`. Clients may learn of their locks in another order than they got them, so tokens give the
+    /// order.
     fn check_turn(&mut self, cluster: &Cluster, client: usize, token: u64, ticket: u64) -> Result<(), Violation> {
         cluster.shared.counts.borrow_mut().mark("locks held in turn");
         let tickets = &mut self.tickets;

@@ -100,7 +100,8 @@ impl Permission {
 
         let only_reads = op.write().is_none_or(|op| matches!(op, Op::Txn(txn) if !txn.may_write()));
 
-        // A program carries the rights that its user had when the command began. See `ChangingUsers::check_redis_rights`.
+        // A program carries the rights that its user had when the command began. See
+        // `ChangingUsers::check_redis_rights`.
         let is_program = matches!(op, RequestOp::ReadProgram(_)) || matches!(op.write(), Some(Op::Program(_)));
 
         match self {

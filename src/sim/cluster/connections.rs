@@ -144,8 +144,8 @@ impl Cluster {
             *last
         };
 
-        // Frames between a client and a node, and HELLOs, are only delayed. Other frames may also be lost, duplicated
-        // or reordered.
+        // The random faults of the network only delay HELLOs and frames between a client and a node. They may also
+        // lose, duplicate or reorder other frames.
         let Some(frame_type) = frame_type.filter(|frame_type| *frame_type != FrameType::Hello) else {
             let arrives_at = arrives(self.network.delay((from, to)), false);
             let frame = Event::Frame { connection, to_acceptor, bytes, sent: at };
@@ -208,7 +208,8 @@ impl Cluster {
         link.is_some_and(|link| link.has_gap == [false; 2] && self.is_open_at(connection, Host::Node(link.acceptor)))
     }
 
-    /// A dial reaches its node, which accepts it if its process runs, and refuses it otherwise.
+    /// A dial reaches its node, which accepts it if its process runs, and refuses it otherwise. A node that has no
+    /// power or is cut off does not answer.
     pub(crate) fn on_connect(&mut self, connection: u64) {
         let Some((dialler, Host::Node(acceptor))) = self.ends(connection, true) else {
             return;
@@ -258,7 +259,8 @@ impl Cluster {
         }
     }
 
-    /// Delivers a frame at the end of its transit, unless its receiver is cut off, has no power or has closed the connection.
+    /// Delivers a frame at the end of its transit, unless its receiver is cut off, has no power or has closed the
+    /// connection.
     pub(crate) fn on_frame(&mut self, (connection, to_acceptor): (u64, bool), bytes: Bytes, sent: Time) -> Delivered {
         let Some((from, to)) = self.ends(connection, to_acceptor) else {
             return Ok(None);

@@ -81,7 +81,8 @@ impl Cluster {
         self.after_turn(node, ending)
     }
 
-    /// Sends the output of a turn, checks the node, and schedules its next turn. `ending`: why its process has ended, if it has.
+    /// Sends the output of a turn, checks the node, and schedules its next turn. `ending`: why its process has ended,
+    /// if it has.
     pub(crate) fn after_turn(&mut self, node: usize, ending: Option<Exit>) -> Result<(), Violation> {
         self.send_output(node);
 

@@ -81,7 +81,8 @@ impl SimNode {
         self.build().version < PROTOCOL_VERSION_MAX && reason.contains(NEEDS_NEWER)
     }
 
-    /// Returns the exit that explains why the node did not start. Without a fault that explains it, the refusal is a violation.
+    /// Returns the exit that explains why the node did not start. Without a fault that explains it, the refusal is a
+    /// violation.
     pub(super) fn check_refused_start(&self, why: &RecoverError, shared: &Shared) -> Result<Exit, Violation> {
         if let Some(ending) = self.exit_in_operation() {
             return Ok(ending);

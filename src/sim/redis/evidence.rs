@@ -125,7 +125,8 @@ fn proves_write(command: &DataCommand, reply: &Reply) -> bool {
 }
 
 impl Reader {
-    /// Checks that no error invites a client to repeat a pipeline that has already written, and counts the kind of the reply.
+    /// Checks that no error invites a client to repeat a pipeline that has already written, and counts the kind of the
+    /// reply.
     fn check_retry_code(&mut self, request: &Request, reply: &Reply) -> Result<(), &'static str> {
         if !request.is_pipelined {
             self.last_write = None;
@@ -147,7 +148,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Follows the connection's transaction through one reply. Returns what the reply shows about the keys, if anything.
+    /// Follows the connection's transaction through one reply. Returns what the reply shows about the keys, if
+    /// anything.
     fn on_reply(&mut self, command: &Command, reply: &Reply, sent: Time) -> Result<Option<Action>, &'static str> {
         let has_failed = reply.is_not_done() || reply.is_uncertain();
         self.has_failure |= has_failed;

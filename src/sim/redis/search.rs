@@ -39,7 +39,8 @@ struct State {
 }
 
 impl Problem {
-    /// Searches depth-first for an order that explains all replies. If there is none, the verdict shows how far the search got.
+    /// Searches depth-first for an order that explains all replies. If there is none, the verdict shows how far the
+    /// search got.
     pub(super) fn solve(&self) -> Verdict {
         if self.uncertain.len() > u128::BITS as usize {
             return Verdict::Undecided;

@@ -68,7 +68,8 @@ impl Service<'_> {
         Ok(())
     }
 
-    /// Watches a prefix from its current values on, and deletes the prefix. The watch must show each key and its deletion.
+    /// Watches a prefix from its current values on, and deletes the prefix. The watch must show each key and its
+    /// deletion.
     fn watch_and_delete(&mut self) -> Result<(), Violation> {
         let prefix = format!("{KEY_PREFIX}-service/range/");
         let count = self.rng.usize(1..6);

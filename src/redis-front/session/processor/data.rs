@@ -192,7 +192,8 @@ impl CommandProcessor {
         self.go_on(next, context)
     }
 
-    /// Drives the batch until it needs the cluster, has ended or has failed. Writes the replies of its units on the way.
+    /// Drives the batch until it needs the cluster, has ended or has failed. Writes the replies of its units on the
+    /// way.
     fn go_on(&mut self, mut next: BatchStep, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let failure = loop {
             let timeout = self.deadline.since(context.service_time());

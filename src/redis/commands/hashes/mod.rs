@@ -74,7 +74,7 @@ pub(super) fn hdel(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply,
         plain => return plain,
     }
 
-    // The key is no plain hash, but may be a hash with TTLs.
+    // The key is not a plain hash, but may be a hash with TTLs.
     let mut edit = Edit::open(cx, &args[0])?;
     let mut removed = 0;
     for name in &args[1..] {

@@ -45,7 +45,8 @@ impl Expected {
         }
     }
 
-    /// Runs the action at `index` of a transaction. `changed` holds the changes of the earlier actions, and receives those of this one.
+    /// Runs the action at `index` of a transaction. `changed` holds the changes of the earlier actions, and receives
+    /// those of this one.
     fn action(&mut self, index: usize, action: &Action, changed: &mut Changed) -> ActionAnswer {
         let key = action.key();
         let current = match changed.get(key) {

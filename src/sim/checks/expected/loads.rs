@@ -5,7 +5,8 @@ use bytes::Bytes;
 use synod_proto::kv::{Answer, Load, Previous, Versioned};
 
 impl Expected {
-    /// Applies one part of a load. A part that continues a collection applies only if the key is unchanged since the part before it.
+    /// Applies one part of a load. A part that continues a collection applies only if the key is unchanged since the
+    /// part before it.
     pub(super) fn load(&mut self, load: &Load) -> Answer {
         let before = self.present.get(&load.key).cloned();
         let exists = |item: &Item| Answer::Exists { current: Versioned { value: Bytes::new(), ..item.versioned() } };

@@ -49,7 +49,8 @@ impl Expected {
         }
     }
 
-    /// Checks a read without times or details, given the revision and log time after its slot. Returns the mistake, if there is one.
+    /// Checks a read without times or details, given the revision and log time after its slot. Returns the mistake, if
+    /// there is one.
     fn mistake_in_plain(&self, read: &RequestOp, done: &Done, (revision, log_time): (u64, LogTime)) -> Option<String> {
         let old = match read {
             RequestOp::Query(Query::At { revision, query })

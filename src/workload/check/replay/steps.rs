@@ -248,7 +248,7 @@ fn transaction(txn: &Txn, held: bool, answers: &[ActionAnswer]) -> Deed {
     let is_absurd = actions.len() != answers.len() || (!held && txn.conditions.is_empty());
     let mut deed = Deed { is_absurd, ..Deed::default() };
 
-    // If several conditions did not hold together, the answer does not say which of them failed.
+    // If a transaction with several conditions fails, its answer does not say which of them did not hold.
     if held || txn.conditions.len() == 1 {
         for condition in &txn.conditions {
             if condition.test == Test::Lease {
