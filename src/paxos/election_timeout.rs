@@ -82,7 +82,7 @@ impl ElectionTimeout {
             return;
         }
 
-        // A leader whose heartbeats were regular for a while before the silence has failed, and was not overloaded.
+        // If the heartbeats were regular for a while before the silence, the leader has failed and was not overloaded.
         let last_strain = self.strained_at.replace(now);
         let is_overloaded = last_strain.is_some_and(|at| self.heard_at.since(at) < REGULAR * self.configured);
         if is_overloaded {

@@ -100,7 +100,7 @@ impl Promises {
         let parts = self.parts.get(&node).map(Vec::as_slice).unwrap_or_default();
         let reported = parts.iter().flat_map(|part| &part.accepted).find(|accepted| accepted.slot == slot);
 
-        // A promise lists no votes for the slots that either node knows as chosen.
+        // A promise lists no votes for the chosen prefix of either node.
         let is_in_chosen_prefix = slot < self.from_slot || parts.iter().any(|part| slot <= part.chosen_upto);
         is_in_chosen_prefix || reported.is_some_and(|accepted| accepted.chosen || accepted.ballot >= ballot)
     }

@@ -323,7 +323,7 @@ impl Stage {
         }
     }
 
-    /// Records the notes among a node's effects that matter to a learner.
+    /// Records the notes among a node's effects that matter to the reader of a lesson.
     pub(super) fn journal_notes(&mut self, id: NodeId, effects: &[Effect]) {
         let Some(journal) = &mut self.journal else { return };
         for effect in effects {

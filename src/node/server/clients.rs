@@ -107,8 +107,8 @@ impl Server {
         }
     }
 
-    /// Reads one client, and sets its class. The class follows from the input, not from the time: a client is not to blame
-    /// if the system suspends the node.
+    /// Reads one client, and sets its class. The class follows from the input, not from the time: a client is not to
+    /// blame if the system suspends the node.
     fn read_client(&mut self, number: u64, machine: &Machine) {
         let bytes_before = self.gateway.monitor().metrics.bytes_in;
         let commands_before = self.gateway.redis_commands();

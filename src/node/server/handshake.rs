@@ -174,7 +174,7 @@ impl Server {
         }
     }
 
-    /// Sends HELLO on a dialled connection once it is established. Returns `false` if it is still pending, or has failed.
+    /// Sends HELLO on a dialled connection once it is established. Returns `false` if it is pending or has failed.
     pub(super) fn connected(&mut self, number: u64, machine: &Machine, now: Time) -> bool {
         let Some(link) = self.links.get_mut(number) else {
             return false;

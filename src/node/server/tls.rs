@@ -135,7 +135,7 @@ impl Server {
             return false;
         }
 
-        // A connection from a member's address is exempt from these limits.
+        // A connection from a member's address is exempt from the limits on handshakes and on TLS memory.
         if !link.is_from_member {
             if self.tls.under_way.len() >= HANDSHAKES_MAX {
                 self.tls.waiting.insert(number);
@@ -344,8 +344,8 @@ impl Server {
         }
     }
 
-    /// Reloads changed TLS files, and checks again the connections that a reload or an expiry concerns, for a limited time
-    /// per turn.
+    /// Reloads changed TLS files, and checks again the connections that a reload or an expiry concerns, for a limited
+    /// time per turn.
     pub(super) fn keep_certificates_at(&mut self, now: Time, date: SystemTime) {
         let is_asked = std::mem::take(&mut self.tls.must_reload);
         let Some(certificates) = &mut self.tls.certificates else {

@@ -203,7 +203,7 @@ impl Replica {
         out.write(Write::Used(ballot));
 
         // This node's own promise is synced together with the used ballot. A read lease binds this node's acceptor like
-        // any other, so it does not promise while one lasts.
+        // any other, so it does not promise while another node may hold one.
         if self.votes() && self.own_lease_left().is_none() {
             let promised = self.promise(ballot, out);
             assert!(

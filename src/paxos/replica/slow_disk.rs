@@ -153,7 +153,7 @@ impl Replica {
         let VoteLag { votes, probe, trailed, .. } = &leader.lag;
         let (_, trails_since) = (*probe)?;
 
-        // A vote within one heartbeat is on time. Later votes count once their delays add up, or the backlog is full.
+        // A vote within one heartbeat is on time. Late votes count once their delays add up, or the backlog is full.
         let lag = now.since(trails_since.max(self.paused_until));
         if lag <= self.config.timing.heartbeat {
             return None;

@@ -132,7 +132,7 @@ impl Replica {
         out: &mut Outbox,
     ) {
         // Two nodes that have both lost their state would assure each other that there was nothing. So a recovering
-        // node answers only if that rule is broken on purpose.
+        // node does not answer, unless `recover-from-the-whole` is broken on purpose.
         let is_recovering = self.may_vote && self.recovery.is_some() && self.acceptor().is_some();
         let answers_anyway = is_recovering && !self.config.rules.recover_from_the_whole;
         if !self.votes() && !answers_anyway {

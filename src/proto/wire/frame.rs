@@ -154,7 +154,7 @@ pub fn encode_to_pieces(frame: &Frame, request_id: u64) -> [Bytes; 2] {
     let mut out = Vec::with_capacity(SMALL_FRAME_BYTES);
     encode(&Frame::Paxos(head), request_id, &mut out);
 
-    // Both the frame's length and the body's must include the body. The head ends with the body's length and crc.
+    // The frame's length must include the body. The head ends with the body's length and crc.
     let length = out.len() - PREFIX_BYTES + body.len();
     let body_length_at = out.len() - 8;
     assert!(length <= FRAME_BYTES_MAX, "ACCEPT of {length} bytes");

@@ -269,7 +269,7 @@ impl Record {
         };
         from.finish()?;
 
-        // A kind with an entry has taken the body, so one that is left was not expected.
+        // Every kind of record that holds an entry has taken the body. Any other kind must not have one.
         match body {
             None => Ok(record),
             Some(body) => Err(DecodeError::TrailingBytes { count: body.len() }),
