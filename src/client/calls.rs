@@ -106,6 +106,7 @@ pub(crate) fn put_if_absent_with_ttl(key: Bytes, value: Bytes, ttl: Ttl) -> Call
     transact(txn, |served| Ok(txn_done(served)?.held))
 }
 
+/// A compare-and-swap that also sets a TTL. It runs as a transaction, which reads the current value on a mismatch.
 pub(crate) fn cas_with_ttl(key: Bytes, expect: Expect, new: Bytes, ttl: Ttl) -> Call<Cas> {
     let condition = match expect {
         Expect::Value(value) => Condition::value(key.clone(), value),

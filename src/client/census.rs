@@ -88,6 +88,8 @@ impl Census {
         let awaited = addresses.iter().map(|address| (*address, (endpoint, Answer::Awaited)));
         self.answers.extend(awaited);
         if !addresses.is_empty() {
+            // The new addresses need time to answer: the full timeout while no HELLO has arrived (`dialled` is set),
+            // and otherwise only `patience`.
             self.deadline = match &mut self.dialled {
                 Some(dialled) => {
                     *dialled = now;
@@ -97,6 +99,7 @@ impl Census {
             };
         }
 
+        // With only one address there is nothing to compare, so nobody is greeted.
         if self.has_one_address() { Vec::new() } else { addresses }
     }
 
@@ -118,7 +121,7 @@ impl Census {
         self.deadline
     }
 
-    /// `None`: the missing answers could change the result.
+    /// Counts the answers, and returns the result of the census. `None`: the missing answers could still change it.
     pub(super) fn verdict(&self, now: Time) -> Option<Verdict> {
         if self.has_one_address() {
             return Some(Verdict::OneAddress);

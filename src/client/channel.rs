@@ -116,13 +116,14 @@ impl Channel<TcpStream> {
         let mut scratch = vec![0; 16 << 10];
         while session.is_handshaking() {
             session.flush(&mut self.socket)?;
-            // Each answer must leave before the next read, which blocks.
+            // A read blocks, so our handshake messages must be flushed before each one. `OneRead` allows the session a
+            // single read, and then returns `WouldBlock`, which leads back to the flush above.
             let mut socket = OneRead(Some(&mut self.socket));
             match session.read(&mut socket, &mut scratch) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock && socket.0.is_none() => {}
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => {
-                    let _ = session.flush(&mut self.socket); // an alert, which says why
+                    let _ = session.flush(&mut self.socket); // sends the TLS alert that tells the node why
                     return Err(error);
                 }
                 Ok(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "unexpected data from the node")),

@@ -213,7 +213,8 @@ impl Connection {
         }
     }
 
-    /// Reads once. If the read does not fill the buffer, the socket is empty, unless its end must still be seen.
+    /// Reads once into the inbox, and says whether to read again. A read that does not fill `scratch` has emptied the
+    /// socket. With `is_ending`, the caller must read on all the same, to see the end of the connection.
     pub(super) fn read(&mut self, scratch: &mut [u8], is_ending: bool) -> ReadOutcome {
         match self.channel.read(scratch) {
             Ok(0) => ReadOutcome::Ended("the node closed the connection".into()),
@@ -228,7 +229,7 @@ impl Connection {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => ReadOutcome::Drained,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => ReadOutcome::More,
             Err(error) if is_refusal(&error) => {
-                let _ = self.channel.flush(); // an alert, which says why
+                let _ = self.channel.flush(); // sends the TLS alert that tells the node why
                 ReadOutcome::Refused(error.to_string())
             }
             Err(error) => ReadOutcome::Ended(error.to_string()),

@@ -66,7 +66,8 @@ impl Names {
         }
     }
 
-    /// The addresses of `HOST:PORT`. `None`: [`Names::next`] will return them. `dial`: a client and its endpoint.
+    /// Returns the addresses of `HOST:PORT` if they are known at once. Otherwise it starts or joins a lookup and
+    /// returns `None`, and `Names::next` reports the result later. `dial` is the client and endpoint that wait for it.
     pub(super) fn ask(&mut self, name: &str, dial: (usize, usize), registry: &Registry) -> Option<Addresses> {
         if let Ok(address) = name.parse() {
             return Some(Ok(vec![address]));

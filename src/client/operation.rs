@@ -160,6 +160,7 @@ impl Operation {
             *after = changes.revision;
         }
 
+        // The watch is being served, so its earlier failures no longer count.
         self.tries = 0;
         self.failure = None;
         self.unserved_since = None;

@@ -65,8 +65,8 @@ impl Source {
         }
     }
 
-    /// Connects to a node of any cluster. Of several addresses, it takes one with the cluster of `security`, or else of a
-    /// census.
+    /// Connects to a node at `name`. If the name has several addresses, it prefers a node of the cluster that
+    /// `security` names, or without one, a node of the cluster that wins a census.
     pub(super) fn find(name: &str, timeout: Duration, security: &Security) -> io::Result<Source> {
         let addresses = look_up(name, timeout)?;
         let mut results = Vec::new();
@@ -103,7 +103,8 @@ impl Source {
         Ok(greetings.into_iter().filter_map(|(address, result)| Some((address, result.ok()?))).collect())
     }
 
-    /// Takes a census, and also awaits the answers that cannot change its result.
+    /// Greets all addresses at once, and returns the verdict of a census with each result. It does not end the census
+    /// early.
     fn greet_all(addresses: &[SocketAddr], timeout: Duration, security: &Security) -> io::Result<(Verdict, Greetings)> {
         #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
         let began = Instant::now();

@@ -92,6 +92,7 @@ impl Tags {
         let mut out = Vec::new();
         match self.wanted {
             RangeContent::Details => Details::default().encode(&mut out),
+            // A transition has two sets of details: those of the new value and of the previous one.
             RangeContent::DetailedTransitions => {
                 for _ in 0..2 {
                     Details::default().encode(&mut out);

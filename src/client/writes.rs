@@ -98,7 +98,8 @@ impl Writes {
         low.min(name.number)
     }
 
-    /// The reply to a write is no longer awaited. `unknown`: the caller's token, if the outcome is unknown.
+    /// Records that the reply to a write is no longer awaited. If the outcome is unknown, `unknown` is the caller's
+    /// token, and the write is remembered under it, so that it can be settled later.
     pub(super) fn end(&mut self, name: &WriteName, unknown: Option<u64>) {
         if let SessionState::Open(numbers) = &mut self.session
             && numbers.name() == name.session
@@ -106,9 +107,11 @@ impl Writes {
             numbers.end(name.number);
         }
 
+        // A write without a time limit is of version 1: it belongs to a session, and cannot be settled.
         let Some(valid_until) = name.valid_until else {
             return;
         };
+        // The write may be from before `change_id`. Its number then does not belong to the current id.
         let is_own = name.session == self.numbers.name();
         match unknown {
             Some(_) if is_own => self.numbers.leave_unknown(name.number),

@@ -169,7 +169,8 @@ fn recover_once<F: Files>(
     storage.check_reach(&restart).map_err(RecoverError::Directory)?;
     note_origin(&mut machine, &storage, restart.header.as_ref())?;
 
-    // `one-id-one-store`: this may be a copy of a directory that went on to found a cluster.
+    // `one-id-one-store`: this directory has been started before, but has no cluster. It may be a copy of one that went
+    // on to found a cluster, so it takes a new incarnation.
     if is_unfounded && !identity.past_starts().is_empty() {
         identity = storage.renew_incarnation().map_err(|failure| RecoverError::Directory(failure.into()))?;
         machine.renew_incarnation(identity.incarnation);

@@ -259,6 +259,7 @@ fn read_and_apply<Fs: Files>(
 
         let entry = match pick {
             Some((sighting, index)) if !options.skip.contains(&slot) => directories[*index].entry(slot, *sighting)?,
+            // A slot without any entry, or one that the user skips, becomes a no-op.
             _ => body::noop(LogTime(0)),
         };
         replay.apply(slot, &entry)?;
@@ -406,7 +407,8 @@ fn check_reach<Fs: Files>(directories: &[Directory<Fs>], base: &Base) -> Result<
     }
 }
 
-/// `salvage-keeps-acknowledged`: a chosen entry wins, and otherwise the highest ballot.
+/// Picks an entry for each slot after `covered` from all directories. A chosen entry wins, and otherwise the vote with
+/// the highest ballot (`salvage-keeps-acknowledged`).
 fn pick<Fs: Files>(directories: &[Directory<Fs>], covered: Slot) -> Result<Picks, SalvageError> {
     let mut picks = Picks::new();
     for (index, directory) in directories.iter().enumerate() {
@@ -424,7 +426,8 @@ fn pick<Fs: Files>(directories: &[Directory<Fs>], covered: Slot) -> Result<Picks
         }
     }
 
-    // Where one log is truncated, the vote in another may have lost against an entry that is gone.
+    // Where one log is truncated, the vote in another may have lost against an entry that is gone. So the picks end
+    // before the first such slot that is not known to be chosen.
     let truncated = directories.iter().map(Directory::needs).max().unwrap_or_default();
     let is_chosen = |slot: &Slot| picks.get(slot).is_some_and(|(sighting, _)| sighting.is_chosen());
     if let Some(unknown) = (covered.0 + 1..=truncated.0).map(Slot).find(|slot| !is_chosen(slot)) {

@@ -147,6 +147,8 @@ impl<Fs: Files> Scrubber<Fs> {
         }
 
         match step.found {
+            // The read error may be transient, so the block is read again before it counts as damage
+            // (`passing-error-costs-no-file`).
             Some(finding) if finding.damage.kind == DamageKind::Unreadable => {
                 self.suspect = Some(Suspect::new(now, finding, true));
                 Ok(None)
@@ -171,6 +173,7 @@ impl<Fs: Files> Scrubber<Fs> {
             Probe::Readable => {
                 let Damage { file, offset, .. } = damage;
                 log::warn!("a read of {file} at offset {offset} failed with a transient error: check the disk");
+                // The pass has skipped the rest of this file because of the error, so it goes back to it.
                 if suspect.is_from_pass
                     && let Some(pass) = &mut self.pass
                 {
@@ -181,6 +184,7 @@ impl<Fs: Files> Scrubber<Fs> {
             Probe::Broken => return Some(suspect.finding),
             Probe::Unreadable if suspect.failures + 1 == RETRIES => return Some(suspect.finding),
             Probe::Unreadable => suspect.failures += 1,
+            // The disk returns no block at all, which says nothing about this one. So the count starts again.
             Probe::DiskDown => suspect.failures = 0,
         }
 

@@ -173,7 +173,8 @@ impl<Fs: Files> Snapshots<Fs> {
             kept.push(SnapshotInfo { slot, bytes, content, at: None });
         }
 
-        // The others were about to be removed when the process ended, or the log does not continue from them.
+        // At most two snapshots are kept, and only those that the log continues from. Any further one was about to be
+        // removed when the process ended.
         let needed = storage.wal().needs();
         let usable = kept.iter().take(2).take_while(|kept| kept.slot >= needed).count();
         let unusable = kept.split_off(usable);
@@ -493,6 +494,7 @@ impl<Fs: Files> Snapshots<Fs> {
         if context.storage.wal().has_spares_to_drop() {
             return context.storage.wal_mut().drop_spare(cut_bytes).map_err(Fatal::Storage);
         }
+        // `Some(true)`: this was the last segment that could be removed.
         if context.storage.wal_mut().remove_next().map_err(Fatal::Storage)? == Some(true) {
             let segment = context.storage.wal().first_segment();
             context.note(Note::LogTruncated { segment });
@@ -509,7 +511,7 @@ impl<Fs: Files> Snapshots<Fs> {
 
         let slot = match self.kept.as_slice() {
             [_, older, ..] => older.slot,
-            // No start is possible without it, so the log before it is unusable.
+            // The log does not reach back beyond the only snapshot, so no start could use the segments before it.
             [only] if only.slot == self.needed => only.slot,
             _ => return,
         };

@@ -74,6 +74,7 @@ impl Timer {
 
         let cpu = || (self.clocks.cpu)().saturating_sub(self.cpu);
         let wall_time = WALL_FACTOR * time;
+        // The wall time has run out although CPU time is left, so report that limit.
         if elapsed >= wall_time && cpu() < time {
             return Err(TimeLimit { time: wall_time, ..self.limit });
         }

@@ -45,6 +45,7 @@ pub(crate) fn is_only_voter<Fs: Files>(files: &Fs, own: NodeId) -> Result<bool, 
         read_segment(files, &name, &mut evidence)?;
     }
 
+    // A ballot of a later configuration shows that the damage hides a change of members, which may have added voters.
     let may_have_grown = evidence.config_in_use > evidence.config && evidence.has_seen_others;
     Ok(evidence.voters == [own] && !may_have_grown)
 }

@@ -37,6 +37,7 @@ struct Driver {
 pub(super) fn spawn(endpoints: &[String], options: &Options, security: Security) -> io::Result<Arc<Mailbox>> {
     let mut pool = Pool::with_security(security)?;
     let machine = || with_own_ids(options.clone()).map(|options| ClientMachine::new(endpoints.to_vec(), options));
+    // The order is that of the indexes `CALLS`, `WATCHES` and `JOBS`.
     for machine in [machine()?, machine()?, machine()?.eager_for_members()] {
         pool.add(machine);
     }
@@ -52,6 +53,7 @@ pub(super) fn spawn(endpoints: &[String], options: &Options, security: Security)
         error: None,
     };
 
+    // The thread keeps its error in the driver, whose `drop` reports it to the calls that are still open.
     let run = move || driver.error = driver.run().err();
     thread::Builder::new().name("synod-client".into()).spawn(run)?;
     Ok(mailbox)
@@ -70,6 +72,7 @@ impl Driver {
             self.admit_calls();
 
             if is_closing && !was_closing {
+                // Wake each job once, so that it notices that the client is closing and ends.
                 was_closing = true;
                 self.jobs.wake_all();
             }
@@ -116,6 +119,8 @@ impl Driver {
         }
     }
 
+    /// Carries out a command from the mailbox. The machines for watches and jobs first learn which members the others
+    /// have found.
     fn on_command(&mut self, command: Command) {
         match command {
             Command::Watch { token, range, backlog } => {
@@ -179,8 +184,9 @@ impl Drop for Driver {
         for command in self.mailbox.stop() {
             match command {
                 Command::Watch { backlog, .. } => watches.push(backlog),
+                // `Some(None)` answers the question with "no outage", so that the asker stops waiting.
                 Command::Outage { reply, .. } => reply.update(|reply| *reply = Some(None)),
-                // Only jobs wait for these, and they end their guards' waits when they are dropped.
+                // Only jobs wait for these commands. The jobs are dropped below, which ends the waits of their guards.
                 Command::Unwatch { .. }
                 | Command::Spawn { .. }
                 | Command::Poll { .. }

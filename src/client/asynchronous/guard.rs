@@ -131,7 +131,8 @@ impl<T> Keeper<T> {
         }
     }
 
-    /// Waits for `event`. `None`: the time has come, a second has passed, or the keeper must stop.
+    /// Waits for `event`, and returns its result. Returns `None` if `until` has come, a second has passed
+    /// (`SLEEP_MAX`), or the keeper must stop.
     pub(super) async fn wait<R>(&self, until: Time, mut event: impl FnMut(&Context<'_>) -> Poll<R>) -> Option<R> {
         let at = until.min(now() + SLEEP_MAX);
         let mut has_timer = false;
@@ -144,7 +145,8 @@ impl<T> Keeper<T> {
             if !has_timer {
                 has_timer = true;
                 let waker = context.waker().clone();
-                // This runs on the thread, which therefore still takes commands.
+                // The mailbox refuses commands only after the client's thread has stopped, and this code runs on that
+                // thread.
                 let _ = self.mailbox.command(|token| Command::WakeAt { at, token, waker });
             }
             event(context).map(Some)
@@ -152,7 +154,8 @@ impl<T> Keeper<T> {
         .await
     }
 
-    /// Reports success, and renews until the guard is dropped. Then it sends `last_request`, unless the guard has another.
+    /// Reports that the lock or lease is acquired, and renews it until the guard is dropped. Then it sends
+    /// `last_request` to end it, unless the guard has supplied another request.
     pub(super) async fn keep(
         self,
         acquired: T,
@@ -167,6 +170,7 @@ impl<T> Keeper<T> {
             if is_lost {
                 self.lose(loss_of(&renewal));
             }
+            // Report success only now, in the first iteration, so that the guard already sees the renewal and any loss.
             if let Some(acquired) = acquired.take() {
                 self.report(Ok(acquired));
             }
@@ -174,10 +178,11 @@ impl<T> Keeper<T> {
                 break;
             }
 
-            // No wait may delay the notice of the loss.
+            // Neither a sleep nor a renewal may last beyond `lost_at`, when the program must be told of the loss.
             let sent = now();
             let lost_at = renewal.until() - notice(renewal.ttl());
             if is_lost {
+                // A lost lock or lease is not renewed any more. The keeper only waits until it must stop.
                 self.sleep(sent + SLEEP_MAX).await;
             } else if sent < renewal.renew_at() {
                 self.sleep(renewal.renew_at().min(lost_at)).await;

@@ -125,12 +125,14 @@ async fn wait_for_lock(
                 let end = keeper.run(op, Duration::MAX).await;
                 tried_at = now();
                 if let Err(end) = claim.receive(sent, tried_at, end) {
+                    // The claim cannot go on. `result` converts the failed outcome into the error that is returned.
                     calls::result(end, None)?;
                 }
             }
             Step::Done(hold) => return Ok(Some(hold)),
             Step::Wait { .. } if tried_at >= until || keeper.must_stop() => break,
-            // A silent watch does not prove that the lock is still held: its node may be cut off.
+            // The time is up, but the last attempt was earlier, so try once more. A silent watch does not prove that
+            // the lock is still held: its node may be cut off.
             Step::Wait { .. } if now() >= until => claim.retry(),
             Step::Wait { after, until: at } => wait_for_change(keeper, claim, &mut watch, after, until.min(at)).await,
         }
@@ -148,6 +150,7 @@ async fn wait_for_change(
     until: Time,
 ) {
     let key = claim.watched().clone();
+    // Close the watch if the claim now watches another key, or only wants to wait (`after` is `None`).
     watch.take_if(|(watched, _)| *watched != key || after.is_none());
     if let (None, Some(after)) = (&watch, after) {
         let changes = Subscription::new(keeper.mailbox.clone(), Range::of_key(key.clone()), after);
@@ -159,7 +162,7 @@ async fn wait_for_change(
         None => Poll::Pending,
     };
     match keeper.wait(until, next).await {
-        None => {}
+        None => {} // the wait has ended without a change
         Some(Some(Ok(change))) => claim.on_change(&change),
         Some(Some(Err(_)) | None) => {
             *watch = None;

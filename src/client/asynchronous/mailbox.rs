@@ -139,6 +139,7 @@ impl Mailbox {
         }
         let result = change(&mut mail)?;
 
+        // Only the first change since the thread last took its mail needs to wake it.
         if !mem::replace(&mut mail.is_woken, true) {
             drop(mail);
             // This fails only if the poll is broken, which the thread notices itself.

@@ -70,11 +70,14 @@ impl Client {
         self.contend(name.as_ref(), options, Claim::is_kept)
     }
 
+    /// Competes for a lock, with a separate client that the guard then owns. It gives up when the wait of `options` is
+    /// over (`Once::Busy`), or when `is_done` says that the lock is no longer needed (`Once::Done`).
     fn contend(&self, name: &[u8], options: &LockOptions, is_done: fn(&Claim) -> bool) -> Result<Once, Error> {
         let mut client = self.client_for_lock().map_err(Error::Io)?;
-        // Each client has a random seed of its own.
+        // Each client has a random seed of its own, which therefore serves as the claim's id.
         let mut claim = options.claim(name, client.options.seed).map_err(Error::NotDone)?;
         let hold = client.wait_for_lock(&mut claim, now() + options.wait, is_done);
+        // Only the wait can be interrupted. Leaving the queue, renewing and releasing cannot.
         client.interrupt = None;
 
         // A claim that gives up leaves the queue, so that the waiters behind it need not wait until its place expires.
@@ -105,13 +108,15 @@ impl Client {
                     let end = self.run(op).map_err(Error::Io)?;
                     tried_at = now();
                     if let Err(end) = claim.receive(sent, tried_at, end) {
+                        // The claim cannot go on. `result` converts the failed outcome into the error that is returned.
                         self.result(Ok(end))?;
                     }
                 }
                 Step::Done(hold) => return Ok(Some(hold)),
                 Step::Wait { .. } if self.is_interrupted() => return Err(Error::Io(io::ErrorKind::Interrupted.into())),
                 Step::Wait { .. } if tried_at >= until => break,
-                // A silent watch does not prove that the lock is still held: its node may be cut off.
+                // The time is up, but the last attempt was earlier, so try once more. A silent watch does not prove
+                // that the lock is still held: its node may be cut off.
                 Step::Wait { .. } if now() >= until => claim.retry(),
                 Step::Wait { after, until: at } => {
                     let timeout = until.min(at).since(now()).min(WAIT_MAX);
@@ -131,6 +136,7 @@ impl Client {
         after: Option<u64>,
         timeout: Duration,
     ) -> Result<(), Error> {
+        // Without a revision, the claim only asks for a pause.
         let Some(after) = after else {
             thread::sleep(timeout);
             return Ok(());

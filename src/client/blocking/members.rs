@@ -94,7 +94,8 @@ impl Client {
         self.wait_for_goal(goal, accepted, until, &mut on_wait)
     }
 
-    /// Returns the first view that has the change.
+    /// Asks the leader for the change, and returns the first view that has it. After a refusal, the current members
+    /// decide whether the change was accepted all the same, is requested again, or has failed.
     fn request_change(&mut self, goal: Goal<'_>, timeout: Duration) -> Result<MembersView, Error> {
         let mut config = goal.before.config;
         let until = self.pool.now() + timeout;
@@ -147,9 +148,13 @@ impl Client {
             }
 
             match stage {
+                // A new read replica gets `REPLICA_WAIT` to connect. After that, the change counts as complete without
+                // it.
                 Stage::Complete if goal.absent_replica(&view).is_none() => return Ok(view),
                 Stage::Complete if now.since(*completed_at.get_or_insert(now)) >= REPLICA_WAIT => return Ok(view),
                 Stage::Complete => {}
+                // The change has disappeared. It was certainly cancelled only if it was still staged in the
+                // configuration just before this one.
                 Stage::Absent => return Err(overridden(staged_in.is_some_and(|config| config + 1 == view.config))),
                 Stage::Staged => staged_in = Some(view.config),
                 Stage::Switching => staged_in = None,

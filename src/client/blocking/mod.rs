@@ -176,7 +176,9 @@ impl Client {
         self.run_to_end(|pool, now, token, timeout| pool.submit(now, 0, token, op, timeout.min(time_left)))
     }
 
+    /// Submits one operation by calling `begin`, and blocks until it has ended or the client is interrupted.
     fn run_to_end(&mut self, begin: impl FnOnce(&mut Pool, Time, u64, Duration)) -> io::Result<End> {
+        // After a fork, the connections and write numbers still belong to the parent process.
         if self.process != process::id() {
             self.start_again()?;
         }
@@ -198,6 +200,7 @@ impl Client {
                 return Ok(completion.end);
             }
             if self.is_interrupted() {
+                // The old connections would keep retrying the operation, for which nobody waits any more.
                 self.start_again()?;
                 return Err(io::ErrorKind::Interrupted.into());
             }

@@ -95,7 +95,7 @@ impl Watch {
         }
     }
 
-    /// Receives what arrives next. Returns false if nothing has arrived by then.
+    /// Waits for the next changes or the end of the watch, and records them. Returns false if `until` comes first.
     fn receive(&mut self, until: Option<Time>) -> bool {
         let mut completions = Vec::new();
         while completions.is_empty() {

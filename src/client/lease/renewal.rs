@@ -115,17 +115,18 @@ impl Renewal {
         }
 
         match was_there(&end) {
-            // An expired lease does not come back. So this one existed all the time, even if its TTL had run out by the
-            // owner's clock.
+            // The renewal has found the lease. An expired lease does not come back, so this one existed all the time,
+            // even if its TTL had run out by the owner's clock.
             Some(true) => {
                 self.count_from(sent);
                 self.failure = None;
             }
-            // Running work gets time to stop cleanly, although another owner may have taken over already.
+            // The lease is gone. Running work gets time to stop cleanly, although another owner may have taken over.
             Some(false) => {
                 self.is_gone = true;
                 self.until = self.until.min(now + notice(self.ttl));
             }
+            // There was no answer, so try again soon.
             None => {
                 self.renew_at = now + (self.ttl / 30).min(RETRY_MAX);
                 self.failure = end.failure().cloned();

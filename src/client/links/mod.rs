@@ -341,6 +341,8 @@ impl Links {
         self.clock.learn(node.version, node.log_time, now);
 
         let found = &mut self.endpoints[endpoint];
+        // A slow TLS handshake was marked as a refusal, so that other endpoints were tried meanwhile
+        // (`pass_over_slow`). Now that it has succeeded, the mark is removed below.
         let was_slow = self.is_tls && !found.may_become_slow();
         found.greeted(node, cluster.map_or(0, ClusterId::get), hello.version_max, now);
         self.unreachable_since = None;
@@ -353,6 +355,7 @@ impl Links {
         if is_hinted {
             self.hinted = None;
         }
+        // Switch to the hinted leader, or back to the slow endpoint if the one that replaced it is not connected yet.
         if is_hinted || (was_slow && !self.is_up(self.current)) {
             self.current = endpoint;
         }
@@ -466,8 +469,8 @@ impl Links {
         if options.follow_leader
             && let Some(endpoint) = self.endpoint_of(from, leader)
             && endpoint != self.current
-            // The refusal of that node is newer than the hint. Otherwise two nodes could send a client back and forth
-            // for ever.
+            // Do not go to a node that has refused the last request: its refusal is newer than the hint. Otherwise two
+            // nodes could send a client back and forth for ever.
             && !self.endpoints[endpoint].has_refused
         {
             if self.is_up(endpoint) {

@@ -110,7 +110,7 @@ impl Claim {
     /// random.
     pub fn new(key: Bytes, holder: &str, id: u64, ttl: Duration) -> Claim {
         let separator = if holder.is_empty() { "" } else { "," };
-        // Rights to the key are rights to a prefix of it, so they cover this lease.
+        // The lease's id begins with the key. Rights are granted for prefixes, so a right to the key covers the lease.
         let lease = Some(lease::id([&key[..], b"/"].concat(), id)).filter(|lease| lease.len() <= KEY_BYTES_MAX);
         Claim {
             lock: Expiring { key, lease, is_borrowed: false, ttl },
@@ -201,7 +201,7 @@ impl Claim {
         Some(write(Txn::default().then(place.remove())))
     }
 
-    /// What to do now. It stays the same until an input, or until the time of a [`Step::Wait`].
+    /// Returns what the caller must do now. The step stays the same until an input, or until a wait has ended.
     pub fn next(&mut self, now: Time) -> Step {
         self.wait.take_if(|wait| wait.until <= now);
         if let Some(Wait { after, until }) = self.wait {
@@ -293,6 +293,7 @@ impl Claim {
         };
     }
 
+    /// Advances the claim by the answer to its last request. `request` has the times when that was sent and answered.
     fn on_answer(&mut self, request: (Time, Time), end: End) -> Result<(), Failure> {
         let was_held = held(&end) == Some(true);
         let End::Done(served) = end else { return Ok(()) };
@@ -304,6 +305,8 @@ impl Claim {
                     self.follow(ahead, request.1);
                 }
             }
+            // The renewal has found the key with this claim's value, so the lock is held. Otherwise the claim starts
+            // again.
             State::Confirming(hold) if was_held => {
                 let value = hold.value().clone();
                 let token = hold.token();
@@ -353,6 +356,8 @@ impl Claim {
             }
         }
 
+        // Wait for the removal of the waiter ahead, or else of the lock's key. If that key is gone already, find out
+        // again whose turn it is. A key that was created at another revision is not the same waiter.
         let watched = match &self.state {
             State::Following { created, .. } => {
                 found(answers.into_iter().next())?.filter(|(ahead, _)| ahead.created == *created)

@@ -36,8 +36,11 @@ pub struct Shortlist {
 }
 
 impl Shortlist {
-    /// For the claim with this id. `stored` has all keys from the queue's `prefix` on, in order, each with the revision of
-    /// its creation unless it is a collection. `None`: the queue is short, or too long.
+    /// Selects the nearest waiters ahead of the claim with this id. Returns `None` if the queue is too short to need a
+    /// shortlist, or too long to scan.
+    ///
+    /// `stored` has all keys from the queue's `prefix` on, in order, each with the revision of its creation unless it
+    /// is a collection.
     pub fn of<'a>(prefix: &[u8], id: u64, stored: impl Iterator<Item = (&'a [u8], Option<u64>)>) -> Option<Shortlist> {
         let own = lease::id(prefix, id);
         let mut places = Vec::from_iter(stored.take_while(|(key, _)| key.starts_with(prefix)).take(SCANNED_KEYS_MAX));
@@ -51,6 +54,7 @@ impl Shortlist {
             key.len() == own.len() && created.is_some() && (ticket.is_none() || *created < ticket)
         });
 
+        // If too many are ahead, keep those that joined last, which are the nearest. The list is then incomplete.
         let mut complete_for = ticket;
         if places.len() > SHORTLIST_KEYS {
             places.select_nth_unstable_by_key(SHORTLIST_KEYS, |(_, created)| Reverse(*created));

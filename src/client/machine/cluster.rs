@@ -65,13 +65,15 @@ impl ClientMachine {
     pub(crate) fn on_census(&mut self, now: Time, verdict: &Verdict, effects: &mut Vec<Effect>) {
         match verdict {
             Verdict::OneAddress => self.rebind(now, Binding::chosen(None, now), effects),
-            Verdict::Unresolved => {}
+            Verdict::Unresolved => {} // another census follows
+            // Accept any node for now. The choice expires at once, so a node that has a cluster leads to a new census.
             Verdict::Nobody => self.rebind(now, Binding::Chosen { cluster: None, until: now }, effects),
             Verdict::Cluster(cluster, nodes) => {
                 self.rebind(now, Binding::chosen(Some(*cluster), now), effects);
                 let answered = nodes.iter().map(|(endpoint, _)| *endpoint);
                 self.links.prefer(answered.collect(), now, &self.options, effects);
             }
+            // No cluster has won, so no node may be used: close all connections, and fail all operations.
             Verdict::Split(detail) => {
                 for endpoint in self.links.open() {
                     self.drop_link(now, endpoint, Trouble::passing(detail.clone()), effects);

@@ -337,6 +337,7 @@ impl ClientMachine {
                 continue;
             }
 
+            // The connection stays open, and only this attempt is lost.
             operation.lose_attempt(Failure::new(Cause::Deadline, detail));
             self.links.answered(attempt.endpoint);
             if operation.is_watch() {
@@ -417,6 +418,8 @@ impl ClientMachine {
             self.links.answered(attempt.endpoint);
         }
 
+        // For an unknown outcome, `writes` remembers the write's name under the caller's token, so that the caller can
+        // settle it later.
         let token_if_unknown = match (operation.purpose, &end) {
             (Purpose::Caller(token), End::Unknown(_)) => Some(token),
             _ => None,
@@ -427,6 +430,7 @@ impl ClientMachine {
 
         match operation.purpose {
             Purpose::Caller(token) => effects.push(Effect::Finished { token, end }),
+            // After a successful OPEN, `on_done` has opened the session already, and this changes nothing.
             Purpose::Open => self.writes.on_open_failed(),
             Purpose::Close => self.writes.on_session_closed(),
         }

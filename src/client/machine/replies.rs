@@ -35,6 +35,7 @@ impl ClientMachine {
         mut reply: Reply,
         effects: &mut Vec<Effect>,
     ) {
+        // The first answer with data binds the client to that node's cluster. Connections to other clusters are closed.
         if self.binds(endpoint, &reply.outcome) {
             for (other, trouble) in self.links.bind(endpoint) {
                 self.drop_link(now, other, trouble, effects);
@@ -47,7 +48,7 @@ impl ClientMachine {
         // Ignore the leader hint of a `Compacted` reply. The leader need not have more history than the others, and
         // following the hint would keep the client from asking them.
         let is_compacted = matches!(reply.outcome, Outcome::Done(Served::Compacted { .. }));
-        let other_way = match &reply.leader {
+        let has_other_endpoint = match &reply.leader {
             Some((node, address)) if !is_compacted => {
                 let leader = (*node, &**address);
                 self.links.follow(endpoint, leader, now, &self.options, effects)
@@ -64,6 +65,8 @@ impl ClientMachine {
         let is_watch = operation.is_watch();
         let needs_history = is_watch || operation.op.is_old_read();
 
+        // The operation asks for values with their types or details, which older nodes cannot supply. If they are
+        // missing, it is sent again at once in a simpler form.
         if let Some(tags) = &mut operation.tags {
             // Ignore a reply to an earlier attempt, which may have asked for values in a different form.
             if !is_awaited {
@@ -139,11 +142,17 @@ impl ClientMachine {
                 }
                 operation.refuse_attempt(Failure::new(Cause::Code(code), detail));
 
+                // `NoSpace` is normally retried, because keys may be deleted meanwhile. This client does not wait for
+                // that.
                 if code == Code::NoSpace && !self.waits_for_quota {
                     return self.give_up(serial, effects);
                 }
-                let refusal =
-                    Refusal { endpoint, code, retry_after: Duration::from_millis(retry_after_ms.into()), other_way };
+                let refusal = Refusal {
+                    endpoint,
+                    code,
+                    retry_after: Duration::from_millis(retry_after_ms.into()),
+                    other_way: has_other_endpoint,
+                };
                 self.on_refused(now, serial, refusal, effects);
             }
             Outcome::Unknown { code } => {
@@ -169,6 +178,7 @@ impl ClientMachine {
         }
     }
 
+    /// Ends an operation that a node has answered. If it was the session's OPEN, the writes that wait for it can go on.
     fn on_done(&mut self, now: Time, serial: u64, served: Served, effects: &mut Vec<Effect>) {
         let Some(operation) = self.operations.get(serial) else {
             return;
@@ -240,8 +250,10 @@ impl ClientMachine {
         if !code.is_retryable() {
             self.give_up(serial, effects);
         } else if code == Code::NotLeader && refusal.other_way && tries <= HINTED_TRIES_MAX {
+            // Follow the leader hint at once, without a backoff.
             self.operations.make_ready(serial);
         } else if is_handover {
+            // The leader is handing over, so a new one is expected soon.
             self.retry(now, serial, self.options.backoff_base / 2);
         } else if code == Code::NotFounded && (tries as usize) < self.links.all().count() {
             // The node may just be waiting to be added to the cluster. Try the other endpoints without the delay that
@@ -267,11 +279,13 @@ impl ClientMachine {
         };
         match refusal.code {
             Code::NumberReused => {
+                // Another process, perhaps a fork, writes with this client's id. Later writes get a new id.
                 if name.session == self.writes.client() {
                     self.writes.change_id();
                 }
                 self.give_up(serial, effects);
             }
+            // The time limit has passed, and the cluster has no reply for the write. So it never ran, and never will.
             Code::TooLate if operation.is_settle() => self.finish(serial, never(), effects),
             // The write may have run, so it must keep its name. Retry it: the node's log clock may catch up before the
             // deadline.

@@ -56,7 +56,8 @@ impl ClientMachine {
         }
     }
 
-    /// A connected endpoint cannot serve this operation. Others are tried, but none twice unless the outcome is in doubt.
+    /// Moves an operation on from a connected endpoint that cannot serve it. Once every endpoint has been tried, the
+    /// operation ends, unless it is a write whose outcome is in doubt.
     fn pass_over(&mut self, now: Time, serial: u64, endpoint: usize, failure: Failure, effects: &mut Vec<Effect>) {
         let Some(operation) = self.operations.get_mut(serial) else {
             return;
@@ -91,7 +92,7 @@ impl ClientMachine {
     }
 }
 
-/// Begins the next attempt of an operation that is ready. `timeout`: that of a first attempt.
+/// Begins the next attempt of an operation, and returns it with its request. `timeout` is that of a first attempt.
 pub(super) fn begin_attempt(
     now: Time,
     (serial, operation): (u64, &mut Operation),
@@ -142,11 +143,11 @@ pub(super) fn prepare(
         return Readiness::Ready;
     }
 
-    let is_bound = operation.is_in_doubt() || operation.is_settle();
+    let must_keep_name = operation.is_in_doubt() || operation.is_settle();
     let clock = links.clock();
     // The write's time limit may come from a node with a wrong log clock, such as one that is waiting to be added. If
     // the limit is outdated and the write cannot have run, give it a new name.
-    if !is_bound
+    if !must_keep_name
         && let Some(name) = operation.name
         && name.valid_until.is_some_and(|limit| clock.is_outdated(limit, now, operation.deadline))
     {
@@ -165,9 +166,9 @@ pub(super) fn prepare(
     }
 
     match &mut operation.name {
-        None => Readiness::Later,
+        None => Readiness::Later,                                     // no write number is free yet
         Some(name) if name.valid_until.is_none() => Readiness::Ready, // its session belongs to one cluster
-        Some(name) => check_cluster(name, is_bound, endpoint, links),
+        Some(name) => check_cluster(name, must_keep_name, endpoint, links),
     }
 }
 

@@ -47,7 +47,7 @@ struct Running {
 }
 
 impl Censuses {
-    /// Lets a client wait for the census of its endpoints, which begins unless it is in progress.
+    /// Makes a client wait for the census of its endpoints, and begins that census unless one is in progress already.
     pub(super) fn join(&mut self, now: Time, client: usize, machine: &ClientMachine, network: &mut Network<'_>) {
         let endpoints = machine.configured();
         let cluster_name = machine.cluster_name();

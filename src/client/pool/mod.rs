@@ -135,6 +135,8 @@ impl Pool {
 
     /// Adds a client and returns its number.
     pub fn add(&mut self, mut machine: ClientMachine) -> usize {
+        // Several addresses may lead to different clusters, so a census must choose one first. A host name may have
+        // several.
         let has_one_address = matches!(&machine.configured()[..], [only] if only.parse::<SocketAddr>().is_ok());
         if !has_one_address {
             machine.await_census();
@@ -420,6 +422,7 @@ impl Pool {
                     self.leave_silent_addresses(now, client, nodes);
                 }
                 self.members[client].machine.on_census(now, &verdict, &mut self.effects);
+                // This step makes the machine send the operations that have waited for the census.
                 self.step(client, now, Input::Deadline);
             }
         }
@@ -488,6 +491,7 @@ impl Pool {
     fn step(&mut self, client: usize, now: Time, input: Input) {
         let mut effects = std::mem::take(&mut self.effects);
         let machine = &mut self.members[client].machine;
+        // All clients of a pool stay with one cluster: adopt the one that another client has found.
         machine.adopt(now, self.security.binding(), &mut effects);
         machine.step(now, input, &mut effects);
 
@@ -532,6 +536,7 @@ impl Pool {
             }
             Effect::Close { endpoint } => {
                 let connection = self.forget(client, endpoint);
+                // No HELLO came from this address, so the endpoint's next dial begins with another of its addresses.
                 if connection.is_some_and(|connection| !connection.is_greeted()) {
                     let first = &mut self.members[client].lines[endpoint].first;
                     *first = first.wrapping_add(1);
@@ -567,12 +572,13 @@ impl Pool {
             let is_only_for_census =
                 self.censuses.on_name(now, &name, &addresses, &network) && dials == [census::NO_LINE];
 
-            // The place of a learned endpoint may have gone to another address meanwhile.
+            // Skip a dial whose endpoint has another address by now: the index of a learned endpoint can be reused.
             dials.retain(|(client, endpoint)| {
                 self.members.get(*client).is_some_and(|Member { machine, lines, .. }| {
                     lines[*endpoint].is_looked_up && machine.address(*endpoint) == name
                 })
             });
+            // Nobody waits for this result any more, so keep it for the next dial of that name.
             if dials.is_empty() && !is_only_for_census {
                 self.names.keep(name, addresses);
                 continue;

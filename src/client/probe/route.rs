@@ -38,7 +38,8 @@ pub(super) struct Routes {
 }
 
 impl Routes {
-    /// If all ways fail, the error is that of the direct one, with the reason of a relay added.
+    /// Opens the session directly, or else through each relay in turn. If all ways fail, the error is that of the
+    /// direct one, with the reason of a relay added.
     pub(super) fn open(&self) -> Result<DebugPort, ContactError> {
         let mut error = match self.direct.clone().and_then(|entry| self.through(&entry)) {
             Ok(port) => return Ok(port),
@@ -59,7 +60,7 @@ impl Routes {
             }
         }
 
-        // A refused connection needs no confirmation.
+        // Leave out the relay's reason if it adds nothing: it only confirms a refused connection, or repeats the text.
         let confirms =
             |relay: &ContactError| relay.kind == ErrorKind::NotConnected && error.kind == ErrorKind::ConnectionRefused;
         if let Some(relay) = relay_error.filter(|relay| !confirms(relay) && !relay.reason.contains(&error.reason)) {
@@ -68,12 +69,13 @@ impl Routes {
         Err(error)
     }
 
-    /// Behind a load balancer, each connection to an address may reach another node. Any of the cluster will do.
+    /// Opens the session through the address of `entry`. Behind a load balancer, each connection may reach another
+    /// node. Any node of the cluster will do, because it can relay the session to the wanted one.
     fn through(&self, entry: &Entry) -> Result<DebugPort, ContactError> {
         let contact = Contact::open(&entry.address, self.timeout, &self.security)?;
         let cluster = contact.cluster.clone();
 
-        // The cluster may have been founded since the last contact.
+        // The entry's cluster id is 0 if the node had no cluster at the last contact. It may have been founded since.
         if cluster.name != entry.cluster.name || ![0, cluster.id].contains(&entry.cluster.id) {
             let reason = format!("{} now{LEADS_TO}another cluster ({cluster})", entry.address);
             return Err(ContactError::new(ErrorKind::InvalidData, reason));
@@ -107,7 +109,9 @@ impl Routes {
         let open = || {
             let stream = Stream::dial_debug(&address, self.timeout, &self.security)?;
             let mut port = DebugPort::new(hello.node, stream);
-            // Without a user there is no status to check. The node's own loopback address shows that it runs here.
+            // The debug port may belong to another node, so its status is checked. A caller without a user is refused
+            // the status. That is accepted if the node advertises this very loopback address, which shows that it runs
+            // here.
             let is_local = hello.advertise == endpoint && is_loopback(endpoint);
             match check_identity(&mut port, &cluster) {
                 Err(error) if !(is_local && error.reason.starts_with("forbidden")) => Err(error),

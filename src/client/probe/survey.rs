@@ -252,7 +252,8 @@ impl Survey {
                 continue;
             }
 
-            // A name for several nodes stands for none of them. Another cluster may advertise the same names.
+            // If the endpoint's name leads to several nodes, show the address that this node advertises instead. That
+            // does not apply to a stray node, because another cluster may advertise the same names.
             let address = match &probe.contact {
                 Ok(Contact { hello, .. })
                     if probe.resolved.is_some() && stray.is_none() && !hello.advertise.is_empty() =>
@@ -297,8 +298,8 @@ impl Survey {
         Ok(())
     }
 
-    /// Takes the results of the probes, until all have arrived or `is_enough` holds. Then the others get as long as in a
-    /// census to show that the answers are of the wrong cluster.
+    /// Collects the results of the probes until all have arrived. Once `is_enough` holds, the remaining probes get only
+    /// a short time, as in a census. They could still show that the first answers came from the wrong cluster.
     fn wait(&mut self, is_enough: impl Fn(&Survey) -> bool) {
         #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
         let began = Instant::now();
@@ -342,7 +343,7 @@ impl Survey {
         self.probes.splice(index..index, probes);
     }
 
-    /// Asks the nodes that were not asked yet. The newest configuration counts.
+    /// Asks each node of this cluster for the member list, unless it was asked before. The newest configuration counts.
     fn ask_for_members(&mut self) -> io::Result<()> {
         let are_own: Vec<bool> = self.probes.iter().map(|probe| self.is_own(probe)).collect();
         let unasked = self.probes.iter_mut().zip(are_own);
@@ -362,7 +363,8 @@ impl Survey {
         }
 
         if self.config.is_none() {
-            // The first release has no `nodes`, and others refuse it without a user. Their HELLO has the ids.
+            // No node gave a list: the first release has no `nodes` request, and later ones refuse it without a user.
+            // But each HELLO has the members' ids, without their addresses.
             let known: Vec<_> = self.own().map(|(_, contact)| contact.member_ids()).collect();
             for (config, ids) in known {
                 self.learn(config, ids.into_iter().map(|node| (node, String::new())));

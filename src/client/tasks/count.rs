@@ -81,7 +81,8 @@ impl Task for Count {
                 *begun_at = None;
             }
             Update::Changed(page) => {
-                // A key that exists since before the first page was counted once, whatever its value.
+                // Keys have changed during the count. A new value of a key that existed before the first page does not
+                // affect it. But after a creation or a removal the sum may be wrong, so the keys themselves are read.
                 let is_new = |created: u64| begun_at.is_none_or(|begun_at| created > begun_at);
                 if !page.removed.is_empty() || page.entries.iter().any(|entry| is_new(entry.value.created)) {
                     self.way =

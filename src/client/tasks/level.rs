@@ -130,7 +130,7 @@ impl Task for Level {
             }
         }
 
-        // Reads grow while most of their keys are useful.
+        // Size the next read by how many keys of this one were useful. Keys inside a listed folder are read in vain.
         let limit = (2 * (self.children.len() - before)).min(PAGE_KEYS_MAX) as u32;
         let start = match next {
             Some(next) if self.wanted > 0 => self.folders.skip(next, &range),

@@ -145,6 +145,8 @@ impl Scan {
         Ok(Update::Restart)
     }
 
+    /// Records a page that was read at `revision`, and decides what follows: another page, a round of changes that
+    /// brings the pages to one revision, or the end.
     fn on_page(&mut self, revision: u64, page: &Page) {
         let known_to = *self.known_to.get_or_insert(revision);
         let unread = self.unread.take();
@@ -155,6 +157,7 @@ impl Scan {
 
         self.pages_behind += 1;
         let is_far_behind = revision - known_to > REVISIONS_BEHIND_MAX || self.pages_behind >= PAGES_BEHIND_MAX;
+        // If the store has not changed since `known_to`, all pages are of one revision already.
         if revision == known_to {
             if self.is_read() {
                 self.state = State::Exact;

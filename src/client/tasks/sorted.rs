@@ -97,6 +97,8 @@ impl Task for SortedScan {
             }
         }
 
+        // The scan is exact at one revision. If removals have left fewer entries than the limit, read on to replace
+        // them.
         if self.scan.revision().is_some() {
             self.merge();
             let missing = self.limit.saturating_sub(self.entries.len());

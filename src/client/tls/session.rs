@@ -219,11 +219,13 @@ impl Session {
         Ok(filled)
     }
 
+    /// Lets `rustls` process the received bytes, and notes the other side's name when the handshake completes.
     fn process(&mut self) -> io::Result<()> {
         let was_handshaking = self.is_handshaking();
         if let Err(error) = self.tls.process_new_packets() {
             self.is_over = true;
-            // The other side may just be restarting, or have waited for too long.
+            // These alerts are no refusal, so they are an ordinary I/O error: the other side may be restarting or timed
+            // out.
             if let Error::AlertReceived(AlertDescription::CloseNotify | AlertDescription::UserCanceled) = error {
                 return Err(io::Error::new(ErrorKind::ConnectionAborted, "the other side ended TLS"));
             }
@@ -233,7 +235,7 @@ impl Session {
         if was_handshaking && !self.is_handshaking() {
             let certificate = self.tls.peer_certificates().and_then(<[_]>::first);
             let certificate = certificate.and_then(|certificate| EndEntityCert::try_from(certificate).ok());
-            self.peer = certificate.and_then(|certificate| name_in(&certificate).ok()); // it was checked
+            self.peer = certificate.and_then(|certificate| name_in(&certificate).ok()); // the handshake has verified it
         }
         Ok(())
     }

@@ -29,11 +29,12 @@ pub enum ChainPosition {
 }
 
 impl Validity {
-    /// `None`: the certificate cannot be parsed.
+    /// Reads the dates of a certificate. `None`: it cannot be parsed.
     pub(super) fn of(certificate: &CertificateDer<'_>, position: ChainPosition) -> Option<Validity> {
         let certificate = EndEntityCert::try_from(certificate).ok()?;
 
-        // `webpki` reveals dates only in the errors of a check, in which they come first.
+        // `webpki` reveals dates only in the errors of a check, and checks them first. So a check at the end of time
+        // yields the last valid date, and one at time zero yields the first.
         let error_at = |seconds| {
             let at = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
             let checked = certificate.verify_for_usage(&[], &[], &[], at, KeyUsage::client_auth(), None, None);

@@ -89,7 +89,8 @@ impl Trust {
         loop {
             let checked = certificate.verify_for_usage(algorithms, roots, intermediates, at, usage, None, None);
 
-            // The error names a date at which this certificate is valid, so that everything else can be checked.
+            // `webpki` cannot skip the dates. If they are not enforced, repeat the check at the date that the error
+            // names, when that certificate is valid, so that everything else is still checked.
             let may_try_another_date = !enforces_dates && tried < DATES_TRIED_MAX;
             at = match checked {
                 Ok(path) => return Ok(path),

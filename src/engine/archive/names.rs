@@ -115,7 +115,7 @@ impl Position {
 }
 
 impl LogName {
-    /// `None`: this is not exactly the name of a log file.
+    /// Parses the name of a log file. `None`: this is not exactly such a name.
     pub fn parse(name: &str) -> Option<LogName> {
         let fields = Vec::from_iter(name.strip_suffix(".log")?.split('-'));
         let [time, first, last, revision, digest, crc] = fields[..] else { return None };

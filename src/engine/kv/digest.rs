@@ -52,7 +52,7 @@ impl Digest {
     /// word, and the last word is filled with zeros.
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         let (chunks, rest) = bytes.as_chunks();
-        // As `word`, but the shift runs in parallel with adding the next word.
+        // This mixes like `word`, but is arranged so that the CPU can do the shift and add the next word in parallel.
         let next = |mixed: u64, word: u64| ((mixed ^ word) ^ (mixed >> 32)).wrapping_mul(MULTIPLIER);
         let mut mixed = (self.0 ^ bytes.len() as u64).wrapping_mul(MULTIPLIER);
 
@@ -61,6 +61,8 @@ impl Digest {
         mixed = blocks.iter().fold(mixed, |mixed, block| block.iter().fold(mixed, add));
         mixed = chunks.iter().fold(mixed, add);
 
+        // The last word holds the bytes of `rest`. Where possible, they are read as the last eight bytes and shifted
+        // into place.
         let end = match bytes.last_chunk() {
             Some(end) => u64::from_be_bytes(*end),
             None => rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),

@@ -74,6 +74,8 @@ impl DamagedLog {
         self.entries.get(&slot).map(|(_, entry)| entry)
     }
 
+    /// Reads the records of one segment, from the units whose log id `is_wanted`. Each damage ends a stretch of
+    /// records, so that no watermark counts for a vote on the other side of it (`damage-proves-nothing-chosen`).
     fn read_segment<Fs: Files>(
         &mut self,
         files: &Fs,
@@ -104,6 +106,7 @@ impl DamagedLog {
         Ok(())
     }
 
+    /// Adds one record. An entry after `covered` goes into `stretch`, until it is known whether a watermark covers it.
     fn add(&mut self, stretch: &mut Stretch, own: NodeId, covered: Slot, record: Record) {
         let (slot, rank, entry) = match record {
             Record::Accepted { slot, ballot, entry } | Record::Copied { slot, ballot, entry } => {

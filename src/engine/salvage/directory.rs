@@ -78,6 +78,7 @@ impl Sighting {
 }
 
 impl Records {
+    /// Replays one record of the log of node `own`.
     pub(super) fn add(&mut self, own: NodeId, record: Record) {
         match record {
             Record::Accepted { slot, ballot, entry } | Record::Copied { slot, ballot, entry } => {
@@ -91,6 +92,7 @@ impl Records {
             Record::Installed { slot } => self.watermark = self.watermark.max(slot),
             Record::Roster(roster) => self.roster = roster,
             Record::Founded => self.is_founded = true,
+            // A PEER record about the node itself marks the loss of its durable state.
             Record::Peer { node, .. } if node == own => self.has_lost_state = true,
             Record::Peer { node, incarnation, start } => _ = self.peers.insert(node, (incarnation, start)),
             Record::Life(incarnation) => {
@@ -246,7 +248,7 @@ impl<Fs: Files> Directory<Fs> {
         }
     }
 
-    /// Its description, with respect to the configuration of `voters`.
+    /// Describes this directory for the report of the salvage, with respect to the configuration of `voters`.
     pub(super) fn source(&self, voters: &Voters, all: &[Directory<Fs>]) -> Source {
         let mut sightings: BTreeMap<Slot, bool> = BTreeMap::new();
         for (slot, sighting) in self.sightings_after(Slot::ZERO) {

@@ -107,6 +107,7 @@ impl Replay {
     /// # Errors
     /// The entry cannot be applied, or passes over the target. The state must not be used afterwards.
     pub fn apply(&mut self, slot: Slot, entry: &Entry) -> Result<(), SalvageError> {
+        // A node frees its recent changes and garbage over many turns. A replay has no turns, so it does that here.
         self.state.free_past();
         let before = RestorePoint::of(&self.state);
         self.revision_before = before.revision;
@@ -130,6 +131,7 @@ impl Replay {
         }
         self.unix_ms = self.unix_ms.max(unix_ms);
 
+        // The entry that raised the protocol version may be lost. So raise the version to what this entry needs.
         if self.may_lack_entries {
             self.state.raise_version(implied_capability(stamp, &content).version());
         }

@@ -18,7 +18,7 @@ use synod_proto::wire::Transfer;
 use synod_proto::wire::transfer::OFFSET_OF_NO_BYTE;
 
 impl<Fs: Files> Snapshots<Fs> {
-    /// A message about a snapshot's file.
+    /// Handles a message of a snapshot transfer: a request for a piece, an offer, or a piece.
     ///
     /// # Errors
     /// [`Fatal`]: the loop must end.
@@ -30,6 +30,7 @@ impl<Fs: Files> Snapshots<Fs> {
     ) -> Result<(), Fatal> {
         match (from, message) {
             (_, Transfer::Ask { slot, offset, length }) => {
+                // This offset is how a peer says that its log is full, and that it needs a snapshot after `slot`.
                 if offset == OFFSET_OF_NO_BYTE && matches!(from, Remote::Peer(_)) {
                     self.on_full_peer(slot, context.machine);
                 }
@@ -124,7 +125,8 @@ impl<Fs: Files> Snapshots<Fs> {
         self.retire_discarded(context.storage.files());
 
         let lacking_bytes = self.lacking_bytes(offer.bytes, context)?;
-        self.disk.is_awaited |= lacking_bytes > 0; // the spare segments go, so that the next offer may fit
+        // While a snapshot waits for space, the spare segments are removed, so that the next offer may fit.
+        self.disk.is_awaited |= lacking_bytes > 0;
         self.retired.remove_spare();
         self.retired.release_name(slot);
         if lacking_bytes > 0 && !self.drop_fallback(lacking_bytes, context) {

@@ -100,6 +100,7 @@ impl<F: File> FetchedFile<F> {
                 self.stage = if self.may_load {
                     Stage::Loading(Box::new(Loading::of(reader, machine.empty_state())))
                 } else {
+                    // The state would not fit into memory beside the old one, so the file is only verified.
                     let checker = Checker::new(reader.header().summary);
                     Stage::Checking(Box::new((reader, checker)))
                 };

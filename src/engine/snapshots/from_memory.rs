@@ -93,6 +93,8 @@ impl MemoryBackup {
         let machine = &context.machine;
         let may_serve = machine.consensus().is_sound() && machine.identity().check_belongs().is_ok();
         if !may_serve || machine.state().snapshot_slot() < request.slot.max(Slot(1)) {
+            // This node's state is unfit for a backup, or too old for this request. The request is dropped without an
+            // answer.
             self.requests.pop_front();
         } else if let Some(answer) = self.advance(request, context)? {
             self.requests.pop_front();

@@ -127,7 +127,7 @@ impl<Fs: Files> Snapshots<Fs> {
         }
     }
 
-    /// If there is a newer snapshot, the damaged one is removed. Otherwise a new one is taken now, and
+    /// Handles a damaged snapshot. If there is a newer one, it is removed. Otherwise a new one is taken now, and
     /// `log-reaches-older-snapshot` may not hold until then.
     fn on_damaged_snapshot(&mut self, slot: Slot, context: &mut TurnContext<'_, Fs>) {
         let Some(place) = self.kept.iter().position(|kept| kept.slot == slot) else {
@@ -225,6 +225,7 @@ impl<Fs: Files> Snapshots<Fs> {
         }
 
         let Some(segment) = self.repair.segment else { return };
+        // The repair is complete once the log is truncated after the damaged segment.
         if context.storage.wal().first_segment() > segment {
             self.repair.segment = None;
             let is_gone = |found: &DamageFinding| {
@@ -234,14 +235,19 @@ impl<Fs: Files> Snapshots<Fs> {
             return self.clear_damage(is_gone, context);
         }
 
+        // The repair writes votes again from memory, so the acceptor must have them all
+        // (`repair-only-from-sound-state`).
         if !context.machine.consensus().remembers_votes() {
             return;
         }
+        // New records must first go to a segment after the damage.
         if !context.storage.wal_mut().leave_segments(segment) {
             self.repair.is_making_segment = context.storage.wal().is_making_way();
             return;
         }
 
+        // Then three steps make the damaged segments unnecessary: the votes are written again, a snapshot covers what
+        // is applied, and a checkpoint repeats the promises.
         let Some(slot) = self.repair.slot else {
             return self.rewrite_votes(segment, context);
         };

@@ -101,6 +101,7 @@ impl<F: File> RetiredFiles<F> {
         if file.withdrawn.is_none() {
             withdraw(files, file.slot)?;
             file.open(files)?;
+            // Keep one file as the spare, because writing the next snapshot over it costs less than a new file.
             if self.has_room && self.spare.is_none() && !file.is_damaged {
                 self.spare = Some(file);
                 return Ok(());

@@ -221,7 +221,8 @@ impl<F: File> SnapshotTransfer<F> {
                         piece = read;
                         self.sent_at = Some(context.now);
                     }
-                    // Soon the error has passed, or the snapshot is replaced. A peer asks again; a client does not.
+                    // Soon the read error has passed, or the snapshot is replaced. A peer will ask again by itself. A
+                    // client will not, so its request is held until then.
                     Err(damage) => {
                         self.unreadable = Some(damage);
                         if matches!(from, Remote::Client(_)) {
@@ -301,6 +302,7 @@ impl<F: File> SnapshotTransfer<F> {
         }
 
         if is_known {
+            // Two snapshots of one slot are the same file, so the pieces so far stay valid, and no new file is needed.
             self.continue_with(from, context);
         } else {
             self.discard();
@@ -356,7 +358,8 @@ impl<F: File> SnapshotTransfer<F> {
         fetch.arrived_at = context.now;
 
         let Some(length) = fetch.pieces.missing_length(offset) else {
-            // The missing pieces may wait behind this second copy, and requesting them again would cause further copies.
+            // This piece has arrived before. The missing ones may be queued behind this copy, so wait longer:
+            // requesting them again would cause further copies.
             fetch.extend_deadline(context);
             return Ok(());
         };

@@ -344,6 +344,7 @@ impl Files for Disk {
         // might not give the block back.
         let pid = format!("{:<10}\n", std::process::id());
         match file.write_all(pid.as_bytes()) {
+            // The lock holds without the id, so a full disk or an unreadable block does not prevent the start.
             Err(error) if !is_no_space(&error) && !is_unreadable(&error) => Err(LockError::Io(error)),
             _ => Ok(file),
         }

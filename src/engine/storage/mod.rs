@@ -313,7 +313,8 @@ pub fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), Ope
 fn archive_earlier_log<Fs: Files>(files: &Fs, log_id: u64) -> Result<(), OpenError> {
     let aside = format!("{}{DAMAGED_SUFFIX}", identity::IDENTITY_NAME);
     match Identity::read_from(files, &aside, Retry::Wait) {
-        Ok(Some(found)) if found.log_id == log_id => return Ok(()), // a start has crashed halfway
+        // This is the copy for the same log: an earlier start crashed while it set that log aside.
+        Ok(Some(found)) if found.log_id == log_id => return Ok(()),
         Err(OpenError::Failed(failure)) => return Err(failure.into()),
         _ => {}
     }

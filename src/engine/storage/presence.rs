@@ -23,7 +23,10 @@ use std::io;
 use synod_paxos::Slot;
 
 impl<Fs: Files> Storage<Fs> {
-    /// Returns the missing files whose content a start needs, and recreates the other missing files. `snapshots` are
+    /// Checks that the directory is still as the node needs it, and repairs what it can at once: it takes a lost lock
+    /// again, sets stray segments aside, and recreates the files whose content no start needs.
+    ///
+    /// Returns the files that a start needs and that are missing or replaced, for the caller to repair. `snapshots` are
     /// those that the node keeps.
     ///
     /// # Errors
@@ -31,14 +34,16 @@ impl<Fs: Files> Storage<Fs> {
     pub(crate) fn find_missing(&mut self, snapshots: &[Slot]) -> Result<Vec<Finding>, StorageError> {
         self.keep_lock().map_err(|why| Failure::new("keep using", self.files.directory(), why))?;
         let Ok(names) = names(&self.files) else {
-            return Ok(Vec::new()); // `passing-error-costs-no-file`
+            // The error may be transient, so no file counts as missing (`passing-error-costs-no-file`).
+            return Ok(Vec::new());
         };
         let is_there = |name: &String| names.binary_search(name).is_ok();
 
         self.mark.check(&self.files);
         self.set_strays_aside(&names)?;
 
-        // One attempt for each loss: on a full disk, each would log a warning.
+        // The spare file reserves disk space for the next `IDENTITY`. Try to recreate it only once after it has
+        // vanished: on a full disk, every check would fail again and log a warning.
         let has_spare = is_there(&replacement::spare_name(IDENTITY_NAME));
         let had_spare = std::mem::replace(&mut self.has_spare, has_spare);
         if had_spare && !has_spare {

@@ -203,7 +203,8 @@ impl<Fs: Files> LogReader<Fs> {
         }
     }
 
-    /// The next record of a unit, or `None` after the last. For entries up to `covered` (0: none), the head is enough.
+    /// Reads the next record of a unit, or returns `None` after the last. A damaged body is no error if a snapshot
+    /// covers its slot (up to `covered`; 0: none). Only the record's head is returned then.
     pub(super) fn next_record(&mut self, unit: &mut UnitReader, covered: Slot) -> Result<Option<Found>, ReadError> {
         let place = match unit.next(self)? {
             Ok(Some(place)) => place,

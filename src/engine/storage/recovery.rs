@@ -81,7 +81,8 @@ impl<Fs: Files> Recovery<'_, Fs> {
         Ok(end)
     }
 
-    /// Handles the last unit, which no later header proves.
+    /// Handles the last unit, for which no later header proves that it was synced. If it is whole, it is made durable
+    /// and passed on. If it is torn, it is cut off. Returns the end of the log.
     fn finish(
         &mut self,
         last: UnitHeader,
@@ -98,6 +99,7 @@ impl<Fs: Files> Recovery<'_, Fs> {
                 self.walk(last, Slot::ZERO, give)?;
                 Ok(last.end())
             }
+            // A block that the disk cannot read is no sign of a torn write (`unreadable-is-never-torn`).
             Err(ReadError::Damage(damage)) if damage.kind == DamageKind::Unreadable => Err(damage.into()),
             // The first unit of a truncated log contains the proof that the log may begin there, and it was synced.
             Err(ReadError::Damage(damage)) if !self.segments.contains_key(&before.segment) => Err(damage.into()),

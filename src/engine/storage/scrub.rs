@@ -270,7 +270,8 @@ impl<Fs: Files> LogScrub<Fs> {
                 let (readable, unreadable) = self.read(files, &mut slice[..count])?;
                 let segment = self.at.segment;
                 let bad = self.check_slice(&slice[..readable], limit, is_last, extent.log_id);
-                // `scrub-ignores-old-units`: the units of the segment may end before the block.
+                // An unreadable block counts only if the check is still in this segment. Otherwise the segment's units
+                // have ended before that block (`scrub-ignores-old-units`).
                 if self.at.segment == segment { bad.or(unreadable) } else { bad }
             }
             bad => bad,
@@ -426,6 +427,7 @@ impl<Fs: Files> LogScrub<Fs> {
     /// Continues after damage, as near to it as possible.
     fn continue_after(&mut self, bad: Bad, files: &Fs) -> Step {
         match (bad.kind, &self.unit) {
+            // A bad body does not hide where the next record begins, so the check just goes on.
             (DamageKind::RecordBody, _) => {}
             (DamageKind::RecordHead, Some(in_unit)) => {
                 self.at = in_unit.records.header().end();
@@ -454,6 +456,7 @@ impl InBody {
 }
 
 impl InUnit {
+    /// Adds `bytes` to the checksum of the current record's body, and compares it once the body is complete.
     fn check_body(&mut self, bytes: &[u8]) -> Checked {
         let Some(mut body) = self.body.take() else {
             return Checked::Bytes(0);
@@ -528,6 +531,7 @@ fn scrub_snapshot<Fs: Files>(
     }
 }
 
+/// Turns an error from reading a snapshot into a finding. An I/O failure that is no damage of the file stays an error.
 fn found_in_snapshot<Fs: Files>(files: &Fs, slot: Slot, offset: u64, error: OpenError) -> Result<Step, StorageError> {
     let is_cut = |failure: &Failure| failure.source.kind() == io::ErrorKind::UnexpectedEof;
     let damage = match error {

@@ -181,7 +181,8 @@ impl<F: File> NewSegment<F> {
         let header = header.encode();
         if let Err(source) = file.write_all_at(&mut [IoSlice::new(&header)], 0) {
             let failure = failed(source);
-            // On a copy-on-write disk even a spare needs space, and its own is the most that this node can free.
+            // On a copy-on-write disk, even overwriting a spare needs space. Removing the file frees the most that this
+            // node can.
             if failure.is_no_space() {
                 Self::abandon(files, segment);
             }

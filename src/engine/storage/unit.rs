@@ -285,6 +285,7 @@ impl UnitBuffer {
         &self.records
     }
 
+    /// Appends a record to the unit, unless the unit would exceed `bytes_max`. Returns whether it was added.
     fn push(&mut self, record: &Record, bytes_max: usize) -> bool {
         let begin = self.bytes.len();
         self.bytes.resize(begin + RECORD_PREFIX_BYTES, 0);
@@ -302,6 +303,7 @@ impl UnitBuffer {
         self.bytes[begin] = record.kind().byte();
         self.bytes[begin + 2..begin + 4].copy_from_slice(&head_length.to_be_bytes());
         match body {
+            // A large body is written from its own buffer, which saves a copy.
             Some(body) if body.len() >= BODY_BYTES_SHARED_MIN => self.bodies.push((head.end, body.clone())),
             Some(body) => self.bytes.extend_from_slice(body),
             None => {}

@@ -292,6 +292,7 @@ impl<Fs: Files> Wal<Fs> {
         assert!(end.offset <= size, "log-space-is-allocated: a unit ends at {end} in a segment of {size} bytes");
 
         let mut pieces = buffer.pieces();
+        // Fill the rest of the page with zeros, so that the kernel need not read the page before it writes it.
         pieces.push(IoSlice::new(&ZEROS[..rest_of_page(end.offset, size)]));
         let file = next.as_mut().or(tip.file.as_mut()).expect("a synced log has its segment");
         if let Err(source) = file.write_all_at(&mut pieces, at.offset.into()) {

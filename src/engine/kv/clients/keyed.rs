@@ -87,7 +87,8 @@ impl ClientRecords {
             self.insert(id, kept_until, slot);
         }
 
-        // A record without a reply is left by a write that was refused when it ran. That write has not used the key.
+        // The record may exist already without a reply, if an earlier write with this key was refused when it ran. That
+        // write has not used up the key, so the record is reset for this one.
         let place = self.records.find(id).expect("it was there, or was inserted");
         let (client, content) = self.records.at_mut(place);
         let before = client.digest(id);

@@ -161,6 +161,7 @@ impl ClientRecords {
         }
 
         let (client, content) = self.records.at_mut(place.expect("it was there, or was inserted"));
+        // The record belongs to an idempotency key, so ordinary writes may not use it.
         if client.is_keyed() {
             return Admission::Refused(Refusal::NumberReused);
         }
@@ -171,6 +172,8 @@ impl ClientRecords {
         let dropped = client.replies.raise_low(command.low);
         self.holdings.subtract(client.replies.owner(), bytes_before - client.replies.bytes());
 
+        // `settled` is the cached reply or a refusal. `None` means that the write runs, and its record must then last
+        // until the write's time limit.
         let settled = client.settled(command.number, until, refusal, rules);
         if settled.is_none() && until > client.until {
             move_group(&mut self.by_end, id, client.until, until);
@@ -224,6 +227,8 @@ impl ClientRecords {
     /// Removes records that no write can need any more, a bounded number of them. Returns their ids.
     pub(super) fn remove_expired(&mut self, now: LogTime, rules: Rules) -> Vec<u128> {
         let is_over = |records: &Records<Client>, group: u64, id: u128| {
+            // `by_end` groups the records by their deadlines, so the whole group and the grace period must be over
+            // (`keep-client-records`).
             if rules.keep_client_records {
                 now.0 > ((group + 1) * GROUP_MS).saturating_add(GRACE_MS)
             } else {

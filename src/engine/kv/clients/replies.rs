@@ -193,7 +193,7 @@ impl Replies {
 
     /// Drops the replies below `low`. Returns their part in the digest of the content.
     pub(super) fn raise_low(&mut self, low: u64) -> u64 {
-        // A late copy of a command has an older mark.
+        // The low mark never falls, although a late copy of a command carries an older one.
         self.low = self.low.max(low);
 
         let mut dropped: u64 = 0;
@@ -277,7 +277,7 @@ pub(super) fn is_in_span(low: u64, number: u64) -> bool {
     number.saturating_sub(low) < IN_FLIGHT_MAX
 }
 
-/// Distinguishes two writes, except for one pair in four billion.
+/// A checksum of a write, which shows when a number is reused for another write, except for one pair in four billion.
 pub(super) fn fingerprint<B: AsRef<[u8]>>(op: &Op<B>) -> NonZeroU32 {
     let mut hasher = crc32fast::Hasher::new();
     let mut part = |tag: u8, bytes: &[u8]| {

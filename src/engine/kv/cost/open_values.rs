@@ -34,7 +34,8 @@ pub(crate) struct OpenLength {
 }
 
 impl OpenValues {
-    /// Adds a write to the group.
+    /// Adds a write to the group: for each of its keys, the longest value that it may store and the bytes that it may
+    /// append.
     pub(crate) fn note(&mut self, op: &Op) {
         match op {
             Op::Put { key, value, .. } | Op::Cas { key, value, .. } => self.add(key, value.len(), 0),

@@ -68,7 +68,8 @@ pub(in crate::kv) struct DataParts {
 }
 
 impl DataParts {
-    /// The part of the next item; 0 if it is of another kind.
+    /// Returns what the next item adds to the content digest. That is 0 for a mark, which only affects the keys after
+    /// it, and for configurations, sessions, clients and their replies, which the caller adds itself.
     pub(in crate::kv) fn next(&mut self, item: ItemRef<'_>) -> u64 {
         match item {
             ItemRef::Lease { id, head } => of_lease(id, &head),

@@ -185,6 +185,7 @@ impl Changes {
         if !self.entry.is_empty() && self.copied_bytes <= self.entry.len() + COPIED_PER_BOUND * self.bound_bytes() {
             self.headroom.add(self.bytes - bytes_before);
         }
+        // If earlier changes of this revision are forgotten already, this one must go too (`changes-without-gaps`).
         if self.is_over_bound() || revision <= self.complete_after {
             self.forget();
         }

@@ -255,7 +255,7 @@ impl History {
     #[cold]
     fn trim(&mut self) {
         if self.is_open_full() {
-            // The next records are probably like these.
+            // The next records are probably like these, so the new chunk starts with the same sizes.
             let heads = Vec::with_capacity(self.open.heads.len());
             let text = Vec::with_capacity(self.open.text.len());
             let mut full = std::mem::replace(&mut self.open, Chunk { heads, text, ..Chunk::default() });
@@ -317,12 +317,15 @@ impl History {
         for record in self.since((self.unlinked.0, &self.unlinked.1)).take(records_max) {
             let (revision, key) = record.position();
             last = Some((revision, key));
+            // `version` is the revision of the key's previous change, whose record is gone if it is older than the
+            // history.
             if record.head.version > self.complete_after {
                 links.push((self.partition(|other| other.position() < (record.head.version, key)), revision));
             }
         }
 
         if let Some((revision, key)) = last {
+            // The key followed by a zero byte is the next possible key, so the next call continues after this record.
             self.unlinked = (revision, [key, &[0]].concat());
         }
         for ((chunk, index), revision) in links {

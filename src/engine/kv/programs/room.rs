@@ -165,7 +165,8 @@ impl EntryRoom<'_> {
             || (limits.has_chains && effect_bytes > 0 && effect_bytes + reply_bytes <= limits.bytes)
     }
 
-    /// Decides whether the current unit may end.
+    /// Decides whether the current unit may end, that is, whether the leader has space for its effects and its reply.
+    /// `Stop::Later` means that it must wait for an entry of its own, or for its turn to use a chain of entries.
     pub(super) fn check(&self, progress: Progress, limits: &UnitLimits) -> Result<(), Stop> {
         let Progress { effect_bytes, reply_bytes, data_bytes, .. } = progress;
         let is_logged = self.logs_reply(effect_bytes, reply_bytes, limits);
@@ -191,7 +192,8 @@ impl EntryRoom<'_> {
             return (self.admit)(cost, progress.allowance.max(progress.least_allowance()));
         }
 
-        // The unit removes data, and its reply would not be logged. So it may not end here.
+        // The unit removes data, and its reply would not be logged. So it may not end here
+        // (`removals-keep-their-reply`).
         if limits.has_chains {
             Err(Stop::UnitBytes(limits.bytes))
         } else if fits(effect_bytes, reply_bytes, UNIT_BYTES_MAX) {

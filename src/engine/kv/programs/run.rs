@@ -96,7 +96,8 @@ impl<'a> Run<'a> {
         Run::over(state, Box::new(overlay), terms)
     }
 
-    /// Takes a boxed overlay, for a caller that runs many programs: moving an overlay costs as much as a small command.
+    /// Begins a run of a program on `state`, seen through `overlay`. The overlay is boxed for callers that run many
+    /// programs: moving one costs as much as a small command.
     #[inline]
     pub(crate) fn over(state: &'a State, overlay: Box<Overlay>, terms: Terms<'a>) -> Run<'a> {
         let (absent_by, clock) = match terms.access {

@@ -162,6 +162,7 @@ impl<'a> UnitKeys<'a> {
         }
     }
 
+    /// Undoes the current unit's changes from its journal, and removes the keys that it has added to the overlay.
     #[cold]
     fn take_back(&mut self) {
         let Overlay { keys, journal, resting, garbage, .. } = &mut *self.overlay;
@@ -230,7 +231,8 @@ impl<'a> UnitKeys<'a> {
         pending
     }
 
-    /// Changes a collection, and removes up to `count` of its elements.
+    /// Changes a collection through `change`, which removes up to `count` of its elements. The old elements go into the
+    /// journal for an undo, unless there are so many that keeping the whole collection is cheaper.
     fn change_elements(&mut self, at: Located<'_>, count: usize, change: impl FnOnce(&mut Tree, &mut Touched<'_>)) {
         let place = self.note_change(at, false);
         if count > CUT_IN_PLACE_MAX || self.overlay.journal.change_count() >= JOURNALED_MAX {
@@ -245,6 +247,7 @@ impl<'a> UnitKeys<'a> {
         let needs_journal = pending.undo == Some(Undo::ByElement);
         let is_own = pending.base_slot == self.slot;
         let Some(elements) = pending.elements() else { return };
+        // Only a tree that this slot has created or copied is changed in place. Any other gets the change in a layer.
         if !is_own || elements.layer_count() > 0 {
             elements.open_layer(self.slot);
         } else if !elements.is_flat() {

@@ -95,6 +95,7 @@ impl Filling {
         Some(deadline.0.saturating_sub(now.0))
     }
 
+    /// Counts a key, and adds its entry to the page with as much of its value as `content` asks for.
     pub(in crate::kv) fn push(
         &mut self,
         state: &State,
@@ -124,6 +125,7 @@ impl Filling {
             }
         };
 
+        // Keys share one allocation for as long as it has space.
         let key = if key.len() <= self.key_space.capacity() {
             self.key_space.extend_from_slice(key);
             self.key_space.split().freeze()

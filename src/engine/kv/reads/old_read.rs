@@ -62,7 +62,8 @@ impl OldRead {
                 });
             }
             Query::Range(range) if self.revision >= state.oldest_revision() => {
-                // One more than fits, so that the page ends before any key that was left out.
+                // Keep one record more than a page can hold. The page then ends before any key whose record was
+                // dropped.
                 let kept = 1 + PAGE_KEYS_MAX.min(if range.limit == 0 { usize::MAX } else { range.limit as usize });
                 self.search(state, records_left, usize::MAX, |found, (ended, key)| {
                     if range.contains(key) {

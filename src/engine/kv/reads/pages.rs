@@ -40,6 +40,8 @@ impl State {
         filling.finish()
     }
 
+    /// Fills the page with the keys of `range` that have changed after the revision `after`, as they are now.
+    ///
     /// A key that is due but not yet removed is missing from the recent changes. So the caller must wait until there is
     /// no such key ([`State::has_expiry_backlog`]).
     fn query_changes(&self, range: &Range, after: u64, now: LogTime, filling: &mut Filling) {
@@ -134,6 +136,7 @@ impl State {
         }
     }
 
+    /// Fills the page with those of `keys` that have a lease. The value of each entry is the id of that lease.
     fn query_leases_of(&self, keys: &[Bytes], now: LogTime, filling: &mut Filling) {
         for key in keys {
             if filling.is_full() {

@@ -87,6 +87,8 @@ impl State {
         let store = self.store();
         let event = record.event();
         let (_, key) = record.position();
+        // The value that the change has set is in the store if the key has not changed since. Otherwise it is what the
+        // key's next change has replaced.
         let current = match store.get(key) {
             _ if event.kind == EventKind::Removal => None,
             Some(stored) if stored.version() == event.revision => Some(store.version_of(stored)),

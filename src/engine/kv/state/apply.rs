@@ -154,6 +154,7 @@ impl State {
         for chunk in commands.chunks(PREFETCHED_COMMANDS) {
             self.prefetch(chunk);
             for command in chunk {
+                // A replay up to a target revision may end in the middle of an entry (`replay-stops-at-target`).
                 if self.store.revision() >= self.revision_max {
                     return;
                 }

@@ -114,6 +114,7 @@ impl State {
 
         let guards_fields = effects.is_conditional && Capability::Redis8.is_in(self.version);
         let latest = self.store.apply_effects(noted, clock.log_time, guards_fields);
+        // The program is conditional, so a key that it gives a TTL may be a lock. The timeline must know that deadline.
         if effects.is_conditional
             && let Some(latest) = latest
         {

@@ -135,6 +135,7 @@ pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl
                 keys.cut(key, rank as usize, count as usize);
             }
         }
+        // The effect does not fit what the key holds, or is a message or an event. It changes nothing.
         (
             Effect::Write { .. }
             | Effect::SetDeadline { .. }
@@ -174,7 +175,7 @@ fn written(value: Bytes, offset: u32, part: &[u8]) -> Bytes {
     });
 
     if length > value.capacity() {
-        // A series of appends needs spare capacity to take linear time. There is little, because no quota counts it.
+        // A series of appends needs spare capacity to take linear time. Only 1/64 is added, because no quota counts it.
         value.reserve_exact(length - value.len() + value.len() / 64);
     }
 

@@ -60,7 +60,7 @@ impl Expiries {
         let order = (expiry, version);
         let due = Due { expiry, version, place };
         if self.chunks.range(..=order).next_back().is_none() {
-            // The first chunk gets a new bound.
+            // The key comes before all chunks. Lower the bound of the first chunk to it, or create that chunk.
             let first = self.chunks.pop_first().map_or_else(Vec::new, |(_, first)| first);
             self.chunks.insert(order, first);
         }

@@ -33,6 +33,7 @@ impl Store {
         let key = load.key.as_ref();
         let kept = self.get(key).and_then(Stored::lifetime);
         let Ok(lifetime) = clock.lifetime(load.ttl, kept) else {
+            // The TTL is a date that has passed, so the load removes the key.
             return self.commit_draft(key, None, false, true);
         };
 

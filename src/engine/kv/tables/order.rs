@@ -52,7 +52,7 @@ fn floor(key: &[u8]) -> Floor {
 }
 
 impl Order {
-    /// Adds the place after the last one.
+    /// Adds the newest key of the map, which has the next free place, to the order.
     pub(super) fn push(&mut self, keys: &impl Keys) {
         if self.runs.is_empty() {
             self.add(b"", Run::default());
@@ -111,7 +111,8 @@ impl Order {
             slots.shrink_to(len + GROWTH_KEYS / 2);
         }
 
-        // Merging is not tried at each removal, because finding the neighbours takes several searches.
+        // Finding the neighbours takes several searches. So a short run tries to merge only when its length is a power
+        // of two, or zero.
         if len <= RUN_KEYS / 4 && len.count_ones() <= 1 {
             self.merge_around(keys.key_at(place), keys);
         }

@@ -69,6 +69,8 @@ impl LogWalk {
         bytes.window.report_unreadable(give)
     }
 
+    /// Reads the header of a segment, and then its units. If the header is damaged, the file's name gives the segment's
+    /// number.
     fn header_and_units<F: File>(
         &mut self,
         bytes: &mut FileBytes<'_, F>,

@@ -106,6 +106,7 @@ impl<'a, F: File> Walk<'a, F> {
         Ok(Some(header_bytes as u64))
     }
 
+    /// Reads the head of the block at `at`. The inner error says why no valid block begins there.
     fn head_at(&mut self, at: u64) -> Result<Result<BlockHead, String>, Ended> {
         let left = self.window.length().saturating_sub(at);
         let bytes = self.window.read(at, BLOCK_HEAD_BYTES)?;
@@ -177,6 +178,8 @@ impl<'a, F: File> Walk<'a, F> {
         }
     }
 
+    /// Reports the trailer at `at`, and compares it with what was read. After earlier damage they differ anyway, so no
+    /// further damage is reported.
     fn trailer(&mut self, at: u64, give: Give<'_>) -> Result<(), Ended> {
         let bytes = self.window.read(at, TRAILER_BYTES)?.to_vec();
         let Trailer { blocks, items, content, crc } = Trailer::parse(&bytes);

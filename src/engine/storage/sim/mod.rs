@@ -399,6 +399,9 @@ impl Files for SimDisk {
         let inode = {
             let mut inner = self.inner.borrow_mut();
             inner.begin(Op::Create)?;
+            // A segment, a snapshot or `IDENTITY` must be written under a temporary name, and get its final name only
+            // once it is synced (`sync-before-name`). Creating one under its final name breaks that rule, so the name
+            // is recorded for `take_early_name`.
             if Place::of(name).is_some() {
                 inner.early_name = Some(name.into());
             }

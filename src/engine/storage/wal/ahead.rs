@@ -113,7 +113,8 @@ impl<Fs: Files> Ahead<Fs> {
     ) -> Result<Option<u32>, Failure> {
         match self.try_advance(number, bytes_max, spares) {
             Err(failure) if failure.is_no_space() => {
-                // The pause is only for a disk that reports free space and then has none.
+                // If the disk reports free space although the write has found none, pause for some turns before the
+                // next attempt. Otherwise the reported space shows when another attempt is worthwhile.
                 let turns = if self.disk_has_space()? { FULL_DISK_TURNS } else { 0 };
                 if !std::mem::replace(&mut self.is_full_logged, true) {
                     log::warn!("no space for another log segment, {left} bytes are left in this one: {failure}");

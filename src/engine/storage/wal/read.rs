@@ -218,6 +218,7 @@ impl<Fs: Files> Wal<Fs> {
         Ok((records, true))
     }
 
+    /// Reads the next record from the position `at`, and advances that. `None`: the end of the synced log.
     fn reread_one(&mut self, at: &mut Reread) -> Result<Option<Found>, StorageError> {
         let synced = self.tip()?.synced;
         loop {

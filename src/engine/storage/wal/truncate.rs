@@ -264,7 +264,8 @@ impl<Fs: Files> Wal<Fs> {
         Ok(())
     }
 
-    /// Removes the oldest segment, if that is allowed. Returns whether it was the last one that could be removed.
+    /// Removes the oldest segment, if that is allowed. Returns `None` if it is not, and otherwise whether this was the
+    /// last segment that could be removed.
     ///
     /// # Errors
     /// [`StorageError::Failed`]: final.
@@ -291,7 +292,7 @@ impl<Fs: Files> Wal<Fs> {
         match taken {
             Some(()) if is_spare => self.spares.segments.push(first),
             Some(()) => self.spares.to_delete.push((first, size.into())),
-            None => {}
+            None => {} // the file was missing already
         }
         let highest = self.truncation.highest.remove(&first).unwrap_or_default();
         self.index.forget(first, highest);

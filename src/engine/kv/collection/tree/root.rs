@@ -38,6 +38,8 @@ impl Root {
         while let [(key, value), rest @ ..] = run {
             match self {
                 Root::Node(node) => {
+                    // Offering more than one element is wasted work if the keys are scattered. So while each descent
+                    // places only one, the whole run is offered only once in `PROBE_EVERY` descents.
                     let offered = if lone_descents % PROBE_EVERY == 0 { run.len() } else { 1 };
                     let mut left = &run[..offered];
                     if let (_, Some(right)) = Arc::make_mut(node).insert(&mut left, Edges::BOTH, touched) {

@@ -53,6 +53,7 @@ impl Meter {
         Ok(())
     }
 
+    /// The slow path of `spend`: fails if the unit is stopped already, or if `steps` would exceed its budget or time.
     #[cold]
     fn check(&mut self, steps: u64) -> Result<(), Stop> {
         self.expect(steps)?;

@@ -101,7 +101,9 @@ impl Run<'_> {
         self.meter.spend(4 * steps_for(after - before))
     }
 
-    /// The steps of `effect` that depend on the current value of `key`, which for a copy is its source.
+    /// The steps of `effect` that depend on the current value of `key`, which for a copy is its source. `is_first`:
+    /// this is the unit's first change of the key. Only that one pays for the whole string, and later ones for its
+    /// growth.
     fn cost(&self, effect: Effect<'_>, key: Located<'_>, is_first: bool) -> u64 {
         let value_of = |key| self.keys.find(key).map(|found| found.value);
         // The state copies and hashes a whole string, whichever part of it changes.
@@ -228,10 +230,12 @@ impl View for Run<'_> {
                 break;
             };
 
+            // An open native write may change the marked key, so the scan stops there, and waits below.
             if mark.is_some_and(|(marked, _)| marked <= key) {
                 break;
             }
             meter.spend(SCANNED_KEY_COST)?;
+            // An open write may change a lease, and with it any key that has one.
             if let Some(slot) = keys.overlay.lease_mark()
                 && found.is_some_and(|found| found.lease.is_some())
             {
@@ -240,6 +244,8 @@ impl View for Run<'_> {
 
             if let Some(found) = found.filter(|found| !found.is_due(keys.absent_by)) {
                 meter.check_deadline(found.deadline)?;
+                // A collection in the overlay may be only layers of changes. To be readable, a clone of them is
+                // attached to the stored collection (`layers-rest-on-the-state`).
                 let mut resting = if matches!(found.value, Value::Collection { .. }) {
                     open.cloned()
                 } else {
@@ -267,6 +273,7 @@ impl View for Run<'_> {
         let keys = &self.keys;
         let meter = &mut self.meter;
         meter.spend(LOOKUP_COST)?;
+        // Any open native write may change the count, so wait for it (`programs-wait-for-native-writes`).
         let mark = keys.overlay.first_mark((Bound::Unbounded, Bound::Unbounded));
         if let Some(slot) = mark.map(|(_, slot)| slot).max(keys.overlay.lease_mark()) {
             return Err(meter.wait_for(slot));
@@ -317,6 +324,7 @@ impl View for Run<'_> {
             if is_ahead && state.applied().next() < self.terms.slot {
                 return Err(self.meter.wait_for(state.applied().next()));
             }
+            // A key that has a place in the overlay was changed by a program whose entry is not applied yet.
             if is_ahead || at.place.is_some() {
                 return Ok(true);
             }
@@ -331,6 +339,7 @@ impl View for Run<'_> {
                         return Ok(true);
                     }
                 }
+                // An absent key may have been removed since. All such keys are checked together below.
                 None => {
                     let oldest = absent.entry(&**key).or_insert(*revision);
                     *oldest = *revision.min(oldest);

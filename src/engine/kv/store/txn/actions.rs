@@ -73,6 +73,7 @@ pub(super) fn run<'a, B: AsRef<[u8]>>(
     if let Some(now) = absent_by {
         let keys = actions.iter().map(|action| action.key().as_ref());
         let due = keys.filter(|key| store.get(key).is_some_and(|stored| store.is_due(stored, now)));
+        // A key that is due but still stored must look absent, so it is entered as already removed.
         run.changes.keys.extend(due.map(|key| (Cow::Borrowed(key), None)));
     }
 
@@ -235,6 +236,7 @@ impl<'a> Run<'_, 'a> {
         let ttl_ms = current.expiry.map(|expiry| deadline(expiry).0.saturating_sub(now));
 
         let bytes = current.value.len();
+        // A large value is returned only if all actions are `get`, because the map then still holds it afterwards.
         let fits = if bytes > SMALL_VALUE_BYTES_MAX {
             self.only_reads
         } else {

@@ -50,7 +50,7 @@ impl Store {
                 None if !revoked.is_empty() && self.lease_of(key).is_some_and(|lease| revoked.contains(&lease)) => {
                     self.remove(key, Calendar::mark_revocation);
                 }
-                // A transaction may create a key and remove it.
+                // The key may be absent from the store, if the transaction has both created and removed it.
                 None => drop(self.remove(key, Calendar::mark_write)),
             }
         }

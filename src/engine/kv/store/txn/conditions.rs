@@ -7,6 +7,7 @@ use synod_proto::kv::command::Refusal;
 use synod_proto::kv::txn::{Condition, Test};
 
 impl Store {
+    /// Whether one condition of a transaction holds. With `absent_by`, keys and leases that are due by then are absent.
     pub(super) fn holds<B: AsRef<[u8]>>(
         &self,
         condition: &Condition<B>,
