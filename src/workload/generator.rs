@@ -77,7 +77,8 @@ pub struct KeySpace {
 }
 
 impl KeySpace {
-    /// `before`: length of the prefix that the caller adds to each key. It counts towards [`KEY_BYTES`].
+    /// Creates the keys of `spec`. `before` is the length of the prefix that the caller adds to each key, which counts
+    /// towards [`KEY_BYTES`].
     pub fn new(spec: &KeySpec, before: usize) -> KeySpace {
         let theta = match spec.distribution {
             Distribution::Zipf { theta } | Distribution::Latest { theta } => Some(theta),

@@ -128,6 +128,7 @@ impl Recorder {
         }
     }
 
+    /// Adds one line to the history: to its file, and to the copy in memory for the check, where these exist.
     fn write(
         &mut self,
         worker: usize,
@@ -136,6 +137,7 @@ impl Recorder {
         value: Value,
         now: Time,
     ) -> Result<(), RecordError> {
+        // Only the first line after the protocol version was learned states it.
         let is_recorded = std::mem::replace(&mut self.protocol.1, true);
         let event = Event {
             process: self.processes[worker],

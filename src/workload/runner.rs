@@ -155,6 +155,7 @@ pub fn run<'n>(
     interrupt: &AtomicBool,
 ) -> Result<Report, RunError> {
     let is_recorded = settings.history.is_some() || settings.is_checked;
+    // A recorded run gets its own key prefix, because the checker assumes that every key begins absent.
     let run = if is_recorded { random_key_prefix(&settings.options) } else { String::new() };
 
     let mut pool = Pool::with_security(settings.security.clone())?;
@@ -278,7 +279,8 @@ impl Runner<'_, '_> {
             **node = leader;
         }
 
-        // A script cannot know who wins an election, so this is no error.
+        // The fault is on the link from a node to itself. A script cannot know who wins an election, so this is no
+        // error.
         if matches!(&nodes[..], [node, peer] if node == peer) {
             self.print(&format!("node {} is the leader itself, so the fault on its link is skipped", leader.0));
             self.plan.on_action_done(worker, Ok(()));

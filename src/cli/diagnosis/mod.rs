@@ -148,9 +148,10 @@ pub(super) fn ask(global: &Global) -> io::Result<Option<Diagnosis>> {
     of(global, &global.survey(STATUS_TIMEOUT)?.statuses()?)
 }
 
-/// Like [`ask`], with the result of a survey of the endpoints.
+/// Diagnoses the cluster like [`ask`], but starts from `rows`, the result of a survey of the endpoints.
 pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diagnosis>> {
     let timeout = STATUS_TIMEOUT.min(global.timeout);
+    // The answers may name further addresses. If so, the survey is repeated with them.
     let further = further_endpoints(rows);
     let mut rows = if further.is_empty() {
         rows.to_vec()
@@ -173,7 +174,8 @@ pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diag
         }
     }
 
-    // The default endpoints only guess that there are three nodes, so the user has nothing to take out of them.
+    // The default endpoints only guess that there are three nodes. If the user has given none, it makes no sense to
+    // advise removing an unused one.
     let are_given = global.endpoints.join(",") != ENDPOINTS_DEFAULT;
     let found = rules::diagnose(&nodes);
     if !are_given && matches!(found, Some(Diagnosis::UnusedEndpoint { .. })) {

@@ -13,7 +13,8 @@ pub(super) fn diagnose(nodes: &[Node]) -> Option<Diagnosis> {
         return Some(Diagnosis::NoAnswer { refusal });
     }
 
-    // The other rules would take such a node for the member, and its data for lost.
+    // An empty node that was started with the id of a running member comes first. The other rules would take it for
+    // that member, and conclude that the member's data is lost.
     if let Some(found) = id_in_use(nodes, |state| state.is_id_in_use) {
         return Some(found);
     }
@@ -23,6 +24,8 @@ pub(super) fn diagnose(nodes: &[Node]) -> Option<Diagnosis> {
         [] => before_founding(nodes),
         [cluster] => Founded::of(nodes, cluster).diagnose(),
         [own, others @ ..] => {
+            // If a node of another cluster answers where a member is expected, that member runs on the wrong data
+            // directory.
             let is_at_a_member =
                 |other: &&Cluster| answers(nodes).any(|(node, state)| node.member.is_some() && state.is_of(other));
             match others.iter().find(is_at_a_member).cloned() {
@@ -40,7 +43,7 @@ fn id_in_use(nodes: &[Node], is_rival: impl Fn(&State) -> bool) -> Option<Diagno
     (!nodes.is_empty()).then_some(Diagnosis::IdInUse { nodes })
 }
 
-/// The founded clusters, in the order of the nodes.
+/// Groups the nodes by their founded cluster. The clusters of expected members come first, in the order of the nodes.
 fn clusters(nodes: &[Node]) -> Vec<Cluster> {
     let mut clusters: Vec<Cluster> = Vec::new();
     let (members, others): (Vec<_>, Vec<_>) = answers(nodes).partition(|(node, _)| node.member.is_some());
@@ -341,6 +344,8 @@ impl<'a> Founded<'a> {
             return None;
         }
 
+        // A cluster that serves has not lost its majority, and must not be advised to salvage. The node that answers
+        // without data may be another process than the member, so the member is reported as unreachable.
         if self.cluster.serves {
             return Some(Diagnosis::Unreachable {
                 name: lost.first()?.to_string(),
@@ -349,6 +354,7 @@ impl<'a> Founded<'a> {
         }
 
         let copies = self.copies_without(&[]);
+        // No directory, answering or silent, is left from which anything could be salvaged.
         if copies == Copies::default() {
             return Some(Diagnosis::AllDataLost { copies });
         }
@@ -405,7 +411,8 @@ impl<'a> Founded<'a> {
             return Some(Diagnosis::NoMajority { salvage: Some(self.copies_without(&silent)), silent });
         }
 
-        // `Diverged` advises a restart, which can lose data if files are damaged. Only the monitor right shows that.
+        // `Diverged` advises a restart, which can lose data if files are damaged. A user without the monitor right is
+        // not told of damage (`is_damaged` is `None`), and so gets more cautious advice.
         let may_be_damaged = self.members.iter().any(|state| state.differs && state.is_damaged.is_none());
         if may_be_damaged {
             return Some(Diagnosis::DivergedMaybeDamaged { node });
@@ -423,9 +430,12 @@ impl<'a> Founded<'a> {
         }
 
         let own = || states(self.nodes).filter(|state| state.is_of(self.cluster));
+        // A new node must have the members' read lease, and be at least as secure as they are
+        // (`new-node-is-as-secure`).
         let wrong_flag = |state: &State| {
             own().find_map(|member| match state.lease_ms {
-                // A node without the flag takes the cluster's length.
+                // The lease is acceptable: it is the same, or the node has no `--read-lease` (0) and takes the
+                // cluster's. So only TLS and users are left to check.
                 ms if ms == 0 || ms == member.lease_ms => less_secure(state, member),
                 _ => Some(Diagnosis::WrongFlag { node: state.id, flag: Flag::ReadLease { ms: member.lease_ms } }),
             })
@@ -443,6 +453,7 @@ impl<'a> Founded<'a> {
         Some(Diagnosis::Stalled { node })
     }
 
+    /// Finds members that do not answer, and decides whether they are down or only unreachable from here.
     fn silent_member(&self) -> Option<Diagnosis> {
         let nodes = self.silent(&[&self.voters[..], &self.learners].concat());
         let rows = self.nodes.iter().filter(|node| node.member.is_some_and(|id| nodes.contains(&id)));

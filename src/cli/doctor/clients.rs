@@ -11,6 +11,7 @@ use synod_proto::units::{counted, round_duration};
 /// The slow log also has fast commands with large replies, which are not worth a finding.
 const SLOW_US_MIN: u64 = 10_000;
 
+/// Finds clients that were dropped because they did not read, and Redis commands that were slow enough to delay others.
 pub(super) fn examine(global: &Global, now: &Observation) -> io::Result<Vec<Finding>> {
     let mut nodes = now.nodes.iter().flat_map(|node| &node.answer);
     let mut findings = Vec::new();

@@ -154,7 +154,7 @@ fn elections(facts: &[&Facts]) -> Option<Finding> {
     (most > RECENT_ELECTIONS_MAX).then(|| Finding::hint("elections", text, advice))
 }
 
-/// What a node reports of itself.
+/// Turns what a node reports of itself into findings: its vote, its data, its configuration, and refused clients.
 fn state(node: &Facts) -> Vec<Finding> {
     let status = &node.status;
     let mut findings = Vec::new();
@@ -168,6 +168,7 @@ fn state(node: &Facts) -> Vec<Finding> {
         findings.push(Finding::hint("members", "it is not a member", ""));
     } else if !status.voter && !status.is_learner() {
         let text = format!("it does not count as a voter: {}", status.voter_reason);
+        // An unconfirmed node does vote, but its directory may be an old copy. That is only worth a hint.
         findings.push(if status.voter_code == Some(VoterCode::Unconfirmed) {
             Finding::hint("votes", text, "")
         } else {
@@ -321,7 +322,8 @@ fn eviction(facts: &[&Facts]) -> Option<Finding> {
     })
 }
 
-/// Voters with different `--redis-redeliver`. A read replica beside the application needs none.
+/// Finds voters with different `--redis-redeliver` flags. Read replicas are left out, because one that runs beside the
+/// application does not need the flag.
 fn queues(members: &[&Facts]) -> Option<Finding> {
     let voters = members.iter().map(|node| &node.status).filter(|status| !status.is_learner());
     let describe = |status: &StatusView| {

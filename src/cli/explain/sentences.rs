@@ -193,6 +193,8 @@ impl Explainer<'_> {
         steps.find(|step| step.what == Stage::AcceptSent).map(|step| (step.node, step.at_us))
     }
 
+    /// The first sentence: what the request was, when and where it arrived, and how long it took compared with the
+    /// median.
     fn summary(&self) -> String {
         let Request { node, op, took_us, .. } = self.request;
         let key = self.request.key.as_ref().map_or(String::new(), |key| format!(" {}", quote(key)));
@@ -301,6 +303,7 @@ impl Explainer<'_> {
         self.votes().get(self.voters()? / 2).copied()
     }
 
+    /// Says who proposed the write, how long a majority took to store it, and which node completed that majority.
     fn majority(&self) -> Option<String> {
         let (leader, proposed_us) = self.leader()?;
         let (chosen_us, last) = self.decisive()?;
@@ -361,6 +364,8 @@ impl Explainer<'_> {
                 ("ACCEPT", leader, voter, Some(proposed_us), accepted_us),
                 ("ACCEPTED", voter, leader, synced_us, Some(chosen_us)),
             ] {
+                // If the receiver was blocked in a sync, the message's time has two parts: its way there, and its wait
+                // to be read.
                 let times = sent_us.zip(received_us);
                 let unread_us = times.and_then(|times| self.unread_since(from, to, times));
                 part(sent_us, unread_us.or(received_us), &|took| self.way(kind, from, to, &took));

@@ -43,6 +43,7 @@ pub(super) fn show_hex(hex: &str, printer: &mut Printer) -> CliResult<()> {
             walk.segment(&file, PATH, give)?;
             walk.finish(true, give)?;
         }
+        // Only the segment's header was given, so there is no end of the log to check.
         Kind::Segment => walk.segment(&file, PATH, give)?,
         Kind::Units => walk.bare_units(&file, PATH, give)?,
     }

@@ -41,6 +41,8 @@ impl Printer {
         }
     }
 
+    /// Prints one part of a file. Damage is also counted, and reported on standard error. In brief mode, only snapshot
+    /// headers and faults are printed, and other parts are just counted.
     pub(super) fn part(&mut self, path: &str, offset: u64, part: Part) -> io::Result<()> {
         if let Part::Damage(kind, what) = &part {
             self.damage += 1;

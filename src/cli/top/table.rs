@@ -54,6 +54,7 @@ impl Figures {
             Some(Duration::from_micros(micros.checked_div(count)?))
         };
 
+        // Each counter `requests_OUTCOME` counts one outcome. `NO_OUTCOME` has such a name too, but is none.
         let counters = after.counters.as_object();
         let outcomes = counters.into_iter().flat_map(|counters| counters.keys());
         let outcomes = outcomes.filter(|name| *name != NO_OUTCOME);
@@ -103,7 +104,7 @@ impl<'a> Table<'a> {
     pub(super) fn lines(&self) -> Vec<String> {
         let mut lines = vec![self.cluster()];
         if let Some(usage) = self.usage() {
-            // A terminal cuts long lines off.
+            // The text is split into several lines, because a terminal cuts long lines off.
             lines.extend(usage.text().split_inclusive("; ").map(|part| part.trim_end().to_owned()));
             lines.extend(usage.is_high().then(|| usage.advice().to_string()));
         }

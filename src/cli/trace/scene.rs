@@ -139,6 +139,7 @@ impl Event {
     }
 }
 
+/// The event for a message between the lanes `from` and `to`, labelled with its kind, ballot and slots.
 fn arrow(message: &Message, from: usize, to: usize) -> Event {
     let mut label = message.kind.to_string();
     if let Some(ballot) = message.ballot {

@@ -56,6 +56,7 @@ fn run(op: &Operation, current: &Value) -> Option<Value> {
             _ => Some(current.clone()),
         },
         Function::Delete => match result {
+            // The result says whether the key existed, so it is wrong if it equals "was absent".
             Some(Value::Bool(was)) if *was == current.is_null() => None,
             _ => Some(Value::Null),
         },

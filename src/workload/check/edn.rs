@@ -146,7 +146,8 @@ fn from_jepsen(mut form: Value, keys: &mut Keys) -> Result<Value, LineError> {
     Ok(form)
 }
 
-/// Moves the key out of the value.
+/// Moves the key out of the value: Jepsen writes an operation on a key with the pair `[key, value]` as its value. The
+/// argument of a cas is itself a pair, so a cas has a key only if its second element is one.
 fn split_value(object: &mut Map<String, Value>, keys: &mut Keys) -> Result<(), LineError> {
     let is_cas = object.get("f").is_some_and(|function| function == "cas");
     let value = object.entry("value").or_insert(Value::Null);
@@ -223,6 +224,7 @@ fn to_jepsen(event: &Event, time: Option<u64>, index: u64, arguments: &mut BTree
         Function::Cas => "cas",
         Function::Txn | Function::Range | Function::Watch => event.function.name(),
     };
+    // The result that `restore_reply` assumes if there is no `result` field.
     let read_back = match event.function {
         Function::Cas => Value::Bool(true),
         _ => value.clone(),

@@ -125,6 +125,7 @@ pub(super) fn split(history: &History) -> Vec<KeyHistory> {
     for (origin, operation) in history.operations.iter().enumerate() {
         let place = keys.len();
         let (at, values) = index.entry(canonical(&operation.key)).or_insert_with(|| (place, Values::default()));
+        // The key is new: it has just been given the next free index.
         if *at == place {
             keys.push(KeyHistory { key: operation.key.clone(), ops: Vec::new() });
         }

@@ -61,7 +61,8 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Weakens the operations that `may` be weakened, in runs whose length is halved down to one. Returns false if time
+    /// Weakens the operations that `may` be weakened, for as long as the contradiction remains: a read is removed, and
+    /// a write becomes unknown. It tries runs of operations, whose length is halved down to one. Returns false if time
     /// ran out.
     fn weaken(&self, left: &mut Vec<Op>, may: impl Fn(&Op) -> bool) -> bool {
         let mut length = left.len().div_ceil(2).max(1);
@@ -107,6 +108,8 @@ fn until(ops: &[Op], time: u64) -> Vec<Op> {
         .collect()
 }
 
+/// The group to report from the operations that are `left`: those whose results the contradiction needs, and the
+/// weakened writes of the values that they require.
 fn group(left: &[Op], minimal: bool) -> Group {
     let needed: Vec<&Op> = left.iter().filter(|op| op.end.is_some()).collect();
     // Writes that satisfy none of the requirements would only distract the reader.

@@ -190,6 +190,7 @@ impl Plan {
                 return self.stop(stop);
             }
         } else if !is_done && !matches!(program.code[state.pc], Step::Expect(_)) {
+            // The command was not done, and no `expect` looks at that. This ends a `do` block of a `mix`.
             state.leave_arm();
         }
 
@@ -439,6 +440,7 @@ impl Plan {
         let groups = &self.groups;
         let has_ended = |group: Option<usize>| match group {
             Some(group) => groups[group].alive == 0,
+            // A `wait` without a name waits for all groups that have begun, except the first, which is the main one.
             None => groups.iter().skip(1).all(|group| group.alive == 0 || group.begun.is_none()),
         };
         let ready = &mut self.ready;

@@ -169,6 +169,7 @@ impl Worker {
 
     /// Ends a round: repeats the block, or continues after it.
     pub(super) fn end_round(&mut self, now: Time) -> Flow {
+        // An `attempt` repeats while its last result is negative or not done. After an unknown outcome it stops.
         let is_settled = match &self.result {
             Some(Ended::Done(reply)) => reply.no.is_none(),
             Some(Ended::NotDone { .. }) => false,
@@ -221,6 +222,7 @@ impl Worker {
             Ended::Unknown { cause, why } => Ended::Unknown { cause, why },
         };
 
+        // The variables 0, 1 and 2 are `$value`, `$version` and `$revision` (`RESULT_VARIABLES`).
         let mut value = Datum::Absent;
         let mut version = Datum::Unset;
         if let Ended::Done(reply) = &ended {

@@ -224,6 +224,7 @@ pub(super) fn parse_result_condition(
     }
 }
 
+/// Parses a condition of one word: `ok`, `no`, `absent`, a class of outcomes, a kind of answer, or a cause of failure.
 fn simple(word: &str) -> Option<Expectation> {
     match word {
         "ok" => return Some(Expectation::Yes),

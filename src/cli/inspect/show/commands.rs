@@ -11,7 +11,7 @@ use synod_proto::kv::{
 };
 use synod_proto::wire::{Outcome, Reply, Request, RequestOp, body};
 
-/// An entry with its commands; if this version does not know the kind, its size.
+/// The fields of an entry, with its commands. If this build cannot decode it, `not_applicable` gives the reason.
 pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
     let kind = match of.kind {
         EntryKind::Batch => "batch".to_owned(),
@@ -227,7 +227,7 @@ fn effect(of: Effect<'_>) -> Value {
     Value::Object(fields)
 }
 
-/// A cached reply. The answers to reads are never cached.
+/// The fields of a cached reply. The answers to reads are never cached, so their contents are not shown.
 pub(super) fn done_fields(done: &Done) -> Value {
     let (name, carried) = match &done.answer {
         Answer::Opened { .. } => ("opened", None),

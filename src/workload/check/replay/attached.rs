@@ -98,6 +98,7 @@ impl Replay<'_> {
         let moment = limits.moment(self.history, ordered);
         for (key, steps) in by_key(steps) {
             let Some(state) = self.keys.get(key) else { continue };
+            // A lease has certainly ended if the steps are impossible while it lives, and possible once it may end.
             let fits = |lease, may_end| state.fits(&steps, &moment, &limits.assuming(lease, may_end));
             let needed = state.leases().filter(|lease| !fits(lease, false) && fits(lease, true));
             ended.extend(needed.cloned());
@@ -116,12 +117,14 @@ impl Replay<'_> {
             return Ok(());
         }
 
+        // A successful grant also shows that no lease had this id before it, so it is first treated like an absence.
         match event {
             Event::Absent | Event::Granted { .. } if lease.is_gone() => {}
             Event::Absent | Event::Granted { .. } if lease.may_end(bound) => self.end(ordered, id, None, bound),
             Event::Absent | Event::Granted { .. } => {
                 return Err(self.about_lease(ordered, id, "has ended early, or has lost a key"));
             }
+            // All other events show that the lease exists.
             _ if !lease.confirm(bound) => {
                 return Err(self.about_lease(ordered, id, "exists after its end, or without a grant"));
             }
@@ -245,7 +248,8 @@ impl Replay<'_> {
         Ok(())
     }
 
-    /// A watch that reports the removal of one key of a lease reports all of them, at the revision of every other watch.
+    /// Checks a removal that a watch reports, if the end of a lease caused it. The watch must report all keys of that
+    /// lease, and at the same revision as every other watch.
     fn compare_watch(&mut self, ordered: &Ordered) -> Result<(), Contradiction> {
         let operation = &self.history.operations[ordered.origin];
         let (Function::Watch, [Step::Saw { key, .. }]) = (operation.function, &ordered.deed.steps[..]) else {
@@ -256,8 +260,10 @@ impl Replay<'_> {
         };
 
         let revision = *ending.revision.get_or_insert(ordered.place.revision);
-        let is_compared = !ending.watches.insert(ordered.origin);
-        if revision == ordered.place.revision && (is_compared || watches::has_all(operation, &ending.keys, revision)) {
+        let was_compared_before = !ending.watches.insert(ordered.origin);
+        if revision == ordered.place.revision
+            && (was_compared_before || watches::has_all(operation, &ending.keys, revision))
+        {
             return Ok(());
         }
 

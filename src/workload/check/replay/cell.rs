@@ -97,7 +97,8 @@ impl Moment<'_> {
         }
     }
 
-    /// Compares a key with what an answer shows of it. The key's version may become known.
+    /// Compares a key with what an answer shows of it (`None`: that it is absent). Returns the key's content, whose
+    /// version may now be known, or `None` if the two contradict each other.
     fn shows(&self, before: Content, shown: Option<&Shown>) -> Option<Content> {
         let (Some(mut cell), Some(shown)) = (before.clone(), shown) else {
             return (before.is_none() && shown.is_none()).then_some(None);
@@ -105,12 +106,15 @@ impl Moment<'_> {
 
         let has_value = shown.value.as_ref().is_none_or(|value| *value == cell.value);
         let has_ttl = shown.ttl_ms.is_none_or(|left| match (left, cell.expiry) {
+            // A key without an expiry of its own shows a TTL only if it has a lease.
             (left, None) => left.is_some() == cell.lease.is_some(),
             (Some(left), Some(expiry)) => expiry.ttl_ms.is_none_or(|ttl| left <= ttl),
             (None, Some(_)) => false,
         });
         let has_version = shown.version.is_none_or(|shown| match cell.version {
             Some(version) => version == shown,
+            // An operation with an unknown outcome wrote the key, so the version must be one that no completed
+            // operation has.
             None => self.claimed.binary_search(&shown).is_err(),
         });
 

@@ -72,7 +72,8 @@ impl Lease {
     }
 }
 
-/// The leases before the first operation. `unknown`: the indexes of the operations with unknown outcomes.
+/// Collects what the whole history says of each lease before the replay begins: its grants, and the keys that may be
+/// attached to it. `unknown` has the indexes of the operations with unknown outcomes.
 pub(super) fn of(history: &History, order: &[Ordered], unknown: impl Iterator<Item = usize>) -> Leases {
     let mut leases = Leases::new();
     for ordered in order {

@@ -71,6 +71,7 @@ pub(super) fn replay(history: &History, out_of_time: &dyn Fn() -> bool) -> (Outc
     let mut order = Vec::new();
     let mut attempts = Vec::new();
     for (origin, operation) in history.operations.iter().enumerate() {
+        // Watches are added below, once the order is known.
         if operation.function == Function::Watch {
             continue;
         }
@@ -171,6 +172,7 @@ impl<'h> Replay<'h> {
             at += tie.len();
         }
 
+        // A key is lost if it had too many possible contents to follow. Nothing is decided about it.
         let lost = self.keys.into_iter().filter(|(_, state)| state.is_lost);
         let lost: Vec<Bytes> = lost.map(|(key, _)| key).collect();
         Ok(if lost.is_empty() { Outcome::Explained } else { Outcome::Undecided(lost) })
@@ -234,7 +236,7 @@ impl<'h> Replay<'h> {
         match failing.as_slice() {
             [] => match by_key.first_key_value() {
                 Some((key, _)) => return Err(self.contradiction(key, ordered)),
-                None => return Ok(()),
+                None => return Ok(()), // the operation has no such conditions
             },
             [(key, conditions)] => {
                 // Only this key can have failed, which narrows what it may hold.

@@ -15,7 +15,8 @@ use synod_proto::kv::{Action, Query, RangeContent};
 /// An operation with an unknown outcome, and what it may have done.
 type Attempted = (usize, Vec<Vec<Step>>);
 
-/// Takes the operations on several keys that certainly ran out of `attempts`, and gives them their places.
+/// Finds the operations on several keys whose outcome is unknown, but whose revision an answer shows. They certainly
+/// ran, so they are removed from `attempts`, and returned with their places in the order.
 pub(super) fn pinned(
     history: &History,
     order: &[Ordered],

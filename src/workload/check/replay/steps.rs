@@ -109,7 +109,8 @@ impl Deed {
         self.sightings.push(Sighting { lease: lease.clone(), event, after_steps: self.steps.len() });
     }
 
-    /// Adds an action that names a lease.
+    /// Adds an action that names a lease: what its answer shows of the lease, and its step on a key, if it has one. An
+    /// answer that the action cannot have makes the operation absurd.
     fn use_lease(&mut self, lease: &Bytes, action: &Action, answer: &ActionAnswer) {
         use ActionAnswer::{Absent, Done, Failed, Number};
         let event = match (action, answer) {
@@ -125,6 +126,7 @@ impl Deed {
             (Action::PutWithLease { .. } | Action::Attach { .. }, Done | Failed(ActionError::LeaseFull)) => {
                 Some(Event::Alive)
             }
+            // The key was absent, so the answer says nothing about the lease.
             (Action::Attach { .. }, Absent) => return self.steps.push(ran(action, answer)),
             _ => None,
         };
@@ -227,6 +229,7 @@ fn cas(operation: &Operation, result: &Value, version: Option<u64>) -> Option<De
     };
     let missed = |steps| Deed { steps, ..Deed::default() };
     match result {
+        // These results mean that it swapped: none, `true`, or the argument repeated. The steps of a swap follow below.
         Value::Null | Value::Bool(true) => {}
         Value::Array(_) if canonical(result) == canonical(&operation.argument) => {}
         Value::Bool(false) => return Some(missed(vec![tested(false)])),

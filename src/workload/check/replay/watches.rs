@@ -22,7 +22,7 @@ struct Reported {
 /// Adds what watches have reported to the order.
 pub(super) fn add(history: &History, order: &mut Vec<Ordered>) -> Result<(), Contradiction> {
     if !order.is_sorted_by_key(|ordered| ordered.place.revision) {
-        return Ok(()); // the replay reports it
+        return Ok(()); // `check_revisions` reports this contradiction
     }
 
     let operations = history.operations.iter().enumerate();

@@ -153,6 +153,8 @@ impl KeyState {
         let mut next = Vec::new();
         for world in &self.worlds {
             let fitting = run(world);
+            // A read or an overwrite that fits this world needs no attempt or expiry before it, because those can as
+            // well happen later. Skipping them keeps the number of worlds small.
             if needs_nothing_before && !fitting.is_empty() {
                 for world in fitting {
                     add(&mut next, world);

@@ -337,6 +337,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
+    /// Parses a `let` statement. It declares the variable if that is new.
     fn set(&mut self, at: Position, rest: &[Word]) -> Result<(), ScriptError> {
         const USAGE: &str = "let NAME = WORD, or let NAME = WORD + WORD (also - * / %)";
         let (name, first, more) = match rest {
@@ -466,6 +467,8 @@ impl<'a> Parser<'a> {
             }
         }
 
+        // A `do` block has no step of its own, so its first step belongs to a statement inside it, and must stay as it
+        // is.
         let here = self.here();
         if let Step::Spawn { end, .. }
         | Step::Repeat { end, .. }
