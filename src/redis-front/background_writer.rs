@@ -50,6 +50,7 @@ impl BackgroundWriter {
 }
 
 impl ProtocolSession for BackgroundWriter {
+    /// Sends the next request if none is in flight: a sweep, or else a batch of the writes that confirm or return jobs.
     fn on_notice(&mut self, context: &mut Context<'_>) {
         let RedisFront { shared, cluster, sweeper, .. } = context.front.downcast();
         if self.cluster.is_busy() {
@@ -64,6 +65,8 @@ impl ProtocolSession for BackgroundWriter {
             Some(units) => Program { units, ..Program::default() },
             None if has_receipts => {
                 let units = Vec::from_iter(shared.deliveries.writes.iter().take(WRITES_MAX).cloned());
+                // A return follows the contents of a receipt, which a client may have forged. So a batch with a return
+                // runs with rights for the queues only.
                 let user = units.iter().any(deliveries::is_return).then(|| user_of(&shared.deliveries.queues));
                 Program { units, user, ..Program::default() }
             }
@@ -115,13 +118,15 @@ fn is_committed(outcome: &Outcome) -> bool {
     Outcomes::of(reply).into_iter().flatten().all(|unit| matches!(unit, Ok(OutcomeRef::Committed(_))))
 }
 
-/// Drops the writes that have run. A receipt whose write has failed stays in the store, where a later sweep finds it.
+/// Handles the reply to a batch of confirmations and returns: takes the writes that have run off the queue, and counts
+/// the jobs that have returned. A receipt whose write has failed stays in the store, where a later sweep finds it.
 fn note_outcomes(context: &mut Context<'_>, reply: &[u8]) {
     let shared = &mut context.front.downcast::<RedisFront>().shared;
     let mut returned = 0;
     for outcome in Outcomes::of(reply).into_iter().flatten().flatten() {
         shared.deliveries.writes.pop_front();
         let reply = match outcome {
+            // Only a return is a transaction. Its first reply is 1 if the job went back to its queue.
             OutcomeRef::Committed(mut replies) => {
                 let first = replies.next();
                 if let Some(reply) = first {

@@ -45,8 +45,10 @@ impl From<Channel> for Topic {
 }
 
 impl Channel {
-    /// Calls `judge` for the right to subscribe. `has_publish`: the cluster supports PUBLISH. Without it, an ordinary
-    /// channel has no messages and needs no right.
+    /// Checks whether a client may subscribe to this channel or pattern, by calling `judge` with the rights that it needs.
+    ///
+    /// `has_publish` says whether the cluster supports PUBLISH. Without PUBLISH, an ordinary channel has no messages and
+    /// needs no right.
     pub fn judge<E>(&self, has_publish: bool, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
         let beginning = self.beginning();
         let mut judge_keys = |keys: &[u8], is_prefix: bool| {
@@ -61,6 +63,7 @@ impl Channel {
         if let Some(key) = stored_key(&beginning) {
             return judge_keys(&key, self.is_pattern);
         }
+        // The name is not tied to one key or prefix, so it needs the right to read all keys (the empty prefix).
         if self.is_keyspace() {
             return judge_keys(b"", true);
         }

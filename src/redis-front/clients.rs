@@ -69,7 +69,7 @@ impl ClientInfo {
 }
 
 impl ClientQuestion {
-    /// The arguments of the DEBUG line that carries this question.
+    /// Encodes this question as the arguments of a DEBUG line. The first is the user, and is empty if there is none.
     pub(super) fn words(&self) -> Vec<Bytes> {
         let mut words = vec![self.user.clone().unwrap_or_default()];
         match &self.action {

@@ -72,11 +72,13 @@ impl RedisSession {
         self.commands.awaits_large_request().then(|| self.active_at + FRAME_TIMEOUT)
     }
 
-    /// Continues until a request is in flight, or the commands that were begun have their replies or are blocked.
+    /// Sends the request in `ask` to the cluster, and then any that follow from its outcome. Returns when a request is in
+    /// flight, or when the commands that were begun have their replies or are blocked.
     fn go_on(&mut self, context: &mut Context<'_>, mut ask: Option<Ask>) {
         while let Some(Ask::Cluster { op, timeout }) = ask {
             self.default_end = context.now + REDIS_TIMEOUT - self.waited;
-            // A blocked command waits for as long as its connection is open.
+            // The time that a write has waited to be read counts against its timeout, and a write that is too old is refused.
+            // A blocked command is exempt, because it waits for as long as its connection is open.
             let timeout = match context.time_left(&op, timeout, &mut self.waited) {
                 _ if self.commands.has_waited() => timeout,
                 Ok(left) => left,
@@ -107,7 +109,8 @@ impl RedisSession {
                 self.reserved_bytes = None;
                 context.release(self.cluster.release(Occasion::Answered));
 
-                // A shorter stall has left the request most of its time, so it does not explain a refusal.
+                // After an outage, a refusal says LOADING instead of TRYAGAIN (`hiccup-ends-no-worker`). A stall of less than half
+                // the timeout does not count as one, because it has left the request most of its time.
                 let has_stalled = context.stall() >= front(context).shared.timeout() / 2;
                 self.commands.set_outage(has_stalled || self.cluster.has_lost_leader());
 
@@ -151,6 +154,7 @@ impl RedisSession {
                 self.commands.note_lack_of_space();
                 return context.admit(id, request, Cost::reserving(bytes)); // it gets `busy`, and the local client tries again
             }
+            // A small reply needs no reservation, because the budget always has space for it.
             self.reserved_bytes = Some(if bytes > SMALL_ANSWER_BYTES { bytes } else { 0 });
         }
 
@@ -211,10 +215,13 @@ impl RedisSession {
 }
 
 impl ProtocolSession for RedisSession {
+    /// Runs the commands that have arrived. While an earlier command still waits, it only checks what the new input
+    /// says about the client: that it has got its last job, or that it is gone.
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         self.active_at = context.now;
         if self.commands.is_waiting() {
-            // Other commands confirm nothing, because RQ sends several before it starts the job.
+            // A worker confirms its last job by blocking for the next one. Other commands confirm nothing, because the job
+            // queue RQ sends several of them before it starts the job.
             let received = context.client.buffers.received();
             let asks_for_next_job = |at: &mut u64| received > *at && self.commands.is_blocked();
             if self.job_position.take_if(asks_for_next_job).is_some() {
@@ -311,9 +318,12 @@ impl ProtocolSession for RedisSession {
         earliest([of_command, self.space_deadline(), self.silence_deadline(), self.commands.dismissal_deadline()])
     }
 
+    /// Handles whichever deadline has passed: that of an incomplete large request, of a failed pipeline, of a blocked
+    /// command, or of the request in flight.
     fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
         if self.silence_deadline().is_some_and(|deadline| deadline <= context.now) {
             if context.client.buffers.is_suspended() {
+                // The node has stopped reading for lack of memory, so the silence is not the client's fault.
                 self.active_at = context.now;
                 return;
             }
@@ -329,11 +339,13 @@ impl ProtocolSession for RedisSession {
         context.front.downcast::<RedisFront>().observe(context.shared, node.machine, context.now);
         self.wake(context, |session, context| {
             if !session.cluster.is_busy() {
+                // No request is in flight, so the deadline is the timeout of a blocked command.
                 return run(context, |_, _, inner| session.commands.on_timeout(inner));
             }
 
             session.cluster.set_cluster(front(context).cluster);
             session.stop_if_given_up(context.client);
+            // If this node has stalled, a write in doubt gets the lost time back, to find out whether it has run.
             session.cluster.settle_late(context.clocks(), context.stall().min(front(context).shared.timeout()));
 
             let next = if session.space_deadline().is_some_and(|deadline| deadline <= context.now) {
@@ -434,7 +446,8 @@ impl ProtocolSession for SentinelSession {
     }
 }
 
-/// The answers of the peers, with a copy of subscriber counts or a [`questions::silence`] in place of those that are missing.
+/// Collects the peers' answers to a question, and fills in for the peers that gave none. Subscriber counts come from this
+/// node's copy of the peer's table. A [`questions::silence`] marks each peer without whose answer the reply would be wrong.
 fn complete(
     question: &Question,
     answers: BTreeMap<NodeId, Answer>,
@@ -448,6 +461,7 @@ fn complete(
     let is_cut_off = |id: NodeId| node.host.peers().get(&id).is_some_and(|peer| !peer.is_up() && !peer.is_absent());
     let is_voter = |id: NodeId| node.machine.replica().membership().contains(id);
 
+    // Whether the reply needs the answer of a peer that gave none. `reason` says why there is no answer.
     let is_missed = |id: NodeId, reason: &str| match question {
         // A silent read replica is left out like one without a connection, so that it cannot fail everybody's commands.
         Question::SlowLog(_) if !is_voter(id) => false,

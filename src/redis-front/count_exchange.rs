@@ -326,6 +326,7 @@ impl Exchange {
             }
         }
 
+        // The report may have ended a wait or asked for an answer, so the next step is due at once.
         self.step_at = Some(Time::ZERO);
     }
 
@@ -335,11 +336,13 @@ impl Exchange {
         let lease = timeout.max(SUBSCRIBER_LEADERLESS_MAX) + LEASE_MARGIN;
         self.stamp = now.0.max(self.stamp + 1);
 
-        // After this time, any lease that this node renewed before its start has ended.
+        // A node is young until every lease that it may have renewed for a peer before its own start has ended. Until then,
+        // a peer from which it has not heard may have subscribers that this node acknowledged and forgot.
         let is_young = now.since(*self.started_at.get_or_insert(now)) < lease + lease / 8;
         self.update_contacts(now, is_young);
         let has_lost_lease = self.renew_lease(now, lease);
 
+        // Decides whether a connection's wait is over. `None` means that it goes on waiting.
         let verdict = |(connection, (wait, since)): (&u64, &(Wait, Time))| {
             let verdict = match *wait {
                 Wait::Counted { may_give_up: true, .. } if now.since(*since) >= timeout => Verdict::Done,
@@ -388,11 +391,14 @@ impl Exchange {
 
         self.contacts.retain(|node, contact| {
             let link = self.peers.links.get(node).copied();
+            // A report that was sent on an earlier link may never be answered, so forget that one was sent.
             if std::mem::replace(&mut contact.link, link.unwrap_or_default()) != contact.link {
                 contact.asked = None;
                 contact.unanswered_since = None;
             }
 
+            // A peer stops being unknown once this node is no longer young (see `step`), or if the peer can have no
+            // table.
             let has_no_table = matches!(contact.link, Link::Absent | Link::Older);
             contact.is_unknown &= is_young && !has_no_table;
             let is_gone = now >= contact.expires_at || has_no_table;
@@ -450,16 +456,21 @@ impl Exchange {
             && voters.all(|contact| contact.held >= version || !contact.is_awaited(since, now))
     }
 
-    /// A node that may have subscribers which were confirmed before `stamp`, and are not in the totals.
+    /// Looks for a node that may have subscribers which were confirmed before `stamp`, but are not in this node's totals.
+    /// PUBSUB must wait for as long as there is one. `since` is when that wait began.
     fn missing_node(&self, stamp: u64, since: Time, now: Time) -> Option<NodeId> {
         let is_missing = |(node, contact): &(&NodeId, &Contact)| {
+            // The copies of this peer's table that the other peers have listed in their answers since `stamp`. An entry
+            // with run 0 is no copy: it says that its sender lacks the table.
             let heard = self.contacts.values().filter(|other| other.current >= stamp);
             let mut copies = heard.flat_map(|other| &other.copies).filter(|copy| copy.node == **node && copy.run != 0);
 
             match contact.link {
                 _ if contact.current >= stamp => false,
+                // An older build keeps no table. Its subscribers are counted by asking it (`Verdict::AskPeers`).
                 Link::Older => false,
-                // The node may have started again since the last dial, or a firewall may refuse only this node.
+                // The node refuses connections, so it is missing only if another peer still counts its subscribers. It may
+                // have started again since the last dial, or a firewall may refuse only this node.
                 Link::Absent => copies.next().is_some(),
                 Link::Open(_) | Link::Down => {
                     // `counts-are-complete`: a voter vouches for the silent node if the voter has answered, and has
@@ -475,7 +486,8 @@ impl Exchange {
                     };
                     let has_majority = 2 * self.peers.voters.iter().filter(vouches).count() > self.peers.voters.len();
 
-                    // The majority knows of a read replica's new subscribers, but not that its last ones have left.
+                    // A silent peer is worth a short wait if it is a voter, or a read replica that has subscribers here. The
+                    // majority knows of a read replica's new subscribers, but not that its last ones have left.
                     let matters = self.peers.voters.contains(node) || !contact.copy.is_empty();
                     let is_newer = |copy: &TableVersion| copy.run != contact.run || copy.version > contact.copy.version;
                     (matters && contact.is_awaited(since, now)) || !has_majority || copies.any(is_newer)
@@ -492,6 +504,8 @@ impl Exchange {
         let wanted_stamp = self.waits.values().filter_map(stamp_of).max();
         let version = self.table.version;
 
+        // Each report lists the copies that this node has or lacks, so that the peer can tell whether its own copy of a
+        // silent node's table is the newest.
         let copy = |(node, contact): (&NodeId, &Contact)| {
             if contact.is_unknown {
                 Some(unknown(*node))
@@ -504,6 +518,8 @@ impl Exchange {
         for contact in self.contacts.values_mut() {
             let Link::Open(connection) = contact.link else { continue };
 
+            // A peer's outdated copy matters only while it may still count this node's subscribers, or a connection
+            // waits.
             let is_behind = contact.held < version && (now < self.copies_expire_at || !self.waits.is_empty());
             let is_needed = is_behind || contact.is_unknown || wanted_stamp.is_some();
             // Whether it is time to ask again. A peer that is late, or of which nothing is needed, is asked only as

@@ -96,7 +96,8 @@ pub(crate) struct Deliveries {
 }
 
 impl Deliveries {
-    /// The receipt for an attempt of a blocked command if it needs one, and the entries with which its program asks for it.
+    /// Issues a receipt for one attempt of a blocking pop, together with the entries by which the attempt's program asks to
+    /// store it. Returns `None` if the command pops from no list that `--redis-redeliver` covers.
     pub(crate) fn issue(
         &mut self,
         db: u8,
@@ -208,6 +209,7 @@ impl Deliveries {
     /// good order.
     fn judge_silent_workers(&mut self, gateway: &Shared, now: Time) {
         let patience = if self.drains_until.is_some() {
+            // A drain is short, so it cannot wait for the usual silence.
             GRACE
         } else {
             gateway.config.redis_timeout + SILENCE

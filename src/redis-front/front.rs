@@ -117,6 +117,7 @@ impl Front for RedisFront {
         self.look(&gateway.config, machine, gateway.is_ending, now)
     }
 
+    /// Does the front's work of one turn, and returns the sessions that have something new to handle.
     fn on_turn(&mut self, gateway: &mut Shared, node: &Node<'_>, now: Time) -> Vec<u64> {
         self.shared.scripts.memory_bytes = node.machine.limits().memory().map(|memory| memory.limit);
         self.shared.on_time(now);
@@ -135,13 +136,16 @@ impl Front for RedisFront {
             deliveries.on_turn(gateway, node, self.leaderless_for, now);
         }
         if self.sweeper.on_turn(node.machine, now) || !deliveries.writes.is_empty() {
+            // Wake the background writer, which makes these writes.
             sessions.push(OWN_SESSION);
         }
 
         if !sessions.is_empty() {
+            // The sessions get their notices without access to the machine, so note its state for them now.
             self.observe(gateway, node.machine, now);
         }
         if self.switch.is_some() {
+            // Sentinel clients are now sent to another node, and the subscribers among them must be told.
             sessions.extend(gateway.connections(Port::Sentinel));
         }
         sessions

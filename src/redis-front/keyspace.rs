@@ -131,9 +131,12 @@ pub fn judge<E>(command: &RedisCommand, db: u8, mut judge: impl FnMut(Right<'_>)
 }
 
 impl Task {
-    /// Begins a command for which [`is_paged`] holds. `seed`: for RANDOMKEY and SCAN.
+    /// Begins a command for which [`is_paged`] holds. `has_types` says whether the cluster has other types than strings.
+    /// `seed` drives the choice of RANDOMKEY, and tells one SCAN from another.
     pub fn new(command: &RedisCommand, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Result<Task, Error> {
         let args = &command.words[1..];
+        // The ranges that a flush deletes. Those of database 0 depend on whether other databases have keys, which the
+        // first request finds out.
         let ranges = match db {
             _ if command.spec.name == "flushall" => Ranges::Known(vec![Range::default()]),
             0 => Ranges::Unknown,
@@ -184,14 +187,17 @@ impl Task {
         match &mut self.0 {
             Kind::Scan(scan) => scan.receive(done)?,
             Kind::Keys { pages, pattern, keys, bytes } => {
-                for key in pages.receive(page_of(done)?, 0).into_iter().filter(|key| glob::matches(pattern, key)) {
+                let no_limit = 0;
+                for key in pages.receive(page_of(done)?, no_limit).into_iter().filter(|key| glob::matches(pattern, key))
+                {
                     *bytes += key.len() + size_of::<Bytes>();
                     keys.push(key);
                 }
             }
             // Each key replaces the chosen one with a probability that makes all equally likely.
             Kind::Walk { pages, rng, seen, chosen, .. } => {
-                for key in pages.receive(page_of(done)?, 0) {
+                let no_limit = 0;
+                for key in pages.receive(page_of(done)?, no_limit) {
                     *seen += 1;
                     if rng.u64(0..*seen) == 0 {
                         *chosen = Some(key);
@@ -205,9 +211,11 @@ impl Task {
                 }
                 removal.receive(Served::Done(done)).map_err(|_| Unexpected)?;
             }
+            // No range is being removed any more, so this answers the last request, which announced the flush to
+            // tracking clients.
             Kind::Flush { ranges: Ranges::Known(_), must_announce, .. } => *must_announce = false,
             Kind::Flush { ranges, .. } => {
-                // Database 0 is one range if the other databases are empty.
+                // This is the count of keys in the other databases. If they are empty, database 0 is the whole key space.
                 *ranges = Ranges::Known(if page_of(done)?.count == 0 {
                     vec![Range::default()]
                 } else {
@@ -302,6 +310,8 @@ impl Pages {
 }
 
 impl Scan {
+    /// Begins one call of SCAN. If this node does not know the key at which the cursor continues, as when another node gave
+    /// the cursor, the scan first searches for that key.
     fn new(mut options: ScanOptions, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Scan {
         options.count = options.count.min(PAGE_KEYS_MAX as u32 - 1);
         let (start, search) = match cursors.0.resume(options.cursor, &prefix_of(&options)) {

@@ -53,7 +53,8 @@ pub struct RedisFront {
 }
 
 impl RedisFront {
-    /// Notes the state of the machine.
+    /// Copies what commands need to know from the machine, such as the leader and the figures of INFO. Sessions read this
+    /// copy, because replies arrive without access to the machine.
     pub(crate) fn observe(&mut self, gateway: &mut front::Shared, machine: &Machine, now: Time) {
         gateway.service_clock = machine.clients().service_clock();
         let config = &gateway.config;
@@ -68,6 +69,7 @@ impl RedisFront {
         facts.nodes = machine.replica().membership().voters().len();
         facts.uptime = now.since(Time::ZERO);
         facts.clients = (gateway.redis_connections(), config.max_connections);
+        // The current usage, and its peak.
         facts.memory_bytes = (state.usage(), state.usage().max(facts.memory_bytes.1));
         self.shared.key_counts = *state.key_counts();
         self.shared.evicted_keys = machine.evictor().evicted_keys();
@@ -76,13 +78,16 @@ impl RedisFront {
         facts.has_had_leader |= facts.has_leader;
     }
 
-    /// Updates the Sentinel view if that is due, and then returns which ports should be open. It needs no timer,
-    /// because a node without a leader holds elections, and so takes turns often enough.
+    /// Checks whether this node can serve clients, and returns for each port whether it should be open. The check also
+    /// begins a drain, ends subscriptions that the node cannot serve, and updates what Sentinel clients are told. The result
+    /// is empty if no check is due.
+    ///
+    /// It needs no timer, because a node without a leader holds elections, and so takes turns often enough.
     pub(crate) fn look(&mut self, config: &Config, machine: &Machine, is_ending: bool, now: Time) -> Vec<(Port, bool)> {
         self.switch = None;
         let is_on = config.redis_listen.is_some() || config.sentinel_listen.is_some();
         let is_ending = is_ending || self.shared.deliveries.has_drained(now);
-        // After a signal to end, this may be the last turn.
+        // After a signal to end, this may be the last turn, so the check cannot wait for its time.
         let is_due = now >= self.next_look || (is_ending && self.view.is_serving);
         if !is_on || !is_due {
             return Vec::new();
@@ -149,6 +154,7 @@ impl RedisFront {
             log::info!("accepting Redis clients again");
         }
 
+        // A lagging node keeps its Sentinel port open, because it still knows where clients should go.
         vec![(Port::Redis, self.view.is_serving), (Port::Sentinel, !is_lost)]
     }
 

@@ -58,7 +58,8 @@ pub enum Question {
 }
 
 impl Question {
-    /// The line that asks it. If the names do not fit, it asks for all channels.
+    /// Encodes the question as the line of a DEBUG frame. If the channel names do not fit into one, the line asks for all
+    /// channels instead, which includes the wanted ones.
     pub(crate) fn line(&self) -> String {
         let (verb, names) = match self {
             Question::Script(hash) => ("script", std::slice::from_ref(hash)),
@@ -132,7 +133,7 @@ impl Question {
         }
     }
 
-    /// `None`: the line is no question of this kind.
+    /// Decodes the line of a DEBUG frame. Returns `None` if it is no valid question.
     pub(crate) fn parse(line: &[u8]) -> Option<Question> {
         let mut words = line.strip_prefix(b"redis ")?.split(|byte| *byte == b' ');
         let verb = words.next()?;

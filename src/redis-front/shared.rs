@@ -155,6 +155,7 @@ impl Shared {
     pub fn advance<V: View>(&mut self, state: &State, scratch: impl FnOnce() -> V) -> Vec<u64> {
         let has_programs = super::has_programs(state.version());
         if std::mem::replace(&mut self.had_programs, has_programs) != has_programs {
+            // The upgrade brings PUBLISH, and from then on an ordinary channel needs a right (`Channel::judge`).
             self.check_rights();
         }
 
@@ -240,6 +241,8 @@ impl Shared {
         questions::answer(content)
     }
 
+    /// Carries out a peer's question about clients on this node's connections, and returns the text of the answer: a page of
+    /// CLIENT LIST, the number of connections that were closed or unblocked, or nothing.
     fn act_on_clients(&mut self, question: &ClientQuestion, clients: impl FnOnce() -> Vec<ClientInfo>) -> String {
         let select = || question.select(clients());
         match question.action {

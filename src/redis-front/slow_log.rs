@@ -41,7 +41,8 @@ impl SlowLogCommand {
 
     /// Carries the command out at this node, with the answers of its peers.
     ///
-    /// Arguments are shown in full or not at all, because an entry does not say which database or keys they belong to.
+    /// Without `shows_arguments`, an entry has only its command's name. Arguments cannot be filtered by the user's rights,
+    /// because an entry does not say which database or keys they belong to.
     pub(super) fn reply<'a>(
         self,
         log: &SlowLog,
@@ -51,6 +52,7 @@ impl SlowLogCommand {
         let lines = answers.filter_map(|answer| str::from_utf8(answer).ok()).flat_map(str::lines);
         let mut entries: Vec<SlowEntry> = Vec::new();
         for line in lines {
+            // Each line is an entry, or the client address of the entry before it.
             match (line.strip_prefix(CLIENT), entries.last_mut()) {
                 (Some(address), Some(entry)) => entry.client = address.parse().ok(),
                 _ => entries.extend(parse(line)),

@@ -176,7 +176,8 @@ impl Subscribers {
         !self.is_empty() && self.position != Position::of(state)
     }
 
-    /// Distributes the next messages, and returns the connections that must [`take`](Self::take) some.
+    /// Distributes the next messages, and returns the connections that must [`take`](Self::take) some. Fails with `Gap` if
+    /// the state has already forgotten messages that were not distributed.
     pub(super) fn advance(&mut self, state: &State) -> Result<Vec<u64>, Gap> {
         if !self.is_behind(state) {
             return Ok(Vec::new());
@@ -200,10 +201,10 @@ impl Subscribers {
         let mut previous = None;
         self.work = 0;
         loop {
-            let is_tired = self.work > TURN_WORK_MAX;
+            let is_work_used_up = self.work > TURN_WORK_MAX;
             let before = notices.peek().map_or(u64::MAX, |notice| notice.revision);
             if let Some(change) = changes.next_if(|change| change.revision() <= before) {
-                if is_tired && change.revision() > self.position.revision && self.ends_slot(notices.peek()) {
+                if is_work_used_up && change.revision() > self.position.revision && self.ends_slot(notices.peek()) {
                     break;
                 }
                 assert!(
@@ -215,7 +216,7 @@ impl Subscribers {
                 self.position.revision = change.revision();
                 self.on_change(change, has_publish);
             } else if let Some(notice) = notices.next() {
-                if is_tired && notice.slot > self.position.slot {
+                if is_work_used_up && notice.slot > self.position.slot {
                     break;
                 }
                 assert!(
@@ -241,6 +242,7 @@ impl Subscribers {
         next.is_none_or(|next| next.slot > self.position.slot)
     }
 
+    /// Sends the keyspace notifications for one change of a key, unless a program has made it.
     fn on_change(&mut self, change: &Recorded, has_publish: bool) {
         let is_new = |to: &Subscription| change.revision() > to.since.revision;
         self.work += 1;
@@ -254,10 +256,13 @@ impl Subscribers {
             Event::DEL
         };
 
+        // `new` goes only to subscribers who have asked for it with notify-keyspace-events.
         if change.is_creation() {
-            self.notify(Event::NEW, change.key(), false, &is_new);
+            let is_default = false;
+            self.notify(Event::NEW, change.key(), is_default, &is_new);
         }
-        self.notify(event, change.key(), true, &is_new);
+        let is_default = true;
+        self.notify(event, change.key(), is_default, &is_new);
 
         // In a cluster without PUBLISH, the holder of a lock cannot announce its release, so the removal of the key
         // does.
@@ -269,6 +274,7 @@ impl Subscribers {
         }
     }
 
+    /// Distributes what a program has emitted: a published message, or a keyspace event. `previous` is the notice before it.
     fn on_notice(&mut self, notice: &Notice, previous: Option<&Notice>) {
         let is_new = |to: &Subscription| notice.slot > to.since.slot;
         self.work += 1;
@@ -291,21 +297,27 @@ impl Subscribers {
         self.notify(event, key, is_default, &is_new);
     }
 
-    /// `is_default`: subscribers get the event even if notify-keyspace-events was never set.
+    /// Publishes a keyspace event to the subscribers that pass `is_new`, each according to the notify-keyspace-events of its
+    /// user. Subscribers for whom that was never set get the event only if `is_default`.
     fn notify(&mut self, event: Event, key: &[u8], is_default: bool, is_new: Filter<'_>) {
         if self.keyspace_channels == 0 {
             return;
         }
 
         let choices = std::mem::take(&mut self.flags);
+        // Publishes to those subscribers whose setting is exactly `choice`.
         let mut send = |choice: Option<Flags>, event| {
             for (channel, message) in choice.unwrap_or(Flags::DEFAULT).messages(event, key).iter().flatten() {
                 self.publish(channel, message, &|to| is_new(to) && choices.of(&to.user) == choice);
             }
         };
 
-        if is_default && choices.of(&None).is_none() {
-            send(None, event.simplified());
+        // Where neither the user nor the node has a setting, subscribers get the default events, under the few names that
+        // version 0.2.0 had.
+        let has_node_setting = choices.of(&None).is_some();
+        if is_default && !has_node_setting {
+            let no_setting = None;
+            send(no_setting, event.simplified());
         }
         for flags in &choices.distinct {
             send(Some(*flags), event);

@@ -161,9 +161,11 @@ impl Trackers {
         !self.late.is_empty() || !self.is_empty() && self.position.0 != state.revision()
     }
 
-    /// Reports the changes that were made to keys before their connections began to track them.
+    /// Reports the changes that a connection would otherwise miss: those made after its read of a key, but handled by this
+    /// node before the reply to that read arrived and the key became tracked.
     fn check_late_interests(&mut self, state: &State) {
         let mut late = std::mem::take(&mut self.late);
+        // Skip the interests that have ended meanwhile.
         for (key, connections) in &mut late {
             connections.retain(|connection, _| self.keys.get(key).is_some_and(|all| all.contains_key(connection)));
         }
@@ -206,7 +208,8 @@ impl Trackers {
             return self.stale.keys().copied().collect();
         };
 
-        // One revision can have any number of changes, so a turn may end within it.
+        // One revision can have any number of changes, so a turn may end within it. `position` is therefore the last
+        // revision that is complete, and the number of changes handled after it.
         let mut work = 0;
         let mut position = (after, handled);
         let mut revision = None;

@@ -128,7 +128,7 @@ impl Waiters {
         self.trials.insert(ticket, trial);
     }
 
-    /// Stops trying a command. Returns it, unless it has an attempt.
+    /// Stops trying a command, and returns it. Returns `None` if it is not waiting, as while it has an attempt in flight.
     pub(super) fn remove(&mut self, ticket: u64) -> Option<Command> {
         let Waiter { connection, command } = self.waiting.remove(&ticket)?;
         self.trials.remove(&ticket);
@@ -184,12 +184,15 @@ impl Waiters {
         let due = self.trials.iter().filter(|(_, trial)| trial.is_due(state.revision()));
         let (last, others): (Vec<_>, Vec<_>) =
             due.map(|(ticket, trial)| (*ticket, *trial)).partition(|(_, trial)| matches!(trial, Trial::Last(_)));
+        // The last trials, of commands at their timeout, come first. They must see the data before any attempt is
+        // replayed on it, because that attempt may never be chosen.
         for (ticket, trial) in last {
             self.try_waiter(ticket, Some(trial), &mut scratch);
         }
 
         while let Some(key) = self.changed.pop_first() {
             if !self.try_key(&key, &mut scratch) {
+                // The turn has no time left, so the key stays for the next one.
                 self.changed.insert(key);
                 break;
             }
@@ -219,10 +222,11 @@ impl Waiters {
             !has_ended
         });
 
-        // A waiter that has had no trial yet needs no earlier change.
+        // A waiter with a pending trial is tried anyway. So the changes matter only if some waiter has none.
         if self.waiting.len() > self.trials.len() {
             match state.changes_after(seen) {
                 Some(changes) => changed.extend(changes.filter_map(|change| awaited(change.key()))),
+                // The node has forgotten these changes, so any awaited key may have changed.
                 None => changed.extend(by_key.keys().cloned()),
             }
         }
@@ -261,6 +265,8 @@ impl Waiters {
             }
 
             // A consumer group or an absent key that had nothing for one waiter has nothing for the others either.
+            // Only XREADGROUP has no kind. XREAD takes nothing away, and each reader waits for its own id, so all are
+            // tried. `Some(None)` means that the key is absent.
             let is_exhausted = self.waiting.get(&ticket).is_some_and(|waiter| match waiter.command.kind {
                 None => is_due,
                 Some(Kind::Stream) => false,
@@ -274,13 +280,15 @@ impl Waiters {
     }
 
     /// Runs a waiter's command on the scratch view, and gives it an attempt if it succeeds there. Returns `false` if
-    /// the turn has no time left.
+    /// the turn has no time left. `trial` is `None` if the reason for the run is a changed key.
     fn try_waiter(&mut self, ticket: u64, trial: Option<Trial>, scratch: &mut Scratch<'_>) -> bool {
         let Some(Waiter { connection, command }) = self.waiting.get(&ticket) else {
             return true;
         };
         let connection = *connection;
 
+        // The attempts in flight run first, so that an element which one of them will take wakes no second waiter. The
+        // last trial ignores them, because they may never be chosen.
         if !matches!(trial, Some(Trial::Last(_))) {
             scratch.replay(&self.attempts);
         }
@@ -290,9 +298,11 @@ impl Waiters {
             let Some(succeeds) = scratch.succeeds(command, trial == Some(Trial::First)) else {
                 return false;
             };
-            // This run has stood in for the command of the claim, and the next one shows whether anything is left.
-            let may_leave = succeeds && !matches!(trial, Some(Trial::Last(_)));
-            if !may_leave || !self.claims.leave_element(queues, command.since, &mut scratch.served) {
+            // `waiters-take-turns`: if a waiter at another node has waited longer and claims this queue, the element that
+            // this run has just taken from the scratch view counts as that waiter's. The command then runs again, to see
+            // whether another element is left for it. At its timeout, a command gives way to nobody.
+            let may_give_way = succeeds && !matches!(trial, Some(Trial::Last(_)));
+            if !may_give_way || !self.claims.leave_element(queues, command.since, &mut scratch.served) {
                 break succeeds;
             }
             self.held.extend(command.keys.iter().cloned());
@@ -300,6 +310,7 @@ impl Waiters {
 
         self.trials.remove(&ticket);
         if succeeds && let Some(command) = self.remove(ticket) {
+            // The command has just run on the scratch view, so its attempt must not be replayed there.
             scratch.replayed.insert(ticket);
             self.attempts.insert(ticket, Attempt { command, ends_at: None });
             self.verdicts.insert(connection, Verdict::Attempt);

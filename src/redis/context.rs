@@ -173,7 +173,8 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// Runs a request whose row [`table::find`](crate::table::find) has returned.
+    /// Runs one command, whose row [`table::find`](crate::table::find) has returned. It first checks the user's rights to the
+    /// keys that the command writes. A command that fails after an effect halts the whole unit.
     pub fn run(&mut self, spec: &Spec, words: &[Bytes]) -> Result<Reply, Error> {
         self.spend(COMMAND_STEPS + words.len() as u64)?;
         if let Some(user) = &self.program.user {
@@ -197,6 +198,8 @@ impl<'a> CommandContext<'a> {
         match (reply, std::mem::take(&mut self.has_emitted)) {
             (Err(error), true) => Err(self.halt(Halt::Failed(error))), // a command is never half done
             (Ok(reply), true) if !matches!(reply, Reply::Number(_) | Reply::Status(_)) => {
+                // The command has changed a key and returned data, as a pop does. Its reply goes into the log, so the
+                // unit may need as much disk space as it frees.
                 self.view.mark_pop();
                 Ok(reply)
             }
@@ -473,7 +476,8 @@ impl CommandContext<'_> {
     pub(crate) fn random_key(&mut self) -> Result<Option<Bytes>, Error> {
         let count = self.count_keys()?;
 
-        // Draws miss if other databases have most keys. After as many draws as this one has keys, a scan is cheaper.
+        // Draw among the keys of all databases, until a key belongs to this one. That takes long if others have most keys,
+        // so after as many draws as this database has keys, the scan below is cheaper.
         for _ in 0..count {
             let drawn = self.view.draw_key().map_err(|stop| remember(&mut self.halt, stop.into()))?;
             let Some((db, name)) = drawn.map(database::split) else { break };
@@ -519,6 +523,7 @@ impl CommandContext<'_> {
         let mut next = Some([database::prefix(db), prefix.max(from)].concat());
         while let Some(start) = next.take().filter(|start| range.contains(start)) {
             let mut visit_stored = |stored: &[u8], found: Found<'_>| match database::split(stored) {
+                // The function libraries are stored as a key, which clients must not see.
                 _ if stored == database::LIBRARIES => ControlFlow::Continue(()),
                 (owner, name) if owner == db => visit(name, found),
                 (other, _) => {
@@ -569,6 +574,7 @@ impl CommandContext<'_> {
                 let code = Event::New as u8;
                 created.map_or(Ok(()), |key| self.emit(Effect::Event { key, code }))
             }
+            // These two fail only the command, and the unit goes on. Any other reason halts the unit.
             Err(stop @ (Stop::Invalid(_) | Stop::ReadOnly)) => Err(Halt::from(stop).error()),
             Err(stop) => Err(self.halt(stop.into())),
         }
@@ -608,7 +614,9 @@ impl CommandContext<'_> {
         mut elements: impl Iterator<Item = (impl AsRef<[u8]>, impl AsRef<[u8]>)>,
     ) -> Result<(), Error> {
         while let Some((subkey, value)) = elements.next() {
-            self.insert(key, subkey.as_ref(), value.as_ref())?; // checks the rights, and tracks the key
+            // The first element of each run goes through `insert`, which checks the rights and tracks the key. The others go to
+            // the view together.
+            self.insert(key, subkey.as_ref(), value.as_ref())?;
             if elements.size_hint().1 == Some(0) {
                 break;
             }

@@ -34,24 +34,27 @@ pub fn of(program: &[u8]) -> Option<&[u8]> {
 
     let has_user = from.byte()? != 0;
     if has_user {
+        // Skip the user's name, and the prefixes that it may read and write.
         from.string()?;
         from.skip_list(Cursor::string)?;
         from.skip_list(Cursor::string)?;
     }
 
+    // Skip the scripts, each a hash and a text.
     from.skip_list(|script| script.string().and_then(|_| script.string()))?;
     let _units = from.length()?;
 
     Some(&from.0[..from.0.len().min(BYTES_MAX)])
 }
 
-/// The first write in an excerpt, or its first read if the program only reads.
+/// Finds the command that a trace shows for an excerpt: its first write if `is_write`, and otherwise its first read.
 pub fn subject(excerpt: &[u8], is_write: bool) -> Option<Subject> {
     let from = &mut Cursor(excerpt);
     loop {
         let db = from.byte().filter(|db| *db < database::COUNT)?;
         let mut commands = 1;
         if from.byte()? == UNIT_TRANSACTION {
+            // Skip the watched keys, each with its revision.
             from.skip_list(|watched| watched.string().and_then(|_| watched.take(size_of::<u64>())))?;
             commands = from.length()?;
         }

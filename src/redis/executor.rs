@@ -43,6 +43,8 @@ impl program::Executor for Executor {
         self.reply.finish()
     }
 
+    /// Hashes the user, the commands and the keys of a program's first unit. The queue of slow units shares its time fairly
+    /// by these hashes.
     fn origin(&self, program: &Bytes) -> Origin {
         let Ok((program, mut units)) = Program::decode_head(program) else {
             return Origin::default();
@@ -65,6 +67,7 @@ impl program::Executor for Executor {
                 keys.update(named.key);
             }
 
+            // The words that tell what code runs: the command's name, and for a call also the script or function.
             let name = words.iter().take(match spec {
                 Some(spec) if spec.is_call() => 2,
                 Some(spec) if spec.name.starts_with("function|") => words.len(), // with the code of a library
@@ -102,6 +105,8 @@ impl Executor {
         self.reply.finish().map(decode).unwrap_or_default()
     }
 
+    /// Decodes and runs the units of a program, a few at a time so that their keys can be prefetched.
+    ///
     /// Fails if the first unit cannot be decoded. If a later one cannot, the program ends before it, so that it is sent
     /// again as the first unit of the next program.
     fn decode_and_run(
@@ -142,8 +147,8 @@ impl Executor {
         units.iter().all(|unit| self.run_unit(program, unit, view) && self.reply.len() <= ANSWER_BYTES_MAX / 2)
     }
 
-    /// Adds the unit's outcome to the reply, unless it must run later or in a program of its own. Returns whether further
-    /// units may run.
+    /// Runs one unit, and adds its outcome to the reply. A unit that must run later, or in a program of its own, gets no
+    /// outcome. Returns whether further units may run.
     fn run_unit(&mut self, program: &Program, unit: &RedisUnit, view: &mut dyn View) -> bool {
         let before = self.reply.len();
         let mut needed_bytes = None;
@@ -152,7 +157,8 @@ impl Executor {
             Err(stop) => Err(Halt::from(stop)),
         };
 
-        // A unit with a timer runs alone, so the unit after it is only postponed, and must not be recorded.
+        // Only a slow unit has a timer, and it runs alone. The unit after it sees that timer too, but is only postponed, and
+        // must stay out of the slow log.
         let is_slow = view.timer().is_some() || self.reply.len() - before > slow_log::LARGE_REPLY_BYTES;
         if is_slow && !matches!(ended, Err(Halt::Later | Halt::NeedsScript(_))) {
             self.log_slow_unit(program, unit, view);
@@ -242,7 +248,8 @@ impl Executor {
     }
 }
 
-/// Returns whether further units may run. After a halt, the reply may end in a part of an outcome.
+/// Runs a unit's command or transaction, and writes its outcome. Returns whether further units may run, which they may not
+/// after a blocked command. After a halt, the reply may end in an incomplete outcome, which the caller must remove.
 fn run_body(program: &Program, unit: &RedisUnit, executor: &mut Executor, view: &mut dyn View) -> Result<bool, Halt> {
     let out = &mut executor.reply;
     if let Body::Transaction { watched, .. } = &unit.body
@@ -252,6 +259,7 @@ fn run_body(program: &Program, unit: &RedisUnit, executor: &mut Executor, view: 
             out.push(&Outcome::Aborted);
             return Ok(true);
         }
+        // A write under WATCH is conditional, so its keys may be locks, which the store must know for their TTLs.
         view.mark_conditional();
     }
 
@@ -289,7 +297,7 @@ fn run_transaction(cx: &mut CommandContext<'_>, commands: &[Vec<Bytes>], out: &m
         let spec = table::find(words).or_else(|unknown| crate::tracking::find(words, unknown));
         let reply = spec.and_then(|spec| cx.run(spec, words)).unwrap_or_else(Reply::Error);
         cx.blocked = None; // a blocking command does not wait here
-        out.push_item(&reply, cx.protocol); // HELLO may have changed it
+        out.push_item(&reply, cx.protocol); // a HELLO in the transaction may have changed the protocol
 
         let bytes = out.len() - before;
         if bytes > UNIT_REPLY_BYTES_MAX {

@@ -51,6 +51,7 @@ pub fn program(load: &Load, user_name: Option<String>) -> Option<Program> {
         return None;
     }
 
+    // A move is aborted if its source has changed. Version 0 accepts any version, and so watches nothing.
     let mut watched = Vec::from_iter(source(load).map(|(key, version)| (key.clone(), version)));
     let writable = watched.iter().map(|(key, _)| key).chain([&load.key]).cloned().collect();
     watched.retain(|(_, version)| *version != 0);
@@ -94,6 +95,7 @@ fn expire_if_new(load: &Load) -> Option<Vec<Bytes>> {
     Some(vec!["PEXPIRE".into(), load.key.clone(), ms.to_string().into(), "NX".into()])
 }
 
+/// Returns the commands that add a load's elements to a collection. A field or member that exists keeps its value.
 fn add_commands(load: &Load) -> Option<Vec<Vec<Bytes>>> {
     let (name, kind) = match Kind::from_tag(load.kind) {
         Some(Kind::Hash) => {

@@ -126,39 +126,40 @@ impl Reply {
 
     /// Appends the bytes of the reply.
     pub fn write(&self, protocol: Protocol, out: &mut Vec<u8>) {
-        let is_new = protocol == Protocol::Resp3;
+        let is_resp3 = protocol == Protocol::Resp3;
         match self {
             Reply::Status(word) => line(out, b'+', word.as_bytes()),
             Reply::Line(words) => line(out, b'+', words.replace(['\r', '\n'], " ").as_bytes()),
             // A line end in a client's own words would begin another reply.
             Reply::Error(Error(text)) => line(out, b'-', text.replace(['\r', '\n'], " ").as_bytes()),
             Reply::Number(number) => head(out, b':', *number),
-            Reply::Double(value) if is_new => number::with_double(*value, |text| line(out, b',', text)),
+            Reply::Double(value) if is_resp3 => number::with_double(*value, |text| line(out, b',', text)),
             Reply::Double(value) => number::with_double(*value, |text| string(out, text)),
-            Reply::Bool(is_true) if is_new => line(out, b'#', if *is_true { b"t" } else { b"f" }),
+            Reply::Bool(is_true) if is_resp3 => line(out, b'#', if *is_true { b"t" } else { b"f" }),
             Reply::Bool(is_true) => head(out, b':', u8::from(*is_true)),
-            Reply::BigNumber(digits) if is_new => {
+            Reply::BigNumber(digits) if is_resp3 => {
                 let blank = |byte: &u8| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte };
                 line(out, b'(', &digits.iter().map(blank).collect::<Vec<u8>>());
             }
-            Reply::Verbatim(format, bytes) if is_new => verbatim(out, format, bytes),
+            Reply::Verbatim(format, bytes) if is_resp3 => verbatim(out, format, bytes),
             Reply::Bulk(bytes) | Reply::BigNumber(bytes) | Reply::Verbatim(_, bytes) => string(out, bytes),
-            Reply::Text(text) if is_new => verbatim(out, b"txt", text.as_bytes()),
+            Reply::Text(text) if is_resp3 => verbatim(out, b"txt", text.as_bytes()),
             Reply::Text(text) => string(out, text.as_bytes()),
-            Reply::Null | Reply::NullArray if is_new => out.extend_from_slice(b"_\r\n"),
+            Reply::Null | Reply::NullArray if is_resp3 => out.extend_from_slice(b"_\r\n"),
             Reply::Null => out.extend_from_slice(b"$-1\r\n"),
             Reply::NullArray => out.extend_from_slice(b"*-1\r\n"),
             Reply::Array(items) => list(out, b'*', items, protocol),
             Reply::Written { count, items } => {
+                // Bytes with a count of 0 are a whole set or map, which has its own head.
                 if *count > 0 || items.is_empty() {
                     length(out, b'*', *count);
                 }
                 out.extend_from_slice(items);
             }
-            Reply::Set(items) => list(out, if is_new { b'~' } else { b'*' }, items, protocol),
-            Reply::Push(items) => list(out, if is_new { b'>' } else { b'*' }, items, protocol),
+            Reply::Set(items) => list(out, if is_resp3 { b'~' } else { b'*' }, items, protocol),
+            Reply::Push(items) => list(out, if is_resp3 { b'>' } else { b'*' }, items, protocol),
             Reply::Map(pairs) => {
-                if is_new {
+                if is_resp3 {
                     head(out, b'%', pairs.len());
                 } else {
                     head(out, b'*', 2 * pairs.len());

@@ -191,6 +191,7 @@ impl Keys {
         let copied = |target, sources| named(target, true).chain(named(sources, false)).collect();
 
         match self {
+            // Word 0 is the command's name, so this means that it has no keys.
             Keys::Range(0, ..) => Vec::new(),
             Keys::Range(first, last, step) => named(between(first, last), is_write).step_by(step as usize).collect(),
             Keys::Counted(at) => named(counted(at), is_write).collect(),
@@ -198,6 +199,7 @@ impl Keys {
             Keys::IntoCounted => copied(between(1, 1), counted(2)),
             Keys::Streams => {
                 let streams = option_values(words, 1, "streams", &[("group", 2), ("count", 1), ("block", 1)]);
+                // After STREAMS come the keys, and then as many ids.
                 named(&streams[..streams.len() / 2], is_write).collect()
             }
             Keys::Sort => {

@@ -66,8 +66,11 @@ pub(crate) fn docs(names: &[Bytes]) -> Reply {
     Reply::Map(named(names).into_iter().flatten().map(Description::docs).collect())
 }
 
-/// The keys of a request, which has at least one word.
+/// Answers COMMAND GETKEYS and GETKEYSANDFLAGS: lists the keys that the request in `words` names. `words` must not be
+/// empty.
 pub(crate) fn keys(words: &[Bytes], with_flags: bool) -> Result<Reply, Error> {
+    // The table names a subcommand `parent|subcommand`. A client must send two words for it, so a first word that
+    // contains `|` is no command.
     let command = match (find(&words[0]).filter(|command| !command.name.contains('|')), words.get(1)) {
         (Some(parent), Some(word)) if subcommands(parent.name).next().is_some() => {
             find(&[parent.name.as_bytes(), b"|", word].concat())
@@ -84,6 +87,7 @@ pub(crate) fn keys(words: &[Bytes], with_flags: bool) -> Result<Reply, Error> {
     }
 
     let keys = command.keys.find(words, command.is_write());
+    // A command such as ZUNIONSTORE needs its destination and at least one source.
     let keys_min = if command.keys == Keys::IntoCounted { 2 } else { 1 };
     // A script may be called without keys.
     if keys.len() < keys_min && command.group != "scripting" {
@@ -138,7 +142,8 @@ fn key_flags(is_written: bool) -> Reply {
     Reply::Set(flags.iter().copied().map(Reply::Status).collect())
 }
 
-/// For each group of keys: its flags, where the search for it begins, and how it goes on from there.
+/// Builds the key specifications of COMMAND INFO, one for each group of keys. A specification has the group's flags, where
+/// the search for its first key begins, and how to find the other keys from there.
 fn key_specs(keys: Keys, is_write: bool) -> Vec<Reply> {
     let rule = |kind, fields| Reply::fields(vec![("type", Reply::text(kind)), ("spec", Reply::fields(fields))]);
     let numbers = |kind, fields: &[(&'static str, i8)]| {
@@ -173,9 +178,12 @@ fn key_specs(keys: Keys, is_write: bool) -> Vec<Reply> {
             // XREADGROUP begins with its group and consumer, which may have any names.
             let start = Reply::Number(if is_write { 4 } else { 1 });
             let begin = rule("keyword", vec![("keyword", Reply::text("STREAMS")), ("startfrom", start)]);
+            // After STREAMS come the keys and then as many IDs. A limit of 2 says that only the first half of those
+            // words are keys.
             vec![spec(is_write, begin, up_to(-1, 1, 2))]
         }
         Keys::Sort | Keys::Radius(_) => {
+            // The destination follows an optional STORE, so it has no fixed position.
             vec![range(false, 1, 1, 1), spec(true, rule("unknown", vec![]), rule("unknown", vec![]))]
         }
     }

@@ -39,6 +39,8 @@ pub(super) fn client_kill(words: Words<'_>) -> Parsed {
                 None => return Err(Error::new("ERR maxage is not an integer or out of range")),
             },
             [name, kind] if is(name, "TYPE") => match client_type(kind)? {
+                // `N` is a normal client and `P` a subscriber. The other types are matched against the `flags` field of
+                // CLIENT LIST.
                 flag @ ("N" | "P") => filter.is_subscriber = Some(flag == "P"),
                 flag => filter.fields.push(field("flags", flag.as_bytes())),
             },

@@ -173,16 +173,18 @@ const fn spec(
     Spec { name, arity, needs, group, summary, parse }
 }
 
-/// The command of a request, which has at least one word.
+/// Parses a request, which has at least one word, into a connection command or a data command.
 ///
 /// # Errors
-/// The command is unknown, or has too few or too many words. That also ends a transaction.
+/// The command is unknown, or has too few or too many words. Within MULTI, such an error also makes EXEC fail.
 pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
     let spec = match find(&words) {
         Ok(Some(spec)) => spec,
         not_own => {
             // The request is no connection command, so it is a data command or has no row in either table.
             let not_data = match data::find(&words) {
+                // A shared command such as PING is in the data table only for scripts and transactions. The node
+                // answers it itself.
                 Ok(spec) if !is_shared(spec.name) => {
                     return Ok(Request::Data(RedisCommand { spec, words, script: None }));
                 }
@@ -200,6 +202,7 @@ pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
     // A name such as `client|list` takes two words of the request.
     let name_words = if spec.name.contains('|') { 2 } else { 1 };
     let parsed = (spec.parse)(&words[name_words..]);
+    // As in Redis, an invalid argument is reported only when the command runs, so it does not abort a transaction.
     Ok(Request::Own(spec, parsed.unwrap_or_else(|error| ConnectionCommand::Invalid(error).into())))
 }
 

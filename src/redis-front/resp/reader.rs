@@ -129,7 +129,7 @@ impl Reader {
                     }
 
                     let mut word = input.split_to(length + 2).freeze();
-                    word.truncate(length); // Redis does not look at these two bytes, either
+                    word.truncate(length); // like Redis, drop the CRLF after the word without checking it
                     self.words.push(word);
                     self.state = State::Length { missing };
                 }

@@ -239,17 +239,19 @@ impl Batch {
         self.run.refused.pop_front()
     }
 
-    /// The request for the next units, of which there is at least one.
+    /// Builds the request for the next units, of which there is at least one. It takes the cheapest form that can run them: a
+    /// native GET or SET, the requests of `version2` before the upgrade, or else a program.
     pub(crate) fn ask(&mut self, unix_ms: u64) -> BatchStep {
         self.units.seal();
         let limits = [self.run.part_max, self.run.resent_max.take()];
         self.run.part = limits.into_iter().flatten().fold(self.units.list.len(), usize::min);
         self.run.program.reply_bytes_max = None;
 
-        // Plain GETs or SETs need no executor.
-        let is_observed = self.run.version2.as_ref().is_some_and(version2::State::has_watched_keys);
+        // Plain GETs or SETs need no executor. But before the upgrade, a connection with watched keys must go through
+        // `version2`, which reads those keys too, to notice changes.
+        let watches_keys = self.run.version2.as_ref().is_some_and(version2::State::has_watched_keys);
         if !self.run.avoids_native
-            && !is_observed
+            && !watches_keys
             && let Some(native) = Native::of_all(&self.units, self.run.part)
         {
             self.run.request = Request::Native(native);
@@ -260,6 +262,7 @@ impl Batch {
             self.run.program.scripts.clone_from(&self.units.scripts.0);
         }
         if let Some(state) = &mut self.run.version2 {
+            // The batch holds its units in encoded form, but `version2` runs them at this node and needs them decoded.
             let encoded = Program::default().encode_with(self.run.part, self.units.first(self.run.part));
             self.run.program.units = Program::decode(&encoded).expect("this node has encoded it").units;
             let Some((part, op)) = state.begin(&self.run.program.units, unix_ms) else {
@@ -303,7 +306,7 @@ impl Batch {
 
         match (request, answer) {
             (Request::Program, Answer::Program(reply)) => self.on_reply(reply, unix_ms),
-            // Only the reply says how many of the units have run.
+            // Only the lost reply said how many of the units have run, so the outcome of each is unknown.
             (Request::Program, Answer::ReplyLost) if self.run.part > 1 => {
                 BatchStep::Failed(Failure::unexpected(Code::Other))
             }
@@ -352,6 +355,7 @@ impl Batch {
         self.run.last_reply_bytes = reply.len();
 
         match last {
+            // The first unit was undone, because its reply needs more memory. It runs again with a higher limit.
             OutcomeRef::NeedsSpace(bytes) if count == 1 => {
                 self.run.needed_bytes = bytes as usize + bytes as usize / 8; // the next element may be a little longer
                 count = 0;
@@ -360,6 +364,8 @@ impl Batch {
                 self.run.sends_scripts = true;
                 count -= 1;
             }
+            // Only some units have run. Keep the next request short, so that a long batch is not encoded in full again
+            // and again.
             _ if count < self.run.part => self.run.resent_max = Some(RESENT_FACTOR * count),
             _ => {}
         }

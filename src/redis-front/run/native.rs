@@ -46,6 +46,7 @@ impl Native {
         });
         let value = |value: &[u8]| units.sealed.slice_ref(value);
 
+        // A single command has a plain request of its own. Several become one query or one transaction.
         let only = if count == 1 { pairs.next() } else { None };
         match (self, only) {
             (Native::Get, Some((key, _))) => RequestOp::Get { key },

@@ -83,6 +83,7 @@ impl Split {
             return;
         }
 
+        // The first line of a RESP reply is `:n` for a number, or `*n` for an array of n items.
         let head = reply.iter().position(|byte| *byte == b'\r').unwrap_or(0);
         match (reply.first(), reply.get(1..head).and_then(number::parse)) {
             (Some(b':'), Some(count)) => self.count += count,

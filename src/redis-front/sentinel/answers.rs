@@ -42,6 +42,7 @@ pub(super) fn sentinel(words: &[Bytes], view: &View, facts: &Facts) -> Reply {
         // Every node has the role of a master.
         b"replicas" | b"slaves" => Reply::Array(vec![]),
         b"ckquorum" => quorum(view),
+        // Only MYID is left.
         _ => Reply::text(run_id(facts.run_id)),
     }
 }

@@ -100,7 +100,8 @@ impl Sentinel {
             _ => {}
         }
 
-        // Redisson sends its password to a Sentinel only after PING has asked for it.
+        // These commands need a login. PING is among them, because the Redisson client sends its password to a Sentinel
+        // only after a PING was refused.
         let is_for_users = matches!(
             &name[..],
             b"sentinel" | b"info" | b"role" | b"ping" | b"subscribe" | b"psubscribe" | b"unsubscribe" | b"punsubscribe"
@@ -136,7 +137,8 @@ impl Sentinel {
         self.session.reply(&reply, context);
     }
 
-    /// Each channel has a reply of its own, with the number of subscriptions after it.
+    /// Runs SUBSCRIBE, UNSUBSCRIBE or one of their pattern forms. Each channel gets a reply of its own, with the number of
+    /// subscriptions that the connection has afterwards.
     fn subscribe(&mut self, command: &[u8], names: &[Bytes], context: &mut ProcessorContext<'_>) {
         let is_pattern = command.starts_with(b"p");
         let is_new = !command.ends_with(b"unsubscribe");

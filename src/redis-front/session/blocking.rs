@@ -112,7 +112,8 @@ impl Blocking {
     ) -> bool {
         let timeout = command.spec.timeout(&command.words).filter(|timeout| *timeout < TIMEOUT_MAX);
 
-        // The `$` of XREAD means the last entry now, which only a linearizable read knows.
+        // A write first gets a trial on this node's own data. XREAD goes to the cluster at once instead: its `$` means the
+        // stream's last entry at this moment, which only a linearizable read knows.
         let is_read = !command.spec.is_write();
 
         let blocked = self.0.insert(Box::new(Blocked {
@@ -235,7 +236,8 @@ impl Blocking {
 }
 
 impl Blocked {
-    /// Has the node find out whether an attempt is worth making.
+    /// Registers the command with the node's waiters, and requests a trial. A trial runs the command on this node's own data
+    /// without changing it, to find out whether an attempt through the log is worth making.
     fn request_trial(&self, trial: Trial, shared: &mut Shared) {
         let RedisCommand { spec, words, .. } = &self.command;
         let units = vec![RedisUnit { db: self.db, body: Body::Command(words.clone()) }];
@@ -243,13 +245,15 @@ impl Blocked {
 
         // Each group of a stream is a queue of its own.
         let group = if spec.name == "xreadgroup" { group_of(words) } else { None };
-        let taken: Option<&[u8]> = match spec.name {
+        // Commands compete for the same elements if they have the same key and the same label: the group for a stream, `z`
+        // for a sorted set, and nothing for a list. XREAD removes nothing, so it is in no queue.
+        let label: Option<&[u8]> = match spec.name {
             "xread" => None,
             "xreadgroup" => group.map(|group| &group[..]),
             name if name.starts_with("bz") => Some(b"z"),
             _ => Some(b""),
         };
-        let queue = |key: &Bytes| Some(crc32fast::hash(key) ^ crc32fast::hash(taken?).rotate_left(1));
+        let queue = |key: &Bytes| Some(crc32fast::hash(key) ^ crc32fast::hash(label?).rotate_left(1));
         // The second key of a move is its destination, where the command does not wait for an element.
         let sources = if matches!(spec.name, "blmove" | "brpoplpush") { 1 } else { keys.len() };
 
@@ -260,6 +264,7 @@ impl Blocked {
             program: Program { units, ..Program::default() },
             keys,
             kind: match spec.name {
+                // Any change can end this wait, even the deletion of the stream.
                 "xreadgroup" => None,
                 "xread" => Some(Kind::Stream),
                 name if name.starts_with("bz") => Some(Kind::SortedSet),

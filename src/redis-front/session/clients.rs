@@ -71,6 +71,7 @@ impl Clients<'_> {
             has_more = pages.clone().any(|page| page.lines().next_back() == Some(MORE));
             let last_id = |page: &str| page.lines().rev().find_map(|line| field(line, "id")?.parse::<u64>().ok());
             let ends: Vec<u64> = pages.filter_map(last_id).collect();
+            // Stop if no node's list has advanced, because the same question would otherwise repeat forever.
             has_more &= ends.iter().any(|end| !after.contains(end));
 
             // `after` keeps one id for each node: the last that the node has listed.
@@ -138,6 +139,8 @@ impl Clients<'_> {
         Ok(Reply::Text(lines.into_iter().filter(is_wanted).map(|line| line + "\n").collect()))
     }
 
+    /// Runs CLIENT KILL: closes this node's matching connections, and adds those that the peers have closed to the count. The
+    /// old form, `CLIENT KILL address`, replies with OK or an error instead of the count.
     pub(super) fn kill(
         &self,
         filter: &KillFilter,
@@ -153,7 +156,7 @@ impl Clients<'_> {
             if client.connection != self.own.connection {
                 context.shared.killed.push(client.connection);
             } else if filter.includes_caller {
-                replies.end(); // after this reply
+                replies.end(); // the caller's own connection closes after this reply
             } else {
                 continue;
             }

@@ -93,6 +93,7 @@ impl Pipeline {
         Error::new(format!("{code} node {} does not answer, so the reply would be incomplete", node.0))
     }
 
+    /// Words a transient failure as a Redis error. Its first word tells clients whether they may repeat the command.
     fn error_of(&self, failure: &Failure) -> Error {
         if failure.is_unknown {
             return Error::new(
@@ -110,8 +111,11 @@ impl Pipeline {
         };
 
         let code = match failure.code {
-            _ if self.has_changed_keys => "NOTDONE", // the commands before this one would run again
+            // Clients repeat the whole pipeline after the other two codes, which would run its earlier writes again
+            // (`no-blind-repeat`).
+            _ if self.has_changed_keys => "NOTDONE",
             Code::Busy if !self.has_met_outage => "TRYAGAIN",
+            // After an outage, this is the only code that Celery's workers survive (`hiccup-ends-no-worker`).
             _ => "LOADING",
         };
         Error::new(format!("{code} {words}, nothing was done"))

@@ -16,7 +16,7 @@ use synod_redis::database;
 use synod_redis::info::{self, chosen_sections};
 use synod_redis::subscribers::Kind;
 
-/// All sections, or those with these names.
+/// Builds the reply to INFO from the `wanted` sections, or from all if none is named.
 pub(super) fn reply(wanted: &[Bytes], context: &ProcessorContext<'_>) -> Reply {
     let facts = &context.node.facts();
     let process = context.shared.process.map(|read| read());
@@ -61,6 +61,8 @@ fn clients(facts: &Facts, context: &ProcessorContext<'_>) -> String {
     )
 }
 
+/// Writes the Memory section. The figures that reveal how much data there is are *private*: only a user who may read all
+/// keys sees them.
 fn memory(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_>) -> String {
     let (used, peak) = facts.memory_bytes;
     let (scripts, script_bytes) = context.shared.scripts.usage();

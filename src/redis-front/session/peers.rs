@@ -136,6 +136,7 @@ impl Prepared {
                     |name: &Bytes| [Reply::Bulk(name.clone()), Reply::count(counts.get(name).copied().unwrap_or(0))];
                 Reply::Array(names.iter().flat_map(pair).collect())
             }
+            // PUBSUB NUMPAT: the number of distinct patterns.
             _ => Reply::count(counts.len()),
         })
     }

@@ -38,7 +38,10 @@ pub(super) fn judge(item: &Item<'_>, db: u8, context: &ProcessorContext<'_>) -> 
             channels.iter().try_for_each(|channel| channel.judge(context.node.has_programs(), judge))
         }
         Item::Command(_, Command::Connection(ConnectionCommand::ShardSubscribe { names })) => {
-            names.iter().try_for_each(|name| Channel { is_pattern: false, name: name.clone() }.judge(true, judge))
+            let has_publish = true;
+            names
+                .iter()
+                .try_for_each(|name| Channel { is_pattern: false, name: name.clone() }.judge(has_publish, judge))
         }
         Item::Command(
             _,
@@ -67,7 +70,7 @@ fn judge_data(command: &CommandRef<'_>, db: u8, context: &ProcessorContext<'_>) 
         context.judge(if named.is_written { Right::Write(&key) } else { Right::Read(&key) })?;
     }
 
-    // Even a command without keys takes space in the log.
+    // A write needs the right to write some key even if it names none, because it takes space in the log.
     if command.spec.is_write() {
         context.judge(Right::WriteSome)?;
     }
@@ -75,7 +78,7 @@ fn judge_data(command: &CommandRef<'_>, db: u8, context: &ProcessorContext<'_>) 
 }
 
 impl ProcessorContext<'_> {
-    /// AUTH. Without users, only the default user exists, and it needs no password.
+    /// Runs AUTH, or the login of HELLO. On a node without users, only the default user exists, and it needs no password.
     pub(super) fn log_in(&mut self, login: &Login) -> Result<(), Error> {
         if self.node.users().is_none() && !std::mem::replace(&mut self.shared.has_warned_of_password, true) {
             log::warn!(

@@ -61,7 +61,7 @@ pub(super) struct Tracking {
 }
 
 impl Tracking {
-    /// CLIENT TRACKING ON. `target`: the open connection that its REDIRECT names.
+    /// Runs CLIENT TRACKING ON. `target` is the open connection that its REDIRECT names, which gets the invalidations.
     pub(super) fn turn_on(
         &mut self,
         (connection, target): (u64, Option<u64>),
@@ -79,6 +79,7 @@ impl Tracking {
 
         context.shared.trackers.targets.extend(target);
         if context.shared.tracking.is_empty() {
+            // No flushes were followed while no connection was tracking, so begin with those from now on.
             context.shared.trackers.flushes_after = context.node.position().slot;
         }
         context.shared.tracking.insert(connection);
@@ -224,7 +225,8 @@ impl Tracking {
         }
     }
 
-    /// Tracks the keys that an observed unit has reported, from the revision of its reply on.
+    /// Handles the report of the keys that a unit has used: invalidates those that the unit itself has changed, and tracks
+    /// those that it has read, from the revision of its reply on. `is_cached` says whether the client caches this reply.
     pub(super) fn on_report(&mut self, report: &[u8], is_cached: bool, context: &mut ProcessorContext<'_>) {
         if !self.is_on {
             return;
@@ -245,6 +247,7 @@ impl Tracking {
             let is_tracked = is_cached && access.was_read;
             let trackers = &mut context.shared.trackers;
 
+            // With NOLOOP, a client wants no invalidations for its own changes.
             let is_stale = was_tracked && access.was_changed || is_tracked && access.was_changed_after_read;
             if !is_no_loop && is_stale {
                 trackers.invalidate(connection, &key);
@@ -253,6 +256,8 @@ impl Tracking {
             }
 
             if is_tracked && !was_tracked {
+                // This node may already have handled changes after the read's revision, so it must search those for the
+                // key.
                 trackers.look_back(connection, key, revision);
                 self.add(interest, context);
             }
@@ -279,9 +284,12 @@ impl Tracking {
         self.has_observed = false;
         let (forgotten, messages): (Vec<Interest>, _) = match context.shared.trackers.take(self.connection) {
             None => return Vec::new(),
+            // With BCAST the interests are prefixes, which stay tracked after an invalidation.
             Some(Stale::Everything) if self.options.is_broadcast => (Vec::new(), vec![Reply::Null]),
             Some(Stale::Everything) => (self.interests.iter().cloned().collect(), vec![Reply::Null]),
             Some(Stale::Keys(keys, _)) => {
+                // A prefix may match keys that the user must not know of. Without BCAST, the client has read each key
+                // itself.
                 let is_shown = |key: &&Bytes| !self.options.is_broadcast || context.judge(Right::Read(key)).is_ok();
                 let name = |key: &Bytes| Reply::Bulk(key.slice_ref(database::split(key).1));
                 let names: Vec<Reply> = keys.keys().filter(is_shown).map(name).collect();

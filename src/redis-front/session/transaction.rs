@@ -130,13 +130,14 @@ impl Transaction {
                 return self.queue_words(Slot::Data, &["time"], bytes);
             }
             ConnectionCommand::ShardSubscribe { .. } => {
+                // As in Redis, this is queued, and fails only in the reply to EXEC.
                 ConnectionCommand::Invalid(Error::new("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"))
             }
             ConnectionCommand::Tracking(TrackingCommand::Caching(is_yes)) => match tracking.queue_caching(is_yes) {
                 Ok(()) => ConnectionCommand::Accepted,
                 Err(error) => ConnectionCommand::Invalid(error),
             },
-            // Later commands of the transaction may call the script.
+            // The script is loaded now, and not only at EXEC, because later commands of the transaction may call it.
             ConnectionCommand::ScriptLoad { ref text } => {
                 let _ = scripts::load(text, context); // EXEC reports the error
                 command

@@ -56,8 +56,8 @@ pub(super) fn refusal(item: &Item<'_>, is_in_transaction: bool, context: &Proces
 
 /// Whether this node must first apply all that is chosen, to learn the cluster's version.
 pub(super) fn must_catch_up(item: &Item<'_>, is_in_transaction: bool, context: &ProcessorContext<'_>) -> bool {
-    // Catch up before a request is refused for needing the upgrade, which may have just finished. Scripts catch up
-    // below for that reason too.
+    // The upgrade may have just finished without this node knowing. So it catches up before it refuses a request for
+    // needing the upgrade. Scripts always catch up (below), because the commands that they call may need it.
     if refusal(item, is_in_transaction, context).is_some() {
         return true;
     }

@@ -72,13 +72,15 @@ impl Watches {
         self.has_failed = false;
     }
 
-    /// Begins a WATCH, and returns its first read. `None`: all its keys are watched already.
+    /// Begins a WATCH, and returns the first read that it needs. Returns `None` if all its keys are watched already.
     pub(super) fn begin(
         &mut self,
         names: &[Bytes],
         db: u8,
         context: &ProcessorContext<'_>,
     ) -> Result<Option<Query>, Error> {
+        // In a cluster with programs, the leader looks for changes after a revision. Before the upgrade, this node must
+        // read each key's version, and compare it later.
         let by_revision = self.compared_here(context).is_none();
         let prefix = database::prefix(db);
 
@@ -105,6 +107,7 @@ impl Watches {
         }
         // A watch by revision needs only the current revision, which a read of no keys returns.
         let query = Query::Keys(if by_revision { Vec::new() } else { keys.clone() });
+        // The reads fill in the revision and the versions.
         let keys = keys.into_iter().map(|key| Watched { key, revision: 0, version: None }).collect();
         Ok(self.read(Box::new(Watching { query, keys, revision: None })))
     }
@@ -114,6 +117,8 @@ impl Watches {
         let mut watching = self.watching.take().expect("a WATCH has asked for this outcome");
         let done = match Failure::check(outcome) {
             Err(failure) if failure.code == Code::WrongType && !self.has_met_collection => {
+                // A key holds a collection, which proves that the cluster runs programs. So watch by revision instead,
+                // which needs only a read of no keys.
                 self.has_met_collection = true;
                 watching.query = Query::Keys(Vec::new());
                 return Ok(self.read(watching));
@@ -122,6 +127,7 @@ impl Watches {
         };
         let Answer::Page(page) = done.answer else { return Err(Failure::unexpected(Code::Other)) };
 
+        // If the keys come in several pages, all are watched from the revision of the first.
         let revision = *watching.revision.get_or_insert(done.revision);
         for entry in &page.entries {
             if let Ok(place) = watching.keys.binary_search_by(|watched| watched.key.cmp(&entry.key)) {

@@ -126,6 +126,7 @@ fn bitop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         cx.put(&to, &result, Deadline::Never)?;
         cx.notify(&to, Event::Set)?;
     } else if cx.get(&to)?.is_some() {
+        // As in Redis, an empty result deletes the destination.
         cx.delete(&to)?;
     }
     Ok(Reply::count(result.len()))
@@ -142,7 +143,7 @@ fn bitfield(cx: &mut CommandContext<'_>, args: &[Bytes], may_write: bool) -> Res
     }
 
     let key = cx.key(&args[0])?;
-    // The string grows even if the write then fails with OVERFLOW FAIL.
+    // As in Redis, the string first grows to hold every written field, even if a write then fails with OVERFLOW FAIL.
     let mut has_changed = end > cx.string(&key)?.map_or(0, <[u8]>::len);
     if has_changed {
         write_at(cx, &key, end - 1, &[0])?;
@@ -184,8 +185,9 @@ fn bit_offset(word: &[u8], field: Option<u32>) -> Result<usize, Error> {
     }
 }
 
-/// Parses `start [end [BYTE|BIT]]`. Returns `None` for the whole string. If both the end and the unit are invalid,
-/// `checks_unit` makes the unit's error the one that is reported.
+/// Parses `start [end [BYTE|BIT]]`. Returns `None` for the whole string.
+///
+/// If both the end and the unit are invalid, `checks_unit` reports the unit's error, and otherwise the end's.
 fn part(words: &[Bytes], checks_unit: bool) -> Result<Option<Part>, Error> {
     let (start, end, unit) = match words {
         [] => return Ok(None),

@@ -213,7 +213,8 @@ pub(super) fn sample_arguments(args: &[Bytes], option: &str) -> Result<Option<(i
     }
 }
 
-/// Random ranks below `length`: up to `count` distinct ones, or exactly −`count` that may repeat.
+/// Draws random ranks below `length`, by the rule of SRANDMEMBER. A positive `count` asks for up to that many distinct
+/// ranks. A negative one asks for exactly −`count` ranks, which may repeat.
 pub(super) fn sample(cx: &mut CommandContext<'_>, length: usize, count: i64) -> Result<Vec<usize>, Error> {
     if length == 0 {
         return Ok(Vec::new());

@@ -136,6 +136,7 @@ fn expire(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit, command: 
     }
 
     if args.len() > 2 {
+        // A TTL that is set under a condition (NX, XX, GT or LT) may belong to a lock, which the store must know.
         cx.mark_conditional();
     }
     set_ttl(cx, &key, ttl)?;

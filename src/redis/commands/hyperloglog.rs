@@ -131,8 +131,10 @@ fn add_in_place(cx: &mut CommandContext<'_>, key: &Key, elements: &[Bytes]) -> R
     Ok(has_changed)
 }
 
-/// Redis caches the count in the string. Here it is a read, which any node serves, so each node remembers its own counts.
+/// Runs PFCOUNT. Redis caches the count by writing it into the string. Here PFCOUNT is a read, which any node serves, so
+/// each node remembers its own counts instead, each with a hash of the string that it was computed from.
 fn pfcount(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
+    // The count of several keys is not cached.
     let [name] = args else { return Ok(Reply::Number(estimate(&union(cx, args)?.0))) };
 
     let key = cx.key(name)?;
@@ -165,6 +167,7 @@ fn pfmerge(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     if is_dense {
         sketch.set_dense(&registers);
     } else {
+        // No input is dense, so raise the registers one by one. The result then stays sparse for as long as it fits.
         let mut own = [0; REGISTERS];
         sketch.merge_into(&mut own);
         let mut higher = Vec::new();

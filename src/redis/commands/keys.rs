@@ -133,6 +133,7 @@ fn if_present(cx: &mut CommandContext<'_>, args: &[Bytes], reply: Reply) -> Resu
     Ok(cx.get(&cx.key(&args[0])?)?.map_or(Reply::Null, |_| reply))
 }
 
+/// Runs OBJECT ENCODING. Synod has no such encodings, so it names the one that Redis would choose for the value.
 fn encoding(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let Some(found) = cx.get(&cx.key(&args[0])?)? else {
         return Ok(Reply::Null);
@@ -173,6 +174,7 @@ fn collection_encoding(kind: Kind, elements: &Tree) -> &'static str {
 
     match kind {
         Kind::Hash if is_compact(0) => "listpack",
+        // A subkey of a sorted set may have a tag and a score before the member, which do not count towards its length.
         Kind::SortedSet if is_compact(1 + size_of::<f64>()) => "listpack",
         Kind::Set if elements.len() <= INTSET_ELEMENTS_MAX && elements.iter().all(is_integer) => "intset",
         Kind::Set if is_compact(0) => "listpack",

@@ -54,10 +54,11 @@ impl ScanOptions {
         ScanOptions::parse_for(args, None).map(|(options, _)| options)
     }
 
-    /// Parses the words after the key of a collection. Also returns false for NOVALUES, which only a hash takes.
+    /// Parses a cursor and the options after it. `collection` is the kind that is scanned, or `None` for SCAN. Also returns
+    /// whether the reply has values, which is false only for HSCAN with NOVALUES.
     pub(super) fn parse_for(args: &[Bytes], collection: Option<Kind>) -> Result<(ScanOptions, bool), Error> {
         let cursor = str::from_utf8(&args[0]).ok().and_then(|cursor| cursor.parse::<u64>().ok());
-        // Version 0.2.0 gives cursors with more bits of the same hash.
+        // Version 0.2.0 issued longer cursors, with more bits of the same hash. Masking those off keeps them valid.
         let cursor = cursor.ok_or(Error::new("ERR invalid cursor"))? & CURSOR_MASK;
 
         let mut parsed = ScanOptions { cursor, pattern: None, count: SCAN_COUNT, kind: None };
@@ -169,10 +170,10 @@ fn scan(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::Array(vec![Reply::text(cursor.to_string()), keys.into_array()]))
 }
 
-/// Where the page of a cursor begins. The search starts at `near`, and wraps around.
+/// Searches for the key at which a cursor continues. The search starts at `near`, and wraps around.
 ///
-/// After half of the unit's budget, it gives up, and the scan begins again. A script that stores its cursor would otherwise
-/// be undone at every call.
+/// After half of the unit's budget, it gives up and returns the empty name, so that the scan begins again. A script that
+/// stores its cursor would otherwise run out of steps and be undone at every call.
 fn search(cx: &mut CommandContext<'_>, cursor: Cursor, prefix: &[u8], near: &[u8]) -> Result<Bytes, Error> {
     let reserve = cx.steps_left() / 2;
     // Without a timer, a script is charged for its steps or for its time, whichever is more.
@@ -185,6 +186,7 @@ fn search(cx: &mut CommandContext<'_>, cursor: Cursor, prefix: &[u8], near: &[u8
 
     let mut from = near.to_vec();
     let mut must_wrap = !near.is_empty();
+    // A short attempt never gives up: if it runs out of steps, the unit runs again with more.
     while cx.is_short_attempt() || has_budget(cx) {
         let keys = chunk(cx, (cx.db, prefix), &mut from, CHUNK_KEYS)?;
         for (name, _) in &keys {
@@ -210,6 +212,8 @@ fn flush(cx: &mut CommandContext<'_>, args: &[Bytes], databases: std::ops::Range
     }
     check_flush(args)?;
     if let Some(user) = &cx.program().user {
+        // The right to the prefix covers the whole database. The prefix of database 0 is empty, so it covers all of
+        // them.
         user.may_write(database::prefix(databases.start))?;
     }
 

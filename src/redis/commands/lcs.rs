@@ -128,7 +128,7 @@ impl Table {
         self.lengths[row * self.width + column]
     }
 
-    /// The parts of the sequence. The last one comes first.
+    /// Walks back through the table, and returns the contiguous parts of the common subsequence. The last one comes first.
     fn parts(&self, one: &[u8], other: &[u8]) -> Vec<Part> {
         let mut parts: Vec<Part> = Vec::new();
         let mut row = one.len();
@@ -143,6 +143,7 @@ impl Table {
                 continue;
             }
 
+            // A matching byte extends the previous part if it directly precedes that part in both strings.
             let before = parts.last_mut().filter(|part| part.at == (row, column));
             row -= 1;
             column -= 1;

@@ -165,6 +165,7 @@ fn move_element(cx: &mut CommandContext<'_>, names: &[Bytes], from: End, to: End
     let target = cx.key(&names[1])?;
     push_all(cx, &target, std::slice::from_ref(&value), to)?;
     drop_end(cx, &source, from, 1, length + usize::from(source == target))?;
+    // A move takes hardly more space than it frees, so it may go further into the reserve of the disks than a push.
     cx.allowance = cx.allowance.max(Allowance::Move);
     Ok(Reply::Bulk(value))
 }
@@ -256,7 +257,9 @@ fn linsert(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     let side = End::parse(&args[1], ["before", "after"])?;
     let (key, list) = open(cx, &args[0], List)?;
     let length = list.len();
-    let Some(&pivot) = occurrences(cx, &list, &args[2], First, 1, 0)?.first() else {
+    let no_limit = 0;
+    let Some(&pivot) = occurrences(cx, &list, &args[2], First, 1, no_limit)?.first() else {
+        // Redis replies with 0 if the key is absent, and with -1 if the pivot is.
         return Ok(Reply::Number(if length == 0 { 0 } else { -1 }));
     };
 
@@ -307,6 +310,7 @@ fn lpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
     let (_, list) = open(cx, &args[0], List)?;
     let skipped = nth.unsigned_abs() as usize - 1;
+    // COUNT 0 asks for all matches, and `occurrences` takes 0 to mean the same.
     let wanted = if count == Some(0) { 0 } else { skipped + count.unwrap_or(1) };
     let from = if nth < 0 { Last } else { First };
     let ranks = occurrences(cx, &list, &args[1], from, wanted, searched)?;

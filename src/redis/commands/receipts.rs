@@ -75,6 +75,8 @@ pub(super) fn issue(
     cx.with_all_rights(|cx| hashes::set(cx, &args, "hset")).map(drop)
 }
 
+/// Returns the element of an overdue receipt to its list, and deletes the receipt. Replies with 1 if the element has
+/// returned, and with 0 if the receipt is gone or not yet due, or the job needs no return.
 fn requeue(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let receipts = hashes::Hash::open(cx, &KEY)?.elements;
     let fields = fields(&args[0]);
@@ -88,7 +90,8 @@ fn requeue(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     hashes::hdel(cx, &[&[KEY][..], &fields].concat())?;
     let Some(element) = element else { return Ok(Reply::yes(false)) };
 
-    // A worker acknowledges a moved job by removing it from the other list.
+    // A job that was moved to another list is taken back from there. If it is gone, the worker has acknowledged it by
+    // removing it, and it must not return.
     if let Some(target) = target
         && lists::lrem(cx, &[target, "1".into(), element.clone()])? == Reply::count(0)
     {

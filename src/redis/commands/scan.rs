@@ -32,6 +32,7 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
     let cursor = ScanOptions::parse(&args[1..2])?.cursor;
 
     let key = cx.key(&args[0])?;
+    // A hash may still store fields whose TTLs have run out. Only then is it kept here, so that `read` can skip them.
     let mut with_due_fields = None;
     let (elements, length) = if kind == Kind::Hash {
         let hash = Hash::at(cx, &key)?;

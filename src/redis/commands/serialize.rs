@@ -50,7 +50,8 @@ fn dump(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::Bulk(payload.into()))
 }
 
-/// Returns REPLACE, and the unit of the TTL. Accesses are not tracked, so IDLETIME and FREQ are only checked.
+/// Parses the options of RESTORE. Returns whether REPLACE is given, and the unit of the TTL. Synod does not track accesses,
+/// so IDLETIME and FREQ are checked and then ignored.
 fn options(mut words: &[Bytes]) -> Result<(bool, TimeUnit), Error> {
     let mut replaces = false;
     let mut unit = TimeUnit::Px;
@@ -107,9 +108,11 @@ fn restore(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     let mut has_expired = transfer::has_passed(cx, ttl);
     if let Content::ExpiringHash(hash) = &content {
         cx.require(Capability::Redis8)?;
+        // A hash expires with the field that lives longest.
         has_expired |= transfer::has_passed(cx, hash.longest.1);
     }
     if has_expired {
+        // The restored key would expire at once, so all that remains to do is to remove the one that it replaces.
         if exists {
             cx.delete(&key)?;
         }

@@ -136,6 +136,7 @@ fn spop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
     let (key, set) = open(cx, &args[0], Set)?;
     let ranks = common::sample(cx, set.len(), count.unwrap_or(1) as i64)?;
+    // With a count the reply is a set, and without one it is a single member.
     let popped =
         common::one_or_all(cx, ranks.iter().map(|rank| element(&set, *rank).0), count.map(|_| Items::into_set))?;
     drop(set);

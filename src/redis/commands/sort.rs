@@ -64,6 +64,8 @@ impl<'a> Options<'a> {
                     words = rest;
                 }
                 [pattern, rest @ ..] if is(word, "by") => {
+                    // A pattern without a star, such as `nosort`, gives all items the same weight, which turns sorting
+                    // off.
                     options.is_unsorted |= !pattern.contains(&b'*');
                     options.by = Some(&pattern[..]);
                     words = rest;
@@ -126,10 +128,12 @@ fn page<'t>(
         Kind::SortedSet => sorted_set::decode(element).0,
         _ => element.0,
     };
+    // The items of a sorted set are the second half of its elements, its index by score.
     let item_ranks = elements.len() - kind.length(elements)..elements.len();
     let limit = options.limit.unwrap_or(usize::MAX);
 
-    // Applications page through large collections with `BY nosort`, so that must not read the rest.
+    // Applications page through large collections with `BY nosort`, so that must not read the rest. Only a set that goes
+    // into the reply is read in full, because it must be put into the order that SMEMBERS has.
     if options.is_unsorted && (kind != Kind::Set || options.target.is_some()) {
         let from = if options.is_descending { End::Last } else { End::First };
         let ranks = from.take(from.skip(item_ranks, options.offset), limit);
@@ -152,6 +156,8 @@ fn sorted<'t>(
     items: Vec<&'t [u8]>,
     options: &Options<'_>,
 ) -> Result<Vec<&'t [u8]>, Error> {
+    // Each entry has a numeric weight, an alphabetic weight and the item. The weight that does not apply is the same
+    // for all.
     let mut weighted = Vec::new();
     for item in items {
         let weight = options.by.map(|pattern| resolve(cx, pattern, item)).transpose()?;

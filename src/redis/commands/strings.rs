@@ -130,6 +130,7 @@ fn mget(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
             continue;
         };
 
+        // A long value is charged before it is copied, which takes a second lookup. A short one is copied at once.
         let bytes = value.len();
         if bytes <= SHORT_BYTES_MAX {
             items.push_bulk(value);
@@ -142,7 +143,7 @@ fn mget(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(items.into_array())
 }
 
-/// Returns whether the condition held.
+/// Sets a key to a string with the options of SET, if their condition holds. Returns whether it did.
 fn store(cx: &mut CommandContext<'_>, key: &Key, value: &[u8], options: &SetOptions) -> Result<bool, Error> {
     if let Some(condition) = &options.condition {
         let holds = match condition {
@@ -153,6 +154,7 @@ fn store(cx: &mut CommandContext<'_>, key: &Key, value: &[u8], options: &SetOpti
         if !holds {
             return Ok(false);
         }
+        // A key that is set under a condition may be a lock, which the store must know for its TTL.
         cx.mark_conditional();
     }
 

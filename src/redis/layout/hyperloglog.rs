@@ -176,7 +176,7 @@ impl Sketch {
         }
     }
 
-    /// Raises each of `registers` to this sketch's.
+    /// Raises each of `registers` to the value of the same register in this sketch, if that is higher.
     pub(crate) fn merge_into(&self, registers: &mut [u8; REGISTERS]) {
         let mut raise = |index: usize, value: u8| registers[index] = registers[index].max(value);
         match &self.body {
@@ -188,7 +188,8 @@ impl Sketch {
                 }
             }
             Body::Dense(packed) => {
-                // Separate loops let the compiler vectorize the second.
+                // Registers are packed in six bits each, so six bytes are first spread into eight. Comparing them in a separate
+                // loop lets the compiler vectorize it.
                 let mut own = [[0; 8]; REGISTERS / 8];
                 for (eight, &[a, b, c, d, e, f]) in own.iter_mut().zip(packed.as_chunks().0) {
                     let word = u64::from_le_bytes([a, b, c, d, e, f, 0, 0]);
@@ -222,7 +223,7 @@ pub(crate) fn patch(bytes: &[u8], element: &[u8]) -> Option<(usize, [u8; 3])> {
     raised(&bytes[HEADER_BYTES..], index, value).map(|(at, group)| (HEADER_BYTES + at, group))
 }
 
-/// `None`: the runs do not cover exactly all registers.
+/// Decodes the runs of a sparse sketch. Returns `None` if they do not cover exactly all registers.
 fn decode_runs(bytes: &[u8]) -> Option<Vec<Run>> {
     let mut runs = Vec::with_capacity(bytes.len().min(REGISTERS));
     let mut bytes = bytes.iter().copied();
@@ -243,7 +244,8 @@ fn decode_runs(bytes: &[u8]) -> Option<Vec<Run>> {
     (usize::from(start) == REGISTERS && bytes.next().is_none()).then_some(runs)
 }
 
-/// Returns whether the register was lower. `None`: the change needs the dense form.
+/// Raises one register of a sparse sketch to `value`, and updates `bytes`, the encoded size of the runs. Returns whether the
+/// register was lower, or `None` if the change needs the dense form.
 fn raise_run(runs: &mut Vec<Run>, bytes: &mut usize, index: u16, value: u8) -> Option<bool> {
     let at = runs.partition_point(|run| run.end() <= index);
     let old = runs[at];

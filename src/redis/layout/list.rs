@@ -39,6 +39,7 @@ pub fn between(lower: &[u8], upper: &[u8]) -> Vec<u8> {
             (None, Some(high @ 2..)) => (high - STRIDE.min(high / 2), true),
             (Some(low), Some(high)) if high - low >= 2 => (low.midpoint(high), true),
             (low, Some(high)) => {
+                // There is no free number at this level, so keep the lower part and go one level deeper.
                 let low = low.unwrap_or(0);
                 is_below_upper = low < high;
                 (low, false)

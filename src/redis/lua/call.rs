@@ -82,9 +82,11 @@ pub(super) fn load(
     Ok(script)
 }
 
-/// Runs a script. An error is a limit, which has ended the unit.
+/// Runs a script. The script's own errors are part of `Ended`. An `Err` means that it has reached a limit, which has ended
+/// the unit.
 pub(super) fn run(cx: &mut CommandContext<'_>, vm: &Vm, script: &Script, input: Input<'_>) -> Result<Ended, Error> {
     cx.spend(START_STEPS)?;
+    // A script may set a TTL under a condition of its own, so its keys may be locks, which the store must know.
     cx.mark_conditional();
 
     // The script's commands may change the database and the protocol, but only until the script ends.
@@ -105,6 +107,8 @@ pub(super) fn run(cx: &mut CommandContext<'_>, vm: &Vm, script: &Script, input: 
 
     let ended = vm.meter.halt().map_or(ended, |why| Err(why.into()));
     if memory_bytes < cx.heap_bytes() && matches!(ended, Err(Failure::Halt(Halt::Memory))) {
+        // A short attempt gets less memory than the real limit, and that has run out. Announcing unlimited work ends
+        // this attempt, so that a longer one follows with all the memory.
         cx.expect(u64::MAX)?;
     }
     ended.map_err(|failure| halt(cx, failure))

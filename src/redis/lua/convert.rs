@@ -25,7 +25,7 @@ pub(super) struct Words {
 }
 
 impl Words {
-    /// Replaces the words. Returns false if a value is neither a string nor a number.
+    /// Replaces the words by the arguments of a `redis.call`. Returns false if a value is neither a string nor a number.
     pub(super) fn set(&mut self, env: Env<'_>, values: &[Value]) -> Result<bool, Halt> {
         self.list.clear();
         self.list.reserve(values.len().max(8));
@@ -101,7 +101,8 @@ fn take_array(env: Env<'_>, count: usize, encoded: &mut &[u8]) -> Result<Value, 
     Ok(Value::Table(table))
 }
 
-/// Takes the first reply from bytes that [`Reply::write`] has written.
+/// Converts the first reply in `encoded` to a Lua value, and removes it. The bytes come from [`Reply::write`], so they
+/// are known to be well formed.
 fn take_value(env: Env<'_>, encoded: &mut &[u8]) -> Result<Value, Failure> {
     let field = |name: &str, value: Value| {
         let table = env.table(0)?;
@@ -115,6 +116,7 @@ fn take_value(env: Env<'_>, encoded: &mut &[u8]) -> Result<Value, Failure> {
     let integer = parse(text).unwrap_or(0);
 
     match kind {
+        // A negative length is the null of RESP2, which scripts see as `false`.
         b'$' | b'*' if integer < 0 => Ok(Value::Boolean(false)),
         b'$' => env.string(take_line(integer as usize)),
         b':' => Ok(Value::Number(integer as f64)),
@@ -125,6 +127,7 @@ fn take_value(env: Env<'_>, encoded: &mut &[u8]) -> Result<Value, Failure> {
         b',' => field("double", Value::Number(lenient_double(text).unwrap_or(f64::NAN))),
         b'(' => field("big_number", env.string(text)?),
         b'=' => {
+            // A verbatim string is a format of three letters, a colon, and the text.
             let text = take_line(integer as usize);
             let table = env.table(0)?;
             table.raw_set("format", env.string(&text[..3])?)?;

@@ -151,6 +151,8 @@ impl Encoder<'_> {
             for &byte in part {
                 match byte {
                     b'"' | b'\\' | b'/' => self.out.extend_from_slice(&[b'\\', byte]),
+                    // The bytes 8 to 13 are `\b`, `\t`, `\n`, `\f` and `\r`. The blank in the table stands for 11,
+                    // which has no short escape.
                     8..=10 | 12 | 13 => self.out.extend_from_slice(&[b'\\', b"btn fr"[usize::from(byte - 8)]]),
                     0..32 | 127 => {
                         let [high, low] = [byte / 16, byte % 16].map(|digit| b"0123456789abcdef"[usize::from(digit)]);
@@ -165,7 +167,8 @@ impl Encoder<'_> {
     }
 }
 
-/// Arguments: the text, the depth limit, and whether numbers may be more than JSON allows.
+/// Implements `cjson.decode`. Its arguments are the text, the depth limit, and whether to accept numbers that JSON does
+/// not allow, such as `nan`.
 pub(super) fn decode(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Failure> {
     let text = text(arguments, 0);
     if text.len() >= 2 && (text[0] == 0 || text[1] == 0) {
@@ -245,7 +248,8 @@ impl Decoder<'_> {
         self.env.table(0)
     }
 
-    /// The key of the next member of an array or object, and the first token of its value.
+    /// Reads the key of the next member of an array or object, and the first token of its value. In an array, the key is the
+    /// Lua index. Returns `None` at the closing bracket `close`.
     fn member(&mut self, close: u8, index: usize) -> Result<Option<(Value, Token)>, Failure> {
         let token = match self.token()? {
             Token::Punctuation(byte) if byte == close => return Ok(None),

@@ -192,9 +192,10 @@ impl<'a> Lexer<'a> {
                     self.kind = kind;
                     return Err(self.error("unfinished string"));
                 }
-                // Lua 5.1 has no such escapes, and ignores the backslash.
+                // Luau knows these escapes. Lua 5.1 does not, and ignores the backslash, so remove it.
                 (Some(b'\\'), Some(b'x' | b'z' | b'u' | 0)) => self.edits.push((self.end, Edit::Replace(""))),
                 (Some(b'\\'), Some(_)) => self.end += 1,
+                // A raw zero byte is legal in a Lua 5.1 string. Luau gets it as an escape.
                 (Some(0), _) => self.edits.push((self.end, Edit::Replace("\\000"))),
                 (Some(byte), _) if byte == quote => {
                     self.end += 1;

@@ -83,6 +83,8 @@ impl Meter {
         let spent = self.spent.get().saturating_add(steps);
         self.spent.set(spent);
 
+        // With a timer, only time limits the script. The timer is checked when the coarse clock has advanced, or for a
+        // large piece of work. Without one, both the steps and the time that they stand for are limits.
         let next_check = spent.saturating_add(Timer::CHECK_STEPS);
         let (check_at, is_over) = match self.timer.get() {
             Some(timer) => {

@@ -22,7 +22,7 @@ fn pack_value(env: Env<'_>, value: &Value, depth: usize, out: &mut Vec<u8>) -> R
     env.reserve(out, 9)?;
     match value {
         Value::Boolean(is_true) => out.push(0xc2 + u8::from(*is_true)),
-        // 2^63 saturates to this integer.
+        // The Lua number 2^63 arrives as this integer, because the conversion saturates. It is too large for one.
         Value::Integer(i64::MAX) => pack_float(i64::MAX as f64, out),
         Value::Integer(integer) => pack_integer(*integer, out),
         Value::Number(number) if *number == 0.0 => out.push(0),
@@ -37,6 +37,7 @@ fn pack_value(env: Env<'_>, value: &Value, depth: usize, out: &mut Vec<u8>) -> R
             out.extend_from_slice(&text);
         }
         Value::Table(table) if depth < PACK_DEPTH_MAX => pack_table(env, table, depth + 1, out)?,
+        // Any other value, and a table that is nested too deeply, becomes nil.
         _ => out.push(0xc0),
     }
     Ok(())
@@ -50,6 +51,7 @@ fn pack_table(env: Env<'_>, table: &Table, depth: usize, out: &mut Vec<u8>) -> R
         len += 1;
         last = match pair?.0 {
             Value::Integer(index @ 1..) => last.max(index as usize),
+            // Any other key rules out an array, and `last` can then never equal `len`.
             _ => usize::MAX,
         };
     }
@@ -104,14 +106,14 @@ fn pack_float(number: f64, out: &mut Vec<u8>) {
     }
 }
 
-/// Arguments: the bytes, the most values to unpack, and the offset of the first. The results are the offset of the
-/// rest, or -1 if there is none, and the values.
+/// Unpacks values from MessagePack. The arguments are the bytes, the most values to unpack, and the offset of the first.
+/// The results are the offset of the rest, or -1 if there is none, and then the values.
 pub(super) fn unpack(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Failure> {
     let bytes = text(arguments, 0);
     let limit = count(arguments, 1);
     let mut reader = Reader { env, rest: &bytes[count(arguments, 2)..] };
 
-    let mut values = vec![Value::Nil];
+    let mut values = vec![Value::Nil]; // the place of the offset, which is known only at the end
     while !reader.rest.is_empty() && values.len() <= limit {
         if values.len() >= RESULTS_MAX {
             let hint = "too many return values at once; use unpack_one or unpack_limit instead.";
@@ -167,6 +169,7 @@ impl<'a> Reader<'a> {
         self.env.string(bytes).map(Head::Scalar)
     }
 
+    /// Reads a whole scalar, or the head of an array or map. The tags are those of the MessagePack specification.
     fn head(&mut self) -> Result<Head, Failure> {
         self.env.meter.spend_value(0)?;
         let tag = self.take(1)?[0];

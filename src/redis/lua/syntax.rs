@@ -56,7 +56,8 @@ pub(super) struct Rewritten {
 
 type Parsed<T = ()> = Result<T, String>;
 
-/// The error is a syntax error in the words of Lua 5.1.
+/// Parses a script as Lua 5.1, and returns it as Luau source with the calls of the helpers inserted. The error is a syntax
+/// error in the words of Lua 5.1.
 pub(super) fn rewrite(chunk: Chunk, script: &[u8]) -> Parsed<Rewritten> {
     let lexer = Lexer::new(script);
     let function = Function { has_varargs: true, ..Function::default() };
@@ -68,6 +69,8 @@ pub(super) fn rewrite(chunk: Chunk, script: &[u8]) -> Parsed<Rewritten> {
     }
 
     let mut edits = parser.lexer.edits;
+    // Order the edits by position. At one position, a call that ends comes before one that begins. An outer call is
+    // recorded after the inner ones but must open before them, hence the reversal before the stable sort.
     edits.reverse();
     edits.sort_by_key(|(offset, edit)| (*offset, *edit != Edit::Close));
 
@@ -270,6 +273,7 @@ impl Parser<'_> {
             "local" => return self.local(),
             "return" if self.ends_block() || self.fixed() == ";" => return Ok(()),
             "return" => return self.list(Self::expression),
+            // Only `break` is left.
             _ if self.function.loops == 0 => return Err(self.lexer.error("no loop to break")),
             _ => return Ok(()),
         }
@@ -297,6 +301,7 @@ impl Parser<'_> {
         }
 
         self.operations = self.operations.max(most);
+        // In the syntax tree, each `elseif` is nested in the branch before it, and so adds a level.
         self.height += links;
         Ok(())
     }
@@ -325,7 +330,7 @@ impl Parser<'_> {
             self.close("end", keyword, line)?;
         }
 
-        // A `break` may have skipped the checkpoints of the body.
+        // A `break` may have skipped the checkpoints of the body, so make one due at the next expression.
         self.operations = OPERATIONS_MAX;
         Ok(())
     }
@@ -402,6 +407,8 @@ impl Parser<'_> {
         self.block()?;
         let Function { has_varargs, uses_varargs, names_arg, .. } = self.function;
         if has_varargs && names_arg {
+            // Lua 5.1 gives a function with `...` a local `arg`, which Luau lacks. It holds the extra arguments, unless
+            // the function uses `...` itself.
             self.lexer.edits.push((body, Edit::Insert(if uses_varargs { ARG_NIL } else { ARG_TABLE })));
         }
 
@@ -431,8 +438,8 @@ impl Parser<'_> {
         self.operand(0).map(drop)
     }
 
-    /// An expression whose operators bind more tightly than `limit`. Returns whether it is a string literal or a
-    /// concatenation, and so no number.
+    /// Parses an expression whose operators bind more tightly than `limit`. Returns whether it is a string literal or a
+    /// concatenation, and so certainly no number.
     fn operand(&mut self, limit: u8) -> Parsed<bool> {
         let outer = self.descend()?;
         let start = self.lexer.start;
@@ -449,12 +456,15 @@ impl Parser<'_> {
         while let Some((_, right)) = priorities(self.lexer.kind).filter(|(left, _)| *left > limit) {
             let is_logical = matches!(self.fixed(), "and" | "or");
             let is_concatenation = self.fixed() == "..";
+            // An operand of `..` that may be a number goes through a helper, which formats it with the 14 digits of Lua
+            // 5.1.
             if is_concatenation && !is_text {
                 self.wrap(start, DIGITS);
             }
 
             self.advance()?;
             if is_logical {
+                // The right side of `and` or `or` may not run, so a checkpoint within it cannot be relied on.
                 self.optional(|parser| parser.operand(right).map(drop))?;
             } else {
                 let right_start = self.lexer.start;

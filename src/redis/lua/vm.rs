@@ -149,6 +149,8 @@ impl Vm {
             globals.set_safeenv(true);
         }
 
+        // Luau calls this hook at calls and loop iterations. It charges the script, and is where a script at its limit
+        // is stopped.
         let pacing = Rc::new(Cell::new(None));
         let interrupted = meter.clone();
         let paced = Rc::clone(&pacing);

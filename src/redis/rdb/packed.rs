@@ -35,7 +35,7 @@ pub(super) fn intset(mut bytes: &[u8]) -> Option<Words> {
     rest.is_empty().then_some(words)
 }
 
-/// The encoding of Redis 7, and of streams.
+/// Unpacks a listpack, the encoding of Redis 7 and of streams.
 pub(super) fn listpack(mut bytes: &[u8]) -> Option<Words> {
     let rest = &mut bytes;
     let mut words = Vec::new();
@@ -54,6 +54,8 @@ pub(super) fn listpack(mut bytes: &[u8]) -> Option<Words> {
             _ => return None,
         });
 
+        // Skip the trailer, which repeats the word's length. Redis 7.0 begins some trailers with an extra zero (see
+        // `trailer_bytes`).
         let is_padded = rest.first() == Some(&0);
         take(rest, trailer_bytes(before - rest.len()) + usize::from(is_padded))?;
     }
@@ -119,15 +121,16 @@ pub(super) fn zipmap(mut bytes: &[u8]) -> Option<Words> {
     Some(words)
 }
 
-/// The encoding before Redis 7.
+/// Unpacks a ziplist, the encoding before Redis 7.
 pub(super) fn ziplist(mut bytes: &[u8]) -> Option<Words> {
     let rest = &mut bytes;
     let mut words = Vec::new();
     take(rest, 10)?; // the length, the offset of the last word, and the count
 
     while **rest != [END] {
+        // Each word begins with the length of the previous one: one byte, or 0xfe and four more.
         if unsigned(rest, 1)? == 0xfe {
-            take(rest, 4)?; // the length of the previous word
+            take(rest, 4)?;
         }
 
         let tag = unsigned(rest, 1)?;

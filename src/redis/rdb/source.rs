@@ -201,6 +201,7 @@ impl<R: BufRead> Source<R> {
         read.map_err(|error| failed(&error))?;
         match &rest[..] {
             [] => Ok(()),
+            // Redis ends a dump that it streams with a random mark, which `redis-cli --rdb -` keeps.
             mark if mark.len() == END_MARK_BYTES && mark.iter().all(u8::is_ascii_hexdigit) => Ok(()),
             [b'*', ..] | [b'#', b'T', b'S', b':', ..] => {
                 Err("commands follow the dump, so this is an append-only file; start redis-server on it, and use `redis-cli --rdb dump.rdb`".into())

@@ -49,9 +49,11 @@ enum Encoding {
 pub(crate) const INLINE_TEMPLATE: &str = "the hash carries its own template of Redis 8.10, which Synod cannot read; \
     copy it with HGETALL and HSET, or import a file that SAVE has written";
 
-/// Reads a value with this tag. The inner error says why Synod cannot store it; the source is then at its end.
+/// Reads a value with this type tag. After the outer error, the dump cannot be read any further. The inner error says why
+/// Synod cannot store this one value; the source is then after it, so that the next key can be read.
 pub fn read_value<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<Content, String>, String> {
     let content = match tag {
+        // Valkey and Redis use these tags for different things.
         23.. if source.is_valkey() => return Err(unknown_type(tag)),
         0 => Ok(Content::String(source.string()?.into())),
         6 => return Err(MODULE.into()), // only the module knows where it ends
@@ -94,6 +96,8 @@ pub fn read_template<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
     Ok(())
 }
 
+/// Reads a hash whose field names are in a shared template of the dump. The hash itself has only the template's id and the
+/// values, which are in one listpack if `is_packed`.
 fn read_templated<R: BufRead>(source: &mut Source<R>, is_packed: bool, builder: &mut Builder) -> Result<(), String> {
     let packed = is_packed.then(|| words(source, packed::listpack)).transpose()?;
     let id = match &packed {
@@ -153,11 +157,12 @@ fn skip_array<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads a hash of Valkey 9 (22), Redis 7.4 (24, 25) or its release candidates (22, 23) whose fields can have TTLs. It keeps
-/// this encoding when they have none any more.
+/// Reads a hash whose fields can have TTLs. The tags are those of Valkey 9 (22), Redis 7.4 (24, 25) and its release
+/// candidates (22, 23). A hash keeps this encoding even when none of its fields has a TTL any more.
 fn read_expiring_fields<R: BufRead>(source: &mut Source<R>, tag: u8, builder: &mut Builder) -> Result<(), String> {
     let earliest_ms = if tag >= 24 { source.time_ms()? } else { 0 };
     let mut add_field = |source: &mut Source<R>, field: &[u8], value: &[u8], expiry: u64| {
+        // An expiry of 0 means no TTL. Tag 24 stores the others relative to the earliest one, plus one.
         let date_ms = match expiry {
             0 => return add(source, builder, &Element::Field(field, value)),
             _ if tag == 24 => earliest_ms.saturating_add(expiry - 1),
@@ -296,6 +301,7 @@ fn read_stream<R: BufRead>(source: &mut Source<R>, version: u8, builder: &mut Bu
         }
     }
 
+    // The first number is the stream's length. Version 1 has no count of added entries, so the length stands in for it.
     let mut counters = Counters { entries_added: source.length()?, last_id: read_id(source)?, ..Counters::default() };
     if version >= 2 {
         source.skip_lengths(2)?; // the first id
@@ -323,7 +329,8 @@ fn skip_producers<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
     source.skip_lengths(2) // the counters
 }
 
-/// Adds the entries of one node. It begins with the fields that its entries may share, and their ids are relative.
+/// Adds the entries of one node of a stream. The node begins with the fields that its entries may share, and their ids are
+/// relative to `base`.
 fn add_entries<R: BufRead>(
     source: &mut Source<R>,
     builder: &mut Builder,
@@ -331,6 +338,8 @@ fn add_entries<R: BufRead>(
     mut words: &[Vec<u8>],
 ) -> Result<(), String> {
     let mut take = |count: usize| words.split_off(..count).ok_or_else(|| damaged("a stream's entry is incomplete"));
+    // The header has the numbers of live entries, deleted entries and shared fields, then those fields, then an end
+    // mark.
     let head = take(3)?;
     let entries = number::<u64>(head.first())?.saturating_add(number(head.get(1))?);
     let shared = take(number(head.get(2))?)?;
@@ -377,6 +386,7 @@ fn read_group<R: BufRead>(
     let last_id = read_id(source)?;
     let entries_read = match version {
         1 => derive_entries_read(last_id, builder.first_entry(), counters),
+        // Redis writes an unknown count as -1.
         _ => Some(source.length()?).filter(|read| *read != u64::MAX),
     };
     add(source, builder, &Element::Group(&name, Group { last_id, entries_read }))?;
@@ -403,6 +413,7 @@ fn read_group<R: BufRead>(
         let owner = source.string()?;
         let seen_ms = source.time_ms()?;
         let active_ms = if version >= 3 {
+            // A negative time means that the consumer was never active.
             source.array().map(i64::from_le_bytes)?.try_into().ok()
         } else {
             Some(seen_ms)

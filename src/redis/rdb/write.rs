@@ -113,6 +113,7 @@ impl Output {
                     self.string(member);
                     self.raw(&score.to_le_bytes());
                 }
+                // A sorted set stores each member twice, and only one of the two elements reads as `Scored`.
                 _ => {}
             }
         }
@@ -122,7 +123,7 @@ impl Output {
         let entries = elements.prefix(&[ENTRY]);
         let entries: Vec<(Id, &[u8])> = entries.map(|(subkey, fields)| (Id::of_subkey(subkey), fields)).collect();
 
-        self.raw(&[19]);
+        self.raw(&[19]); // the type tag of a stream in version 2 of its encoding
         self.count(entries.len().div_ceil(NODE_ENTRIES));
         for entries in entries.chunks(NODE_ENTRIES) {
             self.string(&entries[0].0.0.to_be_bytes());
@@ -184,6 +185,8 @@ fn node(entries: &[(Id, &[u8])]) -> Vec<u8> {
         let words = stream::decode_fields(fields).count() as i64;
         let ms = id.ms().wrapping_sub(base.ms()) as i64;
         let sequence = id.sequence().wrapping_sub(base.sequence()) as i64;
+        // An entry has its flags (none), its relative id and its number of fields. It ends with the number of its own
+        // words.
         for number in [0, ms, sequence, words / 2] {
             pack.number(number);
         }

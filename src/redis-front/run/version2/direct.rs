@@ -37,6 +37,8 @@ pub(super) enum Form {
 }
 
 impl Direct {
+    /// Translates a command into the conditions and actions of a native transaction.
+    ///
     /// Returns `None` if the command must run on a copy of its keys (`key_copy`). That includes commands with invalid
     /// arguments, so that they report their own error.
     pub(super) fn of(words: &[Bytes]) -> Option<Direct> {
@@ -46,6 +48,7 @@ impl Direct {
         let get = Action::Get { key: key.clone() };
         let add = |by| (vec![Action::Add { key: key.clone(), by }], Form::Sum);
         let expire = |ttl| Action::Expire { key: key.clone(), ttl };
+        // The `""` is the command's name for an error message. It is never shown, because errors are dropped here.
         let expire_in = |unit: TimeUnit, time: &Bytes| Some((vec![expire(unit.ttl(time, "").ok()?)], Form::Count));
         let set = |value, options| Direct::set(&key, value, options);
         let set_for = |unit: TimeUnit, time: &Bytes, value| {
@@ -73,8 +76,8 @@ impl Direct {
             }
             (b"append", [suffix]) => (vec![Action::Append { key, suffix: suffix.clone() }], Form::First),
             (b"setrange", [offset, part]) => {
-                // Beyond the largest value, let the command itself report the error. The error here advises an upgrade,
-                // which would not help.
+                // A write that ends beyond the largest value is left to the command itself. The error of a native action
+                // would advise an upgrade, which would not help.
                 let fits = |offset: &u32| *offset as usize + part.len() <= VALUE_BYTES_MAX;
                 let offset = u32::try_from(number::parse(offset)?).ok().filter(fits)?;
                 let part = part.clone();
@@ -84,6 +87,7 @@ impl Direct {
             (b"decr", []) => add(-1),
             (b"incrby", [by]) => add(number::parse(by)?),
             (b"decrby", [by]) => add(number::parse(by)?.checked_neg()?),
+            // Adding zero checks that the increment is a valid number.
             (b"incrbyfloat", [by]) if decimal::add(by, b"0").is_ok() => {
                 (vec![Action::AddDecimal { key, by: by.clone() }], Form::First)
             }

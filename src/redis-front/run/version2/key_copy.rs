@@ -113,7 +113,8 @@ impl KeyCopy {
         self.keys.get(key).ok_or(UNDECLARED)
     }
 
-    /// Sets the value unless it is `None`, and the deadline. A key that is absent afterwards has no deadline.
+    /// Changes the value and the deadline of a key, and keeps its old state for an undo. A `value` of `None` keeps the current
+    /// value, and `Some(None)` deletes the key. A key that is absent afterwards has no deadline.
     fn change(&mut self, key: &[u8], value: Option<Option<Bytes>>, deadline: Deadline) -> Result<(), Stop> {
         let bytes = value.as_ref().and_then(Option::as_ref).map_or(0, Bytes::len);
         self.spend(ACCESS_STEPS + (bytes / BYTES_PER_STEP) as u64)?;
@@ -188,6 +189,7 @@ impl View for KeyCopy {
                 value[offset as usize..end].copy_from_slice(part);
                 self.change(key, Some(Some(value.into())), Deadline::Keep)
             }
+            // An outer `None` keeps the value, and `Some(None)` deletes it.
             Effect::SetDeadline { key, deadline } => self.change(key, None, deadline),
             Effect::Remove { key } => self.change(key, Some(None), Deadline::Never),
             Effect::Copy { from, to } => {
@@ -199,6 +201,7 @@ impl View for KeyCopy {
             Effect::Create { .. } | Effect::SetKind { .. } | Effect::Insert { .. } | Effect::Cut { .. } => {
                 Err(ONLY_STRINGS)
             }
+            // A cluster without programs has no way to deliver messages, so they are dropped.
             Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } => Ok(()),
         }
     }

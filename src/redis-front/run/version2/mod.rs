@@ -90,7 +90,8 @@ impl State {
         !self.watched.is_empty()
     }
 
-    /// How many of the units the first request concerns, and that request. `None`: the first unit has too many keys.
+    /// Builds the first request for as many units as fit into one: a transaction that does their work, or else a read of their
+    /// keys. Returns the number of those units and the request, or `None` if the first unit alone has too many keys.
     pub(super) fn begin(&mut self, units: &[RedisUnit], unix_ms: u64) -> Option<(usize, RequestOp)> {
         let mut keys: Vec<Bytes> = self.watched.iter().map(|watched| watched.key.clone()).collect();
         let mut part = 0;
@@ -119,7 +120,7 @@ impl State {
         Some((part, op))
     }
 
-    /// The units as one transaction, if they need nothing else.
+    /// Translates the units into one native transaction. Returns `None` if they must run on a copy of their keys instead.
     fn direct(&mut self, units: &[RedisUnit]) -> Option<Txn> {
         let is_command = |unit: &RedisUnit| matches!(unit.body, Body::Command(_));
         // Commands between WATCH and EXEC must use a copy, which also reads the watched keys. That reveals a key that
@@ -143,17 +144,20 @@ impl State {
 
         let reads = txn.then.iter().filter(|action| matches!(action, Action::Get { .. })).count();
         self.request = Some(Request::Direct(forms));
+        // Two large values would not fit into the answer. Units that only read need no write, so they use a copy too.
         (reads <= DIRECT_READS_MAX && reads < txn.then.len()).then_some(txn)
     }
 
     /// Handles the answer to the last request, which concerned the first `part` units of the program.
     pub(super) fn receive(&mut self, answer: Answer, (program, part): (&Program, usize), runner: &mut Runner) -> Step {
         match (self.request.take(), answer) {
+            // The conditions on the watched keys have failed, so EXEC is aborted.
             (Some(Request::Direct(_)), Answer::Txn(txn)) if !txn.held && self.has_watched_keys() => aborted(),
             (Some(Request::Direct(forms)), Answer::Txn(txn)) => {
                 Step::Ended(direct_replies(&program.units[..part], forms, txn.answers, program.protocol))
             }
             (Some(Request::Write(outcomes)), Answer::Txn(txn)) if txn.held => Step::Ended(outcomes),
+            // A key has changed since the copy was read.
             (Some(Request::Write(_)), Answer::Txn(_)) => Step::Conflict,
             (Some(Request::Read { mut copy, query, is_first }), Answer::Page(mut page)) => {
                 if !self.load(&mut copy, &mut page, part) {
@@ -184,16 +188,17 @@ impl State {
     }
 
     /// Runs the program on the copy. What it has changed is written by a transaction that holds only if the copy is
-    /// still current.
+    /// still current. `is_one_read` says that all keys came in one page, so that the copy shows a single moment.
     fn run(&mut self, copy: &mut KeyCopy, program: &Program, is_one_read: bool, runner: &mut Runner) -> Step {
-        let is_broken = |copy: &KeyCopy| self.watched.iter().any(|watched| copy.differs(&watched.key, watched.version));
-        if is_broken(copy) && matches!(program.units[0].body, Body::Transaction { .. }) {
+        let has_watched_change =
+            |copy: &KeyCopy| self.watched.iter().any(|watched| copy.differs(&watched.key, watched.version));
+        if has_watched_change(copy) && matches!(program.units[0].body, Body::Transaction { .. }) {
             return aborted();
         }
 
         copy.unit_steps = runner.unit_steps;
         let outcomes = runner.executor.run_program(program, copy);
-        self.saw_watched_change |= is_broken(copy);
+        self.saw_watched_change |= has_watched_change(copy);
         let part = outcomes.len();
         let then = copy.changes();
 

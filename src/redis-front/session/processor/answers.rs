@@ -46,6 +46,8 @@ impl CommandProcessor {
         reply
     }
 
+    /// Runs a connection command, and returns its reply. If the command needs answers from the peers, they have been
+    /// fetched beforehand and are in `prepared`.
     fn try_answer(&mut self, command: ConnectionCommand, context: &mut ProcessorContext<'_>) -> Result<Reply, Error> {
         Ok(match command {
             ConnectionCommand::Hello { protocol, login, name } => {
@@ -78,6 +80,7 @@ impl CommandProcessor {
                 OK
             }
             ConnectionCommand::Reset => self.reset(context),
+            // Every node takes writes, so it presents itself as a master, with replication offset 0 and no replicas.
             ConnectionCommand::Role => {
                 Reply::Array(vec![Reply::text("master"), Reply::Number(0), Reply::Array(vec![])])
             }
@@ -85,7 +88,8 @@ impl CommandProcessor {
                 let now = context.node.unix_us();
                 Reply::Array([now / 1_000_000, now % 1_000_000].map(|part| Reply::text(part.to_string())).into())
             }
-            // Every write is on the disks of a majority before its reply.
+            // Every write is on the disks of a majority before its reply, so there is nothing to wait for. The count is
+            // that majority without one node, which plays the master.
             ConnectionCommand::Wait => Reply::count(context.node.facts().nodes / 2),
             ConnectionCommand::WaitAof => {
                 Reply::Array(vec![Reply::Number(1), Reply::count(context.node.facts().nodes / 2)])
@@ -105,6 +109,8 @@ impl CommandProcessor {
             ConnectionCommand::ScriptLoad { text } => Reply::Bulk(scripts::load(&text, context)?),
             ConnectionCommand::ScriptExists { names } => scripts::exist(&names, context.shared),
             ConnectionCommand::ScriptFlush | ConnectionCommand::SetNotifications(_) => {
+                // The peers have already done this. Fail if that did not work, and otherwise do the same at this node.
+                // A SCRIPT FLUSH of a user who is no admin has no question, and does nothing.
                 if let Some(question) = peers::question_of(&command, context) {
                     self.prepared.answers(&question, &mut self.pipeline, context)?;
                     context.shared.answer(&question);
@@ -139,7 +145,8 @@ impl CommandProcessor {
             }
             ConnectionCommand::Tracking(command) => self.track(command, context)?,
             ConnectionCommand::Invalid(error) => return Err(error),
-            // Except for the first, these write their own replies, and `run` does not pass them here.
+            // `Accepted` has nothing to do but reply OK. The others write their own replies, and `run` does not pass them
+            // here.
             ConnectionCommand::Accepted
             | ConnectionCommand::ClientReply(_)
             | ConnectionCommand::Subscribe { .. }

@@ -73,6 +73,8 @@ impl CommandProcessor {
         is_observed
     }
 
+    /// Runs a data command that cannot share a batch with others: one that blocks, reads all keys page by page, or may have
+    /// to be split into steps.
     #[cold]
     fn run_alone(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let kept = command.keep();
@@ -126,6 +128,7 @@ impl CommandProcessor {
         }
     }
 
+    /// Runs EXEC. The transaction goes to the cluster, unless it is aborted or this node can answer all of it.
     pub(super) fn exec(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let is_watching = !self.watches.keys().is_empty();
         let reply = match self.transaction.close() {
@@ -198,6 +201,7 @@ impl CommandProcessor {
         let failure = loop {
             let timeout = self.deadline.since(context.service_time());
             match next {
+                // The batch has used up its time on retries, as when its keys keep changing before it can write them.
                 BatchStep::Ask(_) if timeout.is_zero() => break overload("others change the same keys"),
                 BatchStep::Ask(op) => {
                     let timeout = TIMEOUT_MAX.min(timeout + op.transfer_time());
@@ -222,6 +226,8 @@ impl CommandProcessor {
                 self.batch.clear();
                 return None;
             }
+            // The client is not reading its replies, so refuse the remaining units. The steps of a split command go on,
+            // because they share one reply.
             if context.unread_bytes() > OUTPUT_BYTES_MAX && self.replies.split().is_none() {
                 self.abandon_batch(0, (error::UNREAD, error::UNREAD), context);
                 return None;
@@ -232,6 +238,7 @@ impl CommandProcessor {
             next = self.batch.ask(context.unix_ms());
         };
 
+        // A blocked command that has found an element, but no memory for its reply, goes on waiting instead of failing.
         let lacks_space = failure.code == Code::Busy && !failure.is_unknown && self.batch.needs_space();
         if lacks_space && self.blocking.wait_for_space(&mut self.replies, context) {
             self.replies.pop();
@@ -239,7 +246,7 @@ impl CommandProcessor {
             return None;
         }
 
-        // Earlier steps of the same command may have changed keys.
+        // If earlier steps of a split command have changed keys, the error must not claim that nothing was done.
         let is_half_done = self.replies.split().is_some() && self.batch.has_changed_keys();
         let errors = self.fail(&Failure { is_unknown: failure.is_unknown || is_half_done, ..failure }, context.now);
         self.abandon_batch(self.batch.part(), errors, context);
@@ -270,7 +277,8 @@ impl CommandProcessor {
             (Pending::Attempt, EndedRef::Program(OutcomeRef::Blocked(words))) => {
                 self.blocking.wait_again(words.map(Bytes::copy_from_slice).collect(), &mut self.replies, context);
             }
-            // The receipt may be what has failed, as beyond the quota. Workers must still be able to empty their queues.
+            // The error may come from storing the receipt, for example if the store is over its quota. Workers must still be
+            // able to empty their queues then, so try again without a receipt.
             (Pending::Attempt, EndedRef::Program(OutcomeRef::Reply([b'-', ..]))) if self.receipt.is_some() => {
                 self.receipt = None;
                 self.add_attempt(Vec::new());
@@ -278,6 +286,7 @@ impl CommandProcessor {
             (Pending::Attempt, ended) => {
                 let is_error = matches!(ended, EndedRef::Program(OutcomeRef::Reply([b'-', ..])));
                 if self.blocking.is_write() && matches!(ended, EndedRef::Program(_)) && !is_error {
+                    // The command has taken an element, which a drain must wait for and the worker has yet to confirm.
                     context.shared.deliveries.handed_out_at = Some(context.now);
                     self.delivered = self.receipt;
                 }
@@ -290,14 +299,16 @@ impl CommandProcessor {
             }
             (Pending::Observed { slots, is_cached }, EndedRef::Program(OutcomeRef::Committed(replies))) => {
                 let replies = Vec::from_iter(replies);
-                // The transaction was wrapped in two commands, OBSERVE and REPORT, whose replies the client must not
-                // see.
+                // For CLIENT TRACKING, the transaction was wrapped in two commands, OBSERVE and REPORT, whose replies the
+                // client must not see.
                 let (replies, report) = match &replies[..] {
                     [_, replies @ .., report] => (replies, *report),
                     _ => (&[][..], &[][..]),
                 };
                 self.tracking.on_report(report, is_cached, context);
 
+                // Without slots, the client has sent a single command and no MULTI, so it expects that command's own
+                // reply.
                 if let (None, [reply]) = (&slots, replies) {
                     return self.replies.write_encoded(reply, context);
                 }
@@ -314,7 +325,8 @@ impl CommandProcessor {
         }
     }
 
-    /// The reply to EXEC, from those of the commands that the cluster has run.
+    /// Builds the reply to EXEC. It merges the `replies` of the commands that the cluster has run with those of the connection
+    /// commands, which run here and now. `slots` says where each reply comes from.
     fn committed<'a>(
         &mut self,
         slots: Vec<Slot>,
@@ -325,6 +337,7 @@ impl CommandProcessor {
         let mut items = Vec::with_capacity(replies.clone().map(<[u8]>::len).sum());
         for slot in slots {
             let encoded = if let Slot::Local(_) = slot { None } else { replies.next() };
+            // The reply that this node makes itself. `None` means that the cluster's reply is passed on unchanged.
             let local = match slot {
                 Slot::Data => None,
                 Slot::Publish(channel) => encoded.and_then(|reply| receivers(&channel, reply, context)),

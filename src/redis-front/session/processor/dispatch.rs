@@ -65,12 +65,12 @@ impl CommandProcessor {
         None
     }
 
-    /// All reasons to refuse a request, in the order in which they are checked.
+    /// Returns the error with which a request is refused, if any. All reasons are here, in the order in which they are checked.
     #[inline]
     fn refusal(&self, item: &Item<'_>, is_prepared: bool, context: &mut ProcessorContext<'_>) -> Option<Error> {
         let (name, needs) = match item {
             Item::Refused(error) => return Some(error.clone()), // it is unknown or too large, or its arity is wrong
-            Item::Broken(_) => return None,
+            Item::Broken(_) => return None,                     // `take` closes the connection
             Item::Command(spec, _) => (item.name(), spec.needs),
             Item::Data(_) => (item.name(), Needs::Read),
         };
@@ -93,7 +93,8 @@ impl CommandProcessor {
             return Some(synod_redis::lua::TURNED_OFF);
         }
 
-        // Commands that need no user are exempt: they have short replies, or must always run, such as EXEC and QUIT.
+        // A client that does not read its replies gets no further ones. Commands that need no user are exempt: they have
+        // short replies, or must always run, such as EXEC and QUIT.
         if needs != Needs::Nothing && context.unread_bytes() > OUTPUT_BYTES_MAX {
             return Some(error::UNREAD);
         }
@@ -105,7 +106,8 @@ impl CommandProcessor {
             return Some(error);
         }
 
-        // The preparation may show that the upgrade has finished. The request then comes here again.
+        // The checks below wait until the request is prepared, because the preparation may show that the cluster's
+        // upgrade has finished. The request then comes here again.
         if !is_prepared {
             return None;
         }
@@ -198,7 +200,8 @@ impl CommandProcessor {
         item.unsubscribes() && self.pubsub.is_subscriber() && !self.transaction.is_open()
     }
 
-    /// What a command, or those of a transaction, still need from the peers.
+    /// Returns the next thing that a command must get from the peers before it can run. The commands of a transaction are
+    /// prepared only at its EXEC.
     fn preparation_at_peers(&self, item: &Item<'_>, context: &ProcessorContext<'_>) -> Option<Preparation> {
         match item {
             Item::Command(_, Command::Connection(command)) if !self.transaction.is_open() => {
@@ -256,12 +259,15 @@ impl CommandProcessor {
         self.ask(Work::CatchUp, RequestOp::Query(Query::Keys(Vec::new())), context)
     }
 
+    /// Handles the outcome of a read that looked for the end of the log, either for a blocked command at its timeout, or to
+    /// prepare the next request.
     pub(super) fn on_caught_up(&mut self, outcome: Outcome, context: &mut ProcessorContext<'_>) {
         let is_unsubscribing = matches!(&self.ahead, Some(OwnedItem::Other(item)) if self.ends_subscription(item));
         match Failure::check(outcome) {
             Ok(done) if self.is_blocked() => self.blocking.try_last_time(done.revision, &mut self.replies, context),
             Ok(Done { slot, revision, .. }) => self.prepared.note_position(Position { slot, revision }),
-            // UNSUBSCRIBE tries again, for as long as the node keeps its subscribers.
+            // An UNSUBSCRIBE does not fail on a transient error. It stays in `ahead` and is prepared again, for as long as the
+            // node keeps its subscribers.
             Err(failure) if !self.is_blocked() && is_unsubscribing && failure.final_error().is_none() => {}
             Err(failure) => {
                 let (error, _) = self.fail(&failure, context.now);
@@ -278,6 +284,8 @@ impl CommandProcessor {
     /// Runs a command that concerns the connection or the node.
     fn run(&mut self, command: ConnectionCommand, context: &mut ProcessorContext<'_>) {
         let protocol = self.protocol();
+        // A new subscription gets only the messages after this position: the later of what this node has applied, and
+        // the end of the log that the preparation found.
         let since = context.node.position().max(self.prepared.cluster_position().unwrap_or_default());
 
         match command {
@@ -338,7 +346,7 @@ impl CommandProcessor {
                 let first = self.watches.begin(&keys, self.db, context);
                 return self.go_on_watching(first, context);
             }
-            // EXEC forgets the keys anyway.
+            // Within MULTI, UNWATCH only needs its OK, because EXEC forgets the watched keys anyway.
             (TransactionCommand::Unwatch, true) => {
                 self.queue(ConnectionCommand::Accepted, context);
                 return None;

@@ -22,7 +22,8 @@ impl CommandProcessor {
 
         let mut ask = None;
         while ask.is_none() && !self.has_ended() && !self.is_waiting() {
-            // A full batch runs first, so that a connection holds only one large request.
+            // The first case that applies: resume the request that had to wait; run a full batch, so that a connection holds
+            // only one large request; take whole requests; read one that arrives in pieces; run what has been batched.
             ask = if let Some(item) = self.ahead.take() {
                 let is_subscription = matches!(&item, OwnedItem::Other(item) if item.changes_subscriptions());
                 let ask = item.lend(|item| self.take(item, context));
@@ -39,6 +40,7 @@ impl CommandProcessor {
             } else if !self.batch.is_empty() {
                 self.begin_batch(context)
             } else {
+                // The input ends within a command, so a gap now does not mean that a failed pipeline is over.
                 if !input.is_empty() || self.reader.is_within_request() {
                     self.pipeline.on_split();
                 }
@@ -46,6 +48,8 @@ impl CommandProcessor {
             };
         }
 
+        // The read that looks for the end of the log is sent after this input has arrived, so `take_subscriptions` can
+        // use its result for that input too.
         if ask.is_some() && matches!(self.work, Work::CatchUp) {
             self.prepared.arrived_bytes = input.len();
         }
@@ -53,9 +57,11 @@ impl CommandProcessor {
         ask
     }
 
-    /// Runs the further changes of subscriptions that had arrived before the last one looked for the end of the log. They
-    /// share its two round trips. Celery sends two such commands for each task without awaiting them, and would miss the
-    /// task's result if its SUBSCRIBE waited behind a backlog.
+    /// Runs the SUBSCRIBE and UNSUBSCRIBE commands that directly follow one that has just been prepared.
+    ///
+    /// Each such command normally takes two round trips, one of them to find the end of the log. Commands that had arrived
+    /// before that read was sent can share them. This matters to Celery, which sends two such commands for each task without
+    /// awaiting them, and would miss the task's result if its SUBSCRIBE waited behind a backlog.
     #[cold]
     fn take_subscriptions(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) {
         let Some(position) = self.prepared.cluster_position() else { return };
@@ -111,7 +117,8 @@ impl CommandProcessor {
         OwnedItem::of(words.to_vec()).lend(|item| self.take(item, context));
     }
 
-    /// Takes the requests that have arrived whole, until one must wait. `None`: there is no such request.
+    /// Takes the requests that have arrived whole, until one must wait. Returns `None` if there was no such request, and
+    /// `Some(None)` if those that it took need nothing from the cluster or the peers yet.
     fn take_whole(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<Option<Ask>> {
         if input.is_empty() {
             return None;
@@ -146,7 +153,8 @@ impl CommandProcessor {
         (taken > 0).then_some(ask)
     }
 
-    /// Reads any request, as far as it has arrived.
+    /// Feeds the input to the reader, which also takes requests that arrive in pieces. Returns a request once it is complete,
+    /// or known to be invalid.
     fn collect(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<OwnedItem> {
         if input.is_empty() {
             return None;

@@ -75,6 +75,7 @@ pub(super) struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
+    /// Parses the words after the key of HSETEX or HGETEX. `command` says which: only HSETEX has values, FXX and FNX.
     pub(super) fn parse(cx: &CommandContext<'_>, mut args: &'a [Bytes], command: &str) -> Result<Options<'a>, Error> {
         let has_values = command == "hsetex";
         let (flag, of_flag) = if has_values {

@@ -104,11 +104,12 @@ impl Hash {
         Ok(ends.map(move |end| std::mem::replace(&mut start, end + 1)..end).filter(|run| !run.is_empty()))
     }
 
-    /// Random ranks of fields that are not due. `count`: as for [`sample`].
+    /// Draws random ranks of fields whose TTLs have not run out. `count` has the same meaning as for [`sample`].
     pub(super) fn sample(&self, cx: &mut CommandContext<'_>, count: i64) -> Result<Vec<usize>, Error> {
         let stored_len = self.stored_len();
 
-        // With many due fields, surplus draws are cheaper than finding them all.
+        // If many fields are due, finding them all is expensive. So first draw more ranks than needed, in the hope that
+        // enough of them are live.
         let draws = count.saturating_mul(DRAWS_PER_FIELD);
         if draws.unsigned_abs() < self.due(cx)?.len() as u64 {
             let mut live = Vec::new();
@@ -122,7 +123,8 @@ impl Hash {
             }
         }
 
-        // For each due field, the number of live ones before it.
+        // Draw among the live fields only, and then shift each result past the due fields before it. `gaps` has, for each
+        // due field, the number of live ones before it.
         let gaps = Vec::from_iter(self.hidden_ranks(cx)?.into_iter().enumerate().map(|(hidden, rank)| rank - hidden));
         let drawn = sample(cx, stored_len - gaps.len(), count)?;
         Ok(drawn.into_iter().map(|live| live + gaps.partition_point(|gap| *gap <= live)).collect())

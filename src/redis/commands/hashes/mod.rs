@@ -46,7 +46,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("hvals", 2, READ, ONE_KEY, all::<false, true>, "Returns all values"),
 ];
 
-/// Returns the number of new fields.
+/// Runs HSET or HMSET, whose `name` is for the error message. Returns the number of new fields.
 pub(super) fn set(cx: &mut CommandContext<'_>, args: &[Bytes], name: &str) -> Result<usize, Error> {
     let (pairs, []) = args[1..].as_chunks() else {
         return Err(Error::arity(name));
@@ -54,6 +54,8 @@ pub(super) fn set(cx: &mut CommandContext<'_>, args: &[Bytes], name: &str) -> Re
 
     let key = cx.key(&args[0])?;
     let Ok(plain) = cx.collection(&key, Kind::Hash) else {
+        // The key holds no plain hash. Either its fields have TTLs, or it has the wrong type, which `Edit::open`
+        // reports.
         let edit = Edit::open(cx, &args[0])?;
         return ttls::set_pairs(cx, edit, pairs, Deadline::Never);
     };
@@ -189,6 +191,7 @@ fn hrandfield(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Erro
     let ranks = hash.sample(cx, arguments.map_or(1, |(count, _)| count))?;
     let mut chosen = ranks.into_iter().map(|rank| element(&hash.elements, rank));
 
+    // Without a count, the reply is a single field and not an array.
     let Some((_, has_values)) = arguments else {
         return chosen.next().map_or(Ok(Reply::Null), |(field, _)| cx.bulk(field));
     };

@@ -54,6 +54,8 @@ pub fn units(state: &State, now: LogTime) -> Vec<RedisUnit> {
     units
 }
 
+/// Removes a limited number of a hash's due fields, each with its elements in both TTL indexes. If all fields are due,
+/// `finish_removal` deletes the whole hash instead.
 fn sweep(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let Some(hash) = cx.get(&key)?.and_then(|found| Hash::of(found.value)) else { return Ok(OK) };
@@ -66,7 +68,7 @@ fn sweep(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         let mut ranks = Vec::new();
         let mut bytes = 0;
         for rank in due.take(UNIT_FIELDS_MAX) {
-            ranks.push(rank); // even if it is malformed, so that each sweep makes progress
+            ranks.push(rank); // remove this index element even if it is malformed, so that each sweep makes progress
             let Some((_, field)) = ttls.listed_at(rank) else { continue };
             let stored = find(cx, &hash.elements, field)?;
             ranks.extend(stored.into_iter().chain(find(cx, &hash.elements, &by_field(field))?));

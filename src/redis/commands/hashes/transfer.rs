@@ -45,6 +45,7 @@ fn split_ttl(word: &[u8]) -> Result<(Ttl, &[u8]), Error> {
     Ok((*ttls.get(usize::from(tag)).ok_or(error::SYNTAX)?, value))
 }
 
+/// Runs `synod.load`, with which `synod import` writes a hash. The table at `LOAD` explains the modes.
 fn load(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     cx.require(Capability::Redis8)?;
     let (mut ttl, mode) = split_ttl(&args[1])?;
@@ -72,6 +73,7 @@ fn load(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         cx.notify(&key, Event::Hset)?;
     }
 
+    // If all fields have expired on the way, there is no key to give the TTL to.
     if let deadline @ Deadline::At(_) = expiry::deadline(cx, ttl)
         && cx.get(&key)?.is_some()
     {

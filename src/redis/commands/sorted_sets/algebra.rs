@@ -174,7 +174,8 @@ impl Request {
 
         let mut distinct = 0;
         for input in &self.inputs {
-            // A request can name one set many times, which must not multiply the memory.
+            // Merge whenever the result has doubled. A request can name one set many times, which must not multiply the
+            // memory.
             if result.len() > 2 * distinct {
                 merge(&mut result);
                 distinct = result.len();
@@ -203,6 +204,7 @@ impl Request {
 
             spend_sorting(cx, member)?;
             result.push((member, total));
+            // A limit of 0 means none, and is never reached here.
             if result.len() == self.limit {
                 break;
             }

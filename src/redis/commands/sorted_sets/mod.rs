@@ -267,6 +267,7 @@ fn add(cx: &mut CommandContext<'_>, args: &[Bytes], is_increment: bool) -> Resul
     add_scored(cx, &args[0], &options, &mut given)
 }
 
+/// Adds members or changes their scores, by the rules and with the reply of ZADD.
 fn add_scored(
     cx: &mut CommandContext<'_>,
     name: &Bytes,
@@ -300,6 +301,8 @@ fn add_scored(
             let Some(new) = new else { continue };
             written.push((member, new));
             match old {
+                // The member's element in the index by score must go. That index follows the `length` elements of the
+                // one by name.
                 Some(old) => old_ranks.push(length + members.rank(old, member)),
                 None => added += 1,
             }

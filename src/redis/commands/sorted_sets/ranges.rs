@@ -60,7 +60,7 @@ impl<'a> Boundary<'a> {
         }
     }
 
-    /// The number of members before it.
+    /// Returns the number of members before this boundary.
     fn rank(self, cx: &mut CommandContext<'_>, members: &Members) -> Result<usize, Error> {
         let (bound, is_after) = match self {
             Boundary::Start => return Ok(0),
@@ -73,7 +73,7 @@ impl<'a> Boundary<'a> {
             Boundary::AfterMember(bound) => (bound, true),
         };
 
-        // As in Redis, the result is only meaningful if members and scores are in the same order.
+        // A binary search by name in the order of scores. As in Redis, the result is only meaningful if both orders agree.
         let mut low = 0;
         let mut high = members.len();
         while low < high {
@@ -125,7 +125,8 @@ struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// `fixed` is the kind of range and the direction, if the command's name implies them.
+    /// Parses the bounds and options of a range command. `fixed` is the kind of range and the direction, if the command's name
+    /// implies them, as that of ZREVRANGEBYSCORE does.
     fn parse(args: &'a [Bytes], fixed: Option<(By, End)>, is_store: bool) -> Result<Query<'a>, Error> {
         let (mut by, mut from) = fixed.unzip();
         let mut offset = 0;
@@ -169,6 +170,7 @@ impl<'a> Query<'a> {
         } else {
             Bounds::parse(by, &args[0], &args[1])?
         };
+        // A range by rank gets here with LIMIT only if its count is -1. Its offset is then ignored.
         let offset = if by == By::Rank { 0 } else { offset };
         Ok(Query { bounds, from, offset, limit, with_scores })
     }

@@ -243,6 +243,7 @@ fn position_options(mut words: &[Bytes], subcommand: &str) -> Result<(Option<u64
                 words = rest;
             }
             [name, count, rest @ ..] if is(name, "entriesread") => match number::integer(count)? {
+                // A count of -1 means that it is unknown, and becomes `None`.
                 count @ -1.. => {
                     entries_read = count.try_into().ok();
                     words = rest;
@@ -271,6 +272,7 @@ pub(super) fn create(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
 
     match stream.map(|stream| stream.group(&args[1])) {
         Some(Some(_)) => return Err(error::fixed("BUSYGROUP Consumer Group name already exists")),
+        // The stream exists, and has no such group yet.
         Some(None) => {}
         None => {
             cx.create(&key, Kind::Stream)?;
@@ -326,6 +328,7 @@ pub(super) fn delete_consumer(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Re
         return Ok(Reply::Number(0));
     }
 
+    // The consumer's pending entries go with it: from the group's list, and from the index of those that it owns.
     let stream = handle.stream(cx)?;
     let owned = layout::owned_prefix(handle.name, &args[2]);
     let mut ranks = Vec::new();

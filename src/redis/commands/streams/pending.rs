@@ -125,6 +125,7 @@ impl<'a> Takeover<'a> {
         }
     }
 
+    /// Transfers one pending entry to the claiming consumer and adds it to the reply, if it has been idle for long enough.
     fn take(&mut self, cx: &mut CommandContext<'_>, id: Id) -> Result<(), Error> {
         let stream = self.handle.stream(cx)?;
         let Some(fields) = stream.fields(cx, id)? else {
@@ -136,8 +137,9 @@ impl<'a> Takeover<'a> {
             return Ok(());
         };
 
-        let earlier = match self.handle.pending(cx, &stream, id)? {
+        let earlier_deliveries = match self.handle.pending(cx, &stream, id)? {
             Some(pending) if idle_ms(cx, &pending) >= self.min_idle_ms => pending.deliveries,
+            // FORCE makes an entry pending that was not, and counts it as delivered once.
             None if self.is_forced => 1,
             _ => return Ok(()),
         };
@@ -150,7 +152,8 @@ impl<'a> Takeover<'a> {
         }
         drop(stream);
 
-        let deliveries = self.deliveries.unwrap_or(earlier.saturating_add(u64::from(!self.is_only_id)));
+        // RETRYCOUNT sets the number of deliveries. Otherwise a claim counts as one, except with JUSTID.
+        let deliveries = self.deliveries.unwrap_or(earlier_deliveries.saturating_add(u64::from(!self.is_only_id)));
         self.handle.set_pending(cx, id, Pending { delivered_ms: self.delivered_ms, deliveries, owner: self.consumer })
     }
 }
@@ -166,6 +169,7 @@ pub(super) fn xclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Repl
 
     let now = cx.unix_ms();
     let mut last_id = Id::ZERO;
+    // A delivery time that is negative or in the future becomes the current time.
     let past = |time: i64| u64::try_from(time).map_or(now, |time| time.min(now));
     let mut options = &args[4 + wanted.len()..];
     while let [name, rest @ ..] = options {
@@ -226,6 +230,7 @@ pub(super) fn xautoclaim(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<
             [name, value, rest @ ..] if is(name, "count") => {
                 count = common::at_least(value, 1, "COUNT must be > 0")?;
                 options = rest;
+                // Redis refuses such a huge count with the same message.
                 if count > i64::MAX as usize / 16 {
                     return Err(error::fixed("ERR COUNT must be > 0"));
                 }

@@ -109,6 +109,7 @@ pub(super) fn xread(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply
         let stream = Stream::of(cx, &key)?;
         let after = match &id[..] {
             b"+" => {
+                // `+` asks for the last entry. All entries are candidates, and only the last is taken below.
                 cx.require(Capability::Redis8)?;
                 Id::ZERO
             }
@@ -146,6 +147,8 @@ pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<
         let opened = GroupHandle::open(cx, name, group)?;
         let (handle, _) = opened.ok_or_else(|| groups::no_group(name, group, " in XREADGROUP with GROUP option"))?;
         let after = match &id[..] {
+            // `>` asks for new entries, and `Id::MAX` stands for it below. Any other id asks for the consumer's own
+            // pending entries after that id.
             b">" => Id::MAX,
             [sign @ (b'$' | b'+')] => {
                 let id = char::from(*sign);
@@ -167,6 +170,7 @@ pub(super) fn xreadgroup(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<
             _ => deliver_again(cx, &handle, consumer, after, request.count)?,
         };
         handle.touch_consumer(cx, consumer, after == Id::MAX && request.needs_ack && entries.len() > 0)?;
+        // A read of pending entries lists its stream even if it finds none, and so never blocks.
         if after != Id::MAX || entries.len() > 0 {
             found.push((Reply::Bulk(name.clone()), entries.into_nested_array()));
         }
@@ -198,7 +202,8 @@ fn deliver_new(
     }
     let history = History::of(&stream);
     let ids = Vec::from_iter(stream.0.ranks(ranks).map(|(subkey, _)| Id::of_subkey(subkey)));
-    // After XGROUP SETID, entries may be delivered again that another consumer still has.
+    // After XGROUP SETID, entries may be delivered again that are still pending for another consumer. Those must be taken
+    // from it one by one. Otherwise all can be inserted at once.
     let may_have_owners = !stream.ranks_after(&handle.pending_prefix, group.last_id).is_empty();
     drop(stream);
 

@@ -74,6 +74,7 @@ impl Options {
                     rest
                 }
                 [name, ..] => match error::newer_option(name, &["KEEPREF", "DELREF", "ACKED", "IDMP", "IDMPAUTO"]) {
+                    // The first word that is no option is the id of XADD.
                     None if is_xadd => return Ok((options, words)),
                     newer => return Err(newer.unwrap_or(error::SYNTAX)),
                 },
@@ -98,7 +99,7 @@ impl Options {
 }
 
 impl Trim {
-    /// Returns the number of entries that it removed.
+    /// Removes the oldest entries down to the threshold, and returns their number.
     pub(super) fn apply(&self, cx: &mut CommandContext<'_>, key: &Key) -> Result<usize, Error> {
         let stream = Stream::of(cx, key)?;
         let entries = stream.entries();
@@ -107,6 +108,7 @@ impl Trim {
             Threshold::MinId(id) => stream.0.rank(&id.subkey(ENTRIES)) - entries.start,
         };
 
+        // With `~`, Redis removes only whole blocks of entries. Do the same, unless all entries go.
         if let Some(limit) = self.approximate_limit {
             count = count.min(limit);
             if count < entries.len() {

@@ -56,7 +56,8 @@ pub(super) fn georadiusbymember(cx: &mut CommandContext<'_>, args: &[Bytes], may
     search_circle(cx, &members, centre, &args[2..], may_store)
 }
 
-/// `args` begins with the radius.
+/// Runs a command of the GEORADIUS family around `centre`. `args` begins with the radius. Without a centre, the search
+/// finds nothing, and only its options are checked.
 fn search_circle(
     cx: &mut CommandContext<'_>,
     members: &Members,
@@ -83,7 +84,7 @@ fn search_circle(
     search.run(cx, members, Event::Georadiusstore)
 }
 
-/// `args` begins with the key to search.
+/// Runs GEOSEARCH, or GEOSEARCHSTORE if there is a `target`. `args` begins with the key to search.
 pub(super) fn geosearch(cx: &mut CommandContext<'_>, args: &[Bytes], target: Option<&Bytes>) -> Result<Reply, Error> {
     let (_, members) = Members::open(cx, &args[0])?;
 
@@ -200,6 +201,8 @@ impl Search<'_> {
             scores.into_iter().map(|range| members.rank(range.start, b"")..members.rank(range.end, b"")),
         );
         if !self.takes_any {
+            // Without ANY, every candidate is examined. Announce that work, so that an attempt which is too short for
+            // it ends now.
             cx.expect(ranks.iter().map(|ranks| CANDIDATE_STEPS * ranks.len() as u64).sum())?;
         }
 
@@ -223,6 +226,7 @@ impl Search<'_> {
     }
 
     fn sort_and_limit(&self, cx: &mut CommandContext<'_>, matches: &mut Vec<Match<'_>>) -> Result<(), Error> {
+        // COUNT without ANY asks for the nearest members, so it needs sorting even without ASC or DESC.
         if self.from.is_none() && (self.count.is_none() || self.takes_any) {
             return Ok(());
         }
@@ -233,7 +237,8 @@ impl Search<'_> {
         cx.spend((matches.len() + kept * kept.max(1).ilog2() as usize / 2) as u64)?;
 
         if kept < matches.len() {
-            // Members at one distance keep their order, so that a larger COUNT only extends the reply.
+            // Drop the members beyond the last one that is kept, so that few need sorting. All at that same distance stay for now
+            // and keep their order, so that a larger COUNT only extends the reply.
             let mut distances = Vec::from_iter(matches.iter().map(|found| sign * found.distance));
             let (_, last, _) = distances.select_nth_unstable_by(kept - 1, f64::total_cmp);
             matches.retain(|found| sign * found.distance <= *last);
