@@ -45,10 +45,11 @@ impl From<Channel> for Topic {
 }
 
 impl Channel {
-    /// Checks whether a client may subscribe to this channel or pattern, by calling `judge` with the rights that it needs.
+    /// Checks whether a client may subscribe to this channel or pattern, by calling `judge` with the rights that it
+    /// needs.
     ///
-    /// `has_publish` says whether the cluster supports PUBLISH. Without PUBLISH, an ordinary channel has no messages and
-    /// needs no right.
+    /// `has_publish` says whether the cluster supports PUBLISH. Without PUBLISH, an ordinary channel has no messages
+    /// and needs no right.
     pub fn judge<E>(&self, has_publish: bool, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
         let beginning = self.beginning();
         let mut judge_keys = |keys: &[u8], is_prefix: bool| {

@@ -72,13 +72,13 @@ impl RedisSession {
         self.commands.awaits_large_request().then(|| self.active_at + FRAME_TIMEOUT)
     }
 
-    /// Sends the request in `ask` to the cluster, and then any that follow from its outcome. Returns when a request is in
-    /// flight, or when the commands that were begun have their replies or are blocked.
+    /// Sends the request in `ask` to the cluster, and then any that follow from its outcome. Returns when a request is
+    /// in flight, or when the commands that were begun have their replies or are blocked.
     fn go_on(&mut self, context: &mut Context<'_>, mut ask: Option<Ask>) {
         while let Some(Ask::Cluster { op, timeout }) = ask {
             self.default_end = context.now + REDIS_TIMEOUT - self.waited;
-            // The time that a write has waited to be read counts against its timeout, and a write that is too old is refused.
-            // A blocked command is exempt, because it waits for as long as its connection is open.
+            // The time that a write has waited to be read counts against its timeout, and a write that is too old is
+            // refused. A blocked command is exempt, because it waits for as long as its connection is open.
             let timeout = match context.time_left(&op, timeout, &mut self.waited) {
                 _ if self.commands.has_waited() => timeout,
                 Ok(left) => left,
@@ -109,8 +109,8 @@ impl RedisSession {
                 self.reserved_bytes = None;
                 context.release(self.cluster.release(Occasion::Answered));
 
-                // After an outage, a refusal says LOADING instead of TRYAGAIN (`hiccup-ends-no-worker`). A stall of less than half
-                // the timeout does not count as one, because it has left the request most of its time.
+                // After an outage, a refusal says LOADING instead of TRYAGAIN (`hiccup-ends-no-worker`). A stall of
+                // less than half the timeout does not count as one, because it has left the request most of its time.
                 let has_stalled = context.stall() >= front(context).shared.timeout() / 2;
                 self.commands.set_outage(has_stalled || self.cluster.has_lost_leader());
 
@@ -220,8 +220,8 @@ impl ProtocolSession for RedisSession {
     fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
         self.active_at = context.now;
         if self.commands.is_waiting() {
-            // A worker confirms its last job by blocking for the next one. Other commands confirm nothing, because the job
-            // queue RQ sends several of them before it starts the job.
+            // A worker confirms its last job by blocking for the next one. Other commands confirm nothing, because the
+            // job queue RQ sends several of them before it starts the job.
             let received = context.client.buffers.received();
             let asks_for_next_job = |at: &mut u64| received > *at && self.commands.is_blocked();
             if self.job_position.take_if(asks_for_next_job).is_some() {
@@ -446,8 +446,9 @@ impl ProtocolSession for SentinelSession {
     }
 }
 
-/// Collects the peers' answers to a question, and fills in for the peers that gave none. Subscriber counts come from this
-/// node's copy of the peer's table. A [`questions::silence`] marks each peer without whose answer the reply would be wrong.
+/// Collects the peers' answers to a question, and fills in for the peers that gave none. Subscriber counts come from
+/// this node's copy of the peer's table. A [`questions::silence`] marks each peer without whose answer the reply would
+/// be wrong.
 fn complete(
     question: &Question,
     answers: BTreeMap<NodeId, Answer>,

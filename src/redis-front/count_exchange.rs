@@ -336,8 +336,8 @@ impl Exchange {
         let lease = timeout.max(SUBSCRIBER_LEADERLESS_MAX) + LEASE_MARGIN;
         self.stamp = now.0.max(self.stamp + 1);
 
-        // A node is young until every lease that it may have renewed for a peer before its own start has ended. Until then,
-        // a peer from which it has not heard may have subscribers that this node acknowledged and forgot.
+        // A node is young until every lease that it may have renewed for a peer before its own start has ended. Until
+        // then, a peer from which it has not heard may have subscribers that this node acknowledged and forgot.
         let is_young = now.since(*self.started_at.get_or_insert(now)) < lease + lease / 8;
         self.update_contacts(now, is_young);
         let has_lost_lease = self.renew_lease(now, lease);
@@ -456,8 +456,8 @@ impl Exchange {
             && voters.all(|contact| contact.held >= version || !contact.is_awaited(since, now))
     }
 
-    /// Looks for a node that may have subscribers which were confirmed before `stamp`, but are not in this node's totals.
-    /// PUBSUB must wait for as long as there is one. `since` is when that wait began.
+    /// Looks for a node that may have subscribers which were confirmed before `stamp`, but are not in this node's
+    /// totals. PUBSUB must wait for as long as there is one. `since` is when that wait began.
     fn missing_node(&self, stamp: u64, since: Time, now: Time) -> Option<NodeId> {
         let is_missing = |(node, contact): &(&NodeId, &Contact)| {
             // The copies of this peer's table that the other peers have listed in their answers since `stamp`. An entry
@@ -469,8 +469,8 @@ impl Exchange {
                 _ if contact.current >= stamp => false,
                 // An older build keeps no table. Its subscribers are counted by asking it (`Verdict::AskPeers`).
                 Link::Older => false,
-                // The node refuses connections, so it is missing only if another peer still counts its subscribers. It may
-                // have started again since the last dial, or a firewall may refuse only this node.
+                // The node refuses connections, so it is missing only if another peer still counts its subscribers. It
+                // may have started again since the last dial, or a firewall may refuse only this node.
                 Link::Absent => copies.next().is_some(),
                 Link::Open(_) | Link::Down => {
                     // `counts-are-complete`: a voter vouches for the silent node if the voter has answered, and has
@@ -486,8 +486,9 @@ impl Exchange {
                     };
                     let has_majority = 2 * self.peers.voters.iter().filter(vouches).count() > self.peers.voters.len();
 
-                    // A silent peer is worth a short wait if it is a voter, or a read replica that has subscribers here. The
-                    // majority knows of a read replica's new subscribers, but not that its last ones have left.
+                    // A silent peer is worth a short wait if it is a voter, or a read replica that has subscribers
+                    // here. The majority knows of a read replica's new subscribers, but not that its last ones have
+                    // left.
                     let matters = self.peers.voters.contains(node) || !contact.copy.is_empty();
                     let is_newer = |copy: &TableVersion| copy.run != contact.run || copy.version > contact.copy.version;
                     (matters && contact.is_awaited(since, now)) || !has_majority || copies.any(is_newer)

@@ -131,8 +131,8 @@ pub fn judge<E>(command: &RedisCommand, db: u8, mut judge: impl FnMut(Right<'_>)
 }
 
 impl Task {
-    /// Begins a command for which [`is_paged`] holds. `has_types` says whether the cluster has other types than strings.
-    /// `seed` drives the choice of RANDOMKEY, and tells one SCAN from another.
+    /// Begins a command for which [`is_paged`] holds. `has_types` says whether the cluster has other types than
+    /// strings. `seed` drives the choice of RANDOMKEY, and tells one SCAN from another.
     pub fn new(command: &RedisCommand, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Result<Task, Error> {
         let args = &command.words[1..];
         // The ranges that a flush deletes. Those of database 0 depend on whether other databases have keys, which the
@@ -215,7 +215,8 @@ impl Task {
             // tracking clients.
             Kind::Flush { ranges: Ranges::Known(_), must_announce, .. } => *must_announce = false,
             Kind::Flush { ranges, .. } => {
-                // This is the count of keys in the other databases. If they are empty, database 0 is the whole key space.
+                // This is the count of keys in the other databases. If they are empty, database 0 is the whole key
+                // space.
                 *ranges = Ranges::Known(if page_of(done)?.count == 0 {
                     vec![Range::default()]
                 } else {
@@ -310,8 +311,8 @@ impl Pages {
 }
 
 impl Scan {
-    /// Begins one call of SCAN. If this node does not know the key at which the cursor continues, as when another node gave
-    /// the cursor, the scan first searches for that key.
+    /// Begins one call of SCAN. If this node does not know the key at which the cursor continues, as when another node
+    /// gave the cursor, the scan first searches for that key.
     fn new(mut options: ScanOptions, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Scan {
         options.count = options.count.min(PAGE_KEYS_MAX as u32 - 1);
         let (start, search) = match cursors.0.resume(options.cursor, &prefix_of(&options)) {

@@ -53,8 +53,8 @@ pub struct RedisFront {
 }
 
 impl RedisFront {
-    /// Copies what commands need to know from the machine, such as the leader and the figures of INFO. Sessions read this
-    /// copy, because replies arrive without access to the machine.
+    /// Copies what commands need to know from the machine, such as the leader and the figures of INFO. Sessions read
+    /// this copy, because replies arrive without access to the machine.
     pub(crate) fn observe(&mut self, gateway: &mut front::Shared, machine: &Machine, now: Time) {
         gateway.service_clock = machine.clients().service_clock();
         let config = &gateway.config;
@@ -79,8 +79,8 @@ impl RedisFront {
     }
 
     /// Checks whether this node can serve clients, and returns for each port whether it should be open. The check also
-    /// begins a drain, ends subscriptions that the node cannot serve, and updates what Sentinel clients are told. The result
-    /// is empty if no check is due.
+    /// begins a drain, ends subscriptions that the node cannot serve, and updates what Sentinel clients are told. The
+    /// result is empty if no check is due.
     ///
     /// It needs no timer, because a node without a leader holds elections, and so takes turns often enough.
     pub(crate) fn look(&mut self, config: &Config, machine: &Machine, is_ending: bool, now: Time) -> Vec<(Port, bool)> {

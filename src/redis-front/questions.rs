@@ -58,8 +58,8 @@ pub enum Question {
 }
 
 impl Question {
-    /// Encodes the question as the line of a DEBUG frame. If the channel names do not fit into one, the line asks for all
-    /// channels instead, which includes the wanted ones.
+    /// Encodes the question as the line of a DEBUG frame. If the channel names do not fit into one, the line asks for
+    /// all channels instead, which includes the wanted ones.
     pub(crate) fn line(&self) -> String {
         let (verb, names) = match self {
             Question::Script(hash) => ("script", std::slice::from_ref(hash)),

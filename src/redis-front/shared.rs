@@ -241,8 +241,8 @@ impl Shared {
         questions::answer(content)
     }
 
-    /// Carries out a peer's question about clients on this node's connections, and returns the text of the answer: a page of
-    /// CLIENT LIST, the number of connections that were closed or unblocked, or nothing.
+    /// Carries out a peer's question about clients on this node's connections, and returns the text of the answer: a
+    /// page of CLIENT LIST, the number of connections that were closed or unblocked, or nothing.
     fn act_on_clients(&mut self, question: &ClientQuestion, clients: impl FnOnce() -> Vec<ClientInfo>) -> String {
         let select = || question.select(clients());
         match question.action {

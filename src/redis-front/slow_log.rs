@@ -41,8 +41,8 @@ impl SlowLogCommand {
 
     /// Carries the command out at this node, with the answers of its peers.
     ///
-    /// Without `shows_arguments`, an entry has only its command's name. Arguments cannot be filtered by the user's rights,
-    /// because an entry does not say which database or keys they belong to.
+    /// Without `shows_arguments`, an entry has only its command's name. Arguments cannot be filtered by the user's
+    /// rights, because an entry does not say which database or keys they belong to.
     pub(super) fn reply<'a>(
         self,
         log: &SlowLog,

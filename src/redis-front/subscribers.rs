@@ -176,8 +176,8 @@ impl Subscribers {
         !self.is_empty() && self.position != Position::of(state)
     }
 
-    /// Distributes the next messages, and returns the connections that must [`take`](Self::take) some. Fails with `Gap` if
-    /// the state has already forgotten messages that were not distributed.
+    /// Distributes the next messages, and returns the connections that must [`take`](Self::take) some. Fails with `Gap`
+    /// if the state has already forgotten messages that were not distributed.
     pub(super) fn advance(&mut self, state: &State) -> Result<Vec<u64>, Gap> {
         if !self.is_behind(state) {
             return Ok(Vec::new());
@@ -274,7 +274,8 @@ impl Subscribers {
         }
     }
 
-    /// Distributes what a program has emitted: a published message, or a keyspace event. `previous` is the notice before it.
+    /// Distributes what a program has emitted: a published message, or a keyspace event. `previous` is the notice
+    /// before it.
     fn on_notice(&mut self, notice: &Notice, previous: Option<&Notice>) {
         let is_new = |to: &Subscription| notice.slot > to.since.slot;
         self.work += 1;
@@ -297,8 +298,8 @@ impl Subscribers {
         self.notify(event, key, is_default, &is_new);
     }
 
-    /// Publishes a keyspace event to the subscribers that pass `is_new`, each according to the notify-keyspace-events of its
-    /// user. Subscribers for whom that was never set get the event only if `is_default`.
+    /// Publishes a keyspace event to the subscribers that pass `is_new`, each according to the notify-keyspace-events
+    /// of its user. Subscribers for whom that was never set get the event only if `is_default`.
     fn notify(&mut self, event: Event, key: &[u8], is_default: bool, is_new: Filter<'_>) {
         if self.keyspace_channels == 0 {
             return;
@@ -312,8 +313,8 @@ impl Subscribers {
             }
         };
 
-        // Where neither the user nor the node has a setting, subscribers get the default events, under the few names that
-        // version 0.2.0 had.
+        // Where neither the user nor the node has a setting, subscribers get the default events, under the few names
+        // that version 0.2.0 had.
         let has_node_setting = choices.of(&None).is_some();
         if is_default && !has_node_setting {
             let no_setting = None;

@@ -161,8 +161,8 @@ impl Trackers {
         !self.late.is_empty() || !self.is_empty() && self.position.0 != state.revision()
     }
 
-    /// Reports the changes that a connection would otherwise miss: those made after its read of a key, but handled by this
-    /// node before the reply to that read arrived and the key became tracked.
+    /// Reports the changes that a connection would otherwise miss: those made after its read of a key, but handled by
+    /// this node before the reply to that read arrived and the key became tracked.
     fn check_late_interests(&mut self, state: &State) {
         let mut late = std::mem::take(&mut self.late);
         // Skip the interests that have ended meanwhile.

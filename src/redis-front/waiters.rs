@@ -128,7 +128,8 @@ impl Waiters {
         self.trials.insert(ticket, trial);
     }
 
-    /// Stops trying a command, and returns it. Returns `None` if it is not waiting, as while it has an attempt in flight.
+    /// Stops trying a command, and returns it. Returns `None` if it is not waiting, as while it has an attempt in
+    /// flight.
     pub(super) fn remove(&mut self, ticket: u64) -> Option<Command> {
         let Waiter { connection, command } = self.waiting.remove(&ticket)?;
         self.trials.remove(&ticket);
@@ -298,9 +299,9 @@ impl Waiters {
             let Some(succeeds) = scratch.succeeds(command, trial == Some(Trial::First)) else {
                 return false;
             };
-            // `waiters-take-turns`: if a waiter at another node has waited longer and claims this queue, the element that
-            // this run has just taken from the scratch view counts as that waiter's. The command then runs again, to see
-            // whether another element is left for it. At its timeout, a command gives way to nobody.
+            // `waiters-take-turns`: if a waiter at another node has waited longer and claims this queue, the element
+            // that this run has just taken from the scratch view counts as that waiter's. The command then runs again,
+            // to see whether another element is left for it. At its timeout, a command gives way to nobody.
             let may_give_way = succeeds && !matches!(trial, Some(Trial::Last(_)));
             if !may_give_way || !self.claims.leave_element(queues, command.since, &mut scratch.served) {
                 break succeeds;

@@ -173,8 +173,8 @@ impl<'a> CommandContext<'a> {
         }
     }
 
-    /// Runs one command, whose row [`table::find`](crate::table::find) has returned. It first checks the user's rights to the
-    /// keys that the command writes. A command that fails after an effect halts the whole unit.
+    /// Runs one command, whose row [`table::find`](crate::table::find) has returned. It first checks the user's rights
+    /// to the keys that the command writes. A command that fails after an effect halts the whole unit.
     pub fn run(&mut self, spec: &Spec, words: &[Bytes]) -> Result<Reply, Error> {
         self.spend(COMMAND_STEPS + words.len() as u64)?;
         if let Some(user) = &self.program.user {
@@ -476,8 +476,8 @@ impl CommandContext<'_> {
     pub(crate) fn random_key(&mut self) -> Result<Option<Bytes>, Error> {
         let count = self.count_keys()?;
 
-        // Draw among the keys of all databases, until a key belongs to this one. That takes long if others have most keys,
-        // so after as many draws as this database has keys, the scan below is cheaper.
+        // Draw among the keys of all databases, until a key belongs to this one. That takes long if others have most
+        // keys, so after as many draws as this database has keys, the scan below is cheaper.
         for _ in 0..count {
             let drawn = self.view.draw_key().map_err(|stop| remember(&mut self.halt, stop.into()))?;
             let Some((db, name)) = drawn.map(database::split) else { break };
@@ -614,8 +614,8 @@ impl CommandContext<'_> {
         mut elements: impl Iterator<Item = (impl AsRef<[u8]>, impl AsRef<[u8]>)>,
     ) -> Result<(), Error> {
         while let Some((subkey, value)) = elements.next() {
-            // The first element of each run goes through `insert`, which checks the rights and tracks the key. The others go to
-            // the view together.
+            // The first element of each run goes through `insert`, which checks the rights and tracks the key. The
+            // others go to the view together.
             self.insert(key, subkey.as_ref(), value.as_ref())?;
             if elements.size_hint().1 == Some(0) {
                 break;

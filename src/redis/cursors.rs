@@ -32,8 +32,8 @@ pub(crate) struct Cursors {
 }
 
 impl Cursors {
-    /// Returns the cursor that continues at this element, and remembers the element for it. The cursor is never 0, because
-    /// that ends a scan.
+    /// Returns the cursor that continues at this element, and remembers the element for it. The cursor is never 0,
+    /// because that ends a scan.
     pub(crate) fn issue(&mut self, key: &[u8], rank: usize, subkey: &[u8]) -> u64 {
         let place = (rank / RANK_UNIT + 1).min((1 << RANK_BITS) - 1) as u64;
         let cursor = place << 32 | u64::from(crc32fast::hash(subkey));

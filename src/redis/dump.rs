@@ -129,10 +129,11 @@ impl<'a> Element<'a> {
 /// A subkey and its value, with the subkey that indexes it, if there is one. That subkey's value is empty.
 pub type Indexed<'a> = (&'a [u8], &'a [u8], Option<Vec<u8>>);
 
-/// Lists the stored elements, each with the subkey of its index element if it has one. The first `skipped` are left out.
+/// Lists the stored elements, each with the subkey of its index element if it has one. The first `skipped` are left
+/// out.
 ///
-/// Any prefix of this list is a valid collection. So a collection that is written in parts, in this order, can be used at
-/// any time.
+/// Any prefix of this list is a valid collection. So a collection that is written in parts, in this order, can be used
+/// at any time.
 pub fn in_write_order(kind: Kind, elements: &Tree, skipped: usize) -> impl ExactSizeIterator<Item = Indexed<'_>> {
     let index_begins = match kind {
         Kind::Hash | Kind::Set | Kind::List => elements.len(),
@@ -272,8 +273,8 @@ impl Builder {
         }
 
         let ttls = self.tree.iter().map(|(field, _)| self.ttls.get(field).copied().unwrap_or(Ttl::Never));
-        // Find the field that lives longest. Dates and durations never meet here: a Redis dump has only dates, and an export
-        // only durations.
+        // Find the field that lives longest. Dates and durations never meet here: a Redis dump has only dates, and an
+        // export only durations.
         let longest = ttls.enumerate().max_by_key(|(_, ttl)| match ttl {
             Ttl::After(ms) | Ttl::At(ms) => *ms,
             Ttl::Never | Ttl::Keep => u64::MAX,

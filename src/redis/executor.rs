@@ -43,8 +43,8 @@ impl program::Executor for Executor {
         self.reply.finish()
     }
 
-    /// Hashes the user, the commands and the keys of a program's first unit. The queue of slow units shares its time fairly
-    /// by these hashes.
+    /// Hashes the user, the commands and the keys of a program's first unit. The queue of slow units shares its time
+    /// fairly by these hashes.
     fn origin(&self, program: &Bytes) -> Origin {
         let Ok((program, mut units)) = Program::decode_head(program) else {
             return Origin::default();
@@ -147,8 +147,8 @@ impl Executor {
         units.iter().all(|unit| self.run_unit(program, unit, view) && self.reply.len() <= ANSWER_BYTES_MAX / 2)
     }
 
-    /// Runs one unit, and adds its outcome to the reply. A unit that must run later, or in a program of its own, gets no
-    /// outcome. Returns whether further units may run.
+    /// Runs one unit, and adds its outcome to the reply. A unit that must run later, or in a program of its own, gets
+    /// no outcome. Returns whether further units may run.
     fn run_unit(&mut self, program: &Program, unit: &RedisUnit, view: &mut dyn View) -> bool {
         let before = self.reply.len();
         let mut needed_bytes = None;
@@ -157,8 +157,8 @@ impl Executor {
             Err(stop) => Err(Halt::from(stop)),
         };
 
-        // Only a slow unit has a timer, and it runs alone. The unit after it sees that timer too, but is only postponed, and
-        // must stay out of the slow log.
+        // Only a slow unit has a timer, and it runs alone. The unit after it sees that timer too, but is only
+        // postponed, and must stay out of the slow log.
         let is_slow = view.timer().is_some() || self.reply.len() - before > slow_log::LARGE_REPLY_BYTES;
         if is_slow && !matches!(ended, Err(Halt::Later | Halt::NeedsScript(_))) {
             self.log_slow_unit(program, unit, view);
@@ -248,8 +248,8 @@ impl Executor {
     }
 }
 
-/// Runs a unit's command or transaction, and writes its outcome. Returns whether further units may run, which they may not
-/// after a blocked command. After a halt, the reply may end in an incomplete outcome, which the caller must remove.
+/// Runs a unit's command or transaction, and writes its outcome. Returns whether further units may run, which they may
+/// not after a blocked command. After a halt, the reply may end in an incomplete outcome, which the caller must remove.
 fn run_body(program: &Program, unit: &RedisUnit, executor: &mut Executor, view: &mut dyn View) -> Result<bool, Halt> {
     let out = &mut executor.reply;
     if let Body::Transaction { watched, .. } = &unit.body

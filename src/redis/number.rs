@@ -104,7 +104,8 @@ pub fn format_double(value: f64) -> String {
     let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
     let exponent: i32 = exponent.parse().expect("an exponent is an integer");
 
-    // The number of zeros between the last significant digit and the point. A negative one counts the digits after the point.
+    // The number of zeros between the last significant digit and the point. A negative one counts the digits after the
+    // point.
     let zeros = exponent + 1 - digits.bytes().filter(u8::is_ascii_digit).count() as i32;
     if (-6..=7).contains(&zeros) || exponent.abs() < 4 {
         value.to_string()
@@ -123,8 +124,8 @@ pub(crate) fn with_double(value: f64, take: impl FnOnce(&[u8])) {
         let mut buffer = zmij::Buffer::new();
         let text = buffer.format_finite(value).as_bytes();
         let places = text.iter().rev().take_while(|byte| **byte != b'.').count();
-        // If two texts are equally close to the value, `zmij` chooses the even one, and `format_double` the higher one. Such
-        // a tie takes the slow way, and so does a number that `format_double` may write with an exponent.
+        // If two texts are equally close to the value, `zmij` chooses the even one, and `format_double` the higher one.
+        // Such a tie takes the slow way, and so does a number that `format_double` may write with an exponent.
         let scaled = value.abs() * f64::from(1 << places);
         let is_tie = scaled - scaled as i64 as f64 == 0.5;
         if !is_tie && (places <= 6 || value.abs() < 1e4) {

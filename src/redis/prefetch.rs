@@ -23,7 +23,8 @@ pub(crate) fn announce(units: &[RedisUnit], view: &dyn View) {
         Body::Command(words) if unit.db == 0 => Some(&words.get(1)?[..]).filter(|key| key.len() <= WORD_BYTES_MAX),
         _ => None,
     });
-    // A pipeline on one key has no cache misses to overlap. Comparing the first key with the last is a cheap test for that.
+    // A pipeline on one key has no cache misses to overlap. Comparing the first key with the last is a cheap test for
+    // that.
     if keys.clone().next() != keys.clone().next_back() {
         view.prefetch_keys(&mut keys);
     }

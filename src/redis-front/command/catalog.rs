@@ -142,8 +142,8 @@ fn key_flags(is_written: bool) -> Reply {
     Reply::Set(flags.iter().copied().map(Reply::Status).collect())
 }
 
-/// Builds the key specifications of COMMAND INFO, one for each group of keys. A specification has the group's flags, where
-/// the search for its first key begins, and how to find the other keys from there.
+/// Builds the key specifications of COMMAND INFO, one for each group of keys. A specification has the group's flags,
+/// where the search for its first key begins, and how to find the other keys from there.
 fn key_specs(keys: Keys, is_write: bool) -> Vec<Reply> {
     let rule = |kind, fields| Reply::fields(vec![("type", Reply::text(kind)), ("spec", Reply::fields(fields))]);
     let numbers = |kind, fields: &[(&'static str, i8)]| {

@@ -239,8 +239,8 @@ impl Batch {
         self.run.refused.pop_front()
     }
 
-    /// Builds the request for the next units, of which there is at least one. It takes the cheapest form that can run them: a
-    /// native GET or SET, the requests of `version2` before the upgrade, or else a program.
+    /// Builds the request for the next units, of which there is at least one. It takes the cheapest form that can run
+    /// them: a native GET or SET, the requests of `version2` before the upgrade, or else a program.
     pub(crate) fn ask(&mut self, unix_ms: u64) -> BatchStep {
         self.units.seal();
         let limits = [self.run.part_max, self.run.resent_max.take()];

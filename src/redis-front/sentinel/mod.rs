@@ -137,8 +137,8 @@ impl Sentinel {
         self.session.reply(&reply, context);
     }
 
-    /// Runs SUBSCRIBE, UNSUBSCRIBE or one of their pattern forms. Each channel gets a reply of its own, with the number of
-    /// subscriptions that the connection has afterwards.
+    /// Runs SUBSCRIBE, UNSUBSCRIBE or one of their pattern forms. Each channel gets a reply of its own, with the number
+    /// of subscriptions that the connection has afterwards.
     fn subscribe(&mut self, command: &[u8], names: &[Bytes], context: &mut ProcessorContext<'_>) {
         let is_pattern = command.starts_with(b"p");
         let is_new = !command.ends_with(b"unsubscribe");

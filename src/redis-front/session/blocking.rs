@@ -112,8 +112,8 @@ impl Blocking {
     ) -> bool {
         let timeout = command.spec.timeout(&command.words).filter(|timeout| *timeout < TIMEOUT_MAX);
 
-        // A write first gets a trial on this node's own data. XREAD goes to the cluster at once instead: its `$` means the
-        // stream's last entry at this moment, which only a linearizable read knows.
+        // A write first gets a trial on this node's own data. XREAD goes to the cluster at once instead: its `$` means
+        // the stream's last entry at this moment, which only a linearizable read knows.
         let is_read = !command.spec.is_write();
 
         let blocked = self.0.insert(Box::new(Blocked {
@@ -236,8 +236,8 @@ impl Blocking {
 }
 
 impl Blocked {
-    /// Registers the command with the node's waiters, and requests a trial. A trial runs the command on this node's own data
-    /// without changing it, to find out whether an attempt through the log is worth making.
+    /// Registers the command with the node's waiters, and requests a trial. A trial runs the command on this node's own
+    /// data without changing it, to find out whether an attempt through the log is worth making.
     fn request_trial(&self, trial: Trial, shared: &mut Shared) {
         let RedisCommand { spec, words, .. } = &self.command;
         let units = vec![RedisUnit { db: self.db, body: Body::Command(words.clone()) }];
@@ -245,8 +245,8 @@ impl Blocked {
 
         // Each group of a stream is a queue of its own.
         let group = if spec.name == "xreadgroup" { group_of(words) } else { None };
-        // Commands compete for the same elements if they have the same key and the same label: the group for a stream, `z`
-        // for a sorted set, and nothing for a list. XREAD removes nothing, so it is in no queue.
+        // Commands compete for the same elements if they have the same key and the same label: the group for a stream,
+        // `z` for a sorted set, and nothing for a list. XREAD removes nothing, so it is in no queue.
         let label: Option<&[u8]> = match spec.name {
             "xread" => None,
             "xreadgroup" => group.map(|group| &group[..]),

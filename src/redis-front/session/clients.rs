@@ -139,8 +139,8 @@ impl Clients<'_> {
         Ok(Reply::Text(lines.into_iter().filter(is_wanted).map(|line| line + "\n").collect()))
     }
 
-    /// Runs CLIENT KILL: closes this node's matching connections, and adds those that the peers have closed to the count. The
-    /// old form, `CLIENT KILL address`, replies with OK or an error instead of the count.
+    /// Runs CLIENT KILL: closes this node's matching connections, and adds those that the peers have closed to the
+    /// count. The old form, `CLIENT KILL address`, replies with OK or an error instead of the count.
     pub(super) fn kill(
         &self,
         filter: &KillFilter,

@@ -61,8 +61,8 @@ fn clients(facts: &Facts, context: &ProcessorContext<'_>) -> String {
     )
 }
 
-/// Writes the Memory section. The figures that reveal how much data there is are *private*: only a user who may read all
-/// keys sees them.
+/// Writes the Memory section. The figures that reveal how much data there is are *private*: only a user who may read
+/// all keys sees them.
 fn memory(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_>) -> String {
     let (used, peak) = facts.memory_bytes;
     let (scripts, script_bytes) = context.shared.scripts.usage();

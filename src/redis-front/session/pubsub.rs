@@ -112,8 +112,9 @@ impl Pubsub {
                 let reply = match pubsub.add(&topic, since, context) {
                     Ok(()) => pubsub.confirmation("subscribe", topic.kind, Reply::Bulk(topic.name)),
                     Err(error) => {
-                        // The lack of memory is transient, but client libraries subscribe again only after their connection has
-                        // closed, so close it. A connection with many subscriptions may itself be the cause, and stays open.
+                        // The lack of memory is transient, but client libraries subscribe again only after their
+                        // connection has closed, so close it. A connection with many subscriptions may itself be the
+                        // cause, and stays open.
                         if error == CROWDED && pubsub.bytes <= RETRIED_BYTES_MAX {
                             replies.drop_client(
                                 DropReason::Unavailable,
@@ -207,8 +208,8 @@ impl Pubsub {
         }
 
         for Delivery { to, channel, message } in context.shared.subscribers.take(self.connection) {
-            // `large-entry-ends-no-watch`: the messages that are written here in one go (a burst) do not count as unread,
-            // because the client has no chance to read any of them before all are written.
+            // `large-entry-ends-no-watch`: the messages that are written here in one go (a burst) do not count as
+            // unread, because the client has no chance to read any of them before all are written.
             let burst_bytes = (self.unread_bytes(context) - unread_before).min(context.shared.burst_bytes_max);
             self.burst_bytes = self.burst_bytes.max(burst_bytes);
             if !self.keeps_up(message.len(), replies, context) {

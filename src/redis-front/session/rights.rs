@@ -78,7 +78,8 @@ fn judge_data(command: &CommandRef<'_>, db: u8, context: &ProcessorContext<'_>) 
 }
 
 impl ProcessorContext<'_> {
-    /// Runs AUTH, or the login of HELLO. On a node without users, only the default user exists, and it needs no password.
+    /// Runs AUTH, or the login of HELLO. On a node without users, only the default user exists, and it needs no
+    /// password.
     pub(super) fn log_in(&mut self, login: &Login) -> Result<(), Error> {
         if self.node.users().is_none() && !std::mem::replace(&mut self.shared.has_warned_of_password, true) {
             log::warn!(

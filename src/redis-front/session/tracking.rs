@@ -225,8 +225,9 @@ impl Tracking {
         }
     }
 
-    /// Handles the report of the keys that a unit has used: invalidates those that the unit itself has changed, and tracks
-    /// those that it has read, from the revision of its reply on. `is_cached` says whether the client caches this reply.
+    /// Handles the report of the keys that a unit has used: invalidates those that the unit itself has changed, and
+    /// tracks those that it has read, from the revision of its reply on. `is_cached` says whether the client caches
+    /// this reply.
     pub(super) fn on_report(&mut self, report: &[u8], is_cached: bool, context: &mut ProcessorContext<'_>) {
         if !self.is_on {
             return;

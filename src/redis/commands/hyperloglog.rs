@@ -131,8 +131,8 @@ fn add_in_place(cx: &mut CommandContext<'_>, key: &Key, elements: &[Bytes]) -> R
     Ok(has_changed)
 }
 
-/// Runs PFCOUNT. Redis caches the count by writing it into the string. Here PFCOUNT is a read, which any node serves, so
-/// each node remembers its own counts instead, each with a hash of the string that it was computed from.
+/// Runs PFCOUNT. Redis caches the count by writing it into the string. Here PFCOUNT is a read, which any node serves,
+/// so each node remembers its own counts instead, each with a hash of the string that it was computed from.
 fn pfcount(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     // The count of several keys is not cached.
     let [name] = args else { return Ok(Reply::Number(estimate(&union(cx, args)?.0))) };

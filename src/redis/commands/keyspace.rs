@@ -54,8 +54,8 @@ impl ScanOptions {
         ScanOptions::parse_for(args, None).map(|(options, _)| options)
     }
 
-    /// Parses a cursor and the options after it. `collection` is the kind that is scanned, or `None` for SCAN. Also returns
-    /// whether the reply has values, which is false only for HSCAN with NOVALUES.
+    /// Parses a cursor and the options after it. `collection` is the kind that is scanned, or `None` for SCAN. Also
+    /// returns whether the reply has values, which is false only for HSCAN with NOVALUES.
     pub(super) fn parse_for(args: &[Bytes], collection: Option<Kind>) -> Result<(ScanOptions, bool), Error> {
         let cursor = str::from_utf8(&args[0]).ok().and_then(|cursor| cursor.parse::<u64>().ok());
         // Version 0.2.0 issued longer cursors, with more bits of the same hash. Masking those off keeps them valid.
@@ -172,8 +172,8 @@ fn scan(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 /// Searches for the key at which a cursor continues. The search starts at `near`, and wraps around.
 ///
-/// After half of the unit's budget, it gives up and returns the empty name, so that the scan begins again. A script that
-/// stores its cursor would otherwise run out of steps and be undone at every call.
+/// After half of the unit's budget, it gives up and returns the empty name, so that the scan begins again. A script
+/// that stores its cursor would otherwise run out of steps and be undone at every call.
 fn search(cx: &mut CommandContext<'_>, cursor: Cursor, prefix: &[u8], near: &[u8]) -> Result<Bytes, Error> {
     let reserve = cx.steps_left() / 2;
     // Without a timer, a script is charged for its steps or for its time, whichever is more.

@@ -128,7 +128,8 @@ impl Table {
         self.lengths[row * self.width + column]
     }
 
-    /// Walks back through the table, and returns the contiguous parts of the common subsequence. The last one comes first.
+    /// Walks back through the table, and returns the contiguous parts of the common subsequence. The last one comes
+    /// first.
     fn parts(&self, one: &[u8], other: &[u8]) -> Vec<Part> {
         let mut parts: Vec<Part> = Vec::new();
         let mut row = one.len();

@@ -50,8 +50,8 @@ fn dump(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::Bulk(payload.into()))
 }
 
-/// Parses the options of RESTORE. Returns whether REPLACE is given, and the unit of the TTL. Synod does not track accesses,
-/// so IDLETIME and FREQ are checked and then ignored.
+/// Parses the options of RESTORE. Returns whether REPLACE is given, and the unit of the TTL. Synod does not track
+/// accesses, so IDLETIME and FREQ are checked and then ignored.
 fn options(mut words: &[Bytes]) -> Result<(bool, TimeUnit), Error> {
     let mut replaces = false;
     let mut unit = TimeUnit::Px;

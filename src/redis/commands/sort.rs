@@ -132,8 +132,8 @@ fn page<'t>(
     let item_ranks = elements.len() - kind.length(elements)..elements.len();
     let limit = options.limit.unwrap_or(usize::MAX);
 
-    // Applications page through large collections with `BY nosort`, so that must not read the rest. Only a set that goes
-    // into the reply is read in full, because it must be put into the order that SMEMBERS has.
+    // Applications page through large collections with `BY nosort`, so that must not read the rest. Only a set that
+    // goes into the reply is read in full, because it must be put into the order that SMEMBERS has.
     if options.is_unsorted && (kind != Kind::Set || options.target.is_some()) {
         let from = if options.is_descending { End::Last } else { End::First };
         let ranks = from.take(from.skip(item_ranks, options.offset), limit);

@@ -188,8 +188,8 @@ impl Sketch {
                 }
             }
             Body::Dense(packed) => {
-                // Registers are packed in six bits each, so six bytes are first spread into eight. Comparing them in a separate
-                // loop lets the compiler vectorize it.
+                // Registers are packed in six bits each, so six bytes are first spread into eight. Comparing them in a
+                // separate loop lets the compiler vectorize it.
                 let mut own = [[0; 8]; REGISTERS / 8];
                 for (eight, &[a, b, c, d, e, f]) in own.iter_mut().zip(packed.as_chunks().0) {
                     let word = u64::from_le_bytes([a, b, c, d, e, f, 0, 0]);
@@ -244,8 +244,8 @@ fn decode_runs(bytes: &[u8]) -> Option<Vec<Run>> {
     (usize::from(start) == REGISTERS && bytes.next().is_none()).then_some(runs)
 }
 
-/// Raises one register of a sparse sketch to `value`, and updates `bytes`, the encoded size of the runs. Returns whether the
-/// register was lower, or `None` if the change needs the dense form.
+/// Raises one register of a sparse sketch to `value`, and updates `bytes`, the encoded size of the runs. Returns
+/// whether the register was lower, or `None` if the change needs the dense form.
 fn raise_run(runs: &mut Vec<Run>, bytes: &mut usize, index: u16, value: u8) -> Option<bool> {
     let at = runs.partition_point(|run| run.end() <= index);
     let old = runs[at];

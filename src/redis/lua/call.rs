@@ -82,8 +82,8 @@ pub(super) fn load(
     Ok(script)
 }
 
-/// Runs a script. The script's own errors are part of `Ended`. An `Err` means that it has reached a limit, which has ended
-/// the unit.
+/// Runs a script. The script's own errors are part of `Ended`. An `Err` means that it has reached a limit, which has
+/// ended the unit.
 pub(super) fn run(cx: &mut CommandContext<'_>, vm: &Vm, script: &Script, input: Input<'_>) -> Result<Ended, Error> {
     cx.spend(START_STEPS)?;
     // A script may set a TTL under a condition of its own, so its keys may be locks, which the store must know.

@@ -25,7 +25,8 @@ pub(super) struct Words {
 }
 
 impl Words {
-    /// Replaces the words by the arguments of a `redis.call`. Returns false if a value is neither a string nor a number.
+    /// Replaces the words by the arguments of a `redis.call`. Returns false if a value is neither a string nor a
+    /// number.
     pub(super) fn set(&mut self, env: Env<'_>, values: &[Value]) -> Result<bool, Halt> {
         self.list.clear();
         self.list.reserve(values.len().max(8));

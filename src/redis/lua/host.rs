@@ -38,8 +38,8 @@ pub(super) struct Host<'h, 'a> {
 
 impl Host<'_, '_> {
     /// Serves one request of a script. Its first value says what is wanted: 2 or 3 runs the following command with that
-    /// RESP version, 0 checks the rights for the following command, and 1 logs the following level and line. Returns the
-    /// result, and whether it is an error reply.
+    /// RESP version, 0 checks the rights for the following command, and 1 logs the following level and line. Returns
+    /// the result, and whether it is an error reply.
     pub(super) fn serve(
         &mut self,
         env: Env<'_>,

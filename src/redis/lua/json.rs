@@ -248,8 +248,8 @@ impl Decoder<'_> {
         self.env.table(0)
     }
 
-    /// Reads the key of the next member of an array or object, and the first token of its value. In an array, the key is the
-    /// Lua index. Returns `None` at the closing bracket `close`.
+    /// Reads the key of the next member of an array or object, and the first token of its value. In an array, the key
+    /// is the Lua index. Returns `None` at the closing bracket `close`.
     fn member(&mut self, close: u8, index: usize) -> Result<Option<(Value, Token)>, Failure> {
         let token = match self.token()? {
             Token::Punctuation(byte) if byte == close => return Ok(None),

@@ -59,8 +59,9 @@ pub fn check(text: &[u8]) -> Result<(), Error> {
     call::compile(Chunk::Script, shebang(text)?.1).map(drop)
 }
 
-/// Parses a first line such as `#!lua flags=no-writes`, and returns its flags and the rest of the script. Only `no-writes`
-/// and `allow-oom` have an effect. Redis' other flags are accepted, but Synod has no stale replicas and no cluster mode.
+/// Parses a first line such as `#!lua flags=no-writes`, and returns its flags and the rest of the script. Only
+/// `no-writes` and `allow-oom` have an effect. Redis' other flags are accepted, but Synod has no stale replicas and no
+/// cluster mode.
 fn shebang(text: &[u8]) -> Result<(Flags, &[u8]), Error> {
     call::check_length(text)?;
     if !text.starts_with(b"#!") {

@@ -106,8 +106,8 @@ fn pack_float(number: f64, out: &mut Vec<u8>) {
     }
 }
 
-/// Unpacks values from MessagePack. The arguments are the bytes, the most values to unpack, and the offset of the first.
-/// The results are the offset of the rest, or -1 if there is none, and then the values.
+/// Unpacks values from MessagePack. The arguments are the bytes, the most values to unpack, and the offset of the
+/// first. The results are the offset of the rest, or -1 if there is none, and then the values.
 pub(super) fn unpack(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Failure> {
     let bytes = text(arguments, 0);
     let limit = count(arguments, 1);

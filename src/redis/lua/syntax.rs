@@ -56,8 +56,8 @@ pub(super) struct Rewritten {
 
 type Parsed<T = ()> = Result<T, String>;
 
-/// Parses a script as Lua 5.1, and returns it as Luau source with the calls of the helpers inserted. The error is a syntax
-/// error in the words of Lua 5.1.
+/// Parses a script as Lua 5.1, and returns it as Luau source with the calls of the helpers inserted. The error is a
+/// syntax error in the words of Lua 5.1.
 pub(super) fn rewrite(chunk: Chunk, script: &[u8]) -> Parsed<Rewritten> {
     let lexer = Lexer::new(script);
     let function = Function { has_varargs: true, ..Function::default() };

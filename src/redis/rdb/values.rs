@@ -49,8 +49,8 @@ enum Encoding {
 pub(crate) const INLINE_TEMPLATE: &str = "the hash carries its own template of Redis 8.10, which Synod cannot read; \
     copy it with HGETALL and HSET, or import a file that SAVE has written";
 
-/// Reads a value with this type tag. After the outer error, the dump cannot be read any further. The inner error says why
-/// Synod cannot store this one value; the source is then after it, so that the next key can be read.
+/// Reads a value with this type tag. After the outer error, the dump cannot be read any further. The inner error says
+/// why Synod cannot store this one value; the source is then after it, so that the next key can be read.
 pub fn read_value<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<Content, String>, String> {
     let content = match tag {
         // Valkey and Redis use these tags for different things.
@@ -96,8 +96,8 @@ pub fn read_template<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads a hash whose field names are in a shared template of the dump. The hash itself has only the template's id and the
-/// values, which are in one listpack if `is_packed`.
+/// Reads a hash whose field names are in a shared template of the dump. The hash itself has only the template's id and
+/// the values, which are in one listpack if `is_packed`.
 fn read_templated<R: BufRead>(source: &mut Source<R>, is_packed: bool, builder: &mut Builder) -> Result<(), String> {
     let packed = is_packed.then(|| words(source, packed::listpack)).transpose()?;
     let id = match &packed {
@@ -329,8 +329,8 @@ fn skip_producers<R: BufRead>(source: &mut Source<R>) -> Result<(), String> {
     source.skip_lengths(2) // the counters
 }
 
-/// Adds the entries of one node of a stream. The node begins with the fields that its entries may share, and their ids are
-/// relative to `base`.
+/// Adds the entries of one node of a stream. The node begins with the fields that its entries may share, and their ids
+/// are relative to `base`.
 fn add_entries<R: BufRead>(
     source: &mut Source<R>,
     builder: &mut Builder,

@@ -76,8 +76,8 @@ impl Direct {
             }
             (b"append", [suffix]) => (vec![Action::Append { key, suffix: suffix.clone() }], Form::First),
             (b"setrange", [offset, part]) => {
-                // A write that ends beyond the largest value is left to the command itself. The error of a native action
-                // would advise an upgrade, which would not help.
+                // A write that ends beyond the largest value is left to the command itself. The error of a native
+                // action would advise an upgrade, which would not help.
                 let fits = |offset: &u32| *offset as usize + part.len() <= VALUE_BYTES_MAX;
                 let offset = u32::try_from(number::parse(offset)?).ok().filter(fits)?;
                 let part = part.clone();

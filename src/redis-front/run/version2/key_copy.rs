@@ -113,8 +113,8 @@ impl KeyCopy {
         self.keys.get(key).ok_or(UNDECLARED)
     }
 
-    /// Changes the value and the deadline of a key, and keeps its old state for an undo. A `value` of `None` keeps the current
-    /// value, and `Some(None)` deletes the key. A key that is absent afterwards has no deadline.
+    /// Changes the value and the deadline of a key, and keeps its old state for an undo. A `value` of `None` keeps the
+    /// current value, and `Some(None)` deletes the key. A key that is absent afterwards has no deadline.
     fn change(&mut self, key: &[u8], value: Option<Option<Bytes>>, deadline: Deadline) -> Result<(), Stop> {
         let bytes = value.as_ref().and_then(Option::as_ref).map_or(0, Bytes::len);
         self.spend(ACCESS_STEPS + (bytes / BYTES_PER_STEP) as u64)?;

@@ -90,8 +90,9 @@ impl State {
         !self.watched.is_empty()
     }
 
-    /// Builds the first request for as many units as fit into one: a transaction that does their work, or else a read of their
-    /// keys. Returns the number of those units and the request, or `None` if the first unit alone has too many keys.
+    /// Builds the first request for as many units as fit into one: a transaction that does their work, or else a read
+    /// of their keys. Returns the number of those units and the request, or `None` if the first unit alone has too many
+    /// keys.
     pub(super) fn begin(&mut self, units: &[RedisUnit], unix_ms: u64) -> Option<(usize, RequestOp)> {
         let mut keys: Vec<Bytes> = self.watched.iter().map(|watched| watched.key.clone()).collect();
         let mut part = 0;
@@ -120,7 +121,8 @@ impl State {
         Some((part, op))
     }
 
-    /// Translates the units into one native transaction. Returns `None` if they must run on a copy of their keys instead.
+    /// Translates the units into one native transaction. Returns `None` if they must run on a copy of their keys
+    /// instead.
     fn direct(&mut self, units: &[RedisUnit]) -> Option<Txn> {
         let is_command = |unit: &RedisUnit| matches!(unit.body, Body::Command(_));
         // Commands between WATCH and EXEC must use a copy, which also reads the watched keys. That reveals a key that

@@ -145,8 +145,8 @@ impl CommandProcessor {
             }
             ConnectionCommand::Tracking(command) => self.track(command, context)?,
             ConnectionCommand::Invalid(error) => return Err(error),
-            // `Accepted` has nothing to do but reply OK. The others write their own replies, and `run` does not pass them
-            // here.
+            // `Accepted` has nothing to do but reply OK. The others write their own replies, and `run` does not pass
+            // them here.
             ConnectionCommand::Accepted
             | ConnectionCommand::ClientReply(_)
             | ConnectionCommand::Subscribe { .. }

@@ -73,8 +73,8 @@ impl CommandProcessor {
         is_observed
     }
 
-    /// Runs a data command that cannot share a batch with others: one that blocks, reads all keys page by page, or may have
-    /// to be split into steps.
+    /// Runs a data command that cannot share a batch with others: one that blocks, reads all keys page by page, or may
+    /// have to be split into steps.
     #[cold]
     fn run_alone(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let kept = command.keep();
@@ -277,8 +277,8 @@ impl CommandProcessor {
             (Pending::Attempt, EndedRef::Program(OutcomeRef::Blocked(words))) => {
                 self.blocking.wait_again(words.map(Bytes::copy_from_slice).collect(), &mut self.replies, context);
             }
-            // The error may come from storing the receipt, for example if the store is over its quota. Workers must still be
-            // able to empty their queues then, so try again without a receipt.
+            // The error may come from storing the receipt, for example if the store is over its quota. Workers must
+            // still be able to empty their queues then, so try again without a receipt.
             (Pending::Attempt, EndedRef::Program(OutcomeRef::Reply([b'-', ..]))) if self.receipt.is_some() => {
                 self.receipt = None;
                 self.add_attempt(Vec::new());
@@ -299,8 +299,8 @@ impl CommandProcessor {
             }
             (Pending::Observed { slots, is_cached }, EndedRef::Program(OutcomeRef::Committed(replies))) => {
                 let replies = Vec::from_iter(replies);
-                // For CLIENT TRACKING, the transaction was wrapped in two commands, OBSERVE and REPORT, whose replies the
-                // client must not see.
+                // For CLIENT TRACKING, the transaction was wrapped in two commands, OBSERVE and REPORT, whose replies
+                // the client must not see.
                 let (replies, report) = match &replies[..] {
                     [_, replies @ .., report] => (replies, *report),
                     _ => (&[][..], &[][..]),
@@ -325,8 +325,8 @@ impl CommandProcessor {
         }
     }
 
-    /// Builds the reply to EXEC. It merges the `replies` of the commands that the cluster has run with those of the connection
-    /// commands, which run here and now. `slots` says where each reply comes from.
+    /// Builds the reply to EXEC. It merges the `replies` of the commands that the cluster has run with those of the
+    /// connection commands, which run here and now. `slots` says where each reply comes from.
     fn committed<'a>(
         &mut self,
         slots: Vec<Slot>,

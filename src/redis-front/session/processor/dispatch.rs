@@ -65,7 +65,8 @@ impl CommandProcessor {
         None
     }
 
-    /// Returns the error with which a request is refused, if any. All reasons are here, in the order in which they are checked.
+    /// Returns the error with which a request is refused, if any. All reasons are here, in the order in which they are
+    /// checked.
     #[inline]
     fn refusal(&self, item: &Item<'_>, is_prepared: bool, context: &mut ProcessorContext<'_>) -> Option<Error> {
         let (name, needs) = match item {
@@ -93,7 +94,7 @@ impl CommandProcessor {
             return Some(synod_redis::lua::TURNED_OFF);
         }
 
-        // A client that does not read its replies gets no further ones. Commands that need no user are exempt: they have
+        // A client with too many unread replies is refused. Commands that need no user are exempt: they have
         // short replies, or must always run, such as EXEC and QUIT.
         if needs != Needs::Nothing && context.unread_bytes() > OUTPUT_BYTES_MAX {
             return Some(error::UNREAD);
@@ -200,8 +201,8 @@ impl CommandProcessor {
         item.unsubscribes() && self.pubsub.is_subscriber() && !self.transaction.is_open()
     }
 
-    /// Returns the next thing that a command must get from the peers before it can run. The commands of a transaction are
-    /// prepared only at its EXEC.
+    /// Returns the next thing that a command must get from the peers before it can run. The commands of a transaction
+    /// are prepared only at its EXEC.
     fn preparation_at_peers(&self, item: &Item<'_>, context: &ProcessorContext<'_>) -> Option<Preparation> {
         match item {
             Item::Command(_, Command::Connection(command)) if !self.transaction.is_open() => {
@@ -259,15 +260,15 @@ impl CommandProcessor {
         self.ask(Work::CatchUp, RequestOp::Query(Query::Keys(Vec::new())), context)
     }
 
-    /// Handles the outcome of a read that looked for the end of the log, either for a blocked command at its timeout, or to
-    /// prepare the next request.
+    /// Handles the outcome of a read that looked for the end of the log, either for a blocked command at its timeout,
+    /// or to prepare the next request.
     pub(super) fn on_caught_up(&mut self, outcome: Outcome, context: &mut ProcessorContext<'_>) {
         let is_unsubscribing = matches!(&self.ahead, Some(OwnedItem::Other(item)) if self.ends_subscription(item));
         match Failure::check(outcome) {
             Ok(done) if self.is_blocked() => self.blocking.try_last_time(done.revision, &mut self.replies, context),
             Ok(Done { slot, revision, .. }) => self.prepared.note_position(Position { slot, revision }),
-            // An UNSUBSCRIBE does not fail on a transient error. It stays in `ahead` and is prepared again, for as long as the
-            // node keeps its subscribers.
+            // An UNSUBSCRIBE does not fail on a transient error. It stays in `ahead` and is prepared again, for as long
+            // as the node keeps its subscribers.
             Err(failure) if !self.is_blocked() && is_unsubscribing && failure.final_error().is_none() => {}
             Err(failure) => {
                 let (error, _) = self.fail(&failure, context.now);

@@ -22,8 +22,9 @@ impl CommandProcessor {
 
         let mut ask = None;
         while ask.is_none() && !self.has_ended() && !self.is_waiting() {
-            // The first case that applies: resume the request that had to wait; run a full batch, so that a connection holds
-            // only one large request; take whole requests; read one that arrives in pieces; run what has been batched.
+            // The first case that applies: resume the request that had to wait; run a full batch, so that a connection
+            // holds only one large request; take whole requests; read one that arrives in pieces; run what has been
+            // batched.
             ask = if let Some(item) = self.ahead.take() {
                 let is_subscription = matches!(&item, OwnedItem::Other(item) if item.changes_subscriptions());
                 let ask = item.lend(|item| self.take(item, context));
@@ -59,9 +60,9 @@ impl CommandProcessor {
 
     /// Runs the SUBSCRIBE and UNSUBSCRIBE commands that directly follow one that has just been prepared.
     ///
-    /// Each such command normally takes two round trips, one of them to find the end of the log. Commands that had arrived
-    /// before that read was sent can share them. This matters to Celery, which sends two such commands for each task without
-    /// awaiting them, and would miss the task's result if its SUBSCRIBE waited behind a backlog.
+    /// Each such command normally takes two round trips, one of them to find the end of the log. Commands that had
+    /// arrived before that read was sent can share them. This matters to Celery, which sends two such commands for each
+    /// task without awaiting them, and would miss the task's result if its SUBSCRIBE waited behind a backlog.
     #[cold]
     fn take_subscriptions(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) {
         let Some(position) = self.prepared.cluster_position() else { return };
@@ -117,8 +118,8 @@ impl CommandProcessor {
         OwnedItem::of(words.to_vec()).lend(|item| self.take(item, context));
     }
 
-    /// Takes the requests that have arrived whole, until one must wait. Returns `None` if there was no such request, and
-    /// `Some(None)` if those that it took need nothing from the cluster or the peers yet.
+    /// Takes the requests that have arrived whole, until one must wait. Returns `None` if there was no such request,
+    /// and `Some(None)` if those that it took need nothing from the cluster or the peers yet.
     fn take_whole(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<Option<Ask>> {
         if input.is_empty() {
             return None;
@@ -153,8 +154,8 @@ impl CommandProcessor {
         (taken > 0).then_some(ask)
     }
 
-    /// Feeds the input to the reader, which also takes requests that arrive in pieces. Returns a request once it is complete,
-    /// or known to be invalid.
+    /// Feeds the input to the reader, which also takes requests that arrive in pieces. Returns a request once it is
+    /// complete, or known to be invalid.
     fn collect(&mut self, input: &mut BytesMut, context: &mut ProcessorContext<'_>) -> Option<OwnedItem> {
         if input.is_empty() {
             return None;

@@ -284,8 +284,8 @@ impl CommandProcessor {
         }
     }
 
-    /// Handles what [`Shared::advance`] has found for this connection: the verdict on its blocked command, signals, messages
-    /// for its subscriptions, and the end of a wait for subscriber counts.
+    /// Handles what [`Shared::advance`] has found for this connection: the verdict on its blocked command, signals,
+    /// messages for its subscriptions, and the end of a wait for subscriber counts.
     pub fn on_notice(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let connection = self.profile.connection();
         let verdict = context.shared.waiters.take_verdict(connection);

@@ -81,8 +81,8 @@ impl<'a> Edit<'a> {
         Ok(Edit { before: Hash::at(cx, &key)?, key, fields: BTreeMap::new(), has_purged: false })
     }
 
-    /// Returns a field with the command's changes so far, for the command to change further. The first call for a name looks
-    /// the field up. If its TTL has run out, it is removed then.
+    /// Returns a field with the command's changes so far, for the command to change further. The first call for a name
+    /// looks the field up. If its TTL has run out, it is removed then.
     pub(in crate::commands) fn field(
         &mut self,
         cx: &mut CommandContext<'_>,
@@ -101,8 +101,8 @@ impl<'a> Edit<'a> {
         };
         let deadline = deadline_rank.and_then(|rank| ttls?.deadline_at(rank));
 
-        // A field that has a deadline is known to be present, so it needs no second search. A reserved name would find an
-        // element of the TTL indexes, which is no field.
+        // A field that has a deadline is known to be present, so it needs no second search. A reserved name would find
+        // an element of the TTL indexes, which is no field.
         let is_index = ttls.is_some() && is_reserved(name);
         let stored_rank = if is_index || deadline.is_some() {
             None
@@ -135,8 +135,8 @@ impl<'a> Edit<'a> {
         Ok(field.stored_rank.map(|rank| element(&self.before.elements, rank).1))
     }
 
-    /// Emits the changes to the fields and to both TTL indexes, and then the keyspace `events`. The hash changes its kind if
-    /// it gets its first TTL or loses its last, and is deleted if no field is left.
+    /// Emits the changes to the fields and to both TTL indexes, and then the keyspace `events`. The hash changes its
+    /// kind if it gets its first TTL or loses its last, and is deleted if no field is left.
     pub(in crate::commands) fn commit(
         self,
         cx: &mut CommandContext<'_>,
@@ -156,8 +156,8 @@ impl<'a> Edit<'a> {
         drop(before);
 
         if adds_ttls {
-            // A TTL takes memory now and frees it later. So it may use the reserve above the quota, but only half of it: the
-            // rest is for the writes that remove data.
+            // A TTL takes memory now and frees it later. So it may use the reserve above the quota, but only half of
+            // it: the rest is for the writes that remove data.
             cx.allowance = cx.allowance.min(Allowance::HalfReserve);
             if !had_ttls {
                 cx.emit(Effect::SetKind { key: &key, kind: EXPIRING_HASH })?;

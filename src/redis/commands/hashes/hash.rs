@@ -123,8 +123,8 @@ impl Hash {
             }
         }
 
-        // Draw among the live fields only, and then shift each result past the due fields before it. `gaps` has, for each
-        // due field, the number of live ones before it.
+        // Draw among the live fields only, and then shift each result past the due fields before it. `gaps` has, for
+        // each due field, the number of live ones before it.
         let gaps = Vec::from_iter(self.hidden_ranks(cx)?.into_iter().enumerate().map(|(hidden, rank)| rank - hidden));
         let drawn = sample(cx, stored_len - gaps.len(), count)?;
         Ok(drawn.into_iter().map(|live| live + gaps.partition_point(|gap| *gap <= live)).collect())

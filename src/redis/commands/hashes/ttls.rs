@@ -54,9 +54,9 @@ fn hpersist(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error>
     set_deadlines(cx, edit, only_fields(&args[1..])?, Deadline::Never, [false; 4])
 }
 
-/// Gives the named fields a deadline, or removes their TTLs. The reply has a code for each field: 0 if a condition refuses
-/// the change, 1 if its TTL has changed, and 2 if the field was deleted because the deadline has passed. `conditions` are
-/// NX, XX, GT and LT.
+/// Gives the named fields a deadline, or removes their TTLs. The reply has a code for each field: 0 if a condition
+/// refuses the change, 1 if its TTL has changed, and 2 if the field was deleted because the deadline has passed.
+/// `conditions` are NX, XX, GT and LT.
 fn set_deadlines<'a>(
     cx: &mut CommandContext<'_>,
     mut edit: Edit<'a>,
@@ -85,14 +85,15 @@ fn set_deadlines<'a>(
     Ok(items.into_array())
 }
 
-/// Runs HTTL or one of its variants: replies for each field with its remaining time, or with the date at which it expires.
+/// Runs HTTL or one of its variants: replies for each field with its remaining time, or with the date at which it
+/// expires.
 fn show(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit) -> Result<Reply, Error> {
     let hash = Hash::open(cx, &args[0])?;
     let origin = if unit.is_date() { cx.unix_ms() } else { 0 };
 
     let mut items = Items::new(cx);
     for name in only_fields(&args[1..])? {
-        cx.spend(LOOKUP_STEPS)?; // on top of the search itself, for building the long subkey and the number in the reply
+        cx.spend(LOOKUP_STEPS)?; // on top of the search: for the long subkey, and the number in the reply
         let shown = match hash.deadline(cx, name)? {
             None => hash.get(cx, name)?.map_or(ABSENT, |_| NO_TTL),
             Some(deadline) if cx.is_due(deadline)? => ABSENT,

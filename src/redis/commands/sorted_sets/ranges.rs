@@ -73,7 +73,8 @@ impl<'a> Boundary<'a> {
             Boundary::AfterMember(bound) => (bound, true),
         };
 
-        // A binary search by name in the order of scores. As in Redis, the result is only meaningful if both orders agree.
+        // A binary search by name in the order of scores. As in Redis, the result is only meaningful if both orders
+        // agree.
         let mut low = 0;
         let mut high = members.len();
         while low < high {
@@ -125,8 +126,8 @@ struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// Parses the bounds and options of a range command. `fixed` is the kind of range and the direction, if the command's name
-    /// implies them, as that of ZREVRANGEBYSCORE does.
+    /// Parses the bounds and options of a range command. `fixed` is the kind of range and the direction, if the
+    /// command's name implies them, as that of ZREVRANGEBYSCORE does.
     fn parse(args: &'a [Bytes], fixed: Option<(By, End)>, is_store: bool) -> Result<Query<'a>, Error> {
         let (mut by, mut from) = fixed.unzip();
         let mut offset = 0;

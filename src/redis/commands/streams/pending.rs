@@ -125,7 +125,8 @@ impl<'a> Takeover<'a> {
         }
     }
 
-    /// Transfers one pending entry to the claiming consumer and adds it to the reply, if it has been idle for long enough.
+    /// Transfers one pending entry to the claiming consumer and adds it to the reply, if it has been idle for long
+    /// enough.
     fn take(&mut self, cx: &mut CommandContext<'_>, id: Id) -> Result<(), Error> {
         let stream = self.handle.stream(cx)?;
         let Some(fields) = stream.fields(cx, id)? else {

@@ -202,8 +202,8 @@ fn deliver_new(
     }
     let history = History::of(&stream);
     let ids = Vec::from_iter(stream.0.ranks(ranks).map(|(subkey, _)| Id::of_subkey(subkey)));
-    // After XGROUP SETID, entries may be delivered again that are still pending for another consumer. Those must be taken
-    // from it one by one. Otherwise all can be inserted at once.
+    // After XGROUP SETID, entries may be delivered again that are still pending for another consumer. Those must be
+    // taken from it one by one. Otherwise all can be inserted at once.
     let may_have_owners = !stream.ranks_after(&handle.pending_prefix, group.last_id).is_empty();
     drop(stream);
 

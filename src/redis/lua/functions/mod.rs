@@ -127,8 +127,8 @@ fn load(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         Some(_) if options.is_empty() => {
             return Err(Error::new(format!("ERR Library '{}' already exists", quoted(name, 0))));
         }
-        // Applications load their library at every start. If its text is unchanged, nothing is written, so that needs neither
-        // a right nor space.
+        // Applications load their library at every start. If its text is unchanged, nothing is written, so that needs
+        // neither a right nor space.
         Some(stored) if stored == text => {}
         _ => {
             may_change(cx)?;

@@ -237,8 +237,8 @@ impl Search<'_> {
         cx.spend((matches.len() + kept * kept.max(1).ilog2() as usize / 2) as u64)?;
 
         if kept < matches.len() {
-            // Drop the members beyond the last one that is kept, so that few need sorting. All at that same distance stay for now
-            // and keep their order, so that a larger COUNT only extends the reply.
+            // Drop the members beyond the last one that is kept, so that few need sorting. All at that same distance
+            // stay for now and keep their order, so that a larger COUNT only extends the reply.
             let mut distances = Vec::from_iter(matches.iter().map(|found| sign * found.distance));
             let (_, last, _) = distances.select_nth_unstable_by(kept - 1, f64::total_cmp);
             matches.retain(|found| sign * found.distance <= *last);
