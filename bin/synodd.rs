@@ -21,6 +21,7 @@ fn main() -> ExitCode {
         Ok(arguments) => arguments,
         // `--help` and `--version` are not errors, and go to standard output.
         Err(asked) if !asked.use_stderr() => asked.exit(),
+        // Someone who gives no arguments at all also gets the settings for a cluster of one node.
         Err(error) if error.kind() == ErrorKind::MissingRequiredArgument && std::env::args_os().len() == 1 => {
             return fail_usage(&format!("{}; {SINGLE_NODE}", flags::one_line(&error)));
         }
@@ -46,6 +47,7 @@ fn main() -> ExitCode {
 
     let mut node = match Node::open_when_there_is_space(&config) {
         Ok(Some(node)) => node,
+        // The process that launched this node ended while the node was waiting for disk space.
         Ok(None) => {
             log::logger().flush();
             return ExitCode::SUCCESS;

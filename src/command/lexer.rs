@@ -164,7 +164,8 @@ impl Lexer {
         self.feed_after(b'\n', line)
     }
 
-    /// Like `feed`, where the line before ended with `line_end`. An open quote keeps that byte.
+    /// Reads the next line, like `feed`, and returns the tokens if it completes a statement. `line_end` is the byte
+    /// that ended the line before. If a quote is still open, that byte becomes part of the word.
     pub fn feed_after(&mut self, line_end: u8, line: &[u8]) -> Result<Option<Vec<Token>>, WordError> {
         // A word that is still open contains the line end, unless a backslash escaped it.
         if self.backslash.take().is_none()
@@ -179,7 +180,8 @@ impl Lexer {
             return Ok(Some(std::mem::take(&mut self.tokens)));
         };
 
-        // A backslash at the end of a word, as in `C:\`, would join the word with the next command.
+        // The line has ended within a quote or after a backslash. A backslash continues the statement only between
+        // words: at the end of a word, as in `C:\`, it would join that word with the next command.
         let may_continue = |word: &Token| self.quote.is_some() && word.may_span_lines();
         if self.word.as_ref().is_none_or(may_continue) {
             return Ok(None);
@@ -266,7 +268,8 @@ impl Lexer {
                 self.quote = Some((*quote, self.error(WordFault::Quotes)));
             }
             b"\\" if rest.is_empty() => self.backslash = Some(self.error(WordFault::Quotes)),
-            // Trailing whitespace after a backslash would become a word, and the next line a command.
+            // A backslash with only blanks after it was probably meant to continue the line. It is refused, because it
+            // would turn a blank into a word, and the next line into a command of its own.
             b"\\" if self.origin == Origin::Person && self.word.is_none() && rest.trim_ascii().is_empty() => {
                 return Err(self.error(WordFault::Quotes));
             }
@@ -282,8 +285,9 @@ impl Lexer {
         Ok(())
     }
 
-    /// Whether a character from a person is a blank. Refuses those that would unintentionally become part of a word, and
-    /// those that look like a line break between two commands.
+    /// Checks a character that a person has typed outside quotes, and returns whether it is a blank. Fails for a
+    /// character that would become part of a word unintentionally, or that looks like a line break between two
+    /// commands.
     fn is_typed_blank(&self, character: &[u8], rest: &[u8]) -> Result<bool, WordError> {
         let Some(character) = first_char(character) else {
             return Ok(false);
@@ -311,7 +315,8 @@ impl Lexer {
         Ok(false)
     }
 
-    /// Reads what follows a backslash within double quotes. Before anything else than these, it stands for itself.
+    /// Reads what follows a backslash within double quotes: the end of the line, a character that a shell would escape,
+    /// or `xHH` for a byte. Before anything else, the backslash stands for itself.
     fn escape_in_quotes(&mut self, rest: &mut &[u8]) -> Result<(), WordError> {
         let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
         let (byte, length): (u8, u8) = match **rest {
@@ -331,7 +336,7 @@ impl Lexer {
         self.column = self.column.saturating_add(u32::from(length));
         let word = self.word()?;
         word.bytes.push(byte);
-        word.has_byte_escape |= length == 3;
+        word.has_byte_escape |= length == 3; // only `\xHH` has this length
         Ok(())
     }
 

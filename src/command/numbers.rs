@@ -43,6 +43,8 @@ pub fn lease_ttl(word: &[u8]) -> Result<Duration, ParseError> {
     ttl_ms(word, hints).map(Duration::from_millis)
 }
 
+/// Parses a TTL into milliseconds. `if_zero` and `if_too_long` are the advice that ends the error message in those
+/// cases.
 fn ttl_ms(word: &[u8], (if_zero, if_too_long): (&str, &str)) -> Result<u64, ParseError> {
     let text = String::from_utf8_lossy(word);
     let time = parse_positive_duration(&text).map_err(|error| match error {

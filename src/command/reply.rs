@@ -64,6 +64,8 @@ impl Form {
         Reply { no: self.no(&served, &shape), served, shape }
     }
 
+    /// Converts an answer to the one that the user's command should have, and says how to show it. A `put --ttl`, for
+    /// example, is sent as a transaction, but is answered like any other `put`.
     fn read_answer(&self, answer: Answer) -> (Answer, Shape) {
         if let Some(shape) = self.lease_shape(&answer).or_else(|| self.failure(&answer)) {
             return (answer, shape);
@@ -75,6 +77,7 @@ impl Form {
                 Answer::Exists { current } => Answer::CasFailed { current: Some(current) },
                 answer => answer,
             },
+            // `cas --version 0` was sent as a put that requires an absent key.
             (Form::Cas { .. }, Answer::Exists { current }) => Answer::CasFailed { current: Some(current) },
             (Form::Expire, Answer::Txn(answer)) if answer.answers == [ActionAnswer::Absent] => Answer::NotFound,
             (Form::Expire, Answer::Txn(_)) => written(Previous::NotAsked),
@@ -83,6 +86,7 @@ impl Form {
                 return (written(Previous::NotAsked), sum);
             }
             (Form::Ttl(key), Answer::Page(page)) => {
+                // The query returns the first key from this one on, which is another key if this one is absent.
                 match page.entries.into_iter().next().filter(|entry| entry.key == *key) {
                     Some(entry) => return (Answer::Found(entry.value), Shape::Ttl(entry.ttl_ms)),
                     None => Answer::NotFound,
@@ -120,17 +124,20 @@ impl Form {
         Some(Shape::Lease(reply))
     }
 
-    /// A command that was sent as a transaction has failed if its write has, which is the last action.
+    /// Returns the failure of a command that was sent as a transaction, if it has failed. The last action decides that,
+    /// because it is the command's write.
     fn failure(&self, answer: &Answer) -> Option<Shape> {
         let Answer::Txn(TxnAnswer { held, answers }) = answer else {
             return None;
         };
 
+        // A transaction that the user has written shows the answer of each action instead.
         if *self == Form::Plain {
             return None;
         }
 
-        // A failed `get` of the current value does not mean that the key is absent.
+        // If the condition did not hold, the last action is the `get` of the current value. For `put` and `cas`, its
+        // failure must be reported too, because the missing value would otherwise look like an absent key.
         let last_action_counts = *held || matches!(self, Form::Put { .. } | Form::Cas { .. });
         if !last_action_counts {
             return None;

@@ -86,8 +86,8 @@ impl DataCommand {
         self.into_request().map(drop)
     }
 
-    /// The request that a client sends for this command, and the form of its answer. Of `list`: the first page.
-    /// A `lease grant` needs its id first ([`DataCommand::name_lease`]).
+    /// Builds the request that a client sends for this command, and the form of its answer. For `list`, that is the
+    /// request for the first page. A `lease grant` needs its id first ([`DataCommand::name_lease`]).
     ///
     /// # Errors
     /// [`ParseError`] if an argument is not valid, or if the command is more than one request.
@@ -127,7 +127,7 @@ impl DataCommand {
             DataCommand::Incr { .. } => (transaction(self)?, Form::Incr),
             DataCommand::Expire { .. } => (transaction(self)?, Form::Expire),
             DataCommand::Ttl { key } => {
-                // A range leaves out the value, which may be large.
+                // Query a range of one key, because that can leave out the value, which may be large.
                 let range = Range { start: key.clone(), limit: 1, content: RangeContent::Keys, ..Range::default() };
                 (RequestOp::Query(Query::Range(range)), Form::Ttl(key))
             }
@@ -182,7 +182,10 @@ impl DataCommand {
             DataCommand::Del { prefix: Some(prefix), .. } => Part::Bound.check(prefix),
             DataCommand::Watch { .. } => watched(self.clone()).map(drop),
             DataCommand::Settle { .. } => Ok(()),
+            // The transaction is in a file, which has not been read yet.
             DataCommand::Txn { file, .. } if !file.is_empty() => Ok(()),
+            // `lease run` takes several requests. Its TTL and prefix are checked as those of the grant with which it
+            // begins.
             DataCommand::Lease { command: LeaseCommand::Run { ttl, prefix, .. } } => {
                 let ttl = ttl.clone();
                 let prefix = prefix.clone();
@@ -224,6 +227,7 @@ fn lease_request(command: LeaseCommand) -> Result<(RequestOp, Form), ParseError>
         LeaseCommand::Grant { id, .. } => Form::Grant { id: id.unwrap_or_default() },
         LeaseCommand::KeepAlive { .. } => Form::KeepAlive,
         LeaseCommand::Revoke { .. } => Form::Revoke,
+        // Like `expire`, this is one action on a key, and it is answered in the same way.
         LeaseCommand::Attach { .. } => Form::Expire,
         LeaseCommand::Show { id } => return read(LeaseQuery::Range(Range::of_key(id)), Form::Lease),
         LeaseCommand::Keys { id: lease, from } => {

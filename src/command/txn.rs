@@ -102,6 +102,7 @@ impl TxnLines {
         })?;
         check_form(&command)?;
 
+        // A command becomes one action for its first key, and one for each further key.
         self.actions += 1 + command.keys().1.len();
         check_count("actions", self.actions)?;
         self.otherwise.as_mut().unwrap_or(&mut self.then).push(command);
@@ -263,6 +264,7 @@ pub(super) fn actions_of(mut command: DataCommand) -> Result<Vec<Action>, ParseE
         | DataCommand::Txn { .. }
         | DataCommand::Settle { .. }
         | DataCommand::FinishUpgrade => {
+            // None of these can be an action, so this returns the error that says why.
             check_form(&command)?;
             Vec::new()
         }

@@ -97,7 +97,8 @@ impl DataCommand {
             return Ok(());
         };
 
-        // Keys keep the order of the words: if the first such key follows `--`, all of them do.
+        // A key after `--` is meant as a key. Keys keep the order of the words, so if the first one that looks like a
+        // flag follows `--`, all of them do.
         let mut words_before_dashes = words.iter().take_while(|word| *word != "--");
         if !words_before_dashes.any(|word| word.as_bytes() == flag) {
             return Ok(());

@@ -154,7 +154,8 @@ impl Digests {
                 let compared = self.peers.entry(peer).or_default();
                 if is_equal {
                     compared.equal = compared.equal.max(slot);
-                    // The peer agrees again: it has rebuilt its state.
+                    // If the peer differed at or before this slot, it has rebuilt its state since, so that is
+                    // forgotten.
                     compared.differs = compared.differs.filter(|differs| *differs > slot);
                 } else {
                     compared.differs.get_or_insert(slot);
@@ -163,7 +164,8 @@ impl Digests {
         }
     }
 
-    /// A leader determines the highest slot at which a quorum agrees with it, and whether a quorum contradicts it.
+    /// Determines the highest slot at which a quorum agrees with this node, and whether a quorum contradicts it. Only a
+    /// leader calls this.
     pub fn evaluate(&mut self, membership: &Membership, own: NodeId) {
         let others = membership.voters().iter().filter(|node| **node != own);
         let mut equal_upto: Vec<Slot> = others.map(|node| self.peer(*node).equal).collect();

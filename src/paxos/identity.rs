@@ -153,13 +153,14 @@ impl Incarnations {
             }
         }
 
+        // A vote counts only once this node has durably stored the sender's incarnation and its latest start.
         let is_stored = self.known.get(&from) == Some(&voter.incarnation) && !self.unproven.contains(&from);
         if !is_stored {
             return false;
         }
         let has_lost_a_vote = self.forgetful.get(&from) == Some(&voter.incarnation);
         if has_lost_a_vote {
-            return false; // `missing-vote-is-state-loss`
+            return false; // a promise of this incarnation lacked one of its votes (`missing-vote-is-state-loss`)
         }
 
         // The vote is void if any node has reported a newer incarnation of its sender.

@@ -172,9 +172,10 @@ impl Phase2 {
         self.next_slot = self.next_slot.max(slot.next());
     }
 
-    /// The next open slot up to `limit` that was never sent. It counts as sent at `now`. A batch that is too large for
-    /// one entry is proposed as many parts at once. To pace them, a part waits until the open slots already sent hold
-    /// less than `window_bytes`.
+    /// Returns the next open slot up to `limit` that was never sent, and counts it as sent at `now`.
+    ///
+    /// A batch that is too large for one entry is proposed as many parts at once. To pace them, a part waits until the
+    /// open slots already sent hold less than `window_bytes`.
     pub(crate) fn next_to_send(&mut self, limit: Slot, window_bytes: usize, now: Time) -> Option<(Slot, Entry)> {
         if *self.open.last_key_value()?.0 <= self.sent_upto {
             return None; // most calls end here, without a search
@@ -211,6 +212,8 @@ impl Phase2 {
     pub(crate) fn vote(&mut self, members: &Membership, slot: Slot, from: NodeId) -> Option<Entry> {
         let open = self.open.get_mut(&slot)?; // the slot is already chosen, so further votes change nothing
         let is_new = members.add(&mut open.votes, from);
+        // A repeated vote counts only if the rule `count-votes-once` is broken on purpose. Otherwise `repeated` stays
+        // 0.
         if !is_new && !self.rules.count_votes_once {
             open.repeated += 1;
         }

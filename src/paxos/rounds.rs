@@ -101,8 +101,8 @@ impl Rounds {
         self.confirmed_begun.and_then(|begun| begun.clock)
     }
 
-    /// Records that `from` answered `round`. A node whose acceptor has failed gives no answers, and that includes the
-    /// leader itself.
+    /// Records that `from` answered `round`, and confirms the round if that completes a quorum. The leader's own answer
+    /// is recorded like any other, because it gives none while its acceptor has failed.
     pub(crate) fn answer(&mut self, members: &Membership, from: NodeId, round: u64) {
         let highest = self.answered.entry(from).or_insert(0);
         *highest = (*highest).max(round.min(self.last));

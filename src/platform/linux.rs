@@ -91,8 +91,8 @@ fn memory_below(root: &Path) -> Option<u64> {
     [ram, of_groups, shown].into_iter().flatten().min()
 }
 
-/// The lowest memory limit of `groups`, the lines of `/proc/self/cgroup`, and of all groups above them. In a container the
-/// directory of the group itself may be mounted at `root`.
+/// Returns the lowest memory limit of the process's cgroups and of all groups above them. `groups` has the lines of
+/// `/proc/self/cgroup`. In a container, the directory of the group itself may be mounted at `root`.
 fn cgroup_memory(groups: &str, root: &Path) -> Option<u64> {
     let mut limits = Vec::new();
     for line in groups.lines() {
@@ -112,7 +112,7 @@ fn cgroup_memory(groups: &str, root: &Path) -> Option<u64> {
 
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
             let directory = mount.join(group);
-            // A group without a limit has the text "max".
+            // A group without a limit has the text "max", which is no number and so adds no limit.
             limits.extend(names.iter().map(|name| labelled_bytes(&directory.join(name), "")));
             if !controllers.is_empty() {
                 // Version 1 also reports the limits of groups above the mounted one.
@@ -254,7 +254,7 @@ fn parse_stat(stat: &[u8]) -> Option<Process> {
     let rest = stat.rsplit_once(") ")?.1;
     let fields: Vec<&str> = rest.split(' ').collect();
 
-    // The numbers are those of `proc(5)`.
+    // Fields are numbered as in `proc(5)`, and `rest` begins with the third.
     let field = |number: usize| fields.get(number - 3).copied();
     let id = |text: &str| Pid::from_raw(text.parse::<i32>().ok()?.max(0));
     Some(Process {

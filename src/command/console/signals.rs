@@ -96,8 +96,11 @@ pub struct Caught {
 }
 
 impl Catcher {
-    /// Installs the handlers; nothing is caught before [`Catcher::catch`]. Signals that the process ignores since its
-    /// start stay ignored, also in its children. SIGCHLD does not: the system would discard their exit statuses.
+    /// Installs the handlers for these signals. Until [`Catcher::catch`] is called, they still end the process.
+    ///
+    /// A signal that the process has ignored since its start stays ignored, also in its children. SIGCHLD is the
+    /// exception: it gets a handler that does nothing, because the system would otherwise discard the children's exit
+    /// statuses.
     pub fn new(signals: &[i32]) -> io::Result<Catcher> {
         let signals: Vec<i32> = signals.iter().copied().filter(|signal| !is_signal_ignored(*signal)).collect();
         let is_fatal = Arc::new(AtomicBool::new(true));

@@ -66,6 +66,7 @@ pub fn json(served: &Served) -> Value {
             object.insert("slot".into(), slot.0.into());
             object.insert("revision".into(), (*revision).into());
             object.insert("stale".into(), true.into());
+            // `u32::MAX` means that the age is unknown, which is shown as null.
             let age = (*age_ms != u32::MAX).then_some(*age_ms);
             object.insert("age_ms".into(), json!(age));
         }
@@ -92,6 +93,7 @@ pub fn json(served: &Served) -> Value {
         Served::Compacted { after } => {
             object.insert("after".into(), (*after).into());
         }
+        // For these, the name of the answer says everything.
         Served::Unwatched | Served::ReplyPart { .. } | Served::NextPart { .. } => {}
         Served::Status(text) => return serde_json::from_str(text).unwrap_or_else(|_| json!({ "text": text })),
     }
@@ -133,6 +135,7 @@ pub fn typed_change_json(change: &KeyChange) -> Value {
     object
 }
 
+/// Adds the fields of an answer to the object. Some answers have none, because their name says everything.
 fn put_answer(object: &mut Map<String, Value>, answer: &Answer) {
     match answer {
         Answer::Opened { opened } => {

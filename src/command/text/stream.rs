@@ -27,6 +27,7 @@ pub fn utf8<'a>(mut input: impl Read + 'a) -> io::Result<BufReader<Box<dyn Read 
         [0xef, 0xbb, 0xbf] => (3, None),
         [0xff, 0xfe, ..] => (2, Some(u16::from_le_bytes)),
         [0xfe, 0xff] => (2, Some(u16::from_be_bytes)),
+        // Without a byte-order mark, UTF-16 shows in the first character: if that is ASCII, its other byte is zero.
         [1..=255, 0] => (0, Some(u16::from_le_bytes)),
         [0, 1..=255] => (0, Some(u16::from_be_bytes)),
         _ => (0, None),
@@ -128,6 +129,7 @@ impl<R: BufRead> Lines<R> {
     /// The input cannot be read. `InvalidData`: its encoding is broken, or the line is longer than [`LINE_BYTES_MAX`].
     pub fn next_line(&mut self) -> io::Result<Option<Line<'_>>> {
         self.line.clear();
+        // The byte that ended the previous line.
         let mut follows = if self.is_after_cr { b'\r' } else { b'\n' };
         loop {
             let buffer = match self.input.fill_buf() {

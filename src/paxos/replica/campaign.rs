@@ -47,7 +47,8 @@ impl Replica {
             return self.election.campaign_after(now, left);
         }
         if !self.config.rules.pre_vote {
-            return self.campaign(now, false, out);
+            let keeps_clients = false;
+            return self.campaign(now, keeps_clients, out);
         }
 
         let ask = self.send_pre_vote(now, out);
@@ -56,7 +57,8 @@ impl Replica {
 
         // In a cluster of one, this node's own answer is a quorum.
         if self.config.membership.is_quorum(ask.granted) {
-            return self.campaign(now, false, out);
+            let keeps_clients = false;
+            return self.campaign(now, keeps_clients, out);
         }
         self.proposer = Proposer::PreCandidate(ask);
     }
@@ -193,6 +195,9 @@ impl Replica {
     }
 
     /// Runs phase 1 at a new ballot. The ballot is written as used before it is sent (`use-ballots-once`).
+    ///
+    /// `keeps_clients` is true if this node has just led and only moves to a higher ballot, so that its clients keep
+    /// waiting.
     pub(super) fn campaign(&mut self, now: Time, keeps_clients: bool, out: &mut Outbox) {
         let rules = self.config.rules;
         let ballot = self.next_ballot();
@@ -215,6 +220,7 @@ impl Replica {
         self.election.lose_leader();
         let from_slot = self.learner.chosen_upto().next();
         out.note(Note::StartsPhase1 { ballot, from_slot });
+        // There is no time yet for resending PREPARE, because the first one waits for the sync below.
         self.proposer = Proposer::Candidate { phase1: Phase1::new(ballot, from_slot, Time(u64::MAX)), keeps_clients };
         self.election.begin_ballot(now);
 

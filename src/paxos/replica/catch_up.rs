@@ -110,10 +110,12 @@ impl Replica {
         self.digests.on_peer_digest(from, applied, digest);
         self.digests.on_quorum_digest(agreed, agreed_digest);
 
-        // The echo of this node's clock bounds the age of its state (`stale-reads-state-their-age`).
+        // The leader echoes the last clock reading that this node has sent it. The heartbeat left after that, which
+        // bounds the age of this node's state (`stale-reads-state-their-age`).
         let sent_after = Time::from_millis(echo_ms);
         let confirmed = Duration::from_millis(confirmed_ms.into());
         let clock = self.suspends.with_suspends(now);
+        // `u32::MAX` means that no round is confirmed, and 0 that the leader has no reading of this node's clock.
         let has_timing = confirmed_ms != u32::MAX && echo_ms != 0;
         // An echo from the future comes from before a restart, when this node's clock had a different origin.
         if has_timing && sent_after <= clock {
@@ -190,8 +192,9 @@ impl Replica {
         self.tick_catch_up(now, out);
     }
 
-    /// The peer has only a snapshot for the requested entries, and this node fetches it. Until [`Replica::end_install`]
-    /// it requests no entries and does not lead. False if the peer was not asked.
+    /// Notes that this node begins to fetch a snapshot, because the peer `from` has nothing else for the requested
+    /// entries. Until [`Replica::end_install`], it requests no entries and does not lead. Returns false, and changes
+    /// nothing, if that peer was not asked.
     pub fn begin_install(&mut self, now: Time, from: NodeId, out: &mut Outbox) -> bool {
         if self.catch_up.request.is_none_or(|asked| asked.peer != from) {
             return false;
@@ -384,8 +387,9 @@ impl Replica {
             if self.open_entry(slot).is_none() {
                 let is_learned = self.is_in_reach(slot) && self.learn_from_peer(slot, entry, out);
                 if !is_learned {
-                    // The rest is dropped like a lost message. The open request still waits for its deadline, but that
-                    // time does not lengthen the timeout of the next request.
+                    // The entry is too far ahead, or the disk has no space for it, so the rest is dropped like a lost
+                    // message. The open request still waits for its deadline, but that time does not lengthen the
+                    // timeout of the next request.
                     if let Some(asked) = &mut self.catch_up.request {
                         asked.since = asked.until;
                     }
@@ -395,6 +399,8 @@ impl Replica {
             slot = slot.next();
         }
 
+        // A leader does not take the peer's watermark as a reason to fetch more. It learns the slots that it has
+        // proposed from votes.
         if !matches!(self.proposer, Proposer::Leader(_)) {
             self.learner.observe(chosen_upto);
         }

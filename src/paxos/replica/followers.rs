@@ -113,8 +113,10 @@ impl Followers {
         let peer = self.peers.entry(from).or_default();
         let mark = self.proposed.mark_of(ack.round);
 
-        // Extra heartbeats between large entries repeat the round's number. Their answers account for entries that the
-        // mark does not, and so underestimate the capacity. Until the next mark, the estimate may therefore only rise.
+        // The follower's capacity is its free space plus the bytes that were proposed before the round began (the
+        // mark), which that free space already accounts for. But extra heartbeats between large entries repeat the
+        // round's number. Their answers account for entries that the mark does not, and so underestimate the capacity.
+        // Until the next mark, the estimate may therefore only rise.
         let known_bytes = if mark.round > peer.marked_round { 0 } else { peer.capacity_bytes };
         *peer = PeerProgress {
             chosen_upto: peer.chosen_upto.max(ack.chosen_upto),

@@ -32,7 +32,8 @@ impl Replica {
         self.begin_round_with(now, asked, out)
     }
 
-    /// Begins a round, and sends its heartbeat to the members in `asked`, or to all if that is `None`.
+    /// Begins a round, and sends its heartbeat to the members in `asked`, or to all if that is `None`. Returns the new
+    /// round's number, or `None` if this node does not lead or may confirm no reads.
     fn begin_round_with(&mut self, now: Time, asked: Option<VoterSet>, out: &mut Outbox) -> Option<u64> {
         let votes = self.votes();
         let clock = self.grants.clock();
@@ -86,7 +87,7 @@ impl Replica {
             ballot: leader.phase2.ballot,
             round: leader.rounds.last(),
             chosen_upto: self.learner.chosen_upto(),
-            // Round up, so that state never looks younger than it is.
+            // Round up, so that state never looks younger than it is. `u32::MAX` means that no round is confirmed.
             confirmed_ms: confirmed.map_or(u32::MAX, |ms| u32::try_from(ms + 1).unwrap_or(u32::MAX)),
             echo_ms: leader.followers.clock_ms(node),
             applied,
@@ -98,7 +99,7 @@ impl Replica {
         out.send(node, Message::Heartbeat(heartbeat));
     }
 
-    /// A follower confirms that it has promised no higher ballot.
+    /// Handles a follower's answer to a heartbeat, which confirms that the follower has promised no higher ballot.
     pub(super) fn on_heartbeat_ack(&mut self, now: Time, from: NodeId, ack: HeartbeatAck, out: &mut Outbox) {
         if !self.counts(from, &ack.voter) || self.role() != Role::Leader(ack.ballot) {
             return;

@@ -355,7 +355,7 @@ impl Replica {
             }
             Message::HandOver { ballot } => self.on_hand_over(now, from, ballot, out),
             Message::Release { ballot } if ballot.node == from => self.grants.release(ballot),
-            Message::Release { .. } => {}
+            Message::Release { .. } => {} // only the owner of a ballot may release its leases
             Message::Pause { ms } => self.allow_silence(now, from, Pauser::Peer, Duration::from_millis(ms.into())),
             Message::RecoverAnswer(answer) => self.on_recover_answer(now, from, answer, out),
             // The engine's `Machine` answers the reads that wait for this position. The replica only uses the

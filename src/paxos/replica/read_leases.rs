@@ -81,6 +81,7 @@ impl Replica {
             return;
         }
 
+        // The second branch is the mistake of counting from now. It runs only if the rule is broken on purpose.
         let from = if self.config.rules.lease_from_sending {
             leader.rounds.confirmed_clock()
         } else {

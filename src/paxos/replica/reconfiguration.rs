@@ -46,8 +46,9 @@ impl Replica {
         next.is_some()
     }
 
-    /// Drops everything that belongs to the old voters. A leader that remains a voter runs phase 1 at once, and its
-    /// followers keep forwarding to it. Otherwise the voters campaign as if it had died.
+    /// Switches to the next configuration, and drops everything that belongs to the old voters. A leader that remains a
+    /// voter runs phase 1 at once, and its followers keep forwarding to it. Otherwise the voters campaign as if it had
+    /// died.
     fn switch(&mut self, now: Time, next: &Configuration, out: &mut Outbox) {
         // Write the watermark first. Any durable vote in the next configuration then implies that this node's log is
         // durable up to the switch.
@@ -73,7 +74,7 @@ impl Replica {
         out.note(Note::Switches(next.announcement()));
 
         if keeps_clients && self.may_lead() {
-            return self.campaign(now, true, out);
+            return self.campaign(now, keeps_clients, out);
         }
 
         self.step_down(now, "it does not vote in the next configuration".into(), out);
@@ -97,6 +98,7 @@ impl Replica {
             self.resend_to(now, from, out);
         }
 
+        // The last slot before the peer's configuration. The peer has switched, so everything up to there is chosen.
         let last = peer.first.prev();
         if peer.number <= own || self.learner.chosen_upto() >= last {
             return;

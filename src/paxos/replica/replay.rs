@@ -28,7 +28,7 @@ impl Replica {
             Write::Promised(ballot) if self.config.rules.promise_survives_restart => {
                 self.recovering_acceptor().recover_promised(ballot);
             }
-            Write::Promised(_) => {}
+            Write::Promised(_) => {} // the rule is broken on purpose, so the promise is forgotten
             // This slot is already chosen, so the vote is not needed. Accepting it also promised its ballot, and that
             // must be restored.
             Write::Accepted { slot, ballot, .. } if slot <= self.learner.chosen_upto() => {
@@ -42,7 +42,7 @@ impl Replica {
             Write::Copied { slot, ballot, entry } if slot > self.learner.chosen_upto() => {
                 self.recovering_acceptor().copy(slot, ballot, &entry);
             }
-            Write::Copied { .. } => {}
+            Write::Copied { .. } => {} // the slot is already chosen, so the copy is not needed
             Write::Recovered { config } => self.recovered_in = Some(config),
         }
 

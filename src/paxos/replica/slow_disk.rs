@@ -145,12 +145,14 @@ impl Replica {
         self.backlog.waiting.is_some_and(|(_, since)| now.since(since.max(self.paused_until)) >= timeout)
     }
 
-    /// `slow-leader-hands-over`: `Some` if this node leads, and should not.
+    /// Checks whether this node leads with a disk so slow that it should hand over (`slow-leader-hands-over`). If so,
+    /// the result names the voter that is furthest ahead.
     pub fn slow_leader(&self, now: Time) -> Option<SlowLeader> {
         let Proposer::Leader(leader) = &self.proposer else {
             return None;
         };
         let VoteLag { votes, probe, trailed, .. } = &leader.lag;
+        // Without a probe, no slot has the votes of a quorum of others while this node's own vote is missing.
         let (_, trails_since) = (*probe)?;
 
         // A vote within one heartbeat is on time. Late votes count once their delays add up, or the backlog is full.

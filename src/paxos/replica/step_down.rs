@@ -46,8 +46,8 @@ impl Replica {
         self.config.membership.is_quorum(heard)
     }
 
-    /// A peer has promised a higher ballot. A candidate gives up. A leader first asks whether a quorum would follow it to
-    /// a still higher ballot, so that one peer cannot depose it.
+    /// Handles a NACK, which says that a peer has promised a higher ballot. A candidate gives up. A leader first asks
+    /// whether a quorum would follow it to a still higher ballot, so that one peer cannot depose it.
     pub(super) fn on_nack(&mut self, now: Time, ballot: Ballot, promised: Ballot, out: &mut Outbox) {
         self.observe(promised);
 
@@ -69,6 +69,7 @@ impl Replica {
                     leader.challenge = Some((ask, now + self.election.timeout()));
                 }
             }
+            // The refused ballot is no longer this node's, or the leader is already asking.
             _ => {}
         }
     }

@@ -42,6 +42,7 @@ impl Replica {
         }
 
         if ballot > self.promised() {
+            // The election timeout grows if silence keeps causing new ballots.
             self.election.timeout.on_ballot(now);
         }
         if !self.promise(ballot, out) {
@@ -181,6 +182,7 @@ impl Replica {
             return self.refuse(from, PeerFault::TwoEntries { ballot, slot }, out);
         }
         if self.keeps_first_vote(slot, entry) {
+            // This happens only in the playground, with ballots turned off.
             return out.send(from, Message::Nack { ballot, promised: self.promised() });
         }
 
@@ -227,6 +229,7 @@ impl Replica {
             self.record_chosen_upto(out);
             return self.promise(ballot, out);
         }
+        // This happens only in the playground, with ballots turned off.
         if self.keeps_first_vote(slot, entry) {
             return false;
         }
@@ -332,6 +335,7 @@ impl Replica {
         }
 
         if more {
+            // Ask for the next slice.
             return out.push(Output::Reread { restart: false });
         }
 

@@ -407,7 +407,8 @@ impl<B> Op<B> {
         }
     }
 
-    /// Every key that the operation tests, reads or writes, unless it is of a program. A key may occur more than once.
+    /// Every key that the operation tests, reads or writes. A key may occur more than once. The keys of a program are
+    /// not included.
     pub fn keys(&self) -> impl Iterator<Item = &B> {
         let (single, txn) = match self {
             Op::Txn(txn) => (None, Some(txn)),
@@ -423,6 +424,7 @@ impl<B> Op<B> {
         };
 
         let of_txn = txn.into_iter().flat_map(|txn| {
+            // The condition or action of a lease names the lease's id in place of a key.
             let tested = txn.conditions.iter().filter(|condition| !matches!(condition.test, Test::Lease));
             let used = txn.actions().filter(|action| action.has_key()).map(Action::key);
             tested.map(|condition| &condition.key).chain(used)

@@ -65,6 +65,7 @@ pub(super) fn put_reply(reply: &Reply, out: &mut Writer<'_>) {
             out.text8(address);
         }
         None => {
+            // Node ids start at 1, so 0 means that no leader is known.
             NodeId(0).put(out);
             out.text8("");
         }
@@ -345,7 +346,8 @@ fn take_page(from: &mut Reader<'_>) -> Result<Page, DecodeError> {
     }
 
     let count = from.u32("removed count")? as usize;
-    let count = from.items(count, 2, "removed count")?;
+    let key_bytes_min = 2; // the length field
+    let count = from.items(count, key_bytes_min, "removed count")?;
     let removed = (0..count).map(|_| take_key(from)).collect::<Result<_, _>>()?;
 
     Ok(Page {

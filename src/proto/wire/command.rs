@@ -79,6 +79,8 @@ const EXPECT_VERSION: u8 = 2;
 /// Bytes of a command with this op.
 pub(super) fn encoded_bytes(op: &Op) -> usize {
     COMMAND_BYTES_MIN
+        // The numbers are the sizes of the fixed fields: 1 for the flags or a tag, 2 for the length of a key, 4 for
+        // that of a value, and 8 for a version.
         + match op {
             Op::Open | Op::Close | Op::Settle => 0,
             Op::Txn(txn) => txn_bytes(txn),
@@ -278,7 +280,8 @@ fn take_write_part(from: &mut Reader<'_>) -> Result<WritePart, DecodeError> {
     Ok(WritePart { body, offset: from.u32("offset")?, bytes: take_value(from, "part")? })
 }
 
-/// The fields of a write, which follow the byte of its op.
+/// Decodes the fields of a write, which follow the byte of its op. Some ops exist only within a session, and others
+/// only for a client without one (`OP_OF_CLIENT`).
 #[inline]
 fn take_op<'a, B: ByteString<'a>>(byte: u8, from: &mut Reader<'a>) -> Result<Op<B>, DecodeError> {
     let is_of_client = byte & OP_OF_CLIENT != 0;

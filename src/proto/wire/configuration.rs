@@ -39,6 +39,7 @@ impl Field for Configuration {
             members.push(member);
         }
 
+        // A configuration needs a voter now, and also once all members have reached their target roles.
         let will_vote = |member: &Member| member.target == Some(MemberRole::Voter);
         if !members.iter().any(Member::is_voter) || !members.iter().any(will_vote) {
             return Err(no_voters());

@@ -137,8 +137,9 @@ pub fn encode_to_bytes(frame: &Frame, request_id: u64) -> Bytes {
     Bytes::from(out)
 }
 
-/// The bytes of `frame` in two pieces. If it is an ACCEPT with a large entry, the second piece is the entry's body, which is
-/// neither copied nor read: its checksum is known. Otherwise that piece is empty.
+/// Encodes `frame` in two pieces. If it is an ACCEPT with a large entry, the second piece is the entry's body. That
+/// body is not copied, and not even read, because its checksum is known. For any other frame, the second piece is
+/// empty.
 pub fn encode_to_pieces(frame: &Frame, request_id: u64) -> [Bytes; 2] {
     let mut head = match frame {
         Frame::Paxos(accept @ Message::Accept { entry, .. }) if entry.body.len() >= SHARED_BODY_BYTES_MIN => {
@@ -161,6 +162,7 @@ pub fn encode_to_pieces(frame: &Frame, request_id: u64) -> [Bytes; 2] {
     BigEndian::write_u32(&mut out, length as u32);
     BigEndian::write_u32(&mut out[body_length_at..], body.len() as u32);
 
+    // The frame's checksum follows from that of the head and the known one of the body.
     let mut hasher = crc32fast::Hasher::new_with_initial(checksum(&mut out));
     hasher.combine(&crc32fast::Hasher::new_with_initial_len(body_crc, body.len() as u64));
     BigEndian::write_u32(&mut out[4..], hasher.finalize());
@@ -307,13 +309,19 @@ fn take_body(frame_type: FrameType, from: &mut Reader<'_>) -> Result<Frame, Deco
         FrameType::SnapshotOffer => Frame::Transfer(transfer::take_offer(from)?),
         FrameType::SnapshotAsk => Frame::Transfer(transfer::take_ask(from)?),
         FrameType::SnapshotChunk => Frame::Transfer(transfer::take_chunk(from)?),
-        FrameType::Forward => Frame::Forward {
-            principal: take_principal(from)?,
-            request: command::take_request(from, true)?,
-            heartbeat: agreement::take_optional(from, |from| HeartbeatId::take(from, "heartbeat"))?,
-        },
+        FrameType::Forward => {
+            let is_forwarded = true;
+            Frame::Forward {
+                principal: take_principal(from)?,
+                request: command::take_request(from, is_forwarded)?,
+                heartbeat: agreement::take_optional(from, |from| HeartbeatId::take(from, "heartbeat"))?,
+            }
+        }
         FrameType::ForwardReply => Frame::ForwardReply(answer::take_reply(from)?),
-        FrameType::Request => Frame::Request(command::take_request(from, false)?),
+        FrameType::Request => {
+            let is_forwarded = false;
+            Frame::Request(command::take_request(from, is_forwarded)?)
+        }
         FrameType::Debug => {
             let length = usize::from(from.u16("line length")?);
             let line = take_text(length, DEBUG_LINE_BYTES_MAX, "line length", from)?;

@@ -259,8 +259,8 @@ impl Field for RosterEntry {
 const KIND_NODE: u8 = 1;
 const KIND_CLIENT: u8 = 2;
 
-/// Magic and versions come first in every version. Later builds add fields only at the end. From version 2 on, a receiver
-/// ignores what follows the fields that it knows.
+/// Encodes a HELLO. The magic and the versions come first in every version, and later builds add fields only at the
+/// end. From version 2 on, a receiver ignores what follows the fields that it knows.
 pub(super) fn put_hello(hello: &Hello, out: &mut Writer<'_>) {
     out.slice(&MAGIC);
     out.u16(hello.version_min);
@@ -355,6 +355,7 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
         if let Some(config) = &hello.config {
             config.put(out);
         }
+        // Node id 0 stands for no receiver.
         hello.receiver.unwrap_or_default().put(out);
     }
 }
@@ -384,6 +385,7 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
         lease_ms: take_lease_ms(features, from)?,
         version: if is_long { from.u16("version")? } else { 1 },
         log_time: if is_long { LogTime::take(from, "log time")? } else { LogTime(0) },
+        // The Redis addresses are optional, so a HELLO of version 2 may end here.
         redis: if is_long && from.left() > 0 {
             RedisAddresses {
                 store: from.text8(ADDRESS_BYTES_MAX, "redis")?,

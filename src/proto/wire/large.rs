@@ -76,8 +76,10 @@ impl Answer {
 }
 
 impl WriteBody {
-    /// The body of a write, and its description. A program is not copied. `None`: `op` is no write.
+    /// Encodes a write for forwarding in parts, and returns its description and its bytes. A program is not copied.
+    /// Returns `None` if `op` is no write.
     pub fn of(op: &RequestOp) -> Option<(WriteBody, Bytes)> {
+        // A write within a session has no time limit, which 0 stands for.
         let valid_until = match op {
             RequestOp::WriteOnce { valid_until, .. } => *valid_until,
             _ => LogTime(0),

@@ -277,6 +277,7 @@ impl RequestOp {
         match self {
             RequestOp::Members(request) => request.op != super::MembersOp::List,
             RequestOp::Init(request) => !request.is_trial,
+            // Only the last part completes the write, and so makes it run.
             RequestOp::WritePart(part) => part.offset as usize + part.bytes.len() == part.body.length as usize,
             RequestOp::Write(_) | RequestOp::WriteOnce { .. } | RequestOp::FinishUpgrade => true,
             RequestOp::Get { .. }
@@ -351,6 +352,7 @@ impl Request {
             return bad("no session id");
         }
 
+        // `Open` creates the session, so it is the only op that cannot name the slot that opened it.
         let is_open = matches!(op, Op::Open);
         if is_open != (self.session.opened == Slot::ZERO) {
             return bad(if is_open {
@@ -365,6 +367,7 @@ impl Request {
             return bad(if is_numbered { "no number" } else { "has a number" });
         }
 
+        // `low` is the lowest number whose reply the client still awaits, so it cannot be above this request's own.
         let low_range = if is_numbered { 1..=self.number } else { 0..=0 };
         if !low_range.contains(&self.low) {
             return bad(if is_numbered {
@@ -523,7 +526,8 @@ fn check_op(op: &Op) -> Result<(), (Code, String)> {
             check_ttl(load.ttl)?;
             check_count("elements", load.elements.len(), ELEMENTS_MAX)?;
 
-            // Exactly two elements may exceed the limit together, so that any element can be sent with its index.
+            // A load of exactly two elements may exceed the total limit, as long as each is within its own. Even the
+            // largest element can thus be sent together with its index element.
             let bytes = elements_bytes(&load.elements);
             if load.elements.len() == 2 && bytes > ELEMENTS_BYTES_MAX {
                 for element in load.elements.chunks(1) {

@@ -72,6 +72,7 @@ pub(super) fn txn_bytes(txn: &Txn) -> usize {
         ITEM_BYTES_MIN + action.key().len() + fields
     });
 
+    // Each of the three lists begins with a count of two bytes.
     3 * 2 + conditions.sum::<usize>() + actions.sum::<usize>()
 }
 
