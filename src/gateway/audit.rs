@@ -39,7 +39,8 @@ fn who(context: &Context<'_>) -> String {
     }
 }
 
-/// Describes the keys of an unconditional transaction that only deletes, several keys in ascending order.
+/// Describes the deleted keys, if `op` looks like one batch of a range deletion: a transaction without conditions that
+/// only deletes, at least two keys, in ascending order.
 fn deleted_range(op: &RequestOp) -> Option<String> {
     let Some(Op::Txn(txn)) = op.write() else {
         return None;

@@ -274,7 +274,8 @@ impl Budget {
             || (!self.unfinished.is_empty() && (!self.is_nearly_full() || self.may_favour_next()))
     }
 
-    /// The clients for which there is memory now, and the next one that may complete its request.
+    /// Ends the wait of the clients that may be read again, and returns their ids. Near the limit, this includes the
+    /// next client whose turn it is to complete its unfinished request.
     pub(crate) fn resume(&mut self) -> BTreeSet<u64> {
         let mut resumed = BTreeSet::new();
         if !self.is_full() {

@@ -188,7 +188,8 @@ impl Context<'_> {
             self.shared.budget.refused_at = Some(self.now);
         }
 
-        // After a long wait the deadline is near, and the requests of other clients are more likely to be in time.
+        // A request that has waited long is refused as busy. Its deadline is near, so the node's time is better spent
+        // on the requests of other clients.
         let is_accepted = cost.waited <= QUEUE_WAIT_MAX && has_memory;
         let reserved_bytes = if is_accepted { cost.reply_bytes } else { 0 };
         self.client.note_reply(reserved_bytes, &self.shared.budget);
@@ -372,7 +373,8 @@ impl Context<'_> {
         Some(Redactor(self.user().map(|user| user.grants.clone()).unwrap_or_default()))
     }
 
-    /// Has these nodes run a command of the debug port. The session gets all answers at once, within `timeout`. Returns
+    /// Asks each of `nodes` to run the debug command `line`. The session gets all answers at once, within `timeout`.
+    /// Returns
     /// `false` if too many questions are open.
     pub fn ask_nodes(
         &mut self,

@@ -92,12 +92,14 @@ impl Driver<'_> {
         }
     }
 
-    /// Handles the reply to a request.
+    /// Passes the reply to a request to the session, and counts it. If there is no memory for the reply and the request
+    /// has changed nothing, the client gets `Busy` instead.
     pub(crate) fn reply(&mut self, request: u64, mut reply: Reply) {
         let id = self.context.request_id(request);
         let now = self.context.now;
         let Context { client, shared, .. } = &mut self.context;
 
+        // `client.requests` counts reads, writes and denied requests. A Redis session counts its commands itself.
         let mut is_counted = matches!(reply.outcome, Outcome::NotDone { code: Code::Forbidden, .. });
         if let Some(open) = client.in_flight.remove(request) {
             is_counted |= open.arrival.kind.is_some();
@@ -131,6 +133,8 @@ impl Driver<'_> {
         }
     }
 
+    /// Passes the answers that the gateway has given itself, such as refusals, to the session. With a `machine`, they
+    /// name the leader, except to a client that was denied.
     #[cold]
     fn deliver_each(&mut self, machine: Option<&Machine>) {
         while !self.context.answered.is_empty() {
@@ -169,8 +173,9 @@ impl Driver<'_> {
             return;
         }
 
-        // Ask at most about `Pressure::High`. At the memory limit the client is still served, which adds it to the
-        // clients that wait for memory.
+        // The pause goes on if the session still needs it. `Pressure::Full` is left out of the question on purpose: a
+        // client that is paused only by the memory limit must be served once more, because `process` then adds it to
+        // the clients that wait for memory.
         if self.session.must_pause(self.context.client, Pressure::High) {
             self.count_memory();
             let is_crowded = self.context.shared.budget.pressure() != Pressure::Low;
@@ -254,12 +259,14 @@ impl Driver<'_> {
         client.buffers.held_bytes() > 0 && !client.is_paused && !self.session.holds_request()
     }
 
-    /// The connection's time in the timer queue has come.
+    /// Handles the first of the connection's deadlines that has passed, when its timer fires.
     pub(crate) fn on_timer(&mut self, node: &Node<'_>) {
         let Context { client, shared, .. } = &mut self.context;
         shared.timers.disarm(client.id, &mut client.timer);
 
         let now = self.context.now;
+        // The deadlines are, in order, those of the session, of authentication, of unread output and of an unfinished
+        // request.
         match self.deadlines().map(|deadline| deadline.is_some_and(|at| at <= now)) {
             [true, ..] => {
                 self.session.on_deadline(&mut self.context, node);
@@ -291,6 +298,8 @@ impl Driver<'_> {
     /// Updates this connection's share of the memory budget.
     fn count_memory(&mut self) {
         let Context { client, shared, .. } = &mut self.context;
+        // The part of the client's longest reply that exceeds `counted_max` is left out of the budget. That exemption
+        // shrinks as the reply is sent. It is taken off the output first, and then off the expected replies.
         let output = client.unsent_bytes();
         let answers = client.in_flight.bytes() + self.session.held_bytes();
         let counted_max = shared.budget.counted_bytes_max();
@@ -325,17 +334,20 @@ impl Driver<'_> {
             return false;
         }
 
-        self.context.client.buffers.free_spent_input(); // a paused client is not settled
+        self.context.client.buffers.free_spent_input(); // `settle` does this too, but is not called for a paused client
         self.count_memory();
         let mut deadline = earliest(self.deadlines());
 
+        // Near the memory limit, clients take turns to complete their requests. This client's turn is over.
         if self.context.shared.budget.waits_for(self.context.client.id) && !self.is_receiving() {
             self.context.shared.budget.end_favour();
         }
         let Context { client, shared, now, .. } = &mut self.context;
         forget_stalls(client, &**self.session, || shared.service_clock.read(*now));
 
-        // With earlier output, the write is pending already, or the socket reports when it accepts more.
+        // Ask for a write if this step has queued the first output, or if an earlier step has deferred the write. With
+        // any other earlier output, the write is pending already, or the socket reports when it accepts more. The write
+        // is deferred briefly if another reply is about to come, so that one system call sends both.
         if (!had_output || client.deferred_until.is_some()) && client.unsent_bytes() > 0 {
             let until = client.deferred_until.take();
             let may_defer = self.session.expects_reply_soon(client)
@@ -374,6 +386,7 @@ impl Driver<'_> {
         shared.queries.collector.forget(connection);
         shared.queries.joiner.forget(connection);
 
+        // A lingering connection must be read, so that its input is discarded. Reading had stopped for the pause.
         if std::mem::take(&mut client.is_paused) {
             shared.actions.push(Action::Read(connection));
         }

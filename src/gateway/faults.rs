@@ -118,6 +118,7 @@ impl Faults {
             | FaultCommand::LoseVotes { duration }
             | FaultCommand::Duel { duration }
             | FaultCommand::SlowSync { duration, .. } => {
+                // `lose-votes` has no effect until this node proposes a write, so its own duration does not begin yet.
                 let awaits_write = matches!(fault, FaultCommand::LoseVotes { .. });
                 let until = now + if awaits_write { WRITE_WAIT } else { *duration };
 
@@ -153,6 +154,8 @@ impl Faults {
         self.delivery(now, peer, Direction::In)
     }
 
+    /// Decides whether a frame to or from node `with` passes, is dropped or is delayed. Of several delays, the longest
+    /// applies.
     fn delivery(&mut self, now: Time, with: NodeId, way: Direction) -> Delivery {
         let mut late = Duration::ZERO;
         for fault in self.active.iter().filter(|fault| fault.until > now) {

@@ -352,6 +352,7 @@ impl Gateway {
         if allowance.is_none() {
             client.buffers.suspend(now);
         } else if matches!(begun, Begun::Short) && self.shared.budget.is_nearly_full() {
+            // Memory is short, so allocate only for the bytes that are read, and not for the whole rest of the request.
             client.buffers.forget_missing();
         }
         allowance
@@ -463,6 +464,7 @@ impl Gateway {
                 self.drop_subscribers(&mut slow, Duration::ZERO, now);
             }
 
+            // The front's own session has no socket, and is opened when it is first needed.
             if id == OWN_SESSION
                 && self.table.client(id).is_none()
                 && let Some(session) = self.front.own_session()
@@ -477,6 +479,7 @@ impl Gateway {
             self.front.on_event(Event::Noticed(id));
         }
 
+        // Drop subscribers that have stopped reading, and tell the budget how much output the remaining slow ones hold.
         self.drop_subscribers(&mut slow, READING_GAP_MAX, now);
         let backlog_bytes = |age| slow.iter().flatten().filter(|slow| slow.stuck >= age).map(|slow| slow.bytes).sum();
         self.shared.budget.backlog_bytes = backlog_bytes(Duration::ZERO);
@@ -582,8 +585,9 @@ impl Gateway {
 impl Gateway {
     /// Delivers the reply to a request.
     pub fn reply(&mut self, id: RequestId, reply: Reply, now: Time) {
-        // Drop the reply to a release of cached replies, unless a binary client has chosen the same id for a request of
-        // its own.
+        // The gateway itself sends requests with `RELEASE_ID`, to free cached replies, and nobody waits for their
+        // answers. But a binary client may have chosen the same id for a request of its own, and then it must get the
+        // reply.
         let is_awaited = |client: &Client| client.in_flight.contains(id.request);
         if id.request == RELEASE_ID && !self.table.client(id.connection).is_some_and(is_awaited) {
             return;

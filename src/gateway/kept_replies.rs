@@ -66,8 +66,8 @@ impl KeptReplies {
         self.last = None;
     }
 
-    /// The request that releases all cached replies, if that is worth a write. `is_crowded`: the cluster is short of
-    /// space for cached replies.
+    /// Returns the request that releases all cached replies of this client, if that is worth a write in the log.
+    /// `is_crowded`: the cluster is short of space for cached replies.
     pub(crate) fn release(&mut self, occasion: Occasion, is_crowded: bool) -> Option<Request> {
         let is_large = self.bytes as u64 > SMALL_REPLY_BYTES;
         let is_due = match occasion {

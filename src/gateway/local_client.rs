@@ -256,7 +256,7 @@ impl LocalClient {
         self.step(now, Input::Deadline)
     }
 
-    /// The answer to one request.
+    /// Handles the node's reply to one attempt, and returns what follows: another attempt, a wait, or the end.
     pub fn on_reply(&mut self, now: Now, request_id: u64, reply: Reply) -> LocalStep {
         if request_id != self.request_id || !self.is_busy() {
             return LocalStep::Wait; // the operation that it belongs to has ended
@@ -267,6 +267,7 @@ impl LocalClient {
             self.kept.on_done(&reply);
         }
 
+        // The first attempt has bypassed the client library. It has succeeded, so the library need not take over.
         if let (Some(client), Some(first)) = (&mut self.client, &self.first)
             && is_carried_out(&reply.outcome)
         {
@@ -292,7 +293,8 @@ impl LocalClient {
 
         let next = self.step(now, Input::Frame { endpoint: 0, request_id, frame: Frame::Reply(reply) });
         match final_code {
-            // An earlier attempt may have taken the last of the space. Settling it needs none, and has time of its own.
+            // The refusal is final, but an earlier attempt of the write may have run, and may itself have used up the
+            // space. So settle that attempt instead of giving up. Settling needs no space, and gets its own deadline.
             Some(Code::NoSpace | Code::Expired) if self.settle_doubtful_write(now) => next,
             Some(_) => self.give_up().unwrap_or(next),
             None => next,
@@ -343,6 +345,8 @@ impl LocalClient {
             if let Some(first) = self.first.take() {
                 client.take_over(now.service_time(), first);
             }
+            // The sender may repeat this write under the same name. Once settled, every repeat would be answered with
+            // "never".
             if self.latest_end.is_some() {
                 client.never_settle();
             }

@@ -98,9 +98,11 @@ impl Port {
         Ok(())
     }
 
-    /// Installers often map a machine's own name to 127.0.1.1. The node does not listen on other addresses instead,
+    /// Returns a warning if the host name in `given` has resolved to a loopback address, probably by accident:
+    /// installers often map a machine's own name to 127.0.1.1. The node does not listen on other addresses instead,
     /// because that would expose the data without being asked to.
     fn loopback_warning(self, given: &str, address: SocketAddr) -> Option<String> {
+        // The debug port is meant to listen on loopback.
         if self == Port::Debug {
             return None;
         }

@@ -32,6 +32,8 @@ impl Redactor {
         status_rights::hide_private(status, self.reads_all_keys(), self.may(Right::Monitor));
     }
 
+    /// Removes from a node's report what the user may not see. Every field is named, so that a new one cannot be
+    /// forgotten.
     pub(crate) fn report(&self, report: &mut Report) {
         let Report {
             status,
@@ -78,6 +80,8 @@ impl Redactor {
         }
     }
 
+    /// Removes from the output of `top` what the user may not see. Every field is named, so that a new one cannot be
+    /// forgotten.
     pub(crate) fn top(&self, top: &mut TopView) {
         if self.reads_all_keys() {
             return;
@@ -120,7 +124,7 @@ impl Redactor {
             *key = None;
         }
 
-        // These rows have nothing to hide.
+        // These rows have nothing to hide. The empty loops only stop compiling when a row gets a new field.
         for Backlog { address: _, user: _, name: _, unread_bytes: _, dropped_ms_ago: _ } in slow_readers {}
         for FailedSignIn { host: _, port: _, attempts: _, reason: _, last_ms_ago: _ } in failed_sign_ins {}
     }

@@ -54,13 +54,16 @@ fn of_query<'a, E>(query: &'a Query, check: &mut dyn FnMut(Right<'a>) -> Result<
     }
 }
 
+/// Calls `check` with each right that a write needs, and stops at the first refusal.
 fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
     match op {
         // The answer to a settled write may show a value.
         Op::Open | Op::Settle => check(Right::WriteSome),
+        // Closing a session names no key. A program carries its user's grants, and checks them at each access.
         Op::Close | Op::Program(_) | Op::Effects(_) => Ok(()),
         Op::Load(load) => {
             check(Right::Write(&load.key))?;
+            // A load that moves a key also removes its source.
             leader_load::source(load).map_or(Ok(()), |(key, _)| check(Right::Write(key)))
         }
         Op::Put { key, value: _, if_absent: _, want_previous: _ }
@@ -68,7 +71,7 @@ fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>
         | Op::Cas { key, expect: _, value: _, want_previous: _ } => check(Right::Write(key)),
         Op::Txn(txn) => {
             let Txn { conditions, then, otherwise } = &**txn;
-            // The answer shows whether the conditions hold.
+            // A condition needs the right to read its key, because the answer shows whether it holds.
             for Condition { key, test: _ } in conditions {
                 check(Right::Read(key))?;
             }

@@ -65,7 +65,8 @@ impl SizesQuery {
         let quota = machine.limits().quota();
         let (bytes, node) = quota.lowest;
 
-        // The quota of a read replica limits no write.
+        // The quota of a read replica limits no write, so it is not shown. The usage covers all keys, so only a user
+        // who may read them all sees it.
         let is_of_voter = machine.replica().membership().voters().contains(&node);
         if is_of_voter && context.authorize(Right::ReadRange(&Range::default())).is_ok() {
             page.quota_used_bytes = Some(quota.usage);
@@ -75,6 +76,7 @@ impl SizesQuery {
         Ok(json!(page))
     }
 
+    /// Measures the next keys under the prefix, and sums them up by folder. Keys that are in no folder are `direct`.
     fn page(&self, state: &State) -> SizesView {
         let (keys, next) = self.measure(state);
         let mut total = Sum::default();

@@ -78,7 +78,8 @@ impl Stalls {
         Stalls { is_on, polled: None, queues: Default::default() }
     }
 
-    /// See [`Gateway::on_polled`](crate::Gateway::on_polled).
+    /// Records that a poll which began at `began` is complete. All connections from before then have been accepted,
+    /// except at the ports that have a backlog.
     pub(crate) fn on_polled(&mut self, began: Time, clock: &ServiceClock, has_backlog: impl Fn(Port) -> bool) {
         if !self.is_on {
             return;
@@ -89,6 +90,8 @@ impl Stalls {
         for port in Port::ALL {
             let queue = &mut self.queues[port as usize];
             if has_backlog(port) {
+                // The kernel's queue is bounded, so the connections that wait now are all accepted once `count` reaches
+                // `gone_by`.
                 let gone_by = queue.count + ACCEPT_QUEUE_MAX;
                 if queue.backlogs.back().is_none_or(|(_, last)| *last < gone_by) {
                     queue.backlogs.push_back((at, gone_by));
@@ -154,10 +157,13 @@ pub(crate) fn forget_stalls(client: &mut Client, session: &dyn ProtocolSession, 
     }
 }
 
+/// Drops the stalls that the client's next request cannot have waited through, because it ends after their input.
 #[cold]
 fn forget_passed(client: &mut Client, session: &dyn ProtocolSession, service_time: Time) {
     let received = client.buffers.received();
     let input = &client.buffers.input;
+    // The socket is read to its end, so later input is newer than the stall. The exception is input that a full TCP
+    // window has held back at the sender, which may arrive for `HELD_BACK_TIME` longer.
     if client.unread_since.is_none() {
         for stall in &mut client.stalled.0 {
             if received - stall.from < WINDOW_BYTES_MIN || stall.noticed_at + HELD_BACK_TIME <= service_time {

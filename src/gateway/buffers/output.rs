@@ -177,12 +177,14 @@ impl Output {
         socket.write_vectored(&slices[..used])
     }
 
+    /// Removes `count` written bytes from the front of the queue.
     fn advance(&mut self, mut count: usize) {
         self.bytes -= count;
         self.written += count as u64;
 
         while count > 0 {
             let Some(front) = self.pieces.front_mut() else {
+                // All pieces are written, so the remaining bytes were written from the tail.
                 return self.seal(count);
             };
             let taken = count.min(front.len());

@@ -78,7 +78,8 @@ impl EventLog {
     /// Passes the events that advance a slot to the recorder: proposals, votes and syncs.
     fn record(&mut self, at: Time, event: &Event) {
         match event {
-            Event::Dropped(_, frame, _) if frame.place.is_some() => {} // on its arrival
+            // A frame that has a place on a connection was dropped on its arrival, so this node has not acted on it.
+            Event::Dropped(_, frame, _) if frame.place.is_some() => {}
             // The leader has proposed an entry, even if the message was dropped.
             Event::Sent(_, frame) | Event::Received(_, frame) | Event::Dropped(_, frame, _)
                 if frame.name == "ACCEPT" =>

@@ -50,7 +50,8 @@ impl QuotaLog {
             return is_first.then(|| (Level::Warn, line()));
         }
 
-        // A quiet period alone does not show that refusals have ended: the clients may have given up.
+        // A quiet period alone does not show that refusals have ended: the clients may have given up. So there must
+        // also be more free space than at the last refusal, or plenty of it.
         let is_ample = free > limit / QUOTA_PER_AMPLE_SPACE;
         self.last.take_if(|(at, free_then)| now.since(*at) >= QUIET && (free > *free_then || is_ample))?;
         Some((Level::Info, format!("no longer refuses writes at the quota: {}", figure())))

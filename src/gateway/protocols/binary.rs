@@ -119,7 +119,7 @@ impl ProtocolSession for BinarySession {
             Frame::Request(request) => return self.on_request(context, node, header.request_id, request),
             Frame::Ping { nonce } => send(context, 0, &Frame::Pong { nonce }),
             Frame::Debug { line } => return self.open_debug_session(context, header.request_id, &line),
-            // A snapshot has all keys.
+            // Only an admin may fetch a snapshot, because it contains all keys.
             Frame::Transfer(transfer) => match context.authorize(Right::Admin) {
                 Ok(()) => {
                     if let Transfer::Ask { slot, offset: OFFSET_OF_RECEIPT, .. } = transfer {
@@ -186,6 +186,8 @@ impl ProtocolSession for BinarySession {
             *code = Code::BadRequest;
         }
 
+        // If much output is unsent, the reply waits in the backlog. It is not encoded there, so it shares its values
+        // with the store.
         if self.backlog.is_empty() && context.client.unsent_bytes() <= CLIENT_OUTPUT_HIGH_BYTES {
             return send(context, request, &Frame::Reply(reply));
         }
@@ -261,6 +263,8 @@ impl BinarySession {
             (Err(_), Some(_)) => {
                 Step::Refuse(ErrorCode::NotAllowed, format!("a frame of {bytes} bytes is not a request"))
             }
+            // The header is incomplete, so the request cannot be refused by its id yet. Wait for more, but reserve no
+            // memory for it.
             (Err(_), None) if !context.client.has_input_ended => {
                 buffers.settle(context.now, 0);
                 Step::NeedsInput
@@ -309,7 +313,8 @@ impl BinarySession {
         }
 
         // Only the HTTP API may send requests with an idempotency key. Otherwise a client could plant the reply for the
-        // key of another user.
+        // key of another user. On the wire, such a request is marked by a low mark of 0, which is what the message
+        // refuses.
         if request.is_keyed() {
             let refusal = |_: &Context<'_>| Outcome::NotDone {
                 code: Code::BadRequest,

@@ -26,6 +26,7 @@ impl ProtocolSession for FirstLine {
         let Client { buffers, has_input_ended, .. } = &mut *context.client;
         let input = &mut buffers.input;
 
+        // `foreign` is the other protocol that the first line belongs to. `None`: the line is taken as a debug command.
         let foreign = match self.0.find_end(input) {
             Some(end) if input[..end].trim_ascii().is_empty() => {
                 self.0.take(input);

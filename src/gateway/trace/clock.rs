@@ -63,8 +63,8 @@ impl Bounds {
         Some(((upper + lower).div_euclid(2), (upper - lower).unsigned_abs().div_ceil(2)))
     }
 
-    /// The clocks of `nodes`, each on the way with the least error from the viewpoint. `fallback`: the offset of a node
-    /// that no messages connect.
+    /// Finds the clock of each of `nodes` relative to the viewpoint, along the chain of nodes with the least total
+    /// error. `fallback`: the offset of a node that no messages connect.
     pub(super) fn align(
         &self,
         viewpoint: NodeId,
@@ -97,7 +97,8 @@ impl Bounds {
         clocks
     }
 
-    /// Raises errors until they cover every message.
+    /// Raises the errors of the clocks until no message seems to arrive before it was sent by more than the errors of
+    /// its two nodes. The viewpoint's own error stays 0.
     fn cover(&self, viewpoint: NodeId, clocks: &mut BTreeMap<NodeId, Clock>) {
         for ((from, to), bound) in &self.0 {
             let (Some(a), Some(b)) = (clocks.get(from), clocks.get(to)) else {
@@ -107,7 +108,7 @@ impl Bounds {
                 continue;
             };
 
-            // The shortest way of a message between the two, on the clock of the viewpoint.
+            // The shortest transit time between the two, on the clock of the viewpoint. Drift can make it negative.
             let way = bound - (b.offset_us - a.offset_us);
             let early = if way < 0 { way.unsigned_abs() } else { 0 };
             let (raised, kept) = if *to == viewpoint { (from, other) } else { (to, error) };

@@ -40,6 +40,8 @@ impl Trace {
             notes: joiner.notes(),
         };
 
+        // Before `from_us`, some node's events are missing. A message from that time is kept only if both of its ends
+        // are known.
         let from_us = trace.from_us;
         let is_whole = |sent: Option<Micros>, received: Option<Micros>| sent.is_some() && received.is_some();
         trace.messages.retain(|message| message.at_us() >= from_us || is_whole(message.sent_us, message.received_us));
@@ -225,8 +227,8 @@ impl<'a> Joiner<'a> {
             steps.extend(own.chain(votes).map(|(at, node, what)| step(self.time(place, at), node, what)));
         }
 
-        // A read, and a write that is repeated, name a slot whose first steps were earlier. A read waits only for its own
-        // node.
+        // A read or a repeated write names a slot whose first steps came before the request, so those are dropped. A
+        // read waits only for its own node, so it also keeps only that node's steps, up to its answer.
         let is_read = report::is_read(&request.op);
         steps.retain(|step| step.at_us >= at_us && (!is_read || (step.node == node && step.at_us <= answered_us)));
         steps.sort_by_key(|step| (step.at_us, step.what));

@@ -62,7 +62,8 @@ impl<'a> Messages<'a> {
         messages
     }
 
-    /// Adds the events of a node, the newest first: so it is known of each frame whether its connection broke later.
+    /// Adds the events of a node. It goes from the newest to the oldest, so that it knows of each frame whether its
+    /// connection broke later.
     fn add(&mut self, report: &'a Report) {
         let mut open = Connections::default();
         for event in report.events.iter().rev() {
@@ -70,6 +71,8 @@ impl<'a> Messages<'a> {
             let (frame, is_sent, dropped) = match &event.what {
                 ProtocolEvent::Sent(frame) => (frame, true, None),
                 ProtocolEvent::Received(frame) => (frame, false, None),
+                // A dropped frame with a place on a connection was dropped on arrival. One without a place was never
+                // sent.
                 ProtocolEvent::Dropped(frame, reason) if frame.place.is_some() => (frame, false, Some(reason)),
                 ProtocolEvent::Dropped(frame, reason) => {
                     self.dropped.push((report.node, at_us, frame, reason));
@@ -225,7 +228,7 @@ impl Connections {
     }
 }
 
-/// Leaves out pairs of different connections: they would arrive long before they were sent.
+/// Leaves out pairs whose ends belong to different connections. They seem to arrive long before they were sent.
 fn plausible(pairs: Vec<Pair>) -> Vec<Pair> {
     let mut ways: BTreeMap<(NodeId, NodeId), Vec<Micros>> = BTreeMap::new();
     for pair in &pairs {
@@ -252,7 +255,8 @@ fn plausible(pairs: Vec<Pair>) -> Vec<Pair> {
     pairs.into_iter().filter(is_plausible).collect()
 }
 
-/// Pairs the ends of messages with one identity: each that was received belongs to the last that was sent before.
+/// Pairs the ends of the messages that share one identity. Each receipt is matched with the last sending before it. An
+/// end without a match is paired with `None`.
 fn fit<'a>(ends: &Ends<'a>, from: Option<&Clock>, to: Option<&Clock>) -> Vec<(Option<End<'a>>, Option<End<'a>>)> {
     let offset = |clock: Option<&Clock>| clock.map_or(0, |clock| clock.offset_us);
     let error = |clock: Option<&Clock>| clock.and_then(|clock| clock.error_us).map(|error| error as Micros);

@@ -446,6 +446,8 @@ impl LocalCluster {
         members.collect::<Vec<_>>().join(",")
     }
 
+    /// The command line arguments of node `id`. Placeholders in the extra flags are replaced by its id and its
+    /// addresses.
     fn flags(&self, id: u16) -> Vec<String> {
         let mut flags = vec!["--id".into(), id.to_string()];
         if self.uses_join {

@@ -208,7 +208,8 @@ fn run_until_interrupted(args: &ClusterArgs, is_temporary: bool) -> Result<u8, C
     let is_quiet = is_temporary && !io::stdout().is_terminal();
     let mut log = LogPrinter { is_quiet, ..LogPrinter::default() };
 
-    // With old data, a node may never become ready, and the user needs the others to repair it.
+    // Only a temporary cluster waits for all nodes. With old data, a node may never become ready, and the user needs
+    // the others to repair it.
     match wait_quietly(&mut cluster, is_temporary, || interrupts.count() > 0) {
         Ok(leader) => {
             let text = welcome(&cluster, leader, users.as_ref(), is_temporary);
@@ -257,7 +258,8 @@ fn torture(args: &ClusterArgs, duration: Duration) -> Result<u8, ClusterError> {
 
     let options = Options { data_dir: directory.clone(), ..options(args)? };
     let settings = torture::Settings { seed, duration, directory: directory.clone(), is_verbose: true };
-    // Another program that calls this function may have only `synodd` beside it.
+    // The archiver is `synod`. It may be missing: another program that calls this function may have only `synodd`
+    // beside it.
     let synod = Some(options.synodd.with_file_name("synod")).filter(|synod| synod.exists());
     let minimum = torture::Operations::default();
     let report = torture::run_with_archiver(options, &settings, minimum, synod.as_deref(), || interrupts.count() > 0);
@@ -266,6 +268,7 @@ fn torture(args: &ClusterArgs, duration: Duration) -> Result<u8, ClusterError> {
         Ok((report, archive)) if archive.as_ref().is_none_or(|archive| archive.violation.is_none()) => report.code(),
         _ => 1,
     };
+    // A temporary directory is removed after a run that has passed (0) or was interrupted (130).
     if args.data_dir.is_none() && matches!(code, 0 | 130) {
         let _ = std::fs::remove_dir_all(&directory); // a leftover directory is harmless
     } else {

@@ -138,7 +138,7 @@ enum Event<'a> {
     Note(&'a NoteRecord),
 }
 
-/// The run as a Mermaid diagram. An arrow stands where its message arrives or is lost.
+/// The run as a Mermaid diagram. An arrow is drawn at the moment when its message arrives or, if it is lost, was sent.
 fn diagram(journal: &Journal) -> String {
     let step_of = |moment: usize| journal.step_ends.partition_point(|end| *end <= moment);
     let is_heartbeat =
@@ -157,6 +157,7 @@ fn diagram(journal: &Journal) -> String {
     let mut events = Vec::from_iter(arrows.chain(journal.notes.iter().map(|note| (note.at, Event::Note(note)))));
     events.sort_by_key(|(at, _)| *at);
 
+    // Node 0 stands for the client in a message, and for the whole cluster in a note.
     let name = |node: u16| if node == 0 { "client".into() } else { format!("n{node}") };
     let nodes = BTreeSet::from_iter(events.iter().flat_map(|(_, event)| match event {
         Event::Message(message) => [message.from, message.to],

@@ -142,7 +142,7 @@ impl Terms {
         if self.switches.ballots { format!("{name} at {ballot}") } else { name.into() }
     }
 
-    /// The lines of each role.
+    /// The lines that the picture shows for a node's proposer, acceptor and learner.
     fn node(&self, node: &Roles) -> Value {
         let proposer = match &node.attempt {
             None if node.has_campaigned && node.is_up => vec!["gave up".into()],
@@ -184,6 +184,7 @@ impl Terms {
                 continue;
             }
             let Some(ballot) = answer.ballot else { continue };
+            // Keep the first answer of each ballot and kind. Together with the proposer, its sender makes the majority.
             if answers.get(&answer.to).is_none_or(|(at, earlier)| (*at, &earlier.kind) != (ballot, &answer.kind)) {
                 answers.insert(answer.to, (ballot, answer));
             }

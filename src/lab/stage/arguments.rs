@@ -54,11 +54,13 @@ pub(super) fn settings(id: NodeId, listed: Vec<NodeId>, options: &[&str]) -> Res
     Ok(settings)
 }
 
+/// Applies options of the form `name=value` to the settings of a node.
 pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> Result<(), String> {
     for option in options {
         match option.split_once('=').unwrap_or((option, "")) {
             ("confirmation", "off") => settings.features &= !FEATURE_READ_CONFIRMATION,
             ("alpha", alpha) => enable_changes(settings, alpha)?,
+            // These are options of the whole stage, which the `cluster` command reads itself.
             ("machines" | "entry_bytes", _) => {}
             ("lists", count) => settings.nodes = first_nodes(count)?,
             ("cache_bytes", bytes) => settings.cache_bytes = number(bytes, 0..=1 << 30)? as usize,

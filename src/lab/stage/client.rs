@@ -121,6 +121,7 @@ impl Stage {
         let is_numbered = matches!(&op, RequestOp::Write(op) if !matches!(op, Op::Open | Op::Close));
         self.numbers += u64::from(is_numbered);
         let mut session = self.session;
+        // Each write is to come from a new client, so each request gets its own client id.
         if self.has_many_clients {
             session.id += self.requests.len() as u128 + 1;
         }

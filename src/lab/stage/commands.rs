@@ -252,6 +252,8 @@ impl Stage {
     /// Founds a cluster without output. With `led by`, it also elects the leader, and in version 1 opens a session.
     fn cluster(&mut self, ids: Vec<NodeId>, words: &[&str]) -> StageResult {
         let (mut options, mut words): (Vec<&str>, Vec<&str>) = words.iter().partition(|word| word.contains('='));
+        // Options such as `ballots=off` switch off a basic part of Paxos. They are taken out of the options of the
+        // nodes.
         self.switches = Switches::breaking(|name| {
             let off = format!("{name}=off");
             options.extract_if(.., |option| option.replace('_', "-") == off).count() > 0
@@ -293,7 +295,8 @@ impl Stage {
         }
 
         if let Some(leader) = leader {
-            // Acceptors with leases wait for their length after every start, including the first.
+            // With read leases, an acceptor helps no node to lead until one lease length after its start, even the
+            // first.
             let lease = self.nodes[&leader].settings.read_lease;
             self.advance_time(&ids, lease, false);
             self.wait_for_role(leader, "leader", true)?;

@@ -31,7 +31,8 @@ pub fn connect((from, dialler): (NodeId, &Machine), (to, acceptor): (NodeId, &Ma
 
     let mut accepted = far.accepted(now, ID);
     let mut actions = Vec::new();
-    let hello = (hello, false);
+    let is_refused = false;
+    let hello = (hello, is_refused);
     far.on_hello(now, (ID, &mut accepted), hello, acceptor.identity(), &mut actions);
     let mut at_acceptor = Side::of(actions);
 

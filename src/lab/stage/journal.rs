@@ -171,7 +171,8 @@ impl Stage {
         }
     }
 
-    /// Returns the index of the message's record. Rosters belong to the handshake, and have none.
+    /// Records a message that is sent, and returns the index of its record. `None`: there is no journal, or the message
+    /// is a roster, which belongs to the handshake.
     pub(super) fn journal_sent(&mut self, message: &SentMessage, is_lost: bool) -> Option<usize> {
         if self.journal.as_ref()?.now > EVENTS_MAX {
             self.fail(format!("the run is too long: it has more than {EVENTS_MAX} events"));

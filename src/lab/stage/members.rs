@@ -69,10 +69,11 @@ impl Stage {
     }
 }
 
-/// `add n4 n5 replica n6 remove n1`.
+/// Parses a change of members, such as `add n4 n5 replica n6 remove n1`.
 fn change(words: &[&str]) -> StageResult<MembersOp> {
     let mut add = Vec::new();
     let mut remove = Vec::new();
+    // The role that the following nodes get. `None`: they are removed.
     let mut role = None;
     for word in words {
         match (*word, role) {

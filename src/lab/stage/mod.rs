@@ -343,7 +343,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Both nodes dial each other.
+    /// Lets both nodes dial each other, unless their link is cut or open already, and reports any refusal.
     fn meet(&mut self, a: NodeId, b: NodeId) {
         let mut refusals = Vec::new();
         for (from, to) in [(a, b), (b, a)] {
@@ -446,7 +446,8 @@ impl Stage {
         node.synced += unit as u64;
         let records: Vec<Record> = node.pending.drain(..unit).collect();
 
-        // A real node checks `sync_covers_its_unit` in its `Turn`. The stage replaces the turn, so it checks the rule
+        // With the rule `sync_covers_its_unit` switched off, the sync also claims the records that were appended while
+        // it ran. A real node applies this rule in its `Turn`. The stage replaces the turn, so it applies the rule
         // here.
         let rules = node.settings.rules;
         let up_to = node.synced + if rules.sync_covers_its_unit { 0 } else { node.pending.len() as u64 };
@@ -462,6 +463,7 @@ impl Stage {
         self.step(id, Input::Synced { up_to });
     }
 
+    /// Passes an input to a running node: to its machine, to its snapshot transfer, or to both.
     fn step(&mut self, id: NodeId, input: impl Into<TurnInput>) {
         if !self.is_up(id) || !self.charge(1) {
             return;
@@ -485,6 +487,7 @@ impl Stage {
         }
     }
 
+    /// Lets a node's machine handle an input and apply what is chosen, and carries out the effects.
     fn step_machine(&mut self, id: NodeId, input: Input) {
         let node = self.node(id);
         let now = node.now;
@@ -497,10 +500,13 @@ impl Stage {
             Effect::Note(Note::Paxos(synod_paxos::Note::Leads { first_open, .. })) => Some(*first_open),
             _ => None,
         });
+        // A new leader begins with a barrier, whose slot is noted so that the output can name it. A plain cluster has
+        // none.
         if !self.is_plain {
             self.barriers.extend(first_open);
         } else if first_open.is_some() {
-            // A new leader's first heartbeats are lost without a trace.
+            // In a plain cluster, a new leader's first heartbeats are dropped, and appear neither in the output nor in
+            // the journal.
             effects.retain(|effect| !matches!(effect, Effect::Send { message: Message::Heartbeat(_), .. }));
         }
 
@@ -564,6 +570,7 @@ impl Stage {
                 }
                 Effect::Note(note) => {
                     self.activity += 1;
+                    // Notes about memory are shown even after `show answers`, which hides the others.
                     let is_of_memory = matches!(note, Note::MemoryShort { .. } | Note::MemoryAvailable);
                     let say = if is_of_memory { Stage::report } else { Stage::say };
                     say(self, format!("{id} {}", words::of_note(note)));

@@ -16,7 +16,8 @@ pub(crate) struct Waiting {
 }
 
 impl Stage {
-    /// The commands of `Write` and `Read` lack their key.
+    /// The moves that a user can make with node `id`, each with its label and its command. The commands of `Write` and
+    /// `Read` lack their key.
     pub(crate) fn moves_of(&self, id: NodeId) -> Vec<Move> {
         let node = &self.nodes[&id];
         let link = if self.is_cut_off(id) {
@@ -67,8 +68,8 @@ impl Stage {
         waiting
     }
 
-    /// What would happen next in a real cluster: the oldest message arrives, a sync ends, or time passes. In a plain one,
-    /// the first leader gets a write, or it would have nothing to choose.
+    /// The command for what would happen next in a real cluster: the oldest message arrives, a sync ends, or time
+    /// passes. In a plain cluster, the first leader gets a write, because it would otherwise have nothing to choose.
     pub(crate) fn next_move(&self) -> Option<String> {
         let leads = |node: &Node| {
             let role = node.machine.as_ref().map(|machine| machine.replica().role());

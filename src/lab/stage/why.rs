@@ -122,7 +122,8 @@ impl Reaction<'_> {
         text
     }
 
-    /// An entry that the receiver takes as chosen by a watermark, although it voted for it at another ballot.
+    /// Describes the mistake if a watermark makes the receiver take an entry as chosen for which it voted at another
+    /// ballot. That can happen only with the rule `compare_ballots` switched off.
     fn wrongly_learned(&self, message: &Message) -> Option<String> {
         let has_watermark = matches!(message, Message::Accept { .. } | Message::Heartbeat(_));
         if !has_watermark || self.rules.compare_ballots {
@@ -223,7 +224,8 @@ impl Reaction<'_> {
         format!("{leads} {duty}")
     }
 
-    /// A reported vote that speaks against what a new leader proposes with `accept`.
+    /// Describes the mistake if a new leader proposes one value with `accept`, although it knows of a vote for another
+    /// value at the same or a higher ballot.
     fn wrongly_adopted(&self, accept: &MessageRecord) -> Option<String> {
         if !accept.is_rescue {
             return None;
@@ -403,7 +405,7 @@ pub(super) fn fields(message: &Message) -> Vec<(String, String)> {
     fields
 }
 
-/// A note of the replica, if it matters to a learner.
+/// Puts a note of the replica into a learner's words. `None`: it does not matter to a learner.
 pub(super) fn event(note: &Note) -> Option<(String, Tone)> {
     Some(match note {
         Note::StartsPreVote { .. } => ("asks for a pre-vote".into(), Tone::Plain),

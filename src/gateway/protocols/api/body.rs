@@ -97,7 +97,8 @@ impl Body {
 }
 
 impl Chunks {
-    /// Returns whether the body is complete.
+    /// Checks the chunks that have arrived since the last call, without copying them. Returns whether the body is
+    /// complete.
     fn scan(&mut self, encoded: &[u8]) -> Result<bool, ApiError> {
         loop {
             if self.scanned - self.content > FRAMING_BYTES_MAX {

@@ -59,6 +59,7 @@ impl Call for Elements {
         // `shown` holds the stored ranks of the elements that Redis clients see.
         let shown = match kind {
             Kind::Hash | Kind::Set | Kind::List => 0..page.total,
+            // A sorted set stores each member twice. The second half of its subkeys is ordered by score.
             Kind::SortedSet => page.total / 2..page.total,
             Kind::Stream => match self.search_last_entry(&page) {
                 Some(rank) => return Ok(self.read(page.version, rank)),
@@ -99,8 +100,9 @@ impl Elements {
         Progress::Ask(RequestOp::Elements { key: self.key.clone(), version, rank })
     }
 
-    /// A stream's entries lie between its counters and its groups, and nothing stores their number. Returns the rank to read
-    /// next in a binary search for their end, which tries the stream's tail first.
+    /// Narrows the binary search for the end of a stream's entries by what `page` shows. Returns the rank to read next,
+    /// or `None` once the end is found. The search is needed because the entries lie between the stream's counters and
+    /// its groups, and nothing stores their number. It tries the stream's tail first.
     fn search_last_entry(&mut self, page: &ElementPage) -> Option<u64> {
         let Range { start: low, end: high } = &mut self.undecided;
         let entries = page.elements.partition_point(|(subkey, _)| subkey.first() <= Some(&stream::ENTRY));
@@ -136,7 +138,7 @@ fn write_element(object: &mut Object<'_>, element: Element<'_>) {
             }
         }
         Element::Item(value) => object.bytes("value", value),
-        // JSON has no number for infinity.
+        // The score is sent as a string, because JSON has no number for infinity.
         Element::Scored(member, score) => {
             object.bytes("value", member);
             object.value("score", &format_double(score));

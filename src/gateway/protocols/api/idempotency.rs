@@ -41,7 +41,8 @@ pub(super) enum PartialName {
 }
 
 impl PartialName {
-    /// `None`: the request has no key, or is a read.
+    /// Reads the name of a write from its `Idempotency-Key` and, if it has one, its ticket. `None`: the request has no
+    /// key, or is a read.
     ///
     /// A ticket counts only with the parameter `valid_ms`. A node of 0.6.0 refuses that parameter, whereas it would ignore
     /// the header, and run a repeat again under the key.

@@ -176,6 +176,7 @@ impl Call for Get {
     }
 
     fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        // If the client has asked for the value at a time, the first read only finds the revision of that time.
         if self.at.receive(&done) {
             return Ok(self.read());
         }
@@ -235,6 +236,8 @@ fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Ca
         None => None,
         Some(Tags::Any) => Some(Test::Exists),
         Some(Tags::Versions(versions)) if versions.len() == 1 => Some(Test::of_version(versions[0])),
+        // The conditions of a transaction must all hold, so they cannot say "one of these versions". The call reads the
+        // key's version first, and makes its condition from that.
         Some(Tags::Versions(versions)) => {
             choices = Some(versions);
             None
@@ -252,6 +255,8 @@ fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Ca
 }
 
 impl Write {
+    /// Sends the write: as a plain put or delete where that is enough, and otherwise as a transaction. A write without
+    /// an `expiry` is a DELETE.
     fn send(&mut self) -> Progress {
         let key = std::mem::take(&mut self.key);
         let conditions = std::mem::take(&mut self.conditions);
@@ -286,6 +291,8 @@ impl Call for Write {
     }
 
     fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        // With several versions in `If-Match`, this is the answer to the read of the current version, and the write
+        // follows.
         if let Some(choices) = self.choices.take() {
             let current = page_of(done.answer)?.entries.pop().map_or(0, |entry| entry.value.version);
             // Even without a match, the write is sent: a repeat under an idempotency key must get the first answer.
@@ -304,6 +311,7 @@ impl Call for Write {
             return Err(ApiError::not_found().at(revision));
         }
 
+        // Only a PUT has an `expiry`. The key's new version is the revision of the write; after a DELETE it has none.
         let version = self.expiry.is_some().then_some(revision);
         let response = Response::json(|object| {
             object.optional("version", version);

@@ -112,6 +112,7 @@ impl Call for List {
     }
 
     fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        // If the client has asked for the keys at a time, the first read only finds the revision of that time.
         if self.at.receive(&done) {
             return Ok(self.read());
         }

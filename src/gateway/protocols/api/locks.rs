@@ -126,9 +126,11 @@ impl Call for Acquire {
             }
         }
 
+        // The request has given up its place in the queue, so it ends without the lock.
         if self.is_leaving {
             return Ok(self.respond(None));
         }
+        // There is no claim yet when the first transaction is answered, which renews the lease and reads the lock.
         let Some(claim) = &mut self.claim else {
             return self.on_renewed(answers, now);
         };
@@ -169,6 +171,8 @@ impl Acquire {
         hash(&[&self.wanted.lease]) as u64
     }
 
+    /// Handles the answers to the first transaction, which has renewed the lease and read the lock. Responds at once if
+    /// this lease holds the lock already, and otherwise begins to claim it.
     fn on_renewed(&mut self, answers: &[ActionAnswer], now: Time) -> Result<Progress, ApiError> {
         let [ActionAnswer::Number(ttl_ms), lock] = answers else {
             return Err(ApiError::unexpected());
@@ -193,6 +197,8 @@ impl Acquire {
         }
     }
 
+    /// Takes the next step of the claim: responds with the lock, sends a request, or waits for the removal of a key.
+    /// When the client's time to wait is over, it responds without the lock.
     fn next(&mut self, now: Time) -> Result<Progress, ApiError> {
         let claim = self.claim.as_mut().ok_or_else(ApiError::unexpected)?;
         self.sent = now;

@@ -326,6 +326,8 @@ impl ApiSession {
             }
             Ok(Some(head)) => self.accept(context, &head, input.len()).map(Some),
             Err(error) => {
+                // The head is malformed, so the start of the next request cannot be found. The connection closes after
+                // the response.
                 self.delivery = Delivery::LAST;
                 Err((error, 0))
             }
@@ -373,7 +375,9 @@ impl ApiSession {
 
     /// Finds the user of a request. A proxy may send the requests of several users on one connection.
     fn authenticate(&mut self, context: &mut Context<'_>, head: &Head<'_>, input_bytes: usize) -> Result<(), ApiError> {
-        // On loopback, the debug port takes a secret without TLS. Without users, only a certificate protects the data.
+        // Check that the channel is secure enough. The debug port is exempt if there are users, because on loopback it
+        // takes a secret without TLS. Without users, only a certificate protects the data, so the check applies there
+        // too.
         if (!self.is_on_debug_port || context.shared.users.is_none())
             && let Err(why) = context.check_channel()
         {
@@ -411,8 +415,8 @@ impl ApiSession {
     fn read_body(&mut self, context: &mut Context<'_>, node: &Node<'_>, mut received: Received) -> Step {
         let buffers = &mut context.client.buffers;
         let taken = received.body.take(&mut buffers.input, received.head_bytes).and_then(|body| {
-            // Check only once per body. When `missing` is set, the memory for a body of known length is already
-            // reserved.
+            // Refuse a long body early if the node has no memory for it. Check only once per body: when `missing` is
+            // set, the memory for a body of known length is already reserved.
             if body.is_none() && buffers.missing() == 0 {
                 let bytes = buffers.input.len() + received.body.missing(buffers.input.len() - received.head_bytes);
                 check_long_body(node, bytes, received.name.is_some())?;
@@ -469,6 +473,7 @@ impl ApiSession {
             context,
         };
         let progress = call.begin(body, facts);
+        // The call may have dropped the name, as a request for a lock does.
         let name = facts.name;
 
         self.cluster.set_cluster(cluster_view(cluster, name));

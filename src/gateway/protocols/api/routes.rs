@@ -168,6 +168,7 @@ pub fn check_request(input: &[u8]) -> Result<Option<usize>, Bytes> {
 
         let mut body = resolve(&head)?.body;
         let mut rest = BytesMut::from(input);
+        // The result is not needed. The call only lets the fuzzer reach the parsing of the credentials.
         head.identity();
         let Some(body) = body.take(&mut rest, head.bytes)? else {
             return Ok(None);
@@ -202,6 +203,7 @@ impl Call for About {
                 object.value("cluster", &shared.config.cluster_name);
                 object.value("protocol", &facts.version);
                 object.value("user", &user.map(|user| &user.name));
+                // Without a user, the node has no users file, and the client may do everything.
                 let grants = user.map_or(&[Grant::Admin][..], |user| &user.grants);
                 let readable = grants.iter().filter_map(|grant| match grant {
                     Grant::Read(keys) => Some((&keys.start[..], false)),

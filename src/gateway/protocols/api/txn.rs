@@ -161,7 +161,8 @@ impl NumberTest {
 }
 
 impl ActionBody {
-    /// Each verb takes the fields that it uses. Any that remain are an error.
+    /// Converts the JSON fields to an action. Each verb takes the fields that it uses, and any that remain are an
+    /// error.
     fn into_action(mut self) -> Result<Action, String> {
         let mut key = bytes_field("key", self.key, self.key_base64)?;
         let mut value = bytes_field("value", self.value, self.value_base64)?;

@@ -187,6 +187,8 @@ impl Stream {
         !self.delivery.is_head
     }
 
+    /// Sends one page of the initial values as an `initial` event. After the last page, it also sends the revision from
+    /// which the watch continues.
     fn report_values(&mut self, context: &mut Context<'_>, page: Page) {
         if !self.begin(context) {
             return;
@@ -288,7 +290,8 @@ impl Stream {
         }
     }
 
-    /// Without chunks, many HTTP libraries would wait for a full buffer before they pass an event on.
+    /// Queues the head of the response. It announces chunks, because otherwise many HTTP libraries would wait for a
+    /// full buffer before they pass an event on.
     fn send_head(&self, context: &mut Context<'_>) {
         context.shared.monitor.metrics.http += 1;
         let chunked = if self.delivery.is_http_1_1 { "Transfer-Encoding: chunked\r\n" } else { "" };

@@ -137,7 +137,8 @@ impl Interpreter {
         false
     }
 
-    /// Returns the result of a command that only shows something. Others write their replies themselves, now or later.
+    /// Runs an authorized command. Returns its result if the caller is to show that, followed by `OK`. `None`: the
+    /// command writes its reply itself, now or later.
     fn run(&mut self, context: &mut Context<'_>, node: &Node<'_>, command: Command) -> Option<Value> {
         let json = self.json;
         let event_log = &context.shared.monitor.event_log;
@@ -148,6 +149,7 @@ impl Interpreter {
             Command::Slots { from, count } => return Some(views::slots(node, from, count)),
             Command::Digests { from, count } => return Some(views::digests(node, from, count)),
             Command::Entries { from, last } => entries::show(&mut self.out, json, context, node, from, last),
+            // An archiver reports that it is up to date. The time is kept for the metrics.
             Command::Archived => {
                 let unix_s = context.unix_us() / 1_000_000;
                 context.shared.monitor.metrics.archive_unix_s = unix_s;
@@ -251,6 +253,8 @@ impl Interpreter {
         }
     }
 
+    /// Injects a fault, and returns the list of active faults. `None`: it was refused, and the error is written
+    /// already.
     fn inject(&mut self, context: &mut Context<'_>, node: &Node<'_>, fault: FaultCommand) -> Option<Value> {
         if !context.shared.config.allow_faults {
             reply::err(&mut self.out, "faults_off", "start the node with --allow-faults");
@@ -315,7 +319,7 @@ impl Interpreter {
         }
     }
 
-    /// Writes the outcome of a data command. An answer that is a no, such as `not_found`, ends in `ERR`, too.
+    /// Writes the outcome of a data command. A negative answer, such as `not_found`, ends in `ERR`, too.
     fn show_outcome(&mut self, outcome: Outcome) {
         let out = &mut self.out;
         match outcome {

@@ -65,8 +65,8 @@ pub(super) fn begin(
         return Err(("unreachable", format!("node {} cannot reach node {}: {reason}", own.0, to.0)));
     }
 
-    // A question to a silent node takes one of the few places, so only commands that wait for consensus get a long
-    // timeout.
+    // Only a few questions may be open at once, and one to a silent node stays open until its timeout. So only commands
+    // that wait for consensus get a long timeout.
     let timeout = match command::parse(line) {
         Ok(Some(Line { command: Command::Data(_), .. })) => RELAY_TIMEOUT + context.shared.config.request_timeout,
         _ => RELAY_TIMEOUT,
@@ -94,6 +94,7 @@ pub(super) fn show(out: &mut Vec<u8>, relay: &Relay, answer: &Answer) {
     }
 }
 
+/// Parses a peer's JSON reply, and removes what the user may not see. `None`: the reply cannot be parsed.
 fn redact(redactor: &Redactor, kind: Diagnostic, text: &str) -> Option<Value> {
     let mut view: Value = serde_json::from_str(text).ok()?;
     match kind {

@@ -101,12 +101,13 @@ fn busiest(mut rows: Vec<Row>, measures: &[Measure], sample: &[Request]) -> Vec<
     rows.into_iter().take(measures.len() * ROWS).map(|row| client(row, sample)).collect()
 }
 
+/// Converts a row to what `top` shows, and adds the client's last request from `sample`.
 fn client(row: Row, sample: &[Request]) -> ClientLoad {
     // The time of an answer is the sum of two rounded figures, so it can be one microsecond early.
     let period = at_us(row.period.start).saturating_sub(1)..at_us(row.period.end).saturating_sub(1);
     let own =
         sample.iter().filter(|request| request.connection == row.connection && period.contains(&answered_us(request)));
-    // A client may end with a request that only cleans up, so one with a key says more.
+    // A client's very last request may only clean up. Prefer the last one with a key, which says more about its work.
     let last = own.max_by_key(|request| (key_of(request).is_some(), is_for_lease(request)));
 
     ClientLoad {
@@ -141,6 +142,8 @@ fn busiest_keys(sample: &[Request]) -> Vec<KeyLoad> {
     counts.into_iter().take(ROWS).map(|(key, (reads, writes))| KeyLoad { key: key.into(), reads, writes }).collect()
 }
 
+/// Sums up the recent entries of the Redis slow log by host, user, command and script. The largest total time comes
+/// first.
 fn slow_commands(context: &Context<'_>) -> Vec<SlowCommand> {
     let since_ms = (context.unix_us() / 1000).saturating_sub(SLOW_COMMAND_MS);
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

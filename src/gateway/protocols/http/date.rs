@@ -12,15 +12,17 @@ impl DateHeader {
         response
     }
 
-    /// Fills in a template, which takes a tenth of the instructions of `format!`.
+    /// Formats the header line. It fills in a template, which takes a tenth of the instructions of `format!`.
     pub(super) fn bytes(self) -> [u8; 37] {
+        // The weekdays begin with that of 1970-01-01.
         const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
         const MONTHS: [&str; 12] = ["Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Jan", "Feb"];
 
         let days = self.0 / 86_400_000_000;
         let second = self.0 / 1_000_000 % 86_400;
 
-        // Years begin in March here, so that a leap day comes last. The calendar repeats after an era of 400 years.
+        // Years begin in March here, so that a leap day comes last. The calendar repeats after an era of 400 years, or
+        // 146,097 days. The first era begins on 0000-03-01, which is 719,468 days before 1970-01-01.
         let era = (days + 719_468) / 146_097;
         let day_of_era = (days + 719_468) % 146_097;
         let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;

@@ -91,7 +91,8 @@ impl<'a> Target<'a> {
 }
 
 impl<'h, 'a> Head<'h, 'a> {
-    /// The head that `input` begins with. `None`: it is incomplete.
+    /// Parses the head that `input` begins with, and refuses it if its host or origin is foreign. `None`: it is
+    /// incomplete.
     pub(crate) fn parse(
         input: &'a [u8],
         hosts: &Hosts,
@@ -111,6 +112,7 @@ impl<'h, 'a> Head<'h, 'a> {
         let head = Head { bytes, method, target, is_http_1_1: request.version == Some(1), headers: request.headers };
 
         let origin = head.single("origin")?;
+        // HTTP/1.0 does not require a Host header. Only health checks and scrapes may leave it out here.
         let is_probe =
             !head.is_http_1_1 && origin.is_none() && matches!(target.path, "/livez" | "/readyz" | "/metrics");
         match target.authority.or(head.single("host")?) {

@@ -127,7 +127,8 @@ impl HttpSession {
         HttpSession { is_public, hosts: None, until: now + HTTP_TIMEOUT, waiting: None }
     }
 
-    /// Returns whether the request is complete, or refused. `has_ended`: no more bytes will come.
+    /// Parses the request, and answers it or begins to. Returns whether the request is complete, or refused.
+    /// `has_ended`: no more bytes will come.
     fn read_request(&mut self, context: &mut Context<'_>, node: &Node<'_>, has_ended: bool) -> bool {
         let site =
             Site { hosts: self.hosts.get_or_insert_with(|| known_hosts(context, node)), is_public: self.is_public };
@@ -205,7 +206,8 @@ pub(super) fn known_hosts(context: &Context<'_>, node: &Node<'_>) -> Hosts {
     )
 }
 
-/// The node and the line for it, from the body of a POST: the id of the node or `leader`, and a command.
+/// Parses the body of a POST, which is the id of a node or `leader`, and then a command. Returns that node, and the
+/// debug command to send to it.
 fn parse_command(context: &Context<'_>, node: &Node<'_>, body: &[u8]) -> Result<(NodeId, Vec<u8>), Response> {
     if !context.shared.config.allow_faults {
         let message = "this page is read-only: start the node with --allow-faults to run commands";
@@ -273,6 +275,8 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
         }));
     }
 
+    // For the first `patience` after its start, a node fails the startup probe until it is connected to all voters.
+    // This keeps a rolling restart from stopping the next node too early.
     if let Page::Started { patience } = page
         && status.uptime < patience
         && let Some(reason) = missing_link(status.id, &status.voters, node.host.peers())

@@ -141,6 +141,7 @@ fn is_head(input: &[u8]) -> bool {
     rest.starts_with(b"HEAD ")
 }
 
+/// Finds the page that a request asks for, and takes its body from `rest`. `None`: the body is incomplete.
 fn ask(head: &Head<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<HttpRequest>, Response> {
     let wrong_method = |headers, words| Err(Response { headers, ..Response::text("405 Method Not Allowed", words) });
     let page = match head.target.path {

@@ -97,6 +97,7 @@ impl RequestRecord {
             slot_times: None,
         };
 
+        // A Redis program is shown by the name and the key of its command, which are parsed from the excerpt only now.
         if let Some(subject) = excerpt::subject(&self.excerpt, self.op == report::PROGRAM) {
             request.op = subject.spec.name.to_uppercase().replace('|', " ").into();
             request.key = subject.key;
@@ -112,7 +113,8 @@ impl Requests {
         let Some((mut key, keys)) = keys_of(op) else { return };
         let hash = hash(&self.hasher, id);
         let mut name = op.name();
-        // The libraries send concurrent gets as one transaction. Its first key need not be the one that is read most.
+        // The libraries send concurrent gets as one transaction. Its first key need not be the one that is read most,
+        // so the hash picks one of its keys at random.
         if let Some(txn) = op.read_only_txn() {
             name = "query";
             if !txn.then.is_empty() {
@@ -180,7 +182,8 @@ impl Requests {
             if key.capacity() > KEY_BYTES_KEPT {
                 *key = Vec::new();
             }
-            // So many places are unused only after an overload.
+            // So many records are unused only after an overload. Free this one's buffer, which is unlikely to be needed
+            // soon.
             if self.unused.len() > REQUESTS_MAX {
                 records[oldest as usize].excerpt = Vec::new();
             }

@@ -132,6 +132,7 @@ impl Slots {
         }
     }
 
+    /// Notes an entry that this node appends to its log, as accepted or as learned.
     pub(super) fn append(&mut self, appended: &Record) {
         match appended {
             Record::Accepted { slot, ballot, entry } => {
@@ -139,7 +140,8 @@ impl Slots {
                 record.raise(*ballot);
                 record.hold(entry);
 
-                // Another entry would be a new one: the old one had no majority.
+                // A higher ballot with the same entry has taken the slot over from an earlier leader. A different entry
+                // is a new proposal, which shows that the old one had no majority.
                 if let Some((earlier, crc)) = record.stored.replace((*ballot, entry.crc))
                     && earlier < *ballot
                 {

@@ -207,7 +207,8 @@ impl Run {
         let last = self.digests.last_key_value().map_or(0, |(slot, _)| *slot);
         self.wait_for_backup();
 
-        // A third of the moments during the faults must be equal, and one more, which even the shortest run has.
+        // At least a third of the moments sampled during the faults must restore to the digest that the nodes had. So
+        // must one more, because even the shortest run has the sample that is taken next.
         let required = self.moments.len() / 3 + 1;
         self.sample();
         archiver.0.wait()?; // this closes its standard input, and so it does a last round
@@ -235,6 +236,7 @@ impl Run {
             return Err(io::Error::other("most moments are in gaps, or far from the slots that the nodes had then"));
         }
 
+        // Without `--at`, the newest state is restored.
         match self.restore(&[], false)? {
             Some(slot) if slot >= last => Ok(()),
             _ => Err(io::Error::other(format!("it does not end with the nodes' state of slot {last}"))),
@@ -246,6 +248,7 @@ impl Run {
         let salvaged = self.synod(&["salvage", "moment.snap", "--force", "--archive", "archive"]).args(at).output()?;
         match salvaged.status.code() {
             Some(0) => {}
+            // `salvage` exits with 3 (not done) or 6 (damaged), which is expected for a moment in a gap.
             Some(3 | 6) if is_in_gap => return Ok(None),
             _ => return Err(failure("salvage", &salvaged)),
         }

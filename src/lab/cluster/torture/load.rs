@@ -252,7 +252,9 @@ struct Stream {
 }
 
 impl Stream {
+    /// Runs one round after another, until the run ends or is interrupted.
     fn run(mut self) -> Result<(), RunError> {
+        // The second stream begins with half a round, so that the two streams do not change rounds at the same time.
         let mut longest = if self.number == 0 { ROUND } else { ROUND / 2 };
         for round in 0.. {
             let left = self.until.saturating_duration_since(now());
@@ -274,6 +276,7 @@ impl Stream {
         Ok(())
     }
 
+    /// Runs the workload for `length`, and passes the file with its history to the checker.
     fn round(&mut self, round: u64, length: Duration) -> Result<(), RunError> {
         let parameters = BTreeMap::from([("duration".to_owned(), format!("{}ms", length.as_millis().max(1)))]);
         let program = script::parse(SCRIPT.as_bytes(), &parameters).expect("the script stands in this file");
@@ -321,6 +324,8 @@ fn check_all(rounds: &Receiver<Round>, done: &AtomicUsize, has_failed: &AtomicBo
 }
 
 impl ClientResults {
+    /// Counts the outcomes in the history of a round that began at `begun`, and notes when its writes were
+    /// acknowledged.
     fn add(&mut self, history: &History, begun: Duration) {
         self.rounds += 1;
         for operation in &history.operations {

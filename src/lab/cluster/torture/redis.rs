@@ -158,6 +158,8 @@ impl Shared {
                 self.converse(&mut conversation, stream)?;
             }
 
+            // Decide whether the client keeps its connection. Even after a success, it sometimes moves to a random
+            // node.
             let stays = match conversation.outcome() {
                 Outcome::Served | Outcome::NeedsUpgrade => rng.u8(0..MOVES) > 0,
                 Outcome::Failed => rng.bool(),
@@ -175,6 +177,7 @@ impl Shared {
     fn converse(&self, conversation: &mut Conversation, stream: &mut Stream) -> Result<(), WrongReply> {
         let mut buffer = [0; 4096];
         while !conversation.is_over() {
+            // `pause` is `Some` when it is the client's turn to send, and `None` while it waits for replies.
             if let Some(pause) = conversation.pause() {
                 thread::sleep(pause);
                 let chunk = conversation.send(self.time());

@@ -147,6 +147,7 @@ impl Scheduler {
         Duration::from_millis(self.rng.u64(low..=high))
     }
 
+    /// Draws the next fault. It begins at `at`, or later if too many nodes are down then.
     fn next_fault(&mut self, at: Duration) -> Fault {
         if self.deck.is_empty() {
             self.deck = FaultKind::ALL.to_vec();
@@ -156,6 +157,7 @@ impl Scheduler {
         }
         let kind = self.deck.pop().expect("a deck was just made, and a kill is always in it");
 
+        // A fault of a link or a disk takes no node down, so it may also pick nodes that are down (`true`).
         let (at, places) = match kind {
             FaultKind::KillAll => (at, (0..self.nodes).collect()),
             _ if kind.affects_a_link() => (at, self.some(at, 2, true)),
