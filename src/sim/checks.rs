@@ -511,15 +511,18 @@ impl Checks {
         disk.written += records.iter().map(record_bytes).sum::<u64>() + UNIT_BYTES;
     }
 
-    /// A node reports that its records are durable. The next power failure shows whether they are.
+    /// Checks the records that a node has just synced, and counts them as durable. The next power failure shows whether
+    /// they really are.
     ///
     /// # Errors
     /// A record breaks a rule.
     pub(crate) fn on_sync(&mut self, node: NodeId) -> CheckResult {
+        // The disk has changed, so the acceptor must be compared with it again after this turn.
         self.disk_mut(node).is_compared = false;
         for record in std::mem::take(&mut self.disk_mut(node).appended) {
             if let Record::Accepted { slot, ballot, .. } = &record {
                 let promised = self.disk_mut(node).promised;
+                // A repair of the log writes old votes again, and those may be below the promise.
                 if *ballot < promised && !self.is_vote_on_disk(node, &record) {
                     let text = format!("{node} accepts slot {slot} at {ballot}, and has promised {promised}");
                     self.report("never-accept-below-promise", text)?;
@@ -529,6 +532,8 @@ impl Checks {
             if let Record::Used(ballot) = &record
                 && !self.used.insert(*ballot)
             {
+                // A node that runs on an old copy cannot know that it has used this ballot. Only a proposal at it is a
+                // violation.
                 if self.has_lost_state(node) && self.disk_mut(node).is_old_copy {
                     self.reused.insert(*ballot);
                 } else {
@@ -576,7 +581,7 @@ impl Checks {
         }
     }
 
-    /// A record is durable.
+    /// Adds a durable record to the checker's view of the node's disk, and counts it if it is a vote.
     fn on_durable(&mut self, node: NodeId, record: &Record) -> CheckResult {
         let disk = self.disk_mut(node);
         match record {
@@ -623,7 +628,7 @@ impl Checks {
         Ok(())
     }
 
-    /// A durable acceptance is a vote. A quorum of votes makes the entry chosen.
+    /// Counts a durable acceptance as a vote. A quorum of votes at one ballot makes the entry chosen.
     fn count_vote(&mut self, node: NodeId, slot: Slot, ballot: Ballot, entry: &Entry) -> CheckResult {
         self.check_voter(node, ballot.config(), || format!("accepts slot {slot}"))?;
         self.check_slot(node, slot, ballot)?;
@@ -717,7 +722,8 @@ impl Checks {
         self.slot(slot)?.chosen.as_ref()
     }
 
-    /// A node starts with these records and with a snapshot of slot `base` (0: none).
+    /// Checks that a node which starts has kept everything that was durable. It starts with these records and with a
+    /// snapshot of slot `base` (0: none).
     ///
     /// # Errors
     /// Something that was durable is missing.

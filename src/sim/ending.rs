@@ -112,7 +112,7 @@ impl World {
         })
     }
 
-    /// Nobody writes for a while, and keys must expire all the same.
+    /// Lets time pass without any write, and checks that keys expire all the same.
     fn check_quiet_expiry(&mut self) -> Result<(), Violation> {
         let until = self.cluster.now + QUIET;
         self.check_last_key_expires()?;

@@ -75,7 +75,8 @@ impl InitCommand {
         Some(InitCommand { rng, seen: vec![None; founders.len()] })
     }
 
-    /// The command looks at the founders, and asks one of them once it has seen all.
+    /// Takes one step of the `synod init` command: it looks at the founders, and once it has seen them all, asks one of
+    /// them to found the cluster.
     pub(super) fn step(&mut self, cluster: &mut Cluster) -> Result<(), Violation> {
         let is_founded = cluster.are_founders_founded();
         let pause = PAUSES_US[usize::from(is_founded)];
@@ -97,6 +98,7 @@ impl InitCommand {
         let node = rng.usize(..roster.len());
         if cluster.nodes[node].has_join() {
             cluster.shared.counts.borrow_mut().mark("init requests");
+            // One request in eight is only a trial.
             cluster.send_as_operator(node, "`synod init`", request(&roster, rng.u8(0..8) == 0))?;
         }
         Ok(())

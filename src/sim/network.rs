@@ -266,6 +266,7 @@ impl Network {
 
         let mut conditions = self.conditions;
         let rng = self.link(way);
+        // Nodes rely on TCP not to duplicate a FORWARD, and not to lose the other three. The module's header says why.
         match frame {
             FrameType::Forward => conditions.duplicate = 0,
             FrameType::Roster | FrameType::Ping | FrameType::Pong => conditions.loss = 0,

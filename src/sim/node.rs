@@ -291,6 +291,7 @@ impl SimNode {
     pub(super) fn start(&mut self, now: Time, seed: u64, shared: &Shared) -> Result<Option<Exit>, Violation> {
         let options = self.storage_options(seed);
         let mut settings = Settings { seed, read_lease: self.read_lease(seed), ..self.settings.clone() };
+        // `BUILDS[0]` is the newest build. With `--join`, a node has no list of members in its settings.
         let joins = self.may_join && self.build() == BUILDS[0];
         if joins {
             (settings.nodes, settings.addresses) = Default::default();
@@ -457,11 +458,14 @@ impl SimNode {
             }
         }
 
+        // The node has reported the damaged file. It now gets as many scrub passes to repair it as it had to find it.
         if let Some(flipped_bit) = &mut self.flipped_bit
             && damaged_files.iter().any(|file| file.ends_with(&flipped_bit.name))
         {
             flipped_bit.passes = process.turn.storage_status().scrub.passes;
         }
+        // The node has looked for missing files since the deletion, and reports no damage. So the deletion explains no
+        // later failure.
         if self.deleted_after.is_some_and(|checks| process.turn.presence_checks() > checks)
             && process.turn.storage_status().damage.findings().is_empty()
         {
@@ -481,7 +485,8 @@ impl SimNode {
 
         let stranded_by = self.process.as_ref().and_then(|process| process.turn.stranded_by());
         if let Some(fatal) = stranded_by {
-            return self.exit_of(fatal).map(Some); // its operator restarts it at once
+            // The node can no longer use its files, so its operator restarts it at once.
+            return self.exit_of(fatal).map(Some);
         }
         match ended {
             None if self.is_outdated() => Ok(Some(Exit::Outdated)),

@@ -39,9 +39,9 @@ impl Operator {
         })
     }
 
-    /// A switch to a new configuration takes a few milliseconds, so planned faults and writes would rarely hit it. Each
-    /// proposal may therefore trigger faults of its own. In runs with chains, it also makes the ordinary clients send
-    /// their next operations at once.
+    /// Schedules extra faults if a new configuration has just been proposed. The switch to it takes only a few
+    /// milliseconds, so planned faults and writes would rarely hit it. In runs with chains, it also makes the ordinary
+    /// clients send their next operations at once.
     pub(super) fn follow_proposal(&mut self, cluster: &mut Cluster) {
         if !cluster.shared.checks.borrow_mut().take_proposed_configuration() {
             return;
@@ -66,7 +66,8 @@ impl Operator {
     }
 }
 
-/// The operator's next step.
+/// Takes the operator's next step: it asks for a random change of members, or to finish the upgrade if the cluster's
+/// version has no such changes yet.
 pub(super) fn operate(cluster: &mut Cluster) -> Result<(), Violation> {
     if cluster.liveness_phase.is_some() {
         return Ok(());
@@ -96,6 +97,7 @@ pub(super) fn operate(cluster: &mut Cluster) -> Result<(), Violation> {
         RequestOp::FinishUpgrade
     } else {
         RequestOp::Members(Box::new(MembersRequest {
+            // One request in ten names an outdated configuration.
             config: newest.number - u64::from(rng.u8(0..10) == 0),
             op: draw_op(&newest, cluster.nodes.len(), &mut rng),
         }))
@@ -132,7 +134,7 @@ fn draw_op(newest: &Configuration, machines: usize, rng: &mut Rng) -> MembersOp 
     }
 }
 
-/// Any voters, and any of the other machines as read replicas.
+/// Draws a change to a random set of voters. Some of the other machines become read replicas, and the rest are removed.
 fn draw_change(newest: &Configuration, machines: usize, rng: &mut Rng) -> MembersOp {
     let mut nodes: Vec<NodeId> = (1..=machines as u16).map(NodeId).collect();
     rng.shuffle(&mut nodes);

@@ -89,6 +89,7 @@ fn stop(world: &World, outvoted: Option<NodeId>, rng: &mut Rng, counts: &mut Cou
         let coverage = &replay.salvaged.coverage;
         let voters = coverage.voters.iter().filter(|voter| nodes.contains(voter)).count();
         let quorum = coverage.voters.len() / 2 + 1;
+        // The salvage must claim to be complete exactly if the voters that it lacks are too few to form a quorum.
         if coverage.is_complete() != (voters > coverage.voters.len() - quorum) {
             return Err(format!("the directories of {nodes:?} are intact, and count as {coverage:?}"));
         }

@@ -188,6 +188,7 @@ impl Search<'_, '_> {
         self.lowest(sizes, |options, nodes| options.nodes = Some(nodes));
     }
 
+    /// Tries the run with fewer clients of each kind, and without each optional feature.
     fn fewer_clients(&mut self) {
         self.lowest(0..=1, |options, count| options.http_clients = Some(count));
         self.lowest(0..=2, |options, count| options.redis_clients = Some(count));
@@ -280,7 +281,7 @@ impl Search<'_, '_> {
             return;
         }
 
-        // Items that no longer occur need not be listed.
+        // First list exactly the items that occur in the best run. Those that no longer occur need not be listed.
         let named = with(&self.best, there(&self.summary));
         self.takes(&named, 1);
 
@@ -296,7 +297,8 @@ impl Search<'_, '_> {
 
                 let left = items[..from].iter().chain(items.iter().skip(from + part));
                 let candidate = with(&self.best, left.copied().collect());
-                // The larger the part, the more likely that the failure only needs other deliveries.
+                // Leaving items out also changes how messages are delivered, so a candidate gets several tries. The
+                // larger the part, the more likely it is that other deliveries bring the failure back.
                 let chances = (MANY * part as u32).div_ceil(items.len() as u32).max(FEW);
                 if self.takes(&candidate, chances) {
                     has_shrunk = true;
@@ -304,6 +306,7 @@ impl Search<'_, '_> {
                     from += part;
                 }
             }
+            // Single items are tried again and again, until none can be left out.
             if !has_shrunk || part > 1 {
                 part /= 2;
             }

@@ -69,6 +69,7 @@ pub(super) fn count_small_blocks(cluster: &Cluster) {
     }
 }
 
+/// Draws the thresholds of a run. Each range holds the exponents of two to which its threshold may be lowered.
 fn draw(settings: &Settings, rng: &mut Rng) -> Thresholds {
     let mut drawn = Thresholds::REAL;
     shrink(&mut drawn.ahead_slice_bytes, 10..=14, rng);

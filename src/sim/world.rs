@@ -129,7 +129,7 @@ impl World {
     fn happen(&mut self, event: Event) -> Result<(), Violation> {
         let World { cluster, clients, nemesis, init, digest, .. } = self;
         let now = cluster.now;
-        let text = text_of(&event);
+        let words = text_of(&event);
 
         // A timer that was moved leaves its old event in the queue. Such an event is not counted.
         match event {
@@ -142,10 +142,11 @@ impl World {
 
         cluster.shared.counts.borrow_mut().events += 1;
         cluster.shared.transcript.advance(now);
-        for word in [now.0, text.0, text.1] {
+        for word in [now.0, words.0, words.1] {
             digest.word(word);
         }
 
+        // What the event has brought for a client, if anything. It is delivered below.
         let mut told = None;
         match event {
             Event::Wake(node) => cluster.wake(node)?,
@@ -157,6 +158,7 @@ impl World {
             }
             Event::Closed { connection, to_acceptor } => told = cluster.on_closed(connection, to_acceptor)?,
             Event::ClientWake(client) => clients.wake(cluster, client)?,
+            // The client has crashed and been replaced since this operation was scheduled.
             Event::Submit { client, generation, .. } if cluster.clients[client].generation != generation => {}
             Event::Submit { client, lane, .. } => clients.submit(cluster, client, lane)?,
             Event::RedisTimer(client) => clients.redis.on_timer(cluster, client)?,

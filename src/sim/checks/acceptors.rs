@@ -18,6 +18,7 @@ impl Checks {
         }
         self.check_promise_is_kept(node, replica)?;
 
+        // The votes are compared only once after each start and each sync.
         if std::mem::replace(&mut self.disk_mut(node).is_compared, true) {
             return Ok(());
         }
@@ -51,7 +52,8 @@ impl Checks {
         self.report("promise-survives-restart", format!("{node} has promised {promised}, on its disk {durable}"))
     }
 
-    /// A promise would list each durable vote or copy, unless a later vote or the chosen entry has replaced it.
+    /// Checks that a promise would list each durable vote or copy, unless a later vote or the chosen entry has replaced
+    /// it.
     fn check_votes_are_kept(&self, node: NodeId, replica: &Replica) -> CheckResult {
         let first = replica.learner().chosen_upto().next();
         let reported = replica.reported_from(first);
@@ -71,7 +73,7 @@ impl Checks {
         Ok(())
     }
 
-    /// No record waits for a sync, so the disk must have all that the acceptor has.
+    /// Checks that the disk has all that the acceptor has. Call it only if no record waits for a sync.
     fn check_all_is_durable(&self, node: NodeId, replica: &Replica) -> CheckResult {
         let disk = &self.disks[usize::from(node.0) - 1];
         if replica.promised() > disk.promised {

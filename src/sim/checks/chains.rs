@@ -19,12 +19,14 @@ pub(super) struct ChainCounts {
 }
 
 impl Checks {
-    /// The chosen prefix has reached `slot`. If a whole chain ends there, its batch becomes the content of the slot.
+    /// Follows the chains when the chosen prefix has reached `slot`. If a whole chain ends there, its batch becomes the
+    /// content of the slot.
     pub(super) fn join_chain(&mut self, slot: Slot) -> CheckResult {
         let Some(part) = self.part_in(slot) else { return Ok(()) };
         let first = part.first;
         let last = part.last;
         self.chains.begun += u64::from(slot == first);
+        // A chain takes no effect if another entry interrupts it, or if a new configuration begins inside it.
         if !self.is_unbroken(slot) || self.configurations.begins_within(first.next()..=slot) {
             return Ok(());
         }

@@ -31,7 +31,8 @@ impl Costs {
         self.admitted.extend(machine.clients().open_costs().map(|(slot, entry, cost)| ((slot, entry.crc), cost)));
     }
 
-    /// The chosen `entry` has applied `commands`, and changed [`usage_of`] from `before` to `after`.
+    /// Checks that the chosen `entry` has taken no more than its leader admitted. It has applied `commands`, and
+    /// changed [`usage_of`] from `before` to `after`.
     pub(super) fn check(
         &mut self,
         (slot, entry): (Slot, &Entry),

@@ -165,7 +165,8 @@ impl Elections {
         Err(Violation { rule, text })
     }
 
-    /// A note of a node. `local`: the time of its own clock.
+    /// Follows a node's elections through one of its notes, and checks each step-down and each lost election. `local`:
+    /// the time of its own clock.
     ///
     /// # Errors
     /// A leader was deposed by a node without a pre-vote quorum, or a node does not wait between elections.
@@ -188,6 +189,8 @@ impl Elections {
                 self.candidacy(node).leads = false;
                 return self.check_deposed(*ballot, members.quorum(*ballot), now);
             }
+            // In a duel, which is an injected fault, a node campaigns again without backing off. So its backoff is not
+            // checked.
             Note::LostElection { .. } if self.candidacy(node).duels => self.candidacy(node).leads = false,
             Note::LostElection { tries, .. } => return self.check_backoff(node, *tries, local),
             _ => {}
@@ -202,6 +205,7 @@ impl Elections {
         };
         let followers = self.nodes.iter().filter(follows).count();
 
+        // `above` holds the higher ballots that were prepared in the same configuration, and whether each was allowed.
         let mut above = self.prepared.range((Excluded(ballot), Excluded(Ballot::floor(ballot.config() + 1))));
         let Some((highest, _)) = above.clone().next_back() else {
             return Ok(());

@@ -45,7 +45,8 @@ impl Evictions {
         !self.prefixes.is_empty() && !self.clients.contains(&command.writer.id())
     }
 
-    /// An eviction by `leader` is about to change `before`, with this version of the protocol in force.
+    /// Checks that an eviction by `leader` deletes only keys of its cache that have no lease. `before` is the store
+    /// before the eviction, and `version` the version of the protocol in force.
     pub(super) fn check(
         &mut self,
         slot: Slot,

@@ -106,6 +106,7 @@ impl Expected {
         self.unix_ms = content.unix_ms().unwrap_or(0);
         self.provenances.begin(content);
 
+        // The tuples sort in the order of expiry: by time, keys (`false`) before leases (`true`), and then by index.
         let expiries = self.present.iter().filter_map(|(key, item)| {
             let (time, index) = item.expiry.filter(|(time, _)| *time <= self.log_time && item.lease.is_none())?;
             Some((time, false, index, item.version, key.clone()))

@@ -33,7 +33,8 @@ impl LateWrites {
         self.paused = machine.clients().service_clock().paused(local);
     }
 
-    /// The gateway has made a request of bytes that arrived `age` ago.
+    /// Checks that a Redis or HTTP write cannot run too long after it has reached the node. The gateway has just made
+    /// this request of bytes that arrived `age` ago.
     pub(crate) fn check(
         &self,
         (port, request, age): (Port, &Request, Duration),

@@ -9,7 +9,8 @@ use synod_paxos::time::Time;
 use synod_paxos::{self as paxos, Ballot, Entry, Message, NodeId, Slot};
 
 impl Checks {
-    /// A node sends a message to a peer. `is_synced`: everything in its log is durable.
+    /// Checks a message that a node sends to a peer: its disk must prove what the message claims. `is_synced`:
+    /// everything in its log is durable.
     ///
     /// # Errors
     /// Its disk does not prove the message.
@@ -189,6 +190,8 @@ impl Checks {
         }
 
         let own = self.disks[usize::from(node.0) - 1].held.get(&slot).copied();
+        // Only the first ACCEPT for a slot is checked against the promises. After that, the leader's own vote at this
+        // ballot has replaced the one that it knew in phase 1.
         if own.is_none_or(|(accepted_at, _)| accepted_at < ballot) {
             let quorum = self.configurations.quorum(ballot);
             self.unless_ignored(self.elections.check_proposal(slot, (ballot, quorum), entry, own))?;
@@ -216,7 +219,8 @@ impl Checks {
         self.elections.on_link_change(node);
     }
 
-    /// A note of a node. `local`: the time of its own clock.
+    /// Checks a note of a node: the elections that it reports, and that it raises no alarm without a cause. `local`:
+    /// the time of its own clock.
     ///
     /// # Errors
     /// The note accuses a peer without a reason, or reports an election that should not have happened.

@@ -95,7 +95,8 @@ impl Checks {
         fail("queues-are-bounded", text)
     }
 
-    /// Checks a round that a leader considers confirmed.
+    /// Checks that a quorum has really followed a leader since it began the heartbeat round that it considers
+    /// confirmed.
     fn check_confirmed_round(&mut self, node: NodeId, machine: &Machine) -> CheckResult {
         let replica = machine.replica();
         let Role::Leader(ballot) = replica.role() else {
@@ -176,6 +177,8 @@ impl Checks {
             let data_before = data_bytes(&self.reference);
             let before = usage_of(&self.reference);
 
+            // The checker has joined the chains by itself: the last part of a whole chain has the batch as its content.
+            // The store must agree on which parts complete a chain.
             let is_whole = entry.kind == EntryKind::Part && !matches!(content, EntryContent::Part(_));
             if self.reference.complete_chain(entry).map(|batch| batch.is_some()) != Ok(is_whole) {
                 let what = if is_whole {

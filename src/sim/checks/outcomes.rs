@@ -76,7 +76,8 @@ impl Operations {
         fail("number-names-one-write", format!("a client's write {number} is {op}, and was {first} before"))
     }
 
-    /// A command runs for the first time under its number.
+    /// Checks a command that runs for the first time under its number: its operation must not have run under another
+    /// number, and its client must not have been told that it never will.
     pub(super) fn runs(&mut self, slot: Slot, command: &Command) -> CheckResult {
         self.transactions += u64::from(matches!(command.op, Op::Txn(_)));
         if self.has_equal_values {

@@ -50,7 +50,8 @@ impl Programs {
         commands.map(Vec::as_slice)
     }
 
-    /// `command` is about to change `before`, while `version` is in force.
+    /// Runs the program of `command` a second time, on the store `before` it, and compares its reply and effects with
+    /// those that the leader logged. `version` is the version of the protocol in force.
     pub(super) fn check(&mut self, slot: Slot, command: &Command, before: &Expected, version: u16) -> CheckResult {
         let Op::Effects(effects) = &command.op else {
             return Ok(());
@@ -66,7 +67,8 @@ impl Programs {
 
         let reply = effects.reply.as_ref().expect("simulated replies are small");
         let logged = Outcome::decode_all(reply).expect("an executor has encoded it");
-        // The leader may have ended the program early.
+        // Run only the units that the leader has run, since it may have ended the program early. Also leave out those
+        // whose outcome depended on more than the keys.
         let units = std::mem::take(&mut program.units).into_iter().zip(logged);
         let logged: Vec<Outcome>;
         (program.units, logged) = units.filter(|(_, outcome)| follows_from_keys(outcome)).unzip();
@@ -82,7 +84,8 @@ impl Programs {
         let encoded = view.finish();
         self.checked += 1;
 
-        // The number of subscribers is not in the log.
+        // The reply to a PUBLISH is the number of subscribers, which is not in the log. So only the effects are
+        // compared then.
         let publishes =
             effects.iter().any(|effect| matches!(effect, Effect::Publish { .. } | Effect::ShardPublish { .. }));
         if (outcomes == logged || publishes) && EffectReader::new(&encoded).flatten().eq(effects.iter()) {

@@ -91,7 +91,8 @@ fn stale_answer(served: &Served) -> Option<(Done, u32)> {
 }
 
 impl Checks {
-    /// A client's request has arrived at a node at `now`, and the node reads it at `read_at`.
+    /// Notes a client's request, and returns what its reply must satisfy; `None` if the reply is not checked. The
+    /// request has arrived at a node at `now`, and the node reads it at `read_at`.
     pub(crate) fn on_request(&mut self, request: &Request, now: Time, read_at: Time) -> Option<ExpectedReply> {
         self.time.on_request(request, read_at);
         self.programs.on_request(request);
@@ -121,7 +122,7 @@ impl Checks {
         self.expected.provenances.on_sent(request, user);
     }
 
-    /// A node replies to a client.
+    /// Checks a node's reply to a client against the chosen log, and notes its slot as acknowledged.
     ///
     /// # Errors
     /// The reply is wrong, differs from an earlier one, or is outdated.

@@ -39,12 +39,16 @@ impl ReplyRoomCheck {
         self.kept = kept_in(state);
     }
 
-    /// `state` has applied these commands in `slot`.
+    /// Checks that the cached replies have not grown beyond their limits, after `state` has applied these commands in
+    /// `slot`.
     pub(super) fn check(&mut self, slot: Slot, commands: &[Command], state: &State) -> CheckResult {
+        // The cache has its real size, which no run fills.
         if self.bytes == u64::MAX {
             return Ok(());
         }
 
+        // Each command may exceed the limits by the most that its client has had cached, and a program also by its
+        // error.
         let excess_of = |command: &Command| {
             let own = self.most_of_client.get(&command.writer.id()).copied().unwrap_or(0);
             own + if matches!(command.op, Op::Effects(_)) { ERROR_BYTES_MAX } else { 0 }
@@ -55,6 +59,7 @@ impl ReplyRoomCheck {
             *most = state.kept_bytes_of(id, u64::MAX).max(*most);
         }
 
+        // `kept[0]` is the size of all replies. The other items are those of each user.
         let earlier = std::mem::replace(&mut self.kept, kept_in(state));
         self.large_shares += u64::from(self.kept[1..].iter().any(|bytes| *bytes > self.bytes / 5 * 2));
 

@@ -71,6 +71,8 @@ impl Checks {
             let Some((chosen_at, entry)) = self.chosen(*slot) else {
                 continue;
             };
+            // A vote below the ballot that chose the slot did not help to choose it. `Ballot::ZERO` marks a learned
+            // entry.
             if *ballot != Ballot::ZERO && ballot < chosen_at {
                 continue;
             }

@@ -124,7 +124,8 @@ impl TimeCheck {
         *created = now.min(*created);
     }
 
-    /// `before` is about to apply an entry that is not void. Returns when the entry was created.
+    /// Checks the stamp of an entry that is not void, and the expiries that it causes, before `before` applies it.
+    /// Returns when the entry was created, if that is known.
     pub(super) fn begin_entry(
         &mut self,
         before: &State,
@@ -135,6 +136,7 @@ impl TimeCheck {
         let Some(created) = self.created.get(&(slot, entry.crc)).copied() else {
             return Ok(None);
         };
+        // An entry without a ballot is from before version 3, which makes no promises about real time.
         if stamp.ballot == Ballot::ZERO {
             return Ok(Some(created));
         }
@@ -186,7 +188,8 @@ impl TimeCheck {
         Ok(())
     }
 
-    /// A write has run for the first time, in an entry that was created at `created`.
+    /// Checks that a write does not run after a read has shown it as missing for good, and notes the TTLs that it sets.
+    /// The write has just run for the first time, in an entry that was created at `created`.
     pub(super) fn on_write(
         &mut self,
         slot: Slot,
@@ -209,6 +212,7 @@ impl TimeCheck {
             return fail("uncertain-write-is-decided", text);
         }
 
+        // The promises about real time hold only from the first barrier of version 3 on.
         if !self.barriers.is_empty() {
             self.note_lifetimes(slot, &command.op, (arrived, created), after);
         }
@@ -274,7 +278,8 @@ impl TimeCheck {
         }
     }
 
-    /// A linearizable read that arrived at `arrived` is answered.
+    /// Checks that the answer to a linearizable read shows no key whose TTL had passed when the read arrived, at
+    /// `arrived`.
     pub(super) fn on_read(&mut self, read: &RequestOp, done: &Done, arrived: Time) -> CheckResult {
         if read.is_old_read() || self.barriers.first().is_none_or(|first| done.slot < *first) {
             return Ok(());

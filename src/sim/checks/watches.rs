@@ -86,6 +86,7 @@ impl Expected {
         let shown = within.map(|(revision, key, value)| KeyChange {
             revision: *revision,
             key: key.clone(),
+            // A tagged value is 1 and the kind for a collection, or 0 and the bytes for a string.
             value: match (range.content, value) {
                 (RangeContent::Transitions | RangeContent::DetailedTransitions, _) => {
                     Some(self.transition(key, *revision))

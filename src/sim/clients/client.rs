@@ -229,13 +229,14 @@ impl SimClient {
     ) -> (RequestOp, Input) {
         let id = self.next_id(lane);
         let mut rng = self.stream(id);
-        rng.u64(..); // the pause before it
+        rng.u64(..); // skip the first number of the stream, which gave the pause before this operation
         let drawn = Duration::from_millis(rng.u64(100..=self.mix.deadline_ms));
         let at_least = if patience.is_none() && rng.bool() { self.seen_slot } else { Slot::ZERO };
 
         // Only plain operations are drawn from `rng`, so that other kinds do not change the plain ones of a seed.
         let mut other = Rng::with_seed(!rng.clone().u64(..));
-        // Mostly some seconds later, when the write can no longer run.
+        // Only a few operations settle an unknown write. So that mostly happens some seconds later, when the write can
+        // no longer run.
         let settles = newer == Newer::Any && !unknown.is_empty() && other.u8(0..SETTLES) == 0;
         self.settled[lane] = settles.then(|| unknown.swap_remove(other.usize(0..unknown.len())));
         let op = if self.settled[lane].is_some() {
@@ -268,7 +269,8 @@ impl SimClient {
         self.settled[lane].take()
     }
 
-    /// The lane and the operation of a token whose operation has ended.
+    /// Frees the lane of an operation that has ended, and remembers what its answer shows for later operations. Returns
+    /// the lane and the operation.
     pub fn ended(&mut self, token: u64, end: &End) -> (usize, Option<RequestOp>) {
         let lane = (token & ((1 << LANE_BITS) - 1)) as usize;
         let op = self.lanes[lane].take();
@@ -291,7 +293,9 @@ impl SimClient {
         if let End::Done(Served::Done(done)) = end
             && let Answer::Found(found) | Answer::CasFailed { current: Some(found) } = &done.answer
         {
-            let key = (token >> LANE_BITS) % self.mix.keys; // now and then the right one
+            // A later cas expects this value. It is filed under a key picked by the token, which is only sometimes the
+            // key that was read. So some of those cas operations can succeed, and others fail.
+            let key = (token >> LANE_BITS) % self.mix.keys;
             self.seen.insert(key, found.value.clone());
         }
         (lane, op)
@@ -319,6 +323,7 @@ impl SimClient {
             None => true,
         });
 
+        // The weights are those of get, put, delete, cas and stale read, in this order.
         match kind {
             Some(0) | None => RequestOp::Get { key },
             Some(1) => RequestOp::Write(Op::Put {

@@ -105,7 +105,7 @@ impl HttpClients {
         Ok(())
     }
 
-    /// These clients speak HTTP.
+    /// Makes these clients HTTP clients, and schedules the first request of each.
     pub(crate) fn begin(&mut self, cluster: &mut Cluster, clients: Range<usize>) {
         for (name, client) in (FIRST_NAME..).zip(clients) {
             let mut rng = cluster.prng.stream(Stream::Client, name as u64, u64::MAX - 1);
@@ -188,7 +188,8 @@ impl HttpClients {
         self.set_timer(cluster, client, timeout, true);
     }
 
-    /// Bytes arrive from the node.
+    /// Passes bytes from the node to the client's check of responses, and ends the request once its response is
+    /// complete.
     fn on_bytes(&mut self, cluster: &mut Cluster, client: usize, bytes: &[u8]) -> Result<(), Violation> {
         let version = cluster.shared.checks.borrow().version();
         let state = self.get(client);
@@ -217,10 +218,13 @@ impl HttpClients {
         }
     }
 
+    /// Ends the client's request and schedules its next one. Unless it was served, the client moves to another node.
     fn end_request(&mut self, cluster: &mut Cluster, client: usize, verdict: Verdict) {
         let nodes = cluster.nodes.len();
         let healthy = cluster.majority();
         let state = self.get(client);
+        // Unless the operation goes on, it is over. It counts as served if it began after the faults and has not
+        // failed.
         if verdict != Verdict::Again
             && let Some((_, true)) = state.begun.take()
             && verdict != Verdict::Failed
@@ -229,7 +233,7 @@ impl HttpClients {
         }
 
         if verdict != Verdict::Served {
-            // After the faults, the other nodes would only delay the end of the run.
+            // After the faults, pick a healthy node: the others would only delay the end of the run.
             state.node = state.rng.choice(healthy).unwrap_or((state.node + 1) % nodes);
             cluster.disconnect_all(client);
         }

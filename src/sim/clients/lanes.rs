@@ -59,6 +59,8 @@ impl Program for Lanes {
             library.replace_client(cluster, client)?;
         }
 
+        // After the faults (`patience` is set), every operation must succeed. So only kinds that the cluster's version
+        // serves are drawn.
         let newer = match patience {
             None => Newer::Any,
             Some(_) if cluster.shared.checks.borrow().version() > 3 => Newer::Served,
@@ -138,8 +140,8 @@ impl Lanes {
         };
         self.asked.swap_remove(place);
 
-        // A key may hold a list. After a lost attempt, such a refusal leaves a write unknown: the list may be gone when
-        // that attempt arrives.
+        // `WrongType` counts as served, because a key may hold a list. After a lost attempt, that refusal even leaves a
+        // write unknown: the list may be gone when the lost attempt arrives.
         let has_met_list = matches!(
             end,
             End::NotDone(failure) | End::Unknown(failure) if failure.cause == Cause::Code(Code::WrongType)

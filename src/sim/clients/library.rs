@@ -251,6 +251,7 @@ impl Library {
         let has_run = match end {
             OperationEnd::Done(Served::Done(done)) => done.answer != Answer::Never,
             OperationEnd::Done(_) => return Ok(()),
+            // A refused write has not run. A refused settle shows that of its write only if the refusal is `TooLate`.
             OperationEnd::NotDone(failure) if !is_settled || failure.cause == Cause::Code(Code::TooLate) => false,
             OperationEnd::Unknown(_) if !is_settled => {
                 self.mark_unknown(client, op);
@@ -339,7 +340,8 @@ impl Library {
         recorded.map_err(|error| unrecorded(&error))
     }
 
-    /// Replaces a client with a new one that does nothing yet.
+    /// Replaces a client with a new one that does nothing yet. The operations that were in flight end with an unknown
+    /// outcome.
     pub(crate) fn replace_client(&mut self, cluster: &mut Cluster, client: usize) -> Result<(), Violation> {
         let cause = Cause::Closed;
         let why = String::new();

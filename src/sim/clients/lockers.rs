@@ -199,6 +199,8 @@ impl Lockers {
             return self.step_claim(library, cluster, client);
         };
 
+        // The lock is about to be lost, so the work must end in the time that is left. A client that does not renew
+        // uses all of it.
         if let Some(left) = hold.must_end_within(now)
             && !locker.is_ending
         {
@@ -258,7 +260,7 @@ impl Lockers {
                     return self.request_lock(library, cluster, client, Request::Leave, op);
                 }
                 if after.is_some() {
-                    claim.on_watch_ended(now); // these clients have none, and look again soon
+                    claim.on_watch_ended(now); // these clients do not watch the key, but look again soon
                 }
                 lock_later(cluster, client, until.min(now + LOOK_EVERY));
                 Ok(())
@@ -339,7 +341,7 @@ impl Lockers {
         Ok(())
     }
 
-    /// A client has the lock.
+    /// Begins the work of a client that has just got the lock, and checks that no other client holds it.
     fn begin_hold(
         &mut self,
         library: &mut Library,
@@ -352,6 +354,7 @@ impl Lockers {
         };
 
         locker.renews = locker.rng.bool();
+        // A client that does not renew is given more work than any TTL allows, so that it works until the last moment.
         let work = if locker.renews { locker.rng.u64(0..WORK_US) } else { 2 * WORK_US };
         locker.done_at = cluster.now + Duration::from_micros(work);
         locker.hold = Some(hold.clone());
@@ -365,7 +368,8 @@ impl Lockers {
         self.step_lock(library, cluster, client)
     }
 
-    /// Compares what a client counts as held with all others.
+    /// Checks `one-lock-holder`: no other client may count the lock as held now, and a new holder must have a higher
+    /// token than all before it.
     fn check_holder(&mut self, cluster: &Cluster, client: usize, hold: &Hold) -> Result<(), Violation> {
         let now = cluster.now;
         if hold.time_left(now).is_zero() {
@@ -376,10 +380,13 @@ impl Lockers {
         let token = hold.token();
         let until = hold.until();
         let expires_at = hold.expires_at();
-        let since = expires_at - 10 * expires_at.since(until); // a tenth is left for clocks
+        // `until` is a tenth of the TTL before `expires_at`, as a margin for clocks. So ten times that margin is the
+        // TTL.
+        let since = expires_at - 10 * expires_at.since(until);
         let holder = Holder { token, since, until };
         let before = self.holders.insert(client, holder);
 
+        // Before version 3, log time may gain on real time, so locks from before then are not compared.
         let Some(promised_since) = cluster.shared.checks.borrow().keeps_time_since() else {
             return Ok(());
         };

@@ -167,7 +167,7 @@ impl RedisClients {
         }
     }
 
-    /// These clients speak the Redis protocol.
+    /// Makes these clients Redis clients, and schedules the first conversation of each.
     pub(crate) fn begin(&mut self, cluster: &mut Cluster, clients: Range<usize>) {
         for (index, client) in clients.enumerate() {
             let mut rng = cluster.prng.stream(Stream::Client, (FIRST_NAME + index) as u64, u64::MAX - 1);
@@ -217,7 +217,7 @@ impl RedisClients {
         }
     }
 
-    /// Bytes arrive from the node.
+    /// Passes bytes from the node to the client's conversation, through its cache if it has one.
     fn on_bytes(&mut self, cluster: &mut Cluster, client: usize, bytes: &[u8]) -> Result<(), Violation> {
         let state = self.get(client);
         if let Some(cache) = &mut state.cache {
@@ -253,6 +253,7 @@ impl RedisClients {
             None => {
                 let node = state.node;
                 let must_be_served = state.must_be_served;
+                // A healthy node gets four of its timeouts, because a command makes at most three requests.
                 let patience = if must_be_served && cluster.majority().contains(&node) {
                     4 * cluster.nodes[node].redis_timeout
                 } else {
@@ -274,7 +275,8 @@ impl RedisClients {
             return Ok(());
         };
 
-        // Any node may have led meanwhile, and one that is down cannot show what it remembered.
+        // A leader that has forgotten the changes since a WATCH may abort the transaction without a conflict. Any node
+        // may have led meanwhile, and one that is down cannot show what it remembered.
         conversation.has_forgetful_node = cluster.nodes.iter().any(|node| {
             node.machine().is_none_or(|machine| machine.state().changes_after(state.begun_at_revision).is_none())
         });
@@ -367,6 +369,8 @@ impl RedisClients {
         let state = self.clients.get_mut(&client)?;
         let index = state.index;
 
+        // For the check of expiry at the end of a run, the first client sets one key with a TTL. Then all clients stay
+        // silent.
         if let Some(ttl) = self.wanted_ttl {
             return (index == 0).then(|| history.begin_expiring(index, ttl, &mut state.rng));
         }

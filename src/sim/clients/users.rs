@@ -84,6 +84,8 @@ impl Permission {
         }
     }
 
+    /// Whether a user with this permission may send `op`. The checker decides this by itself, to compare it with the
+    /// gateway.
     fn permits(self, op: &RequestOp) -> bool {
         let names_nothing = match op {
             RequestOp::Write(Op::Close) | RequestOp::Status | RequestOp::Nodes | RequestOp::Unwatch { .. } => true,

@@ -120,7 +120,7 @@ impl Watchers {
 }
 
 impl Program for Watchers {
-    /// Begins a watch. The client ends the one that it has, or dies.
+    /// Begins the client's next watch, and ends the one that it has. A restless client may die instead.
     fn on_due(
         &mut self,
         library: &mut Library,
@@ -189,12 +189,12 @@ impl Program for Watchers {
                 }
                 return Ok(());
             }
-            // A program would read the range again.
+            // The changes are lost. A real program would read the range again; this client just continues from there.
             End::Done(Served::Compacted { after }) => {
                 watcher.position.after = *after;
                 "watches compacted"
             }
-            // Older builds know no previous values.
+            // Older builds cannot report previous values, so the next watch does without them.
             End::NotDone(failure)
                 if failure.cause == Cause::Code(Code::NotSupported)
                     && watcher.position.range.content.has_previous() =>

@@ -118,6 +118,8 @@ impl Cluster {
             process.sent_snapshot_at = Some(at);
         }
 
+        // If the bandwidth between nodes is limited, the frame occupies its direction of the connection while it is
+        // transmitted.
         if is_between_nodes && let Some(time) = self.network.transmit((from, to), bytes.len()) {
             link.stall(to_acceptor, at.max(link.stalled_until[usize::from(!to_acceptor)]) + time);
         }
@@ -127,6 +129,8 @@ impl Cluster {
                 let frame = Crossing { connection, bytes: bytes.len(), sent_at: at, free_at };
                 let crossed_at = sick.cross(frame, end == to);
                 link.stall(to_acceptor, crossed_at);
+                // Empty frames stand for the bytes that arrive meanwhile. Without them, the receiver would close a slow
+                // connection.
                 for heard_at in sick.signs_of_life(free_at, crossed_at) {
                     self.queue.push(heard_at, Event::Frame { connection, to_acceptor, bytes: Bytes::new(), sent: at });
                 }
@@ -166,6 +170,7 @@ impl Cluster {
         if first.is_none() {
             self.shared.transcript.message(at, (from, to), Transit::Lost("lost"), || text_of(&bytes));
         }
+        // A duplicate is always free to overtake other frames.
         for (delay, overtakes) in [(first, delivery.overtakes), (second, true)] {
             let Some(delay) = delay else { continue };
             let frame = Event::Frame { connection, to_acceptor, bytes: bytes.clone(), sent: at };
@@ -232,7 +237,7 @@ impl Cluster {
         self.queue.push(at, Event::Connected { connection, refused });
     }
 
-    /// The answer to a dial reaches the dialler.
+    /// Tells the dialler whether its dial was accepted or refused, unless it is cut off or has given up.
     pub(crate) fn on_connected(&mut self, connection: u64, refused: bool) -> Delivered {
         let Some((acceptor, dialler)) = self.ends(connection, false) else {
             return Ok(None);
@@ -283,10 +288,12 @@ impl Cluster {
         };
         if !is_heard || has_gap[direction] || !self.network.reaches(from, to) {
             told(Transit::Lost(if is_heard { "cut off" } else { "no power there" }));
+            // A byte stream or a watch must not continue after a loss, so nothing later arrives in this direction.
             if let Some(link) = self.connections.get_mut(&connection) {
                 link.has_gap[direction] |= is_watcher || port != Port::Binary;
             }
 
+            // Nodes rely on TCP not to lose these frames while their link exists, so they are sent again.
             let is_kept = [FrameType::Roster, FrameType::Ping, FrameType::Pong]
                 .iter()
                 .any(|kept| bytes.get(TYPE_AT) == Some(&kept.byte()));

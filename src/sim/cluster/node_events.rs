@@ -132,7 +132,8 @@ impl Cluster {
         }
     }
 
-    /// A leader without a quorum must step down: a client that waits for it could be served by another leader.
+    /// Checks that a leader which has not heard a quorum for long has stepped down. A client that waits for it could be
+    /// served by another leader.
     fn check_quorum(&self, node: usize) -> Result<(), Violation> {
         let sim_node = &self.nodes[node];
         let Some(process) = &sim_node.process else {
@@ -185,6 +186,7 @@ impl Cluster {
         }
     }
 
+    /// Counts why a node's process has ended, and stops it.
     fn on_exit(&mut self, node: usize, ending: Exit) -> Result<(), Violation> {
         self.log_at(Host::Node(node), || format!("ends: {ending}"));
         let death = match ending {

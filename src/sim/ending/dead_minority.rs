@@ -78,7 +78,7 @@ impl Phase<'_> {
         self.emptied = Some(node);
         self.world.cluster.stop_process(place(node), StopCause::PowerLost);
         disk_loss::lose(&mut self.world.cluster, place(node));
-        // No old copy can bring a lost block back any more.
+        // The disk is empty, and no old copy will be restored any more. So an unreadable block cannot come back.
         self.world.cluster.nodes[place(node)].has_lost_block = false;
 
         let deadline = self.world.cluster.now + PATIENCE;

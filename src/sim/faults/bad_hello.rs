@@ -36,8 +36,9 @@ pub(crate) fn greet_badly(
     let Some(process) = &mut sim_node.process else {
         return Ok(());
     };
+    // The node must be idle, so that it reacts in the turn that starts at once.
     let busy_until = sim_node.busy_until.max(sim_node.paused_until);
-    // The second HELLO would wait until the gateway reads again.
+    // A gateway that is short of memory has stopped reading, and would see the second HELLO only later.
     let is_paused = kind == Fault::RepeatedHello && process.env.is_short_of_memory();
     if busy_until > now || process.env.has_arrivals() || is_paused {
         return Ok(());

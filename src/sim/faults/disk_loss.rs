@@ -80,6 +80,7 @@ pub(crate) fn flip_bit_at_rest(cluster: &mut Cluster, node: usize, rng: &mut Rng
         _ => return,
     };
 
+    // `begin` is 0 only for a snapshot. In a segment, the damage lies before the last unit.
     let contents = sim_node.disk.contents(name).unwrap_or_default();
     let end = match begin {
         0 => contents.len(),
@@ -142,7 +143,8 @@ pub(crate) fn delete_files(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
 
 /// Kills the process, and overwrites its log with zeros from the beginning or the end of its oldest segment on.
 pub(crate) fn zero_log(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
-    // On a full disk, `SYNCED` may be behind.
+    // Two cases are left out. On a full disk, `SYNCED` may be behind. And a node that was once the only voter may
+    // refuse to start with a damaged log.
     let was_alone = cluster.shared.checks.borrow().was_only_voter(cluster.nodes[node].id);
     if !may_lose_disk(cluster, node) || cluster.nodes[node].is_full || was_alone {
         return;
@@ -152,7 +154,7 @@ pub(crate) fn zero_log(cluster: &mut Cluster, node: usize, rng: &mut Rng) {
     cluster.stop_process(node, StopCause::Killed);
     let SimNode { id, disk, .. } = &cluster.nodes[node];
     let names = disk.list().unwrap_or_default();
-    // The system writes `SYNCED` out while the node is down.
+    // The operating system writes `SYNCED` out while the node is down. The empty overwrite stands for that.
     disk.overwrite("SYNCED", 0, &[]);
     disk.sync_directory().expect("a killed process leaves no fault behind");
 

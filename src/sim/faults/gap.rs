@@ -36,7 +36,9 @@ impl Gap {
         }
     }
 
-    /// Whether a frame that a node sends to a peer is lost.
+    /// Decides whether a frame that node `from` sends to a peer is lost, and advances the fault. First, every ACCEPT of
+    /// one slot with effects is lost. Once effects for a later slot have passed, the leader's later messages are lost
+    /// too.
     pub(crate) fn loses(&mut self, from: usize, bytes: &Bytes, now: Time) -> bool {
         match *self {
             Gap::Off => return false,

@@ -163,7 +163,7 @@ impl Nemesis {
                 bad_hello::greet_badly(cluster, kind, (node, other), rng)?;
             }
             Fault::RestartAround => restart_around_leader(cluster, rng),
-            // Lessons need the second form.
+            // With a broken rule, the fault always takes the form in the next arm, which the lessons need.
             Fault::LostVote if cluster.options.keeps_all_rules() && rng.bool() => {
                 disk_loss::leave_stale_witness(cluster, other, rng);
             }
@@ -225,7 +225,7 @@ fn inject_into_node(
             cluster.fault(kind);
             lose_power(cluster, node);
         }
-        // Counted when it takes effect.
+        // These only arm the disk. The fault is counted when it takes effect.
         Fault::PowerCutInOperation | Fault::KillInOperation => {
             cluster.nodes[node].is_killed_in_operation = kind == Fault::KillInOperation;
             let time_within = rng.u64(1..=6);
@@ -275,6 +275,7 @@ fn inject_into_node(
         }
         Fault::WallClockJump => {
             cluster.fault(kind);
+            // Only the first nodes ever get a wrong date, so that the clocks of a majority stay right.
             let minority = (cluster.nodes.len() / 2).max(1);
             let error_ms = [0, 5_000, 3_600_000][rng.usize(0..3)];
             cluster.nodes[node % minority].wall_clock_error_ms = if rng.bool() { error_ms } else { -error_ms };

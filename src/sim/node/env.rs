@@ -303,12 +303,13 @@ impl SimEnvironment {
             }
             self.take(arrival, at, machine, inputs);
         }
+        // What was not read stays in the inbox, ahead of anything that has arrived meanwhile.
         let late = std::mem::replace(&mut self.inbox, inbox.collect());
         self.inbox.extend(late);
 
         let unread_since = self.inbox.iter().map(|(at, _)| self.clock.at(*at)).min();
         self.gateway.gateway.on_polled(unread_since.unwrap_or(local), local, |_| false);
-        // Input that was not read yet may be a sign of life.
+        // Timeouts of connections are checked only when all input is read, because unread input may be a sign of life.
         if self.inbox.is_empty() {
             self.gateway.late_writes.on_all_read(machine, local);
             self.sockets.on_deadlines(self.local(), machine.identity(), inputs);

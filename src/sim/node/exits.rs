@@ -113,6 +113,8 @@ impl SimNode {
         self.machine().is_some_and(|machine| machine.replica().acceptor().is_none())
     }
 
+    /// Returns the exit that explains why the process has ended with `fatal`. Without a fault that explains it, that is
+    /// a violation.
     pub(super) fn exit_of(&self, fatal: &Fatal) -> Result<Exit, Violation> {
         if let Some(ending) = self.exit_in_operation() {
             return Ok(ending);

@@ -41,6 +41,7 @@ impl Cache {
             };
 
             match (reply, &mut conversation) {
+                // A push (`>`) is an invalidation: of all keys if it has a null, and otherwise of the listed ones.
                 (Reply::Array(push), _) if self.input.starts_with('>') => {
                     let before = self.entries.len();
                     match &push[..] {
@@ -52,6 +53,7 @@ impl Cache {
                     }
                     self.invalidated += (before - self.entries.len()) as u64;
                 }
+                // The first two replies answer the greeting, which switches on RESP3 and tracking.
                 (reply, _) if self.greeted.len() < 2 => self.greeted.push(reply.code().is_none()),
                 (reply, Some(conversation)) => {
                     if let Command::Data(DataCommand::Get(key)) = conversation.accept(reply.clone(), now)?

@@ -103,6 +103,8 @@ impl Conversation {
             // Where each chunk starts, and the pause before it in microseconds.
             let pause_us_max = if replies_before > 0 { PIPELINE_PAUSE_US } else { 0 };
             let mut cuts = vec![(0, rng.u64(0..=pause_us_max))];
+            // Sometimes the client stalls in the middle of the command after an EXEC, when the transaction has already
+            // run.
             let exec = pipeline.iter().position(|command| *command == Command::Exec);
             if let Some(exec) = exec.filter(|exec| exec + 1 < ends.len() && rng.u8(0..STALLS) == 0) {
                 let stall_us = rng.u64(0..=stall_max.as_micros() as u64);

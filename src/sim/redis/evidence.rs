@@ -180,6 +180,8 @@ impl Reader {
         Ok(None)
     }
 
+    /// Checks the reply to an EXEC. Returns the commit or the abort that it shows; `None` if it shows nothing certain
+    /// about the keys.
     fn on_exec(&mut self, reply: &Reply, sent: Time) -> Result<Option<Action>, &'static str> {
         let queued = self.queued.take().unwrap_or_default();
         let is_aborted = *reply == Reply::Null || reply.code() == Some("EXECABORT");

@@ -114,6 +114,7 @@ impl History {
         }
 
         let number = conversation.round;
+        // A round is complete once its audit, which reads all of its keys, has been served.
         let is_complete = conversation.is_audit && conversation.outcome() == Outcome::Served;
         let round = self.rounds.get_mut(&number).expect("it has a running conversation");
         round.running -= 1;

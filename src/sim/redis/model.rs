@@ -89,6 +89,7 @@ impl Model {
         }
 
         match (command, self.run(command), reply) {
+            // The model has no clock, so any remaining time up to the full TTL is right.
             (DataCommand::Pttl(_), Reply::Number(ttl @ 0..), Reply::Number(left)) => (0..=ttl).contains(left),
             (_, expected, _) => expected == *reply,
         }

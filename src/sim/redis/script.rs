@@ -93,8 +93,9 @@ impl Generator<'_> {
         }
     }
 
-    /// Before version 3, a node runs RENAME, COPY and a conditional SET with GET by reading the keys and then writing them,
-    /// with retries. The other commands in the same pipeline or transaction then take that path too.
+    /// Draws a command on strings. Before version 3, a node runs RENAME, COPY and a conditional SET with GET by reading
+    /// the keys and then writing them, with retries. The other commands in the same pipeline or transaction then take
+    /// that path too.
     fn string_command(&mut self) -> DataCommand {
         let key = self.rng.usize(0..KEYS);
         match self.rng.u8(0..20) {

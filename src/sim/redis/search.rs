@@ -42,6 +42,7 @@ impl Problem {
     /// Searches depth-first for an order that explains all replies. If there is none, the verdict shows how far the
     /// search got.
     pub(super) fn solve(&self) -> Verdict {
+        // `State::applied` has only one bit for each uncertain write.
         if self.uncertain.len() > u128::BITS as usize {
             return Verdict::Undecided;
         }
@@ -50,6 +51,8 @@ impl Problem {
         let mut stack = vec![State::default()];
         let mut furthest = (Time::ZERO, Model::default());
         while let Some(state) = stack.pop() {
+            // `horizon` is the earliest reply among the steps that could be next. If there is no such step, all are
+            // explained.
             let Some(horizon) = self.next_steps(&state).map(|(_, step)| step.answered).min() else {
                 return Verdict::Linearizable;
             };

@@ -281,7 +281,7 @@ impl Run {
         let is_waiting = reply.is_empty() && self.scenario.is_open(socket);
 
         match (client.state, number) {
-            // The worker is restarted.
+            // Now and then a worker is restarted while it waits for a job.
             (State::Fetches, _) if is_waiting && self.is_stormy() && self.rng.u8(..) == 0 => self.give_up(client),
             _ if is_waiting => {}
             (State::Pushes(job), Some(_)) => {
@@ -296,7 +296,9 @@ impl Run {
                 if client.kind == Kind::Recording {
                     self.scenario.close(socket);
                 }
-                // A node that lives on and fails the write may not be noticed, which the promise leaves out.
+                // The job runs if its second command has succeeded. Under faults, it also runs if that failed at a node
+                // that is still alive: such a failure may go unnoticed, and `unconfirmed-job-returns` does not cover
+                // it.
                 if number.is_some() || (self.has_faults() && self.scenario.machine(socket.node).is_some()) {
                     self.run_job(client, job);
                 } else {

@@ -25,11 +25,13 @@ impl Service<'_> {
         self.watch_and_delete()
     }
 
-    /// Waiters keep their places while they change nodes, and get the lock one after another.
+    /// Checks that waiters keep their places in a lock's queue while they change nodes, and get the lock one after
+    /// another.
     fn take_turns(&mut self) -> Result<(), Violation> {
         const LOCK: &str = "POST /v1/locks/service";
         let mut leases = Vec::new();
         let mut token = 0;
+        // The first contender gets the lock, with a lease that outlasts this check. The others join the queue.
         for ttl in [40 * WAITER_TTL].into_iter().chain([WAITER_TTL; WAITERS]) {
             let grant = json!({ "ttl_ms": ttl.as_millis() as u64, "prefix": "lock/service/" });
             let lease = self.call("POST /v1/leases", Some(grant))?["id"].take();
@@ -41,6 +43,8 @@ impl Service<'_> {
         }
 
         let mut waits = Vec::new();
+        // Each waiter abandons one request, and repeats it at a random node. They do so in reverse order, so that only
+        // their places in the queue can explain the order in which they get the lock.
         for lease in leases[1..].iter().rev() {
             let body = json!({ "lease": lease, "wait_ms": 60_000 });
             let abandoned = self.request(LOCK, Some(body.clone()))?;
@@ -49,7 +53,8 @@ impl Service<'_> {
             waits.insert(0, self.request(LOCK, Some(body))?);
         }
         if self.is_rare(3) {
-            self.world.run_for(WAITER_TTL + WAITER_TTL / 10)?; // only the nodes renew their leases
+            // The leases survive this only if the nodes renew them for the waiters.
+            self.world.run_for(WAITER_TTL + WAITER_TTL / 10)?;
         }
 
         for (turn, lease) in leases.iter().enumerate() {
@@ -88,7 +93,7 @@ impl Service<'_> {
             self.read_until(watch, ORDINARY, |text| text.matches("\"delete\"").count() >= count || has_ended(text))?;
         disconnect(&mut self.world.cluster, self.host, watch);
 
-        // Some clusters remember almost no changes.
+        // Some clusters remember almost no changes, so the watch may end as compacted. There is nothing to check then.
         if events.contains("\"compacted\"") {
             return Ok(());
         }

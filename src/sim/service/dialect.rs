@@ -65,6 +65,7 @@ impl Dialect {
             ("VALUE", Request::Put(number)) => format!("{VALUE_PREFIX}{number}-of-{name}"),
             ("WORD", _) => format!("word-{serial}-of-{name}"),
             ("LARGE", _) => "x".repeat(FREE_BYTES as usize * 3 / 2),
+            // `KEYS` belongs to a script, and is not the placeholder `KEY`.
             _ if word.contains("KEYS") => word.into(),
             _ => (word.replace("KEY", &key))
                 .replace("LIST", &format!("{KEY_PREFIX}-service/list"))

@@ -19,6 +19,8 @@ const ROOM_BYTES: usize = 12 << 20;
 const REPLY_BYTES: usize = 2 << 20;
 
 impl Service<'_> {
+    /// Lets one user fill the reply cache until a write is refused, and checks that another user's small commands
+    /// succeed.
     pub(super) fn fill_reply_room(&mut self) -> Result<(), Violation> {
         let reply_bytes = self.scale.bytes(REPLY_BYTES);
         let page = key("reply");

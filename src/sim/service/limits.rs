@@ -41,8 +41,8 @@ impl Scale {
         settings.backlog_bytes = self.bytes(real.backlog_bytes);
         settings.window_slots = real.window_slots;
         settings.queue_requests = real.queue_requests;
-        // This needs the real α. No round of heartbeats begins during a chain that is longer than α, so its parts would
-        // be resent.
+        // The real sizes need the real α too. No round of heartbeats begins during a chain that is longer than α, so
+        // the parts of such a chain would be resent.
         settings.alpha = real.alpha;
 
         node.entry_bytes = self.bytes(BODY_BYTES_MAX);

@@ -78,6 +78,7 @@ struct Writer {
 }
 
 impl Service<'_> {
+    /// Draws the nodes that take large writes and the speed of the links, and runs the checks of this module on them.
     pub(super) fn check_load(&mut self) -> Result<(), Violation> {
         let mut nodes = vec![self.any_follower().unwrap_or_else(|| self.any_member())];
         nodes.extend((1..UPLOADERS[self.rng.usize(..UPLOADERS.len())]).map(|_| self.any_member()));
@@ -134,7 +135,8 @@ impl Load<'_> {
         // The reply to a follower may also wait behind the first parts of the next chain.
         let chain = Duration::from_millis(1_000 * large_bytes as u64 / bytes_per_second);
         self.wait_max = chain + chain / 2 + RETRY_TIME;
-        // Only voters slow the leader down. If it has no other, a write at a read replica waits for every chain before it.
+        // Only voters slow the leader down. If it is the only voter, a write at a read replica waits for all earlier
+        // chains.
         let members = self.world.cluster.shared.checks.borrow().newest_configuration();
         if members.ids(MemberRole::Voter).len() == 1 {
             self.replica_lag = chain * (nodes.len() as u32 - 1);
@@ -158,7 +160,8 @@ impl Load<'_> {
 
         self.renew(nodes[nodes.len() - 1])?;
         self.world.cluster.network.bytes_per_second = None;
-        // What a node fetches after the coming restart would count as its replay.
+        // Let all members catch up now. What a node fetched after the coming restart would be counted as part of its
+        // replay.
         self.await_members()
     }
 
@@ -231,7 +234,7 @@ impl Load<'_> {
         let begun = self.world.cluster.now;
         self.beside_small_writes(dialect, vec![(node, command); RENEWALS])?;
 
-        // A process that has just sent its snapshot puts off its next one.
+        // Count the case in which a node has just sent its snapshot, because such a node puts off its next one.
         let cluster = &self.world.cluster;
         let processes = cluster.majority().into_iter().filter_map(|node| cluster.nodes[node].process.as_ref());
         let mut sent = processes.filter_map(|process| process.sent_snapshot_at);
@@ -293,7 +296,8 @@ impl Load<'_> {
             for writer in &mut small {
                 self.receive(writer, ORDINARY)?;
                 let is_behind = self.behind.contains(&writer.node);
-                // A stalled node sends its clients away. A command that crosses the close has not been taken.
+                // A node that is behind may close its Redis connections. A command that was on its way then has not
+                // been taken.
                 if is_behind && self.world.cluster.clients[self.host].endpoint_of(writer.connection).is_none() {
                     writer.sent_at = None;
                     continue;

@@ -186,7 +186,7 @@ impl Service<'_> {
         }
     }
 
-    /// Every resident meets a refusal, and goes on.
+    /// Makes every resident run into this refusal, and checks that its ordinary requests succeed afterwards.
     fn meet(&mut self, refusal: &'static Refusal) -> Result<(), Violation> {
         let is_upgraded = self.world.cluster.shared.checks.borrow().version() >= TIMELINE_VERSION;
         if refusal.cause == Cause::OldVersion && is_upgraded {

@@ -23,7 +23,7 @@ pub(super) const EVENTS: [&str; 5] = [
     "beside garbage",
 ];
 
-/// Closes the neighbour's connections, and begins something else on new ones.
+/// Closes the neighbour's connections, and begins a random kind of misbehaviour on new ones.
 pub(super) fn misbehave(world: &mut World, host: usize, scale: Scale, rng: &mut Rng) -> Result<(), Violation> {
     for connection in Vec::from_iter(world.cluster.clients[host].connections.values().copied()) {
         disconnect(&mut world.cluster, host, connection);
@@ -31,6 +31,8 @@ pub(super) fn misbehave(world: &mut World, host: usize, scale: Scale, rng: &mut 
 
     let key = format!("{KEY_PREFIX}-service/page");
     let kind = rng.usize(..EVENTS.len());
+    // The kinds are: endless scripts, fetching a large value over Redis, the same over HTTP, a command that is never
+    // finished, and garbage.
     let (count, port, bytes) = match kind {
         0 => {
             let script = ["while true do end", "#!lua flags=no-writes\nwhile true do end"][rng.usize(..2)];

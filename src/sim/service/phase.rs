@@ -39,6 +39,7 @@ pub(super) fn key(name: &str) -> String {
 /// Lets time pass until the members have followed one leader for [`STEADY`], in at least this protocol version.
 pub(super) fn await_health(world: &mut World, version: u16) -> Result<(), Violation> {
     let begun = world.cluster.now;
+    // The leader that all members follow, and since when.
     let mut steady = (None, world.cluster.now);
     while world.cluster.now.since(steady.1) < STEADY {
         let members = world.cluster.majority();

@@ -21,7 +21,8 @@ pub(super) struct TicketedWrite {
 }
 
 impl Service<'_> {
-    /// A follower forwards a write as all links break. They heal near the end of the request's timeout.
+    /// Checks that a write runs only once if it is repeated after an outage. A follower forwards it as all links break,
+    /// and they heal near the end of the request's timeout.
     pub(super) fn repeat_after_outage(&mut self) -> Result<(), Violation> {
         let Some(follower) = self.any_follower() else { return Ok(()) };
         if !self.is_rare(1) {

@@ -135,6 +135,8 @@ impl Resident {
         }
     }
 
+    /// Checks one reply. A refusal counts as survived once a write and then a read have succeeded after it; `met`
+    /// tracks that.
     fn check(&mut self, request: Request, reply: &Reply, is_healthy: bool, cluster: &Cluster) -> Result<(), Violation> {
         match request {
             Request::Refused(refusal) if reply.is_error && refusal.is_in(&reply.text, self.dialect) => {

@@ -12,6 +12,7 @@ pub(super) const EVENT: &str = "subscribers counted at all members";
 const CHANNEL: &str = "news";
 
 impl Service<'_> {
+    /// Subscribes and unsubscribes one client at each member, and checks the number of subscribers after each change.
     pub(super) fn check_subscribers(&mut self) -> Result<(), Violation> {
         let mut open = || {
             let members = self.world.cluster.majority().into_iter();
@@ -26,7 +27,8 @@ impl Service<'_> {
             self.check_count(&publishers, index + 1)?;
         }
 
-        // Each subscriber has got one message after every change since its own.
+        // `check_count` publishes one message after each change. Each subscriber was there for as many changes as there
+        // are subscribers, so it must have that many messages.
         for (index, subscriber) in subscribers.iter().enumerate() {
             self.send(*subscriber, &["UNSUBSCRIBE"]);
             let text = self.read_until(*subscriber, ORDINARY, |text| text.contains("unsubscribe"))?;

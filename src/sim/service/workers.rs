@@ -33,6 +33,7 @@ const TURNS: usize = 5;
 const TURN_TIME: Duration = Duration::from_millis(150);
 
 impl Service<'_> {
+    /// Checks that workers which leave large jobs unread neither block small commands nor lose a job.
     pub(super) fn check_slow_workers(&mut self) -> Result<(), Violation> {
         let node = self.any_member();
         let list = key("jobs");
@@ -77,6 +78,7 @@ impl Service<'_> {
         require(received == jobs, ANSWERED, || format!("of {JOBS} jobs, only these come out: {}", numbers()))
     }
 
+    /// Checks that a worker at the leader and one at a follower both get some of the jobs for which they wait.
     pub(super) fn check_turns(&mut self) -> Result<(), Violation> {
         let (Some(leader), Some(follower)) = (self.world.cluster.leader(), self.any_follower()) else { return Ok(()) };
         let [producer, waiters @ ..] = self.connect_to([leader, leader, follower])?;

@@ -58,7 +58,8 @@ impl Crossings {
         }
     }
 
-    /// A frame arrives. `is_syncing`: a sync runs in the background, and does not end in this turn.
+    /// Counts the thresholds that an arriving frame crosses. `is_syncing`: a sync runs in the background, and does not
+    /// end in this turn.
     pub(crate) fn on_receive(&mut self, from: NodeId, frame: &Frame, replica: &Replica, is_syncing: bool) {
         match frame {
             Frame::Paxos(Message::Accept { ballot, slot, .. }) if replica.votes() && *ballot >= replica.promised() => {

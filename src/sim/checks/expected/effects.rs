@@ -45,7 +45,8 @@ impl Expected {
         stored.filter(|item| item.expiry.is_none_or(|(time, _)| time > self.log_time))
     }
 
-    /// `key` after `effect`; `None` if the effect does not fit.
+    /// Returns what `key` holds after `effect`. `Some(None)`: the key is removed. `None`: the effect changes nothing,
+    /// because it does not fit the key or is only a message.
     fn after(&self, effect: Effect<'_>, key: &[u8], changed: &Changed) -> Option<Option<Item>> {
         let stored = changed.get(key).map_or(self.present.get(key), Option::as_ref);
         let live = |key: &[u8]| self.live(key, changed);

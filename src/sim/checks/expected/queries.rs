@@ -116,7 +116,7 @@ impl Expected {
         };
         let mut expected = then.txn(txn);
 
-        // As in a page, a remaining time may be shorter.
+        // The node's log time may be ahead of that of its last entry, so a remaining TTL may be shorter than expected.
         for pair in expected.answers.iter_mut().zip(&answer.answers) {
             if let (ActionAnswer::Found { ttl_ms: Some(most), .. }, ActionAnswer::Found { ttl_ms: Some(left), .. }) =
                 pair

@@ -143,6 +143,7 @@ impl Counter {
 
     /// The bytes of the operation's next request, which is now sent.
     pub(super) fn request(&mut self) -> Bytes {
+        // Each write raises the highest possible value by one. A repeat of a write in doubt is counted already.
         self.possible += u64::from(self.is_writing() && !self.is_in_doubt);
         self.is_sent = true;
         self.is_streaming = false;
@@ -280,6 +281,8 @@ impl Counter {
                 Ok(Verdict::Served)
             }
             (Operation::Write | Operation::Keyed { .. }, 200) => self.on_written(body, rng),
+            // A write with a ticket is refused. It is over if it was answered before or may have run. Otherwise it is
+            // sent again without the ticket.
             (Operation::Keyed { ticket: Some(_), answer: Some(_), .. }, 400) => Ok(Verdict::Served),
             (Operation::Keyed { ticket: Some(_), .. }, 400) if self.is_in_doubt => Ok(Verdict::Failed),
             (Operation::Keyed { ticket: ticket @ Some(_), .. }, 400) => {
@@ -311,6 +314,7 @@ impl Counter {
         Ok(Verdict::Served)
     }
 
+    /// Checks the value that a successful write reports, and decides whether the write is sent once more.
     fn on_written(&mut self, body: Value, rng: &mut Rng) -> Result<Verdict, Violation> {
         self.see(body["answers"][0]["number"].as_u64().unwrap_or(0), 1)?;
         if self.is_in_doubt {
@@ -366,6 +370,7 @@ impl Counter {
             let event = String::from_utf8(self.input.drain(..end + 2).collect()).expect("events are text");
             let field = |name| event.lines().find_map(|line| line.strip_prefix(name));
             let data: Value = serde_json::from_str(field("data: ").unwrap_or_default()).expect("an event has JSON");
+            // An event without an id reports the error that ends the stream.
             let Some(id) = field("id: ").and_then(|id| id.parse().ok()) else {
                 if data["error"] == "compacted" {
                     self.followed = None;

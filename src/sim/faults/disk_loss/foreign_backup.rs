@@ -118,7 +118,7 @@ pub(crate) fn greet_from_foreign_replica(cluster: &mut Cluster, node: usize, see
     let connection = cluster.shared.next_connection();
     cluster.arrive(node, Arrival::Accepted(connection, Port::Binary, shown_by(Host::of(replica))))?;
     cluster.arrive(node, Arrival::Frame(connection, frame::encode_to_bytes(&Frame::Hello(hello), 0)))?;
-    // It refuses the node's answer, which has another incarnation.
+    // The replica closes the connection, because the node's answer has another incarnation than it remembers.
     cluster.arrive(node, Arrival::Closed(connection))
 }
 

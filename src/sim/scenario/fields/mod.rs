@@ -207,6 +207,8 @@ impl Run {
 
     /// Ends the faults, and upgrades all nodes.
     fn repair(&mut self) {
+        // In half of the runs, expired fields must be freed without any help: the quota is full, and the Redis port is
+        // closed.
         let is_unattended = self.rng.bool();
         self.reached.has_swept_unattended = is_unattended && self.has_ttls();
         self.scenario.heal();

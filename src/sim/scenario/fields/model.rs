@@ -131,6 +131,7 @@ impl Field {
             Err(Violation { rule, text })
         };
 
+        // If the reply does not fit the known value, the only excuse is that the field has expired.
         let has_expired = !self.fits(command, reply, self.value);
         match self.ttl {
             Some(ttl) if has_expired && self.fits(command, reply, None) => {
@@ -187,6 +188,7 @@ impl Field {
             (Command::Scan, [_, pairs]) => self.fits(Command::GetAll, pairs, value),
             (Command::Set(_) | Command::SetIfAbsent(..), _) => *reply == Reply::Number(value.is_none().into()),
             (Command::Increment, _) => *reply == Reply::Number(value.unwrap_or(0) + 1),
+            // The TTL commands answer -2 for a missing field, and -1 for a field without a TTL.
             (_, [Reply::Number(code)]) if value.is_none() => *code == -2,
             (Command::Ttl | Command::Persist, [Reply::Number(code)]) if self.ttl.is_none() => *code == -1,
             (_, [Reply::Number(code)]) => *code > 0,

@@ -93,6 +93,8 @@ impl LockHolder {
         LockHolder::default()
     }
 
+    /// Notes whether a renewal of the lock has succeeded or the lock has run out, and sends the next attempt if it is
+    /// due. Each retry goes to the next node.
     pub(super) fn renew(&mut self, now: Duration, scenario: &mut Scenario) {
         self.has_lost |= now >= self.renewed_at + LOCK_TTL;
         let mut attempts = self.attempts.iter().rev();

@@ -95,7 +95,7 @@ impl Shape {
             }
         }
 
-        // The manual advises ten round trips. With only two, the safeguards act sooner.
+        // The manual advises an election timeout of ten round trips. With only two, the safeguards act sooner.
         let farthest = shape.sites[..voters].iter().map(|site| site.latency).max().unwrap_or_default();
         shape.election_timeout = shape.election_timeout.max(4 * farthest);
 

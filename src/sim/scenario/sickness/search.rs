@@ -148,7 +148,8 @@ impl Run {
         })
     }
 
-    /// In most runs, the other disks are below their reserve too, and have space only for deletes.
+    /// Fills the disks of the sick nodes, makes one of them the leader, and checks the service. In most runs, the other
+    /// disks are below their reserve too, and have space only for deletes.
     fn full_disk(&mut self) -> Result<(), Violation> {
         for node in &self.sick {
             self.cluster.scenario.set_free_bytes(*node, 0);
