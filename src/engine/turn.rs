@@ -540,6 +540,7 @@ impl<F: Files> Turn<F> {
         let mut principal = Vec::new();
         for directive in directives.drain(..) {
             match directive {
+                // A stranded node changes no file again (`exit-keeps-data`).
                 Directive::Append(_) if self.stranded_by.is_some() => {}
                 Directive::Append(record) => {
                     env.requested(&record);
@@ -548,6 +549,7 @@ impl<F: Files> Turn<F> {
                 Directive::Send { to, message } => env.send(to, 0, Frame::Paxos(message)),
                 Directive::SendRoster { to, founded, roster } => env.send(to, 0, Frame::Roster { founded, roster }),
                 Directive::SendProgress { to, progress } => env.send(to, 0, Frame::Progress(progress)),
+                // The author belongs to the `Forward` that follows.
                 Directive::AuthorOfForward(author) => principal = author.to_principal(),
                 Directive::SendFreeMemory { to, bytes, usage } => env.send(to, 0, Frame::FreeMemory { bytes, usage }),
                 Directive::SendPing { to, nonce } => env.send(to, 0, Frame::Ping { nonce }),

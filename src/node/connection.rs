@@ -179,6 +179,7 @@ impl Connection {
         filled
     }
 
+    /// Reads up to `budget` bytes into `buffers`. Returns their number, and why reading has stopped.
     fn read(&mut self, buffers: &mut Buffers, now: Time, budget: usize, scratch: &mut [u8]) -> (usize, Fill) {
         let mut taken = 0;
         while taken < budget {
@@ -189,6 +190,8 @@ impl Connection {
                     taken += count;
                     self.received_at = now;
                     buffers.append(&scratch[..count]);
+                    // Nothing is left to read, which saves the call that would return `WouldBlock`. But if the poll has
+                    // reported an end or an error, reading goes on until it returns that.
                     if self.transport.is_drained(count, wanted) && !self.is_ending {
                         self.readable = false;
                         return (taken, Fill::Drained);

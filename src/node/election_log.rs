@@ -44,6 +44,7 @@ impl ElectionLog {
             return true;
         }
 
+        // After a quiet time, a new burst begins, unless the summary of the last one is still to be logged.
         if now.since(self.last_at) >= QUIET && self.skipped == 0 {
             self.lines = 0;
         }

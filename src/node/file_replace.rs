@@ -90,6 +90,7 @@ fn copy_access(old: &File, new: &File) -> io::Result<()> {
     let owner = status.uid();
     let group = status.gid();
     let is_private = status.mode() & READABLE_BY_ALL == 0;
+    // Failing to keep the owner matters only for a private file. Any other stays readable for everybody.
     if (created.uid(), created.gid()) != (owner, group)
         && let Err(error) = fchown(new, Some(owner), Some(group))
         && is_private

@@ -41,6 +41,8 @@ impl Node {
                 started => return started.map(Some),
             }
 
+            // Try again as soon as more space is free, and otherwise after a wait that doubles, because a raised disk
+            // quota does not show as free space.
             let wanted = disk.free_bytes().unwrap_or(0).saturating_add(MORE_BYTES);
             for _ in 0..checks {
                 if !pause(config).map_err(StartError::Server)? {

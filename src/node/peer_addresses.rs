@@ -114,6 +114,7 @@ impl PeerAddresses {
             if self.untried(incoming).is_none() {
                 self.begin_round();
             }
+            // Wait briefly for a name's first look-up. Otherwise the other addresses would always be tried first.
             let waits = self.listed.iter().any(|address| address.is_worth_waiting_for(now));
             self.current = if waits { None } else { self.untried(incoming) };
         }

@@ -133,6 +133,7 @@ impl Connections {
         if has_changed {
             for (node, addresses) in list.iter() {
                 let peer = self.peers.entry(*node).or_insert_with(|| Peer::new(*node, now));
+                // The peer has a new address, so the backoff after failed dials of the old one no longer applies.
                 if self.dial_list.get(node) != Some(addresses) {
                     peer.hurry(now);
                 }
@@ -143,6 +144,7 @@ impl Connections {
             self.dial_list = Arc::clone(list);
         }
 
+        // A peer that has left the list is forgotten only once both of its connections have closed.
         self.peers.retain(|_, peer| peer.is_wanted || peer.incoming.or(peer.outgoing).is_some());
         has_changed
     }
@@ -264,8 +266,8 @@ impl Connections {
         }))
     }
 
-    /// A HELLO arrived; its version was checked when it was decoded. `is_refused`: an ERROR follows it
-    /// ([`error_follows`]). A node that refuses a connection sends both at once.
+    /// Handles a HELLO according to the role of its connection. Its version was checked when it was decoded.
+    /// `is_refused`: an ERROR follows it ([`error_follows`]). A node that refuses a connection sends both at once.
     pub fn on_hello(
         &mut self,
         now: Time,
@@ -275,11 +277,14 @@ impl Connections {
         actions: &mut Vec<Action>,
     ) {
         match (state.role, &hello.kind) {
+            // Another node probes this one, and greets as a client for that. It gets one answer, and the connection
+            // ends.
             (Role::Fresh, HelloKind::Client { .. })
                 if hello.features & FEATURE_PROBE != 0 && self.security.may_be_node(&state.channel) =>
             {
                 actions.push(Action::Dismiss(id, survey::answer(identity)));
             }
+            // This is the answer to a probe that this node has sent.
             (Role::Greeting(ANYONE), _) => actions.extend(self.on_probe_hello(now, (id, state), hello)),
             (Role::Fresh, HelloKind::Client { .. }) => {
                 actions.push(self.greet_client(now, (id, state), &hello, identity));
@@ -388,6 +393,7 @@ impl Connections {
 
         let id = hello.cluster_id;
         let own_id = own.cluster_id;
+        // A cluster id of 0 means that this side does not know the id, so there is nothing to compare.
         if id != 0 && own_id != 0 && id != own_id {
             let detail = format!("this is cluster {own_id:016x}, not {id:016x}");
             return Err((ErrorCode::WrongCluster, detail));
@@ -418,6 +424,8 @@ impl Connections {
             return actions.push(Action::Refuse(id, refusal));
         }
 
+        // Neither node belongs to a cluster yet, and one of them waits for `synod init`. That is no error, so the
+        // connection ends after this node's HELLO, without a refusal.
         if identity.is_early_for(&hello) {
             let own = Frame::Hello(identity.hello_to(None));
             return actions.push(Action::Dismiss(id, frame::encode_to_bytes(&own, 0)));
@@ -454,7 +462,8 @@ impl Connections {
         }
     }
 
-    /// The deadline of a connection has passed ([`State::deadline`]). `received_at`: when bytes last arrived on it.
+    /// Decides what to do when the deadline of a connection has passed ([`State::deadline`]): refuse it, close it, or
+    /// send a ping. `received_at`: when bytes last arrived on it.
     pub fn on_deadline(
         &mut self,
         now: Time,

@@ -64,6 +64,7 @@ impl Security {
         checked.map_err(|detail| (ErrorCode::NotAllowed, detail))
     }
 
+    /// Whether the other side of `channel` may speak as `node`. With TLS, it must show the certificate of that node.
     fn check_node(self, node: NodeId, channel: &Channel) -> Result<(), String> {
         let name = match (self, channel) {
             (Security::Off, _) | (Security::Allow, Channel::Plain) => return Ok(()),

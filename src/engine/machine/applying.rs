@@ -181,6 +181,7 @@ impl Applier {
             clients.on_chain_part(now);
         }
 
+        // If this node has proposed a batch for this slot, its clients wait for the result.
         if let Some(batch) = clients.take_proposed(slot) {
             let agreement = consensus.agreement();
             match applied {
@@ -191,6 +192,7 @@ impl Applier {
                     let results = ((&entry, content.commands()), applied);
                     clients.writes.answer(batch, results, state, &agreement, directives);
                 }
+                // The entry was void or only a part of a chain, so it has no results for these clients.
                 None => batch.give_up(&agreement, directives),
             }
         }
@@ -222,6 +224,8 @@ impl Applier {
     ) -> Result<Option<Vec<Applied>>, String> {
         let mut applied = Vec::with_capacity(content.commands().len().max(1));
         state.share(&entry.body);
+        // If this node has proposed the entry, it has run its programs, so their data is in the processor's cache
+        // already.
         state.is_prefetched = writes.has_proposed(slot);
         let is_void = state.is_void(stamp) || entry.kind == EntryKind::Part;
 

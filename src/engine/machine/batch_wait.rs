@@ -63,16 +63,18 @@ struct Clients {
 }
 
 impl BatchWait {
-    /// A batch of `writes` was proposed.
+    /// Notes that a batch of `writes` was proposed, and sets how long the next batch may wait for the votes on it.
     pub(super) fn on_proposed(&mut self, now: Time, slot: Slot, writes: usize, disk: Disk) {
         self.proposed += writes as u64;
 
-        // While nothing waits, each batch follows before the last is chosen. One of them must be watched to its end.
+        // The last votes came too late, so batches do not wait now, and each is proposed before the previous one is
+        // chosen. Keep timing the earlier batch, or this leader would never learn whether votes are in time again.
         if self.votes.is_some() && !self.were_votes_in_time {
             return;
         }
 
-        // A batch that has missed a sync takes one more than it would have after a wait.
+        // The votes may take the time of two syncs. If a sync is running already, this batch has missed it, and needs
+        // one more.
         let syncs = 2 + u32::from(disk.is_syncing);
         self.votes = (writes >= WRITES_MIN || !disk.is_fast).then_some(Votes {
             slot,

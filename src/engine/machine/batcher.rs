@@ -191,6 +191,8 @@ impl Batcher {
         consensus.time.on_write_proposed(now, slot, state);
 
         self.batch_wait.on_proposed(now, slot, batch.writes(), disk);
+        // The many clients of this batch need time to send their next writes. The replica must not take that pause for
+        // a quiet cluster, in which it sends a heartbeat for each entry.
         if batch.writes() >= WRITES_MIN {
             consensus.replica.note_large_batch();
         }

@@ -58,6 +58,7 @@ impl Notices {
         }
     }
 
+    /// Tells the operator once when the cluster is founded, and until then each change in what this node waits for.
     fn report_founding(&mut self, identity: &Identity, directives: &mut Vec<Directive>) {
         if identity.is_founded() && !std::mem::replace(&mut self.is_founded, true) {
             let cluster_id = identity.cluster_id();

@@ -199,9 +199,11 @@ impl PeerDelays {
             let trip = peer.last_trip.max(service_now.since(ping.service_at));
             let delay = trip.saturating_sub(peer.shortest_trip.unwrap_or_default());
             let sample = delay.min(SAMPLE_THRESHOLDS_MAX * self.threshold);
+            // A wait that this node's own data explains is load, and does not count as a delay of the peer.
             let explained = if delay <= ping.load.max(peer.last_load) { sample } else { Duration::ZERO };
             peer.last_delay = delay;
             peer.explained = peer.explained - peer.explained / SAMPLES as u32 + explained;
+            // Replace the oldest sample by the new one, and keep their sum up to date.
             peer.sum = peer.sum - peer.samples[0] + sample - explained;
             peer.samples[0] = sample - explained;
             peer.samples.rotate_left(1);

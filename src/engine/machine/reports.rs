@@ -79,9 +79,11 @@ impl Reports {
     ) {
         let connected = identity.links.connected().iter().copied();
         let readers = Vec::from_iter(connected.filter(|peer| identity.both_know(*peer, FEATURE_PROGRESS)));
-        // A leader pursues targets whenever it reports, and the only voter must also remove a leaving member that has died.
+        // Reports stay scheduled while there are learners, even if no peer reads them. A leader advances a change of
+        // members whenever it reports, and a sole voter must still remove a leaving member that has died.
         let has_learners = progress.config.as_ref().is_some_and(|config| !config.learners.is_empty());
         self.due = (has_learners || !readers.is_empty()).then(|| now + self.progress_every);
+        // This node has lost its state, and may send nothing until the record of that loss is durable.
         if identity.is_silent() {
             return;
         }
@@ -105,10 +107,12 @@ impl Reports {
             return;
         }
 
+        // A learner answers no heartbeats, so its clock comes with its report.
         if !members.contains(from) {
             replica.note_clock_of(from, progress.clock_ms);
         }
-        // A node that announces a trial (`trials-are-rare`) is no successor either.
+        // A node that lists itself as connected announces a trial (`trials-are-rare`). Like a stalled node, it must
+        // not become the next leader.
         replica.note_stalled(from, progress.is_stalled || progress.connected.contains(&from));
         self.note_chosen(now, replica.learner().chosen_upto());
 
@@ -235,6 +239,7 @@ impl Reports {
         let before = self.recent(from, now, self.age_max);
         let since = before.and(self.keeps_up_since(from)).unwrap_or(now);
 
+        // A lowered quota hides the configured one, so that is carried over from the previous report.
         let configured_quota_bytes = if progress.quota().is_lowered() {
             (self.last.get(&from)).map_or(u64::MAX, |report| report.configured_quota_bytes)
         } else {

@@ -82,7 +82,8 @@ pub(super) fn on_watch(
 
     match (requester, request.op) {
         (Requester::Client(id), RequestOp::Watch { range, after }) => {
-            // The lesson that turns this rule off breaks only resumed watches.
+            // With the rule turned off, as in a lesson, a resumed watch wrongly begins at the current revision, and
+            // misses the changes in between. A watch from revision 0 is not affected.
             let begins_there = is_gapless || after == 0;
             let after = if begins_there { after } else { availability.state.revision() };
             let begun = checked.and_then(|()| watches.begin(now, id, (range, after), availability.state));

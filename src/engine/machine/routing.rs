@@ -132,7 +132,8 @@ impl Machine {
             Input::Answer { from, message } => self.on_message(now, from, false, message, directives),
             Input::Hello { from, hello, dialled } => {
                 consensus.on_hello(from, &hello, dialled, state, directives);
-                // A peer answers on the connection that it has dialled, so answers on its last one may be lost.
+                // A peer sends its answers on the connection that it has dialled. If it has dialled a new one, the
+                // answers on the previous one may be lost.
                 if dialled {
                     if consensus.agreement().leader == Some(from) {
                         self.delays.on_connection_lost(from);
@@ -172,11 +173,13 @@ impl Machine {
                 consensus.identity.links.on_link_down(peer);
                 reports.on_link_down(peer);
                 self.delays.on_link_down(peer);
+                // A pause of length zero ends any pause that the peer has announced.
                 clients.runner.pauses.on_pause(now, peer, Duration::ZERO, consensus);
                 clients.on_link_down(peer, &consensus.agreement(), directives);
             }
             Input::Died { peer } => {
                 consensus.replica.on_died(now, peer, &mut consensus.out);
+                // A pause of length zero ends any pause that the peer has announced.
                 clients.runner.pauses.on_pause(now, peer, Duration::ZERO, consensus);
             }
             Input::Gathered => self.on_gathered(now, directives),
@@ -208,6 +211,7 @@ impl Machine {
             Input::ForbidWatches { watches: forbidden } if self.settings.rules.permit_by_present_file => {
                 return watches.refuse(forbidden, &not_done(Code::Forbidden), directives);
             }
+            // The rule is turned off, as in a lesson, so the watches wrongly continue.
             Input::ForbidWatches { .. } => return,
             Input::Shutdown => {
                 self.shutdown.get_or_insert(Shutdown::begin(now));
@@ -647,7 +651,8 @@ impl Machine {
 
     // After each step.
 
-    /// What follows from any step: messages whose records are durable leave, clients get their replies.
+    /// Does the work that follows any input: sends the messages whose records are durable, replies to clients, and
+    /// advances a hand-over or a shutdown.
     fn after_step(&mut self, now: Time, directives: &mut Vec<Directive>) {
         self.consensus.after_input(now, &self.state, directives);
         self.keep_time(now, directives);

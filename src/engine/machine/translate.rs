@@ -21,7 +21,7 @@ pub(super) fn record(write: Write) -> Record {
     }
 }
 
-/// The write of a record of the replica.
+/// Converts a record from the disk back into the replica's `Write`.
 ///
 /// # Errors
 /// The record itself, if it is not one of the replica.
@@ -82,7 +82,8 @@ pub(crate) fn completed_batch(slot: Slot, entry: &Entry, state: &mut State) -> R
     state.complete_chain(entry).map_err(|error| format!("slot {slot}: cannot be applied: {error}"))
 }
 
-/// `apply-without-holes`: stamp and content of a chosen entry, borrowed from it. `version_max`: that of this build.
+/// Decodes a chosen entry into its stamp and content, which borrow from it. An entry that cannot be decoded must not be
+/// skipped (`apply-without-holes`). `version_max`: the newest protocol version of this build.
 ///
 /// # Errors
 /// A message that says why this version cannot apply the entry.

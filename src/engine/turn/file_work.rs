@@ -68,6 +68,7 @@ impl<F: Files> Turn<F> {
             self.records.appended
         );
 
+        // From time to time, look for files that have vanished, and begin their repair.
         if now >= self.presence_at {
             self.find_missing(now)?;
         }
@@ -75,7 +76,8 @@ impl<F: Files> Turn<F> {
         self.read(now)?;
 
         let is_forbidden = self.snapshots.forbids_segment(false, &self.machine, self.storage.wal());
-        // Only `prepare_ahead` ends the pause after a refused segment.
+        // The next segment must not take the space of the next snapshot. But after the disk has refused a segment,
+        // `prepare_ahead` must run anyway, because only it ends the pause that follows.
         if !is_forbidden || self.storage.wal().is_refused() {
             self.storage.wal_mut().prepare_ahead().map_err(Fatal::Storage)?;
         }
@@ -200,7 +202,7 @@ impl<F: Files> Turn<F> {
         Ok(())
     }
 
-    /// Does the next part of the work on snapshots.
+    /// Does the next part of the work on snapshots, and returns the time at which that has ended.
     fn advance_snapshots(&mut self, env: &mut impl Environment<F::File>) -> Result<Time, Fatal> {
         let now = env.now();
         let was_busy = self.snapshots.is_busy();

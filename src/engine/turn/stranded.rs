@@ -48,6 +48,8 @@ impl<F: Files> Turn<F> {
 
         let is_back = self.snapshots.serves_from_memory_at(now).is_none() && self.could_start_after(error);
         let ended = env.now();
+        // A failing disk may take long to answer, so the pause until the next look grows with the time that this one
+        // took.
         self.presence_at = ended + PRESENCE_EVERY + ended.since(now) * REST_PER_LOOK;
         if !is_back {
             return Ok(());
@@ -64,6 +66,7 @@ impl<F: Files> Turn<F> {
         !is_damaged && self.storage.could_start(&self.snapshots.kept_slots()) && !self.scrub.still_fails(&self.storage)
     }
 
+    /// Strands this node after `error`: it stops voting and changes no file again, but keeps its memory for a backup.
     fn strand(&mut self, error: StorageError, env: &mut impl Environment<F::File>) -> Result<(), Fatal> {
         let cause = match &error {
             StorageError::Damage(damage) => damage.to_string(),

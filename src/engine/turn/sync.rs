@@ -97,6 +97,7 @@ impl<F: Files> Turn<F> {
         env.event(now, Event::Synced { records, up_to, took });
         self.machine.note_sync_time(took);
 
+        // With the rule turned off, as in a lesson, records that arrived during the sync wrongly count as durable.
         let up_to = if self.machine.settings().rules.sync_covers_its_unit {
             up_to
         } else {
@@ -131,6 +132,7 @@ impl<F: Files> Turn<F> {
         }
 
         let bytes = self.storage.wal().free_bytes().map_err(Fatal::Storage)?;
+        // The log cannot use the space that the current snapshot still needs, or that the waiting records will take.
         let claimed = self.snapshots.claimed_bytes().min(bytes.saturating_sub(self.storage.wal().sure_bytes()));
         let waiting = self.records.bytes();
         let bytes = bytes.saturating_sub(claimed + waiting);
@@ -181,6 +183,7 @@ impl<F: Files> Turn<F> {
         let sure = if is_stuck { 0 } else { self.storage.wal().sure_bytes() };
         let bytes = sure.saturating_sub(waiting);
         self.machine.disk.withheld_bytes = 0;
+        // If this turn begins with a report of the free space, the new one goes right after it, and so overrides it.
         let is_reported = matches!(self.inputs.first(), Some(TurnInput::Machine(Input::FreeSpace { .. })));
         self.inputs.insert(is_reported.into(), Input::FreeSpace { bytes }.into());
         Ok(())

@@ -71,6 +71,7 @@ impl UnsyncedRecords {
         if written > 0 {
             observe(&self.records[..written]);
         } else if self.bytes > WAITING_BYTES_MAX {
+            // The machine stops taking entries long before this many bytes wait, so this is only a last resort.
             let bytes = self.bytes as usize;
             let room = wal.sure_bytes() as usize;
             return Err(Fatal::Storage(StorageError::Full { bytes, room }));

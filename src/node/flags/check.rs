@@ -53,6 +53,7 @@ impl Arguments {
 
         let node = own.node;
         let own_address = own.address.clone();
+        // A control character in a new name is probably the carriage return of a script with Windows line endings.
         if flags.data_dir.to_string_lossy().contains(char::is_control) && !flags.data_dir.exists() {
             return Err(UsageError::DataDirectory { given: flags.data_dir });
         }
@@ -228,6 +229,8 @@ impl Flags {
         Ok(())
     }
 
+    /// The TLS configuration, or `None` without any TLS flag. The certificate, the key and the CA must be given
+    /// together.
     fn tls(&self, node: NodeId) -> Result<Option<TlsConfig>, UsageError> {
         let given = [
             ("--tls-cert", self.tls_cert.is_some()),

@@ -264,6 +264,7 @@ impl Server {
         let _ = stream.write(&frame::encode_to_bytes(&error, 0));
     }
 
+    /// Registers an accepted socket with the poll, and creates its link.
     fn add_stream(&mut self, mut stream: TcpStream, remote: SocketAddr, port: Port, now: Time) {
         let number = self.links.next_number();
         let interest = Interest::READABLE | Interest::WRITABLE;

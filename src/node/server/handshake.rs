@@ -20,7 +20,8 @@ use synod_proto::wire::{Hello, HelloKind};
 impl Server {
     /// Hands a HELLO to the protocol, and carries out its actions. If the sender is a client, the gateway takes over.
     pub(super) fn on_hello(&mut self, number: u64, hello: Hello, machine: &Machine, now: Time) {
-        // A node that looks for its cluster greets as a client too.
+        // A probe, from a node that looks for its cluster, greets as a client too. It ends at once, so it is not
+        // limited.
         let would_stay = matches!(hello.kind, HelloKind::Client { .. }) && hello.features & FEATURE_PROBE == 0;
         if would_stay && !self.has_descriptor_for(Port::Binary) {
             return self.refuse_link(number, ErrorCode::TooManyConnections, NO_DESCRIPTORS, Some(machine), now);
@@ -37,6 +38,8 @@ impl Server {
 
         let is_client = state.role() == Role::Client;
         let channel = state.channel().clone();
+        // The peer has connected, so earlier dials may have failed only because it was down. Try all of its addresses
+        // again, at once.
         if let Role::From(peer) = state.role() {
             if let Some(addresses) = self.addresses.get_mut(&peer) {
                 addresses.begin_round();

@@ -77,6 +77,7 @@ impl Server {
         self.detach_after(DialFailure::Other, number, why, now)
     }
 
+    /// Like `detach`. `failure` says how the connection has failed, if it was a dial whose handshake was not completed.
     fn detach_after(&mut self, failure: DialFailure, number: u64, why: &str, now: Time) -> Option<Handover> {
         let link = self.links.get_mut(number)?;
         let side = *link.peer_side.take()?;
@@ -122,6 +123,7 @@ impl Server {
         }
     }
 
+    /// Begins to connect to a peer, at the address whose turn it is.
     fn dial(&mut self, peer: NodeId, now: Time) {
         self.gateway.monitor().metrics.dials += 1;
         let dialled = self.address_of(peer, now).and_then(|remote| {
@@ -173,9 +175,11 @@ impl Server {
     ) {
         let incoming = self.incoming_of(peer);
         let failed = self.addresses.get_mut(&peer).and_then(PeerAddresses::failed).zip(self.addresses.get(&peer));
-        // A refusal shows that the peer has ended only at an address where it was.
+        // A refused connection shows that the peer's process has ended, but only at an address where the peer is known
+        // to have been. Elsewhere it counts as any other failure.
         let is_where_it_was = failed.is_some_and(|(at, addresses)| addresses.is_home(at));
-        // A peer that has connected is up, so the backoff comes only at the end of a round.
+        // A peer that has connected to this node is up. So its remaining addresses are tried at once, and the backoff
+        // begins only when all have failed.
         let is_in_a_hurry =
             incoming.is_some() && failed.is_some_and(|(_, addresses)| addresses.untried(incoming).is_some());
 

@@ -48,6 +48,7 @@ impl Server {
             for remote in remotes {
                 let session = if uses_tls { self.tls.session(ANYONE) } else { None };
                 probes.push(match self.dial_probe(remote, session, now) {
+                    // The probe counts as failed, with an empty reason, until its connection reports a result.
                     Ok(number) => (probe(remote.to_string(), String::new()), Some(number)),
                     Err(error) => (probe(remote.to_string(), error.to_string()), None),
                 });

@@ -117,7 +117,8 @@ impl Server {
         !link.connection.is_handshaking() || self.shake_hands(number, machine, now)
     }
 
-    /// Looks at the first byte of an accepted connection, and begins TLS if the other side does.
+    /// Looks at the first byte of an accepted connection, and begins TLS if the other side does. Returns whether the
+    /// connection is ready for data: it is plain, or its handshake is complete.
     fn decide(&mut self, number: u64, machine: &Machine, now: Time) -> bool {
         let (Some(link), Some(certificates)) = (self.links.get_mut(number), &self.tls.certificates) else {
             return false;
@@ -277,6 +278,7 @@ impl Server {
         if !is_refused {
             return self.close(number, &why, now);
         }
+        // TLS has queued an alert that explains the failure. The connection stays until that is written.
         match self.detach(number, &why, now) {
             Some(connection) => self.gateway.dismiss(connection, Bytes::new(), now),
             None => self.gateway.end_session(number, now),

@@ -272,7 +272,8 @@ impl Limits<'_> {
         let by_quota = UnitMemory { bytes: unused.max(scaled(UNMEASURED_UNIT_BYTES_MIN)), node, is_measured: false };
 
         let is_connected = self.identity.links.connected().contains(&node);
-        // A member that was rolled back to an older build would never replace its last report.
+        // A member that was rolled back to an older build no longer reports its free memory. Its last report would
+        // stay forever, so it is ignored.
         let is_outdated = is_connected && !self.identity.both_know(node, FEATURE_FREE_MEMORY);
         if is_outdated {
             return by_quota;
@@ -281,7 +282,8 @@ impl Limits<'_> {
         let bytes = (free / FREE_MEMORY_PER_UNIT).max(scaled(MEASURED_UNIT_BYTES_MIN));
         let measured = UnitMemory { bytes, node, is_measured: true };
 
-        // An absent member cannot take back a low report, and will probably start with a compact heap.
+        // A disconnected member gets the larger of the two amounts. Otherwise a low report from just before it died
+        // would block large writes until it returned, although it will probably restart with a compact heap.
         if is_connected || node == self.capacity.node {
             measured
         } else {

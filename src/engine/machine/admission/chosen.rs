@@ -23,6 +23,7 @@ pub(in crate::machine) fn refused<B>(refusal: Refusal, command: &Command<B>, sta
     }
 }
 
+/// Turns the state machine's refusal of a write without a session into the error that its client gets.
 fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -> Outcome {
     let number = command.number;
     let low = command.low;
@@ -43,7 +44,10 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -
             Code::Busy,
             format!("number {number} is {IN_FLIGHT_MAX} or more above the lowest whose reply is awaited, {low}"),
         ),
+        // The leader ran the program on a predicted state. That prediction was wrong, so the effects did not apply
+        // (`effects-need-their-base`).
         Refusal::Busy if matches!(command.op, Op::Effects(_)) => (Code::Busy, "the program must run again".into()),
+        // The table of clients has space, so what is full is this client's own share of cached replies.
         Refusal::Busy if !command.is_keyed() && !state.clients().is_full() => {
             return refuse_for(
                 RefusalCause::OwnReplies,
@@ -63,6 +67,7 @@ fn refused_in_session(refusal: Refusal, number: u64, session: Option<SessionView
     let (code, detail) = match refusal {
         Refusal::WrongType => (Code::WrongType, WRONG_TYPE.into()),
         Refusal::TooLarge => (Code::TooLarge, LARGE_PREVIOUS.into()),
+        // The session is still open, so it has not expired. In a session, this refusal also stands for a reused number.
         Refusal::SessionExpired if session.is_some() => (
             Code::SessionExpired,
             format!("number {number} was used for another write: does a forked process use its parent's session?"),

@@ -91,10 +91,12 @@ impl Admission<'_> {
         before: WriteCost,
     ) -> Result<(), Shortage> {
         let state = self.quota.state;
-        // A repeat must get the first reply, even if that write has filled the quota.
+        // A repeated write is exempt from the quota. It must get the reply of its first attempt, even if that attempt
+        // has filled the quota.
         let is_repeat = || state.keeps_no_reply_for(command);
 
         let taken_bytes = (before.log_bytes + cost.log_bytes).max(before.data_bytes + cost.data_bytes);
+        // A write that needs no more than `sure_bytes` certainly fits, so it skips the check of each member's disk.
         if taken_bytes > self.disks.sure_bytes && !self.fits_disks(command, (cost, allowance), before) {
             return Err(Shortage::Disk);
         }
@@ -111,13 +113,15 @@ impl Admission<'_> {
         self.reply_room.check(state, (command, cost.reply_bytes), (kept_bytes, self.held)).map_err(Shortage::Replies)
     }
 
-    /// Deletes, and the sessions that they need, may use most of the reserve: they are what frees a full disk.
+    /// Whether the disks of a quorum have space for `command`, beside the writes `before` it. Deletes, and the sessions
+    /// that they need, may use most of the reserve: they are what frees a full disk.
     #[cold]
     fn fits_disks(&self, command: &Command, (cost, allowance): (WriteCost, Allowance), before: WriteCost) -> bool {
         let Disks { replica, votes_bytes, reserve_bytes, .. } = self.disks;
         let total = before + cost;
 
-        // The cost of a put assumes that its key is deleted just before. The reserve covers the rare case that it is.
+        // Overwrites and locks may use the reserve too (see this file's header). The cost of an overwrite counts the
+        // whole value, in case its key is deleted just before. That is rare, and the reserve covers it.
         let replaces = |key: &[u8], value: &[u8]| self.quota.state.value_bytes(key) >= value.len().max(1);
         let is_replacement = |action: &Action| matches!(action, Action::Put { key, value, .. } if replaces(key, value));
         let allowance = match &command.op {

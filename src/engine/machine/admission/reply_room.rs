@@ -73,7 +73,8 @@ impl ReplyRoom {
         let limit = if bytes > SMALL_REPLY_BYTES {
             self.large_bytes
         } else if command.is_keyed() {
-            // No client releases these replies, so they must not block the writes that release others.
+            // A write with an idempotency key leaves an eighth of the space free. No client releases the replies of
+            // such writes, so they must not block the other writes, which release earlier replies.
             self.bytes / 8 * 7
         } else {
             self.bytes
@@ -97,14 +98,15 @@ impl ReplyRoom {
 
         let fits_without =
             |end: u64| used.saturating_sub(state.kept_bytes_of(command.writer.id(), end)) + bytes <= limit;
-        // A write frees its client's replies below the low mark. Later ones are freed only after the lowest number has run,
-        // so they must not block that one.
+        // A write frees its client's replies below the low mark, so those do not count. For the write with the lowest
+        // awaited number, none of its client's replies count: the later ones are freed only after it has run.
         let freed_below = if command.number == command.low { u64::MAX } else { command.low };
         if fits_without(freed_below) {
             return Ok(());
         }
 
-        // The HTTP API gives up a keyed write at once if cached replies are in its way. Reservations end within moments.
+        // The space may only be reserved by open writes, which ends within moments. A keyed write then gets a plain
+        // `busy`, because the HTTP API gives up at once if the refusal names cached replies as the cause.
         let fits_soon = used.saturating_sub(unapplied) + bytes <= limit;
         if fits_soon && command.is_keyed() {
             return Err(refuse(Code::Busy, "open writes have reserved the space for cached replies".into()));

@@ -84,6 +84,8 @@ impl Exports {
 
         let page = export.page(usize::try_from(rank).unwrap_or(usize::MAX), state.log_time(), log_time, bytes_max);
         let has_more_pages = (page.elements.len() as u64) < page.total;
+        // Keep the clone for the requests for further pages, so that all pages show one version. A clone that existed
+        // before was taken out above, and is put back.
         if has_more_pages || place.is_some() {
             export.used_at = self.now;
             export.is_continued |= version != 0;
@@ -104,7 +106,8 @@ impl Exports {
 }
 
 impl Export {
-    /// Fields that are due at `absent_by` are absent. Remaining TTLs count from `log_time`, which is an estimate.
+    /// Builds the page that begins at `rank`. Fields that are due at `absent_by` count as expired. Remaining TTLs count
+    /// from `log_time`, which is an estimate.
     fn page(&self, rank: usize, absent_by: LogTime, log_time: LogTime, bytes_max: usize) -> ElementPage {
         let left_ms = |deadline: LogTime| deadline.0.saturating_sub(log_time.0);
         let all_elements = self.collection.elements();
@@ -122,7 +125,9 @@ impl Export {
 
             bytes += size;
             elements.push(match deadlines.as_mut().and_then(Iterator::next) {
+                // The collection has no TTLs for its fields.
                 None => (Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)),
+                // An expired field leaves a placeholder, so that the later ones keep their ranks.
                 Some(Some(deadline)) if deadline <= absent_by => (Bytes::new(), PagedField::Expired.encode()),
                 Some(deadline) => {
                     let ttl_ms = deadline.and_then(|deadline| NonZeroU64::new(left_ms(deadline).max(1)));

@@ -42,10 +42,12 @@ impl Clients {
         };
 
         // The sender of an empty program reads this node's state afterwards, so the program should not be forwarded.
+        // A read at a relative time must be, because only the leader can turn that time into a date.
         let is_local = matches!(&request.op, RequestOp::ReadProgram(program) if program.is_empty());
         let needs_date = matches!(request.op, RequestOp::Query(Query::RevisionAt(Moment::Ago(_))));
         if (has_read_index(to, agreement) && !needs_date) || (is_local && agreement.is_backlogged) {
             match self.push_read(requester, request, deadline) {
+                // The request was a read, and is queued here. Any other request is handed back, and is forwarded below.
                 None => return Ok(()),
                 Some(other) => request = other,
             }
@@ -86,6 +88,8 @@ impl Clients {
         directives: &mut Vec<Directive>,
     ) {
         if let Outcome::Done(Served::NextPart { offset }) = reply.outcome {
+            // If the leader asks for an earlier part than before, it has dropped what it had received. Going back could
+            // send the last part twice, so the client must repeat the write.
             if let Some(relay) = self.relays.take_dropped((from, relay), offset) {
                 let reply = Reply { outcome: relay.lost(Code::LeaderLost), leader: reply.leader };
                 return directives.push(Directive::Reply { id: relay.id, reply });
@@ -184,7 +188,7 @@ impl Clients {
             return Err(not_done(Code::NotLeader));
         }
 
-        // Each attempt begins with an empty part.
+        // Each attempt begins with an empty part, so this is the moment to check that the whole write fits into memory.
         if part.bytes.is_empty() {
             let is_keyed_repeat = request.low == 0 && state.clients().keeps(request.session.id, request.number);
             memory::check_write(self.spare_memory, part.body.length.into(), 0)

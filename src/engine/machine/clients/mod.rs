@@ -246,8 +246,8 @@ impl Clients {
         self.queue_limits.check(request_bytes, (requests, bytes))
     }
 
-    /// At the leader a write waits for the turn's batch, and a read for the turn's round. A stale read waits for its
-    /// slot, at any node.
+    /// Puts a request into the queue for its kind. At the leader, a write waits for the turn's batch, and a read for
+    /// the turn's round of confirmation. A stale read waits for its slot, at any node.
     fn queue(
         &mut self,
         now: Time,
@@ -297,8 +297,11 @@ impl Clients {
                 };
 
                 match self.runner.slow.place_of(&write) {
+                    // This write repeats one that was refused in the slow queue, which has kept its place
+                    // (`slow-write-keeps-its-place`).
                     Some(place) => place.fill(write),
-                    // A program shows only when it runs whether it needs a chain.
+                    // A write that is too large for one entry needs a chain, which is slow work. Whether a program
+                    // needs one shows only when it runs.
                     None if write.program().is_none() && write.payload_bytes() > self.chain_bytes => {
                         self.runner.postpone(Job::Write(write), Attempt::Chain)?;
                     }

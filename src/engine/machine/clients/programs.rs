@@ -206,11 +206,15 @@ impl Programs {
             return Prepared::Refuse(refusal);
         }
 
+        // The effects of the first open program are known not to apply (`effects-need-their-base`), so the overlay is
+        // wrong. Wait until all open programs are applied (`programs-make-progress`).
         if let (Some(first), Some(last)) = (self.open.front(), self.open.back())
             && first.base < state.timeline().floor
         {
             return self.wait_for(last.slot);
         }
+        // `slow-write-meets-no-open-write`: a full attempt waits until all open writes are applied, so that none of
+        // them can undo it after all its work.
         if call.attempt.is_full() {
             let last_write = self.open.back().map_or(self.last_native, |open| open.slot.max(self.last_native));
             if last_write > state.applied() {
@@ -264,7 +268,8 @@ impl Programs {
                     large_reply = Some(reply);
                 }
             }
-            // The overlay has the effects of the finished units, so the log must have them too.
+            // The program has no reply, but some of its units have finished. Their effects are in the overlay already,
+            // so they must be proposed too.
             _ if !effects.encoded.is_empty() => {}
             End::Later if needs_chain.get() && !call.attempt.is_full() => return Prepared::Slow(Attempt::Chain),
             // Copying a large value can use up the steps before the unit asks for its chain.

@@ -210,6 +210,7 @@ impl Reads {
         out: &mut Outbox,
         directives: &mut Vec<Directive>,
     ) {
+        // With the rule turned off, as in a lesson, every round counts as confirmed.
         let confirmed = if self.rules.confirm_reads { agreement.confirmed_round } else { u64::MAX };
         let clocks = LazyCell::new(clocks);
 
@@ -224,12 +225,14 @@ impl Reads {
         self.answer_old(agreement, state, directives);
 
         let keys = || self.queue.ready_keys(confirmed, state.applied());
+        // If two or more reads are ready, their keys are loaded into the processor's cache together.
         if self.work_left > 0 && keys().nth(1).is_some() {
             state.prefetch_keys(keys());
         }
         while self.work_left > 0
             && let Some((read, clock)) = self.queue.next_ready(confirmed, state.applied(), || clocks.0)
         {
+            // Programs are set aside, and run in the loop below.
             if let Lookup::Program(program) = &read.what
                 && !program.is_empty()
             {
@@ -248,6 +251,7 @@ impl Reads {
             match self.look_up(&read.what, state, clock, || clocks.1) {
                 Some(Ok(done)) => reply(read.requester, Outcome::Done(Served::Done(done)), agreement, directives),
                 Some(Err(refusal)) => reply(read.requester, refusal, agreement, directives),
+                // The read has met a key that is due but not yet removed. It is tried again after the next slot.
                 None => self.defer(read, clock, state),
             }
         }
@@ -422,6 +426,7 @@ impl Reads {
             return;
         }
 
+        // The age is rounded up. `u32::MAX` means that it is unknown.
         let age_ms = age().map_or(u32::MAX, |age| u32::try_from(age.as_millis() + 1).unwrap_or(u32::MAX));
         for read in ready {
             if self.begin_old(&read, Some(age_ms), agreement, state, directives) {

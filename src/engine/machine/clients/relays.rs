@@ -95,7 +95,8 @@ impl Relays {
             && request.op.payload_bytes() > 2 * self.part_bytes
             && let Some((body, bytes)) = WriteBody::of(&request.op)
         {
-            // The leader may have the body from an earlier attempt.
+            // A long write is sent in parts. The first request is an empty part at the end of the body, which asks the
+            // leader where to begin: it may have some or all of the body from an earlier attempt.
             request.op = RequestOp::WritePart(Box::new(WritePart { body, offset: body.length, bytes: Bytes::new() }));
             upload =
                 Some(Box::new(Upload { request: request.clone(), body, bytes, asked: None, author: None, deadline }));

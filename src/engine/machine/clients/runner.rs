@@ -189,6 +189,7 @@ impl Runner {
         };
         let turn_left = FAST_STEPS.saturating_sub(self.turn_steps[kind as usize]);
         let loan = LENT_STEPS_MAX.saturating_sub(self.lent_steps[kind as usize]);
+        // `attempt_steps` limits this attempt. `turn_steps` is the budget for beginning further units of the program.
         let (attempt_steps, turn_steps) = match call.attempt {
             Attempt::First => (FAST_STEPS.min(call.share + loan), call.share.min(turn_left)),
             Attempt::Second => (FAST_STEPS, FAST_STEPS),
@@ -208,6 +209,7 @@ impl Runner {
         run.set_limits(self.limits);
 
         let end = match self.execute(call.program, &mut run) {
+            // A program that has run out of steps moves on to the next larger attempt.
             End::Later if run.is_cut_short() && attempt_steps < FAST_STEPS => End::Slow(Attempt::Second),
             End::Later if run.is_cut_short() => End::Slow(Attempt::Full),
             end => end,

@@ -361,6 +361,8 @@ impl SlowQueue {
     /// Refuses the programs that have not got their turn in time, and the writes that have been queued for too long.
     pub(super) fn take_overdue(&mut self, now: Time, service_time: Time) -> Vec<(Requester, Outcome)> {
         let mut refusals = Vec::new();
+        // Refuses a job that is overdue. If it `keeps_place` and still has time, its place stays vacant for a while, so
+        // that the client's repeat can take it (`slow-write-keeps-its-place`).
         let mut vacate = |waiting: &mut Waiting, keeps_place: bool| {
             let queued = match &waiting.job {
                 Job::Write(write) => Some((now.since(write.since), service_time.since(write.service_since))),
@@ -380,6 +382,7 @@ impl SlowQueue {
             }
         };
 
+        // Only writes that wait for a full attempt keep their places.
         for writes in self.full.writes() {
             writes.for_each(&mut |waiting| vacate(waiting, true));
         }

@@ -148,6 +148,8 @@ impl WriteQueue {
         }
 
         let write = self.queue.pop_front()?;
+        // The long writes are at the end of the queue. If their count now exceeds its length, the first of them was
+        // just taken, and nothing passes it any more.
         if self.long > self.len() {
             self.long = self.len();
             self.passed = None;
@@ -171,6 +173,7 @@ impl WriteQueue {
         self.take_if(|_| true)
     }
 
+    /// Removes the writes for which `is_taken` holds, and returns their requesters.
     fn take_if(&mut self, is_taken: impl Fn(&QueuedWrite) -> bool) -> Vec<Requester> {
         let mut taken = Vec::new();
         self.long = self.queue.range(self.len() - self.long..).filter(|write| !is_taken(write)).count();

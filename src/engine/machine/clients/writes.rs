@@ -204,6 +204,7 @@ impl Writes {
         directives: &mut Vec<Directive>,
     ) -> Option<ProposedBatch> {
         let (stamp, unix_ms) = next.stamps;
+        // Replies that are too large to be cached stay in this leader's memory, which limits how many more it admits.
         let open_replies = self.proposed.values().flat_map(|open| open.large_replies.values());
         let held_bytes = open_replies.map(Bytes::len).sum::<usize>() + self.large_replies.bytes();
         let mut forming = Forming {
@@ -259,6 +260,7 @@ impl Writes {
 
         Some(ProposedBatch {
             entry,
+            // Each command needs a waiter. No client waits for an eviction, so its result goes to the evictor.
             waiters: vec![Waiter { requester: None, deadline: now }],
             cost,
             copied_bytes: 0,
@@ -283,7 +285,8 @@ impl Writes {
         agreement: &Agreement<'_>,
         directives: &mut Vec<Directive>,
     ) {
-        // Programs for which this turn has no time. Native writes go before them.
+        // Programs for which this turn has no time left. They are set aside so that the native writes behind them can
+        // join the batch, and return to the front of the queue at the end.
         let mut passed = Vec::new();
         while let Some(mut write) = self.next_write(forming, runner) {
             let requester = write.requester;
@@ -296,6 +299,8 @@ impl Writes {
             } else if write.program().is_none() || write.attempt != Attempt::First || runner.has_time(Kind::Write) {
                 forming.add(&write, self.queue.programs(), &self.proposed, &mut self.programs, runner)
             } else if !write.has_waited && self.queue.len() > self.queue.programs() {
+                // Native writes wait behind this program. They may pass it, unless it has waited for a slot already
+                // (`programs-make-progress`).
                 passed.push(write);
                 continue;
             } else {
@@ -409,13 +414,15 @@ impl Writes {
 
         assert_eq!(batch.waiters.len(), applied.len(), "done-after-apply: one outcome for each command of a batch");
         for (index, (waiter, applied)) in batch.waiters.into_iter().zip(applied).enumerate() {
+            // A command without a requester is an eviction.
             let Some(requester) = waiter.requester else {
                 self.evictor.on_result(commands[index].writer, &applied);
                 continue;
             };
             let outcome = match applied {
                 Applied::Done(done @ Done { answer: Answer::ReplyLost, .. }) => {
-                    // If another copy ran, in an earlier slot, this reply is not the true one.
+                    // The reply was too large for the log, so this leader has kept it in memory. But if a repeat of
+                    // the same write has run in an earlier slot, the kept reply is not the true one.
                     let ran_in_this_slot = done.slot == state.applied();
                     match batch.large_replies.remove(&index) {
                         Some(reply) if ran_in_this_slot => {
@@ -522,7 +529,8 @@ impl Forming<'_> {
         }
 
         if let Op::Program(program) = &command.op {
-            // A sweep cleans up after all clients, so with the share of one it would fall behind.
+            // This node's own programs, such as a sweep, clean up after all clients. With the share of a single client
+            // they would fall behind, so the programs behind them are not counted.
             let is_own = matches!(write.requester, Requester::Client(id) if id.connection == OWN_CONNECTION);
             let call = Call {
                 program,
@@ -534,6 +542,7 @@ impl Forming<'_> {
             let (op, cost, large_reply) =
                 match programs.prepare((command, call), (&self.batch, &self.next), before, runner) {
                     Prepared::Propose { op, cost, large_reply } => (op, cost, large_reply),
+                    // This number has run already, or never will. Applying a `Settle` in its place shows which.
                     Prepared::Decided => (Op::Settle, admit(&Command { op: Op::Settle, ..*command })?, None),
                     Prepared::Wait => return Ok(Offered::Later),
                     Prepared::NeedsSpace(bytes) => return Ok(Offered::NeedsSpace(bytes)),

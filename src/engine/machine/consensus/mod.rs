@@ -90,6 +90,7 @@ impl Consensus {
             }
             match translate::write(part) {
                 Ok(write) => self.replica.recover(write),
+                // The record is not one of the replica, so it belongs to the identity.
                 Err(record) => self.identity.recover(record),
             }
         }

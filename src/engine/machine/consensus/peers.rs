@@ -170,6 +170,8 @@ impl Consensus {
         let current = configurations.current().expect("configuration 1 needs no switch");
         for (peer, named) in self.identity.switch(current) {
             self.replica.know(peer, named);
+            // The peer has greeted with an incarnation that the new configuration supersedes. It can learn that only
+            // from a new HELLO, so its connection is closed.
             if self.identity.peers.has_greeted_before(peer, named) {
                 let detail = format!("configuration {} names incarnation {named} of {peer}", current.number);
                 let code = ErrorCode::WrongIncarnation;
@@ -185,10 +187,12 @@ impl Consensus {
 
     /// Takes the voters of configuration 1 from the roster, and closes the connections that are no longer wanted.
     pub(super) fn update_peers(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        // The length comes with the roster, also for a node that knows its members from a snapshot.
+        // The length of read leases comes with the roster, also for a node that knows its members from a snapshot.
         self.replica.set_read_lease_length(self.identity.read_lease_length());
         if let Some(founders) = self.identity.take_founders() {
             self.replica.set_founders(founders);
+            // New nodes may have connected before this one was founded. Those that are no founders and are less
+            // protected than this node are refused now.
             let weaker = self.identity.weaker_peers();
             for (peer, detail) in weaker {
                 directives.push(Directive::Refuse { peer, code: ErrorCode::NotAllowed, detail });

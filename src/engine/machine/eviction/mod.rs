@@ -80,7 +80,7 @@ pub(super) struct Backlog {
 
 impl Evictor {
     pub(super) fn new(seed: u64, key_bytes_max: usize) -> Evictor {
-        // Other components draw from `seed` itself.
+        // Other components draw from `seed` itself, so it is mixed with a constant to get another random sequence.
         let mut random = fastrand::Rng::with_seed(seed ^ u64::from_be_bytes(*b"eviction"));
         Evictor {
             client: random.u128(..),
@@ -140,7 +140,8 @@ impl Evictor {
             && (self.holds_writes() || self.is_exhausted || !self.open.is_empty())
     }
 
-    /// Forgets what is outdated. A leader calls it before each batch.
+    /// Forgets the evictions and search results that a new ballot or a newly applied slot has made outdated. A leader
+    /// calls it before each batch.
     pub(super) fn refresh(&mut self, ballot: Ballot, state: &State, disk_level: u64) {
         self.disk_level = disk_level;
         let is_same_ballot = std::mem::replace(&mut self.ballot, ballot) == ballot;
@@ -153,7 +154,8 @@ impl Evictor {
             return;
         }
 
-        // Without a timeline, an entry of an earlier leader may take effect after the barrier.
+        // Without a timeline, an entry of an earlier leader may take effect after the barrier. This leader then cannot
+        // know which keys have a lease (`evicts-only-the-cache`), so it does not evict.
         self.relief = if state.has(Capability::Timeline) {
             Relief::Below(u64::MAX)
         } else {
@@ -176,13 +178,18 @@ impl Evictor {
             return None;
         }
 
+        // If a full-sized eviction is not admitted, try one with few keys. Its small reply fits even if large replies
+        // have filled their space.
         for keys in [ACTIONS_MAX, FEW_KEYS] {
             let Some(victims) = self.choose(Goal { freed_bytes, keys, key_bytes: self.key_bytes_max }, state) else {
-                // Open writes may add keys to the cache, or take less than their bound.
+                // No key was chosen. Decide what becomes of a write that waits for space, but only if nothing is open:
+                // open writes may add keys to the cache, or take less than their bound.
                 let is_final = self.open.is_empty() && backlog.open_cost.data_bytes == 0;
                 if is_final && let Some(bytes) = self.awaited_bytes.take() {
                     self.relief = match (self.is_exhausted, freed_bytes) {
+                        // The cache has no key to evict, so evictions can help no write.
                         (true, _) => Relief::Below(0),
+                        // Nothing is evicted for a write of this size (`cache-yields-first`).
                         (false, 0) => Relief::Below(bytes),
                         (false, _) => Relief::Blocked, // the search goes on in the next turn
                     };
@@ -200,6 +207,7 @@ impl Evictor {
             }
         }
 
+        // No eviction was admitted, and none is open that could make space, so the waiting write gets `busy`.
         if self.open.is_empty() {
             self.block();
         }
@@ -223,7 +231,8 @@ impl Evictor {
         let growth = backlog.open_cost.data_bytes;
         let evictions = self.open.iter().map(|(_, victims)| victims.freed_bytes).filter(|bytes| *bytes > 0);
         let freed: u64 = evictions.clone().sum();
-        // `programs-make-progress`: each eviction may mark a key that the program needs.
+        // `programs-make-progress`: each eviction may mark a key that a waiting program needs, which makes it wait
+        // again. So evictions give way to such a program, unless a write is waiting for space.
         let must_yield = backlog.has_delayed_program && !self.holds_writes();
         if self.relief == Relief::Off || (freed >= growth && (must_yield || evictions.count() >= EVICTIONS_OPEN_MAX)) {
             return 0;
@@ -232,8 +241,10 @@ impl Evictor {
         let quota = admission.quota.limit.0.bytes();
         // Open writes count as other data until they are applied.
         let other_data = admission.quota.used_bytes() - admission.quota.state.cache().bytes() + growth;
+        // `cache-yields-first`: nothing is evicted for a write that would not fit even beside an empty cache.
         let awaited = self.awaited_bytes.filter(|bytes| other_data + bytes <= quota).unwrap_or(0);
-        // The alerts begin at 80% of the quota, and count the cached replies too.
+        // The usage to stay below. It is at most three quarters of the quota, because the alerts begin at 80%, and
+        // count the cached replies too.
         let level = (quota - awaited.max(quota / 4)).min(self.disk_level);
 
         let excess = (admission.quota.state.usage() + growth).saturating_sub(freed).saturating_sub(level);

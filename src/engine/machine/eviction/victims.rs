@@ -65,6 +65,7 @@ impl Cache {
         while !victims.reach(goal) && state.cache().bytes() > 0 {
             let sample = self.sample(state);
             let before = victims.keys.len();
+            // Only the oldest part of each sample is taken.
             let share = Goal { keys: goal.keys.min(before + sample.len() / SAMPLED_PER_VICTIM), ..goal };
             for (key, stored) in sample {
                 if !victims.reach(share) {
@@ -72,6 +73,8 @@ impl Cache {
                 }
             }
 
+            // The sample has yielded no victim, as when the cache is a tiny part of all keys. A sweep in key order
+            // takes over.
             if victims.keys.len() == before {
                 self.sweep(&mut victims, goal, state, is_spared);
                 break;

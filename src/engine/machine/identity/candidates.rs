@@ -49,10 +49,12 @@ pub(super) fn is_founder(roster: &[RosterEntry], own: (NodeId, Incarnation)) -> 
 }
 
 impl Candidates {
-    /// Takes the HELLO of a founded node of `cluster`. `own` is this node.
+    /// Takes the HELLO of a founded node of `cluster`, and follows that cluster if this node is closer to joining it
+    /// than the one that it follows now. `own` is this node.
     pub(super) fn hear(&mut self, cluster: u64, peer: &NodeHello, own: (NodeId, Incarnation)) -> Choice {
         let followed = *self.followed.get_or_insert(cluster);
         if self.hellos.len() >= HELLOS_MAX {
+            // The table is full. Drop one HELLO, if possible of a cluster that is not followed.
             let dropped = self.hellos.keys().min_by_key(|(id, _)| *id == followed).copied();
             self.hellos.retain(|key, _| Some(*key) != dropped);
         }

@@ -72,6 +72,8 @@ fn meant_receiver(identity: &Identity, peer: &NodeHello) -> Option<NodeId> {
     })
 }
 
+/// The reasons for which a founded node refuses a peer: it has another cluster, other initial data, or an unexpected
+/// incarnation.
 fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result<(), (ErrorCode, String)> {
     if identity.is_stranger(hello, peer) {
         let own = identity.cluster_id();
@@ -83,7 +85,8 @@ fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result
         return Err((ErrorCode::WrongCluster, words));
     }
 
-    // Builds that do not compare their data with the roster join with whatever they hold. A node without state may.
+    // An older build does not compare its own data with the roster, and would join with whatever backup it holds. So
+    // this node checks for it. A peer without any state may always join.
     if identity.checks_origin && peer.base != Base::default() {
         let origin = Origin::Backup(peer.base);
         let fits = origin.check(&identity.info.cluster_name, identity.founding.roster(), peer.node);
@@ -91,9 +94,11 @@ fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result
     }
 
     match identity.incarnation_of(peer.node) {
-        // This node must fetch the log to find out. Until then, the peer's votes belong to another configuration.
+        // The peer votes in a later configuration, which may name another incarnation of it. This node must fetch the
+        // log to find out. Until then, the peer's votes belong to another configuration.
         _ if identity.members.is_later_voter(peer) => Ok(()),
-        // A newer generation is a node that lost its memory and says so; the same one with another token is not.
+        // A peer with a newer generation has lost its memory and says so, which is allowed. Any other change of the
+        // incarnation is a loss that the peer has not noticed.
         Some(known) if peer.incarnation != known && peer.incarnation.generation <= known.generation => {
             let words = format!(
                 "n{} has incarnation {}, expected {known}: its data directory was lost or replaced, \
@@ -106,10 +111,12 @@ fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result
     }
 }
 
+/// The reasons for which a node that is not founded refuses a peer: the two cannot found or share a cluster.
 fn check_unfounded(identity: &Identity, peer: &NodeHello) -> Result<(), (ErrorCode, String)> {
     let refuse = |words| Err((ErrorCode::WrongRoster, words));
     if peer.founded {
-        // Then the roster is adopted, or shows that this node lost its memory.
+        // This node will adopt the peer's roster, or learn from it that it has lost its memory. So only its data must
+        // fit.
         return identity.check_origin(&peer.roster).or_else(refuse);
     }
 
@@ -130,7 +137,8 @@ fn check_unfounded(identity: &Identity, peer: &NodeHello) -> Result<(), (ErrorCo
 
     let own = (identity.info.incarnation, identity.info.base);
     let with_it = identity.founding.roster_with(own, (peer.node, (peer.incarnation, peer.base)));
-    // With `--join`, the operator chooses the roster.
+    // If this peer would bring back a roster that was replaced before, two data directories take turns under its id.
+    // With `--join` that is not checked, because the operator chooses the roster.
     if identity.join.is_none() && with_it.is_some_and(|roster| identity.founding.was_replaced(&roster)) {
         let words = format!("n{}: two data directories have this id; keep one of them running", peer.node.0);
         return Err((ErrorCode::WrongIncarnation, words));

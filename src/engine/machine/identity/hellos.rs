@@ -67,6 +67,8 @@ impl Identity {
         }
 
         let mut records = Records::new();
+        // Several clusters may claim a node that is not founded. It acts on the reports of only one of them
+        // (`witnesses-of-one-cluster`).
         if peer.founded && !self.founding.has_founded() {
             match self.candidates.hear(hello.cluster_id, peer, (self.info.node, self.info.incarnation)) {
                 Choice::Followed => {}

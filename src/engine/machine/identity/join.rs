@@ -144,6 +144,8 @@ impl Identity {
             found.entry(*node).or_default().push(address);
         }
 
+        // A node without any state must not join under an id that a running member uses, so it then ignores all
+        // invitations.
         let is_empty = self.founding.roster().is_empty() && self.lost_state().is_none();
         let rival = if is_empty {
             survey.running_member(own, &self.info.cluster_name)
@@ -181,6 +183,7 @@ impl Identity {
             return Err(InitRefusal::NotYet("it is checking another `synod init`".into()));
         }
         join.requested = Some(roster.iter().map(|entry| entry.node).collect());
+        // The new number asks for a new survey, and tells its result from those of earlier ones.
         join.demand += 1;
         Ok(true)
     }
@@ -256,7 +259,8 @@ impl Identity {
         }
     }
 
-    /// `survey-before-init`. The error continues a sentence about the address of `peer`.
+    /// Checks that the node at one of the `--join` addresses does not contradict founding a cluster with `roster`
+    /// (`survey-before-init`). The error continues a sentence about the address of `peer`.
     fn check_neighbour(&self, roster: &[RosterEntry], hello: &Hello, peer: &NodeHello) -> Result<(), String> {
         let named = |node: NodeId| roster.iter().find(|entry| entry.node == node);
         let node = peer.node;

@@ -114,6 +114,7 @@ impl Identity {
 
     /// Recovers a durable record.
     pub(super) fn recover(&mut self, record: Record) {
+        // What is read from the disk is durable already, so it gets the record number 0, which waits for no sync.
         match record {
             Record::Lease(ms) => self.info.lease.recover(ms),
             Record::Roster(roster) => {
@@ -122,6 +123,7 @@ impl Identity {
                 self.founding.replace_roster(roster, 0);
             }
             Record::Founded => self.founding.found(0),
+            // A `Peer` record about this node itself is the mark that it has lost its state.
             Record::Peer { node, start, .. } if node == self.info.node => self.state_loss.recover_mark(record, start),
             Record::Peer { node, incarnation, start } => self.peers.recover(node, PeerIdentity { incarnation, start }),
             Record::Life(incarnation) => {
@@ -161,7 +163,8 @@ impl Identity {
             records.extend(recovered_in.map(|config| Record::Recovered { config }));
         }
 
-        // The length must come before the roster, which a log of an older build may still lack.
+        // The length of read leases must come before the roster. A roster without it, as in the log of an older build,
+        // is recovered as that of a cluster without leases.
         records.extend(self.info.lease.record());
         if !self.founding.roster().is_empty() {
             records.push(Record::Roster(self.founding.roster().to_vec()));

@@ -15,7 +15,7 @@ impl Identity {
         let info = &self.info;
         let own = info.incarnation;
         let in_roster = peer.roster.iter().find(|entry| entry.node == info.node);
-        // A peer that knows the incarnation only from a configuration has met no start.
+        // A start with the counter 0 means that the peer knows the incarnation only from a configuration.
         let met = |start: Start| Some(start).filter(|start| start.counter > 0);
         let remembered = peer.remembered.map(|(incarnation, start)| (incarnation, met(start)));
         if peer.founded || (self.founding.has_founded() && remembered.is_some()) {
@@ -32,7 +32,8 @@ impl Identity {
             None => return None,
         };
 
-        // The id may have been in use before it was added. The peer learns the current incarnation when it catches up.
+        // This node's id may have belonged to another node before it was added. A peer with an older configuration
+        // still remembers that one, which proves no loss. It learns the current incarnation when it catches up.
         if told != own && self.members.names(own) && self.members.is_ahead_of(peer) {
             return None;
         }

@@ -26,7 +26,8 @@ impl Identity {
             return Records::new();
         }
 
-        // The peer was founded after its HELLO, and not in the cluster that this node follows.
+        // The peer was founded after its HELLO, in another cluster than the one that this node follows. This node
+        // changes to that cluster only if its roster names this very data directory.
         let followed = self.candidates.roster();
         let follows_other = !followed.is_empty() && followed != roster;
         if founded && follows_other {
@@ -62,6 +63,7 @@ impl Identity {
         let own = self.info.incarnation;
         let named = match roster.iter().find(|entry| entry.node == self.info.node) {
             Some(founder) => founder.incarnation,
+            // A member that was added later is not in the roster, so there is no incarnation to compare.
             None if self.members.newest().number > 1 && self.is_member() => own,
             None => return Records::new(),
         };
@@ -138,6 +140,8 @@ impl Identity {
         }
     }
 
+    /// Takes `roster` as this node's roster, and returns the records that store it. `written`: the number of the last
+    /// record.
     fn write_roster(&mut self, roster: Vec<RosterEntry>, written: u64) -> Records {
         // The length of leases is fixed before the first roster. All peers that this node met have the same length.
         let mut records: Records = self.info.lease.fix(self.info.lease.ms()).into_iter().collect();

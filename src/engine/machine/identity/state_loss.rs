@@ -332,6 +332,8 @@ impl StateLoss {
                 );
                 None
             }
+            // The incarnation is right, but the start is missing. The peer will remember the current start from now on,
+            // so a record must keep the fact of the loss.
             Verdict::Lost => {
                 let start = start.unwrap_or_default();
                 let reason = format!(

@@ -129,7 +129,8 @@ impl Leadership {
         let voters = Voters::of(planner, self.deposed);
         let trial = self.complaints.review(service_now, applied_bytes, planner, &voters);
 
-        // The preference waits too, because the last trial may have deposed the preferred voter.
+        // No hand-over begins while one is under way, or soon after a trial (`trials-are-rare`). That includes one to
+        // a preferred voter, because the last trial may have deposed that very voter.
         if self.holds_writes() || self.seen_trials.wait(now).is_none() {
             return;
         }
@@ -165,12 +166,15 @@ impl Leadership {
         let is_ready =
             is_drained && replica.peer_progress().iter().any(|(node, peer)| node == to && peer.chosen_upto >= applied);
         if !is_ready && now < *until {
+            // Only the successor's confirmation is missing. Ask for it with one heartbeat for each new watermark.
             if is_drained && announced.replace(applied) != Some(applied) {
                 replica.begin_round(now, out);
             }
             return;
         }
 
+        // If the successor is not ready in time, a healthy leader resumes. Any other hands over anyway, because the
+        // open writes may be waiting for its own disk or links.
         match cause {
             Cause::Request(..) | Cause::Preference if !is_ready => {
                 let reason = format!("{to} did not catch up within the election timeout: try again under less load");

@@ -433,7 +433,8 @@ impl Timekeeper {
 
         let keys_per_entry = EXPIRED_KEYS_MAX as usize;
         let clock = self.reading(state);
-        // A read of a due field needs only a stamp. The sweep normally brings one, but it can be refused.
+        // A read of a hash field that is due needs only a stamped entry. The sweep of such fields normally brings one,
+        // but it can be refused. If no entry was stamped for a while, a no-op takes its place.
         let lacks_sweep = state.next_field_expiry().is_some()
             && self.term.as_ref().is_some_and(|term| now >= term.last_stamped.1 + SWEEP_WAIT)
             && state.has_fields_due_by(clock);
@@ -441,7 +442,9 @@ impl Timekeeper {
 
         let is_idle = self.idle_entry_at(state).is_some_and(|at| now >= at);
         let wanted = due.div_ceil(keys_per_entry).max(is_idle.into());
+        // Open entries and the coming batch carry stamps too, so they count towards the wanted entries.
         let open = (replica.first_open().0 - 1 - state.applied().0) as usize + usize::from(demand.has_writes);
+        // A no-op that requests wait for may use the disk's reserve for votes. Other no-ops leave it alone.
         let free_bytes = if demand.is_awaited && due > 0 {
             AWAITED_NOOP_BYTES
         } else {

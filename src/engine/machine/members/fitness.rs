@@ -175,7 +175,8 @@ impl Fitness<'_> {
         if voters == plan::voters(members) { Ok(()) } else { self.check_lists(next) }
     }
 
-    /// `change-needs-current-majority`. A voter that lags cannot vote before it has applied the old configuration's slots.
+    /// Checks that a majority of the future `voters` is current (`change-needs-current-majority`). A voter that lags
+    /// cannot vote before it has applied the old configuration's slots.
     fn check_majority(&self, voters: &[NodeId]) -> Result<(), String> {
         let problem = |node: &NodeId| Some((*node, self.current_for(*node, voters).err()?));
         let mut problems: Vec<(NodeId, String)> = voters.iter().filter_map(problem).collect();

@@ -194,7 +194,8 @@ impl Planner<'_> {
         };
 
         let is_done = planned.as_ref() == Ok(&members);
-        // A change that was completed meanwhile also leaves nothing to cancel.
+        // The request was made for another configuration. That is harmless only if what it asks for is done already.
+        // A cancel is refused even then: it may find nothing to do only because the change was completed meanwhile.
         if request.config != number && (!is_done || request.op == MembersOp::Cancel) {
             return Err(refused("the members have changed meanwhile: check `synod members`".into()));
         }

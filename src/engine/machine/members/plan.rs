@@ -43,11 +43,13 @@ pub(super) fn change(before: &[Member], add: &[NewMember], remove: &[NodeId]) ->
     }
     check(&members, add).map_err(Refusal::Invalid)?;
 
-    // The address of a new voter may be corrected while the change waits for it.
+    // While a change waits for a new voter, no other change may begin. Only addresses may differ, so that the
+    // address of the new voter can be corrected.
     let targets = |members: &[Member]| Vec::from_iter(members.iter().map(|member| (member.node, member.target)));
     if before.iter().any(is_joining) && targets(before) != targets(&members) {
         return Err(Refusal::InProgress);
     }
+    // A change without new voters takes effect in a single configuration.
     Ok(if members.iter().any(is_joining) { members } else { finish(&members) })
 }
 
@@ -70,6 +72,7 @@ fn check_replacement(before: &[Member], add: &[NewMember], remove: &[NodeId]) ->
     }
 }
 
+/// Checks the members after a change: their number, that no added node shares an address, and that a voter remains.
 fn check(members: &[Member], add: &[NewMember]) -> Result<(), String> {
     if members.len() > MEMBERS_MAX {
         return Err(format!("a cluster has at most {MEMBERS_MAX} members"));

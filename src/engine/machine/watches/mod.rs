@@ -130,7 +130,7 @@ enum Next {
 }
 
 impl Watches {
-    /// `page_bytes`: changes for one watch end after this many bytes.
+    /// Creates an empty set of watches. `page_bytes`: one report to a watch ends after about this many bytes.
     pub(super) fn new(page_bytes: usize, election_timeout: Duration) -> Watches {
         Watches {
             memory_bytes: None,
@@ -220,6 +220,7 @@ impl Watches {
         };
 
         match watch.position {
+            // A watch without a position is up to date, and is listed by its range.
             None => self.ranges.remove(&watch.range, id),
             Some(position) => {
                 self.behind.remove(&id);
@@ -321,6 +322,7 @@ impl Watches {
             needs_links: false,
         };
 
+        // Watches that were ahead of this node continue once it has caught up with them.
         while let Some((_, id)) = self.ahead.first().filter(|(known, _)| *known <= state.revision()) {
             self.behind.insert(*id);
             self.ahead.pop_first();
@@ -353,7 +355,8 @@ impl Watches {
     fn report_news(&mut self, reports: &mut Reports<'_>) {
         let before = std::mem::replace(&mut self.reported, reports.state.revision());
         let Some(changes) = reports.state.changes_after(before) else {
-            // This state does not follow from the last one by entries. The watches will find that changes are forgotten.
+            // The state has jumped, and does not follow from the last one by entries. All watches fall behind, and will
+            // find there that their changes are forgotten.
             let ids: Vec<RequestId> = self.watches.keys().copied().collect();
             for id in ids {
                 self.fall_behind(id, before);
@@ -434,6 +437,7 @@ impl Watches {
     /// The watches that are behind and whose connections have space, from `next_behind` on.
     fn with_room(&mut self, reports: &mut Reports<'_>) -> Vec<RequestId> {
         let mut ready = Vec::new();
+        // Go from `next_behind` to the end, and then wrap around, so that the watches that had to wait come first.
         for (first, end) in [(self.next_behind, None), (FIRST, Some(self.next_behind))] {
             let mut next = Bound::Included(first);
             while let Some(id) = self.behind.range((next, Bound::Unbounded)).next().copied()
@@ -480,6 +484,8 @@ impl Watches {
         let watch = self.watches.get_mut(&id).expect("it is behind");
         let now_at = reports.state.revision();
         let position = watch.position.expect("it is behind");
+        // There are two shared passes: one over the recent changes, and one over the history, for watches that need
+        // previous values.
         let window = windows[usize::from(watch.range.content.has_previous())].as_ref();
         let mut shared = None;
         if let Some(window) = window
@@ -522,6 +528,7 @@ impl Watches {
                     (position..=now_at).contains(&revision),
                     "watch-without-gaps: a watch moves from revision {position} to {revision} of {now_at}"
                 );
+                // The watch has caught up. From now on, it gets its changes by the look-up of its range.
                 if revision == now_at {
                     watch.position = None;
                     self.ranges.insert(&watch.range, id);
@@ -602,6 +609,8 @@ impl Watch {
             if !self.range.contains(key) {
                 continue;
             }
+            // The history cannot show this change yet. The report ends before its revision, because all changes of one
+            // revision are reported together.
             let Some(change) = change.list(self.range.content, state) else {
                 reports.needs_links = true;
                 found.truncate(earlier_changes);
@@ -611,6 +620,8 @@ impl Watch {
             let change_bytes = change.bytes();
             bytes += change_bytes;
             revision_bytes += change_bytes;
+            // This revision is too large for one report. Earlier revisions are reported first. If there are none, the
+            // watch ends, and its client can begin again after this revision.
             if revision_bytes > revision_bytes_max {
                 if earlier_changes == 0 {
                     return Next::Compacted { after: revision };
