@@ -18,9 +18,11 @@ pub(super) enum Eviction {
 }
 
 impl Eviction {
-    /// `None`: no node evicts, or the user may not see that.
+    /// Summarizes the `--evict` flags of the nodes: a mistake, a disagreement, or the agreed cache. `None`: no node
+    /// evicts, or the user may not see that.
     pub(super) fn of<'a>(statuses: impl Iterator<Item = &'a StatusView>) -> Option<Eviction> {
-        // A read replica never leads, so it needs no flag. A wrong one would count once it is promoted.
+        // A read replica never leads, so it needs no `--evict`. If it has one, that is compared too, because a wrong
+        // one would take effect once the replica is promoted.
         let matters = |status: &&StatusView| !status.is_removed() && (!status.is_learner() || !status.evict.is_empty());
         let nodes = Vec::from_iter(statuses.filter(matters));
         let first = nodes.iter().find(|status| !status.evict.is_empty())?;

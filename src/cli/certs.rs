@@ -111,7 +111,7 @@ pub(super) fn execute(args: &CertsArgs) -> CliResult {
     Ok(Exit::Done)
 }
 
-/// Returns what to do next.
+/// Carries out a `certs` command, and returns the text that tells the user what to do next.
 fn act(action: &Action, now: SystemTime) -> Result<String, CertsError> {
     match action {
         Action::Init { folder: path, nodes, cluster_name, hosts } => {
@@ -163,7 +163,8 @@ fn act(action: &Action, now: SystemTime) -> Result<String, CertsError> {
     }
 }
 
-/// Prints a line as soon as a node has its certificate, because the next one may be refused.
+/// Issues the certificates of further nodes. Prints a line as soon as a node has its own, because the next one may be
+/// refused.
 fn add_nodes(path: &Path, lists: &[ClusterList], now: SystemTime) -> Result<String, CertsError> {
     let mut folder = Folder::open(path)?;
     for member in lists.iter().flat_map(ClusterList::members) {

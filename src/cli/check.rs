@@ -83,7 +83,8 @@ fn read(file: &Path) -> Result<String, ReadError> {
     }
 }
 
-/// A history may be as large as memory, so its length has no bound. Instead, long input must begin like a history.
+/// Reads the text of a history. It may be as large as memory, so its length has no bound. Instead, long input must
+/// begin like a history, so that a wrong file is refused before all of it is read.
 fn read_from(input: impl Read) -> Result<String, ReadError> {
     let decode = |bytes| text::decode(bytes).map_err(|fault| ReadError::Io(io::Error::other(fault.to_string())));
     let mut input = text::stream::utf8(input).map_err(ReadError::Io)?;
@@ -94,7 +95,8 @@ fn read_from(input: impl Read) -> Result<String, ReadError> {
         // Cut between two characters.
         let end = bytes.iter().rposition(u8::is_ascii).map_or(bytes.len(), |last| last + 1);
         let head = decode(bytes[..end].to_vec())?;
-        // The cut makes at most the last event bad, which may be the only one.
+        // The cut itself may break the last event, which may be the only one. So a malformed head is refused only if it
+        // has many bad lines, or does not even begin like JSON or EDN.
         let begins_well = head.trim_start().starts_with(['{', '[', '(', '#', ';']);
         if let Err(ReadError::Malformed(bad)) = edn::read_either(head.as_bytes())
             && (bad.count >= HEAD_BAD_LINES_MAX || !begins_well)

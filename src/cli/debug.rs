@@ -220,6 +220,7 @@ fn exchange(mut port: DebugPort, line: &[u8]) -> Result<(ReplyEnd, io::Result<()
 /// `tail -f` through a relay, which passes on only complete replies. The next events are requested once the last ones
 /// are printed, so a slow reader makes no node hold anything: it is told how many events it has missed.
 fn poll_events(mut port: DebugPort, is_json: bool) -> Result<(ReplyEnd, io::Result<()>), DebugError> {
+    // No event comes after this number, so the first request only learns where the events end now.
     let mut seen = u64::MAX;
     while !is_output_closed() {
         port.send(format!("{}tail --after {seen}", if is_json { "json " } else { "" }).as_bytes())?;

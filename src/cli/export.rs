@@ -135,7 +135,7 @@ fn read(
         return Ok(listing);
     }
 
-    // Without collections, no second pass over the lines is needed.
+    // Try a plain listing first, which needs no second pass. It fails with `WrongType` if the range has a collection.
     match list(RangeContent::Values, &mut |entry| line(&entry.key, &entry.value.value, entry.ttl_ms))? {
         Err(End::NotDone(failure)) if failure.cause == Cause::Code(Code::WrongType) => {}
         result => return Ok(result),
@@ -173,6 +173,7 @@ fn fill_in_collections(global: &Global, listing: Export, progress: &mut Progress
     let mut flush = |window: &mut Vec<Vec<u8>>| {
         let texts = std::mem::take(window);
         let listed: Vec<Listed> = texts.iter().filter_map(|text| placeholder(text)).collect();
+        // After a failure, the rest of the listing is still passed through, but nothing more is read.
         if failure.is_some() {
             return Ok(());
         }
@@ -288,6 +289,7 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
                     let is_wanted = ttl_ms != Some(0) && key.starts_with(prefix) && (wants_all || wanted.remove(key));
                     keys += u64::from(is_wanted);
 
+                    // If a missing key exists under the same name in another Redis database, keep a hint for the user.
                     if let Some(name) = wanted.get(databases::split(key).1) {
                         namesakes.extend(other_database(name, key).map(|hint| (name.clone(), hint)));
                     }

@@ -147,7 +147,7 @@ pub(super) fn execute_bench(global: &Global, args: &BenchArgs) -> CliResult {
     let program = script::parse(preset.script().as_bytes(), &args.parameters())
         .map_err(|error| CliError::usage(format!("bench {}: {}", args.preset, error.kind)))?;
 
-    // The keys of a recorded run begin with a new name.
+    // A recorded run uses keys with a new prefix of its own, so this note would be wrong for it.
     if args.flags.history.is_none() && !args.flags.check {
         print_note(format_args!("reads and writes only keys that begin with \"{KEY_PREFIX}\""));
     }
@@ -285,7 +285,8 @@ pub(super) fn run_program(
     }
 
     let code = code(&report, expects_results, !unmet.is_empty(), verdict.as_ref());
-    // An interruption by the other program counts as a success, which an undecided check is not.
+    // If the other program has ended this run, the caller counts `Interrupted` as a success. So a check that has
+    // failed or is undecided must take its place.
     let failed_check = verdict.as_ref().map(check::exit_code).map(Exit::from).filter(|code| *code != Exit::Done);
     if stop.is_some() && code == Exit::Interrupted {
         return Ok(failed_check.unwrap_or(code));

@@ -35,7 +35,8 @@ struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    /// The caller must have called `build` on `root`.
+    /// Splits a command line into its subcommands, its known flags and the other words, even if it is invalid. The
+    /// caller must have called `build` on `root`.
     fn read(root: &'a Command, words: &'a [OsString]) -> Line<'a> {
         let mut line = Line { path: Vec::new(), command: root, flags: Vec::new(), others: Vec::new() };
         let mut words = words.iter().skip(1).take_while(|word| *word != "--").map(|word| word.to_string_lossy());

@@ -112,6 +112,7 @@ pub fn main() -> ExitCode {
     let exit = run(&cli).unwrap_or_else(CliError::report);
     inherit::report(&cli.global);
     if exit == Exit::Interrupted {
+        // End by the signal that was caught, and not with an exit code, as a process without a handler would.
         signals::die();
     }
     ExitCode::from(exit.code())

@@ -101,14 +101,16 @@ fn write_all(pages: Vec<Command>, directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Renders the manual page of one command.
 fn render(definition: Command) -> io::Result<Vec<u8>> {
     let examples = help::examples(definition.get_bin_name().unwrap_or(definition.get_name()));
     let notes = definition.get_after_help().map(ToString::to_string).unwrap_or_default();
 
-    // `Man` would fill the lines of tables like those of a paragraph.
+    // `Man` would reflow the tables in the notes like a paragraph. So they are removed here, and appended unfilled
+    // below.
     let definition = definition.after_help(Resettable::<StyledStr>::Reset);
     let mut page = Vec::new();
-    // A date would differ with each build. The version is in its place.
+    // A date would differ with each build, so the version stands in its place.
     let man = Man::new(definition).section(SECTION).date(env!("CARGO_PKG_VERSION"));
     man.source("Synod").manual("Synod Manual").render(&mut page)?;
 

@@ -111,7 +111,8 @@ pub(super) fn open(path: &Path, command: &str) -> CliResult<(File, String)> {
     Ok((file, name))
 }
 
-/// After an error, `targets` has the directories that are not finished.
+/// Marks all directories, verifies the backup, and writes it to each of them. After an error, `targets` has the
+/// directories that are not finished.
 fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> CliResult<Header> {
     begin_all(&args.data_dirs, targets).map_err(target_refusal)?;
 

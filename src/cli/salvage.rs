@@ -116,6 +116,8 @@ fn from_directories(
     progress: &mut Progress,
 ) -> CliResult<Report> {
     let (mut salvaged, later_ms) = read(args, target, progress)?;
+    // The replay has stopped before an entry that is dated after `--at`. If that date is even later than the last
+    // change of the files, a clock was ahead, and the result may lack writes.
     if let Some((entry_ms, file_ms)) = later_ms.zip(last_modified_ms(&args.data_dirs))
         && is_misdated(entry_ms, file_ms)
     {
@@ -222,7 +224,8 @@ fn last_modified_ms(directories: &[PathBuf]) -> Option<u64> {
     Some(last.duration_since(UNIX_EPOCH).ok()?.as_millis() as u64)
 }
 
-/// Also returns the Unix time of the entry before which a time in `--at` has stopped it.
+/// Reads the data directories and replays them up to `target`. If a time in `--at` has stopped the replay, also returns
+/// the Unix time of the first entry that was not applied.
 fn read(
     args: &SalvageArgs,
     target: Option<Target>,

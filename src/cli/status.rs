@@ -208,7 +208,7 @@ pub(super) fn upgrade(answers: &[Answer]) -> Option<String> {
 
     let knows = |status: &&StatusView| status.protocol_version_max == Some(newest);
     let proposed = nodes().find(|status| status.upgrade_proposed);
-    // The leader decides.
+    // Prefer the leader's obstacle, because the leader decides about the upgrade.
     let node = nodes().filter(knows).max_by_key(|status| status.is_leader())?;
     let words = match (proposed, &node.upgrade_obstacle) {
         (Some(status), _) => format!("is proposed at n{}: run `synod finish-upgrade` until it is done", status.id),

@@ -56,6 +56,7 @@ impl TlsFlags {
         self.security.get()?.cluster_id()
     }
 
+    /// Builds the client's security from the TLS flags and the user's secret.
     fn load(&self) -> Result<Security, String> {
         let own = match (&self.tls_cert, &self.tls_key) {
             (Some(certificate), Some(key)) => Some((certificate.clone(), key.clone())),
@@ -75,7 +76,8 @@ impl TlsFlags {
         let mut security = load(if is_per_node { None } else { own })?;
         let secret = secret::from_environment().map_err(|error| error.to_string())?;
 
-        // A client does not present the certificate of a node.
+        // In a container, `synod` may inherit the TLS variables of `synodd`. Nodes refuse a client that shows a node's
+        // certificate, so such a certificate is left out.
         let node = security.holder().filter(|holder| matches!(holder, Who::Node(_)));
         if let Some(node) = node.map(|node| node.to_string()).or(is_per_node.then(|| "a node".into())) {
             security = load(None)?;

@@ -187,6 +187,7 @@ fn compare<E>(nodes: &[Node], mut digest: impl FnMut(&Node, u64) -> Result<Optio
             }
         }
     }
+    // If they differ already at the first slot that all still know, the difference may be older.
     Ok(Finding::Differ { slot: high, since_or_before: high == first && first > 1, groups: found })
 }
 
@@ -226,7 +227,7 @@ fn as_json(found: &Finding, ids: &[u16]) -> Value {
 }
 
 impl Finding {
-    /// `missing`: the members that could not be compared.
+    /// The result as text. `ids`: the nodes that were compared. `missing`: the members that could not be.
     fn words(&self, ids: &[u16], missing: &[u16]) -> String {
         let words = match self {
             Finding::Equal { slot } if ids.len() == 1 => {

@@ -110,7 +110,8 @@ pub(super) fn run(
 impl Archiver<'_> {
     /// Does a round, and then stores the log file, begins or finishes a backup, and begins a new folder as each is due.
     fn step(&mut self, is_last: bool) -> io::Result<()> {
-        // A backup gets its name after a successful round that began later, so that the stored log reaches it.
+        // A backup that has ended gets its final name only after a round that began later has succeeded and is stored.
+        // The stored log then reaches the backup's slot.
         let has_new_backup = self.backups.has_ended();
         let is_urgent = is_last || has_new_backup || self.feed.is_none();
 
@@ -127,7 +128,9 @@ impl Archiver<'_> {
         }
 
         let age = Duration::from_millis(writer.end.unix_ms.abs_diff(writer.began_unix_ms));
-        // The alert must fire if no backup leads to the log's end, if backups keep failing, and for a while after a gap.
+        // The node's metric counts the archive as up to date only after the confirmation below. That is withheld, so
+        // that the alert fires, if no backup leads to the log's end, if backups keep failing, and for a while after a
+        // gap.
         let is_protected = writer.is_restorable && (writer.has_backup() || age < self.backup_every);
         let is_up_to_date =
             has_new_file && is_protected && !has_recent_gap(&files::folders(self.root)?, writer.end.unix_ms);
@@ -175,7 +178,7 @@ impl Archiver<'_> {
                     return Ok(());
                 }
                 Err(RoundError::Disk(error)) => return Err(error),
-                // All nodes may be gone, and the search takes time.
+                // Store what was copied so far, because the search for another node takes time, and all may be gone.
                 Err(RoundError::Node(_) | RoundError::Break(_)) => self.finish_file_if(|_| true)?,
             };
         }
@@ -228,8 +231,9 @@ impl Archiver<'_> {
         Ok(feed)
     }
 
-    /// Copies all that the node has applied. `unproven`: what to assume if it no longer knows the archive's last slot. On
-    /// one connection, the history cannot change.
+    /// Copies all that the node has applied. `unproven`: what to assume about the node's history if it no longer knows
+    /// the archive's last slot. That is `Continued` on the connection of the last round, because the history cannot
+    /// change on one connection.
     fn round(&mut self, feed: &mut Feed, unproven: Link) -> Result<(), RoundError> {
         let known = self.writer.as_ref().map_or(Slot::ZERO, |writer| writer.end.slot);
         let head = feed.head(known).map_err(RoundError::Node)?;

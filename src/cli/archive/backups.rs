@@ -46,8 +46,8 @@ impl Backups {
         self.running.as_ref().is_some_and(|(thread, _)| thread.is_finished())
     }
 
-    /// Gives the backup that has ended its name, if the log still continues in its folder. Otherwise it may be of another
-    /// history.
+    /// Publishes the backup that has ended, if the log still continues in its folder. Otherwise the backup may be of
+    /// another history, and is deleted. After a failure, the next backup waits for a pause that doubles.
     pub(super) fn finish(&mut self, writer: Option<&Writer>) -> io::Result<(Written, PathBuf)> {
         let (thread, path) = self.running.take().expect("a backup has ended");
         let written = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));

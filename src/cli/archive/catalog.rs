@@ -109,6 +109,8 @@ impl History {
         Ok(history)
     }
 
+    /// Adds the backup of a folder, or a finding that says why it has no usable one. `is_last`: no later folder
+    /// continues this one.
     fn add_backup(&mut self, root: &Path, folder: &FolderName, is_last: bool) {
         let path = folder.path(root).join(BACKUP_NAME);
         if path.exists() {
@@ -119,7 +121,8 @@ impl History {
         }
 
         let is_overdue = self.log_end().is_some_and(|end| end.unix_ms >= folder.unix_ms + OVERDUE_MS);
-        // The archiver continues a folder only once it has its backup.
+        // The archiver begins the next folder only once this one has its backup. So only the last folder may still be
+        // waiting for it, and any other has lost it.
         let (kind, rest) = if !is_last {
             (Kind::Missing, "")
         } else if self.backups.is_empty() {
@@ -133,6 +136,7 @@ impl History {
         self.unusable.push(Finding { kind, words: format!("{} is missing{rest}", path.display()) });
     }
 
+    /// Adds the log files of a folder, and findings for invalid names and for a folder without any log.
     fn add_logs(&mut self, folder: &Path) -> io::Result<()> {
         let before = self.logs.len();
         // Copying tools and file managers leave hidden files.

@@ -34,7 +34,8 @@ pub(super) fn run(global: &Global, root: &Path) -> CliResult {
     }
     progress.end();
 
-    // A stalled archive has no gap yet. A copy of an archive lacks this directory, and needs no space.
+    // An archiver that has stalled on a full disk has left no gap yet, so warn of that disk. A mere copy of an archive
+    // lacks the directory for unfinished files, and needs no space.
     if let Ok(directory) = File::open(root.join(UNFINISHED_NAME))
         && let Err(error) = check_space(&directory, CHOSEN_CHUNK_BYTES as u64)
     {

@@ -55,6 +55,8 @@ impl Feed {
     /// Asks where the log ends, and what the node knows of slot `known` (`archive-time-is-proven`).
     pub(super) fn head(&mut self, known: Slot) -> io::Result<Head> {
         let began = now();
+        // A linearizable read names a slot that covers every write acknowledged so far. Wait until the node has applied
+        // it.
         let read = self.ask(READ)?["slot"].as_u64().ok_or_else(|| self.error("its reply to a read has no slot"))?;
 
         loop {
@@ -111,8 +113,10 @@ fn explain(error: DebugError) -> io::Error {
     })
 }
 
-/// `age`: the time since the read was sent. The time is that of the node's clock, like the dates in the log, but never
-/// later than this machine's. Otherwise one wrong clock could make all folders look old enough to be deleted.
+/// Parses a node's answer about the end of its log. `age`: the time since the read was sent.
+///
+/// The head's time is that of the node's clock, like the dates in the log, but never later than this machine's.
+/// Otherwise one wrong clock could make all folders look old enough to be deleted.
 fn parse_head(reply: &Value, age: Duration) -> Option<Head> {
     let own_unix_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
     let hex = |value: &Value| u64::from_str_radix(value.as_str()?, 16).ok();

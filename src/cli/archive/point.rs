@@ -37,12 +37,13 @@ pub(in crate::cli) fn restore(
     Ok(restored)
 }
 
-/// The newest cluster is empty. If an earlier one has keys, the empty one was probably initialized after their loss.
+/// Called if the newest cluster in the archive is empty. Fails if an earlier one has keys, and asks the user to choose:
+/// the empty one was probably initialized after those keys were lost.
 fn check_earlier_clusters(histories: &[History], progress: &mut Progress) -> CliResult<()> {
     let newest = histories.last().expect("a catalog has a history");
     let has_keys = |history: &&History| match restore_from(slice::from_ref(history), None, &mut Vec::new(), progress) {
         Ok(restored) => restored.state.summary().keys > 0,
-        Err(_) => !history.backups.is_empty(), // damage may hide them
+        Err(_) => !history.backups.is_empty(), // it cannot be restored, but its backups may hold keys
     };
     let mut others = histories.iter().filter(|history| history.name.cluster_id != newest.name.cluster_id);
     let Some(earlier) = others.rfind(has_keys) else { return Ok(()) };
@@ -100,6 +101,8 @@ fn restore_from(
         }
     }
 
+    // The replay has stopped before an entry that is dated after the target. A clock that was ahead may have given it
+    // that date, and then the result would lack writes.
     if let (Some(Target::Date(target_ms)), Some(entry_ms)) = (target, replay.later_ms) {
         let logs = Vec::from_iter(history.logs.iter().map(|log| log.name));
         if may_stop_too_early(&logs, replay.state.applied(), target_ms, entry_ms) {

@@ -92,6 +92,7 @@ pub(super) fn play(
             break;
         }
 
+        // `replay-matches-digest`: the file's name has the digest and revision that a node had at its end.
         let state = &replay.state;
         if end.slot == state.applied() && (end.digest, end.revision) != (state.digest(), state.revision()) {
             let words = format!("{} does not lead to the digest and revision in its name", log.path.display());
@@ -101,6 +102,7 @@ pub(super) fn play(
     Ok(())
 }
 
+/// Applies the entries of one log file that the state does not have yet.
 fn play_file(log: &LogFile, replay: &mut Replay, progress: &mut Progress, visit: Visitor<'_>) -> Result<(), Halt> {
     let damage =
         |error, replay: &Replay| Halt::Damage(Finding::of_file(&log.path, &error), RestorePoint::of(&replay.state));

@@ -29,7 +29,8 @@ pub(super) struct Retention {
 }
 
 impl Retention {
-    /// `flag`: the value of `--keep`. `end_ms`: the Unix time at which the archive ends. `None`: this run deletes nothing.
+    /// Starts the thread that deletes old folders. Returns `None` if this run deletes nothing. `flag`: the value of
+    /// `--keep`. `end_ms`: the Unix time at which the archive ends.
     pub(super) fn start(root: &Path, flag: Option<Duration>, end_ms: u64) -> io::Result<Option<Retention>> {
         let Some(keep) = choose_keep(root, flag, end_ms)? else { return Ok(None) };
 
@@ -63,7 +64,7 @@ impl Retention {
 fn choose_keep(root: &Path, flag: Option<Duration>, end_ms: u64) -> io::Result<Option<Duration>> {
     let recorded = files::names(root)?.iter().filter_map(|name| KeepName::parse(name)).max();
     if let Some(keep) = flag {
-        // On a full disk, the archiver must still start, because it may delete something.
+        // A failure is only a warning. The archiver must start even on a full disk, because it may delete something.
         if let Err(error) = record(root, recorded, keep) {
             print_note(format_args!("warning: --keep is not recorded, so pass it to later runs too: {error}"));
         }
@@ -103,6 +104,7 @@ fn backup_ms(root: &Path, folder: &FolderName) -> Option<u64> {
     Some(Backup::open(root, folder).ok()?.point.unix_ms)
 }
 
+/// Deletes the folders that no moment within `keep` before `now_ms` needs.
 fn delete_old(root: &Path, now_ms: u64, keep: Duration) -> io::Result<()> {
     let doomed = root.join(UNFINISHED_NAME).join("old.tmp");
     for Expired { base, older } in expired(&files::folders(root)?, now_ms, keep, |folder| backup_ms(root, folder)) {
@@ -114,7 +116,7 @@ fn delete_old(root: &Path, now_ms: u64, keep: Duration) -> io::Result<()> {
         for folder in older {
             let path = folder.path(root);
             remove_all(&doomed)?;
-            // A crash must not leave half a folder under its name, where it would look damaged.
+            // Rename the folder first: a crash must not leave half of it under its name, where it would look damaged.
             publish(&path, &doomed)?;
             files::sync(root)?;
             print_note(format_args!("deleting {}: no moment within --keep needs it", path.display()));

@@ -54,7 +54,8 @@ pub(super) fn lock(root: &Path) -> io::Result<Vec<File>> {
 
     let unfinished = root.join(UNFINISHED_NAME);
     create_directory(&unfinished)?;
-    // Archivers of release 0.8.0 lock only the directory. On NFS, only the lock of a file reaches other machines.
+    // Both the directory and a file are locked. Archivers of release 0.8.0 lock only the directory, but on NFS only
+    // the lock of a file reaches other machines.
     let locked = private_file().open(unfinished.join("lock")).map_err(TryLockError::Error).and_then(|file| {
         file.try_lock()?;
         Ok(file)
@@ -154,10 +155,12 @@ impl Writer {
         }
     }
 
+    /// Completes the current log file, syncs it, and gives it its name in `folder`.
     fn finish_into(&mut self, folder: &Path) -> io::Result<()> {
         let length = MAGIC.len() as u64 + self.frame_bytes;
         let is_empty = self.frame_bytes == 0;
         let synced = self.file().and_then(|file| {
+            // Cut off the frames of a round that has failed midway.
             file.set_len(length)?;
             if is_empty {
                 check_space(file, length)?;

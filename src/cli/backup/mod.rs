@@ -114,6 +114,7 @@ pub(super) fn execute(global: &Global, args: &BackupArgs) -> CliResult {
             return refuse(format!("a backup contains all keys, so it requires the admin right: {end}"));
         }
         (_, Some(Cause::Protocol)) => return refuse(end.to_string()),
+        // The cluster is unavailable. A stranded node may still have the last copy of the data in its memory.
         (_, cause) => match last_copy(&global.statuses(&global.endpoints, global.timeout).unwrap_or_default()) {
             Some(node) => Wanted { floor: Slot::ZERO, stranded: Some(node) },
             None if cause == Some(Cause::NoEndpoint) => {

@@ -30,6 +30,7 @@ impl Names {
         self.0.len() as u64
     }
 
+    /// Gives a new name to each key that a field in `value` holds.
     fn collect(&mut self, value: &Value) {
         match value {
             Value::Array(values) => {
@@ -76,6 +77,7 @@ impl Names {
                     self.redact_with(value, forms);
                 }
             }
+            // Only sentences are searched for keys. A string without a blank is a name or an address, which stays.
             Value::String(text) if text.contains(' ') => *text = replace_words(text, forms),
             _ => {}
         }

@@ -82,7 +82,8 @@ fn run_both(
     program: Option<Program>,
     signals: &mut Catcher,
 ) -> io::Result<Exit> {
-    // A run must not pass because its expectations were skipped.
+    // A script with expectations runs to its end even if the command succeeds earlier. Otherwise the run could pass
+    // only because they were skipped.
     let must_finish =
         program.as_ref().is_some_and(|program| program.expects_results() || !program.expectations.is_empty());
     let stop_script = signals.flag();
@@ -114,6 +115,7 @@ fn run_both(
                 print_note("the command has ended, so the rest of the script was skipped");
                 code
             }
+            // The command has failed first and has stopped the script, so its exit code counts.
             _ if was_script_stopped && code != Exit::Done => code,
             failure => failure,
         })

@@ -47,8 +47,8 @@ impl Change {
         user.is_none() || self.details.provenance.as_ref().is_some_and(|it| it.user.as_deref() == user)
     }
 
-    /// In text, `REVISION<tab>was<tab>KEY<tab>VALUE` comes first if there is a previous value. `is_long`: each revision is
-    /// followed by the time and user that belong to the line's value.
+    /// Formats the change for the output. In text, `REVISION<tab>was<tab>KEY<tab>VALUE` comes first if there is a
+    /// previous value. `is_long`: each revision is followed by the time and user that belong to the line's value.
     pub(super) fn lines(&self, output: Output, is_long: bool) -> Vec<u8> {
         let Change { change, details, before } = self;
         let previous = before.as_ref().and_then(|before| before.previous.as_ref());

@@ -160,14 +160,15 @@ pub(super) fn each_change(
         let mut watch = client.watch(range.clone().with_previous().with_details(), Some(after))?;
         let Err(error) = follow(global, client, &mut watch, end, visit) else { return Ok(()) };
         let Error::NotDone(failure) = &error else { return Err(error) };
-        let Some(large) = failure.oldest_revision() else { return Err(error) };
+        let Some(oldest) = failure.oldest_revision() else { return Err(error) };
 
-        // A watch also fails as "compacted" if the changes of one revision do not fit into one reply. That was the
-        // cause if the nodes can still show the revision before it. Then split the keys into two halves, and read each
-        // separately.
-        let span = (watch.revision(), large.min(end));
+        // The watch has failed as "compacted", and could begin again after `oldest`. Either the nodes have dropped
+        // these changes, or those of revision `oldest` do not fit into one reply. In the first case, `changed_keys`
+        // fails too. In the second, split the changed keys into two halves, and read each separately.
+        let span = (watch.revision(), oldest.min(end));
         let middle = match &changed_keys(client, range, span)?[..] {
-            [] if large > end => return Ok(()),
+            // The revision that is too large comes after the wanted ones, which have no further change.
+            [] if oldest > end => return Ok(()),
             [] | [_] => return Err(error),
             keys => keys[keys.len() / 2].clone(),
         };
@@ -227,7 +228,8 @@ pub(in crate::cli) fn revision_of(client: &mut Client, point: Point, is_stale: b
     }
 }
 
-/// Runs the request of a `get` at a revision. That is always a query, but one key is shown as without `--at`.
+/// Runs a `get` at a past revision. Only a query can name a revision, so a `get` of one key is sent as a query, and its
+/// answer is converted back, to be shown as without `--at`.
 pub(super) fn get(global: &Global, client: &mut Client, (op, form): (RequestOp, &Form), at: u64) -> CliResult {
     let (op, is_single) = match op {
         RequestOp::Get { key } => (RequestOp::Query(Query::Keys(vec![key])), true),

@@ -41,6 +41,7 @@ pub(super) fn run(
             let folders = Folders::new(prefix.len(), Bytes::copy_from_slice(delimiter.as_bytes()));
             read_level(client, Level::new(range, folders), at, &mut lines)?
         }
+        // A limit of 0 means all keys, which may be too many for memory.
         (None, 0) => lines.spool.read(client, range, at, |entry| lines.form.render(entry))?,
         // If a key is deleted during the scan, another one moves into the limit. So the keys are held in memory, where
         // the limit bounds their number.
@@ -102,6 +103,7 @@ fn read_some(client: &mut Client, range: Range, at: Option<u64>, lines: &mut Lin
     Ok(Ok(snapshot.revision))
 }
 
+/// Reads one level of keys for `--delimiter` into `lines`. In JSON, the folders are listed separately from the keys.
 fn read_level(client: &mut Client, mut level: Level, at: Option<u64>, lines: &mut Lines) -> ReadResult {
     let Lines { form, spool, folders } = lines;
     let folders = folders.insert(Spool::new(false));

@@ -95,7 +95,8 @@ fn prepare(global: &Global, mut command: DataCommand) -> CliResult<DataCommand> 
     Ok(command)
 }
 
-/// `at`: the revision of `--at`, or of a watch's `--from` with a time.
+/// Runs a command whose arguments are checked and whose files are read. `at`: the revision of `--at`, or of a watch's
+/// `--from` with a time.
 fn run_prepared(
     global: &Global,
     client: &mut Client,
@@ -159,6 +160,7 @@ fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form)
             (show_undone(global, &end, write), Exit::of(&end))
         }
     };
+    // The exit code of a write must report the write, so a failure to print its reply is not an error.
     if is_write {
         report(&output);
     } else {

@@ -36,6 +36,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     let range = Range::of_prefix(prefix.clone());
     if !yes {
         match count(client, range.clone())? {
+            // There is no key to remove, so there is nothing to ask.
             Ok(0) => {}
             Ok(keys) if is_wanted(keys, &prefix, &samples(client, &range)?)? => {}
             Ok(_) => {

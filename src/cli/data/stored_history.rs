@@ -92,6 +92,7 @@ impl<'a> Listing<'a> {
 
             match read {
                 Ok(salvaged) => break salvaged,
+                // The directories lack the log at `since`. Say so, and read again from the next point that they have.
                 Err(SalvageError::OutOfReach { nearest: Nearest { before, after: Some(after) }, .. }) => {
                     match before {
                         Some(before) => warn(&format!("no directory has the log between {before} and {after}")),
@@ -152,6 +153,7 @@ impl<'a> Listing<'a> {
         }
     }
 
+    /// Prints the wanted changes of the entry that was applied last.
     fn print_entry(&mut self, replay: &Replay, progress: &mut Progress) -> io::Result<()> {
         let point = RestorePoint::of(&replay.state);
         let Some(changes) = replay.last_changes(|key| self.range.contains(key)) else {

@@ -15,6 +15,7 @@ pub(super) struct Source {
 }
 
 impl Source {
+    /// Connects to the nodes at the endpoints, and orders them so that the best one to ask comes last.
     pub(super) fn open(global: &Global) -> CliResult<Source> {
         let mut survey = global.survey(PROBE_TIMEOUT)?;
         let ids = survey.first_nodes();

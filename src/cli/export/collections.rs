@@ -63,6 +63,7 @@ impl Reader {
             let mut page = match fetched {
                 Ok(Some(page)) => page,
                 Ok(None) => {
+                    // The collection was deleted or replaced since the listing, so it has no lines.
                     self.changed += 1;
                     return Ok(Ok(Vec::new()));
                 }
@@ -89,6 +90,7 @@ impl Reader {
                     Err(end) => return Ok(Err(end)),
                 }
             }
+            // Version 0 asks for the current version, from its first element.
             fetched = self.fetch(vec![(&listed.key, 0, 0)])?.remove(0);
         }
 
@@ -96,7 +98,7 @@ impl Reader {
         Ok(Err(End::NotDone(Failure { cause: Cause::Code(Code::Busy), tries: 1, detail: why })))
     }
 
-    /// Reads a page for each key, version and rank.
+    /// Reads a page for each key, version and rank. A page is `None` if that version of the collection is gone.
     fn fetch(&mut self, wanted: Vec<(&Bytes, u64, u64)>) -> io::Result<Vec<Fetched>> {
         for (token, &(key, version, rank)) in (1..).zip(&wanted) {
             let op = RequestOp::Elements { key: key.clone(), version, rank };

@@ -64,6 +64,7 @@ impl Foreign {
             Some(Some(text)) if is_encoded => base64(name, text),
             Some(Some(text)) => Ok(Bytes::copy_from_slice(text.as_bytes())),
         };
+        // Both programs encode values in base64, and etcd also its keys.
         Some(bytes("key", is_etcd).and_then(|key| Ok((key, bytes("value", true)?))))
     }
 

@@ -141,6 +141,7 @@ impl Input {
             };
 
             match entry.and_then(|entry| entry.map(|entry| self.gate.admit(entry)).transpose()) {
+                // Entries before `from` are skipped, even if they are invalid.
                 _ if number < from => unfinished = None,
                 Ok(None) => {}
                 Ok(Some(entry)) => return Ok(Some((first, entry))),
@@ -167,7 +168,7 @@ impl Input {
 }
 
 impl Format {
-    /// Reads the beginning of the text, and puts it back.
+    /// Tells a JSON document from JSON Lines by the beginning of the text, which it then puts back.
     fn of(input: impl Read + 'static) -> io::Result<Format> {
         /// Enough for `{"header"`.
         const START_BYTES: usize = 9;

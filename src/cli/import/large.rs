@@ -151,6 +151,7 @@ impl Replacer {
         }
 
         let status = self.requests.status();
+        // With `--evict`, evictions may make space, so a tight quota is usually no reason to give up staging.
         match Fit::of(&status, old_bytes, new_bytes) {
             Fit::InsteadOfOld if status.evict.is_empty() => Ok(Staged::NoSpaceForBoth),
             Fit::Exceeds(quota) if status.evict.is_empty() => Err(too_large(entry, new_bytes, quota)),
@@ -168,7 +169,8 @@ impl Replacer {
         }
     }
 
-    /// Whether the disks hold `new_bytes` more. Their capacity changes with the data, so a shortage rests on a new survey.
+    /// Whether the disks hold `new_bytes` more. A cached capacity is trusted only if it shows no shortage. Otherwise
+    /// the nodes are asked again, because the capacity changes with the data.
     fn disk_fit(&mut self, old_bytes: u64, new_bytes: u64) -> Result<Fit, Stop> {
         let mut status = self.requests.status();
         // A cache yields its space, so only the other data counts, whose size is unknown.
@@ -199,6 +201,8 @@ impl Replacer {
             let op = write(load);
 
             let mut ended = self.requests.run_if_within_quota(op.clone());
+            // A snapshot may take the space of the disks for a while. So wait for space only if they seem to hold the
+            // rest.
             if matches!(&ended, Err(Stop::Request(end)) if is_disk_full(end)) {
                 match self.disk_fit(old_bytes, unstaged_bytes)? {
                     Fit::BesideOld | Fit::Unknown => ended = self.requests.run(op),
@@ -225,8 +229,10 @@ impl Replacer {
             };
 
             self.remove(staging_key)?;
-            // What is not staged needs the space of the old content. Without it, writing in place could destroy that
-            // content and then fail too. If nothing is staged, the data may even be above the quota.
+            // The load has found no space. Writing in place is tried only if the new content is known to fit once the
+            // old one is gone. Otherwise it could destroy the old content, and then fail too. That is known if the
+            // unstaged rest is no larger than the old content, but only if some load was staged: without one, the data
+            // may even be above the quota.
             let missing_bytes = load_bytes + loads.map(|load| usage(entry, &load)).sum::<u64>();
             let fits_alone = (version.is_some() && missing_bytes <= old_bytes)
                 || Fit::of(&self.requests.status(), old_bytes, usage_max(entry)) == Fit::InsteadOfOld;
@@ -236,7 +242,7 @@ impl Replacer {
             return Err(Stop::Request(end));
         }
 
-        // Each field that expires changes the version.
+        // Each field that expires changes the version, so the move of such a hash passes 0, which accepts any.
         let version = if entry.has_field_ttls() { 0 } else { version.map_or(0, NonZeroU64::get) };
         self.move_staged(entry, staging_key, version)
     }
@@ -251,8 +257,10 @@ impl Replacer {
         }
     }
 
-    /// The staging key is gone. If it was evicted, a repeated import would stop here again.
+    /// Decides what follows when the staging key is gone. If it was evicted, failing would not help, because a repeated
+    /// import would stop here again.
     fn on_lost(&mut self, entry: &Entry) -> Result<Staged, Stop> {
+        // All fields have expired meanwhile, so the correct result is an absent key.
         if self.has_expired(entry) {
             if !self.is_if_absent {
                 self.remove(entry.key.clone())?;
@@ -282,12 +290,14 @@ impl Replacer {
         Outcome::Written
     }
 
+    /// Has the leader rename the staging key to the real one, if it still has `version`.
     fn move_staged(&mut self, entry: &Entry, staging_key: Bytes, version: u64) -> Result<Staged, Stop> {
         let elements = vec![(staging_key.clone(), Bytes::copy_from_slice(&version.to_be_bytes()))];
         let load = Load { if_absent: self.is_if_absent, elements, ..leader_load_of(entry, leader_load::MOVE) };
 
         let why = match self.requests.ask_leader(load)? {
             LeaderAnswer::Replies(replies) => {
+                // The first reply is that of setting the TTL, and the second that of `RENAME` or `RENAMENX`.
                 match replies.get(1).map(|renamed| &renamed[..]) {
                     Some(b"+OK\r\n" | b":1\r\n") => return Ok(Staged::Ended(Outcome::Written)),
                     Some(b":0\r\n") => return Ok(Staged::Ended(Outcome::Exists)),
@@ -314,7 +324,8 @@ impl Replacer {
         self.requests.run(RequestOp::Write(Op::Del { key, want_previous: false })).map(drop)
     }
 
-    /// `fits_alone`: the new content is known to fit the quota once the old one is gone.
+    /// Writes the loads to the key itself, with a warning that gives `why`. `fits_alone`: the new content is known to
+    /// fit the quota once the old one is gone. Sets `is_incomplete` if the key may have only some of the loads.
     fn write_in_place(
         &mut self,
         entry: &Entry,

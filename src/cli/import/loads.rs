@@ -45,8 +45,9 @@ impl Loads<'_> {
         elements
     }
 
-    /// The field that lives longest goes first, so that the key exists between the loads unless all fields have expired.
-    /// Each later load begins with its name, which shows the leader whether the key is still the same hash.
+    /// The fields for the next load of a hash with TTLs. The field that lives longest goes first, so that the key
+    /// exists between the loads unless all fields have expired. Each later load begins with the name of that field,
+    /// which shows the leader whether the key is still the same hash.
     fn next_fields(&mut self, hash: &ExpiringHash) -> Vec<(Bytes, Bytes)> {
         let count = hash.fields.len();
         let start = (hash.longest.0 + self.done) % count;

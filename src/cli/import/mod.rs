@@ -236,6 +236,7 @@ fn write(
     let mut next = args.from_line;
     let mut bad = None;
     while writer.failure().is_none() {
+        // The input has paused. Write what has arrived so far, so that it does not wait for more input.
         if input.would_wait() {
             finish(writer, merger)?;
         }

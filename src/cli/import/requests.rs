@@ -69,6 +69,7 @@ impl Requests {
         };
 
         match op.write() {
+            // The leader runs a load of a hash with TTLs as a program, but callers expect the answer of a plain load.
             Some(Op::Load(load)) if matches!(load.kind, BEGIN_HASH | CONTINUE_HASH) => {
                 as_plain_load(done).map_err(Stop::Request)
             }

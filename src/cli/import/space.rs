@@ -29,13 +29,15 @@ impl Fit {
 
     /// As [`Fit::of`], for any limit of the usage.
     pub(super) fn within(limit: u64, status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
-        // The usage includes cached replies, which the quota usually does not count. The data lacks the overhead of keys.
+        // The status gives only bounds for what the quota counts. The usage is too high, because it includes cached
+        // replies, which the quota usually does not count. The data is too low, because it lacks the overhead of keys.
         let (Some(used_max), Some(used_min)) = (status.quota_used_bytes, status.data_bytes) else {
             return Fit::Unknown;
         };
 
         let fits = |others: u64| others.saturating_add(new_bytes) <= limit;
-        // Writing in place would leave other clients only the space of the old content more.
+        // A staging key must leave some space to other clients. That need not exceed the size of the old content,
+        // because writing in place would leave them only that much more.
         let headroom = old_bytes.min(limit / QUOTA_PER_HEADROOM);
         if fits(used_max.saturating_add(headroom)) {
             Fit::BesideOld

@@ -149,7 +149,7 @@ impl Batch {
 }
 
 impl Writer {
-    /// `is_if_absent`: keeps keys that exist.
+    /// Creates a writer with its own connection. `is_if_absent`: it keeps keys that exist.
     pub(super) fn new(global: &Global, is_if_absent: bool) -> io::Result<Writer> {
         let mut pool = Pool::with_security(global.security()?.clone())?;
         let client = pool.add(ClientMachine::new(global.endpoints.clone(), global.options()?));
@@ -220,6 +220,9 @@ impl Writer {
     pub(super) fn add(&mut self, line: u64, entry: Entry) -> io::Result<()> {
         let bytes = entry.key.len() + entry.value_bytes();
         if !matches!(entry.content, Content::String(_)) {
+            // A collection is sent alone, and may overtake the strings that wait for their batch. They go first if one
+            // has the same key, or if they lag far behind, because an interrupted import repeats all lines since the
+            // first unwritten one.
             let has_key = self.next.entries.iter().any(|waiting| waiting.key == entry.key);
             if has_key || line - self.next.line > OVERTAKING_LINES_MAX {
                 self.send_strings()?;
@@ -263,6 +266,8 @@ impl Writer {
         }
 
         let is_large = Loads::of(&batch.entries[0]).nth(1).is_some();
+        // A large collection waits until nothing else is in flight. Any other batch waits until it fits the limits, and
+        // shares no key with a write in flight.
         self.wait(|writer| {
             let bytes: usize = writer.open.values().map(|open| open.bytes).sum();
             let is_open = |entry: &Entry| writer.open_keys.contains(&entry.key);
@@ -318,7 +323,7 @@ impl Writer {
     /// cluster would refuse only the large part, perhaps after the collection's first part has replaced the key.
     fn refusal_of_indexed_loads(&mut self) -> io::Result<Option<End>> {
         self.wait(|writer| writer.open.is_empty())?;
-        // The client knows the version once it is connected.
+        // The client knows the cluster's version only once it is connected, so it sends an empty read first.
         self.token += 1;
         self.pool.submit(
             self.pool.now(),

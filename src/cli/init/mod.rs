@@ -192,6 +192,8 @@ impl Init<'_> {
         }
 
         request.is_trial = false;
+        // With a record file, the cluster's id is written to it before the last founder gets the roster. Until then,
+        // one founder is held back.
         let held_back = match record {
             Some(record) => record.write_or_hold_back(id, &hellos),
             None => Ok(None),
@@ -200,6 +202,7 @@ impl Init<'_> {
             let mut receivers = sources.iter_mut().enumerate().filter(|(index, _)| Some(*index) != held_back);
             receivers.try_for_each(|(_, source)| send(source, &request))
         });
+        // Some nodes may have the roster by now, so a failure no longer means that nothing was done.
         sent.map_err(|setback| match setback {
             Setback::Final(error) => unknown(error),
             not_yet => not_yet,

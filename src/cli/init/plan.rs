@@ -116,6 +116,7 @@ fn differing<'a, T: PartialEq>(seen: &[Seen<'a>], of: impl Fn(&Seen<'a>) -> T) -
     seen.iter().find(|other| of(other) != of(&seen[0])).copied()
 }
 
+/// Checks that the nodes can found a cluster together: they agree on read leases, security and initial data.
 fn check_new(seen: &[Seen<'_>], terms: Terms) -> CliResult<()> {
     if let Some((named, ..)) = differing(seen, |(.., own)| own.lease_ms) {
         let first = seen[0].0.node;

@@ -146,6 +146,7 @@ impl Channel {
         let stdin = stdin.ok_or(io::ErrorKind::InvalidData)?;
         fcntl_setfd(&stdin, FdFlags::CLOEXEC)?;
 
+        // The length of the words is the middle one of three numbers, as `send_start` writes it.
         let [0, length @ ..=WORDS_BYTES_MAX, 0] = self.read()? else {
             return Err(io::ErrorKind::InvalidData.into());
         };

@@ -121,6 +121,7 @@ struct Job {
 }
 
 impl Job {
+    /// Starts the supervisor of a job, with the environment of `command`. The command itself is sent to it later.
     fn new(command: &Command) -> io::Result<Job> {
         let (channel, far_end) = Channel::pair()?;
         let mut supervisor = platform::own_program()?;
@@ -178,6 +179,8 @@ impl Job {
             let limit = limit(&self.progress);
             self.order(Order::Limit(limit));
 
+            // Once the command has ended, its remaining processes may stay only if it has ended in time and without a
+            // signal.
             if !is_decided && let Some(status) = self.progress.status {
                 is_decided = true;
                 let is_in_time = !self.progress.is_overdue && !limit.is_reached(boottime());

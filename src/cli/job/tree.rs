@@ -111,6 +111,7 @@ impl Tree {
             return;
         };
         if ![Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal) {
+            // With an empty list of members, only the command and its own group get the signal.
             return self.send(signal, self.members().map(|_| Vec::new()).as_deref());
         }
 
@@ -133,6 +134,7 @@ impl Tree {
             }
         }
 
+        // Remember who is cleaning up now, so that another signal does not interrupt them.
         let reached = members.iter().flatten().filter(|process| !process.ignores(signal.as_raw()));
         self.asked.extend(reached.map(identity));
     }

@@ -175,12 +175,13 @@ fn check_replacement(add: &[NewMember], remove: &[NodeId]) -> CliResult<()> {
     }
 }
 
-/// Lets read replicas be replaced by read replicas.
+/// Adjusts a `replace` to the current members: the new nodes become read replicas if the old ones are.
 ///
 /// # Errors
 /// An old node is not a member, and the replacement was not made before. A mistyped id would otherwise add a voter.
 /// Or a voter would replace a read replica, which leaves one voter fewer.
 fn fit_replacement(add: &mut [NewMember], remove: &[NodeId], view: &MembersView) -> Result<(), String> {
+    // If all new nodes are members already, this command repeats an earlier one, and the old nodes may be gone.
     let is_repeated = add.iter().all(|new| member(view, new.node).is_some());
     if let Some(unknown) = remove.iter().find(|node| !is_repeated && member(view, **node).is_none()) {
         return Err(format!("{unknown} is not a member: check `synod members`"));

@@ -18,7 +18,7 @@ use synod_paxos::NodeId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Returns the exit code.
+/// Polls the members until they are ready or the timeout has passed, and returns the exit code.
 pub(super) fn wait(global: &Global, except: &[NodeId], required: &[NodeId]) -> CliResult {
     #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
     let began = Instant::now();
@@ -49,7 +49,7 @@ pub(super) fn wait(global: &Global, except: &[NodeId], required: &[NodeId]) -> C
     Ok(Exit::Done)
 }
 
-/// Returns who is ready: all "members", or only all "voters".
+/// Checks the readiness of the members once. Returns the word for who is ready: all "members", or only all "voters".
 fn check(survey: &Survey, except: &[NodeId], required: &[NodeId]) -> CliResult<&'static str> {
     let members = survey.members();
     if members.is_empty() {
@@ -89,6 +89,7 @@ fn check(survey: &Survey, except: &[NodeId], required: &[NodeId]) -> CliResult<&
     Ok(ready)
 }
 
+/// Fails if stopping the nodes in `except` would stop all writes, because too few of the other voters have disk space.
 /// A node with a full disk is ready, but does not count towards the majority that a write needs.
 fn check_space(survey: &Survey, except: &[NodeId]) -> CliResult<()> {
     let members = survey.members();
@@ -108,10 +109,11 @@ fn check_space(survey: &Survey, except: &[NodeId]) -> CliResult<()> {
 
     let has_space = |node: &&NodeId| match Report::of(survey, **node) {
         Ok(report) => !report.is_full,
-        // It may only be slow to answer.
+        // A node that does not answer may only be slow. It counts as having space if another voter is connected to it.
         Err(_) => remaining.iter().any(|report| report.is_connected_to(**node)),
     };
     let leaving = voters.iter().filter(|node| except.contains(node));
+    // If the writes have stopped already, the restart makes nothing worse.
     let have_writes_stopped = with_space + leaving.filter(has_space).count() < quorum;
     match remaining.iter().find(|report| report.is_full) {
         Some(full) if !have_writes_stopped => Err(CliError::new(

@@ -23,7 +23,7 @@ pub(super) fn check_debug_port(global: &Global, endpoint: &str, path: &str) -> O
     Some(code).filter(|code| matches!(*code, Exit::Done | Exit::No))
 }
 
-/// Returns the exit code.
+/// Requests `path` from the node at `address`, prints its answer, and returns the exit code.
 pub(super) fn check(global: &Global, address: &str, path: &str) -> CliResult {
     let stream = connect(address, global.timeout)
         .map_err(|error| CliError::new(Exit::Unreachable, format!("{address}: {error}")))?;

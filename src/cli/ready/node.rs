@@ -39,6 +39,7 @@ pub(super) fn check_endpoints(global: &Global, property: &str, path: &str) -> Cl
             };
 
             code = error.exit();
+            // The node has refused the question. Its debug port may answer it without a certificate or a user.
             if code == Exit::NotDone {
                 print_error(&error.to_string());
                 code = http::check_debug_port(global, endpoint, path).unwrap_or(code);

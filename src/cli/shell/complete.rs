@@ -78,7 +78,8 @@ impl Completion {
         };
         let mut keys = read(&mut client, range.clone());
         if keys.len() == KEYS_MAX as usize {
-            // The first and the last key have in common what all keys have in common.
+            // More keys may match than were read. Add the last one, so that the common prefix of the candidates is that
+            // of all matching keys, and the completion does not go too far.
             let last = Range { limit: 1, reverse: true, ..range };
             keys.extend(read(&mut client, last));
             keys.dedup();

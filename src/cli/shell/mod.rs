@@ -156,7 +156,8 @@ impl Shell<'_> {
         })
     }
 
-    /// `line`: the command line that was parsed. `input`: its here-document.
+    /// Runs a parsed command: with the shell's own client if it is one request, and otherwise as a process. `line`: the
+    /// command line that was parsed. `input`: its here-document.
     fn run_command(
         &mut self,
         cli: &Cli,
@@ -165,6 +166,7 @@ impl Shell<'_> {
         source: &mut dyn Source,
     ) -> CliResult<Ran> {
         let input = match (reads_stdin(cli, line), input) {
+            // Without an interrupt flag, the shell is not at a terminal, and its standard input holds the script.
             (true, None) if self.interrupt.is_none() => {
                 print_error(
                     "the shell is reading its commands from standard input; name a file, or write `- <<END` and end with END",
@@ -226,7 +228,8 @@ impl Shell<'_> {
 
     /// Runs a command as a process. Without `input`, it can read standard input only at a terminal.
     ///
-    /// It stays with the cluster of `shared`, or else finds it.
+    /// If `shared` is bound to a cluster, the process is kept with that cluster. Otherwise the process reports the
+    /// cluster that has answered it, and `shared` is bound to that.
     fn run_process(&self, words: &[OsString], input: Option<Vec<u8>>, shared: Option<&Security>) -> CliResult {
         if words.iter().any(|word| word.as_encoded_bytes().contains(&0)) {
             return Err(CliError::usage("this command does not accept an argument with a zero byte"));

@@ -143,6 +143,8 @@ fn take_here_document(tokens: &mut Vec<Token>) -> Option<HereDocument> {
         !word.starts_with(b"-") && word.iter().all(is_part)
     };
 
+    // Find the word with `<<`. `dash` is 1 if a `-` precedes it, which stays as an argument. `words` is 2 if the end
+    // marker is a word of its own.
     let (place, dash, words, document) = tokens.iter().enumerate().find_map(|(place, token)| {
         // `txn -<<END` needs no blank.
         let dash = usize::from(token.unquoted().starts_with(b"-<<"));

@@ -251,7 +251,8 @@ fn add_secret(path: &Path, name: &str, secret: &Secret, output: Output) -> CliRe
     Ok(())
 }
 
-/// The last secret is never dropped, so repeating the command locks nobody out.
+/// Drops the older of a user's two secrets, or the newer one. The last secret is never dropped, so repeating the
+/// command locks nobody out.
 fn drop_secret(path: &Path, name: &str, drops_newer: bool) -> CliResult<()> {
     let _lock = lock(path)?;
     let (text, mut line) = read_line(path, name)?;

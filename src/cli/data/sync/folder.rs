@@ -72,6 +72,7 @@ pub(super) fn is_ignored(path: &[u8]) -> bool {
 }
 
 impl Walk {
+    /// Reads the files below the folder at `path` as keys that begin with `prefix`. `real` is its path without links.
     fn read_folder(&mut self, path: &Path, real: PathBuf, prefix: &[u8]) -> CliResult<()> {
         self.open.push(real.clone());
         let volume_link = path.join(VOLUME_LINK);
@@ -81,7 +82,8 @@ impl Walk {
         for entry in fs::read_dir(path).map_err(|error| failure(path, error))? {
             let name = entry.map_err(|error| failure(path, error))?.file_name();
             let key = Bytes::from([prefix, name.as_bytes()].concat());
-            // These are not ignored names, so that `--delete` removes any stored copies of them.
+            // A Kubernetes volume has internal entries that begin with `..`. They are skipped without being listed as
+            // ignored, so that `--delete` removes any stored copies of them.
             let is_volume_internal = volume.is_some() && name.as_bytes().starts_with(b"..");
             is_empty &= INCIDENTAL.iter().any(|incidental| name == *incidental);
             if is_ignored(name.as_bytes()) {

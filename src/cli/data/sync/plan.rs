@@ -65,10 +65,12 @@ pub(super) fn steps(mut folder: Folder, entries: &[Entry], prefix: &[u8], may_de
     }
 
     steps.sort_by(|one, other| one.key.cmp(&other.key));
+    // An ignored name appears twice if it is both a file and a stored key.
     steps.dedup_by(|one, other| one.key == other.key);
     steps
 }
 
+/// Decides what happens to a stored key, given the content of its file, if it has one. `None`: they are equal.
 fn compare(entry: &Entry, file: Option<Bytes>, may_delete: bool) -> Option<Step> {
     let step = |verdict, details| Step::new(entry.key.clone(), verdict, details);
     let old = match plain_value(entry) {

@@ -181,7 +181,8 @@ fn read_steps(
             Ok(steps) => return Ok(Ok((steps, (after > wanted).then_some(after)))),
             Err(error) => error,
         };
-        // Named revisions are taken back as far as the history has them. With `--to`, that would be another point.
+        // If the history has dropped the first changes, named revisions are taken back as far as it still has them.
+        // With `--to` that is an error, because the keys would return to another point than the one asked for.
         after = next_start(&error, attempt, last).filter(|after| to.is_none() && *after < last).ok_or(error)?;
         attempt += 1;
     }
@@ -213,7 +214,8 @@ fn plan_steps(
         })?;
     }
 
-    // This machine's clock may be wrong, so the time is taken from what is left of the longest TTL.
+    // The current time decides which old values have expired. This machine's clock may be wrong, so the time is
+    // derived from the cluster: the latest expiry date, less what is left of that TTL.
     let mut now_ms = 0;
     if let Some((key, revision, unix_ms)) = plan.last_expiry() {
         let entry = client.scan_at(Range::of_key(key).with_details(), revision)?.entries.pop();

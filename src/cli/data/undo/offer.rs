@@ -29,7 +29,8 @@ pub(in crate::cli) fn print_command(
     }
     revisions.sort_unstable();
 
-    // If the cluster does not answer now, the user needs the revisions all the more.
+    // An empty read just before the first revision shows whether the history still reaches it. If the cluster does not
+    // answer, the command is printed anyway, because the user needs the revisions all the more.
     let read_before_first = RequestOp::Query(Query::Keys(Vec::new()).at(revisions[0] - 1));
     if let Ok(Served::Compacted { after }) = client.call(read_before_first) {
         revisions.retain(|revision| *revision > after);

@@ -166,6 +166,8 @@ impl Track {
         };
         let (write, words) = match (old, gone) {
             (_, Some(why)) if current.is_none() => {
+                // If the user has named the very revision in which the key expired, they want it back, so report it as
+                // skipped. Otherwise it would be gone without the mistake too.
                 let verdict = if has_ended && names_revisions { Verdict::Skip } else { Verdict::Leave };
                 return Some((verdict, why));
             }

@@ -73,6 +73,8 @@ impl Writer<'_> {
         for _ in 0..ATTEMPTS_MAX {
             match self.attempt(&batch) {
                 Ok(true) => return Ok(()),
+                // A condition has failed. Try again without the keys that have changed, or halve the batch if none is
+                // found.
                 Ok(false) if self.drop_changed(&mut batch)? => {}
                 Ok(false) => break,
                 Err(Error::NotDone(failure)) if failure.cause == Cause::Code(Code::Forbidden) => {

@@ -131,6 +131,7 @@ impl Sink<'_> {
             && let Some(change) = present.next()?
         {
             let mut burst = Burst::of(change);
+            // With `--debounce`, all current keys form one burst, so the command runs once for them.
             while self.quiet().is_some()
                 && let Some(change) = present.next()?
             {

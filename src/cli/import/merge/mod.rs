@@ -241,6 +241,8 @@ impl Merger {
         }
     }
 
+    /// Adds the saved elements to the live collection, part by part. A part is retried if the key changes meanwhile,
+    /// until no part has succeeded for the whole timeout.
     #[expect(clippy::disallowed_methods, reason = "a command waits in real time")]
     fn merge_collection(&mut self, entry: &Entry, mut saved: Saved<'_>) -> Result<(), MergeError> {
         let elements_before = self.merged.elements;
@@ -267,7 +269,8 @@ impl Merger {
         Ok(())
     }
 
-    /// Returns the number of saved elements that the part has dealt with. `None`: the key has changed since `live` was read.
+    /// Writes the next part of `saved`, and returns the number of saved elements that it has dealt with. `None`: the
+    /// key has changed since `live` was read.
     fn write_part(
         &mut self,
         entry: &Entry,
@@ -328,6 +331,8 @@ impl Merger {
             if self.write_if_unchanged(load.clone())? {
                 return Ok(Some(part.added));
             }
+            // Another client has created the list meanwhile. Adding to it needs `--list-end`, which the next attempt
+            // checks.
             if is_list(entry) && saved.done == 0 && self.list_end.is_none() {
                 return Ok(None);
             }
@@ -339,6 +344,7 @@ impl Merger {
             let ttl = if live.is_some() { saved.ttl } else { Ttl::Never };
             match self.requests.ask_leader(Load { kind, ttl, ..load.clone() })? {
                 LeaderAnswer::Replies(replies) => {
+                    // With a TTL, the last reply is that of setting it, and counts no elements.
                     let counts = replies.iter().rev().skip(usize::from(ttl != Ttl::Never));
                     if let Some(added) = counts.map(number).sum::<Option<u64>>() {
                         return Ok(Some(if is_list(entry) { part.added } else { added as usize }));
@@ -350,6 +356,7 @@ impl Merger {
             }
         }
 
+        // Fall back to a plain load, which succeeds only if the key is unchanged since it was read.
         Ok(self.write_if_unchanged(load)?.then_some(part.added))
     }
 
@@ -401,6 +408,7 @@ impl Merger {
             let place = page.elements.partition_point(|(other, _)| other[..] < *subkey) as u64;
             let is_last = *rank + length >= page.total;
             if place == 0 && *rank > 0 && !has_advanced {
+                // The subkey may lie before this page, so go back, twice as far each time.
                 *rank = page.total.min(*rank).saturating_sub(step_back);
                 step_back *= 2;
             } else if place == page.elements.len() as u64 && !is_last {

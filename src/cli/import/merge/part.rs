@@ -72,6 +72,8 @@ impl Saved<'_> {
         }
     }
 
+    /// Chooses the next saved elements that the page `live` lacks, and counts those that it has. `is_last`: no page
+    /// follows it.
     fn missing_elements(&self, live: &[(Bytes, Bytes)], is_last: bool) -> Part {
         let mut part = Part::default();
         for (subkey, value, index) in in_write_order(self.kind, self.tree, self.done) {

@@ -33,6 +33,8 @@ pub(in crate::cli::import) fn whole_base(directory: &Path) -> Result<PathBuf, St
     for line in lines.trim_start_matches('\u{feff}').lines().map(str::trim) {
         let words = shlex::split(line).unwrap_or_else(|| vec![line.into()]);
         let field = |name: &str| words.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1].as_str());
+        // The types in a manifest are `b` for the base, `i` for later commands, and `h` for history. A base that is no
+        // dump consists of commands too.
         match (field("file").map(|name| directory.join(name)), field("type")) {
             _ if words.is_empty() => {}
             (Some(_), Some("h")) => {} // replaced by the base

@@ -61,7 +61,8 @@ pub(super) struct Dump<R> {
 }
 
 impl<R: BufRead> Dump<R> {
-    /// Keys that have expired at `now_unix_ms` are left out, and with `skips_unsupported` those that Synod cannot store.
+    /// Begins to read a dump. Keys that have expired at `now_unix_ms` are left out, and with `skips_unsupported` those
+    /// that Synod cannot store.
     pub(super) fn new(reader: R, now_unix_ms: u64, skips_unsupported: bool) -> Result<Dump<R>, String> {
         let mut source = Source::new(reader, u64::MAX);
         let head: [u8; 9] = source.array()?;
@@ -94,7 +95,8 @@ impl<R: BufRead> Dump<R> {
         self.has_ended
     }
 
-    /// `is_whole`: it is known that no commands follow a base.
+    /// The warnings about what the import has left out. `is_whole`: the dump is known not to be followed by further
+    /// commands, even if it is the base of an append-only directory.
     pub(super) fn warnings(&self, is_whole: bool) -> Vec<String> {
         let left_out = [
             (self.expired, "key", "had expired"),
