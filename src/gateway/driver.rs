@@ -298,14 +298,16 @@ impl Driver<'_> {
     /// Updates this connection's share of the memory budget.
     fn count_memory(&mut self) {
         let Context { client, shared, .. } = &mut self.context;
-        // The part of the client's longest reply that exceeds `counted_max` is left out of the budget. That exemption
-        // shrinks as the reply is sent. It is taken off the output first, and then off the expected replies.
+
+        // A value may be larger than the whole budget, and its reply would then stop all other clients. So one reply
+        // counts at most `counted_max`, and `uncounted_bytes` holds its excess. The excess shrinks as the reply is sent.
         let output = client.unsent_bytes();
         let answers = client.in_flight.bytes() + self.session.held_bytes();
         let counted_max = shared.budget.counted_bytes_max();
         client.uncounted_bytes = client.uncounted_bytes.min((output + answers).saturating_sub(counted_max));
-        let of_output = client.uncounted_bytes.min(output);
 
+        // The excess is taken off the output first, and the rest of it off the expected replies.
+        let of_output = client.uncounted_bytes.min(output);
         let held = Held {
             input: client.buffers.held_bytes(),
             unused: client.buffers.unused_bytes(),

@@ -200,6 +200,10 @@ impl Trackers {
         }
 
         self.check_late_interests(state);
+
+        // One revision can have any number of changes, so a turn may end within it. A position is therefore the last
+        // revision that is complete, and the number of changes handled after it. `self.position` moves to the end of all
+        // changes now, and is set back below if the turn's work runs out first.
         let (after, handled) = std::mem::replace(&mut self.position, (state.revision(), 0));
         let Some(changes) = state.changes_after(after) else {
             // The node has forgotten these changes, so any cached key may be stale.
@@ -208,8 +212,6 @@ impl Trackers {
             return self.stale.keys().copied().collect();
         };
 
-        // One revision can have any number of changes, so a turn may end within it. `position` is therefore the last
-        // revision that is complete, and the number of changes handled after it.
         let mut work = 0;
         let mut position = (after, handled);
         let mut revision = None;

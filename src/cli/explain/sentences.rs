@@ -457,6 +457,8 @@ impl Explainer<'_> {
             ));
         }
 
+        // The syncs of a request that was proposed are explained with its vote. Any other request may have waited for
+        // the sync of another entry.
         if self.leader().is_none() {
             // A sync is named only if it covers more than half of the request's time.
             let long_sync = self.trace.syncs.iter().find(|sync| {

@@ -243,6 +243,8 @@ impl Batch {
     /// them: a native GET or SET, the requests of `version2` before the upgrade, or else a program.
     pub(crate) fn ask(&mut self, unix_ms: u64) -> BatchStep {
         self.units.seal();
+
+        // `part` is the number of units in this request: all of them, unless an earlier attempt has set a limit.
         let limits = [self.run.part_max, self.run.resent_max.take()];
         self.run.part = limits.into_iter().flatten().fold(self.units.list.len(), usize::min);
         self.run.program.reply_bytes_max = None;
@@ -258,6 +260,7 @@ impl Batch {
             return BatchStep::Ask(native.request(&self.units, self.run.part));
         }
 
+        // Script texts can be long, so they go along only if the executor has asked for one, or runs at this node.
         if self.run.sends_scripts || self.run.version2.is_some() {
             self.run.program.scripts.clone_from(&self.units.scripts.0);
         }

@@ -55,7 +55,7 @@ impl Hook<'_> {
     /// Runs the command for the last of `count` changes. If it fails, returns the exit code that passes this on.
     pub(super) fn run(&self, last: &Change, count: u64) -> Option<Exit> {
         let change = &last.change;
-        let (what, code) = match self.status(last, count) {
+        let (what, code) = match self.run_job(last, count) {
             Ok(status) if status.success() => return None,
             Ok(status) if status.signal() == Some(SIGINT) => return Some(Exit::Interrupted),
             Ok(status) => (format!("ended with {status}"), Exit::of_process(status)),
@@ -71,8 +71,8 @@ impl Hook<'_> {
         Some(code)
     }
 
-    /// Runs the job. A signal meanwhile ends the job first, and then this process.
-    fn status(&self, last: &Change, count: u64) -> io::Result<ExitStatus> {
+    /// Runs the command for the `last` of `count` changes. A signal meanwhile ends the job first, and then this process.
+    fn run_job(&self, last: &Change, count: u64) -> io::Result<ExitStatus> {
         let mut command = Command::new(&self.program);
         command.args(&self.arguments).envs(self.global.variables());
         command.env("SYNOD_CHANGES", count.to_string());
@@ -93,6 +93,8 @@ impl Hook<'_> {
         }
         let stdin = describe(&change, &mut command)?;
 
+        // `job::run` forwards a signal to the job, so no SIGTERM is needed. A job that ignores the signal is killed after
+        // a grace period.
         let signals = &mut *self.signals.borrow_mut();
         let mut signal = None;
         let mut kill_at = Duration::MAX;

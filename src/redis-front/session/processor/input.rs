@@ -76,6 +76,7 @@ impl CommandProcessor {
             let bytes = request_bytes(&words);
             let OwnedItem::Other(item) = OwnedItem::of(words) else { return };
 
+            // A command that needs another read or question first is left to the ordinary path.
             if !item.changes_subscriptions() || !self.is_prepared(&item, context) {
                 return;
             }
@@ -85,6 +86,7 @@ impl CommandProcessor {
             arrived_bytes -= taken;
 
             self.on_request(item.name(), bytes, context);
+            // A command uses up the position of the shared read, so it is noted again for each one.
             self.prepared.note_position(position);
             let written = context.out.len();
             self.take(item, context);

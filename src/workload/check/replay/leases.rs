@@ -102,7 +102,10 @@ pub(super) fn of(history: &History, order: &[Ordered], unknown: impl Iterator<It
                 Action::Revoke { .. } => lease.unknown_revoke = Some(call.min(lease.unknown_revoke.unwrap_or(call))),
                 // Only an early end is an error, so a renewal that may not have run says nothing.
                 Action::KeepAlive { .. } => {}
-                attach => drop(lease.keys.insert(attach.key().clone())),
+                // The other actions that name a lease attach their key to it.
+                _ => {
+                    lease.keys.insert(action.key().clone());
+                }
             }
         }
     }
@@ -116,7 +119,8 @@ pub(super) fn of(history: &History, order: &[Ordered], unknown: impl Iterator<It
     for tie in order.chunk_by(is_tie).filter(|tie| tie.len() > 1) {
         let mut changed = BTreeSet::new();
         for Sighting { lease: id, event, .. } in tie.iter().flat_map(|ordered| &ordered.deed.sightings) {
-            let is_again = matches!(event, Event::Granted { .. } | Event::Revoked { .. }) && !changed.insert(id);
+            let begins_or_ends = matches!(event, Event::Granted { .. } | Event::Revoked { .. });
+            let is_again = begins_or_ends && !changed.insert(id);
             let lease = leases.entry(id.clone()).or_default();
             lease.is_unchecked |= is_again && lease.grants > 1;
         }
