@@ -27,9 +27,12 @@ type response struct {
 }
 
 // attempt sends a request once. The kind of its error says whether this copy may have run.
-func (c *Client) attempt(ctx context.Context, node int, r *request, timeout time.Duration) (*response, *Error) {
+// The node may be silent for as long as patience, and must have finished by end.
+func (c *Client) attempt(
+	ctx context.Context, node int, r *request, patience time.Duration, end time.Time,
+) (*response, *Error) {
 	used := c.credentials.Load()
-	result, err := c.roundTrip(ctx, node, r, used, timeout)
+	result, err := c.roundTrip(ctx, node, r, used, patience, end)
 	if err == nil || ctx.Err() != nil {
 		return result, err
 	}
@@ -46,11 +49,11 @@ func (c *Client) attempt(ctx context.Context, node int, r *request, timeout time
 }
 
 func (c *Client) roundTrip(
-	ctx context.Context, node int, r *request, used *credentials, timeout time.Duration,
+	ctx context.Context, node int, r *request, used *credentials, patience time.Duration, end time.Time,
 ) (*response, *Error) {
 	pool := c.pools[node]
 	result := &response{sent: time.Now(), node: node}
-	deadline := result.sent.Add(timeout)
+	deadline := result.sent.Add(min(patience, end.Sub(result.sent)))
 	if !r.waits {
 		pool.silentSince.CompareAndSwap(nil, &result.sent)
 	}
@@ -72,8 +75,12 @@ func (c *Client) roundTrip(
 		result.cluster = answer.cluster
 		return result, nil
 	}
-	if err == nil {
+	if err == nil && answer.isWhole {
 		_, err = conn.buffer.ReadFrom(answer.body)
+	} else if err == nil {
+		body := arrivingBody{Reader: answer.body, conn: conn, patience: patience, end: end}
+		_, err = conn.buffer.ReadFrom(&body)
+		deadline = body.deadline
 	}
 	if detach() && err == nil && !answer.isLast && conn.reader.Buffered() == 0 {
 		defer pool.put(conn)
@@ -92,6 +99,22 @@ func (c *Client) roundTrip(
 	}
 	result.ticket = ticket{answer.ticket, result.sent}
 	return result, nil
+}
+
+// arrivingBody reads a body for as long as it keeps arriving, so that a large one can cross a thin link.
+type arrivingBody struct {
+	io.Reader
+	conn     *connection
+	patience time.Duration
+	end      time.Time
+	deadline time.Time // of the last read
+}
+
+func (b *arrivingBody) Read(out []byte) (int, error) {
+	now := time.Now()
+	b.deadline = now.Add(min(b.patience, b.end.Sub(now)))
+	b.conn.SetDeadline(b.deadline)
+	return b.Reader.Read(out)
 }
 
 // write encodes the request. No part can contain a line break: paths are escaped, and the secret is checked.

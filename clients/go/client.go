@@ -20,6 +20,7 @@ type Client struct {
 	credentials atomic.Pointer[credentials]
 	tickets     tickets
 	calls       turns // of the ordinary calls
+	window      window
 	lockTurns   lockTurns
 	withdrawals withdrawals
 	created     time.Time

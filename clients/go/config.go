@@ -54,6 +54,8 @@ func New(config Config) (*Client, error) {
 		config.URLs = strings.Split(cmp.Or(os.Getenv("SYNOD_URLS"), defaultURLs), ",")
 	}
 	c := &Client{config: config, created: time.Now(), calls: make(turns, config.CallsMax)}
+	c.window.target = config.AttemptTimeout / 2
+	c.window.limit = thinLinkBytes
 	c.lockTurns.byName = map[string]*line{}
 	c.lockTurns.parked = map[*waiter]parkedLease{}
 	for _, text := range config.URLs {

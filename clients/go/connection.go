@@ -54,6 +54,7 @@ type head struct {
 	ticket, cluster string
 	isLast          bool // the connection takes no further request
 	body            io.Reader
+	isWhole         bool // the body is known to have arrived
 }
 
 // exchange sends the request in the buffer, and reads the head of the response.
@@ -78,7 +79,7 @@ func readHead(reader *bufio.Reader) (head, error) {
 			return head{}, err
 		}
 		if get := full.Header.Get; full.StatusCode >= http.StatusOK {
-			return head{full.StatusCode, get("Synod-Ticket"), get("Synod-Cluster"), full.Close, full.Body}, nil
+			return head{full.StatusCode, get("Synod-Ticket"), get("Synod-Cluster"), full.Close, full.Body, false}, nil
 		}
 	}
 }
@@ -88,7 +89,7 @@ func readHead(reader *bufio.Reader) (head, error) {
 func readUsualHead(reader *bufio.Reader) (head, bool) {
 	arrived, _ := reader.Peek(reader.Buffered())
 	rest, ok := bytes.CutPrefix(arrived, []byte("HTTP/1.1 200 OK\r\n"))
-	usual := head{status: http.StatusOK}
+	usual := head{status: http.StatusOK, isWhole: true}
 	var line, length []byte
 	for ok {
 		if line, rest, ok = bytes.Cut(rest, []byte("\r\n")); len(line) == 0 {

@@ -31,6 +31,17 @@ func (c *Client) call(ctx context.Context, r request) (*response, error) {
 		return nil, err
 	}
 	defer c.calls.leave()
+	if len(r.body) > smallBytesMax {
+		left := c.config.TurnTimeout
+		if left > 0 {
+			left = max(left-(time.Since(c.created)-began), 1)
+		}
+		place, err := c.window.enter(ctx, len(r.body), left)
+		if err != nil {
+			return nil, err
+		}
+		defer c.window.leave(place)
+	}
 	// Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
 	stalled := time.Since(c.created) - max(began, time.Duration(c.answered.Load()))
 	if r.timeout = c.config.Timeout - stalled; r.timeout <= 0 {
@@ -63,7 +74,11 @@ func (c *Client) send(ctx context.Context, r request) (*response, error) {
 	for ctx.Err() == nil && time.Now().Before(deadline) {
 		message := r.inForm(state.form, held, deadline)
 		patience := cmp.Or(r.attemptTimeout, c.config.AttemptTimeout) * time.Duration(state.patience())
-		reply, err := c.attempt(ctx, state.node, &message, min(patience, time.Until(deadline)))
+		if size := len(message.body); size > smallBytesMax {
+			// A node cannot answer before it has the whole request. Time must remain for another node.
+			patience += min(time.Duration(size)*time.Second/thinLinkBytes, c.config.Timeout/2)
+		}
+		reply, err := c.attempt(ctx, state.node, &message, patience, deadline)
 		var result attemptResult
 		switch {
 		case err != nil:

@@ -15,18 +15,26 @@ func (t turns) enter(ctx context.Context, timeout time.Duration) error {
 		return nil
 	default:
 	}
-	var expired <-chan time.Time
-	if timeout > 0 {
-		expired = time.After(timeout)
-	}
 	select {
 	case t <- struct{}{}:
 		return nil
-	case <-expired:
-		return newError(ErrUnavailable, "timeout", "the call has waited too long for its turn in the client")
+	case <-expiry(timeout):
+		return waitedTooLong()
 	case <-ctx.Done():
 		return canceled(ctx)
 	}
 }
 
 func (t turns) leave() { <-t }
+
+// expiry delivers a value after the timeout, or never if that is 0.
+func expiry(timeout time.Duration) <-chan time.Time {
+	if timeout == 0 {
+		return nil
+	}
+	return time.After(timeout)
+}
+
+func waitedTooLong() *Error {
+	return newError(ErrUnavailable, "timeout", "the call has waited too long for its turn in the client")
+}

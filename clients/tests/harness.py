@@ -6,6 +6,7 @@ import json
 import os
 import queue
 import random
+import select
 import shutil
 import signal
 import socket
@@ -227,6 +228,52 @@ class Link(contextlib.ExitStack):
                     break
                 target.sendall(data)
         self._end(source, target)
+
+
+class FarLink(Link):
+    """A long and thin link, which all connections share."""
+
+    def __init__(self, cluster, round_trip, bits_per_second):
+        self.round_trip, self.bits_per_second = round_trip, bits_per_second
+        self.carried = {False: 0, True: 0}  # the bytes of the requests, and of the replies
+        self._free_at = {False: 0, True: 0}
+        self._mutex = threading.Lock()
+        super().__init__(cluster)
+
+    def _serve(self, client, address):
+        time.sleep(self.round_trip)  # the handshake of TCP
+        if not has_ended(client):
+            super()._serve(client, address)
+        client.close()
+
+    def _copy(self, source, target, is_reply):
+        packets = queue.SimpleQueue()
+        delivery = in_background(self._deliver, packets, target)
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 14):
+                with self._mutex:
+                    begins = max(time.monotonic(), self._free_at[is_reply])
+                    ends = self._free_at[is_reply] = begins + 8 * len(data) / self.bits_per_second
+                    self.carried[is_reply] += len(data)
+                packets.put((ends + self.round_trip / 2, data))
+                time.sleep(max(0, begins - time.monotonic()))
+        packets.put(None)
+        delivery.join()
+        self._end(source, target)
+
+    def _deliver(self, packets, target):
+        with contextlib.suppress(OSError):
+            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            for due, data in iter(packets.get, None):
+                time.sleep(max(0, due - time.monotonic()))
+                target.sendall(data)
+
+
+def has_ended(connection):
+    """Whether the other side has closed the connection. What it has sent before that may still be unread."""
+    poll = select.poll()
+    poll.register(connection, getattr(select, "POLLRDHUP", select.POLLHUP))
+    return bool(poll.poll(0))
 
 
 class Driver:

@@ -24,8 +24,11 @@ import { CompactedError, NotDoneError, UnavailableError, UnknownOutcomeError } f
 // The beginning of a response in plain text.
 const EXPLANATION = /^\w[ -~]{0,300}/;
 
-/** @type {(target: Target, message: Message, timeoutMs: number) => Promise<Reply | SynodError>} */
-export async function attempt(target, message, timeoutMs) {
+/**
+ * The node may be silent for `patienceMs`, and must have finished by `deadline`.
+ * @type {(target: Target, message: Message, patienceMs: number, deadline: number) => Promise<Reply | SynodError>}
+ */
+export async function attempt(target, message, patienceMs, deadline) {
   const { node, url } = target;
   const sent = performance.now();
   const outgoing = open(target, message);
@@ -36,16 +39,27 @@ export async function attempt(target, message, timeoutMs) {
     else socket.once(isTls(url) ? 'secureConnect' : 'connect', () => (isConnected = true));
   });
   const abort = () => outgoing.destroy(new Error(isLate ? 'timed out' : 'aborted'));
-  const timer = setTimeout(() => {
-    isLate = true;
-    abort();
-  }, timeoutMs);
+  let bytesSeen = Infinity; // of the connection, once the response has begun
+  const onTimeout = () => {
+    // A large response may take as long as it keeps arriving, so that it can cross a thin link.
+    const bytesRead = outgoing.socket?.bytesRead ?? 0;
+    const leftMs = deadline - performance.now();
+    if (bytesRead > bytesSeen && leftMs > 0) {
+      bytesSeen = bytesRead;
+      timer = setTimeout(onTimeout, Math.min(patienceMs, leftMs));
+    } else {
+      isLate = true;
+      abort();
+    }
+  };
+  let timer = setTimeout(onTimeout, Math.min(patienceMs, deadline - sent));
   const detach = onAbort(message.signal, abort);
   try {
     /** @type {http.IncomingMessage} */
     const response = await new Promise((resolve, reject) => {
       outgoing.on('response', resolve).on('error', reject).end(message.body);
     });
+    bytesSeen = outgoing.socket?.bytesRead ?? Infinity;
     const status = response.statusCode ?? 0;
     if (status >= 300) return refusal(url.host, status, await readText(response));
     const result = message.read ? await message.read(response) : JSON.parse(await readText(response));

@@ -29,26 +29,9 @@ export class Semaphore {
       this.#free--;
       return undefined;
     }
-    return new Promise((resolve, reject) => {
-      const endWait = () => {
-        this.#waiting.delete(admit);
-        clearTimeout(timer);
-        detach();
-      };
-      const admit = () => {
-        endWait();
-        resolve();
-      };
-      const expire = () => {
-        endWait();
-        reject(new UnavailableError('timeout', 'the call has waited too long for its turn in the client'));
-      };
-      const detach = onAbort(signal, () => {
-        endWait();
-        reject(signal?.reason);
-      });
-      const timer = timeoutMs > TIMER_MS_MAX ? undefined : setTimeout(expire, Math.max(timeoutMs, 0));
-      this.#waiting.add(admit);
+    return awaitTurn(signal, timeoutMs, (wake) => {
+      this.#waiting.add(wake);
+      return () => this.#waiting.delete(wake);
     });
   }
 
@@ -60,4 +43,34 @@ export class Semaphore {
     const admit = /** @type {() => void} */ (this.#oldest.next().value);
     admit();
   }
+}
+
+/**
+ * Waits until `wake` is called. `enqueue` puts that into a queue, and returns a function that removes it.
+ * @param {AbortSignal | undefined} signal
+ * @param {number} timeoutMs
+ * @param {(wake: () => void) => () => unknown} enqueue
+ * @returns {Promise<void>}
+ */
+export function awaitTurn(signal, timeoutMs, enqueue) {
+  return new Promise((resolve, reject) => {
+    const endWait = () => {
+      dequeue();
+      clearTimeout(timer);
+      detach();
+    };
+    const expire = () => {
+      endWait();
+      reject(new UnavailableError('timeout', 'the call has waited too long for its turn in the client'));
+    };
+    const detach = onAbort(signal, () => {
+      endWait();
+      reject(signal?.reason);
+    });
+    const timer = timeoutMs > TIMER_MS_MAX ? undefined : setTimeout(expire, Math.max(timeoutMs, 0));
+    const dequeue = enqueue(() => {
+      endWait();
+      resolve();
+    });
+  });
 }

@@ -7,6 +7,7 @@ import { Credentials, closeIdle } from './credentials.js';
 import { NotDoneError, SynodError, UnknownOutcomeError, isOutage } from './errors.js';
 import { firstState, nextStep, patience, transient, verdict } from './retry.js';
 import { Semaphore } from './semaphore.js';
+import { SMALL_BYTES_MAX, THIN_LINK_BYTES, Window } from './window.js';
 
 /** @import { IncomingMessage } from 'node:http' */
 /** @import { Message, Reply } from './attempt.js' */
@@ -64,6 +65,7 @@ export class Transport {
    */
   #silentSince;
   #calls;
+  #window;
   #turnTimeoutMs;
   /** When an ordinary call last got an answer. */
   #answered = 0;
@@ -74,6 +76,8 @@ export class Transport {
    * @type {Ticket[]}
    */
   #tickets = [];
+  /** How long the last successful attempt took, of those that a node answers at once. */
+  latencyMs = 0;
 
   /** @param {ClientOptions} [options] */
   constructor(options = {}) {
@@ -91,6 +95,7 @@ export class Transport {
     this.#credentials = new Credentials(this.urls, secret, tls, callsMax);
     this.#silentSince = this.urls.map(() => -Infinity);
     this.#calls = new Semaphore(callsMax);
+    this.#window = new Window(attemptTimeoutMs);
     this.#onRetry = onRetry;
     this.timeoutMs = timeoutMs;
     this.attemptTimeoutMs = attemptTimeoutMs;
@@ -104,39 +109,50 @@ export class Transport {
    * @returns {Promise<Reply>}
    */
   async call(request, timing = { waitedMs: 0 }) {
-    const now = performance.now();
-    timing.began ??= now;
+    timing.began ??= performance.now();
     const turn = this.#calls.acquire(request.signal, this.#turnTimeoutMs - timing.waitedMs);
-    if (turn) {
-      await turn.finally(() => (timing.waitedMs += performance.now() - now));
-      // Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
-      timing.began = Math.max(timing.began, this.#answered);
-    } else {
-      await undefined; // the node's time must not run while the caller is still starting a burst
-    }
+    if (turn) await this.#countWait(turn, timing);
+    else await undefined; // the node's time must not run while the caller is still starting a burst
+    let place;
     try {
-      const reply = await this.send(request, timing.began);
+      const plain = messageOf(request);
+      const size = largeSize(plain);
+      if (size) {
+        const entering = this.#window.enter(size, request.signal, this.#turnTimeoutMs - timing.waitedMs);
+        place = await this.#countWait(entering, timing);
+      }
+      const reply = await this.send(request, timing.began, plain);
       this.#answered = performance.now();
       return reply;
     } catch (error) {
       if (error instanceof NotDoneError && !isOutage(error)) this.#answered = performance.now();
       throw error;
     } finally {
+      if (place) this.#window.leave(place);
       this.#calls.release();
     }
+  }
+
+  /** @type {<T>(turn: Promise<T>, timing: Timing) => Promise<T>} */
+  async #countWait(turn, timing) {
+    const since = performance.now();
+    const result = await turn.finally(() => (timing.waitedMs += performance.now() - since));
+    // Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
+    timing.began = Math.max(timing.began ?? since, this.#answered);
+    return result;
   }
 
   /**
    * Carries out the steps of the rule in `retry.js`.
    * @param {Request} request
    * @param {number} [began] When the timeout began to count.
+   * @param {Message} [plain]
    * @returns {Promise<Reply>}
    */
-  async send(request, began = performance.now()) {
+  async send(request, began = performance.now(), plain = messageOf(request)) {
     const { signal, once = false, timeoutMs = this.timeoutMs, attemptTimeoutMs = this.attemptTimeoutMs } = request;
     const deadline = began + timeoutMs;
     const usesTickets = once && request.path === '/v1/txn' && timeoutMs <= TIMEOUT_MS_MAX;
-    const plain = messageOf(request);
     let ticket = usesTickets ? this.#takeTicket() : undefined;
     const form = ticket ? 'ticketed' : 'plain';
     let state = firstState({ nodes: this.urls.length, node: this.#node, isWrite: once, form, mayFetch: usesTickets });
@@ -144,10 +160,12 @@ export class Transport {
       const { node } = state;
       const sent = performance.now();
       if (sent >= deadline) break;
-      const patienceMs = attemptTimeoutMs * patience(state);
       const message = inForm(state.form, plain, ticket, deadline);
+      // A node cannot answer before it has the whole request. Time must remain for another node.
+      const uploadMs = Math.min((1000 * largeSize(message)) / THIN_LINK_BYTES, timeoutMs / 2);
+      const patienceMs = attemptTimeoutMs * patience(state) + uploadMs;
       if (!request.waits) this.#silentSince[node] ??= sent;
-      const reply = await this.#attempt(node, message, Math.min(patienceMs, deadline - sent));
+      const reply = await this.#attempt(node, message, patienceMs, deadline);
       /** @type {Result} */
       let result;
       if (reply instanceof SynodError) {
@@ -157,6 +175,7 @@ export class Transport {
         ticket = reply.ticket ? { text: reply.ticket, sent } : undefined;
         result = { hasTicket: Boolean(ticket) };
       } else {
+        if (!request.waits) this.latencyMs = performance.now() - sent;
         if (state.failures > 0) this.#node = node;
         if (usesTickets && reply.ticket) this.#tickets.push({ text: reply.ticket, sent });
         return reply;
@@ -187,11 +206,12 @@ export class Transport {
     return undefined;
   }
 
-  /** @type {(node: number, message: Message, timeoutMs: number) => Promise<Reply | SynodError>} */
-  async #attempt(node, message, timeoutMs) {
+  /** @type {(node: number, message: Message, patienceMs: number, deadline: number) => Promise<Reply | SynodError>} */
+  async #attempt(node, message, patienceMs, deadline) {
     const used = this.#credentials.current;
     const agent = used.agents[node];
-    const reply = await attempt({ node, url: this.urls[node], agent, secret: used.secret }, message, timeoutMs);
+    const target = { node, url: this.urls[node], agent, secret: used.secret };
+    const reply = await attempt(target, message, patienceMs, deadline);
     if (!(reply instanceof SynodError) || reply.status) this.#silentSince[node] = undefined;
     if (!(reply instanceof SynodError) || message.signal?.aborted) return reply;
     // A machine that has lost its power closes no connection.
@@ -206,6 +226,15 @@ export class Transport {
 function messageOf({ path, method, body, once, read, signal }) {
   const key = once ? randomUUID() : undefined;
   return { path, method, body: body ? JSON.stringify(body) : undefined, key, ticket: undefined, read, signal };
+}
+
+/**
+ * The bytes of a large body, or 0 for a small one.
+ * @type {(message: Message) => number}
+ */
+function largeSize({ body = '' }) {
+  const size = Buffer.byteLength(body);
+  return size > SMALL_BYTES_MAX ? size : 0;
 }
 
 /** @type {(form: Form, plain: Message, ticket: Ticket | undefined, deadline: number) => Message} */

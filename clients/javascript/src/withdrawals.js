@@ -7,8 +7,12 @@ import { revocation } from './lease.js';
 
 const SENDERS_MAX = 8;
 const LEASES_PER_TXN = 500;
-// This is enough to pass a silent node. Trying for longer would keep the process alive.
-const TIMES = { timeoutMs: 1000, attemptTimeoutMs: 500 };
+// How long a caller that has given up is kept waiting.
+const WAIT_MS_MAX = 1000;
+// The time of an attempt at a node nearby. Two are enough to pass a silent node, and more would keep the process alive.
+const ATTEMPT_MS_MIN = 500;
+// A revocation may need a new connection with TLS first.
+const ROUND_TRIPS = 3;
 
 export class Withdrawals {
   #transport;
@@ -25,7 +29,7 @@ export class Withdrawals {
   async withdraw(lease) {
     let timer;
     await new Promise((resolve) => {
-      timer = setTimeout(resolve, TIMES.timeoutMs);
+      timer = setTimeout(resolve, WAIT_MS_MAX);
       this.#unsent.push({ lease, resolve });
       if (this.#senders < SENDERS_MAX) this.#sendAll();
     });
@@ -37,7 +41,10 @@ export class Withdrawals {
     await undefined; // one signal may have ended many waits
     while (this.#unsent.length > 0) {
       const some = this.#unsent.splice(0, LEASES_PER_TXN);
-      const request = { ...revocation(...some.map(({ lease }) => lease)), ...TIMES };
+      const travelMs = Math.min(ROUND_TRIPS * this.#transport.latencyMs, this.#transport.attemptTimeoutMs);
+      const attemptTimeoutMs = ATTEMPT_MS_MIN + travelMs;
+      const times = { timeoutMs: 2 * attemptTimeoutMs, attemptTimeoutMs };
+      const request = { ...revocation(...some.map(({ lease }) => lease)), ...times };
       await this.#transport.send(request).catch(() => {}); // the leases expire anyway
       for (const { resolve } of some) resolve();
     }

@@ -41,6 +41,10 @@ const ops = {
     const results = await Promise.allSettled(Array.from({ length }, () => client.incr(key)));
     return results.filter(({ status }) => status === 'fulfilled').length;
   },
+  async puts(key, value, length) {
+    const results = await Promise.allSettled(Array.from({ length }, () => client.put(key, value)));
+    return results.filter(({ status }) => status === 'fulfilled').length;
+  },
   delete: (key) => client.delete(key),
   incr: (key, _, n) => client.incr(key, n),
   async count(key, value) {

@@ -60,6 +60,10 @@ def run(client, op, key, value, n):
             with ThreadPoolExecutor(n) as threads:
                 calls = [threads.submit(client.incr, key) for _ in range(n)]
             return sum(not call.exception() for call in calls)
+        case "puts":
+            with ThreadPoolExecutor(n) as threads:
+                calls = [threads.submit(client.put, key, value) for _ in range(n)]
+            return sum(not call.exception() for call in calls)
         case "incr":
             return client.incr(key, n)
         case "count":

@@ -22,6 +22,7 @@ from ._retry import Form, Result, State, next_step, transient
 from ._runtime import Flag, Message, NotSentError, Response, Runtime
 from ._settings import Settings
 from ._turns import Turns
+from ._window import SMALL_BYTES_MAX, THIN_LINK_BYTES, Window
 from ._withdrawals import Withdrawals
 
 TICKET_SECONDS_MAX = 30.0
@@ -88,6 +89,7 @@ class Transport:
     def _begin_process(self) -> None:
         self.runtime = self._new_runtime(self.settings.calls_max)
         self._turns = Turns(self.settings.calls_max, self.runtime.flag)
+        self._window = Window(self.settings.attempt_timeout, self.runtime.flag)
         self._lines = Lines(self.runtime.flag)
         self.withdrawals = Withdrawals()
         self._tickets: deque[Ticket] = deque()  # the newest last; each write takes one, and returns at most one
@@ -106,13 +108,17 @@ class Transport:
         self._forget_parent()
         turns = self._turns
         request.began = (request.replaces and request.replaces.began) or time.monotonic()
+        request.waited = 0
+        window = None
         try:
             if turn := turns.enter(request):
-                await self._await_turn(request, turn)
-                # The wait counts only while the queue stands still. So a burst succeeds however long it takes, and in
-                # an outage all its calls fail after one timeout.
-                request.began = max(request.began, self._answered)
-            reply = await self._retry(request, request.deadline or request.began + self.settings.timeout)
+                request.began = await self._await_turn(request, turn, request.began)
+            plain = message_of(request)
+            if plain.body and len(plain.body) > SMALL_BYTES_MAX:
+                window = self._window
+                if not (turn := window.enter(request, len(plain.body))).is_set():
+                    request.began = await self._await_turn(request, turn, request.began)
+            reply = await self._retry(request, plain, request.deadline or request.began + self.settings.timeout)
             self._answered = time.monotonic()
             return reply
         except NotDoneError as error:
@@ -120,12 +126,15 @@ class Transport:
                 self._answered = time.monotonic()
             raise
         finally:
+            if window:
+                window.leave(request)
             turns.leave(request)
 
     async def send_now(self, request: Request) -> Reply:
         """Sends a request that must not wait for a turn, or that would keep its turn for long."""
         self._forget_parent()
-        return await self._retry(request, request.deadline or time.monotonic() + self.settings.timeout)
+        deadline = request.deadline or time.monotonic() + self.settings.timeout
+        return await self._retry(request, message_of(request), deadline)
 
     def lines(self) -> Lines:
         self._forget_parent()
@@ -160,17 +169,20 @@ class Transport:
             if is_last:
                 await spare.close()
 
-    async def _await_turn(self, request: Request, turn: Flag) -> None:
+    async def _await_turn(self, request: Request, turn: Flag, counts_from: float) -> float:
+        """Returns the time from which the client's timeout counts after the wait."""
         began = time.monotonic()
-        left = self.settings.turn_timeout - (request.replaces.waited if request.replaces else 0)
+        left = self.settings.turn_timeout - request.waited - (request.replaces.waited if request.replaces else 0)
         await turn.wait(min(left, (request.deadline or math.inf) - began))
-        request.waited = time.monotonic() - began
+        request.waited += time.monotonic() - began
         if not turn.is_set():
             raise UnavailableError("timeout", "the call has waited too long for its turn in the client")
+        # The wait counts only while the queue stands still. So a burst succeeds however long it takes, and in an outage
+        # all its calls fail after one timeout.
+        return max(counts_from, self._answered)
 
-    async def _retry(self, request: Request, deadline: float) -> Reply:
+    async def _retry(self, request: Request, plain: Message, deadline: float) -> Reply:
         """Carries out the steps of the rule in `_retry.py`."""
-        plain = message_of(request)
         ticket = self._take_ticket() if request.once else None
         state = State(len(self.settings.nodes), self._node, request.once, "ticketed" if ticket else "plain")
         while not self.closed.is_set() and time.monotonic() < deadline:
@@ -226,6 +238,9 @@ class Transport:
         node = state.node
         address = self.settings.nodes[node]
         patience = (request.attempt_timeout or self.settings.attempt_timeout) * state.patience()
+        if message.body and len(message.body) > SMALL_BYTES_MAX:
+            # A node cannot answer before it has the whole request. Time must remain for another node.
+            patience += min(len(message.body) / THIN_LINK_BYTES, self.settings.timeout / 2)
         credentials = self.settings.credentials
         if credentials.headers:
             message = Message(message.method, message.path, message.headers + credentials.headers, message.body)

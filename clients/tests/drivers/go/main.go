@@ -45,14 +45,14 @@ func list(ctx context.Context, prefix string, options synod.ListOptions) ([]stri
 	return keys, nil
 }
 
-func burst(ctx context.Context, key string, calls int64) int64 {
+func burst(calls int64, call func() (int64, error)) int64 {
 	var successes atomic.Int64
 	var all sync.WaitGroup
 	for range calls {
 		all.Add(1)
 		go func() {
 			defer all.Done()
-			if _, err := client.Incr(ctx, key, 1); err == nil {
+			if _, err := call(); err == nil {
 				successes.Add(1)
 			}
 		}()
@@ -97,7 +97,9 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 	case "list_at":
 		return list(ctx, key, synod.ListOptions{At: n})
 	case "burst":
-		return burst(ctx, key, n), nil
+		return burst(n, func() (int64, error) { return client.Incr(ctx, key, 1) }), nil
+	case "puts":
+		return burst(n, func() (int64, error) { return client.Put(ctx, key, value) }), nil
 	case "delete":
 		return client.Delete(ctx, key)
 	case "incr":
