@@ -222,14 +222,24 @@ impl Source {
     /// # Errors
     /// As [`Source::request`]; also if the node is silent for `wait`.
     pub fn status(&mut self, wait: Duration) -> io::Result<String> {
+        Ok(self.status_after_transfer(wait)?.0)
+    }
+
+    /// As [`Source::status`], but also returns the last message about snapshots that has arrived before the status.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn status_after_transfer(&mut self, wait: Duration) -> io::Result<(String, Option<Transfer>)> {
         self.stream.set_read_timeout(wait)?;
         let mut frame = self.call(&Frame::Request(Request::without_session(RequestOp::Status)))?;
+        let mut last = None;
         loop {
-            frame = match frame {
-                Frame::Transfer(_) => self.next_frame()?,
-                Frame::Reply(Reply { outcome: Outcome::Done(Served::Status(text)), .. }) => return Ok(text),
+            match frame {
+                Frame::Transfer(transfer) => last = Some(transfer),
+                Frame::Reply(Reply { outcome: Outcome::Done(Served::Status(text)), .. }) => return Ok((text, last)),
                 frame => return Err(unexpected(&frame)),
-            };
+            }
+            frame = self.next_frame()?;
         }
     }
 

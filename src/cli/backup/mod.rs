@@ -11,6 +11,8 @@
 //! If the cluster is unavailable and a node is stranded, its memory may be the last copy of the data. The backup then has
 //! what that node has applied, and a warning says so.
 
+mod window;
+
 use super::backup_file::{self, BackupFile, Written, file_error};
 use super::diagnosis::is_stranded;
 use super::{CliError, CliResult, Exit, Global, Output, exit};
@@ -34,9 +36,8 @@ use synod_proto::kv::{Expect, Op};
 use synod_proto::units::round_size;
 use synod_proto::wire::transfer::{CHUNK_BYTES, OFFSET_OF_NO_BYTE, OFFSET_OF_RECEIPT};
 use synod_proto::wire::{Code, RequestOp, Served, Transfer};
+use window::Window;
 
-/// Number of pieces that are requested ahead.
-const PIECES_AHEAD: u64 = 4;
 /// Pause before a node that is still taking its snapshot is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 /// Number of times that all endpoints are tried without receiving another piece.
@@ -298,10 +299,12 @@ fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, floor
     copy.accept_offer(offer)?;
 
     let mut asked = copy.length;
+    let mut window = Window::new();
     while copy.length < offer.bytes {
-        while asked < offer.bytes && asked < copy.length + PIECES_AHEAD * CHUNK_BYTES as u64 {
+        while asked < offer.bytes && window.has_space() {
             let length = (offer.bytes - asked).min(CHUNK_BYTES as u64);
             source.ask(offer.slot, asked, length as u32)?;
+            window.on_request(now());
             asked += length;
         }
 
@@ -315,9 +318,11 @@ fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, floor
                     offer = newer;
                     copy.accept_offer(offer)?;
                     asked = copy.length;
+                    window = Window::new();
                 }
             }
             Some(Transfer::Chunk { slot, offset, crc, bytes }) if slot == offer.slot => {
+                window.on_piece(now());
                 copy.put(offset, crc, &bytes)?;
             }
             Some(_) => {}
@@ -337,9 +342,14 @@ fn wait_for_offer(global: &Global, source: &mut Source, floor: Slot) -> Result<O
         }
 
         // Another connection to the same endpoint could reach another node.
-        let status = source.status(global.timeout);
-        let status = status.and_then(|text| Ok(serde_json::from_str(&text)?));
-        let status = status.map_err(|error| CopyError::Source(format!("it no longer answers: {error}")))?;
+        let silent = |error: io::Error| CopyError::Source(format!("it no longer answers: {error}"));
+        let (status, transfer) = source.status_after_transfer(global.timeout).map_err(silent)?;
+
+        // The offer of a distant node arrives only now.
+        if let Some(Transfer::Offer { slot, bytes, content }) = transfer {
+            return Ok(Offer { slot, bytes, content });
+        }
+        let status = serde_json::from_str(&status).map_err(|error| silent(error.into()))?;
         wait.check(&StatusView::from_json(&status), began.elapsed())?;
     }
 }

@@ -107,11 +107,11 @@ fn hello_of(node: u16) -> Hello {
     Hello { kind: HelloKind::Node(Box::new(node)), ..Hello::of_client("synod".into(), 1) }
 }
 
-/// Node 1 has a full disk. Node 2 finishes an empty snapshot while it is asked for its status.
+/// Node 1 has a full disk. The offer of node 2, an empty snapshot, always arrives just before its status, as that of a
+/// distant node does.
 fn serve(mut stream: TcpStream, node: u16) -> io::Result<()> {
     let mut inbox = bytes::BytesMut::new();
     let mut scratch = [0; 1024];
-    let mut has_snapshot = false;
     let offer = Frame::Transfer(Transfer::Offer { slot: Slot(7), bytes: 0, content: 2 });
     while let count @ 1.. = stream.read(&mut scratch)? {
         inbox.extend_from_slice(&scratch[..count]);
@@ -119,10 +119,8 @@ fn serve(mut stream: TcpStream, node: u16) -> io::Result<()> {
             let mut send = |frame: &Frame, id| stream.write_all(&frame::encode_to_bytes(frame, id));
             match frame::decode(header, body).expect("a body") {
                 Frame::Hello(_) => send(&Frame::Hello(hello_of(node)), 0)?,
-                Frame::Transfer(_) if has_snapshot => send(&offer, 0)?,
                 Frame::Request(_) => {
-                    has_snapshot = node == 2;
-                    if has_snapshot {
+                    if node == 2 {
                         send(&offer, 0)?;
                     }
                     let status = json!({ "id": node, "applied": 7, "snapshot_bytes": 1, "free_bytes": u64::from(node - 1) << 40 });
