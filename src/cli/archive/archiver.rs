@@ -7,6 +7,7 @@ use super::backups::Backups;
 use super::catalog::Finding;
 use super::feed::{Feed, now};
 use super::files;
+use super::frames::Frames;
 use super::retention::Retention;
 use super::writer::{self, Writer};
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
@@ -249,18 +250,17 @@ impl Archiver<'_> {
             link => return Err(RoundError::Break(link)),
         }
 
-        let mut next = known.next();
+        let mut frames = Frames::new(known.next(), head.applied.slot);
         let mut bytes = 0;
-        while next <= head.applied.slot {
-            let frame = feed.frame(next, head.applied.slot).map_err(RoundError::Node)?;
-            let (frame, after) = frame.ok_or(RoundError::Break(Link::Gap))?;
+        while !frames.is_complete() {
+            let frame = feed.next_frame(&mut frames).map_err(RoundError::Node)?;
+            let frame = frame.ok_or(RoundError::Break(Link::Gap))?;
             if let Err(error) = writer.write(bytes, &frame) {
                 let _ = writer.finish_file(); // it saves the earlier rounds if it can, and the first error says more
                 self.writer = None;
                 return Err(RoundError::Disk(error));
             }
             bytes += frame.len() as u64;
-            next = after;
         }
 
         writer.advance(bytes, head.applied);

@@ -1,9 +1,11 @@
 //! Gets entries from a node with the debug command `entries`.
 
+use super::frames::{Frames, Part};
 use crate::cli::Global;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
+use std::collections::VecDeque;
 use std::io;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
@@ -23,6 +25,8 @@ const READ: &str = "list synod-archive/ --count";
 pub(super) struct Feed {
     port: DebugPort,
     timeout: Duration,
+    /// The requests for entries that have no reply yet, oldest first.
+    open: VecDeque<Part>,
     /// How far this machine's clock was behind the node's at the last [`Feed::head`].
     pub(super) clock_lag: Duration,
 }
@@ -40,7 +44,10 @@ impl Feed {
             port.end_relay(); // behind a load balancer, any node will do
             port.set_timeout(timeout)?;
             let status = StatusView::from_json(&port.json("status")?);
-            Ok(((!status.has_quorum, status.is_leader()), Feed { port, timeout, clock_lag: Duration::ZERO }))
+            Ok((
+                (!status.has_quorum, status.is_leader()),
+                Feed { port, timeout, open: VecDeque::new(), clock_lag: Duration::ZERO },
+            ))
         };
         let mut feeds: Vec<Result<_, DebugError>> = survey.members().into_iter().map(open).collect();
         if feeds.is_empty() {
@@ -75,10 +82,34 @@ impl Feed {
         }
     }
 
+    /// The next verified frame of a range that is not complete yet. `None`: the node no longer has all of the range in
+    /// memory.
+    pub(super) fn next_frame(&mut self, frames: &mut Frames) -> io::Result<Option<Vec<u8>>> {
+        loop {
+            if let Some(frame) = frames.take() {
+                return Ok(Some(frame));
+            }
+            while let Some((first, last)) = frames.request() {
+                self.port.send(format!("json entries {first} {last}").as_bytes()).map_err(explain)?;
+                self.open.push_back((first, last));
+            }
+
+            let part = self.open.pop_front().expect("an incomplete range has an open request");
+            let Some((frame, after)) = self.receive_frame(part)? else { break };
+            frames.receive(part, frame, after);
+        }
+
+        // The session is used again after a gap.
+        while self.open.pop_front().is_some() {
+            self.port.next_json().map_err(explain)?;
+        }
+        Ok(None)
+    }
+
     /// A verified frame with entries from `first` to at most `last`, and the slot after it. `None`: the node no longer has
     /// the first in memory.
-    pub(super) fn frame(&mut self, first: Slot, last: Slot) -> io::Result<Option<(Vec<u8>, Slot)>> {
-        let reply = self.ask(&format!("entries {first} {last}"))?;
+    fn receive_frame(&mut self, (first, last): Part) -> io::Result<Option<(Vec<u8>, Slot)>> {
+        let reply = self.port.next_json().map_err(explain)?;
         let Some(text) = reply["frame"].as_str() else { return Ok(None) };
         let mut frame = STANDARD.decode(text).map_err(|error| self.error(&error.to_string()))?;
         let mut rest = &frame[..];

@@ -1,8 +1,8 @@
 //! `synod archive`: copies the log of a running cluster into files that never change, from which any moment can be restored.
 //!
 //! * `files`: the directories, and the free space.
-//! * Writing. `feed`: entries from a node. `writer`: entries into files. `backups`: the backup of each folder.
-//!   `retention`: deletes old folders. `archiver`: the loop around them.
+//! * Writing. `feed`: entries from a node. `frames`: which of them to request. `writer`: entries into files.
+//!   `backups`: the backup of each folder. `retention`: deletes old folders. `archiver`: the loop around them.
 //! * Reading. `catalog`: what the names say. `replay`: applies the files. `point`: the state at a target. `check`: `--check`.
 //!
 //! Not here: the format and the decisions ([`synod_engine::archive`]), and the commands `salvage --archive` and
@@ -14,6 +14,7 @@ mod catalog;
 mod check;
 mod feed;
 mod files;
+mod frames;
 mod point;
 mod replay;
 mod retention;

@@ -187,9 +187,17 @@ impl DebugPort {
     /// # Errors
     /// The connection failed, or the node refused the command.
     pub fn json(&mut self, command: &str) -> Result<Value, DebugError> {
+        self.send(format!("json {command}").as_bytes())?;
+        self.next_json()
+    }
+
+    /// The next reply, to a command that was sent with `json` before it.
+    ///
+    /// # Errors
+    /// As [`DebugPort::json`].
+    pub fn next_json(&mut self) -> Result<Value, DebugError> {
         let node = self.node;
         let refused = |reason| DebugError::Refused { node, reason };
-        self.send(format!("json {command}").as_bytes())?;
 
         let mut answer = Vec::new();
         loop {
