@@ -6,7 +6,7 @@ use super::security::Security;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Longest reply to `auth`.
 const REPLY_BYTES_MAX: usize = 4 * 1024;
@@ -98,14 +98,39 @@ impl Stream {
 
 impl Read for Stream {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        // A read with a timeout is interrupted by any signal, also when the process is stopped and continued.
-        loop {
-            match self.0.read(out) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                read => return read,
-            }
+        read_within_timeout(&mut self.0, Channel::socket, |channel| channel.read(out))
+    }
+}
+
+/// Repeats an interrupted `read` for the rest of the socket's timeout. Any signal interrupts a read that has a timeout,
+/// and so does stopping and continuing the process.
+fn read_within_timeout<S>(
+    source: &mut S,
+    socket: fn(&S) -> &TcpStream,
+    mut read: impl FnMut(&mut S) -> io::Result<usize>,
+) -> io::Result<usize> {
+    let is_interrupted =
+        |result: &io::Result<usize>| result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::Interrupted);
+    #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
+    let began = Instant::now();
+    let mut result = read(source);
+    if !is_interrupted(&result) {
+        return result;
+    }
+
+    let timeout = socket(source).read_timeout()?;
+    while is_interrupted(&result) {
+        let left = timeout.map(|timeout| timeout.saturating_sub(began.elapsed()));
+        // Even after the deadline there is one more read: the answer may have arrived while the process was stopped.
+        socket(source).set_read_timeout(left.map(|left| left.max(Duration::from_micros(1))))?;
+        result = read(source);
+        if is_interrupted(&result) && left == Some(Duration::ZERO) {
+            result = Err(io::ErrorKind::WouldBlock.into());
         }
     }
+
+    socket(source).set_read_timeout(timeout)?;
+    result
 }
 
 impl Write for Stream {
@@ -139,5 +164,44 @@ pub fn look_up(name: &str, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
     match receiver.recv_timeout(timeout) {
         Ok(addresses) => addresses.map_err(io::Error::other),
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the name server did not answer in time")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+
+    const TIMEOUT: Duration = Duration::from_millis(40);
+
+    /// Reads with a first read that takes `pause` and is interrupted. The later ones end with `later`.
+    fn interrupted_read(pause: Duration, later: Result<usize, io::ErrorKind>) -> Result<usize, io::ErrorKind> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut socket = dial(&listener.local_addr().unwrap().to_string(), Duration::from_secs(30)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+
+        let mut reads = 0;
+        let result = read_within_timeout(
+            &mut socket,
+            |socket| socket,
+            |_| {
+                reads += 1;
+                assert!(reads < 100, "the timeout never ends");
+                std::thread::sleep(pause);
+                Ok(if reads == 1 { Err(io::ErrorKind::Interrupted) } else { later }?)
+            },
+        );
+        assert_eq!(socket.read_timeout().unwrap(), Some(TIMEOUT));
+        result.map_err(|error| error.kind())
+    }
+
+    #[test]
+    fn interruptions_do_not_restart_the_timeout() {
+        assert_eq!(interrupted_read(TIMEOUT / 4, Err(io::ErrorKind::Interrupted)), Err(io::ErrorKind::WouldBlock));
+    }
+
+    #[test]
+    fn answer_during_a_long_stop_is_read() {
+        assert_eq!(interrupted_read(2 * TIMEOUT, Ok(7)), Ok(7));
     }
 }
