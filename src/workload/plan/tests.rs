@@ -351,6 +351,17 @@ fn an_attempt_is_made_again_until_the_answer_is_yes_or_nobody_knows() {
 }
 
 #[test]
+fn loading_sends_many_small_values_at_once() {
+    let round_trips = |keys: u32, bytes: u32| {
+        let world = world(&format!("keys k uniform {keys}\nvalues v unique {bytes}\nload k v")).run_well();
+        assert_eq!(world.map.len(), keys as usize);
+        world.now.since(Time::ZERO).as_millis()
+    };
+    assert_eq!(round_trips(10_000, 256), 20);
+    assert_eq!(round_trips(640, 10_000), 10);
+}
+
+#[test]
 fn loading_is_tried_again_and_given_up_in_the_end() {
     let text = "keys k uniform 100\nvalues v unique 8\nload k v\nput z 1";
     let mut shaky = world("keys k uniform 100\nvalues v unique 8\nload k v");

@@ -13,8 +13,13 @@ use synod_proto::units::parse_size;
 
 /// Number of clients that load keys.
 const LOAD_CLIENTS: usize = 16;
-/// Operations in flight of each of them.
-const LOAD_PIPELINE: usize = 4;
+/// Fewest operations in flight of each of them.
+const LOAD_PIPELINE_MIN: usize = 4;
+/// Bytes in flight of each of them, if the values are small. Many at once hide the round trips to a distant cluster, and
+/// those of all clients still cross a link of 6 Mbit/s in a quarter of a second.
+const LOAD_BYTES: usize = 12 << 10;
+/// The approximate size of a put without its value.
+const PUT_BYTES: usize = 128;
 
 impl Parser<'_> {
     pub(super) fn parameter(&mut self, at: Position, rest: &[Word]) -> Result<(), ScriptError> {
@@ -106,11 +111,12 @@ impl Parser<'_> {
         })?;
 
         let count = usize::try_from(self.program.keys[keys].count).unwrap_or(usize::MAX);
+        let pipeline = LOAD_BYTES / (PUT_BYTES + self.program.values[values].bytes);
         let group = self.program.groups.len();
         self.program.groups.push(Group {
             name: "load".to_owned(),
             copies: LOAD_CLIENTS.min(count),
-            pipeline: LOAD_PIPELINE,
+            pipeline: pipeline.min(count / LOAD_CLIENTS).max(LOAD_PIPELINE_MIN),
             rate: None,
             entry: self.here() + 1,
             counted: false,
