@@ -29,6 +29,7 @@ pub(crate) mod archiver;
 pub(crate) mod background;
 pub(crate) mod examples;
 pub(crate) mod failover;
+pub(crate) mod far_link;
 pub(crate) mod group;
 pub(crate) mod hosts;
 pub(crate) mod http;
