@@ -1,5 +1,6 @@
 //! `synod shell`, without a terminal and at one.
 
+use crate::support::far_link::Link;
 use crate::support::process::Process;
 use crate::support::run::{self, Run, SYNOD, at_terminal};
 use crate::support::start_cluster;
@@ -110,8 +111,12 @@ struct Terminal {
 
 impl Terminal {
     fn open(endpoints: &str) -> Terminal {
+        Terminal::with_flags(&format!("--endpoints {endpoints} --timeout 30s"))
+    }
+
+    fn with_flags(flags: &str) -> Terminal {
         let directory = tempfile::tempdir().expect("a directory");
-        let mut child = at_terminal(&format!("exec {SYNOD} --endpoints {endpoints} --timeout 30s shell"))
+        let mut child = at_terminal(&format!("exec {SYNOD} {flags} shell"))
             .env("XDG_STATE_HOME", directory.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -177,6 +182,18 @@ fn the_prompt_completes_keys_and_survives_ctrl_c() {
     terminal.send("n\r", &["nothing was removed", PROMPT]);
     let history = terminal.exit();
     assert!(history.contains("get colour") && !history.contains("secret"), "{history}");
+}
+
+#[test]
+fn keys_of_a_distant_cluster_are_completed() {
+    let cluster = start_cluster(1, &[]);
+    cluster.synod(["put", "colour", "blue"]).run().ok();
+    let mut link = Link::new(Duration::from_millis(300), 6_000_000);
+    let mut terminal = Terminal::with_flags(&format!("--endpoints {}", link.lead_to(&cluster.endpoints())));
+
+    // Meanwhile, the shell learns the distance.
+    terminal.send("get none\r", &["the answer is no", PROMPT]);
+    terminal.send("get co\t\r", &["blue", PROMPT]);
 }
 
 #[test]

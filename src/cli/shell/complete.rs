@@ -14,7 +14,10 @@ use rustyline::validate::Validator;
 use rustyline::{Context, Helper};
 use std::cell::RefCell;
 use std::ffi::OsString;
-use std::time::Duration;
+use std::sync::{Arc, OnceLock};
+use std::thread;
+use std::time::{Duration, Instant};
+use synod_client::Security;
 use synod_client::blocking::Client;
 use synod_command::arguments;
 use synod_command::lexer::{Lexer, Origin};
@@ -22,7 +25,7 @@ use synod_paxos::Slot;
 use synod_proto::kv::{Answer, Query, Range, RangeContent};
 use synod_proto::wire::{RequestOp, Served};
 
-/// Longest wait for keys without `--timeout`: a person waits for the prompt.
+/// Longest wait for keys without `--timeout`, apart from the time that the distance takes: a person waits for the prompt.
 const TIMEOUT: Duration = Duration::from_millis(300);
 /// Most keys that are offered.
 const KEYS_MAX: u32 = 100;
@@ -30,8 +33,11 @@ const KEYS_MAX: u32 = 100;
 /// The completion of the prompt.
 pub(super) struct Completion {
     definition: Command,
-    /// `None`: the system cannot create it.
-    client: Option<RefCell<Client>>,
+    global: Global,
+    /// The client of the last completion, and its timeout.
+    client: RefCell<Option<(Client, Duration)>>,
+    /// How long the first connection to a node took.
+    handshake: Arc<OnceLock<Duration>>,
 }
 
 /// What the word at the cursor can be.
@@ -54,34 +60,46 @@ struct Partial {
 
 impl Completion {
     pub(super) fn new(global: &Global) -> Completion {
-        let client = global.options().and_then(|mut options| {
-            options.timeout = if global.has_timeout_flag {
-                global.timeout
-            } else {
-                TIMEOUT.min(global.timeout)
-            };
-            Client::connect_with(&global.endpoints, options, global.security()?.clone())
-        });
-        Completion { definition: definition(), client: client.ok().map(RefCell::new) }
+        let handshake = Arc::default();
+        if !global.has_timeout_flag
+            && let Ok(security) = global.security()
+        {
+            measure_handshake(global, security, &handshake);
+        }
+        Completion { definition: definition(), global: global.clone(), client: RefCell::default(), handshake }
+    }
+
+    /// The longest wait for keys. A read may need a new connection first.
+    fn timeout(&self) -> Duration {
+        if self.global.has_timeout_flag {
+            return self.global.timeout;
+        }
+        let handshake = self.handshake.get().copied().unwrap_or_default();
+        self.global.timeout.min(TIMEOUT + 2 * handshake)
     }
 
     /// Keys that begin with `prefix`; none if no node answers. Any node will do, however old its data.
     fn keys(&self, prefix: &str) -> Vec<String> {
-        let Some(mut client) = self.client.as_ref().and_then(|client| client.try_borrow_mut().ok()) else {
-            return Vec::new();
-        };
+        let timeout = self.timeout();
+        let mut kept = self.client.borrow_mut();
+        if kept.as_ref().is_none_or(|(_, its_timeout)| *its_timeout != timeout) {
+            let mut global = self.global.clone();
+            global.timeout = timeout;
+            *kept = global.client().ok().map(|client| (client, timeout));
+        }
+        let Some((client, _)) = kept.as_mut() else { return Vec::new() };
 
         let range = Range {
             limit: KEYS_MAX,
             content: RangeContent::Keys,
             ..Range::of_prefix(Bytes::copy_from_slice(prefix.as_bytes()))
         };
-        let mut keys = read(&mut client, range.clone());
+        let mut keys = read(client, range.clone());
         if keys.len() == KEYS_MAX as usize {
             // More keys may match than were read. Add the last one, so that the common prefix of the candidates is that
             // of all matching keys, and the completion does not go too far.
             let last = Range { limit: 1, reverse: true, ..range };
-            keys.extend(read(&mut client, last));
+            keys.extend(read(client, last));
             keys.dedup();
         }
 
@@ -95,6 +113,23 @@ fn definition() -> Command {
     let mut definition = args::definition().subcommand(Command::new("exit"));
     definition.build();
     definition
+}
+
+/// Connects to all endpoints in the background, and stores how long the fastest took.
+fn measure_handshake(global: &Global, security: &Security, handshake: &Arc<OnceLock<Duration>>) {
+    for endpoint in global.endpoints.clone() {
+        let security = security.clone();
+        let handshake = Arc::clone(handshake);
+        let timeout = global.timeout;
+        let measure = move || {
+            #[expect(clippy::disallowed_methods, reason = "a tool lives in real time")]
+            let began = Instant::now();
+            if security.hello(&endpoint, timeout).is_ok() {
+                handshake.get_or_init(|| began.elapsed());
+            }
+        };
+        let _ = thread::Builder::new().name("probe".into()).spawn(measure); // without it, the nodes count as near
+    }
 }
 
 fn read(client: &mut Client, range: Range) -> Vec<Bytes> {
