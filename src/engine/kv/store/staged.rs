@@ -233,5 +233,6 @@ impl Drafts for Staged<'_> {
         if let Some(collection) = self.edit(at).and_then(Draft::collection) {
             collection.cut(rank, count);
         }
+        self.store.garbage.note_change();
     }
 }

@@ -458,6 +458,33 @@ fn garbage_is_freed_as_fast_as_busy_programs_make_it() {
     }
 }
 
+/// A change of a copy duplicates a whole leaf, however small its element is.
+#[test]
+fn garbage_of_changed_copies_stays_bounded() {
+    for is_cut in [false, true] {
+        let mut log = Programs::new();
+        log.run(|view| fill(view, b"k", 0..20_000));
+        for _ in 0..20 {
+            log.run(|view| view.emit(Effect::Copy { from: b"k", to: b"copy" }).unwrap());
+            log.run(|view| {
+                for number in (0..19_000).step_by(200) {
+                    if is_cut {
+                        view.emit(Effect::Cut { key: b"copy", rank: number.into(), count: 1 }).unwrap();
+                    } else {
+                        fill(view, b"copy", number..number + 1);
+                    }
+                }
+            });
+            log.write(del("copy"));
+            log.state.free_garbage();
+        }
+
+        // One copy takes about 30 steps.
+        let steps = (0..).take_while(|_| log.state.free_garbage()).count();
+        assert!(steps < 100, "{steps} steps are left");
+    }
+}
+
 #[test]
 fn a_large_copy_is_freed_in_steps_however_it_leaves_the_overlay() {
     for way in ["removed", "removed later", "undone", "reset", "applied"] {
