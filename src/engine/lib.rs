@@ -66,6 +66,7 @@
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
 pub mod archive;
+pub mod backlog;
 pub mod connections;
 pub mod damage;
 pub mod env;

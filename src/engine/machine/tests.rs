@@ -1,5 +1,6 @@
 //! Tests of a single machine, which the test steps by hand.
 
+mod backlogs;
 mod chains;
 mod cluster;
 mod complaints;

@@ -224,13 +224,18 @@ impl ClientRecords {
         self.by_end.insert((group(until), id));
     }
 
+    /// The number of records that no write can need at `now`, or `limit` if there are more.
+    pub(crate) fn count_expired(&self, now: LogTime, limit: usize) -> usize {
+        self.by_end.iter().take(limit).take_while(|(group, _)| is_group_over(*group, now)).count()
+    }
+
     /// Removes records that no write can need any more, a bounded number of them. Returns their ids.
     pub(super) fn remove_expired(&mut self, now: LogTime, rules: Rules) -> Vec<u128> {
         let is_over = |records: &Records<Client>, group: u64, id: u128| {
             // `by_end` groups the records by their deadlines, so the whole group and the grace period must be over
             // (`keep-client-records`).
             if rules.keep_client_records {
-                now.0 > ((group + 1) * GROUP_MS).saturating_add(GRACE_MS)
+                is_group_over(group, now)
             } else {
                 records.get(id).is_some_and(|client| now > client.until)
             }
@@ -306,6 +311,10 @@ impl ClientRecords {
 
 fn group(until: LogTime) -> u64 {
     until.0 / GROUP_MS
+}
+
+fn is_group_over(group: u64, now: LogTime) -> bool {
+    now.0 > ((group + 1) * GROUP_MS).saturating_add(GRACE_MS)
 }
 
 fn move_group(by_end: &mut BTreeSet<(u64, u128)>, id: u128, from: LogTime, to: LogTime) {

@@ -6,7 +6,8 @@
 //!   it has applied this barrier it serves no read and stamps no entry, because an older entry could still take that slot.
 //! * `count-downtime`: After its barrier, a leader adds to its clock the time that has certainly passed since the last
 //!   stamped entry. A single voter does not while a lock may be held: it has no second wall clock.
-//! * `expire-without-writes`: While keys are due, the leader keeps enough entries open to remove them.
+//! * `expire-without-writes`: While keys are due, the leader keeps enough entries open to remove them. If writers outrun
+//!   that, it opens more, and these take the writers' slots. The same holds for leases and client records.
 //! * `forward-is-recent`: A leader takes a forwarded write only if the forwarder had a recent heartbeat of this ballot.
 //! * `reads-wait-for-old-writes`: A read waits for the writes that have been open for an election timeout.
 //! * `unit-times-increase`: Each unit that may write sees a later Unix time than those before it. None is beyond the latest
@@ -23,12 +24,14 @@ mod rounds;
 mod wall_clocks;
 
 use super::io::{Note, RESERVE_FOR_VOTES, Settings};
+use crate::backlog::BacklogGrowth;
 use crate::kv::state::EXPIRED_KEYS_MAX;
 use crate::kv::{Stamp, State, UnitTimes};
 use clock::LogClock;
 use rounds::RecentRounds;
 use std::collections::VecDeque;
 use std::time::Duration;
+use synod_paxos::configuration::ALPHA;
 use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::{Boottime, SUSPEND_ERROR, Time};
 use synod_paxos::{Ballot, LogTime, Message, NodeId, Outbox, Replica, Role, Slot};
@@ -39,8 +42,8 @@ use wall_clocks::{Dates, Reading, WallClocks};
 
 /// While anything can expire, an idle leader stamps a no-op at this interval.
 const IDLE_ENTRY_EVERY: Duration = Duration::from_secs(10);
-/// Limit for the entries that are open only to remove due keys.
-const EXPIRY_ENTRIES_MAX: usize = 32;
+/// Limit for the due keys for which entries are open, unless their backlog grows. It bounds the work of a turn.
+const DUE_KEYS_MAX: usize = 32 * EXPIRED_KEYS_MAX as usize;
 /// If no entry has been stamped for this long, a due field gets a no-op.
 const SWEEP_WAIT: Duration = Duration::from_millis(20);
 /// Free disk space that a no-op needs if requests wait for it, bytes. Other no-ops leave the reserve for votes alone.
@@ -96,6 +99,10 @@ struct Term {
     is_expiry_unannounced: bool,
     /// The slots with writes that are not applied, and when they were proposed. Bound: the window.
     open_writes: VecDeque<(Slot, Boottime)>,
+    /// The growth of the keys, leases and client records while expired ones are left over.
+    growth: BacklogGrowth,
+    /// That growth plus the client records that are left over. The open entries must remove this many beside the due keys.
+    arrears: usize,
     rounds: RecentRounds,
     wall_clocks: WallClocks,
     /// The earliest Unix time that the next unit may see, in microseconds.
@@ -109,6 +116,15 @@ pub(super) struct Demand {
     pub(super) has_writes: bool,
     /// Requests wait for entries to be applied.
     pub(super) is_awaited: bool,
+}
+
+impl Term {
+    /// Notes what the last applied entry has left, because one entry removes only a bounded number of things.
+    fn measure_arrears(&mut self, state: &State) {
+        let records = state.clients().count_expired(state.log_time(), DUE_KEYS_MAX);
+        let items = state.expiring_keys() + state.leases() + state.clients().len();
+        self.arrears = records + self.growth.measure(items, records > 0 || state.has_expiry_backlog());
+    }
 }
 
 impl Timekeeper {
@@ -157,6 +173,7 @@ impl Timekeeper {
         if let Some(term) = self.term.as_mut().filter(|term| slot > term.first) {
             let applied = term.open_writes.partition_point(|(open, _)| *open <= slot);
             term.open_writes.drain(..applied);
+            term.measure_arrears(state);
         } else if is_stamped {
             self.follow(state);
         }
@@ -387,6 +404,8 @@ impl Timekeeper {
             last_stamped: (slot, now),
             is_expiry_unannounced: false,
             open_writes: VecDeque::new(),
+            growth: BacklogGrowth::default(),
+            arrears: 0,
             rounds: RecentRounds::new(self.slack),
             wall_clocks: WallClocks::new(self.slack),
             next_unix_us: 0,
@@ -438,10 +457,12 @@ impl Timekeeper {
         let lacks_sweep = state.next_field_expiry().is_some()
             && self.term.as_ref().is_some_and(|term| now >= term.last_stamped.1 + SWEEP_WAIT)
             && state.has_fields_due_by(clock);
-        let due = state.count_due(clock, EXPIRY_ENTRIES_MAX * keys_per_entry) + usize::from(lacks_sweep);
+        let arrears = self.term.as_ref().map_or(0, |term| term.arrears);
+        let due = state.count_due(clock, DUE_KEYS_MAX) + arrears + usize::from(lacks_sweep);
 
         let is_idle = self.idle_entry_at(state).is_some_and(|at| now >= at);
-        let wanted = due.div_ceil(keys_per_entry).max(is_idle.into());
+        // A leader confirms no reads while it has more than α open slots.
+        let wanted = due.div_ceil(keys_per_entry).clamp(is_idle.into(), ALPHA as usize);
         // Open entries and the coming batch carry stamps too, so they count towards the wanted entries.
         let open = (replica.first_open().0 - 1 - state.applied().0) as usize + usize::from(demand.has_writes);
         // A no-op that requests wait for may use the disk's reserve for votes. Other no-ops leave it alone.
