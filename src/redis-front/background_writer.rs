@@ -21,23 +21,51 @@ use synod_redis::{database, receipts};
 const WRITES_MAX: usize = 1_024;
 /// The pause after a request has failed.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// Each client numbers its own requests, so the session puts the client's index into an id's bits from this one on.
+const INDEX_SHIFT: u32 = 48;
 
 /// The front's own session. It gets a notice in each turn in which writes are due.
 #[derive(Debug, Default)]
 pub(crate) struct BackgroundWriter {
-    cluster: LocalClient,
+    /// One client for each part of a sweep. The first one also writes the receipts.
+    clients: Vec<LocalClient>,
     retry_at: Time,
-    /// Whether the open request, or else the last one, is a sweep.
+    /// Whether the open requests, or else the last ones, are a sweep.
     is_sweep: bool,
 }
 
 impl BackgroundWriter {
-    fn follow(&mut self, context: &mut Context<'_>, next: LocalStep) {
+    fn is_busy(&self) -> bool {
+        self.clients.iter().any(LocalClient::is_busy)
+    }
+
+    /// Sends each program through a client of its own.
+    fn begin(&mut self, context: &mut Context<'_>, programs: Vec<Program>) {
+        let RedisFront { shared, cluster, .. } = context.front.downcast();
+        let timeout = shared.timeout();
+        let cluster = *cluster;
+        self.clients.resize_with(self.clients.len().max(programs.len()), LocalClient::default);
+
+        let mut steps = Vec::new();
+        for (client, program) in self.clients.iter_mut().zip(programs) {
+            let task = Task::Request(RequestOp::Write(Op::Program(program.encode())));
+            client.set_cluster(cluster);
+            steps.push(client.begin(context.clocks(), task, timeout, || context.shared.random_id()));
+        }
+        for (index, next) in steps.into_iter().enumerate() {
+            self.follow(context, index, next);
+        }
+    }
+
+    /// Takes the next step of the client at `index`.
+    fn follow(&mut self, context: &mut Context<'_>, index: usize, next: LocalStep) {
         match next {
-            LocalStep::Ask(id, request) => context.admit(id, request, Cost { has_memory: true, ..Cost::SMALL }),
+            LocalStep::Ask(id, request) => {
+                context.admit((index as u64) << INDEX_SHIFT | id, request, Cost { has_memory: true, ..Cost::SMALL });
+            }
             LocalStep::Wait => {}
             LocalStep::End(outcome) if self.is_sweep => {
-                context.front.downcast::<RedisFront>().sweeper.end(!is_committed(&outcome), context.now);
+                context.front.downcast::<RedisFront>().sweeper.end_part(is_committed(&outcome), context.now);
                 self.on_notice(context);
             }
             LocalStep::End(Outcome::Done(Served::Done(Done { answer: Answer::Program(reply), .. }))) => {
@@ -52,8 +80,8 @@ impl BackgroundWriter {
 impl ProtocolSession for BackgroundWriter {
     /// Sends the next request if none is in flight: a sweep, or else a batch of the writes that confirm or return jobs.
     fn on_notice(&mut self, context: &mut Context<'_>) {
-        let RedisFront { shared, cluster, sweeper, .. } = context.front.downcast();
-        if self.cluster.is_busy() {
+        let RedisFront { shared, sweeper, .. } = context.front.downcast();
+        if self.is_busy() {
             return;
         }
 
@@ -61,38 +89,40 @@ impl ProtocolSession for BackgroundWriter {
         // Sweeps and receipts alternate, so that neither can starve the other.
         let sweep = if self.is_sweep && has_receipts { None } else { sweeper.begin() };
         self.is_sweep = sweep.is_some();
-        let program = match sweep {
-            Some(units) => Program { units, ..Program::default() },
+        let programs = match sweep {
+            Some(parts) => parts.into_iter().map(|units| Program { units, ..Program::default() }).collect(),
             None if has_receipts => {
                 let units = Vec::from_iter(shared.deliveries.writes.iter().take(WRITES_MAX).cloned());
                 // A return follows the contents of a receipt, which a client may have forged. So a batch with a return
                 // runs with rights for the queues only.
                 let user = units.iter().any(deliveries::is_return).then(|| user_of(&shared.deliveries.queues));
-                Program { units, user, ..Program::default() }
+                vec![Program { units, user, ..Program::default() }]
             }
             None => return,
         };
-
-        let task = Task::Request(RequestOp::Write(Op::Program(program.encode())));
-        let timeout = shared.timeout();
-        self.cluster.set_cluster(*cluster);
-        let next = self.cluster.begin(context.clocks(), task, timeout, || context.shared.random_id());
-        self.follow(context, next);
+        self.begin(context, programs);
     }
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
-        let next = self.cluster.on_reply(context.clocks(), request, reply);
-        self.follow(context, next);
+        let index = (request >> INDEX_SHIFT) as usize;
+        let Some(client) = self.clients.get_mut(index) else { return };
+        let next = client.on_reply(context.clocks(), request % (1 << INDEX_SHIFT), reply);
+        self.follow(context, index, next);
     }
 
     fn deadline(&self) -> Option<Time> {
-        self.cluster.deadline()
+        self.clients.iter().filter_map(LocalClient::deadline).min()
     }
 
     fn on_deadline(&mut self, context: &mut Context<'_>, _: &Node<'_>) {
-        self.cluster.set_cluster(context.front.downcast::<RedisFront>().cluster);
-        let next = self.cluster.on_deadline(context.clocks());
-        self.follow(context, next);
+        for index in 0..self.clients.len() {
+            let client = &mut self.clients[index];
+            if client.deadline().is_some_and(|deadline| deadline <= context.now) {
+                client.set_cluster(context.front.downcast::<RedisFront>().cluster);
+                let next = client.on_deadline(context.clocks());
+                self.follow(context, index, next);
+            }
+        }
     }
 
     fn on_input(&mut self, _: &mut Context<'_>, _: &Node<'_>) -> Step {
@@ -104,7 +134,7 @@ impl ProtocolSession for BackgroundWriter {
     }
 
     fn is_waiting(&self, _: &Client) -> bool {
-        self.cluster.is_busy()
+        self.is_busy()
     }
 
     fn refusal(&self, _: ErrorCode, _: &str) -> Bytes {

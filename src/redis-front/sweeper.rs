@@ -3,8 +3,12 @@
 //!
 //! `due-fields-are-swept`: A leader with due fields begins a sweep in any turn in which none is open. No timer delays
 //! it, because reads of those fields wait for the stamp of its entry.
+//!
+//! A sweep normally has one part, which is one program. Writers have many programs open, so they can outrun that. The next
+//! sweep then has more parts. All of them join the leader's queue together, so the writers wait behind them.
 
 use std::time::Duration;
+use synod_engine::backlog::BacklogGrowth;
 use synod_engine::machine::Machine;
 use synod_paxos::Role;
 use synod_paxos::time::Time;
@@ -14,47 +18,81 @@ use synod_redis::sweep;
 
 /// The pause after a sweep has failed, as it does on full disks.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// Limit for the parts of a sweep. They take about a second, which is as long as a write may be queued.
+const PARTS_MAX: usize = 128;
+/// The work that each element of growth adds to a sweep, in fields. A hash of one field has three elements and costs as
+/// much as four fields, so a lower value would not make up for the growth.
+const FIELDS_PER_ELEMENT: usize = 2;
 
-/// The state of this node's sweep.
+/// This node's sweeps.
 #[derive(Debug, Default)]
-pub(crate) enum Sweeper {
+pub(crate) struct Sweeper {
+    phase: Phase,
+    /// Whether the last sweep had too few parts for all due fields.
+    is_behind: bool,
+    growth: BacklogGrowth,
+}
+
+#[derive(Debug, Default)]
+enum Phase {
     #[default]
     Idle,
-    /// These units wait for the background writer.
-    Planned(Vec<RedisUnit>),
-    Open,
+    /// These parts wait for the background writer.
+    Planned(Vec<Vec<RedisUnit>>),
+    Open {
+        parts: usize,
+        has_failed: bool,
+    },
     PausedUntil(Time),
 }
 
 impl Sweeper {
     /// Returns whether a sweep waits for the background writer.
     pub(crate) fn on_turn(&mut self, machine: &Machine, now: Time) -> bool {
-        if matches!(self, Sweeper::PausedUntil(end) if now >= *end) {
-            *self = Sweeper::Idle;
+        if matches!(self.phase, Phase::PausedUntil(end) if now >= end) {
+            self.phase = Phase::Idle;
         }
         if self.is_due(machine, now) {
-            *self = Sweeper::Planned(sweep::units(machine.state(), machine.log_time(now)));
+            self.plan(machine, now);
+        } else if matches!(self.phase, Phase::Idle) {
+            self.is_behind = false;
         }
-        matches!(self, Sweeper::Planned(_))
+        matches!(self.phase, Phase::Planned(_))
     }
 
     /// Whether a sweep should begin.
     pub(crate) fn is_due(&self, machine: &Machine, now: Time) -> bool {
         let state = machine.state();
         state.next_field_expiry().is_some_and(|deadline| deadline <= machine.log_time(now))
-            && matches!((self, machine.replica().role()), (Sweeper::Idle, Role::Leader(_)))
+            && matches!((&self.phase, machine.replica().role()), (Phase::Idle, Role::Leader(_)))
             && Capability::Redis8.is_in(state.version())
     }
 
-    /// Takes the planned sweep, which is then open.
-    pub(crate) fn begin(&mut self) -> Option<Vec<RedisUnit>> {
-        let Sweeper::Planned(units) = self else { return None };
-        let units = std::mem::take(units);
-        *self = Sweeper::Open;
-        Some(units)
+    fn plan(&mut self, machine: &Machine, now: Time) {
+        let state = machine.state();
+        let growth = self.growth.measure(state.stored_elements(), self.is_behind);
+        let count = PARTS_MAX.min(1 + (growth * FIELDS_PER_ELEMENT).div_ceil(sweep::PART_FIELDS_MAX));
+
+        let mut parts = sweep::parts(state, machine.log_time(now));
+        self.phase = Phase::Planned(parts.by_ref().take(count).collect());
+        self.is_behind = parts.next().is_some();
     }
 
-    pub(crate) fn end(&mut self, has_failed: bool, now: Time) {
-        *self = if has_failed { Sweeper::PausedUntil(now + RETRY_AFTER) } else { Sweeper::Idle };
+    /// Takes the parts of the planned sweep, which is then open.
+    pub(crate) fn begin(&mut self) -> Option<Vec<Vec<RedisUnit>>> {
+        let Phase::Planned(parts) = &mut self.phase else { return None };
+        let parts = std::mem::take(parts);
+        self.phase = Phase::Open { parts: parts.len(), has_failed: false };
+        Some(parts)
+    }
+
+    /// One part has ended. The sweep ends with its last one.
+    pub(crate) fn end_part(&mut self, is_committed: bool, now: Time) {
+        let Phase::Open { parts, has_failed } = &mut self.phase else { return };
+        *parts -= 1;
+        *has_failed |= !is_committed;
+        if *parts == 0 {
+            self.phase = if *has_failed { Phase::PausedUntil(now + RETRY_AFTER) } else { Phase::Idle };
+        }
     }
 }

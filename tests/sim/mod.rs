@@ -19,6 +19,7 @@ mod scripts;
 mod seeds;
 mod sick_nodes;
 mod stalls;
+mod sweeps;
 mod transfers;
 mod wake_ups;
 

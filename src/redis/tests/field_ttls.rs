@@ -21,7 +21,7 @@ fn with_due_fields(due: usize) -> Store {
 /// Runs sweeps until nothing is due, and returns their number.
 fn sweep_all(store: &mut Store) -> usize {
     let mut is_done = || {
-        let units = sweep::units(&store.log.state, store.log.now);
+        let units = sweep::parts(&store.log.state, store.log.now).next().unwrap_or_default();
         store.run(units.into_iter().map(|unit| unit.body).collect()).is_empty()
     };
     (0..100).find(|_| is_done()).expect("the sweeps end")
@@ -123,7 +123,8 @@ fn large_backlog_delays_no_other_hash() {
     let mut store = with_due_fields(10_000);
     store.ask("HSETEX later PX 1 FIELDS 1 f v");
     store.log.now.0 += 1;
-    store.run(sweep::units(&store.log.state, store.log.now).into_iter().map(|unit| unit.body).collect());
+    let units = sweep::parts(&store.log.state, store.log.now).next().unwrap();
+    store.run(units.into_iter().map(|unit| unit.body).collect());
     assert_eq!(store.ask("EXISTS later"), ":0");
 }
 

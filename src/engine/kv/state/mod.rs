@@ -258,6 +258,11 @@ impl State {
         self.store.expiring_keys()
     }
 
+    /// Number of the elements of all collections.
+    pub fn stored_elements(&self) -> usize {
+        self.store.elements() as usize
+    }
+
     /// The part of the usage that evictions can free.
     pub(crate) fn cache(&self) -> &CacheUsage {
         self.store.cache()

@@ -51,15 +51,11 @@ pub(in crate::machine) fn check_forward(names_recent_heartbeat: bool) -> Result<
     }
 }
 
-/// Whether a write may join a queue whose first write has waited for `wait`. `fits_window`: whether this turn can propose
-/// all of that queue.
+/// Whether a write may join a queue whose first write has waited for `wait`. `is_exempt`: whether it may do so after any
+/// wait, as when this turn can propose all of that queue.
 #[inline]
-pub(in crate::machine) fn check_queue_wait(wait: Duration, fits_window: impl FnOnce() -> bool) -> Result<(), Outcome> {
-    if wait <= QUEUE_WAIT_MAX || fits_window() {
-        Ok(())
-    } else {
-        Err(busy_for(wait))
-    }
+pub(in crate::machine) fn check_queue_wait(wait: Duration, is_exempt: impl FnOnce() -> bool) -> Result<(), Outcome> {
+    if wait <= QUEUE_WAIT_MAX || is_exempt() { Ok(()) } else { Err(busy_for(wait)) }
 }
 
 /// Whether a write may still be proposed. After `queued_max` in real time, its client may have lost the connection, and be

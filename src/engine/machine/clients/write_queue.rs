@@ -5,6 +5,7 @@ use super::reply::Requester;
 use crate::kv::effect::PROGRAM_BYTES_MAX;
 use crate::kv::elements::elements_bytes;
 use crate::kv::{Author, Command, Expect, LeaseQuery, Op, Query};
+use crate::machine::io::OWN_CONNECTION;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -42,6 +43,11 @@ impl QueuedWrite {
     /// About the size of its keys and values, or of its program.
     pub(super) fn payload_bytes(&self) -> usize {
         op_bytes(&self.command.op)
+    }
+
+    /// Whether this node has sent it for its own background work.
+    pub(super) fn is_own(&self) -> bool {
+        matches!(self.requester, Requester::Client(id) if id.connection == OWN_CONNECTION)
     }
 
     pub(super) fn connection(&self) -> Connection {

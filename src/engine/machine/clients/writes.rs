@@ -19,7 +19,7 @@ use crate::machine::admission::availability::not_yet;
 use crate::machine::admission::{Admission, Shortage, check_valid_until, delays, memory, places, refused};
 use crate::machine::agreement::Agreement;
 use crate::machine::eviction::{Backlog, Evictor};
-use crate::machine::io::{Directive, OWN_CONNECTION, Settings};
+use crate::machine::io::{Directive, Settings};
 use crate::machine::log_time::Stamps;
 use crate::machine::refusals::refuse;
 use crate::memory_shares::Share;
@@ -156,7 +156,9 @@ impl Writes {
     pub(super) fn push(&mut self, write: QueuedWrite, agreement: &Agreement<'_>) -> Result<(), Outcome> {
         let is_long = write.payload_bytes() > self.batch_bytes / LONG_WRITES_PER_BATCH;
         let wait = self.queue.wait(write.service_since, is_long);
-        delays::check_queue_wait(wait, || self.has_window_for(self.queue.bytes() + write.bytes, agreement))?;
+        // A sweep is needed most when the queue is long. The node limits their number itself.
+        let may_join = || write.is_own() || self.has_window_for(self.queue.bytes() + write.bytes, agreement);
+        delays::check_queue_wait(wait, may_join)?;
         self.queue.push(write, is_long);
         Ok(())
     }
@@ -531,11 +533,10 @@ impl Forming<'_> {
         if let Op::Program(program) = &command.op {
             // This node's own programs, such as a sweep, clean up after all clients. With the share of a single client
             // they would fall behind, so the programs behind them are not counted.
-            let is_own = matches!(write.requester, Requester::Client(id) if id.connection == OWN_CONNECTION);
             let call = Call {
                 program,
                 attempt: write.attempt,
-                share: runner.slow.share(if is_own { 0 } else { behind }),
+                share: runner.slow.share(if write.is_own() { 0 } else { behind }),
                 times: Some(self.next.times),
                 room: None, // set when it runs
             };
