@@ -4,6 +4,7 @@ use super::channel::{Channel, is_refusal};
 use super::security::Security;
 use bytes::BytesMut;
 use mio::net::TcpStream;
+use socket2::SockRef;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -12,6 +13,9 @@ use synod_proto::wire::frame::{self, HELLO_BYTES_MAX, LONG_FRAME_BYTES_MAX};
 
 /// Capacity of a large output buffer that is kept for later requests.
 const OUT_BYTES_KEPT: usize = 1 << 20;
+/// Bytes that the socket accepts before it can send them. By default it accepts megabytes, which would hide whether a long
+/// request is still moving.
+const UNSENT_BYTES_MAX: u32 = 64 << 10;
 
 /// A connection that is being dialled, or is open.
 #[derive(Debug)]
@@ -26,6 +30,10 @@ pub(super) struct Connection {
     outbox: Vec<u8>,
     /// Number of bytes of `outbox` that were written.
     written: usize,
+    /// Whether the socket has refused a part of `outbox`.
+    is_blocked: bool,
+    /// Whether the socket has accepted such a part since [`Connection::take_progress`].
+    has_progress: bool,
     address: SocketAddr,
     /// The addresses to try if this dial fails.
     rest: Route,
@@ -108,6 +116,8 @@ impl Connection {
             inbox: BytesMut::new(),
             outbox: Vec::new(),
             written: 0,
+            is_blocked: false,
+            has_progress: false,
             address,
             rest,
         }
@@ -155,6 +165,8 @@ impl Connection {
 
         refuse_oneself(peer, stream.local_addr()?)?;
         stream.set_nodelay(true)?;
+        // Without this option, a slow upload may be taken for a silent node.
+        let _ = synod_platform::limit_unsent_data(&SockRef::from(stream), None, UNSENT_BYTES_MAX);
         self.is_dialling = false;
         Ok(true)
     }
@@ -175,8 +187,14 @@ impl Connection {
         while self.written < self.outbox.len() {
             match self.channel.write(&self.outbox[self.written..]) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(count) => self.written += count,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
+                Ok(count) => {
+                    self.written += count;
+                    self.has_progress |= self.is_blocked;
+                }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    self.on_blocked();
+                    return Ok(());
+                }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
@@ -185,10 +203,31 @@ impl Connection {
         self.outbox.clear();
         self.outbox.shrink_to(OUT_BYTES_KEPT);
         self.written = 0;
+        self.is_blocked = false;
         match self.channel.flush() {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
             flushed => flushed,
         }
+    }
+
+    fn on_blocked(&mut self) {
+        self.is_blocked = true;
+
+        // During a long pipeline the output may never be empty, so the written part is dropped here too.
+        if self.written > self.outbox.len() / 2 {
+            self.outbox.drain(..self.written);
+            self.written = 0;
+        }
+    }
+
+    /// Whether output that had to wait for the link has left since the last call.
+    pub(super) fn take_progress(&mut self) -> bool {
+        std::mem::take(&mut self.has_progress)
+    }
+
+    /// Whether only a part of a frame has arrived.
+    pub(super) fn has_partial_frame(&self) -> bool {
+        !self.inbox.is_empty()
     }
 
     /// Whether a read has made a write possible or necessary, as each step of a TLS handshake does.

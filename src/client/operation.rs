@@ -231,6 +231,29 @@ impl Operation {
         }
     }
 
+    /// Counts the time of the awaited attempt from `progressed`, when its connection last made progress. Returns whether the
+    /// attempt has time left then. `first`: the wait of a first attempt.
+    pub(super) fn extend_attempt(&mut self, now: Time, progressed: Time, first: Duration) -> bool {
+        let doublings = self.slow_tries().saturating_sub(1).min(ATTEMPT_DOUBLINGS_MAX);
+        let mut until = progressed + first * (1 << doublings) + self.op.transfer_time();
+        let is_write = self.is_write();
+        let can_be_settled = self.name.is_some_and(|name| name.valid_until.is_some());
+        let Wait::Answer(attempt) = &mut self.wait else {
+            return false;
+        };
+
+        // The leader passes a write on to the others, which may take as long as the way there.
+        if is_write {
+            until = until + progressed.since(attempt.sent);
+        }
+        if can_be_settled && let Some(settle_at) = self.settle_at.filter(|at| attempt.sent < *at) {
+            until = until.min(settle_at);
+        }
+
+        attempt.until = until;
+        now < until
+    }
+
     /// From when the write is settled instead of repeated. `None`: it is not in doubt, or cannot be settled.
     pub(super) fn settles_at(&self) -> Option<Time> {
         let can_be_settled = self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some());

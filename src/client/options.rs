@@ -66,7 +66,8 @@ pub struct Options {
     /// Time limit of a dial and its handshake. While nodes accept connections but none answers in time, it doubles twice.
     pub connect_timeout: Duration,
     /// Time limit of the first attempt. Each later attempt has twice the limit of the previous one, up to eight times
-    /// the first.
+    /// the first. The time counts from the last progress: while a long request or reply is moving, or earlier requests on
+    /// the connection are being answered, an attempt is not repeated.
     pub attempt_timeout: Duration,
     /// First step of the backoff between attempts, and between dials.
     pub backoff_base: Duration,

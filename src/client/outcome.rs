@@ -114,6 +114,10 @@ impl End {
     }
 }
 
+/// The detail of [`Cause::Deadline`] if the link was too slow for the timeout.
+#[doc(hidden)]
+pub const STILL_TRANSFERRING: &str = "data was still being transferred";
+
 /// Precedes the revision in the detail of [`Cause::Compacted`].
 const OLDEST_LABEL: &str = "they remember all changes after revision ";
 

@@ -8,6 +8,7 @@ use crate::cli::{CliResult, Exit, Global, Output, exit};
 use serde_json::{Value, json};
 use std::io::{self, BufRead, Write};
 use synod_client::blocking::Error;
+use synod_client::outcome::STILL_TRANSFERRING;
 use synod_client::{Cause, End, WriteId};
 use synod_command::console::{print, print_error};
 use synod_command::text::escape;
@@ -74,6 +75,9 @@ pub(super) fn show_undone(global: &Global, end: &End, write: Option<WriteId>) ->
 
     match failure.cause {
         Cause::NoEndpoint => print_error(exit::CHECK_ENDPOINTS),
+        Cause::Deadline if failure.detail == STILL_TRANSFERRING => {
+            print_error("the link is too slow to carry this request or its reply in time: raise --timeout");
+        }
         // The detail of a known cause names the remedy itself.
         Cause::Code(code @ Code::NotSupported) if RefusalCause::of(code, &failure.detail).is_none() => {
             print_error("once all nodes run this version, `synod finish-upgrade` makes the cluster support it");

@@ -58,6 +58,10 @@ pub(crate) struct Endpoint {
     failure: Option<Trouble>,
     /// When the last frame was received.
     pub(crate) heard: Time,
+    /// When an attempt was last answered, or a part of a long frame was sent or received.
+    progressed: Time,
+    /// The latest time at which an answered attempt was sent.
+    answered_up_to: Time,
     /// When a frame was last sent or received.
     used: Time,
     /// Attempts without an answer.
@@ -96,6 +100,8 @@ impl Endpoint {
             retry_at: Time::ZERO,
             failure: None,
             heard: Time::ZERO,
+            progressed: Time::ZERO,
+            answered_up_to: Time::ZERO,
             used: Time::ZERO,
             in_flight: 0,
             has_refused: false,
@@ -273,6 +279,22 @@ impl Endpoint {
         if self.in_flight == 0 {
             self.keepalive = None;
         }
+    }
+
+    pub(super) fn on_progress(&mut self, now: Time) {
+        self.progressed = now;
+    }
+
+    /// The reply to the attempt that was sent at `sent` has arrived.
+    pub(super) fn on_reply(&mut self, sent: Time, now: Time) {
+        self.progressed = now;
+        self.answered_up_to = self.answered_up_to.max(sent);
+    }
+
+    /// When the connection last made progress towards the answer to an attempt that was sent at `sent`. `None`: it has made
+    /// none, or a later attempt was answered, which shows that this one does not wait for the link.
+    pub(crate) fn progress_since(&self, sent: Time) -> Option<Time> {
+        (self.progressed > sent && self.answered_up_to <= sent).then_some(self.progressed)
     }
 
     /// Gives up the attempts in flight, and keeps the connection.

@@ -526,6 +526,19 @@ impl Links {
         self.endpoints[endpoint].received(now);
     }
 
+    /// A part of a long frame was sent or received.
+    pub(super) fn on_progress(&mut self, endpoint: usize, now: Time) {
+        self.endpoints[endpoint].on_progress(now);
+    }
+
+    /// The reply to the attempt that was sent at `sent` has arrived.
+    pub(super) fn on_reply(&mut self, endpoint: usize, sent: Time, now: Time) {
+        // Within a node, attempts do not wait for each other on a link.
+        if !self.is_within_node {
+            self.endpoints[endpoint].on_reply(sent, now);
+        }
+    }
+
     /// A watch is sent to this endpoint.
     pub(super) fn start_keepalive(&mut self, endpoint: usize, now: Time) {
         if !self.is_within_node {

@@ -42,7 +42,7 @@ use crate::links::{Links, Trouble};
 use crate::operation::{Operation, Purpose, Wait};
 use crate::operations::Operations;
 use crate::options::{CLOSE_TIMEOUT, OPERATIONS_MAX, Options};
-use crate::outcome::{Cause, End, Failure};
+use crate::outcome::{Cause, End, Failure, STILL_TRANSFERRING};
 use crate::write_id::WriteId;
 use crate::writes::{WriteName, Writes};
 use std::time::Duration;
@@ -304,7 +304,7 @@ impl ClientMachine {
 
         if self.operations.wake().is_some_and(|wake| wake <= now) {
             for serial in self.operations.late(now) {
-                self.give_up(serial, effects);
+                self.time_out(now, serial, effects);
             }
             self.time_out_attempts(now, effects);
             self.operations.end_backoffs(now);
@@ -316,9 +316,22 @@ impl ClientMachine {
         }
     }
 
-    /// Ends attempts that have waited too long. If the endpoint has sent nothing since, its connection is closed.
+    /// A part of a long frame was sent or received, so the attempts that wait for it are not lost.
+    pub(crate) fn on_progress(&mut self, now: Time, endpoint: usize) {
+        self.links.on_progress(endpoint, now);
+    }
+
+    /// When the connection last made progress towards the answer to an operation's attempt.
+    fn progress_of(&self, serial: u64) -> Option<Time> {
+        let attempt = self.operations.get(serial).filter(|operation| !operation.is_watch())?.attempt()?;
+        self.links.get(attempt.endpoint).progress_since(attempt.sent)
+    }
+
+    /// Ends attempts that have waited too long without progress. If the endpoint has sent nothing since, its connection is
+    /// closed.
     fn time_out_attempts(&mut self, now: Time, effects: &mut Vec<Effect>) {
         for (serial, attempt) in self.operations.timed_out(now) {
+            let progressed = self.progress_of(serial);
             let Some(operation) = self.operations.get_mut(serial) else {
                 continue;
             };
@@ -327,11 +340,24 @@ impl ClientMachine {
                 continue;
             }
 
-            let waited = now.since(attempt.sent);
-            let detail = format!("no answer for {} ms", waited.as_millis());
+            if progressed.is_some_and(|at| operation.extend_attempt(now, at, self.options.attempt_timeout)) {
+                continue;
+            }
+
+            let waited = now.since(progressed.unwrap_or(attempt.sent));
+            let is_moving = progressed.is_some() && waited < self.options.attempt_timeout;
+            let detail = if is_moving {
+                STILL_TRANSFERRING.into()
+            } else {
+                format!("no answer for {} ms", waited.as_millis())
+            };
+
             let heard = self.links.get(attempt.endpoint).heard;
-            // For a watch, `sent` is the time of its last reply, so an equal time also means silence.
-            let is_silent = heard < attempt.sent || (operation.is_watch() && heard == attempt.sent);
+            let is_silent = match progressed {
+                Some(progressed) => !is_moving && heard <= progressed,
+                // For a watch, `sent` is the time of its last reply, so an equal time also means silence.
+                None => heard < attempt.sent || (operation.is_watch() && heard == attempt.sent),
+            };
             if is_silent && waited >= self.options.attempt_timeout {
                 self.drop_link(now, attempt.endpoint, Trouble::passing(detail), effects);
                 continue;
@@ -350,9 +376,31 @@ impl ClientMachine {
         }
     }
 
+    /// Ends an operation whose time is over, and says so if the link was too slow for it.
+    fn time_out(&mut self, now: Time, serial: u64, effects: &mut Vec<Effect>) {
+        let is_moving = self.progress_of(serial).is_some_and(|at| now.since(at) < self.options.attempt_timeout);
+        let reason = if is_moving {
+            Failure::new(Cause::Deadline, STILL_TRANSFERRING)
+        } else {
+            self.reason(serial)
+        };
+        self.give_up_because(serial, reason, effects);
+    }
+
+    /// Ends all operations of the caller, as their deadlines would.
+    pub(crate) fn time_out_callers(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        for serial in self.operations.find(Operation::is_caller) {
+            self.time_out(now, serial, effects);
+        }
+    }
+
     /// Ends an operation without an answer. Its attempts determine the outcome.
     fn give_up(&mut self, serial: u64, effects: &mut Vec<Effect>) {
-        let otherwise = self.reason(serial);
+        self.give_up_because(serial, self.reason(serial), effects);
+    }
+
+    /// `otherwise`: the failure to report if the operation has none of its own.
+    fn give_up_because(&mut self, serial: u64, otherwise: Failure, effects: &mut Vec<Effect>) {
         let Some(operation) = self.operations.get(serial) else {
             return;
         };

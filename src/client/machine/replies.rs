@@ -60,10 +60,13 @@ impl ClientMachine {
         let Some(operation) = self.operations.get_mut(serial) else {
             return; // its deadline has passed, or another attempt was answered
         };
-        let is_awaited =
-            operation.attempt().is_some_and(|attempt| (attempt.endpoint, attempt.request_id) == (endpoint, request_id));
+        let awaited = operation.attempt().filter(|it| (it.endpoint, it.request_id) == (endpoint, request_id));
+        let is_awaited = awaited.is_some();
         let is_watch = operation.is_watch();
         let needs_history = is_watch || operation.op.is_old_read();
+        if !is_watch && let Some(attempt) = awaited {
+            self.links.on_reply(endpoint, attempt.sent, now);
+        }
 
         // The operation asks for values with their types or details, which older nodes cannot supply. If they are
         // missing, it is sent again at once in a simpler form.

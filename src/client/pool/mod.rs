@@ -200,6 +200,13 @@ impl Pool {
         self.step_now(client, Input::Unwatch { token });
     }
 
+    /// Ends all operations of a client, as their deadlines would.
+    pub(super) fn time_out(&mut self, client: usize) {
+        let now = self.now();
+        self.members[client].machine.time_out_callers(now, &mut self.effects);
+        self.step(client, now, Input::Deadline);
+    }
+
     pub(super) fn set_waits_for_quota(&mut self, client: usize, waits: bool) {
         self.members[client].machine.waits_for_quota = waits;
     }
@@ -354,6 +361,9 @@ impl Pool {
             let now = self.now();
             self.members[client].machine.on_bytes(now, endpoint);
             self.step_frames(place, now);
+            if self.connections[place].as_ref().is_some_and(Connection::has_partial_frame) {
+                self.members[client].machine.on_progress(now, endpoint);
+            }
 
             match outcome {
                 ReadOutcome::More => {}
@@ -653,6 +663,9 @@ impl Pool {
             self.forget(client, endpoint);
             let detail = error.to_string();
             self.step_now(client, Input::Lost { endpoint, detail });
+        } else if connection.take_progress() {
+            let now = self.now();
+            self.members[client].machine.on_progress(now, endpoint);
         }
     }
 }

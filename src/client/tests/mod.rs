@@ -1,5 +1,5 @@
 //! `machine`, `version_2`, `watch`: scenarios of the client machine. `random`: the machine with random faults.
-//! `cluster`: staying with one cluster.
+//! `cluster`: staying with one cluster. `progress`: attempts on a slow link.
 //! `blocking`, `asynchronous`, `tls`: the clients with sockets, against `node`. Its answers, and those in `random`, are from `store`: the
 //! state machine without agreement.
 
@@ -9,6 +9,7 @@ mod cluster;
 mod machine;
 mod members;
 pub(super) mod node;
+mod progress;
 mod random;
 mod script;
 mod store;

@@ -27,7 +27,7 @@ impl Script {
     }
 
     /// A client that is connected to `a`, and has written once.
-    fn in_version_2() -> Script {
+    pub(super) fn in_version_2() -> Script {
         let mut script = Script::new(&["a", "b", "c"]);
         script.put(1);
         script.up_2("a", 1);

@@ -1,0 +1,92 @@
+//! Scenarios of the client machine on a link that is slow, but moves.
+
+use super::script::*;
+use crate::outcome::STILL_TRANSFERRING;
+use synod_proto::wire::{Frame, Reply};
+
+impl Script {
+    /// Lets time pass while a long frame moves to or from `a`.
+    fn transfer(&mut self, ms: u64) {
+        for _ in 0..ms / 100 {
+            self.wait(100);
+            self.client.on_progress(self.now, self.endpoint("a"));
+        }
+    }
+
+    /// Submits the writes 2 to 4, a millisecond apart, and returns their request ids.
+    fn three_puts(&mut self) -> [u64; 3] {
+        let ids = [2, 3, 4].map(|token| {
+            self.wait(1);
+            self.put(token);
+            self.requests.last().expect("it was sent").1
+        });
+        self.did();
+        ids
+    }
+
+    fn answer_put(&mut self, request_id: u64) {
+        self.frame("a", request_id, Frame::Reply(Reply { outcome: written(9), leader: None }));
+    }
+}
+
+#[test]
+fn read_is_not_repeated_while_its_reply_arrives() {
+    let mut script = Script::in_version_2();
+    script.submit(2, get());
+    script.transfer(4_000);
+    assert_eq!(script.did(), "a< get");
+}
+
+#[test]
+fn stalled_transfer_moves_to_another_node() {
+    let mut script = Script::in_version_2();
+    script.submit(2, get());
+    script.transfer(2_000);
+    script.wait(999);
+    assert_eq!(script.did(), "a< get");
+    script.wait(1);
+    assert_eq!(script.did(), "close a; connect b");
+}
+
+#[test]
+fn write_is_not_repeated_while_earlier_ones_are_answered() {
+    let mut script = Script::in_version_2();
+    for request_id in script.three_puts() {
+        script.wait(900);
+        script.answer_put(request_id);
+    }
+    assert_eq!(script.did(), "2: done; 3: done; 4: done");
+}
+
+#[test]
+fn overtaken_write_is_repeated() {
+    let mut script = Script::in_version_2();
+    let [first, _, third] = script.three_puts();
+    script.wait(900);
+    script.answer_put(first);
+    script.answer_put(third);
+    script.wait(200);
+    assert_eq!(script.did(), "2: done; 4: done; a< put!3 low=3");
+}
+
+#[test]
+fn slow_write_is_settled_behind_itself() {
+    let mut script = Script::in_version_2();
+    script.put(2);
+    script.transfer(3_700);
+    assert_eq!(script.did(), "a< put!2 low=2");
+    script.transfer(1_200);
+    assert_eq!(script.did(), "a< settle!2 low=2");
+}
+
+#[test]
+fn deadline_blames_only_a_link_that_moves() {
+    for (moving_ms, is_blamed) in [(4_900, true), (500, false)] {
+        let mut script = Script::in_version_2();
+        script.submit(2, get());
+        script.transfer(moving_ms);
+        script.wait(DEADLINE_MS);
+        let (_, end) = script.ends.last().expect("it has ended");
+        assert_eq!(end.failure().expect("it has failed").detail == STILL_TRANSFERRING, is_blamed, "{end}");
+    }
+}
