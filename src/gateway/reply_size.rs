@@ -4,7 +4,9 @@
 //! still be refused then (`driver`).
 
 use crate::limits::ANSWER_HEAD_BYTES;
+use bytes::Bytes;
 use synod_engine::kv::State;
+use synod_proto::kv::query::PAGE_BYTES;
 use synod_proto::kv::{Action, ActionAnswer, KeyChange, Op};
 use synod_proto::wire::{Outcome, Reply, RequestOp, Served, nodes};
 
@@ -38,6 +40,14 @@ pub(crate) fn expected_bytes(op: &RequestOp, state: Option<&State>) -> usize {
 pub(crate) fn is_page(op: &RequestOp) -> bool {
     matches!(op, RequestOp::Query(_) | RequestOp::QueryStale { .. } | RequestOp::Elements { .. })
         || matches!(op.write(), Some(Op::Settle))
+}
+
+/// The bytes of a first page of elements, if the collection is so small that its size is a better guess than a full page.
+pub(crate) fn small_page_bytes(op: &RequestOp, state: &State) -> Option<usize> {
+    let RequestOp::Elements { key, version: 0, .. } = op else { return None };
+    let elements = state.visible(key)?.collection()?.elements();
+    let bytes = elements.bytes() as usize + elements.len() * size_of::<(Bytes, Bytes)>();
+    (bytes <= PAGE_BYTES).then_some(bytes)
 }
 
 /// Approximate bytes of a reply before it is encoded.

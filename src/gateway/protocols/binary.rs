@@ -15,7 +15,7 @@ use crate::limits::{
     CLIENT_ANSWERS_CROWDED_BYTES, CLIENT_ANSWERS_MAX_BYTES, CLIENT_IN_FLIGHT_MAX, CLIENT_OUTPUT_HIGH_BYTES,
 };
 use crate::port::Port;
-use crate::reply_size::{answer_bytes, expected_bytes, is_page};
+use crate::reply_size::{answer_bytes, expected_bytes, is_page, small_page_bytes};
 use crate::session::{ProtocolSession, Step};
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
@@ -330,11 +330,15 @@ impl BinarySession {
         if let Some(client) = &mut self.version_3 {
             client.on_request(id, &request.op);
         }
+
+        let mut bytes = expected_bytes(&request.op, Some(node.machine.state()));
         if is_page(&request.op) {
-            self.pages.push(id);
+            match small_page_bytes(&request.op, node.machine.state()) {
+                Some(page_bytes) => bytes += page_bytes,
+                None => self.pages.push(id),
+            }
         }
 
-        let bytes = expected_bytes(&request.op, Some(node.machine.state()));
         let cost = Cost { waited: context.client.waited(context.service_time()), ..Cost::reserving(bytes) };
         audit::deletion(context, &request.op);
         context.admit(id, request, cost);
