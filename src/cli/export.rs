@@ -16,7 +16,7 @@ use super::data::spool::Spool;
 use super::{CliError, CliResult, Exit, Global, restore};
 use bytes::Bytes;
 use clap::Args;
-use collections::{Listed, Reader};
+use collections::{Listed, Pending, Reader};
 use saved::SavedCollection;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,7 +82,7 @@ pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
     };
 
     let mut progress = global.progress();
-    let read = read(global, client, &prefix, at, &mut progress);
+    let read = read(client, &prefix, at, &mut progress);
     progress.end();
     match read? {
         Ok(export) => write(export, &prefix)?,
@@ -102,7 +102,6 @@ struct Export {
 /// Reads the lines of all keys with the prefix, now or `at` a revision. Collections need a second pass for their
 /// elements, which the history does not keep.
 fn read(
-    global: &Global,
     mut client: Client,
     prefix: &[u8],
     at: Option<u64>,
@@ -142,7 +141,7 @@ fn read(
     }
     // The range has collections, so it is listed again with a placeholder for each.
     match list(RangeContent::Tagged, &mut line_or_placeholder)? {
-        Ok(listing) => fill_in_collections(global, listing, progress),
+        Ok(listing) => fill_in_collections(&mut client, listing, progress),
         failed => Ok(failed),
     }
 }
@@ -163,51 +162,28 @@ fn placeholder(text: &[u8]) -> Option<Listed> {
 }
 
 /// Replaces each placeholder by the lines of its collection.
-fn fill_in_collections(global: &Global, listing: Export, progress: &mut Progress) -> io::Result<Result<Export, End>> {
-    let mut reader = Reader::new(global)?;
-    let mut spool = Spool::new(false);
-    let mut window = Vec::<Vec<u8>>::new();
+fn fill_in_collections(
+    client: &mut Client,
+    listing: Export,
+    progress: &mut Progress,
+) -> io::Result<Result<Export, End>> {
+    let mut reader = Reader::new(client);
     let mut failure = None;
-    let mut count = 0;
-
-    let mut flush = |window: &mut Vec<Vec<u8>>| {
-        let texts = std::mem::take(window);
-        let listed: Vec<Listed> = texts.iter().filter_map(|text| placeholder(text)).collect();
+    listing.spool.each(&mut |text| {
         // After a failure, the rest of the listing is still passed through, but nothing more is read.
-        if failure.is_some() {
-            return Ok(());
-        }
-
-        let mut read = match reader.read(&listed)? {
-            Ok(read) => read.into_iter(),
-            Err(end) => {
-                failure = Some(end);
-                return Ok(());
-            }
-        };
-        count += listed.len() as u64;
-        progress.show(|| format!("read {}", counted(count, "collection")));
-
-        let texts = texts.into_iter().filter_map(|text| if text[0] == PLACEHOLDER { read.next() } else { Some(text) });
-        for text in texts.filter(|text| !text.is_empty()) {
-            spool.push(b"", &text)?;
+        if failure.is_none() {
+            let item = placeholder(text).map_or_else(|| Pending::Text(text.to_vec()), Pending::Collection);
+            failure = reader.push(item)?.err();
+            progress.show(|| format!("read {}", counted(reader.count, "collection")));
         }
         Ok(())
-    };
-
-    listing.spool.each(&mut |text| {
-        window.push(text.to_vec());
-        if window.len() < collections::WINDOW { Ok(()) } else { flush(&mut window) }
     })?;
-    flush(&mut window)?;
 
-    let revision = listing.revision;
-    let changed = reader.changed;
-    reader.close();
-    match failure {
-        Some(end) => Ok(Err(end)),
-        None => Ok(Ok(Export { spool, revision, changed })),
+    if let Some(end) = failure {
+        return Ok(Err(end));
     }
+    let finished = reader.finish()?;
+    Ok(finished.map(|(spool, changed)| Export { spool, revision: listing.revision, changed }))
 }
 
 /// Writes all lines, then a summary to standard error. Nothing more if the reader has closed the pipe.

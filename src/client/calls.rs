@@ -161,7 +161,7 @@ fn is_written(served: Served) -> Result<bool, Error> {
     Ok(matches!(done(served)?.answer, Answer::Written { .. }))
 }
 
-fn txn_done(served: Served) -> Result<TxnDone, Error> {
+pub(crate) fn txn_done(served: Served) -> Result<TxnDone, Error> {
     let done = done(served)?;
     match done.answer {
         Answer::Txn(TxnAnswer { held, answers }) => Ok(TxnDone { revision: done.revision, held, answers }),

@@ -1,6 +1,7 @@
 //! The commands of `synod` and the start of `synodd`, as a person or a script runs them.
 
 mod basics;
+mod bulk;
 mod distance;
 mod disturbances;
 mod environment;

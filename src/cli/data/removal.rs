@@ -7,20 +7,27 @@ use super::undo;
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use serde_json::json;
+use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
-use synod_client::End;
-use synod_client::blocking::Client;
+use synod_client::blocking::{Client, Pipeline};
 use synod_client::tasks::Task;
 use synod_client::tasks::count::Count;
 use synod_client::tasks::removal::KEYS_PER_TXN;
-use synod_client::tasks::removal::Removal;
+use synod_client::{Cause, End, Failure};
 use synod_command::console::{counted, print_error, report};
 use synod_command::render::quote;
-use synod_proto::kv::{ActionAnswer, Answer, Done, Query, Range, RangeContent};
+use synod_proto::kv::{Action, ActionAnswer, Answer, Done, Op, Query, Range, RangeContent, Txn};
 use synod_proto::wire::{RequestOp, Served};
 
 /// Number of keys that the confirmation prompt lists.
 const SAMPLES_MAX: u32 = 5;
+
+/// What has certainly been removed.
+#[derive(Default)]
+struct Tally {
+    removed: u64,
+    revisions: Vec<u64>,
+}
 
 /// Removes all keys that begin with `prefix`. `yes`: without a question.
 ///
@@ -49,18 +56,9 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
         }
     }
 
-    let mut removal = Removal::new(range);
-    let mut revisions = Vec::new();
-    let ended = run_all(client, &mut removal, Removal::next_op, |removal, served| {
-        // Record only transactions that removed a key. Any other is answered with the current revision, which belongs
-        // to another client's write.
-        if let Served::Done(Done { revision, answer: Answer::Txn(txn), .. }) = &served {
-            revisions.extend(txn.answers.contains(&ActionAnswer::Done).then_some(*revision));
-        }
-        Ok(removal.receive(served))
-    });
-
-    let removed = removal.removed();
+    let mut tally = Tally::default();
+    let ended = remove(client, range, &mut tally);
+    let Tally { removed, revisions } = tally;
     let code = match ended {
         Ok(Ok(())) => {
             let output = match global.output {
@@ -80,7 +78,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
             Exit::of(&end)
         }
         Err(error) => {
-            print_error(&format!("unknown, up to {KEYS_PER_TXN} more keys may be removed: {error}"));
+            print_error(&format!("unknown, more keys may be removed: {error}"));
             Exit::Unknown
         }
     };
@@ -90,6 +88,55 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     }
     undo::print_command(global, client, &prefix, revisions);
     Ok(code)
+}
+
+/// Reads the keys of a range page by page, and deletes them in transactions, several at a time.
+fn remove(client: &mut Client, range: Range, tally: &mut Tally) -> io::Result<Result<(), End>> {
+    // The tag of a read is its query. A transaction has none.
+    let mut pipeline = Pipeline::<Option<Query>>::new(client);
+    let mut next_page = Some(Query::Range(Range { content: RangeContent::Keys, ..range }));
+    let mut keys = VecDeque::<Bytes>::new();
+    let mut failure = None::<End>;
+
+    loop {
+        while failure.is_none() && !keys.is_empty() && pipeline.has_space() {
+            let deletes = keys.drain(..KEYS_PER_TXN.min(keys.len())).map(Action::del);
+            pipeline.submit(client, RequestOp::Write(Op::Txn(Box::new(Txn::default().then(deletes)))), None);
+        }
+        if failure.is_none()
+            && keys.is_empty()
+            && let Some(query) = next_page.take()
+        {
+            pipeline.submit(client, RequestOp::Query(query.clone()), Some(query));
+        }
+
+        let Some(ended) = pipeline.wait(client)? else {
+            return Ok(failure.map_or(Ok(()), Err));
+        };
+        match (ended.tag, ended.end) {
+            (Some(query), End::Done(Served::Done(Done { answer: Answer::Page(page), .. }))) => {
+                next_page = query.after(&page);
+                keys.extend(page.entries.into_iter().map(|entry| entry.key));
+            }
+            (None, End::Done(Served::Done(Done { revision, answer: Answer::Txn(txn), .. }))) => {
+                let removed = txn.answers.iter().filter(|answer| **answer == ActionAnswer::Done).count();
+                tally.removed += removed as u64;
+                // A transaction that removes nothing is answered with the revision of another client's write.
+                tally.revisions.extend((removed > 0).then_some(revision));
+            }
+            (query, End::Done(_)) => {
+                let unexpected = Failure { cause: Cause::Protocol, tries: 1, detail: "unexpected reply".into() };
+                failure = Some(if query.is_some() {
+                    End::NotDone(unexpected)
+                } else {
+                    End::Unknown(unexpected)
+                });
+            }
+            // An unknown outcome matters more than a refusal.
+            (_, end) if failure.is_none() || end.is_maybe_done() => failure = Some(end),
+            _ => {}
+        }
+    }
 }
 
 fn count(client: &mut Client, range: Range) -> io::Result<Result<u64, End>> {

@@ -16,18 +16,22 @@ use clap::Args;
 use serde_json::json;
 use source::Source;
 use std::ffi::OsString;
+use std::ops::RangeInclusive;
 use std::os::unix::ffi::OsStrExt;
 use summary::{Summary, remainder};
+use synod_client::blocking::Window;
 use synod_command::console::{Progress, print};
 use synod_command::render::field;
 use synod_command::text::escape;
 use synod_gateway::views::sizes::{KeySize, SizesView, Sum};
+use synod_platform::boottime;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::PAGE_KEYS_MAX;
 use synod_proto::units::{counted, round_size};
 
-/// Fewer keys than a page of `list` has. The replies are short, so the node gets no rest between two pages.
-const PAGE_KEYS: usize = PAGE_KEYS_MAX / 10;
+/// The keys of a page. The replies are short, so a node nearby gets no rest between two pages, and they must be small. Far
+/// away, each page costs a round trip.
+const PAGE_KEYS: RangeInclusive<usize> = PAGE_KEYS_MAX / 10..=PAGE_KEYS_MAX;
 /// The text leaves out groups below this share of the total, because random names form small groups by chance.
 const GROUP_PERCENT_MIN: u64 = 2;
 
@@ -79,8 +83,12 @@ fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> CliResult<
 
     let mut summary = Summary::default();
     summary.sizes.next = Some(Vec::new());
+    let mut window = Window::new(PAGE_KEYS, global.timeout);
     while let Some(start) = &summary.sizes.next {
-        let page = source.page(prefix, start, PAGE_KEYS)?;
+        let began = boottime();
+        let page = source.page(prefix, start, window.size())?;
+        window.on_answer(window.size(), boottime() - began);
+
         summary.add(page, prefix.len(), args.limit.into());
         let total = summary.sizes.total;
         progress.show(|| {

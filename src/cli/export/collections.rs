@@ -3,19 +3,21 @@
 //! A listing names a collection without its elements. They are read afterwards, in pages of one version that the node
 //! keeps, so each collection is consistent in itself. It may be newer than the listing.
 
-use crate::cli::Global;
 use crate::cli::collection_lines::Lines;
+use crate::cli::data::spool::Spool;
 use bytes::Bytes;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::time::Duration;
-use synod_client::options::CLOSE_TIMEOUT;
-use synod_client::{Cause, ClientMachine, End, Failure, Pool};
+use synod_client::blocking::{Client, Pipeline};
+use synod_client::{Cause, End, Failure};
 use synod_proto::kv::Answer;
-use synod_proto::kv::elements::ElementPage;
+use synod_proto::kv::elements::{ElementPage, elements_bytes};
 use synod_proto::wire::{Code, RequestOp, Served};
 
-/// Maximum number of collections whose first pages are read at once.
-pub(super) const WINDOW: usize = 32;
+/// Maximum bytes of the lines that wait for an earlier collection, and of the pages that do.
+const WAITING_BYTES_MAX: usize = 64 << 20;
+/// Maximum number of keys that wait for an earlier collection.
+const WAITING_KEYS_MAX: usize = 100_000;
 /// How often a collection is read again because a node no longer has its version, as after a failover.
 const RESTARTS_MAX: usize = 10;
 
@@ -25,35 +27,120 @@ pub(super) struct Listed {
     pub(super) version: u64,
 }
 
-pub(super) struct Reader {
-    pool: Pool,
-    client: usize,
-    timeout: Duration,
+/// A key whose lines are not in the spool yet.
+pub(super) enum Pending {
+    /// The line of a string.
+    Text(Vec<u8>),
+    Collection(Listed),
+}
+
+/// Asks for the first pages of many collections at once, and spools all lines in the order of the listing.
+pub(super) struct Reader<'a> {
+    client: &'a mut Client,
+    /// The requests for pages, each tagged with the key of its collection, which has at most one.
+    pipeline: Pipeline<Bytes>,
+    pending: VecDeque<Pending>,
+    /// Bytes of the lines in `pending`.
+    text_bytes: usize,
+    /// The first pages that have arrived before their turn. `None`: there was no memory to keep it.
+    early: BTreeMap<Bytes, Option<Fetched>>,
+    early_bytes: usize,
+    spool: Spool,
+    /// Collections that were read.
+    pub(super) count: u64,
     /// Collections that have changed or gone since the listing.
-    pub(super) changed: u64,
+    changed: u64,
 }
 
 /// `None`: the key is gone or holds a string, or the node no longer has this version.
 type Fetched = Result<Option<Box<ElementPage>>, End>;
 
-impl Reader {
-    pub(super) fn new(global: &Global) -> io::Result<Reader> {
-        let mut pool = Pool::with_security(global.security()?.clone())?;
-        let client = pool.add(ClientMachine::new(global.endpoints.clone(), global.options()?));
-        Ok(Reader { pool, client, timeout: global.timeout, changed: 0 })
+impl Reader<'_> {
+    pub(super) fn new(client: &mut Client) -> Reader<'_> {
+        Reader {
+            pipeline: Pipeline::new(client),
+            client,
+            pending: VecDeque::new(),
+            text_bytes: 0,
+            early: BTreeMap::new(),
+            early_bytes: 0,
+            spool: Spool::new(false),
+            count: 0,
+            changed: 0,
+        }
     }
 
-    /// The lines of each collection; none if it is gone.
-    pub(super) fn read(&mut self, listed: &[Listed]) -> io::Result<Result<Vec<Vec<u8>>, End>> {
-        let first_pages = self.fetch(listed.iter().map(|listed| (&listed.key, 0, 0)).collect())?;
-        let mut texts = Vec::new();
-        for (listed, first) in listed.iter().zip(first_pages) {
-            match self.read_on(listed, first)? {
-                Ok(text) => texts.push(text),
-                Err(end) => return Ok(Err(end)),
+    /// Adds the next key of the listing, once there is space for it.
+    pub(super) fn push(&mut self, item: Pending) -> io::Result<Result<(), End>> {
+        while !self.pending.is_empty() && !self.has_space() {
+            if let Err(end) = self.spool_first()? {
+                return Ok(Err(end));
             }
         }
-        Ok(Ok(texts))
+
+        match &item {
+            Pending::Text(text) => self.text_bytes += text.len(),
+            Pending::Collection(listed) => self.ask(&listed.key, 0, 0),
+        }
+        self.pending.push_back(item);
+        Ok(Ok(()))
+    }
+
+    /// Returns the lines of all keys, and the number of collections that have changed or gone since the listing.
+    pub(super) fn finish(mut self) -> io::Result<Result<(Spool, u64), End>> {
+        while !self.pending.is_empty() {
+            if let Err(end) = self.spool_first()? {
+                return Ok(Err(end));
+            }
+        }
+        Ok(Ok((self.spool, self.changed)))
+    }
+
+    fn has_space(&self) -> bool {
+        // A line that waits for nothing goes to the spool first. So does a page that has arrived.
+        let is_first_ready = match self.pending.front() {
+            Some(Pending::Collection(listed)) => self.early.contains_key(&listed.key),
+            Some(Pending::Text(_)) | None => true,
+        };
+        !is_first_ready
+            && self.pipeline.has_space()
+            && self.text_bytes < WAITING_BYTES_MAX
+            && self.pending.len() < WAITING_KEYS_MAX
+    }
+
+    /// Moves the lines of the first pending key to the spool. A collection that is gone has none.
+    fn spool_first(&mut self) -> io::Result<Result<(), End>> {
+        let text = match self.pending.pop_front() {
+            None => Vec::new(),
+            Some(Pending::Text(text)) => {
+                self.text_bytes -= text.len();
+                text
+            }
+            Some(Pending::Collection(listed)) => {
+                let first_page = self.first_page(&listed.key)?;
+                self.count += 1;
+                match self.read_on(&listed, first_page)? {
+                    Ok(text) => text,
+                    Err(end) => return Ok(Err(end)),
+                }
+            }
+        };
+
+        if !text.is_empty() {
+            self.spool.push(b"", &text)?;
+        }
+        Ok(Ok(()))
+    }
+
+    fn first_page(&mut self, key: &Bytes) -> io::Result<Fetched> {
+        match self.early.remove(key) {
+            None => self.receive(key),
+            Some(None) => self.fetch(key, 0, 0),
+            Some(Some(fetched)) => {
+                self.early_bytes -= page_bytes(&fetched);
+                Ok(fetched)
+            }
+        }
     }
 
     /// Returns the lines of a collection whose first page is `fetched`, and reads its further pages. If the node drops
@@ -84,45 +171,55 @@ impl Reader {
                     return Ok(Ok(text));
                 }
 
-                match self.fetch(vec![(&listed.key, page.version, rank)])?.remove(0) {
+                match self.fetch(&listed.key, page.version, rank)? {
                     Ok(Some(next)) if !next.elements.is_empty() => page = next,
                     Ok(_) => break,
                     Err(end) => return Ok(Err(end)),
                 }
             }
             // Version 0 asks for the current version, from its first element.
-            fetched = self.fetch(vec![(&listed.key, 0, 0)])?.remove(0);
+            fetched = self.fetch(&listed.key, 0, 0)?;
         }
 
         let why = format!("the key \"{}\" changes faster than it can be read", listed.key.escape_ascii());
         Ok(Err(End::NotDone(Failure { cause: Cause::Code(Code::Busy), tries: 1, detail: why })))
     }
 
-    /// Reads a page for each key, version and rank. A page is `None` if that version of the collection is gone.
-    fn fetch(&mut self, wanted: Vec<(&Bytes, u64, u64)>) -> io::Result<Vec<Fetched>> {
-        for (token, &(key, version, rank)) in (1..).zip(&wanted) {
-            let op = RequestOp::Elements { key: key.clone(), version, rank };
-            self.pool.submit(self.pool.now(), self.client, token, op, self.timeout);
-        }
+    fn fetch(&mut self, key: &Bytes, version: u64, rank: u64) -> io::Result<Fetched> {
+        self.ask(key, version, rank);
+        self.receive(key)
+    }
 
-        let mut completions = Vec::new();
-        while completions.len() < wanted.len() {
-            self.pool.turn(None, &mut completions)?;
-        }
+    fn ask(&mut self, key: &Bytes, version: u64, rank: u64) {
+        self.pipeline.submit(self.client, RequestOp::Elements { key: key.clone(), version, rank }, key.clone());
+    }
 
-        completions.sort_by_key(|completion| completion.token);
-        let fetched = completions.into_iter().map(|completion| match completion.end {
-            End::Done(Served::Done(done)) => {
-                Ok(if let Answer::Elements(page) = done.answer { Some(page) } else { None })
+    /// Waits for the page of `key` that was asked for, and keeps the pages that arrive before it.
+    fn receive(&mut self, key: &Bytes) -> io::Result<Fetched> {
+        loop {
+            let ended = self.pipeline.wait(self.client)?.expect("the page was asked for");
+            let fetched = match ended.end {
+                End::Done(Served::Done(done)) => {
+                    Ok(if let Answer::Elements(page) = done.answer { Some(page) } else { None })
+                }
+                End::NotDone(failure) if failure.cause == Cause::Code(Code::WrongType) => Ok(None),
+                end => Err(end),
+            };
+            if ended.tag == key {
+                return Ok(fetched);
             }
-            End::NotDone(failure) if failure.cause == Cause::Code(Code::WrongType) => Ok(None),
-            end => Err(end),
-        });
-        Ok(fetched.collect())
-    }
 
-    pub(super) fn close(mut self) {
-        // Reads leave nothing behind, so failures do not matter.
-        let _ = self.pool.close(CLOSE_TIMEOUT, &mut Vec::new());
+            // Many large collections can follow small ones, for which the window was sized.
+            if self.early_bytes < WAITING_BYTES_MAX {
+                self.early_bytes += page_bytes(&fetched);
+                self.early.insert(ended.tag, Some(fetched));
+            } else {
+                self.early.insert(ended.tag, None);
+            }
+        }
     }
+}
+
+fn page_bytes(fetched: &Fetched) -> usize {
+    if let Ok(Some(page)) = fetched { elements_bytes(&page.elements) } else { 0 }
 }

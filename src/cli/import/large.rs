@@ -193,6 +193,7 @@ impl Replacer {
     /// Writes all loads to the staging key, and then has it moved. `old_bytes`: the size of the old content.
     fn stage(&mut self, entry: &Entry, staging_key: Bytes, old_bytes: u64) -> Result<Staged, Stop> {
         let mut loads = Loads::of(entry);
+        loads.bytes_max = self.requests.load_bytes();
         let mut version = None;
         let mut unstaged_bytes = usage_max(entry);
         while let Some(load) = loads.next() {
@@ -214,6 +215,7 @@ impl Replacer {
                 }
             }
             unstaged_bytes = unstaged_bytes.saturating_sub(load_bytes);
+            loads.bytes_max = self.requests.load_bytes();
 
             let end = match ended {
                 Ok(done) if matches!(done.answer, Answer::Written { .. }) => {

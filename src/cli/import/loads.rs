@@ -20,11 +20,13 @@ pub(super) struct Loads<'a> {
     entry: &'a Entry,
     /// The number of elements in earlier loads, counted [`in_write_order`].
     done: usize,
+    /// Bytes of the next load. A hash with TTLs ignores this, because the limits of a Redis command apply to it.
+    pub(super) bytes_max: usize,
 }
 
 impl Loads<'_> {
     pub(super) fn of(entry: &Entry) -> Loads<'_> {
-        Loads { entry, done: 0 }
+        Loads { entry, done: 0, bytes_max: BATCH_BYTES }
     }
 
     fn next_elements(&mut self, kind: Kind, tree: &Tree) -> Vec<(Bytes, Bytes)> {
@@ -32,7 +34,7 @@ impl Loads<'_> {
         let mut bytes = 0;
         for element in in_write_order(kind, tree, self.done) {
             bytes += element_bytes(&element);
-            let is_too_large = bytes > BATCH_BYTES && !elements.is_empty();
+            let is_too_large = bytes > self.bytes_max && !elements.is_empty();
             if is_too_large || elements.len() + 2 > ELEMENTS_MAX {
                 break;
             }

@@ -3,14 +3,22 @@
 use crate::cli::Global;
 use bytes::Bytes;
 use std::io;
-use synod_client::blocking::{Client, Settled};
+use std::ops::RangeInclusive;
+use std::time::Duration;
+use synod_client::blocking::{Client, Settled, Window};
 use synod_client::status::StatusView;
 use synod_client::{Cause, End, Failure};
+use synod_platform::boottime;
 use synod_proto::kv::typed::EXPIRING_HASH;
 use synod_proto::kv::{Answer, Done, Load, Op, Previous, Range, Versioned};
 use synod_proto::wire::{Code, RefusalCause, RequestOp, Served};
 use synod_redis::leader_load::{self, BEGIN_HASH, CONTINUE_HASH};
 use synod_redis::program::Outcome;
+
+/// Bytes of a load with several elements. Every protocol version accepts the most.
+const LOAD_BYTES: RangeInclusive<usize> = (32 << 10)..=(2 << 20);
+/// The link is idle for a round trip after each load. On a short link, this much more time for a load keeps that share small.
+const LOAD_SLACK: Duration = Duration::from_millis(100);
 
 /// Why a request has no answer.
 pub(super) enum Stop {
@@ -31,11 +39,20 @@ pub(super) enum LeaderAnswer {
 }
 
 /// A client that connects at its first request.
-pub(super) struct Requests(Client);
+pub(super) struct Requests {
+    client: Client,
+    window: Window,
+}
 
 impl Requests {
     pub(super) fn new(global: &Global) -> io::Result<Requests> {
-        global.client().map(Requests)
+        let window = Window::new(LOAD_BYTES, global.timeout).with_slack(LOAD_SLACK);
+        Ok(Requests { client: global.client()?, window })
+    }
+
+    /// The size of a load that suits the link. Each load waits for the one before it, so a long link needs large ones.
+    pub(super) fn load_bytes(&self) -> usize {
+        self.window.size()
     }
 
     /// Runs a request. A write whose outcome is unknown is settled, and sent again if it has not run.
@@ -50,23 +67,29 @@ impl Requests {
 
     /// The status of a node. It is empty if none answers, and lacks the sizes unless the user may read all keys.
     pub(super) fn status(&mut self) -> StatusView {
-        let Ok(Served::Status(text)) = self.0.call(RequestOp::Status) else { return StatusView::default() };
+        let Ok(Served::Status(text)) = self.client.call(RequestOp::Status) else { return StatusView::default() };
         StatusView::from_json(&serde_json::from_str(&text).unwrap_or_default())
     }
 
     fn run_with(&mut self, op: RequestOp, run: fn(&mut Client, RequestOp) -> io::Result<End>) -> Result<Done, Stop> {
+        let began = boottime();
         let done = loop {
-            let end = match run(&mut self.0, op.clone()).map_err(Stop::Io)? {
+            let end = match run(&mut self.client, op.clone()).map_err(Stop::Io)? {
                 End::Done(Served::Done(done)) => break done,
                 end => end,
             };
             // A write with an unknown outcome is settled first, and sent again only if it has never run.
-            match self.0.unknown_write().map(|write| self.0.settle(write)) {
+            match self.client.unknown_write().map(|write| self.client.settle(write)) {
                 Some(Ok(Settled::Done(done))) => break done,
                 Some(Ok(Settled::Never)) => {}
                 Some(Err(_)) | None => return Err(Stop::Request(end)),
             }
         };
+
+        // A status or a read would suggest a shorter round trip than any write has.
+        if op.write().is_some() {
+            self.window.on_answer(op.payload_bytes(), boottime() - began);
+        }
 
         match op.write() {
             // The leader runs a load of a hash with TTLs as a program, but callers expect the answer of a plain load.
@@ -79,7 +102,7 @@ impl Requests {
 
     /// Deletes the keys with this prefix. They must have TTLs, so that a failure does not matter.
     pub(super) fn discard(&mut self, prefix: Bytes) {
-        let _ = self.0.del_range(Range::of_prefix(prefix));
+        let _ = self.client.del_range(Range::of_prefix(prefix));
     }
 
     /// Sends `load` as a leader load.

@@ -16,17 +16,16 @@ use crate::cli::Global;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::time::Duration;
-use synod_client::options::CLOSE_TIMEOUT;
-use synod_client::{ClientMachine, Completion, End, Pool};
+use synod_client::End;
+use synod_client::blocking::{Client, Ended, Pipeline};
 use synod_proto::kv::{Action, Answer, Condition, Load, Op, Query, Ttl, Txn};
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::dump::Content;
 use synod_redis::layout::Kind;
 
-/// Bytes of keys and values in flight, beyond which nothing is added.
-const IN_FLIGHT_BYTES: usize = 4 << 20;
+/// Strings in one transaction.
+const STRINGS_PER_TXN: usize = 500;
 /// Lines by which collections may overtake a string. An interrupted import repeats them.
 const OVERTAKING_LINES_MAX: u64 = 10_000;
 /// A key that expires within this time may be gone before it is written, also by a cluster's clock that is ahead.
@@ -65,18 +64,17 @@ struct Batch {
 
 /// Writes entries to a cluster.
 pub(super) struct Writer {
-    pool: Pool,
-    client: usize,
-    timeout: Duration,
-    limits: Limits,
+    client: Client,
+    /// Existing keys are not overwritten. A condition applies to a whole transaction, so each entry then gets its own
+    /// transaction.
+    is_if_absent: bool,
     replacer: Replacer,
     pub(super) cache: Cache,
     /// The strings of the next transaction.
     next: Batch,
-    /// Transactions in flight, by token.
-    open: BTreeMap<u64, Batch>,
+    /// Transactions in flight.
+    open: Pipeline<Batch>,
     open_keys: BTreeSet<Bytes>,
-    token: u64,
     written: u64,
     kept: u64,
     skipped: Skipped,
@@ -88,22 +86,6 @@ pub(super) struct Writer {
     /// The collection of which only some parts may be written.
     incomplete: Option<Bytes>,
 }
-
-/// How entries are written.
-#[derive(Clone, Copy, Debug)]
-struct Limits {
-    /// Existing keys are not overwritten. A condition applies to a whole transaction, so each entry then gets its own
-    /// transaction.
-    is_if_absent: bool,
-    entries_per_txn: usize,
-    txns_in_flight: usize,
-}
-
-const OVERWRITE: Limits = Limits { is_if_absent: false, entries_per_txn: 500, txns_in_flight: 8 };
-const IF_ABSENT: Limits = Limits { is_if_absent: true, entries_per_txn: 1, txns_in_flight: 128 };
-
-/// Maximum number of writes in flight, including those of collections, most of which are small.
-const WRITES_IN_FLIGHT: usize = 128;
 
 impl Changes {
     /// Notes a batch that is written completely, and the store's revision after it.
@@ -151,19 +133,15 @@ impl Batch {
 impl Writer {
     /// Creates a writer with its own connection. `is_if_absent`: it keeps keys that exist.
     pub(super) fn new(global: &Global, is_if_absent: bool) -> io::Result<Writer> {
-        let mut pool = Pool::with_security(global.security()?.clone())?;
-        let client = pool.add(ClientMachine::new(global.endpoints.clone(), global.options()?));
+        let client = global.client()?;
         Ok(Writer {
-            pool,
+            open: Pipeline::new(&client),
             client,
-            timeout: global.timeout,
-            limits: if is_if_absent { IF_ABSENT } else { OVERWRITE },
+            is_if_absent,
             replacer: Replacer::new(global, is_if_absent)?,
             cache: Cache::new(global)?,
             next: Batch::default(),
-            open: BTreeMap::new(),
             open_keys: BTreeSet::new(),
-            token: 0,
             written: 0,
             kept: 0,
             skipped: Skipped::default(),
@@ -201,7 +179,7 @@ impl Writer {
     /// The first line whose entry may not be written, if it was added.
     pub(super) fn first_open_line(&self) -> Option<u64> {
         let failed = self.failed.iter().map(|(line, _)| *line);
-        let open = self.open.values().chain([&self.next]).filter(|batch| !batch.entries.is_empty());
+        let open = self.open.tags().chain([&self.next]).filter(|batch| !batch.entries.is_empty());
         let existing = self.existing.iter().flat_map(BTreeMap::keys).copied();
         failed.chain(existing).chain(open.map(|batch| batch.line)).min()
     }
@@ -230,7 +208,9 @@ impl Writer {
             return self.send(Batch { line, entries: vec![entry], bytes, ..Batch::default() });
         }
 
-        if self.next.entries.len() >= self.limits.entries_per_txn || self.next.bytes + bytes > BATCH_BYTES {
+        let entries_max = if self.is_if_absent { 1 } else { STRINGS_PER_TXN };
+        let bytes_max = BATCH_BYTES.min(self.open.write_bytes_max());
+        if self.next.entries.len() >= entries_max || self.next.bytes + bytes > bytes_max {
             self.send_strings()?;
         }
         if self.next.entries.is_empty() {
@@ -248,9 +228,9 @@ impl Writer {
     }
 
     /// Closes the connections, and returns what was changed.
-    pub(super) fn close(mut self) -> Changes {
+    pub(super) fn close(self) -> Changes {
         // A session that is not closed expires, so failures do not matter.
-        let _ = self.pool.close(CLOSE_TIMEOUT, &mut Vec::new());
+        let _ = self.client.close();
         self.changes
     }
 
@@ -269,14 +249,8 @@ impl Writer {
         // A large collection waits until nothing else is in flight. Any other batch waits until it fits the limits, and
         // shares no key with a write in flight.
         self.wait(|writer| {
-            let bytes: usize = writer.open.values().map(|open| open.bytes).sum();
             let is_open = |entry: &Entry| writer.open_keys.contains(&entry.key);
-            let strings = writer.open.values().filter(|open| !open.is_collection());
-            !is_large
-                && strings.count() < writer.limits.txns_in_flight
-                && writer.open.len() < WRITES_IN_FLIGHT
-                && (bytes == 0 || bytes + batch.bytes <= IN_FLIGHT_BYTES)
-                && !batch.entries.iter().any(is_open)
+            !is_large && writer.open.has_space() && !batch.entries.iter().any(is_open)
         })?;
 
         if self.failed.is_none()
@@ -295,8 +269,12 @@ impl Writer {
         }
         self.open_keys.extend(batch.entries.iter().map(|entry| entry.key.clone()));
         self.submit(batch);
+
         // Send the batch, and take the answers that have arrived, without waiting.
-        self.turn(true)
+        while let Some(ended) = self.open.poll(&mut self.client)? {
+            self.on_end(ended);
+        }
+        Ok(())
     }
 
     fn write_large(&mut self, batch: &Batch) -> io::Result<()> {
@@ -323,24 +301,11 @@ impl Writer {
     /// cluster would refuse only the large part, perhaps after the collection's first part has replaced the key.
     fn refusal_of_indexed_loads(&mut self) -> io::Result<Option<End>> {
         self.wait(|writer| writer.open.is_empty())?;
+
         // The client knows the cluster's version only once it is connected, so it sends an empty read first.
-        self.token += 1;
-        self.pool.submit(
-            self.pool.now(),
-            self.client,
-            self.token,
-            RequestOp::Query(Query::Keys(Vec::new())),
-            self.timeout,
-        );
-
-        let mut completions = Vec::new();
-        while completions.is_empty() {
-            self.pool.turn(None, &mut completions)?;
-        }
-
-        Ok(match completions.remove(0).end {
+        Ok(match self.client.run(RequestOp::Query(Query::Keys(Vec::new())))? {
             End::NotDone(failure) | End::Unknown(failure) => Some(End::NotDone(failure)),
-            End::Done(_) if Capability::IndexedLoads.is_in(self.pool.protocol_version(self.client)) => None,
+            End::Done(_) if Capability::IndexedLoads.is_in(self.client.protocol_version()) => None,
             End::Done(_) => {
                 let detail = "a member of a sorted set, or the names of a pending stream entry, exceed 16 MiB: upgrade all \
                               nodes, and run `synod finish-upgrade`";
@@ -351,34 +316,20 @@ impl Writer {
 
     fn submit(&mut self, mut batch: Batch) {
         batch.is_unknown = false;
-        let op = batch.op(self.limits.is_if_absent);
-        self.token += 1;
-        self.pool.submit(self.pool.now(), self.client, self.token, op, self.timeout);
-        self.open.insert(self.token, batch);
+        self.open.submit(&mut self.client, batch.op(self.is_if_absent), batch);
     }
 
     /// Waits for answers until this holds. After a failure, waits for all of them.
     fn wait(&mut self, is_enough: impl Fn(&Writer) -> bool) -> io::Result<()> {
-        while !self.open.is_empty() && (self.failed.is_some() || !is_enough(self)) {
-            self.turn(false)?;
+        while (self.failed.is_some() || !is_enough(self))
+            && let Some(ended) = self.open.wait(&mut self.client)?
+        {
+            self.on_end(ended);
         }
         Ok(())
     }
 
-    fn turn(&mut self, is_quick: bool) -> io::Result<()> {
-        let mut completions = Vec::new();
-        let until = is_quick.then(|| self.pool.now());
-        self.pool.turn(until, &mut completions)?;
-        for completion in completions {
-            self.on_end(completion);
-        }
-        Ok(())
-    }
-
-    fn on_end(&mut self, Completion { token, end, .. }: Completion) {
-        let Some(mut batch) = self.open.remove(&token) else {
-            return;
-        };
+    fn on_end(&mut self, Ended { tag: mut batch, end, write }: Ended<Batch>) {
         match end {
             End::Done(Served::Done(done)) => match done.answer {
                 Answer::Never => return self.submit(batch),
@@ -391,14 +342,10 @@ impl Writer {
                 Answer::Exists { .. } => self.on_existing(&batch),
                 _ => self.on_written(&batch, done.revision),
             },
-            End::Unknown(failure) if !batch.is_unknown => match self.pool.unknown_write(self.client, token) {
+            End::Unknown(failure) if !batch.is_unknown => match write {
                 Some(write) => {
-                    self.token += 1;
-                    let now = self.pool.now();
-                    self.pool.settle(now, self.client, self.token, write, self.timeout);
                     batch.is_unknown = true;
-                    self.open.insert(self.token, batch);
-                    return;
+                    return self.open.settle(&mut self.client, write, batch);
                 }
                 None => self.fail_at(batch.line, End::Unknown(failure)),
             },

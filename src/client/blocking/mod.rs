@@ -3,7 +3,7 @@
 //!
 //! `keys`: transactions, times to live and counters. `ranges`: pages, scans, counting and deleting. `watch`:
 //! changes as they happen. `lease`: one TTL for many keys. `lock`: one holder at a time. `renewed`: the renewals of both.
-//! `members`: the nodes of the cluster.
+//! `members`: the nodes of the cluster. `pipeline`, `window`: bulk transfers.
 //!
 #![doc = include_str!("../example.md")]
 
@@ -29,14 +29,20 @@ mod keys;
 mod lease;
 mod lock;
 mod members;
+mod pipeline;
 mod ranges;
 mod renewed;
 mod watch;
+mod window;
 
 pub use lease::{HeldLease, Lease};
 pub use lock::{Held, Lock, Once};
+#[doc(hidden)]
+pub use pipeline::{Ended, Pipeline};
 pub use ranges::{Entries, Updates};
 pub use watch::Watch;
+#[doc(hidden)]
+pub use window::Window;
 
 pub use crate::lock::options::LockOptions;
 pub use crate::results::{Cas, Error, Settled, TxnDone};
@@ -247,6 +253,12 @@ impl Client {
     /// The cluster that this client stays with. `None`: it has no pin, and no answer yet.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.security.cluster_id()
+    }
+
+    /// The version of the protocol in force, as far as the client knows.
+    #[doc(hidden)]
+    pub fn protocol_version(&self) -> u16 {
+        self.pool.protocol_version(0)
     }
 
     /// The nodes that the client has met, with the addresses of their debug ports.

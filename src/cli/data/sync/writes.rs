@@ -1,4 +1,4 @@
-//! Writes the steps of a sync, in as few conditional transactions as possible.
+//! Writes the steps of a sync in one conditional transaction, or else in several whose size suits the link.
 
 use super::moves;
 use super::plan::{Step, Verdict};
@@ -6,17 +6,47 @@ use crate::cli::{CliError, CliResult};
 use bytes::Bytes;
 use std::collections::{BTreeSet, VecDeque};
 use synod_client::Cause;
-use synod_client::blocking::{Client, Error};
+use synod_client::blocking::{Client, Error, Pipeline};
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::txn::ACTIONS_MAX;
-use synod_proto::kv::{Action, Condition, Test, Txn};
-use synod_proto::wire::Code;
+use synod_proto::kv::{Action, Condition, Op, Test, Txn};
+use synod_proto::wire::{Code, RequestOp};
+
+/// A revision may always hold this many bytes, so that a folder of small files is split by their number alone.
+const SPLIT_BYTES_MIN: usize = 96 << 10;
 
 /// What has certainly been written.
 #[derive(Default)]
 pub(super) struct Written {
     pub(super) keys: usize,
     pub(super) revisions: Vec<u64>,
+}
+
+/// Which transactions may be in flight together.
+#[derive(Clone, Copy)]
+enum Order {
+    /// Any, but a delete waits for the puts of earlier transactions.
+    PutsFirst,
+    /// None, and each is as large as a revision can be.
+    OneByOne,
+}
+
+/// Why a transaction is not known to be written.
+enum Stop {
+    /// One of its keys has changed since it was read.
+    Changed,
+    Failed(Error),
+}
+
+impl Stop {
+    /// Of several reasons, the most severe one is reported.
+    fn severity(&self) -> u8 {
+        match self {
+            Stop::Failed(error) if is_no_space(error) => 0,
+            Stop::Changed | Stop::Failed(Error::NotDone(_)) => 1,
+            Stop::Failed(_) => 2,
+        }
+    }
 }
 
 /// Refuses writes that do not fit into one revision.
@@ -37,32 +67,84 @@ pub(super) fn check_size(writes: &[&Step]) -> CliResult<()> {
 pub(super) fn write(client: &mut Client, writes: &[&Step], written: &mut Written) -> Result<bool, Error> {
     let mut groups = VecDeque::from_iter(writes.iter().map(|step| vec![*step]));
     let is_split = check_size(writes).is_err();
+    let mut order = Order::OneByOne;
     if is_split {
         // A renamed file gets its new key before it loses the old one.
         groups.make_contiguous().sort_by_key(|group| group[0].verdict == Verdict::Delete);
+        order = Order::PutsFirst;
     }
 
-    let mut may_free_first = is_split && growth_bytes(writes) < 0;
-    while !groups.is_empty() {
-        let count = fitting_groups(&groups);
-        let batch = Vec::from_iter(groups.range(..count).flatten().copied());
-        match client.txn(transaction(&batch)) {
+    let stop = write_groups(client, &mut groups, order, written)?;
+    let is_full = matches!(&stop, Some(Stop::Failed(error)) if is_no_space(error));
+    let stop = if is_full && is_split && growth_bytes(writes) < 0 {
+        // The sync shrinks the data overall, so it may fit if the writes that free space come first.
+        let left = groups.iter().flatten().map(|step| &step.key).collect();
+        write_groups(client, &mut freeing_first(writes, &left), Order::OneByOne, written)?
+    } else {
+        stop
+    };
+
+    match stop {
+        None => Ok(true),
+        Some(Stop::Changed) => Ok(false),
+        Some(Stop::Failed(error)) => Err(error),
+    }
+}
+
+/// Writes groups until a transaction fails, and leaves those that are not written in `groups`.
+fn write_groups<'a>(
+    client: &mut Client,
+    groups: &mut VecDeque<Vec<&'a Step>>,
+    order: Order,
+    written: &mut Written,
+) -> Result<Option<Stop>, Error> {
+    let is_delete = |step: &&Step| step.verdict == Verdict::Delete;
+    let mut pipeline = Pipeline::<Vec<&Step>>::new(client);
+    let mut stop = None::<Stop>;
+
+    loop {
+        while stop.is_none() && !groups.is_empty() && pipeline.has_space() {
+            let bytes_max = match order {
+                Order::PutsFirst => pipeline.write_bytes_max().max(SPLIT_BYTES_MIN),
+                Order::OneByOne => VALUE_BYTES_MAX,
+            };
+            let count = fitting_groups(groups, bytes_max);
+            let batch = Vec::from_iter(groups.range(..count).flatten().copied());
+            let must_wait = match order {
+                Order::PutsFirst => batch.iter().any(is_delete) && !pipeline.tags().flatten().all(is_delete),
+                Order::OneByOne => !pipeline.is_empty(),
+            };
+            if must_wait {
+                break;
+            }
+            groups.drain(..count);
+            pipeline.submit(client, RequestOp::Write(Op::Txn(Box::new(transaction(&batch)))), batch);
+        }
+
+        let Some(ended) = pipeline.wait(client).map_err(Error::Io)? else {
+            written.revisions.sort_unstable();
+            return Ok(stop);
+        };
+        let (batch, result) = ended.into_txn();
+        let reason = match result {
             Ok(done) if done.held => {
-                groups.drain(..count);
                 written.keys += batch.len();
                 written.revisions.push(done.revision);
+                continue;
             }
-            Ok(_) => return Ok(false),
-            Err(Error::NotDone(failure)) if may_free_first && failure.cause == Cause::Code(Code::NoSpace) => {
-                // The sync shrinks the data overall, so it may fit if the writes that free space come first.
-                let left = groups.iter().flatten().map(|step| &step.key).collect();
-                groups = freeing_first(writes, &left);
-                may_free_first = false;
-            }
-            Err(error) => return Err(error),
+            Ok(_) => Stop::Changed,
+            Err(error) => Stop::Failed(error),
+        };
+
+        groups.push_front(batch);
+        if stop.as_ref().is_none_or(|earlier| reason.severity() > earlier.severity()) {
+            stop = Some(reason);
         }
     }
-    Ok(true)
+}
+
+fn is_no_space(error: &Error) -> bool {
+    matches!(error, Error::NotDone(failure) if failure.cause == Cause::Code(Code::NoSpace))
 }
 
 /// The writes of the keys that are `left`, beginning with those that free the most. Both keys of a renamed file are in one group.
@@ -80,16 +162,17 @@ fn growth_bytes(steps: &[&Step]) -> i64 {
     steps.iter().map(|step| step.growth_bytes()).sum()
 }
 
-/// How many of the first groups fit into one revision. Any single group does, because it has at most one file.
-fn fitting_groups(groups: &VecDeque<Vec<&Step>>) -> usize {
+/// How many of the first groups fit into one revision with `bytes_max` of values. The first is always taken: it has at most
+/// one file, so a revision holds it.
+fn fitting_groups(groups: &VecDeque<Vec<&Step>>, bytes_max: usize) -> usize {
     let mut keys = 0;
     let mut bytes = 0;
     let fitting = groups.iter().take_while(|group| {
         keys += group.len();
         bytes += group.iter().map(|step| step.new.len()).sum::<usize>();
-        fits_one_revision(keys, bytes)
+        fits_one_revision(keys, bytes) && bytes <= bytes_max
     });
-    fitting.count()
+    fitting.count().max(1)
 }
 
 fn fits_one_revision(keys: usize, bytes: usize) -> bool {

@@ -125,12 +125,12 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     let mut writer = Writer { client: &mut client, tally: &mut tally, on_skip: &on_skip };
     if args.dry_run {
         tally.written = writes.len() as u64;
-    } else if let Err(error) = batches.into_iter().try_for_each(|batch| writer.write(batch)) {
+    } else if let Err(error) = writer.write_all(batches) {
         let written = tally.written;
         let with = to.map(|to| format!(" with --to {to}")).unwrap_or_default();
         print_error(&format!("the undo has stopped after {written} of {keys}; repeat the command{with} for the rest"));
         return show_error(global, error).map_err(|error| {
-            CliError::new(Exit::Unknown, format!("unknown, the last transaction may or may not take effect: {error}"))
+            CliError::new(Exit::Unknown, format!("unknown, the last transactions may or may not take effect: {error}"))
         });
     }
 

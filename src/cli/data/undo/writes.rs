@@ -4,12 +4,12 @@
 use super::plan::{Step, Verdict};
 use bytes::Bytes;
 use std::collections::BTreeSet;
-use synod_client::Cause;
-use synod_client::blocking::{Client, Error};
+use synod_client::blocking::{Client, Error, Pipeline, TxnDone};
+use synod_client::{Cause, Failure};
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::txn::ACTIONS_MAX;
-use synod_proto::kv::{Action, ActionAnswer, Condition, Test, Txn};
-use synod_proto::wire::Code;
+use synod_proto::kv::{Action, ActionAnswer, Condition, Op, Test, Txn};
+use synod_proto::wire::{Code, RequestOp};
 
 /// Attempts of one transaction, each without the keys that have changed. Other clients may change its keys faster than
 /// that, so it is then split.
@@ -65,10 +65,51 @@ pub(super) fn batches<'a>(mut writes: &[Write<'a>]) -> Vec<Vec<Write<'a>>> {
     batches
 }
 
+fn transaction(batch: &[Write<'_>]) -> Txn {
+    let conditions = batch.iter().flat_map(|write| write.conditions).cloned();
+    Txn::when(conditions).then(batch.iter().map(|write| write.action.clone()))
+}
+
 impl Writer<'_> {
+    /// Writes all batches, several at a time. Those with a key that must be skipped are repeated afterwards, one at a time.
+    pub(super) fn write_all(&mut self, batches: Vec<Vec<Write<'_>>>) -> Result<(), Error> {
+        let mut pipeline = Pipeline::new(self.client);
+        let mut batches = batches.into_iter();
+        let mut refused = Vec::new();
+        let mut failure = None;
+
+        loop {
+            while failure.is_none()
+                && pipeline.has_space()
+                && let Some(batch) = batches.next()
+            {
+                pipeline.submit(self.client, RequestOp::Write(Op::Txn(Box::new(transaction(&batch)))), batch);
+            }
+
+            let Some(ended) = pipeline.wait(self.client).map_err(Error::Io)? else { break };
+            let (batch, result) = ended.into_txn();
+            match result {
+                Ok(done) if done.held => self.on_written(&batch, done),
+                Ok(_) => refused.push(batch),
+                Err(Error::NotDone(Failure { cause: Cause::Code(Code::Forbidden | Code::NotSupported), .. })) => {
+                    refused.push(batch);
+                }
+                // An unknown outcome matters more than a refusal.
+                Err(error) if failure.is_none() || matches!(error, Error::Unknown(_)) => failure = Some(error),
+                Err(_) => {}
+            }
+        }
+
+        self.tally.revisions.sort_unstable();
+        if let Some(error) = failure {
+            return Err(error);
+        }
+        refused.into_iter().try_for_each(|batch| self.write(batch))
+    }
+
     /// Writes a batch, in one transaction if that is possible. Otherwise it is halved until each write that fails is
     /// alone.
-    pub(super) fn write(&mut self, mut batch: Vec<Write<'_>>) -> Result<(), Error> {
+    fn write(&mut self, mut batch: Vec<Write<'_>>) -> Result<(), Error> {
         let mut why = CHANGED.to_owned();
         for _ in 0..ATTEMPTS_MAX {
             match self.attempt(&batch) {
@@ -110,21 +151,25 @@ impl Writer<'_> {
 
     /// Runs one transaction. Returns whether its conditions held.
     fn attempt(&mut self, batch: &[Write<'_>]) -> Result<bool, Error> {
-        let conditions = batch.iter().flat_map(|write| write.conditions).cloned();
-        let done = self.client.txn(Txn::when(conditions).then(batch.iter().map(|write| write.action.clone())))?;
-        if done.held {
-            // A transaction that changes nothing is answered with the revision of another client's write.
-            if done.answers.contains(&ActionAnswer::Done) {
-                self.tally.revisions.push(done.revision);
-            }
-            for (write, answer) in batch.iter().zip(done.answers) {
-                match answer {
-                    ActionAnswer::Failed(error) => self.skip(*write, &error.to_string()),
-                    _ => self.tally.written += 1,
-                }
+        let done = self.client.txn(transaction(batch))?;
+        let held = done.held;
+        if held {
+            self.on_written(batch, done);
+        }
+        Ok(held)
+    }
+
+    fn on_written(&mut self, batch: &[Write<'_>], done: TxnDone) {
+        // A transaction that changes nothing is answered with the revision of another client's write.
+        if done.answers.contains(&ActionAnswer::Done) {
+            self.tally.revisions.push(done.revision);
+        }
+        for (write, answer) in batch.iter().zip(done.answers) {
+            match answer {
+                ActionAnswer::Failed(error) => self.skip(*write, &error.to_string()),
+                _ => self.tally.written += 1,
             }
         }
-        Ok(done.held)
     }
 
     /// Reads the keys and leases again, and skips the writes whose conditions are false. Returns whether there were any.
