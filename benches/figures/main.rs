@@ -23,6 +23,7 @@ mod compare;
 mod conditions;
 mod counted_deletes;
 mod counted_loads;
+mod distance;
 mod driver;
 mod etcd;
 mod event_loops;
@@ -65,6 +66,7 @@ const TABLES: &[Table] = &[
     ),
     ("event-loops", "puts and gets in asyncio and Node.js, beside etcd; needs Python, npm", event_loops::event_loops),
     ("links", "Synod and etcd with long links between their nodes", compare::links),
+    ("distance", "import, export and other bulk transfers over long and thin links", distance::distance),
     ("slow-leader", "the put rate after the leader's disk has become slow", compare::slow_leader),
     ("sick-leader", "writes that get done under a sick leader, beside etcd; needs root, nft", sick_leader::sick_leader),
     ("failover", "time without writes when a node is killed or stopped", failover::failover),
