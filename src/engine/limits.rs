@@ -43,7 +43,7 @@ pub const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 pub const SERVE_TURN_BYTES: u64 = 1 << 20;
 /// Maximum number of queued requests of one peer for parts of a snapshot. Further ones are discarded, and the peer repeats them.
 pub const CHUNKS_WAITING_MAX: usize = 16;
-/// Maximum number of offers and pieces of snapshots that wait for the end of a sync. A node requests fewer pieces at once.
+/// Maximum number of offers and pieces of snapshots that wait for the end of a sync. Further ones are discarded, and requested again.
 pub const TRANSFERS_WAITING_MAX: usize = 32;
 /// Blocks of a received snapshot that are loaded in one turn.
 pub const SNAPSHOT_LOAD_BLOCKS: usize = 1;

@@ -23,6 +23,7 @@ pub struct Learner {
     applied: Slot,
     /// Chosen entries after the first gap.
     after_gap: BTreeMap<Slot, Entry>,
+    after_gap_bytes: usize,
     /// The newest entries of the prefix: all that are not applied, and older ones within `cache_bytes`.
     recent: VecDeque<Entry>,
     recent_bytes: usize,
@@ -40,6 +41,7 @@ impl Learner {
             chosen_upto: base,
             applied: base,
             after_gap: BTreeMap::new(),
+            after_gap_bytes: 0,
             recent: VecDeque::new(),
             recent_bytes: 0,
             cache_bytes,
@@ -111,6 +113,17 @@ impl Learner {
         self.recent_bytes - unapplied_bytes
     }
 
+    /// Bytes of the chosen entries after the first gap.
+    pub(crate) fn after_gap_bytes(&self) -> usize {
+        self.after_gap_bytes
+    }
+
+    /// Estimates the bytes of the prefix from slot `first` on, by the size of the entries in memory.
+    pub(crate) fn estimate_bytes_from(&self, first: Slot) -> u64 {
+        let entry_bytes = self.recent_bytes.checked_div(self.recent.len()).unwrap_or(0);
+        self.chosen_upto.next().0.saturating_sub(first.0).saturating_mul(entry_bytes as u64)
+    }
+
     /// Chosen entries after the first gap, from slot `from` on. Promises report them as chosen.
     pub fn chosen_after_gap(&self, from: Slot) -> impl Iterator<Item = (Slot, &Entry)> {
         self.after_gap.range(from..).map(|(slot, entry)| (*slot, entry))
@@ -134,6 +147,7 @@ impl Learner {
         // Every entry goes to `after_gap` first. If no gap precedes it, it moves on to the prefix at once.
         self.log_time = self.log_time.max(entry.stamp);
         self.after_gap.insert(slot, entry.clone());
+        self.after_gap_bytes += entry.body.len();
         self.observe(slot);
         self.extend_prefix();
         true
@@ -148,6 +162,7 @@ impl Learner {
             self.recent_bytes -= entry.body.len();
         }
         self.after_gap = self.after_gap.split_off(&upto.next());
+        self.after_gap_bytes = self.after_gap.values().map(|entry| entry.body.len()).sum();
 
         self.chosen_upto = self.chosen_upto.max(upto);
         self.applied = self.applied.max(upto);
@@ -161,6 +176,7 @@ impl Learner {
     fn extend_prefix(&mut self) {
         while let Some(entry) = self.after_gap.remove(&self.chosen_upto.next()) {
             self.chosen_upto = self.chosen_upto.next();
+            self.after_gap_bytes -= entry.body.len();
             self.recent_bytes += entry.body.len();
             self.recent.push_back(entry);
         }

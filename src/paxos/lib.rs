@@ -123,6 +123,7 @@
 //! 4. `election`, `rounds`, `read_lease`: when to campaign, and how a leader knows that it still leads.
 //! 5. `identity`, `recovery`, `digests`: nodes that lose their disk, and nodes whose state has diverged.
 //! 6. `configuration`, `replica::reconfiguration`: changing the members.
+//! 7. `window`, `replica::fetches`: catching up quickly over a long link. Safety does not depend on them.
 //!
 //! `docs/paxos.md` is a longer introduction, `docs/put.md` follows one write through the server, and
 //! `docs/internals/safety.md` has the proofs. The algorithm is from Lamport, "Paxos Made Simple" (2001).
@@ -153,6 +154,7 @@ pub mod rules;
 #[doc(hidden)]
 pub mod testing;
 pub mod time;
+pub mod window;
 
 pub use ballot::{Ballot, NodeId, Slot};
 pub use configuration::{Announcement, Configuration, Configurations, Member, MemberRole};

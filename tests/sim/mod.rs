@@ -1,6 +1,7 @@
 //! Simulated clusters under all faults, with a few chosen seeds (`seeds`) and a new one in each run. `make sim` runs more.
 
 mod cache;
+mod catch_up;
 mod expiry;
 mod fields;
 mod full_disks;

@@ -93,8 +93,8 @@ pub(super) enum Diagnosis {
     /// Like `Diverged` without `can_recover`, but this user lacks the right to see whether the node's files are also
     /// damaged, which matters for a restart.
     DivergedMaybeDamaged { node: NodeId },
-    /// A node's disk hangs, or it applies nothing.
-    Stalled { node: NodeId },
+    /// A node's disk hangs, or it is seconds behind for another reason, such as a thin link.
+    Stalled { node: NodeId, waits_for_disk: bool },
     /// A node has no certificate, and others use TLS.
     NoTls { name: String },
     /// A node is running, but this client gets no status.

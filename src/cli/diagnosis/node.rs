@@ -79,6 +79,8 @@ pub(super) struct State {
     pub(super) is_stranded: bool,
     /// Whether the node's disk hangs, or it applies nothing although it installs no snapshot.
     pub(super) is_stalled: bool,
+    /// Whether a sync of its log has run for an election timeout.
+    pub(super) waits_for_disk: bool,
     pub(super) is_full: bool,
 }
 
@@ -160,6 +162,7 @@ impl State {
             is_damaged,
             is_stranded: is_stranded(status),
             is_stalled: status.disk_stalled || (status.lagging && status.installing_slot.is_none()),
+            waits_for_disk: status.disk_stalled,
             is_full: status.offered_bytes() < disk_reserve(status),
         }
     }

@@ -449,8 +449,8 @@ impl<'a> Founded<'a> {
 
     fn stalled(&self) -> Option<Diagnosis> {
         let is_stalled = |state: &&&State| state.is_stalled && state.holds == Holds::Data;
-        let node = self.members.iter().find(is_stalled)?.id;
-        Some(Diagnosis::Stalled { node })
+        let state = self.members.iter().find(is_stalled)?;
+        Some(Diagnosis::Stalled { node: state.id, waits_for_disk: state.waits_for_disk })
     }
 
     /// Finds members that do not answer, and decides whether they are down or only unreachable from here.

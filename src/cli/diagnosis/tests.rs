@@ -221,7 +221,8 @@ fn one_changed_field_is_diagnosed_at_its_node() {
     for (changes, name, words) in [
         (json!({ "disk_stalled": true }), "stalled", "disk of n2"),
         (json!({ "diverged": 5, "voter": false, "damage": [{}] }), "diverged", "restart n2"),
-        (json!({ "lagging": true }), "stalled", "disk of n2"),
+        (json!({ "lagging": true }), "stalled", "wait for n2 to catch up"),
+        (json!({ "lagging": true, "disk_stalled": true }), "stalled", "disk of n2"),
         (json!({ "lagging": true, "installing_slot": 99 }), "", ""),
         (json!({ "disk_reserve_bytes": 1_u64 << 41 }), "full_disk", "n2"),
         (json!({ "peers_up": [1] }), "not_connected", "n2 has no connection to n3"),

@@ -128,7 +128,8 @@ impl Diagnosis {
             Diagnosis::Diverged { node, .. } | Diagnosis::DivergedMaybeDamaged { node } => {
                 format!("the data of {node} differs from another node's, and no majority shows which is right")
             }
-            Diagnosis::Stalled { node } => format!("{node} is stalled: its disk hangs, or it does not keep up"),
+            Diagnosis::Stalled { node, waits_for_disk: true } => format!("{node} is stalled: its disk hangs"),
+            Diagnosis::Stalled { node, waits_for_disk: false } => format!("{node} is seconds behind the leader"),
             Diagnosis::NoTls { name } => format!("{name} is running without TLS"),
             Diagnosis::Unreachable { name, reason } => format!("{name} gives no status here: {reason}"),
             Diagnosis::NodeDown { nodes } => format!("there is no answer from {}", and(nodes)),
@@ -301,7 +302,12 @@ impl Diagnosis {
             Diagnosis::DivergedMaybeDamaged { .. } => "restart no node yet, and run this command as an admin or with the monitor right: other \
                  users are not told of damaged files, with which a restart can lose data"
                 .into(),
-            Diagnosis::Stalled { node } => format!(
+            Diagnosis::Stalled { node, waits_for_disk: false } => format!(
+                "wait for {node} to catch up, and keep the other nodes up. If it comes no closer, write less, or give it a \
+                 faster link or machine {}",
+                see("A stalled node")
+            ),
+            Diagnosis::Stalled { node, waits_for_disk: true } => format!(
                 "check the disk of {node}, and keep the other nodes up. It serves again as soon as it keeps up {}",
                 see("A stalled node")
             ),

@@ -56,7 +56,7 @@ impl Standing {
         self.is_lagging().then(|| {
             let applied = state.applied();
             let chosen = consensus.replica.learner().observed_upto();
-            format!("it is seconds behind, at slot {applied} of {chosen}: check whether its disk is full or slow")
+            format!("it is seconds behind, at slot {applied} of {chosen}: if it does not catch up, check its link and its disk")
         })
     }
 

@@ -1,9 +1,12 @@
 //! The pieces of a file that is fetched: which were requested, and which of them are missing.
 
 use std::collections::BTreeMap;
+use synod_paxos::time::Time;
+use synod_paxos::window::Window;
 
-/// Most pieces that are requested at once.
-pub(super) const WINDOW: usize = 4;
+/// Pieces that are requested at once from a nearby node, and at most over a long link.
+const WINDOW_MIN: u32 = 4;
+const WINDOW_MAX: u32 = 64;
 /// A piece that arrived damaged is requested again at most this often.
 const BAD_COPIES_MAX: u32 = 3;
 
@@ -16,28 +19,43 @@ pub(super) struct Pieces {
     next: u64,
     /// Offsets of the pieces that were requested and have not arrived, with the number of damaged copies of each.
     missing: BTreeMap<u64, u32>,
+    /// Offsets of the missing pieces that are still expected to arrive.
+    window: Window<u64>,
 }
 
 impl Pieces {
     /// The pieces of a file of `bytes` bytes, none of them requested.
     pub(super) fn new(bytes: u64, piece_bytes: u32) -> Pieces {
-        Pieces { bytes, piece_bytes, next: 0, missing: BTreeMap::new() }
+        Pieces { bytes, piece_bytes, next: 0, missing: BTreeMap::new(), window: Window::new(WINDOW_MIN, WINDOW_MAX) }
     }
 
     fn length_at(&self, offset: u64) -> u32 {
         (self.bytes - offset).min(self.piece_bytes.into()) as u32
     }
 
-    /// Takes the next piece to request, if the window has room: its offset and its length.
-    pub(super) fn request_next(&mut self) -> Option<(u64, u32)> {
-        if self.missing.len() >= WINDOW || self.next >= self.bytes {
+    /// Takes the next piece to request, if the window has room: its offset and its length. Lost pieces come first.
+    pub(super) fn request_next(&mut self, now: Time) -> Option<(u64, u32)> {
+        if !self.window.has_room(now) {
             return None;
         }
-        let offset = self.next;
-        let length = self.length_at(self.next);
-        self.missing.insert(offset, 0);
-        self.next += u64::from(length);
+
+        let lost = self.missing.keys().find(|offset| self.window.open().all(|open| open != *offset));
+        let offset = lost.copied().or((self.next < self.bytes).then_some(self.next))?;
+        let length = self.length_at(offset);
+        self.missing.entry(offset).or_insert(0);
+        self.next = self.next.max(offset + u64::from(length));
+        self.window.on_request(now, offset);
         Some((offset, length))
+    }
+
+    /// When [`Pieces::request_next`] must be called again, although no piece has arrived.
+    pub(super) fn request_at(&self) -> Option<Time> {
+        self.window.deadline()
+    }
+
+    /// All missing pieces count as lost, and the window begins small again.
+    pub(super) fn close_requests(&mut self) {
+        self.window = Window::new(WINDOW_MIN, WINDOW_MAX);
     }
 
     /// Offsets and lengths of the pieces that were requested and have not arrived.
@@ -52,8 +70,9 @@ impl Pieces {
     }
 
     /// The piece at `offset` is here and undamaged.
-    pub(super) fn arrived(&mut self, offset: u64) {
+    pub(super) fn arrived(&mut self, now: Time, offset: u64) {
         self.missing.remove(&offset);
+        self.window.on_answer(now, |open| *open == offset);
     }
 
     /// The piece at `offset` arrived damaged. False if this happened too often.
@@ -85,11 +104,13 @@ impl Pieces {
 mod tests {
     use super::*;
 
+    const NOW: Time = Time::ZERO;
+
     /// A file of 250 bytes in pieces of 100 that has arrived completely.
     fn complete() -> Pieces {
         let mut pieces = Pieces::new(250, 100);
-        while let Some((offset, _)) = pieces.request_next() {
-            pieces.arrived(offset);
+        while let Some((offset, _)) = pieces.request_next(NOW) {
+            pieces.arrived(NOW, offset);
         }
         assert!(pieces.is_complete());
         pieces
@@ -98,13 +119,20 @@ mod tests {
     #[test]
     fn a_few_pieces_are_requested_at_once() {
         let mut pieces = Pieces::new(550, 100);
-        let requested: Vec<(u64, u32)> = std::iter::from_fn(|| pieces.request_next()).collect();
+        let requested: Vec<(u64, u32)> = std::iter::from_fn(|| pieces.request_next(NOW)).collect();
         assert_eq!(requested, [(0, 100), (100, 100), (200, 100), (300, 100)]);
-        pieces.arrived(200);
-        assert_eq!(pieces.request_next(), Some((400, 100)));
+        pieces.arrived(NOW, 0);
+        assert_eq!((pieces.request_next(NOW), pieces.request_next(NOW)), (Some((400, 100)), None));
         assert_eq!(pieces.received(), 100);
-        pieces.arrived(0);
-        assert_eq!((pieces.request_next(), pieces.request_next()), (Some((500, 50)), None));
+    }
+
+    #[test]
+    fn overtaken_piece_is_requested_again() {
+        let mut pieces = Pieces::new(450, 100);
+        while pieces.request_next(NOW).is_some() {}
+        pieces.arrived(NOW, 100);
+        let requested: Vec<(u64, u32)> = std::iter::from_fn(|| pieces.request_next(NOW)).collect();
+        assert_eq!(requested, [(0, 100), (400, 50)]);
     }
 
     #[test]
@@ -126,7 +154,7 @@ mod tests {
     #[test]
     fn a_piece_that_is_damaged_again_and_again_is_given_up() {
         let mut pieces = Pieces::new(250, 100);
-        pieces.request_next();
+        pieces.request_next(NOW);
         assert!((0..BAD_COPIES_MAX).all(|_| pieces.arrived_damaged(0)));
         assert!(!pieces.arrived_damaged(0));
     }

@@ -6,8 +6,8 @@
 //! file, so a fetch that one node began to serve can continue with another.
 //!
 //! Invariants:
-//! * `snapshot-pieces-are-checked`: Few pieces are requested at once, and each is checked. A piece that is damaged or
-//!   does not arrive is requested again. So a lost connection costs no more than these pieces.
+//! * `snapshot-pieces-are-checked`: A window of pieces is requested at once, and each is checked. A piece that is
+//!   damaged or does not arrive is requested again. So a lost connection costs no more than these pieces.
 //! * `install-only-whole-snapshot`: A fetched file keeps its temporary name, and its state is not used, until all of it
 //!   is synced and verified. So a file that a start finds under a snapshot's name is complete, however it came there.
 //! * `no-leader-while-installing`: A node that fetches a snapshot neither leads nor campaigns: other nodes can serve
@@ -31,7 +31,7 @@ use crate::thresholds::Thresholds;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Duration;
-use synod_paxos::time::Time;
+use synod_paxos::time::{Time, earliest};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Transfer;
 
@@ -373,8 +373,12 @@ impl<F: File> SnapshotTransfer<F> {
         }
 
         fetch.file.write(offset, bytes, context.files)?;
-        fetch.pieces.arrived(offset);
+        fetch.pieces.arrived(context.now, offset);
         fetch.silences = 0;
+        fetch.extend_deadline(context);
+        if fetch.pieces.is_complete() {
+            fetch.file.complete(); // the next turns sync and load it
+        }
         self.request_more(context);
         Ok(())
     }
@@ -442,18 +446,17 @@ impl<F: File> SnapshotTransfer<F> {
         self.repeat_requests(context);
     }
 
-    /// When a piece is overdue.
+    /// When a piece is overdue, or the next ones are to be requested.
     pub fn deadline(&self) -> Option<Time> {
-        let fetch = self.fetch.as_ref()?;
-        (fetch.source.is_some() && fetch.file.is_receiving()).then_some(fetch.resend_at)
+        let fetch = self.fetch.as_ref().filter(|fetch| fetch.is_served())?;
+        earliest([Some(fetch.resend_at), fetch.pieces.request_at()])
     }
 
     /// Requests overdue pieces again. If the source stays silent, another node is asked for the missing entries; once
     /// they have come from elsewhere, the file is discarded.
     pub fn tick<Fs: Files>(&mut self, context: &mut TransferContext<'_, Fs>) {
-        let is_overdue = self.deadline().is_some_and(|due| context.now >= due);
         let Some(fetch) = &mut self.fetch else { return };
-        if is_overdue {
+        if fetch.is_served() && context.now >= fetch.resend_at {
             fetch.silences += 1;
             if fetch.silences > SILENCES_MAX {
                 self.pause(context);
@@ -462,14 +465,17 @@ impl<F: File> SnapshotTransfer<F> {
             }
         } else if fetch.source.is_none() && fetch.offer.slot <= context.machine.replica().learner().chosen_upto() {
             self.discard();
+        } else {
+            self.request_more(context);
         }
     }
 
     /// The link to a peer is up again. What was lost with the old one is requested at once. The deadline stays:
     /// otherwise a link that fails again and again would keep this node at a peer from which nothing arrives.
     pub fn on_link_up<Fs: Files>(&self, peer: NodeId, context: &mut TransferContext<'_, Fs>) {
-        if self.fetch.as_ref().is_some_and(|fetch| fetch.source == Some(peer)) {
-            self.request_missing(context);
+        let Some(fetch) = self.fetch.as_ref().filter(|fetch| fetch.source == Some(peer)) else { return };
+        for (offset, length) in fetch.pieces.missing() {
+            context.send(Remote::Peer(peer), Transfer::Ask { slot: fetch.offer.slot, offset, length });
         }
     }
 
@@ -521,39 +527,25 @@ impl<F: File> SnapshotTransfer<F> {
         fetch.silences = 0;
         fetch.arrived_at = context.now;
         context.note(Note::FetchesSnapshot { from: source, slot: fetch.offer.slot, bytes: fetch.offer.bytes });
-        self.request_missing(context);
-        self.request_more(context);
+        self.repeat_requests(context);
     }
 
-    /// Keeps the window full. After the last piece, the file is synced and loaded.
+    /// Keeps the window full.
     fn request_more<Fs: Files>(&mut self, context: &mut TransferContext<'_, Fs>) {
         let Some(fetch) = &mut self.fetch else { return };
         let Some(source) = fetch.source else { return };
         let slot = fetch.offer.slot;
-        while let Some((offset, length)) = fetch.pieces.request_next() {
+        while let Some((offset, length)) = fetch.pieces.request_next(context.now) {
             context.send(Remote::Peer(source), Transfer::Ask { slot, offset, length });
-        }
-        fetch.extend_deadline(context);
-        if fetch.pieces.is_complete() {
-            fetch.file.complete();
         }
     }
 
-    /// Requests all missing pieces again, and gives them time to arrive.
+    /// Requests the missing pieces again, and gives them time to arrive.
     fn repeat_requests<Fs: Files>(&mut self, context: &mut TransferContext<'_, Fs>) {
-        self.request_missing(context);
-        if let Some(fetch) = &mut self.fetch {
-            fetch.extend_deadline(context);
-        }
-    }
-
-    fn request_missing<Fs: Files>(&self, context: &mut TransferContext<'_, Fs>) {
-        let Some(fetch) = &self.fetch else { return };
-        let Some(source) = fetch.source else { return };
-        let slot = fetch.offer.slot;
-        for (offset, length) in fetch.pieces.missing() {
-            context.send(Remote::Peer(source), Transfer::Ask { slot, offset, length });
-        }
+        let Some(fetch) = &mut self.fetch else { return };
+        fetch.pieces.close_requests();
+        fetch.extend_deadline(context);
+        self.request_more(context);
     }
 
     /// No node sends the file: the machine requests entries again, from others first.
@@ -586,6 +578,11 @@ impl<F: File> SnapshotTransfer<F> {
 }
 
 impl<F: File> Fetch<F> {
+    /// Whether pieces are expected from a node.
+    fn is_served(&self) -> bool {
+        self.source.is_some() && self.file.is_receiving()
+    }
+
     fn extend_deadline<Fs: Files>(&mut self, context: &TransferContext<'_, Fs>) {
         let patience = |silences| context.machine.settings().election_timeout * (PATIENCE << silences);
         self.resend_at = context.now + (2 * self.piece_time).min(patience(SILENCES_MAX)).max(patience(self.silences));

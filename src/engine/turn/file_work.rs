@@ -23,6 +23,9 @@ use synod_proto::wire::Transfer;
 /// Interval between two searches for missing files.
 pub(super) const PRESENCE_EVERY: Duration = Duration::from_secs(1);
 
+/// The most reads of one peer that wait for a sync. They are done in one turn.
+const PEER_READS_MAX: usize = 4;
+
 /// A read that the machine has requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Read {
@@ -32,7 +35,7 @@ pub(super) enum Read {
     Reread { restart: bool },
 }
 
-/// Reads that wait, each with the number of the last record before it: at most one for each peer and for the acceptor.
+/// Reads that wait, each with the number of the last record before it: a few for each peer, and one for the acceptor.
 #[derive(Debug, Default)]
 pub(super) struct Reads(Vec<(u64, Read)>);
 
@@ -40,18 +43,24 @@ impl Reads {
     /// Queues a read. If a peer repeats its request, the waiting read keeps its place. Otherwise syncs that are slower
     /// than the peer's timeout would postpone it for ever.
     ///
-    /// Any other read replaces the waiting one of the same reader, so that an acceptor that restarts again does not
+    /// A read above the bound replaces the oldest one of the same reader. So an acceptor that restarts again does not
     /// mistake a later part of the log for the first.
     pub(super) fn push(&mut self, record: u64, read: Read) {
         let key = |read: &Read| match *read {
             Read::Chosen { to, first, .. } => Some((to, first)),
             Read::Reread { .. } => None,
         };
-        if key(&read).is_none() || self.0.iter().all(|(_, waiting)| key(waiting) != key(&read)) {
-            let reader = |read: &Read| key(read).map(|(to, _)| to);
-            self.0.retain(|(_, waiting)| reader(waiting) != reader(&read));
-            self.0.push((record, read));
+        if key(&read).is_some() && self.0.iter().any(|(_, waiting)| key(waiting) == key(&read)) {
+            return;
         }
+
+        let reader = |read: &Read| key(read).map(|(to, _)| to);
+        let places = Vec::from_iter((0..self.0.len()).filter(|place| reader(&self.0[*place].1) == reader(&read)));
+        let reads_max = if reader(&read).is_some() { PEER_READS_MAX } else { 1 };
+        if places.len() == reads_max {
+            self.0.remove(places[0]);
+        }
+        self.0.push((record, read));
     }
 
     pub(super) fn is_empty(&self) -> bool {

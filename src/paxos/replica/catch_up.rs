@@ -3,25 +3,33 @@
 //!   may have lost, so the chosen one is fetched.
 //! * `fetch-waits-for-slow-link`: A request waits twice as long as the last answer took, and as long as its entries have been
 //!   awaited. On a slow link, each needless copy of an answer would delay the next answer, and so cause further copies.
+//!   It also waits while the leader that it has asked is silent, because heartbeats queue behind a slow answer.
 //!
 //! A node that lacks chosen slots fetches them from one peer at a time.
+//!
+//! Not here: which slots each request names (`fetches`).
 
+use super::fetches::Fetches;
 use super::{AcceptorState, Proposer, Replica};
 use crate::acceptor::Vote;
 use crate::message::{Heartbeat, HeartbeatAck};
 use crate::outbox::{Note, Outbox, Output};
-use crate::time::Time;
+use crate::time::{Time, earliest};
 use crate::{Ballot, Entry, Message, NodeId, Slot};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The longest wait for an answer, in election timeouts. By default, a full answer then needs 110 kB/s.
 const WAIT_TIMEOUTS_MAX: u32 = 32;
+/// How long a leader's silence is taken for a slow answer, in election timeouts.
+const SILENT_TIMEOUTS_MAX: u32 = 8;
 
-/// The fetch of missing entries. One request is open at a time.
+/// The fetch of missing entries.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CatchUp {
     request: Option<FetchRequest>,
+    /// All open requests. On a long link, there are several.
+    pub(super) fetches: Option<Fetches>,
     /// The peer to ask next, because it has reported the missing slots as chosen.
     preferred: Option<NodeId>,
     /// Peers in later configurations, with their numbers. They need not be members of this one.
@@ -35,21 +43,23 @@ pub(super) struct CatchUp {
     pub(super) is_installing: bool,
 }
 
-/// An open request.
+/// The wait for the next answer.
 #[derive(Clone, Copy, Debug)]
 struct FetchRequest {
     peer: NodeId,
-    /// The first requested slot. An answer that begins elsewhere belongs to an older request and does not cause a new
-    /// one. Otherwise each duplicated answer would double the requests.
+    /// The first missing slot.
     first: Slot,
-    /// When the oldest unanswered request for that slot was sent.
+    /// Since when that slot is awaited, through all peers that stayed silent.
     since: Time,
     until: Time,
+    /// If the peer may be the leader: when the last watermark of any leader arrived.
+    leader_heard_at: Option<Time>,
 }
 
 impl CatchUp {
     pub(super) fn deadline(&self) -> Option<Time> {
-        self.request.map(|asked| asked.until)
+        let next_request = self.fetches.as_ref().and_then(|fetches| fetches.window.deadline());
+        earliest([self.request.map(|asked| asked.until), next_request])
     }
 
     /// Prefers `node` for the next request.
@@ -62,7 +72,7 @@ impl CatchUp {
         self.ahead.insert(node, config);
         let is_asking_one_ahead = self.request.is_some_and(|asked| self.ahead.contains_key(&asked.peer));
         if !is_asking_one_ahead {
-            self.request = None;
+            self.close_requests();
             self.preferred = Some(node);
         }
     }
@@ -76,12 +86,18 @@ impl CatchUp {
     pub(super) fn on_died(&mut self, now: Time, peer: NodeId) {
         if let Some(asked) = self.request.as_mut().filter(|asked| asked.peer == peer) {
             asked.until = asked.until.min(now);
+            asked.leader_heard_at = None;
         }
     }
 
-    /// Allows the next request without waiting for the open one, whose answer may have been lost with its link.
-    pub(super) fn retry_now(&mut self) {
+    /// Stops waiting for the open requests, whose answers may have been lost with their link. The next one is sent at once.
+    pub(super) fn close_requests(&mut self) {
         self.request = None;
+        self.fetches = None;
+    }
+
+    fn awaits(&self, first: Slot) -> bool {
+        self.fetches.as_ref().is_some_and(|fetches| fetches.awaits(first))
     }
 }
 
@@ -152,6 +168,9 @@ impl Replica {
     /// The leader of `ballot` knows all slots up to `upto` as chosen. This node learns the entries that the watermark
     /// proves (`compare-ballots`), and fetches the others.
     pub(super) fn on_watermark(&mut self, now: Time, from: NodeId, ballot: Ballot, upto: Slot, out: &mut Outbox) {
+        if let Some(FetchRequest { leader_heard_at: Some(heard_at), .. }) = &mut self.catch_up.request {
+            *heard_at = now;
+        }
         if upto > self.learner.chosen_upto() {
             self.learn_proven_votes(ballot, upto);
             self.learner.observe(upto);
@@ -200,7 +219,7 @@ impl Replica {
             return false;
         }
 
-        self.catch_up.request = None;
+        self.catch_up.close_requests();
         self.catch_up.is_installing = true;
 
         // A node must not lead while it fetches a snapshot (`no-leader-while-installing`).
@@ -223,13 +242,15 @@ impl Replica {
     /// peers.
     pub fn end_install(&mut self, now: Time, from: Option<NodeId>) {
         self.catch_up.is_installing = false;
+        self.catch_up.close_requests();
 
         // A request that has already timed out makes the next one go to another peer.
         let first = self.learner.chosen_upto().next();
-        self.catch_up.request = from.map(|peer| FetchRequest { peer, first, since: now, until: now });
+        self.catch_up.request =
+            from.map(|peer| FetchRequest { peer, first, since: now, until: now, leader_heard_at: None });
     }
 
-    /// Requests missing entries if no request is open, or asks another peer if the last one did not answer.
+    /// Requests missing entries, or asks another peer if the last one did not answer.
     pub(super) fn tick_catch_up(&mut self, now: Time, out: &mut Outbox) {
         if self.catch_up.is_installing {
             return;
@@ -239,29 +260,33 @@ impl Replica {
         let wanted_upto = self.learner.observed_upto().min(self.fetch_limit());
         let chosen_upto = self.learner.chosen_upto();
         if chosen_upto >= wanted_upto {
-            self.catch_up.request = None;
+            self.catch_up.close_requests();
             self.catch_up.is_logged = false;
             self.catch_up.answer_time = Duration::ZERO;
             return;
         }
         if self.is_backlogged() {
-            self.catch_up.request = None; // the next watermark tries again
+            self.catch_up.close_requests(); // the next watermark tries again
             return;
         }
 
+        self.wait_for_slow_answer(now);
         let silent_peer = match self.catch_up.request {
-            Some(asked) if now < asked.until => return,
+            Some(asked) if now < asked.until => return self.send_fetches(now, wanted_upto, out),
             Some(timed_out) => Some(timed_out.peer),
             None => None,
         };
-        let Some(peer) = self.catch_up_peer(silent_peer) else { return };
-
-        // Only the first gap is requested, because the entry that follows it is known already.
-        let first = chosen_upto.next();
-        let to = match self.learner.chosen_after_gap(first).next() {
-            Some((first_known, _)) => wanted_upto.min(first_known.prev()),
-            None => wanted_upto,
+        let Some(peer) = self.catch_up_peer(silent_peer) else {
+            self.catch_up.fetches = None;
+            return;
         };
+
+        // The open requests and their window last for as long as one peer keeps answering.
+        if silent_peer.is_some() || self.catch_up.fetches.as_ref().is_none_or(|fetches| fetches.peer != peer) {
+            self.catch_up.fetches = Some(Fetches::new(peer));
+        }
+
+        let first = chosen_upto.next();
         if !self.catch_up.is_logged {
             self.catch_up.is_logged = true;
             out.note(Note::CatchesUp { from: peer, first, last: wanted_upto });
@@ -273,8 +298,25 @@ impl Replica {
         let wait = now.since(since).max(2 * self.catch_up.answer_time);
         let until = now + wait.clamp(self.election.timeout(), WAIT_TIMEOUTS_MAX * self.election.timeout());
 
-        self.catch_up.request = Some(FetchRequest { peer, first, since, until });
-        out.send(peer, Message::Fetch { from: first, to });
+        // A node that has missed a change of members follows no leader yet, so any peer that is ahead may be the leader.
+        let is_leader = self.election.following().is_some_and(|ballot| ballot.node == peer);
+        let may_lead = is_leader || self.catch_up.ahead.contains_key(&peer);
+        self.catch_up.request =
+            Some(FetchRequest { peer, first, since, until, leader_heard_at: may_lead.then_some(now) });
+        self.send_fetches(now, wanted_upto, out);
+    }
+
+    /// Extends an overdue request to the leader while its heartbeats are missing too (`fetch-waits-for-slow-link`). If it
+    /// had dropped the request, they would arrive. If it is gone, those of its successor will.
+    fn wait_for_slow_answer(&mut self, now: Time) {
+        let heartbeat = self.config.timing.heartbeat;
+        let silence_max = SILENT_TIMEOUTS_MAX * self.election.timeout();
+        if let Some(asked) = self.catch_up.request.as_mut().filter(|asked| now >= asked.until)
+            && let Some(heard_at) = asked.leader_heard_at
+            && (2 * heartbeat..silence_max).contains(&now.since(heard_at))
+        {
+            asked.until = now + heartbeat;
+        }
     }
 
     /// The peer does not have the entries, so the next one is asked at once. After all peers were asked there is a
@@ -290,6 +332,7 @@ impl Replica {
         if let Some(asked) = &mut self.catch_up.request {
             asked.since = now;
             asked.until = now + pause;
+            asked.leader_heard_at = None;
         }
     }
 
@@ -318,6 +361,12 @@ impl Replica {
 
     /// Sends chosen entries to a peer, from memory or from the disk.
     pub(super) fn on_fetch(&mut self, from: NodeId, first: Slot, last: Slot, out: &mut Outbox) {
+        // A member keeps `ahead_bytes` of new entries while it closes a gap. If it lacks more, it would drop some of them.
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            let lacking_bytes = self.learner.estimate_bytes_from(first);
+            leader.followers.on_fetch(from, lacking_bytes > self.thresholds.ahead_bytes as u64);
+        }
+
         let last = last.min(self.learner.chosen_upto());
         if first == Slot::ZERO || first > last {
             return self.send_chosen(from, first, Vec::new(), out);
@@ -361,7 +410,7 @@ impl Replica {
         chosen_upto: Slot,
         out: &mut Outbox,
     ) {
-        let asked = self.catch_up.request.filter(|asked| asked.first == first);
+        let asked = if self.catch_up.awaits(first) { self.catch_up.request } else { None };
         if entries.is_empty() {
             if asked.is_some_and(|asked| asked.peer == from) {
                 self.on_empty_answer(now);
@@ -369,9 +418,12 @@ impl Replica {
             return;
         }
 
-        if self.named.is_none() && first > self.learner.chosen_upto().next() {
-            // This node is a non-voting member that is behind. It drops entries after a gap and fetches them later.
-            // Otherwise it would hold in memory everything that the leader sends while it catches up.
+        // The leader sends a non-voting member each new entry. One that is behind keeps as many of them as a voter would,
+        // and fetches the others later. Otherwise it would hold in memory all that is written while it catches up.
+        let is_pushed_after_gap = self.named.is_none() && asked.is_none() && first > self.learner.chosen_upto().next();
+        if is_pushed_after_gap
+            && (self.learner.after_gap_bytes() >= self.thresholds.ahead_bytes || !self.is_in_reach(first))
+        {
             self.learner.observe(chosen_upto);
             self.catch_up.prefer(from);
             return self.tick_catch_up(now, out);
@@ -407,8 +459,11 @@ impl Replica {
 
         // The answer closes the request, even if it comes late from a peer that was asked earlier.
         self.catch_up.empty_answers = 0;
-        if let Some(asked) = asked {
-            self.catch_up.answer_time = now.since(asked.since);
+        if let Some(asked) = asked
+            && let Some(fetches) = &mut self.catch_up.fetches
+            && let Some(took) = fetches.on_answer(now, first, &entries, self.config.part_bytes)
+        {
+            self.catch_up.answer_time = took.max(now.since(asked.since));
             self.catch_up.request = None;
             self.catch_up.prefer(from);
         }

@@ -1,4 +1,7 @@
-//! What a leader knows about its followers from their heartbeat answers: progress, disk space and clocks.
+//! What a leader knows about its followers from their heartbeat answers: progress, disk space and clocks. Their
+//! FETCH requests also show which of them are far behind. Invariant:
+//! * `far-behind-member-is-spared`: A member that is far behind gets no new entries, unless a slot waits for its vote. It
+//!   could not keep them until its gap is closed, so they would cross its link twice.
 //!
 //! Not here: their votes (`proposer`), and which rounds they have confirmed (`rounds`).
 
@@ -20,8 +23,19 @@ pub(super) struct Followers {
     /// The newest clock reading of each member, which heartbeats echo.
     clocks_ms: BTreeMap<NodeId, u64>,
     proposed: Proposed,
+    /// The members whose last FETCH was far behind.
+    far_behind: BTreeMap<NodeId, FarBehind>,
     /// When the last answer of any follower arrived.
     heard_at: Time,
+}
+
+/// How a leader treats a member that is far behind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FarBehind {
+    /// The member gets no new entries.
+    Spared,
+    /// The member gets them all the same, because a slot has waited for its vote.
+    Needed,
 }
 
 /// The last report of a follower.
@@ -129,6 +143,26 @@ impl Followers {
 
         self.heard_at = now;
         self.note_clock(from, ack.clock_ms);
+    }
+
+    /// `node` has requested missing entries.
+    pub(super) fn on_fetch(&mut self, node: NodeId, is_far_behind: bool) {
+        if is_far_behind {
+            self.far_behind.entry(node).or_insert(FarBehind::Spared);
+        } else {
+            self.far_behind.remove(&node);
+        }
+    }
+
+    /// A slot has found no quorum without `node`.
+    pub(super) fn on_vote_needed(&mut self, node: NodeId) {
+        if let Some(treatment) = self.far_behind.get_mut(&node) {
+            *treatment = FarBehind::Needed;
+        }
+    }
+
+    pub(super) fn is_spared(&self, node: NodeId) -> bool {
+        self.far_behind.get(&node) == Some(&FarBehind::Spared)
     }
 
     pub(super) fn note_stalled(&mut self, node: NodeId, is_stalled: bool) {

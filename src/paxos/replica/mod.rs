@@ -12,8 +12,8 @@
 //! * `votes`: the answers of the acceptor. `campaign`: pre-vote and phase 1. `leader`: phase 2.
 //! * `heartbeats`: the rounds that confirm a leader. `round_schedule`: when they are due. `followers`: what the answers
 //!   report. `step_down`: refusals, loss of the quorum, and hand-over. `pauses`: announced silence.
-//! * `read_leases`: read leases, granted and held. `catch_up`: watermarks and missing entries. `state_recovery`: lost
-//!   durable state. `reconfiguration`: the α window, and the switch to other members.
+//! * `read_leases`: read leases, granted and held. `catch_up`: watermarks and missing entries. `fetches`: which of them
+//!   to request next. `state_recovery`: lost durable state. `reconfiguration`: the α window, and the switch to other members.
 //! * `claims`: what waits for a sync. `slow_disk`: what happens if that takes long. `disk_space`: which entries fit.
 //! * `thresholds`: the limits that a simulation lowers.
 
@@ -22,6 +22,7 @@ mod catch_up;
 mod claims;
 mod config;
 mod disk_space;
+mod fetches;
 mod followers;
 mod heartbeats;
 mod leader;
@@ -290,7 +291,11 @@ impl Replica {
 
     /// Whether this node may accept or learn in `slot` already ([`REACH_SLOTS`]).
     fn is_in_reach(&self, slot: Slot) -> bool {
-        slot.0 <= self.learner.chosen_upto().0.saturating_add(self.thresholds.reach_slots)
+        slot <= self.reach_end()
+    }
+
+    fn reach_end(&self) -> Slot {
+        Slot(self.learner.chosen_upto().0.saturating_add(self.thresholds.reach_slots))
     }
 
     /// A peer did something that no crash or network failure can explain. The fault is logged and reported to the peer,
@@ -494,7 +499,7 @@ impl Replica {
             self.election.campaign_soon(now);
         }
 
-        self.catch_up.retry_now();
+        self.catch_up.close_requests();
         self.tick_catch_up(now, out);
     }
 

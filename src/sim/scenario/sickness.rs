@@ -2,8 +2,9 @@
 //!
 //! Data and bandwidth are about a thirtieth of a real cluster's, and so are the parts in which entries and snapshots travel.
 //!
-//! Not here: what a seed draws, and what must hold ([`search`]).
+//! Not here: what a seed draws, and what must hold ([`search`]); a distant member that catches up ([`distance`]).
 
+pub mod distance;
 pub mod search;
 
 pub use crate::network::sick_links::LinkIllness;

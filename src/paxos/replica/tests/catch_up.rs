@@ -49,11 +49,35 @@ fn fetch_of_unknown_slots_gets_an_empty_answer() {
 fn fetch_rotates_through_silent_peers() {
     let mut cluster = n3_fetching(config(4));
     assert_eq!(cluster.timer(3, "catch_up"), Some(ms(300)));
-    cluster.run_alone(3, ms(300 + 300 + 600));
-    assert_eq!(cluster.receivers("FETCH"), [1, 2, 4, 1]);
-    assert_eq!(cluster.timer(3, "catch_up"), Some(ms(1_200)), "a request waits as long as all before it");
+    cluster.run_alone(3, ms(2_399));
+    assert_eq!(cluster.receivers("FETCH"), [1], "the leader's heartbeats may wait behind its answer");
+    cluster.run_alone(3, ms(1 + 2_400 + 4_800));
+    assert_eq!(cluster.receivers("FETCH"), [2, 4, 1]);
+    assert_eq!(cluster.timer(3, "catch_up"), Some(ms(9_600)), "a request waits as long as all before it");
     cluster.link_up(3, 1);
     assert_eq!(cluster.receivers("FETCH"), [1], "the answer may have been lost with the old link");
+}
+
+#[test]
+fn fetch_leaves_a_leader_that_sends_only_heartbeats() {
+    let mut cluster = n3_fetching(config(3));
+    cluster.network.clear();
+    cluster.run(ms(290));
+    assert_eq!(cluster.applied(3), 0);
+    cluster.run(ms(10));
+    assert_eq!(cluster.applied(3), 3);
+}
+
+#[test]
+fn joining_node_waits_for_a_slow_answer() {
+    let mut cluster = Cluster::led(Config { alpha: 2, ..config(3) });
+    cluster.cut_off = vec![4];
+    cluster.propose_members(1, &[1, 2, 3], &[4]);
+    cluster.run(ms(100));
+    cluster.cut_off.clear();
+    cluster.announce(1, 4, true);
+    cluster.run_alone(4, ms(2_000));
+    assert_eq!(cluster.receivers("FETCH"), [1]);
 }
 
 #[test]
@@ -197,4 +221,89 @@ fn snapshot_closes_a_gap() {
         cluster[2].hard_state(),
         Some(HardState { promised: ballot(1, 1), used: Ballot::ZERO, chosen_upto: Slot(4) })
     );
+}
+
+/// A cluster in which n3 has missed 40 entries, of which four fit one answer. It has received the first answer, after
+/// 100 ms.
+fn n3_fetching_from_afar(ahead_bytes: usize) -> Cluster {
+    let mut cluster = Cluster::led(Config { part_bytes: 4_000, ..config(3) });
+    cluster[3].set_thresholds(Thresholds { ahead_bytes, ..Thresholds::REAL });
+    cluster.cut_off = vec![3];
+    for _ in 0..40 {
+        cluster.commit(1, &[0; 900]);
+    }
+    cluster.cut_off.clear();
+    cluster.step(1, Replica::begin_round);
+    cluster.deliver(&[1, 3]);
+    cluster.skip(ms(100));
+    cluster.deliver(&[3, 1, 3]);
+    cluster
+}
+
+/// Takes the requests that are under way, and returns the first and last slot of each.
+fn take_fetches(cluster: &mut Cluster) -> Vec<(u64, u64)> {
+    let slots = |message| match message {
+        Message::Fetch { from, to } => (from.0, to.0),
+        other => panic!("{other}"),
+    };
+    cluster.take("FETCH").into_iter().map(|packet| slots(packet.message)).collect()
+}
+
+#[test]
+fn long_link_gets_several_requests() {
+    let mut cluster = n3_fetching_from_afar(1 << 20);
+    assert_eq!(take_fetches(&mut cluster), [(5, 7)]);
+    cluster.run_alone(3, ms(50));
+    assert_eq!(take_fetches(&mut cluster), [(8, 10)], "the second one follows after half a round trip");
+}
+
+#[test]
+fn dropped_or_cut_answer_is_requested_again() {
+    let mut cluster = n3_fetching_from_afar(1 << 20);
+    cluster.run_alone(3, ms(50));
+    cluster.network.clear();
+    cluster.inject(1, 3, chosen(8, &[0; 900]));
+    assert_eq!(take_fetches(&mut cluster), [(5, 7)]);
+    cluster.inject(3, 1, Message::Fetch { from: Slot(5), to: Slot(7) });
+    cluster.deliver(&[3, 1, 3]);
+    assert_eq!(take_fetches(&mut cluster), [(9, 40)]);
+}
+
+#[test]
+fn entries_after_a_gap_limit_the_requests() {
+    let mut cluster = n3_fetching_from_afar(450);
+    cluster.inject(1, 3, chosen(30, &[0; 900]));
+    cluster.run_alone(3, ms(50));
+    assert_eq!(take_fetches(&mut cluster), [(5, 7)]);
+}
+
+/// A cluster in which n3 has asked n1 for nine bytes of entries, and n1 takes `ahead_bytes` for what a member can keep.
+fn n1_asked(ahead_bytes: usize) -> Cluster {
+    let mut cluster = n3_fetching(config(3));
+    cluster[1].set_thresholds(Thresholds { ahead_bytes, ..Thresholds::REAL });
+    cluster.deliver(&[3, 1]);
+    cluster.network.clear();
+    cluster
+}
+
+#[test]
+fn far_behind_voter_gets_no_new_entries() {
+    for (ahead_bytes, receivers) in [(8, vec![2]), (9, vec![2, 3])] {
+        let mut cluster = n1_asked(ahead_bytes);
+        cluster.propose(1, entry(b"a"));
+        assert_eq!(cluster.receivers("ACCEPT"), receivers);
+    }
+}
+
+#[test]
+fn far_behind_voter_gets_new_entries_once_a_slot_waits_for_it() {
+    let mut cluster = n1_asked(8);
+    cluster.cut_off = vec![2];
+    cluster.propose(1, entry(b"a"));
+    cluster.run(ms(110));
+    assert_eq!(cluster.applied(1), 4);
+
+    cluster.step(1, |replica, _, out| replica.on_fetch(NodeId(3), Slot(1), Slot(3), out));
+    cluster.commit(1, b"b");
+    assert_eq!(cluster.applied(1), 5, "only the first entry waits for a retry");
 }

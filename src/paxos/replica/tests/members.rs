@@ -59,10 +59,20 @@ fn learner_receives_entries_without_voting() {
     }
     assert_eq!(cluster.receivers("HEARTBEAT"), [2, 3]);
     cluster.inject(1, 3, chosen(6, b"c"));
-    assert!(!cluster[3].learner().knows(Slot(6)), "a learner keeps nothing after a gap");
     assert_eq!(cluster.receivers("FETCH"), [1]);
     cluster.run_alone(3, ms(700));
     assert_eq!((cluster[3].leader(), cluster.receivers("PREVOTE")), (None, vec![]));
+}
+
+#[test]
+fn learner_keeps_few_entries_after_a_gap() {
+    let mut cluster = Cluster::led(small_window());
+    change(&mut cluster, &[1, 2], &[3]);
+    cluster[3].set_thresholds(Thresholds { ahead_bytes: 2, ..Thresholds::REAL });
+    for slot in 6..=8 {
+        cluster.inject(1, 3, chosen(slot, b"c"));
+    }
+    assert_eq!([6, 7, 8].map(|slot| cluster[3].learner().knows(Slot(slot))), [true, true, false]);
 }
 
 #[test]
