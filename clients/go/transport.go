@@ -76,7 +76,8 @@ func (c *Client) send(ctx context.Context, r request) (*response, error) {
 		patience := cmp.Or(r.attemptTimeout, c.config.AttemptTimeout) * time.Duration(state.patience())
 		if size := len(message.body); size > smallBytesMax {
 			// A node cannot answer before it has the whole request. Time must remain for another node.
-			patience += min(time.Duration(size)*time.Second/thinLinkBytes, c.config.Timeout/2)
+			upload := min(time.Duration(size)*time.Second/thinLinkBytes, c.config.Timeout/2)
+			patience = min(patience, time.Until(deadline)) + upload // the limit keeps the sum from overflowing
 		}
 		reply, err := c.attempt(ctx, state.node, &message, patience, deadline)
 		var result attemptResult
