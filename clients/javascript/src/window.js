@@ -37,7 +37,7 @@ export class Window {
     if (this.#waiting.size === 0 && this.#fits(size)) return this.#take(size);
 
     const place = { size, load: 0, began: 0 };
-    await awaitTurn(signal, timeoutMs, (wake) => {
+    const turn = awaitTurn(signal, timeoutMs, (wake) => {
       const admit = () => {
         Object.assign(place, this.#take(size));
         wake();
@@ -46,6 +46,7 @@ export class Window {
       this.#waiting.add(waiter);
       return () => this.#waiting.delete(waiter);
     });
+    await turn.finally(() => this.#admit()); // a request that gives up may have held up smaller ones
     return place;
   }
 
@@ -56,7 +57,10 @@ export class Window {
     const carried = (load * this.#targetMs) / tookMs;
     if (tookMs < this.#targetMs) this.#limit = Math.max(this.#limit, Math.min(carried, this.#limit + size));
     else this.#limit = Math.max(THIN_LINK_BYTES, Math.min(carried, this.#limit));
+    this.#admit();
+  }
 
+  #admit() {
     for (const waiter of this.#waiting) {
       if (!this.#fits(waiter.size)) break;
       waiter.admit();
