@@ -61,8 +61,9 @@ struct Partial {
 impl Completion {
     pub(super) fn new(global: &Global) -> Completion {
         let handshake = Arc::default();
-        if !global.has_timeout_flag
-            && let Ok(security) = global.security()
+        // The security settings are loaded before `global` is cloned, so that the copy shares the shell's cluster.
+        if let Ok(security) = global.security()
+            && !global.has_timeout_flag
         {
             measure_handshake(global, security, &handshake);
         }
