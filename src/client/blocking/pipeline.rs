@@ -123,6 +123,13 @@ impl<T> Pipeline<T> {
 
     /// Begins a request. It is sent when the caller next waits or polls.
     pub fn submit(&mut self, client: &mut Client, op: RequestOp, tag: T) {
+        // A connection may have ended while the client was idle, for example at a prompt. A write that is sent on it would
+        // have an unknown outcome. If the poll fails, the next wait reports that.
+        if self.open.is_empty() {
+            let now = client.pool.now();
+            let _ = self.turn(client, now);
+        }
+
         let write_bytes = op.write().map(|_| OVERHEAD_BYTES + op.payload_bytes());
         let timeout = if write_bytes.is_some() { client.options.timeout } else { FOREVER };
         let actions = if let Some(Op::Txn(txn)) = op.write() { txn.actions().count() } else { 0 };
