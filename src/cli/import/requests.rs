@@ -15,7 +15,7 @@ use synod_proto::wire::{Code, RefusalCause, RequestOp, Served};
 use synod_redis::leader_load::{self, BEGIN_HASH, CONTINUE_HASH};
 use synod_redis::program::Outcome;
 
-/// Bytes of a load with several elements. Every protocol version accepts the most.
+/// Bytes of a load with several elements. Every protocol version accepts the maximum.
 const LOAD_BYTES: RangeInclusive<usize> = (32 << 10)..=(2 << 20);
 /// The link is idle for a round trip after each load. On a short link, this much more time for a load keeps that share small.
 const LOAD_SLACK: Duration = Duration::from_millis(100);

@@ -19,7 +19,7 @@ use synod_proto::kv::Op;
 use synod_proto::kv::command::IN_FLIGHT_MAX;
 use synod_proto::wire::{RequestOp, Served};
 
-/// Bytes in flight. The most fills 400 Mbit/s over 150 ms, and fits into the queues of a node.
+/// Bytes in flight. The maximum fills 400 Mbit/s over 150 ms, and fits into the queues of a node.
 const WINDOW_BYTES: RangeInclusive<usize> = (32 << 10)..=(8 << 20);
 /// With this many writes in a window, the link stays busy while one of them is answered.
 const WRITES_PER_WINDOW: usize = 4;
@@ -46,7 +46,7 @@ pub struct Pipeline<T> {
     actions: usize,
     /// The number of reads in `open`.
     reads: usize,
-    /// Bytes that a read is expected to take: the most of the recent ones.
+    /// Bytes that a read is expected to take: the size of the largest recent one.
     read_bytes: usize,
     /// Bytes of all answered requests.
     answered_bytes: usize,
