@@ -9,7 +9,7 @@ const WHOLE_DIGITS_MAX: u32 = 20;
 /// Longest number in text.
 const TEXT_BYTES_MAX: usize = 64;
 /// Largest exponent, as in `1e17`.
-const EXPONENT_MAX: i32 = 40;
+const EXPONENT_MAX: u32 = 40;
 
 /// The sum of two decimal numbers in its shortest form.
 pub fn add(one: &[u8], other: &[u8]) -> Result<String, ActionError> {
@@ -37,7 +37,7 @@ fn parse(text: &[u8]) -> Option<i128> {
 
     let are_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
     let is_number = whole.len() + fraction.len() > 0 && are_digits(whole) && are_digits(fraction);
-    if !is_number || exponent.abs() > EXPONENT_MAX {
+    if !is_number || exponent.unsigned_abs() > EXPONENT_MAX {
         return None;
     }
 
@@ -102,5 +102,12 @@ mod tests {
             assert_eq!(add(text.as_bytes(), b"0"), Err(ActionError::NotADecimal), "{text:?}");
         }
         assert_eq!(add(b"0", b"\xff"), Err(ActionError::NotADecimal));
+    }
+
+    #[test]
+    fn extreme_exponents_are_no_number() {
+        for exponent in [i32::MIN, i32::MIN + 1, i32::MAX] {
+            assert_eq!(add(format!("1e{exponent}").as_bytes(), b"0"), Err(ActionError::NotADecimal), "{exponent}");
+        }
     }
 }
