@@ -191,11 +191,14 @@ impl Budget {
                 <= self.bytes_max / 4 * 3
     }
 
-    /// The maximum that a write may reserve for a reply of unknown size. Such reservations use only the first quarter
-    /// of the limit.
+    /// The maximum that a write may reserve for a reply of unknown size. Expected replies may take a quarter of the
+    /// limit for that. Unread output counts only towards five eighths: a client that hangs is dropped only from a half on, so
+    /// below that it must leave the others some memory.
     #[inline]
     pub fn spare_reply_bytes(&self) -> usize {
-        let spare = (self.bytes_max / 4).saturating_sub(self.outgoing()).max(SMALL_ANSWER_BYTES);
+        let beside_answers = (self.bytes_max / 4).saturating_sub(self.held.answers);
+        let beside_output = (self.bytes_max / 8 * 5).saturating_sub(self.outgoing());
+        let spare = beside_answers.min(beside_output).max(SMALL_ANSWER_BYTES);
         self.spare_bytes_max.map_or(spare, |most| most.min(spare))
     }
 

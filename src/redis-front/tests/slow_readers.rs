@@ -3,7 +3,7 @@
 use super::bench::{Bench, found};
 use crate::limits::REDIS_READER_PATIENCE;
 use std::time::Duration;
-use synod_gateway::limits::{LINGER, SLOW_READER_TIMEOUT};
+use synod_gateway::limits::{LINGER, SLOW_READER_TIMEOUT, SMALL_ANSWER_BYTES};
 use synod_gateway::{Held, Port};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -72,6 +72,28 @@ fn later_shortage_ends_a_slow_reader() {
         bench.pass(SECOND);
         bench.pass(LINGER);
         assert!(!bench.is_open(id), "{reader:?}");
+    }
+}
+
+#[test]
+fn slow_reader_that_stays_leaves_memory_for_the_replies_of_writes() {
+    for unread_mib in [0, 8, 12, 15] {
+        let mut bench = node();
+        let slow = stalled(&mut bench, (Port::Redis, ""), &"x".repeat(unread_mib << 20));
+        bench.pass(HOUR);
+
+        assert!(!bench.gateway.is_lingering(slow), "{unread_mib} MiB");
+        assert!(bench.gateway.budget().spare_reply_bytes() >= 4 << 20, "{unread_mib} MiB");
+    }
+}
+
+#[test]
+fn reservations_for_the_replies_of_writes_are_bounded() {
+    for (answers_mib, output_mib) in [(8, 0), (4, 16), (0, 20)] {
+        let mut bench = node();
+        let held = Held { answers: answers_mib << 20, output: output_mib << 20, ..Held::default() };
+        bench.gateway.budget().update(&mut Held::default(), held);
+        assert_eq!(bench.gateway.budget().spare_reply_bytes(), SMALL_ANSWER_BYTES, "{held:?}");
     }
 }
 
