@@ -7,7 +7,8 @@ use crate::kv::data::stored::Stored;
 use bytes::Bytes;
 use std::ops::Bound;
 use synod_paxos::ids::LogTime;
-use synod_proto::kv::command::Versioned;
+use synod_proto::kv::command::{Op, Versioned};
+use synod_proto::kv::txn::Action;
 use synod_proto::versions::Capability;
 
 /// The hashes that [`State::has_fields_due_by`] looks at.
@@ -45,6 +46,23 @@ impl State {
     /// Length of the value at `key`; 0 if there is none.
     pub fn value_bytes(&self, key: &[u8]) -> usize {
         self.store.get(key).map_or(0, |stored| stored.value().len())
+    }
+
+    /// Whether a native write would remove a key or a lease if it were applied now.
+    pub(crate) fn would_remove(&self, op: &Op) -> bool {
+        let txn = match op {
+            Op::Del { key, .. } => return self.store.get(key).is_some(),
+            Op::Txn(txn) => txn,
+            _ => return false,
+        };
+
+        let is_held = txn.conditions.iter().all(|condition| matches!(self.store.holds(condition, None), Ok(true)));
+        let actions = if is_held { &txn.then } else { &txn.otherwise };
+        actions.iter().any(|action| match action {
+            Action::Del { key } => self.store.get(key).is_some(),
+            Action::Revoke { lease } => self.store.leases().find(lease).is_some(),
+            _ => false,
+        })
     }
 
     /// Prefetches the first of these keys in parallel, before they are read one by one. Changes nothing.

@@ -104,7 +104,7 @@ impl DiskLimits {
         }
     }
 
-    /// The free space at which Redis clients can change keys only by deleting.
+    /// The free space at which clients can change keys only by deleting.
     pub(crate) fn kept_for_deletes(reserve_bytes: u64) -> u64 {
         reserve_bytes / 8 * 3
     }

@@ -12,9 +12,9 @@
 //! | less than `--disk-reserve` (16 MiB) | new data, with `no_space` |
 //! | less than seven eighths of it | scripts and transactions that add data, but also delete some |
 //! | less than five eighths of it | overwrites, locks, and consumers that add a little |
-//! | less than three eighths of it | Redis writes that pop data, or change a key without removing any |
-//! | less than five sixteenths of it | all other Redis writes but those that remove data unread |
-//! | less than a quarter of it | deletes and sessions |
+//! | less than three eighths of it | writes that pop data, or change a key without removing any |
+//! | less than five sixteenths of it | writes that fill only the log, such as lease renewals and deletes of missing keys |
+//! | less than a quarter of it | deletes, sessions, and repeats of native writes |
 //! | only the last 64 KiB of the log | votes: ACCEPT and CHOSEN are dropped. Reads, promises and barriers still work |
 
 use super::capacity::DiskLimits;
@@ -137,13 +137,31 @@ impl Admission<'_> {
             needed = needed.max(reserve_left_by(allowance, reserve_bytes).saturating_add(total.data_bytes));
         }
 
-        // A pop logs as much as it frees, so it must leave space for the deletes that make the next snapshot fit.
-        if matches!(command.op, Op::Program(_)) && allowance != Allowance::Removal {
+        // A pop logs as much as it frees, and a renewal frees nothing. So they must leave space for the deletes that make the
+        // next snapshot fit.
+        let allowance = self.claim_to_last_space(command, allowance);
+        if allowance != Allowance::Removal {
             let lent_bytes = if allowance == Allowance::LogOnly { reserve_bytes / 16 } else { 0 };
             needed = needed.max(DiskLimits::kept_for_deletes(reserve_bytes) - lent_bytes + total.log_bytes);
         }
 
         replica.has_reported_room(needed)
+    }
+
+    /// How much of the space that is kept for deletes a write may use. A program has earned its `allowance` by running. A native
+    /// write runs only when it is applied, so it is judged by what it would do to the current state.
+    fn claim_to_last_space(&self, command: &Command, allowance: Allowance) -> Allowance {
+        let state = self.quota.state;
+        let sets_ttl = |action: &Action| matches!(action, Action::Expire { .. });
+        match &command.op {
+            Op::Program(_) => allowance,
+            // A delete may need a session, and its client may have to ask what became of it.
+            Op::Open | Op::Close | Op::Settle => Allowance::Removal,
+            op if state.would_remove(op) || state.keeps_no_reply_for(command) => Allowance::Removal,
+            Op::Del { .. } => Allowance::LogOnly,
+            Op::Txn(txn) if !txn.adds_data() && !txn.actions().any(sets_ttl) => Allowance::LogOnly,
+            _ => allowance,
+        }
     }
 
     /// `cache-yields-first`. The `pending` bytes of earlier writes may be keys of the cache, which can go once they are applied.

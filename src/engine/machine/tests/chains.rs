@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, others};
 use super::programs::{answer, hold_votes, program, reply, write};
 use crate::kv::testing::put_of;
-use crate::kv::{Action, Op, SessionRef, Txn};
+use crate::kv::{Action, Op, SessionRef, Ttl, Txn};
 use crate::machine::{Adjustment, Input, Memory, Quota};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -198,6 +198,40 @@ fn each_large_write_meets_the_disk_check_with_its_true_size() {
         let writes = writes.map(|op| cluster.write(leader, op));
         cluster.run(SOON);
         assert_eq!(writes.map(|write| answer(&cluster, write).err()), [Some(Code::NoSpace), refusal]);
+    }
+}
+
+#[test]
+fn native_writes_leave_the_last_space_to_deletes() {
+    let one = |action| Op::Txn(Box::new(Txn::of(action)));
+    let del = |key: &'static str| Op::Del { key: key.into(), want_previous: false };
+    // Each write, with the least free space at which it is taken, in 32nds of the reserve.
+    let table = [
+        (one(Action::Expire { key: "key".into(), ttl: Ttl::After(60_000) }), 13),
+        (one(Action::KeepAlive { lease: "lease".into() }), 11),
+        (del("missing"), 11),
+        (one(Action::Revoke { lease: "missing".into() }), 11),
+        (del("key"), 9),
+        (one(Action::Del { key: "key".into() }), 9),
+        (one(Action::Revoke { lease: "lease".into() }), 9),
+    ];
+
+    for (op, least) in table {
+        for (free, refusal) in [(least, None), (least - 2, Some(Code::NoSpace))] {
+            let (mut cluster, leader) = started();
+            cluster.write(leader, put_of("key", "value"));
+            cluster.write(leader, one(Action::Grant { lease: "lease".into(), ttl_ms: 60_000 }));
+            cluster.run(SOON);
+            let reserve = cluster.machine(leader).settings.disk_reserve;
+            for id in 1..=3 {
+                cluster.set_free_bytes(NodeId(id), reserve / 32 * free);
+            }
+            cluster.run(SOON);
+
+            let write = cluster.write(leader, op.clone());
+            cluster.run(SOON);
+            assert_eq!(answer(&cluster, write).err(), refusal, "{op:?} with {free}/32");
+        }
     }
 }
 

@@ -4,22 +4,25 @@
 //!
 //! * `full-store-can-be-emptied`: No refusal of a write that adds nothing lasts, nor one of a consumer. Afterwards, puts succeed.
 //!   If another program's file has put the data beyond the limit, deleting what `synod doctor` advises ends any refusal.
+//!   Native writes that free nothing, such as renewals, always leave the space for a delete.
 //! * `refusal-needs-full-disks`: No refusal lasts while a majority can hold two snapshots, three segments and the reserve.
 //! * `eviction-needs-full-disks`: Nothing is evicted while a majority has the reserve and one snapshot free, beside the space
 //!   for the next one.
 //! * `fallback-stays`: A node that always had the reserve, 16 MiB and one snapshot free starts with its newest snapshot
 //!   damaged, once it has taken two.
 //!
-//! `shape` draws the sizes, `site` has the cluster and its client, `drain` empties the store, and `disks` checks the free space.
+//! `shape` draws the sizes, `site` has the cluster and its client, `flood` sends native writes, `drain` empties the
+//! store, and `disks` checks the free space.
 //!
 //! `make test` runs a few seeds, and `SEEDS=2000 cargo test --profile suite --test all drawn_disks -- --ignored` more.
 
 mod disks;
 mod drain;
+mod flood;
 mod shape;
 mod site;
 
-pub use shape::{Shape, Workload};
+pub use shape::{Flood, Shape, Workload};
 
 use crate::report::Violation;
 use fastrand::Rng;
@@ -70,7 +73,9 @@ pub struct Reached {
     pub refusals_beside_paused_voter: u64,
     /// Whether another program has written a file to the full disks.
     pub has_late_file: bool,
-    /// Whether the workload was refused beside that file, so that the operator had to delete data.
+    /// The native writes that were sent beside another program's file until they were refused.
+    pub refused_flood: Option<Flood>,
+    /// Whether the workload was refused beside the late file, so that the operator had to delete data.
     pub has_followed_advice: bool,
     /// The turns after which a leader was short of space and led on, while it wrote a snapshot and a chain was open.
     pub shortages_in_chain: u64,
@@ -154,7 +159,7 @@ impl Run {
         // A delete logs its key. If that takes most of what it frees, only more space can make a snapshot fit again.
         let deletes_bytes = self.site.state().keys() as u64 * (self.shape.key_bytes + DELETE_OVERHEAD_BYTES);
         if self.shape.late_file_eighths > 0 && deletes_bytes < self.site.state().bytes() / 3 * 2 {
-            self.site.add_late_file(&self.shape, deletes_bytes);
+            self.site.add_late_file(&self.shape, self.shape.late_file_eighths, deletes_bytes);
             self.reached.has_late_file = true;
         }
         Ok(())
@@ -163,11 +168,13 @@ impl Run {
     /// Runs the phases of the workload in order.
     fn fill_and_empty(&mut self) -> Result<(), Violation> {
         self.take_snapshots()?;
+        self.prepare_flood()?;
         if self.shape.workload == Workload::Cache {
             self.overfill_cache()?;
         } else {
             self.fill()?;
         }
+        self.flood()?;
         self.empty()
     }
 

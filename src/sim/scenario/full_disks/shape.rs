@@ -29,6 +29,19 @@ pub enum Workload {
     Cache,
 }
 
+/// A native write that frees nothing. A client repeats it on a full disk until it is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flood {
+    /// It renews a lease.
+    LeaseRenewals,
+    /// It renews the TTL of a key.
+    TtlRenewals,
+    /// It deletes a key that does not exist.
+    MissingDeletes,
+    /// It deletes a key under a condition that does not hold.
+    FailingDeletes,
+}
+
 /// The parameters of one run.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -47,6 +60,8 @@ pub struct Shape {
     pub(super) has_renewals: bool,
     /// The eighths of the free space that another program's file takes on every disk, once the store is full.
     pub(super) late_file_eighths: u64,
+    /// The writes that are sent beside a file of another program, which that program then removes again.
+    pub(super) flood: Option<Flood>,
     /// Whether the absent voters are paused, and so keep their connections. Otherwise they are dead.
     pub(super) are_absent_paused: bool,
     /// The size of each node's disk. 0: the voter is *absent*. It reports a large disk, and then falls silent.
@@ -92,10 +107,17 @@ impl Shape {
             has_sparse_values: rng.u8(..4) == 0,
             late_file_eighths: if workload != Cache && rng.u8(..3) == 0 { rng.u64(1..=8) } else { 0 },
             are_absent_paused: rng.bool(),
+            flood: None,
         };
 
         if nodes > 1 && !has_other_program && rng.u8(..3) == 0 {
             shape.disk_bytes[1..=rng.usize(1..=nodes / 2)].fill(0);
+        }
+
+        // A flood has to fill the reserve with small writes, which would take too long if the reserve is large.
+        if workload != Cache && shape.late_file_eighths == 0 && shape.kept_bytes() <= 2 * SEGMENT_BYTES && rng.bool() {
+            shape.flood =
+                rng.choice([Flood::LeaseRenewals, Flood::TtlRenewals, Flood::MissingDeletes, Flood::FailingDeletes]);
         }
         shape
     }

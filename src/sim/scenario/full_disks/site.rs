@@ -1,4 +1,4 @@
-//! A cluster on small disks, with one Redis client that repeats what is refused.
+//! A cluster on small disks, with one Redis client that repeats what is refused, and a client of the debug port.
 
 use super::disks::DiskRecord;
 use super::shape::{SEGMENT_BYTES, Shape};
@@ -129,13 +129,26 @@ impl Site {
     }
 
     /// Another program writes a file to every disk. It leaves a segment, the reserve and `deletes_bytes` free, and a disk that
-    /// can hold some data.
-    pub(super) fn add_late_file(&mut self, shape: &Shape, deletes_bytes: u64) {
+    /// can hold some data. Of the other free space, it takes `eighths`.
+    pub(super) fn add_late_file(&mut self, shape: &Shape, eighths: u64, deletes_bytes: u64) {
         for SimNode { disk, .. } in self.nodes() {
             let left_bytes =
                 disk.used_bytes().max(3 * SEGMENT_BYTES) + SEGMENT_BYTES + shape.kept_bytes() + deletes_bytes;
-            let file_bytes = disk.capacity().saturating_sub(left_bytes) * shape.late_file_eighths / 8;
+            let file_bytes = disk.capacity().saturating_sub(left_bytes) * eighths / 8;
             disk.set_capacity(disk.capacity() - file_bytes);
+        }
+        self.wait(2 * PAUSE_MAX);
+    }
+
+    /// The space that other programs leave on each disk.
+    pub(super) fn capacities(&self) -> Vec<u64> {
+        self.nodes().iter().map(|node| node.disk.capacity()).collect()
+    }
+
+    /// The other program removes what it has written since these capacities were taken.
+    pub(super) fn restore_capacities(&mut self, capacities: Vec<u64>) {
+        for (node, capacity) in self.nodes().iter().zip(capacities) {
+            node.disk.set_capacity(capacity);
         }
         self.wait(2 * PAUSE_MAX);
     }
@@ -220,6 +233,23 @@ impl Site {
             }
             self.pause(now.since(progress.0).clamp(STEP, PAUSE_MAX));
         }
+    }
+
+    /// Runs one command at the debug port, where it becomes a native write instead of a program. Returns the reply.
+    pub(super) fn ask_natively(&mut self, line: &str) -> String {
+        let socket = self.scenario.connect(self.socket.node, Port::Debug);
+        self.scenario.send(socket, format!("{line}\n").as_bytes());
+
+        let until = self.now() + 20 * LASTING;
+        let mut reply = Vec::new();
+        while reply.is_empty() {
+            assert!(self.now() < until, "`{line:.30}` gets no reply");
+            self.pause(STEP);
+            reply = self.scenario.receive(socket);
+        }
+
+        self.scenario.close(socket);
+        String::from_utf8_lossy(&reply).into_owned()
     }
 
     /// Sends commands, and returns the replies that arrive before the connection closes.

@@ -8,7 +8,7 @@ use synod_proto::kv::txn::{Condition, Test};
 
 impl Store {
     /// Whether one condition of a transaction holds. With `absent_by`, keys and leases that are due by then are absent.
-    pub(super) fn holds<B: AsRef<[u8]>>(
+    pub(in crate::kv) fn holds<B: AsRef<[u8]>>(
         &self,
         condition: &Condition<B>,
         absent_by: Option<LogTime>,
