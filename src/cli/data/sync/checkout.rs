@@ -64,7 +64,7 @@ pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> C
         let inner_keys = if is_folder { with_prefix(deleted, &inner_prefix) } else { &[] };
         let path = folder.join(OsStr::from_bytes(path));
 
-        let is_left_out = line.starts_with(b"S"); // git's tag for `skip-worktree`
+        let is_left_out = line.starts_with(b"S"); // git's tag for a file that a sparse checkout leaves out
         let loses_keys = || deleted.binary_search(&&key[..]).is_ok() || (!inner_keys.is_empty() && !path.is_dir());
         if is_left_out && loses_keys() {
             return Err(CliError::usage(format!(

@@ -92,9 +92,9 @@ pub(super) fn write(client: &mut Client, writes: &[&Step], written: &mut Written
 }
 
 /// Writes groups until a transaction fails, and leaves those that are not written in `groups`.
-fn write_groups<'a>(
+fn write_groups(
     client: &mut Client,
-    groups: &mut VecDeque<Vec<&'a Step>>,
+    groups: &mut VecDeque<Vec<&Step>>,
     order: Order,
     written: &mut Written,
 ) -> Result<Option<Stop>, Error> {

@@ -67,7 +67,6 @@ pub fn catch_up(case: Case, seed: u64) {
     let received = cluster.scenario.world.cluster.network.sick_links[&Host::of(member)].inbound_bytes;
     let needed = cluster.sent_bytes;
     let story = format!("seed {seed}, {case:?}: {took:?} for {ideal:?}, {received} bytes for {needed}, {tally:?}");
-    println!("{story}");
     assert!(received <= needed * 5 / 4, "catch-up-fills-link: too many copies: {story}");
     assert!(tally.prompt == tally.offered, "catch-up-fills-link: writes were late: {story}");
     assert!(cluster.scenario.campaigns() == campaigns, "catch-up-fills-link: a node has campaigned: {story}");
