@@ -13,7 +13,7 @@ use super::fetches::Fetches;
 use super::{AcceptorState, Proposer, Replica};
 use crate::acceptor::Vote;
 use crate::message::{Heartbeat, HeartbeatAck};
-use crate::outbox::{Note, Outbox, Output};
+use crate::outbox::{Note, Outbox, Output, RECORD_BYTES};
 use crate::time::{Time, earliest};
 use crate::{Ballot, Entry, Message, NodeId, Slot};
 use std::collections::BTreeMap;
@@ -465,7 +465,15 @@ impl Replica {
         {
             self.catch_up.answer_time = took.max(now.since(asked.since));
             self.catch_up.request = None;
-            self.catch_up.prefer(from);
+
+            // After a long answer, the same peer is asked again. A short one shows that the end is near. The leader is
+            // then asked if it has been heard meanwhile, because only a FETCH tells it that this node needs new entries
+            // again (`far-behind-member-is-spared`).
+            let bytes: usize = entries.iter().map(|entry| entry.body.len() + RECORD_BYTES).sum();
+            let is_near_end = bytes < self.config.part_bytes / 4;
+            if !is_near_end || self.catch_up.preferred.is_none() {
+                self.catch_up.prefer(from);
+            }
         }
         self.after_learning(now, out);
     }

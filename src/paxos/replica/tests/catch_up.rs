@@ -287,6 +287,28 @@ fn n1_asked(ahead_bytes: usize) -> Cluster {
 }
 
 #[test]
+fn last_entries_are_requested_from_the_leader() {
+    for (entry_bytes, next_peer) in [(1, 1), (3_000, 2)] {
+        let mut cluster = Cluster::led(Config { part_bytes: 4_000, ..config(3) });
+        cluster.cut_off = vec![3];
+        for _ in 0..3 {
+            cluster.commit(1, &vec![0; entry_bytes]);
+        }
+        cluster.cut_off.clear();
+        cluster.step(1, Replica::begin_round);
+        cluster.deliver(&[1, 3]);
+        cluster.run_alone(3, ms(2_400));
+        assert_eq!(cluster.receivers("FETCH"), [1, 2]);
+
+        cluster.network.clear();
+        cluster.step(1, Replica::begin_round);
+        cluster.deliver(&[1, 3]);
+        cluster.inject(2, 3, chosen(1, &vec![0; entry_bytes]));
+        assert_eq!(cluster.receivers("FETCH"), [next_peer], "after {entry_bytes} bytes");
+    }
+}
+
+#[test]
 fn far_behind_voter_gets_no_new_entries() {
     for (ahead_bytes, receivers) in [(8, vec![2]), (9, vec![2, 3])] {
         let mut cluster = n1_asked(ahead_bytes);
