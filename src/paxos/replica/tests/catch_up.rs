@@ -288,11 +288,11 @@ fn n1_asked(ahead_bytes: usize) -> Cluster {
 
 #[test]
 fn last_entries_are_requested_from_the_leader() {
-    for (entry_bytes, next_peer) in [(1, 1), (3_000, 2)] {
+    for (body, next_peer) in [(&[0; 1][..], 1), (&[0; 3_000][..], 2)] {
         let mut cluster = Cluster::led(Config { part_bytes: 4_000, ..config(3) });
         cluster.cut_off = vec![3];
         for _ in 0..3 {
-            cluster.commit(1, &vec![0; entry_bytes]);
+            cluster.commit(1, body);
         }
         cluster.cut_off.clear();
         cluster.step(1, Replica::begin_round);
@@ -303,8 +303,8 @@ fn last_entries_are_requested_from_the_leader() {
         cluster.network.clear();
         cluster.step(1, Replica::begin_round);
         cluster.deliver(&[1, 3]);
-        cluster.inject(2, 3, chosen(1, &vec![0; entry_bytes]));
-        assert_eq!(cluster.receivers("FETCH"), [next_peer], "after {entry_bytes} bytes");
+        cluster.inject(2, 3, chosen(1, body));
+        assert_eq!(cluster.receivers("FETCH"), [next_peer], "after {} bytes", body.len());
     }
 }
 
