@@ -1,5 +1,6 @@
 //! The requests that an import sends one at a time, because each depends on the answer before it.
 
+use super::loads::BATCH_BYTES;
 use crate::cli::Global;
 use bytes::Bytes;
 use std::io;
@@ -19,6 +20,9 @@ use synod_redis::program::Outcome;
 const LOAD_BYTES: RangeInclusive<usize> = (32 << 10)..=(2 << 20);
 /// The link is idle for a round trip after each load. On a short link, this much more time for a load keeps that share small.
 const LOAD_SLACK: Duration = Duration::from_millis(100);
+/// A load above [`BATCH_BYTES`] takes at most this part of the quota. A cache evicts for a small write, but refuses
+/// one near its own size.
+const QUOTA_PER_LOAD: u64 = 16;
 
 /// Why a request has no answer.
 pub(super) enum Stop {
@@ -42,17 +46,20 @@ pub(super) enum LeaderAnswer {
 pub(super) struct Requests {
     client: Client,
     window: Window,
+    /// The quota in the last status, bytes; 0: it is unknown.
+    quota_bytes: u64,
 }
 
 impl Requests {
     pub(super) fn new(global: &Global) -> io::Result<Requests> {
         let window = Window::new(LOAD_BYTES, global.timeout).with_slack(LOAD_SLACK);
-        Ok(Requests { client: global.client()?, window })
+        Ok(Requests { client: global.client()?, window, quota_bytes: 0 })
     }
 
     /// The size of a load that suits the link. Each load waits for the one before it, so a long link needs large ones.
     pub(super) fn load_bytes(&self) -> usize {
-        self.window.size()
+        let of_quota = usize::try_from(self.quota_bytes / QUOTA_PER_LOAD).unwrap_or(usize::MAX);
+        self.window.size().min(of_quota.max(BATCH_BYTES))
     }
 
     /// Runs a request. A write whose outcome is unknown is settled, and sent again if it has not run.
@@ -68,7 +75,9 @@ impl Requests {
     /// The status of a node. It is empty if none answers, and lacks the sizes unless the user may read all keys.
     pub(super) fn status(&mut self) -> StatusView {
         let Ok(Served::Status(text)) = self.client.call(RequestOp::Status) else { return StatusView::default() };
-        StatusView::from_json(&serde_json::from_str(&text).unwrap_or_default())
+        let status = StatusView::from_json(&serde_json::from_str(&text).unwrap_or_default());
+        self.quota_bytes = status.quota_bytes.unwrap_or(0);
+        status
     }
 
     fn run_with(&mut self, op: RequestOp, run: fn(&mut Client, RequestOp) -> io::Result<End>) -> Result<Done, Stop> {
