@@ -118,7 +118,7 @@ impl Faults {
             | FaultCommand::LoseVotes { duration }
             | FaultCommand::Duel { duration }
             | FaultCommand::SlowSync { duration, .. } => {
-                // `lose-votes` has no effect until this node proposes a write, so its own duration does not begin yet.
+                // "lose-votes" has no effect until this node proposes a write, so its own duration does not begin yet.
                 let awaits_write = matches!(fault, FaultCommand::LoseVotes { .. });
                 let until = now + if awaits_write { WRITE_WAIT } else { *duration };
 

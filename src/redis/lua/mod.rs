@@ -60,7 +60,7 @@ pub fn check(text: &[u8]) -> Result<(), Error> {
 }
 
 /// Parses a first line such as `#!lua flags=no-writes`, and returns its flags and the rest of the script. Only
-/// `no-writes` and `allow-oom` have an effect. Redis' other flags are accepted, but Synod has no stale replicas and no
+/// "no-writes" and "allow-oom" have an effect. Redis' other flags are accepted, but Synod has no stale replicas and no
 /// cluster mode.
 fn shebang(text: &[u8]) -> Result<(Flags, &[u8]), Error> {
     call::check_length(text)?;
@@ -76,7 +76,7 @@ fn shebang(text: &[u8]) -> Result<(Flags, &[u8]), Error> {
         return Err(Error::new(format!("ERR Unexpected engine in script shebang: {engine}")));
     }
 
-    // As in Redis, a script with such a line is refused at the quota unless it says `allow-oom`.
+    // As in Redis, a script with such a line is refused at the quota unless it says "allow-oom".
     let mut flags = Flags { at_quota: AtQuota::Denied, ..Flags::default() };
     for option in words {
         let unknown = || Error::new(format!("ERR Unknown lua shebang option: {option}"));
