@@ -86,8 +86,8 @@ pub(super) fn config_get(words: Words<'_>) -> Parsed {
     Ok(ConnectionCommand::ConfigGet { patterns }.into())
 }
 
-/// Parses CONFIG SET. Only `notify-keyspace-events` has an effect. Redis' encoding settings and `maxmemory-policy
-/// noeviction` are accepted and ignored, and any other setting is an error.
+/// Parses CONFIG SET. Only `notify-keyspace-events` has an effect. Redis' encoding settings and the eviction policy
+/// `noeviction` are accepted and ignored, and any other setting is an error.
 pub(super) fn config_set(words: Words<'_>) -> Parsed {
     let (pairs, []) = words.as_chunks::<2>() else {
         return Err(error::SYNTAX);
