@@ -52,7 +52,7 @@ struct FetchRequest {
     /// Since when that slot is awaited, through all peers that stayed silent.
     since: Time,
     until: Time,
-    /// If the peer may be the leader: when the last watermark of any leader arrived.
+    /// If the peer may be the leader: when the last watermark of any leader, or an announcement of the peer, arrived.
     leader_heard_at: Option<Time>,
 }
 
@@ -68,8 +68,16 @@ impl CatchUp {
     }
 
     /// `node` is in a later configuration. It is asked instead of a member of this one, which may be gone for good.
-    pub(super) fn add_source(&mut self, node: NodeId, config: u64) {
+    pub(super) fn add_source(&mut self, now: Time, node: NodeId, config: u64) {
         self.ahead.insert(node, config);
+
+        // This node cannot hear heartbeats yet, but an announcement also shows that no slow answer blocks the link.
+        if let Some(FetchRequest { peer, leader_heard_at: Some(heard_at), .. }) = &mut self.request
+            && *peer == node
+        {
+            *heard_at = now;
+        }
+
         let is_asking_one_ahead = self.request.is_some_and(|asked| self.ahead.contains_key(&asked.peer));
         if !is_asking_one_ahead {
             self.close_requests();
@@ -487,7 +495,7 @@ mod tests {
     fn only_sources_in_later_configurations_are_kept() {
         let mut catch_up = CatchUp::default();
         for config in 2..=4 {
-            catch_up.add_source(NodeId(config), config.into());
+            catch_up.add_source(Time::ZERO, NodeId(config), config.into());
         }
         catch_up.forget_sources_upto(3);
         assert_eq!(catch_up.ahead, [(NodeId(4), 4)].into());

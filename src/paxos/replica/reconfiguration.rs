@@ -108,7 +108,7 @@ impl Replica {
         // proposed itself, so it steps down first.
         self.step_down(now, format!("{from} is in configuration {}", peer.number), out);
         self.learner.observe(last);
-        self.catch_up.add_source(from, peer.number);
+        self.catch_up.add_source(now, from, peer.number);
         self.tick_catch_up(now, out);
     }
 
