@@ -4,7 +4,7 @@ use std::time::Duration;
 use synod::paxos::NodeId;
 use synod_gateway::Port;
 use synod_sim::Scenario;
-use synod_sim::scenario::full_disks::{self, Reached};
+use synod_sim::scenario::full_disks::{self, Flood, Reached};
 use synod_sim::scenario::{Served, Socket};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -167,6 +167,14 @@ fn pops_leave_space_for_deletes_beside_another_file() {
 #[test]
 fn renewals_leave_space_for_deletes_beside_another_file() {
     passes_case(&[1632, 944, 528], |run| run.popped_jobs == 0 && run.has_followed_advice);
+}
+
+#[test]
+fn native_writes_leave_space_for_a_delete() {
+    passes_case(&[30, 43, 59], |run| run.refused_flood == Some(Flood::LeaseRenewals));
+    passes_case(&[37], |run| run.refused_flood == Some(Flood::TtlRenewals));
+    passes_case(&[4, 41], |run| run.refused_flood == Some(Flood::MissingDeletes));
+    passes_case(&[9, 13, 46], |run| run.refused_flood == Some(Flood::FailingDeletes));
 }
 
 #[test]

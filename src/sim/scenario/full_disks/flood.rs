@@ -45,8 +45,8 @@ impl Run {
         self.site.add_late_file(&self.shape, 8, 0);
 
         // If the store is so small that its snapshot still fits, the log is cut in time, and no write is refused.
-        let free_bytes = (2 * SEGMENT_BYTES + self.shape.kept_bytes()) as usize;
-        for _ in 0..free_bytes / line.len().max(WRITE_BYTES_MIN) {
+        let free_bytes = 2 * SEGMENT_BYTES + self.shape.kept_bytes();
+        for _ in 0..free_bytes as usize / line.len().max(WRITE_BYTES_MIN) {
             if self.site.ask_natively(&line).contains("ERR no_space") {
                 self.reached.refused_flood = Some(flood);
                 break;
@@ -54,7 +54,10 @@ impl Run {
         }
 
         self.must(vec![format!("DEL {NAME}")])?;
-        self.site.restore_capacities(capacities);
+
+        // The log has grown into the space of the next snapshot, so removing the file is not enough. The operator also
+        // adds what the flood may have taken.
+        self.site.set_capacities(capacities.iter().map(|bytes| bytes + free_bytes));
         Ok(())
     }
 }

@@ -145,8 +145,8 @@ impl Site {
         self.nodes().iter().map(|node| node.disk.capacity()).collect()
     }
 
-    /// The other program removes what it has written since these capacities were taken.
-    pub(super) fn restore_capacities(&mut self, capacities: Vec<u64>) {
+    /// Changes that space, and gives the nodes time to notice.
+    pub(super) fn set_capacities(&mut self, capacities: impl Iterator<Item = u64>) {
         for (node, capacity) in self.nodes().iter().zip(capacities) {
             node.disk.set_capacity(capacity);
         }
