@@ -374,8 +374,7 @@ impl Context<'_> {
     }
 
     /// Asks each of `nodes` to run the debug command `line`. The session gets all answers at once, within `timeout`.
-    /// Returns
-    /// `false` if too many questions are open.
+    /// Returns `false` if too many questions are open.
     pub fn ask_nodes(
         &mut self,
         node: &Node<'_>,

@@ -224,8 +224,8 @@ impl Session {
         let was_handshaking = self.is_handshaking();
         if let Err(error) = self.tls.process_new_packets() {
             self.is_over = true;
-            // These alerts are no refusal, so they are an ordinary I/O error: the other side may be restarting or timed
-            // out.
+            // These alerts are no refusal, so they are an ordinary I/O error: the other side may be restarting, or may
+            // have waited for too long.
             if let Error::AlertReceived(AlertDescription::CloseNotify | AlertDescription::UserCanceled) = error {
                 return Err(io::Error::new(ErrorKind::ConnectionAborted, "the other side ended TLS"));
             }

@@ -295,8 +295,8 @@ impl Stage {
         }
 
         if let Some(leader) = leader {
-            // With read leases, an acceptor helps no node to lead until one lease length after its start, even the
-            // first.
+            // With read leases, an acceptor helps no node to lead until one lease length after its start. That holds
+            // for its first start too.
             let lease = self.nodes[&leader].settings.read_lease;
             self.advance_time(&ids, lease, false);
             self.wait_for_role(leader, "leader", true)?;

@@ -86,7 +86,7 @@ fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result
     }
 
     // An older build does not compare its own data with the roster, and would join with whatever backup it holds. So
-    // this node checks for it. A peer without any state may always join.
+    // this node checks for it. A peer that was not restored from a backup passes this check.
     if identity.checks_origin && peer.base != Base::default() {
         let origin = Origin::Backup(peer.base);
         let fits = origin.check(&identity.info.cluster_name, identity.founding.roster(), peer.node);

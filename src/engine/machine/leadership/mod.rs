@@ -173,8 +173,8 @@ impl Leadership {
             return;
         }
 
-        // If the successor is not ready in time, a healthy leader resumes. Any other hands over anyway, because the
-        // open writes may be waiting for its own disk or links.
+        // If the successor is not ready in time, a hand-over on request or by preference is given up. Any other goes
+        // ahead: this leader is shutting down, or the open writes may be waiting for its own disk or links.
         match cause {
             Cause::Request(..) | Cause::Preference if !is_ready => {
                 let reason = format!("{to} did not catch up within the election timeout: try again under less load");

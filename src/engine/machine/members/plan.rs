@@ -49,7 +49,7 @@ pub(super) fn change(before: &[Member], add: &[NewMember], remove: &[NodeId]) ->
     if before.iter().any(is_joining) && targets(before) != targets(&members) {
         return Err(Refusal::InProgress);
     }
-    // A change without new voters takes effect in a single configuration.
+    // A change without new voters need not wait for anyone to catch up, so the members get their roles at once.
     Ok(if members.iter().any(is_joining) { members } else { finish(&members) })
 }
 

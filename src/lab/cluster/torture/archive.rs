@@ -207,8 +207,8 @@ impl Run {
         let last = self.digests.last_key_value().map_or(0, |(slot, _)| *slot);
         self.wait_for_backup();
 
-        // At least a third of the moments sampled during the faults must restore to the digest that the nodes had. So
-        // must one more, because even the shortest run has the sample that is taken next.
+        // Enough moments must restore to the digest that the nodes had: a third of those sampled during the faults,
+        // plus one, because even the shortest run has the sample that is taken next.
         let required = self.moments.len() / 3 + 1;
         self.sample();
         archiver.0.wait()?; // this closes its standard input, and so it does a last round
