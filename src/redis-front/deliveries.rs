@@ -97,7 +97,8 @@ pub(crate) struct Deliveries {
 
 impl Deliveries {
     /// Issues a receipt for one attempt of a blocking pop, together with the entries by which the attempt's program
-    /// asks to store it. Returns `None` if the command pops from no list that `--redis-redeliver` covers.
+    /// asks to store it. Returns `None` if the command pops from no list that `--redis-redeliver` covers. BLMPOP never
+    /// gets a receipt.
     pub(crate) fn issue(
         &mut self,
         db: u8,

@@ -242,7 +242,7 @@ impl Subscribers {
         next.is_none_or(|next| next.slot > self.position.slot)
     }
 
-    /// Sends the keyspace notifications for one change of a key, unless a program has made it.
+    /// Sends the keyspace notifications for one change of a key. A program's own changes are left to `on_notice`.
     fn on_change(&mut self, change: &Recorded, has_publish: bool) {
         let is_new = |to: &Subscription| change.revision() > to.since.revision;
         self.work += 1;

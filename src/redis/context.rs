@@ -574,7 +574,8 @@ impl CommandContext<'_> {
                 let code = Event::New as u8;
                 created.map_or(Ok(()), |key| self.emit(Effect::Event { key, code }))
             }
-            // These two fail only the command, and the unit goes on. Any other reason halts the unit.
+            // These two fail only the command, unless it has already had an effect (see `run`). Any other reason always
+            // halts the unit.
             Err(stop @ (Stop::Invalid(_) | Stop::ReadOnly)) => Err(Halt::from(stop).error()),
             Err(stop) => Err(self.halt(stop.into())),
         }

@@ -187,7 +187,7 @@ fn bit_offset(word: &[u8], field: Option<u32>) -> Result<usize, Error> {
 
 /// Parses `start [end [BYTE|BIT]]`. Returns `None` for the whole string.
 ///
-/// If both the end and the unit are invalid, `checks_unit` reports the unit's error, and otherwise the end's.
+/// If both the end and the unit are invalid, the error is the unit's if `checks_unit` is true, and otherwise the end's.
 fn part(words: &[Bytes], checks_unit: bool) -> Result<Option<Part>, Error> {
     let (start, end, unit) = match words {
         [] => return Ok(None),

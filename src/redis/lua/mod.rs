@@ -76,7 +76,8 @@ fn shebang(text: &[u8]) -> Result<(Flags, &[u8]), Error> {
         return Err(Error::new(format!("ERR Unexpected engine in script shebang: {engine}")));
     }
 
-    // As in Redis, a script with such a line is refused at the quota unless it says "allow-oom".
+    // At the quota, a script with such a line may call no command that Redis denies at `maxmemory`, unless the line
+    // says "allow-oom".
     let mut flags = Flags { at_quota: AtQuota::Denied, ..Flags::default() };
     for option in words {
         let unknown = || Error::new(format!("ERR Unknown lua shebang option: {option}"));

@@ -56,8 +56,8 @@ impl Checks {
         self.builds.set(node, 0, now);
     }
 
-    /// Checks an entry that changes the version of the protocol. When it is first proposed, every member must be
-    /// running and know the new version, or must have done so a moment ago.
+    /// Checks an entry that changes the version of the protocol. When it is first proposed, every member except the
+    /// read replicas must be running and know the new version, or must have done so a moment ago.
     pub(super) fn check_upgrade(
         &self,
         leader: NodeId,

@@ -275,7 +275,8 @@ fn inject_into_node(
         }
         Fault::WallClockJump => {
             cluster.fault(kind);
-            // Only the first nodes ever get a wrong date, so that the clocks of a majority stay right.
+            // Only nodes in the first half ever get a wrong date, so that wrong clocks are no majority. A cluster of
+            // one is the exception.
             let minority = (cluster.nodes.len() / 2).max(1);
             let error_ms = [0, 5_000, 3_600_000][rng.usize(0..3)];
             cluster.nodes[node % minority].wall_clock_error_ms = if rng.bool() { error_ms } else { -error_ms };

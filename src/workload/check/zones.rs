@@ -85,8 +85,9 @@ impl ValueUses {
     fn contradiction(&self, ops: &[Op]) -> Option<Vec<usize>> {
         let first = self.readers.iter().copied().min_by_key(|at| ops[*at].end)?;
         let writer = match (self.value, self.writers.as_slice()) {
-            // A key begins absent, so that value needs no writer. With any further writer, it may be present more than
-            // once, and nothing follows. A value that was read but never written is a contradiction.
+            // A key begins absent, so that value needs no writer. If a value has several sources (that start, or
+            // writers), a read may have seen any of them, and nothing follows. A value that was read but never written
+            // is a contradiction.
             (ABSENT, []) => None,
             (ABSENT, _) | (_, [_, _, ..]) => return None,
             (_, []) => return Some(vec![first]),

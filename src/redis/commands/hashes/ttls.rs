@@ -54,9 +54,9 @@ fn hpersist(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error>
     set_deadlines(cx, edit, only_fields(&args[1..])?, Deadline::Never, [false; 4])
 }
 
-/// Gives the named fields a deadline, or removes their TTLs. The reply has a code for each field: 0 if a condition
-/// refuses the change, 1 if its TTL has changed, and 2 if the field was deleted because the deadline has passed.
-/// `conditions` are NX, XX, GT and LT.
+/// Gives the named fields a deadline, or removes their TTLs. The reply has a code for each field: -2 if it is absent,
+/// -1 if it has no TTL to remove, 0 if a condition refuses the change, 1 if its TTL has changed, and 2 if the field was
+/// deleted because the deadline has passed. `conditions` are NX, XX, GT and LT.
 fn set_deadlines<'a>(
     cx: &mut CommandContext<'_>,
     mut edit: Edit<'a>,
