@@ -11,8 +11,8 @@
 //! write with a ticket is freed by the write that uses the next ticket.
 
 use crate::reply_size::answer_bytes;
+use synod_engine::limits::RELEASE_VALID_UNTIL;
 use synod_engine::machine::SMALL_REPLY_BYTES;
-use synod_paxos::LogTime;
 use synod_proto::kv::{Op, SessionRef};
 use synod_proto::wire::{Reply, Request, RequestOp};
 
@@ -79,7 +79,7 @@ impl KeptReplies {
         self.bytes = 0;
 
         // A settle request whose time limit has long passed serves as the release.
-        let valid_until = LogTime(1);
+        let valid_until = RELEASE_VALID_UNTIL;
         let op = Op::Settle;
         Some(Request {
             deadline_ms: 0,
@@ -100,6 +100,7 @@ mod tests {
     use synod_engine::kv::State;
     use synod_engine::kv::testing::put;
     use synod_engine::machine::Input;
+    use synod_paxos::LogTime;
     use synod_proto::kv::{Applied, Author, Command, Refusal};
     use synod_proto::wire::{Frame, frame};
 

@@ -4,6 +4,7 @@ use super::cluster::{Cluster, others};
 use super::programs::{answer, hold_votes, program, reply, write};
 use crate::kv::testing::put_of;
 use crate::kv::{Action, Op, SessionRef, Ttl, Txn};
+use crate::limits::RELEASE_VALID_UNTIL;
 use crate::machine::{Adjustment, Input, Memory, Quota};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -233,6 +234,21 @@ fn native_writes_leave_the_last_space_to_deletes() {
             assert_eq!(answer(&cluster, write).err(), refusal, "{op:?} with {free}/32");
         }
     }
+}
+
+#[test]
+fn releases_leave_the_last_space_to_deletes() {
+    let (mut cluster, leader) = started();
+    let reserve = cluster.machine(leader).settings.disk_reserve;
+    for id in 1..=3 {
+        cluster.set_free_bytes(NodeId(id), reserve / 32 * 9);
+    }
+    cluster.run(SOON);
+
+    let release = cluster.request(leader, RequestOp::WriteOnce { valid_until: RELEASE_VALID_UNTIL, op: Op::Settle });
+    let settle = cluster.write(leader, Op::Settle);
+    cluster.run(SOON);
+    assert_eq!([release, settle].map(|request| answer(&cluster, request).err()), [Some(Code::NoSpace), None]);
 }
 
 #[test]
