@@ -254,7 +254,8 @@ test-upgrade: $(CLIENT_TOOLS)/installed
 	CARGO="$(CARGO)" UPGRADE_FROM=$$(tail -n 1 tests/upgrade/releases | cut -d ' ' -f 2) tests/upgrade/build-releases
 	CARGO="$(CARGO)" tests/upgrade/build-releases
 	$(TEST) --test upgrade -- --nocapture $(if $(filter-out 0.3.0,$(UPGRADE_FROM)),--skip _of_0_3) \
-		$(if $(filter-out 0.8.0,$(UPGRADE_FROM)),--skip _of_0_8) $(if $(filter-out 0.9.0,$(UPGRADE_FROM)),--skip _of_0_9)
+		$(if $(filter-out 0.8.0,$(UPGRADE_FROM)),--skip _of_0_8) $(if $(filter-out 0.9.0,$(UPGRADE_FROM)),--skip _of_0_9) \
+		$(if $(filter-out 0.10.0,$(UPGRADE_FROM)),--skip _of_0_10)
 	TEST="$(TEST)" tests/upgrade/libraries $(CLIENT_TOOLS) $(TESTED)
 
 .PHONY: test-interface

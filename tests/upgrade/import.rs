@@ -30,7 +30,7 @@ fn import_works_with_a_node_of_0_8() {
 }
 
 #[test]
-fn field_ttls_are_imported_only_after_the_upgrade() {
+fn field_ttls_are_imported_only_after_the_upgrade_of_0_10() {
     let release = Build::release(Release::named("0.10.0"));
     let mut cluster = start_cluster_of(&release.synodd, 1, &[]);
     let dump = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/redis-8.8.rdb");

@@ -44,6 +44,6 @@ pub(crate) fn assert_served(cluster: &TestCluster, release: &Build, protocol: u6
         crate::assert_refused(&release.synod(&cluster.endpoints(), &["export"]), "newer");
     } else {
         let exported = crate::succeed(&release.synod(&cluster.endpoints(), &["export", "session"]));
-        assert!(exported.contains("ttl"), "{exported}");
+        assert!(exported.contains(r#"["token","value",3"#), "the field has lost its TTL: {exported}");
     }
 }
