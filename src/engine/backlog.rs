@@ -1,7 +1,7 @@
 //! How far writers have outrun a kind of background work, such as the removal of expired keys.
 //!
 //! The size of a backlog would be the wrong measure. If a million keys expire together, removing them all at once would
-//! stall every client, and removing them slowly harms nobody. Only a backlog that grows needs a faster pace.
+//! stall every client, and removing them slowly does no harm. Only a backlog that grows needs a faster pace.
 
 /// Measures how many items the store has gained since the work last kept up.
 #[derive(Debug, Default)]

@@ -5,7 +5,7 @@
 //! A FETCH names slots, but its answer is limited in bytes. So the size of the last answer's entries decides how many
 //! slots a request names. If an answer is cut short all the same, the rest is missing like any other slot.
 //!
-//! Not here: how many requests are open ([`Window`]); whom to ask, and for how long to wait (`catch_up`).
+//! Not here: how many requests are open ([`Window`]); which peer to ask, and for how long to wait (`catch_up`).
 
 use super::Replica;
 use crate::outbox::{Outbox, RECORD_BYTES};

@@ -150,7 +150,7 @@ impl Admission<'_> {
     }
 
     /// How much of the space that is kept for deletes a write may use. A program has earned its `allowance` by running. A native
-    /// write runs only when it is applied, so it is judged by what it would do to the current state.
+    /// write runs only when it is applied, so its allowance follows from the current state.
     fn claim_to_last_space(&self, command: &Command, allowance: Allowance) -> Allowance {
         let state = self.quota.state;
         let sets_ttl = |action: &Action| matches!(action, Action::Expire { .. });
