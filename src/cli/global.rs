@@ -27,7 +27,8 @@ pub struct Global {
     /// Timeout for each operation, including retries
     #[arg(long, global = true, env = "SYNOD_TIMEOUT", default_value = "5s", value_parser = parse_positive_duration)]
     pub timeout: Duration,
-    /// Whether `--timeout` is on the command line. Only then does it limit the wait for a change of members.
+    /// Whether `--timeout` is on the command line. Only then does it limit a transfer that is making progress, or the
+    /// wait for a change of members.
     #[arg(skip)]
     pub has_timeout_flag: bool,
     /// Format of the results: text, or json for one object on one line
@@ -77,7 +78,9 @@ impl Global {
     /// # Errors
     /// As [`Global::options`] and [`Global::security`], or the system cannot create a poll.
     pub fn client(&self) -> io::Result<Client> {
-        Client::connect_with(&self.endpoints, self.options()?, self.security()?.clone())
+        let mut client = Client::connect_with(&self.endpoints, self.options()?, self.security()?.clone())?;
+        client.set_waits_for_transfers(!self.has_timeout_flag);
+        Ok(client)
     }
 
     /// The status of each of these nodes, or why there is none.

@@ -16,6 +16,8 @@ use synod_proto::wire::{Code, Request, RequestOp};
 
 /// A write in doubt is settled in the last quarter of its time.
 const SETTLED_PART: u32 = 4;
+/// The slowest upload that a client waits for, in bytes per second. A node drops one that is a little slower.
+const UPLOAD_RATE_MIN: usize = 128 << 10;
 /// How many times the timeout of an attempt doubles.
 const ATTEMPT_DOUBLINGS_MAX: u32 = 3;
 
@@ -66,6 +68,8 @@ pub(super) struct Operation {
     pub(super) purpose: Purpose,
     pub(super) op: RequestOp,
     pub(super) deadline: Time,
+    /// How long after its deadline a write may still run, in case that its upload postpones the deadline.
+    upload_time: Duration,
     pub(super) wait: Wait,
     /// The name by which the cluster recognizes a retry of this write. It is set for the first attempt, and never
     /// changed while an attempt may have had an effect (`operation-keeps-session`).
@@ -102,6 +106,7 @@ impl Operation {
             purpose,
             op,
             deadline,
+            upload_time: Duration::ZERO,
             wait: Wait::Queue,
             name: None,
             settle_at: Some(deadline - deadline.since(now) / SETTLED_PART),
@@ -252,6 +257,24 @@ impl Operation {
 
         attempt.until = until;
         now < until
+    }
+
+    /// Lets a write run even if it arrives long after its present deadline. Its time limit is part of the request, so
+    /// that cannot be postponed during the upload.
+    pub(super) fn allow_for_upload(&mut self) {
+        self.upload_time = Duration::from_secs((self.op.payload_bytes() / UPLOAD_RATE_MIN) as u64);
+    }
+
+    /// Until when the cluster must be willing to run the write.
+    pub(super) fn runs_until(&self) -> Time {
+        self.deadline + self.upload_time
+    }
+
+    /// Moves the deadline to this time, if that is later. A write is settled that much later, too.
+    pub(super) fn postpone(&mut self, deadline: Time) {
+        let delay = deadline.since(self.deadline);
+        self.deadline = self.deadline + delay;
+        self.settle_at = self.settle_at.map(|at| at + delay);
     }
 
     /// From when the write is settled instead of repeated. `None`: it is not in doubt, or cannot be settled.

@@ -120,6 +120,40 @@ mod slow {
         site.expect_one_copy_of(3_300_000);
     }
 
+    /// Each command moves 6 MB, which takes longer than the default timeout.
+    #[test]
+    #[ignore = "make test-slow"]
+    fn large_value_crosses_a_thin_link_once() {
+        const BYTES: usize = 6_000_000;
+        let site = Site::new(20, 6_000_000);
+        std::fs::write(site.folder.path().join("file"), "x".repeat(BYTES)).expect("the folder is writable");
+
+        site.far("put value @file").ok();
+        site.expect_one_copy_of(BYTES);
+
+        // If a busy node is silent for a second, the client turns to the node's own address, which is not behind the link.
+        let read = |line: &str| {
+            let mut shell = run::with_path("sh");
+            shell.args(["-c", line]).env("SYNOD_ENDPOINTS", &site.entrance);
+            let crossed = (0..5).map(|_| (shell.run().ok(), site.link.take_carried_bytes())).find(|it| it.1 >= BYTES);
+            let (ran, carried) = crossed.expect("the value crosses the link");
+            assert!(carried < BYTES * 13 / 10, "{line}: the link has carried {carried} bytes");
+            assert!(!ran.stdout.is_empty(), "{line}: {}", ran.stderr);
+        };
+        read("synod get value");
+        read("synod export");
+        read("synod history value");
+        read("timeout 40 synod watch value --from 0 | head -n 1");
+
+        site.far("sync . d/").shows(0, "added 1");
+        site.expect_one_copy_of(BYTES);
+
+        // The value comes from the history, and goes back.
+        site.near("del value").ok();
+        site.far("undo 3").shows(0, "changed 1 key");
+        assert!((BYTES..BYTES * 26 / 10).contains(&site.link.take_carried_bytes()));
+    }
+
     #[test]
     #[ignore = "make test-slow"]
     fn reply_that_outlasts_the_timeout_names_the_flag() {

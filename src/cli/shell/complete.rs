@@ -86,6 +86,7 @@ impl Completion {
         if kept.as_ref().is_none_or(|(_, its_timeout)| *its_timeout != timeout) {
             let mut global = self.global.clone();
             global.timeout = timeout;
+            global.has_timeout_flag = true;
             *kept = global.client().ok().map(|client| (client, timeout));
         }
         let Some((client, _)) = kept.as_mut() else { return Vec::new() };

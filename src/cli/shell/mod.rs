@@ -223,7 +223,10 @@ impl Shell<'_> {
                 (flags, global.timeout, client)
             }
         };
-        Ok(&mut self.client.insert(kept).2)
+
+        let (.., client) = self.client.insert(kept);
+        client.set_waits_for_transfers(!global.has_timeout_flag);
+        Ok(client)
     }
 
     /// Runs a command as a process. Without `input`, it can read standard input only at a terminal.

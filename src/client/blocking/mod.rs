@@ -159,6 +159,12 @@ impl Client {
         end
     }
 
+    /// Whether the timeout counts from the last progress of a long request or reply, so that a thin link can carry it.
+    #[doc(hidden)]
+    pub fn set_waits_for_transfers(&mut self, waits: bool) {
+        self.pool.set_waits_for_transfers(0, waits);
+    }
+
     /// Lets a signal handler or another thread end a running operation. When `flag` is set, the operation ends within a
     /// tenth of a second with an error of the kind [`io::ErrorKind::Interrupted`]. The outcome of a write is unknown then.
     /// The client can be used again once the flag is cleared.
@@ -217,7 +223,9 @@ impl Client {
     /// After an interruption, they would repeat an operation that nobody waits for.
     fn start_again(&mut self) -> io::Result<()> {
         self.options = with_own_ids(self.options.clone())?;
-        self.pool = pool(self.new_machine(self.options.clone()), &self.security)?;
+        let mut machine = self.new_machine(self.options.clone());
+        machine.waits_for_transfers = self.pool.machine(0).waits_for_transfers;
+        self.pool = pool(machine, &self.security)?;
         self.process = process::id();
         Ok(())
     }

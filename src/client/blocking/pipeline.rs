@@ -50,7 +50,7 @@ pub struct Pipeline<T> {
     read_bytes: usize,
     /// Bytes of all answered requests.
     answered_bytes: usize,
-    /// When a request last began or ended.
+    /// When a request last began or ended, or was seen to make progress.
     active_at: Time,
 }
 
@@ -174,7 +174,10 @@ impl<T> Pipeline<T> {
             let stalled_at = self.active_at + client.options.timeout;
             self.turn(client, stalled_at.min(client.pool.now() + INTERRUPT_WAIT_MAX))?;
             if self.completions.is_empty() && client.pool.now() >= stalled_at {
-                client.pool.time_out(0);
+                match client.pool.machine(0).last_transfer() {
+                    Some(progressed) if progressed > self.active_at => self.active_at = progressed,
+                    Some(_) | None => client.pool.time_out(0),
+                }
             }
         }
         Ok(self.take_ended(client))

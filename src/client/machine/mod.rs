@@ -20,7 +20,7 @@
 //!
 //! `sending`: attempts, and what must be true before one. `replies`: what follows from the answers.
 //! `cluster`: staying with one cluster. `members`: the member list.
-//! `watches`: what only watches need. `within_node`: the client inside a node.
+//! `transfers`: long requests and replies. `watches`: what only watches need. `within_node`: the client inside a node.
 //!
 //! Not here: sockets and clocks (`pool`), the choice of an endpoint (`links`), the names of writes (`writes`), and what
 //! operations wait for (`operations`).
@@ -29,6 +29,7 @@ mod cluster;
 mod members;
 mod replies;
 mod sending;
+mod transfers;
 mod watches;
 mod within_node;
 
@@ -69,6 +70,8 @@ pub struct ClientMachine {
     closed: bool,
     /// Whether a write that exceeds the memory quota or the disks is retried, in case that keys are deleted meanwhile.
     pub(crate) waits_for_quota: bool,
+    /// Whether the timeout of an operation counts from the last progress of its request or reply.
+    pub(crate) waits_for_transfers: bool,
 }
 
 impl ClientMachine {
@@ -83,6 +86,7 @@ impl ClientMachine {
             closing: None,
             closed: false,
             waits_for_quota: true,
+            waits_for_transfers: false,
             options,
         }
     }
@@ -169,9 +173,12 @@ impl ClientMachine {
     }
 
     /// Begins an operation of the caller.
-    fn begin(&mut self, now: Time, operation: Operation) {
+    fn begin(&mut self, now: Time, mut operation: Operation) {
         if self.operations.callers() == 0 {
             self.links.forget_unreachable();
+        }
+        if self.waits_for_transfers {
+            operation.allow_for_upload();
         }
         self.operations.push(operation);
         self.writes.leave_idle_session(now);
@@ -303,6 +310,7 @@ impl ClientMachine {
         self.check_keepalives(now, effects);
 
         if self.operations.wake().is_some_and(|wake| wake <= now) {
+            self.postpone_deadlines();
             for serial in self.operations.late(now) {
                 self.time_out(now, serial, effects);
             }
@@ -314,17 +322,6 @@ impl ClientMachine {
         if self.closing.is_some_and(|deadline| deadline <= now) {
             self.give_up_callers(effects);
         }
-    }
-
-    /// A part of a long frame was sent or received, so the attempts that wait for it are not lost.
-    pub(crate) fn on_progress(&mut self, now: Time, endpoint: usize) {
-        self.links.on_progress(endpoint, now);
-    }
-
-    /// When the connection last made progress towards the answer to an operation's attempt.
-    fn progress_of(&self, serial: u64) -> Option<Time> {
-        let attempt = self.operations.get(serial).filter(|operation| !operation.is_watch())?.attempt()?;
-        self.links.get(attempt.endpoint).progress_since(attempt.sent)
     }
 
     /// Ends attempts that have waited too long without progress. If the endpoint has sent nothing since, its connection is
@@ -378,8 +375,7 @@ impl ClientMachine {
 
     /// Ends an operation whose time is over, and says so if the link was too slow for it.
     fn time_out(&mut self, now: Time, serial: u64, effects: &mut Vec<Effect>) {
-        let is_moving = self.progress_of(serial).is_some_and(|at| now.since(at) < self.options.attempt_timeout);
-        let reason = if is_moving {
+        let reason = if self.is_moving(now, serial) {
             Failure::new(Cause::Deadline, STILL_TRANSFERRING)
         } else {
             self.reason(serial)

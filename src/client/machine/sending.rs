@@ -149,7 +149,7 @@ pub(super) fn prepare(
     // the limit is outdated and the write cannot have run, give it a new name.
     if !must_keep_name
         && let Some(name) = operation.name
-        && name.valid_until.is_some_and(|limit| clock.is_outdated(limit, now, operation.deadline))
+        && name.valid_until.is_some_and(|limit| clock.is_outdated(limit, now, operation.runs_until()))
     {
         operation.forget_name();
         writes.end(&name, None);
@@ -157,7 +157,7 @@ pub(super) fn prepare(
 
     if operation.name.is_none() {
         operation.name = if Capability::WritesWithoutSession.is_in(needs.max(clock.version())) {
-            writes.name(clock.valid_until(now, operation.deadline))
+            writes.name(clock.valid_until(now, operation.runs_until()))
         } else if writes.session().is_some() {
             writes.name_in_session()
         } else {

@@ -32,6 +32,9 @@ impl ClientMachine {
         let serial = *self.watches_of(token).first()?;
         let operation = self.operations.get(serial)?;
         let duration = now.since(operation.unserved_since?);
+        if self.is_moving(now, serial) {
+            return None; // its first reply is arriving
+        }
 
         // Without any connection, the connection failures explain more than the watch's last refusal.
         let refusal = if self.links.trouble().is_none() { operation.failure() } else { None };

@@ -207,6 +207,10 @@ impl Pool {
         self.step(client, now, Input::Deadline);
     }
 
+    pub(super) fn set_waits_for_transfers(&mut self, client: usize, waits: bool) {
+        self.members[client].machine.waits_for_transfers = waits;
+    }
+
     pub(super) fn set_waits_for_quota(&mut self, client: usize, waits: bool) {
         self.members[client].machine.waits_for_quota = waits;
     }

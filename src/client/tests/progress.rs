@@ -1,8 +1,11 @@
 //! Scenarios of the client machine on a link that is slow, but moves.
 
 use super::script::*;
+use crate::machine::Input;
 use crate::outcome::STILL_TRANSFERRING;
-use synod_proto::wire::{Frame, Reply};
+use synod_paxos::time::Time;
+use synod_proto::kv::{Op, Range};
+use synod_proto::wire::{Code, Frame, Reply, RequestOp};
 
 impl Script {
     /// Lets time pass while a long frame moves to or from `a`.
@@ -89,4 +92,62 @@ fn deadline_blames_only_a_link_that_moves() {
         let (_, end) = script.ends.last().expect("it has ended");
         assert_eq!(end.failure().expect("it has failed").detail == STILL_TRANSFERRING, is_blamed, "{end}");
     }
+}
+
+/// A client that waits for transfers, and has begun to upload 1 MiB.
+fn uploading() -> Script {
+    let mut script = Script::in_version_2();
+    script.client.waits_for_transfers = true;
+    let put = Op::Put { key: "k".into(), value: vec![0; 1 << 20].into(), if_absent: false, want_previous: false };
+    script.submit(2, RequestOp::Write(put));
+    assert_eq!(script.did(), "a< put!2 low=2");
+    script
+}
+
+#[test]
+fn upload_postpones_the_deadline() {
+    let mut script = uploading();
+    script.transfer(10_000);
+    script.answer("a", written(9));
+    assert_eq!(script.did(), "2: done");
+
+    let (.., request) = script.requests.last().expect("it was sent");
+    assert!(matches!(request.op, RequestOp::WriteOnce { valid_until, .. } if valid_until.0 >= 10_000));
+}
+
+#[test]
+fn stalled_upload_ends_one_timeout_later() {
+    let mut script = uploading();
+    script.transfer(10_000);
+    script.wait(DEADLINE_MS - 1);
+    assert!(!script.did().contains("2: "));
+    script.wait(1);
+    assert!(script.did().contains("2: unknown"));
+}
+
+#[test]
+fn refused_uploads_do_not_postpone_the_deadline_for_ever() {
+    let mut script = uploading();
+    for _ in 0..10 {
+        script.transfer(3_000);
+        script.answer("a", not_done(Code::NoSpace));
+    }
+    assert!(script.ends.iter().any(|(token, _)| *token == 2), "{}", script.did());
+}
+
+#[test]
+fn watch_waits_while_its_reply_arrives() {
+    let mut script = Script::in_version_2();
+    let op = RequestOp::Watch { range: Range::of_key("k"), after: 5 };
+    script.step(Input::Submit { token: 2, op, deadline: Time(u64::MAX) });
+    for _ in 0..60 {
+        script.transfer(1_000);
+        script.client.on_bytes(script.now, script.endpoint("a"));
+    }
+    assert_eq!(script.did(), "a< watch");
+    assert!(script.client.outage(script.now, 2).is_none());
+
+    script.wait(1_000);
+    assert_eq!(script.did(), "close a; connect b");
+    assert!(script.client.outage(script.now, 2).is_some());
 }
