@@ -11,19 +11,18 @@
 //! If the cluster is unavailable and a node is stranded, its memory may be the last copy of the data. The backup then has
 //! what that node has applied, and a warning says so.
 
-mod window;
-
 use super::backup_file::{self, BackupFile, Written, file_error};
 use super::diagnosis::is_stranded;
 use super::{CliError, CliResult, Exit, Global, Output, exit};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IoSlice};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use synod_client::blocking::Client;
+use synod_client::blocking::{Client, Window};
 use synod_client::probe::look_up;
 use synod_client::source::Source;
 use synod_client::status::StatusView;
@@ -36,7 +35,6 @@ use synod_proto::kv::{Expect, Op};
 use synod_proto::units::round_size;
 use synod_proto::wire::transfer::{CHUNK_BYTES, OFFSET_OF_NO_BYTE, OFFSET_OF_RECEIPT};
 use synod_proto::wire::{Code, RequestOp, Served, Transfer};
-use window::Window;
 
 /// Pause before a node that is still taking its snapshot is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
@@ -46,6 +44,9 @@ const ROUNDS_MAX: u32 = 3;
 const DIALS_MAX: u32 = 8;
 /// Number of restarts because the snapshot being copied was replaced by a newer one.
 const RESTARTS_MAX: u32 = 10;
+/// Number of pieces that are requested ahead. A node drops the requests of a client beyond 16. When a snapshot is
+/// replaced, the requests for the old one still count, beside the first four for the new one.
+const WINDOW_PIECES: RangeInclusive<usize> = 4..=12;
 
 /// How long a node that has too little free space for a snapshot gets to free some. It reads its free space every
 /// second.
@@ -299,12 +300,14 @@ fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, floor
     copy.accept_offer(offer)?;
 
     let mut asked = copy.length;
-    let mut window = Window::new();
+    let mut window = Window::new(WINDOW_PIECES, global.timeout);
+    // For each open request, when it was sent and how many were open with it. A node answers them in order.
+    let mut open = VecDeque::new();
     while copy.length < offer.bytes {
-        while asked < offer.bytes && window.has_space() {
+        while asked < offer.bytes && open.len() < window.size() {
             let length = (offer.bytes - asked).min(CHUNK_BYTES as u64);
             source.ask(offer.slot, asked, length as u32)?;
-            window.on_request(now());
+            open.push_back((now(), open.len() + 1));
             asked += length;
         }
 
@@ -318,11 +321,14 @@ fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, floor
                     offer = newer;
                     copy.accept_offer(offer)?;
                     asked = copy.length;
-                    window = Window::new();
+                    window = Window::new(WINDOW_PIECES, global.timeout);
+                    open.clear();
                 }
             }
             Some(Transfer::Chunk { slot, offset, crc, bytes }) if slot == offer.slot => {
-                window.on_piece(now());
+                if let Some((sent, pieces)) = open.pop_front() {
+                    window.on_answer(pieces, now() - sent);
+                }
                 copy.put(offset, crc, &bytes)?;
             }
             Some(_) => {}
