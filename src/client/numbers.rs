@@ -69,6 +69,11 @@ impl Numbers {
         self.set(number, NumberState::Unknown);
     }
 
+    /// An unknown write is being settled, so its reply is awaited again.
+    pub(super) fn reopen(&mut self, number: u64) {
+        self.set(number, NumberState::Open);
+    }
+
     /// Ends the unknown writes that hold back the low mark.
     pub(super) fn release_unknown(&mut self) {
         while self.states.front() == Some(&NumberState::Unknown) {

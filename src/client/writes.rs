@@ -128,6 +128,13 @@ impl Writes {
         }
     }
 
+    /// Keeps the low mark from passing a write while it is being settled.
+    pub(super) fn on_settle(&mut self, write: WriteId) {
+        if unopened(write.client) == self.numbers.name() {
+            self.numbers.reopen(write.number);
+        }
+    }
+
     /// Lets the low mark pass the unknown writes. Once the cluster has seen that, they can no longer be settled.
     pub(super) fn release_unknown(&mut self) {
         self.numbers.release_unknown();

@@ -156,6 +156,33 @@ mod slow {
 
     #[test]
     #[ignore = "make test-slow"]
+    fn every_unknown_transaction_is_named() {
+        let cluster = start_cluster(1, &["--allow-faults"]);
+        let folder = directory();
+        // The first window holds both transactions of these files.
+        for number in 0..1_025 {
+            std::fs::write(folder.path().join(format!("{number:x}")), "").expect("the folder is writable");
+        }
+        let synod = |line: &str| cluster.synod(line.split(' ')).current_dir(&folder).run();
+        let stall_and_settle = |line: &str| {
+            synod("debug 1 fault slow-sync 4s 1m").ok();
+            let stalled = synod(line).shows(4, "2 transactions are unknown");
+            synod("debug 1 fault clear").ok();
+
+            let tokens = stalled.stderr.lines().find_map(|line| line.split_once("decides each: "));
+            for token in tokens.expect("it names them").1.split(' ') {
+                let settled = synod(&format!("settle {token} --timeout 30s"));
+                assert!(matches!(settled.code, Some(0 | 3)), "{settled:?}");
+            }
+        };
+
+        stall_and_settle("sync . / --split --timeout 2s");
+        synod("sync . / --split --timeout 30s").ok();
+        stall_and_settle("undo --to 0 --prefix / --yes --timeout 2s");
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
     fn reply_that_outlasts_the_timeout_names_the_flag() {
         let site = Site::new(20, 1_000_000);
         site.write_data(strings(1, 900_000));

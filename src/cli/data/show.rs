@@ -39,6 +39,14 @@ pub(in crate::cli) fn show_error(global: &Global, error: Error) -> CliResult {
     fail(global, &end)
 }
 
+/// Names all transactions of a command whose outcomes are unknown, if there are more than the one that its error names.
+pub(super) fn show_unknown_writes(writes: &[WriteId]) {
+    if writes.len() > 1 {
+        let tokens = Vec::from_iter(writes.iter().map(WriteId::to_string)).join(" ");
+        print_error(&format!("{} transactions are unknown, and `synod settle` decides each: {tokens}", writes.len()));
+    }
+}
+
 /// Shows a read that is not done, and returns the exit code.
 pub(in crate::cli) fn fail(global: &Global, end: &End) -> CliResult {
     print(&show_failure(global, end))?;

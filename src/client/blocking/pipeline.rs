@@ -39,6 +39,8 @@ pub struct Pipeline<T> {
     window: Window,
     /// The requests whose ends the caller has not taken, by token.
     open: BTreeMap<u64, Request<T>>,
+    /// The token of the last request that has begun.
+    last_token: u64,
     completions: VecDeque<Completion>,
     /// Bytes of the writes in `open`.
     write_bytes: usize,
@@ -89,6 +91,7 @@ impl<T> Pipeline<T> {
         Pipeline {
             window: Window::new(WINDOW_BYTES, client.options.timeout).with_slack(SLACK),
             open: BTreeMap::new(),
+            last_token: 0,
             completions: VecDeque::new(),
             write_bytes: 0,
             actions: 0,
@@ -101,8 +104,11 @@ impl<T> Pipeline<T> {
 
     /// Whether another request should begin now, whatever its size.
     pub fn has_space(&self) -> bool {
+        // Requests that have overtaken the oldest one count, too. A write that waited for a number would take that of
+        // the oldest as soon as its outcome is unknown, and the oldest could then not be settled.
+        let requests = self.open.first_key_value().map_or(0, |(oldest, _)| self.last_token - oldest + 1);
         let bytes = self.write_bytes + self.reads * self.read_bytes;
-        bytes < self.window.size() && self.open.len() < IN_FLIGHT_MAX as usize && self.actions < OPEN_ACTIONS_MAX
+        bytes < self.window.size() && requests < IN_FLIGHT_MAX && self.actions < OPEN_ACTIONS_MAX
     }
 
     /// The size that suits the next write, if the caller can choose. Heartbeats between the nodes wait behind a write, so
@@ -155,6 +161,7 @@ impl<T> Pipeline<T> {
         client.token += 1;
         let request = Request { tag, write_bytes, actions, began: now, answered_before: self.answered_bytes };
         self.open.insert(client.token, request);
+        self.last_token = client.token;
         self.active_at = now;
         now
     }

@@ -153,7 +153,10 @@ impl ClientMachine {
                 Some(failure) => refuse(token, failure, effects),
             },
             Input::Settle { token, write, deadline } => match self.refusal_now() {
-                None => self.begin(now, Operation::settle(token, write, now, deadline)),
+                None => {
+                    self.writes.on_settle(write);
+                    self.begin(now, Operation::settle(token, write, now, deadline));
+                }
                 Some(failure) => refuse(token, failure, effects),
             },
             Input::Unwatch { token } => self.unwatch(token, effects),

@@ -1,8 +1,8 @@
 //! The clients with sockets, against nodes without agreement.
 
 use super::node::FakeNode;
-use super::store;
-use crate::blocking::{Cas, Client, Error, Settled};
+use super::{script, store};
+use crate::blocking::{Cas, Client, Error, Pipeline, Settled};
 use crate::{Cause, ClientMachine, Completion, End, Options, Pool};
 use bytes::Bytes;
 use std::io::{self, Write};
@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
+use synod_proto::kv::command::IN_FLIGHT_MAX;
 use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Expect, Op, Range, Ttl, Txn};
 use synod_proto::wire::RequestOp;
 use synod_proto::wire::message::ErrorCode;
@@ -78,6 +79,32 @@ fn a_write_of_a_new_process_is_one_log_entry() {
         wait_until("the node has read all", || nodes[0].conduct.connections.load(Ordering::SeqCst) == 0);
         assert_eq!(applied() - before, entries, "version {version}");
     }
+}
+
+#[test]
+fn pipeline_has_no_space_for_a_write_without_a_number() {
+    let (nodes, addresses) = cluster_of_version(2, 1);
+    let conduct = &nodes[0].conduct;
+    let mut client = Client::connect(&addresses, options()).expect("a client");
+    let mut pipeline = Pipeline::new(&client);
+
+    // The first write gets no answer. The second one shows that the node has got past it.
+    conduct.is_silent.store(true, Ordering::SeqCst);
+    for count in 1..=2 {
+        pipeline.submit(&mut client, script::put(), ());
+        wait_until("the node has the write", || {
+            pipeline.poll(&mut client).expect("a poll");
+            conduct.requests.load(Ordering::SeqCst) == count
+        });
+    }
+    conduct.is_silent.store(false, Ordering::SeqCst);
+
+    for _ in 2..IN_FLIGHT_MAX {
+        assert!(pipeline.has_space());
+        pipeline.submit(&mut client, script::put(), ());
+        pipeline.wait(&mut client).expect("a poll");
+    }
+    assert!(!pipeline.has_space());
 }
 
 #[test]

@@ -9,7 +9,7 @@ use synod_proto::wire::{Code, Frame, Reply, RequestOp};
 
 impl Script {
     /// Lets time pass while a long frame moves to or from `a`.
-    fn transfer(&mut self, ms: u64) {
+    pub(super) fn transfer(&mut self, ms: u64) {
         for _ in 0..ms / 100 {
             self.wait(100);
             self.client.on_progress(self.now, self.endpoint("a"));

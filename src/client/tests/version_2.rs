@@ -7,6 +7,7 @@ use crate::{End, WriteId};
 use std::time::Duration;
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
+use synod_proto::kv::command::IN_FLIGHT_MAX;
 use synod_proto::kv::{Action, Answer, KeyChange, KeyChanges, Op, Query, Range, Txn};
 use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served};
 
@@ -399,4 +400,26 @@ fn a_list_with_types_asks_for_plain_values_if_the_node_or_its_leader_has_no_tags
         let (_, page) = crate::tasks::page_of(served.clone()).expect("a page");
         assert_eq!(page.entries[0].typed_value(), TypedValue::String("v".into()));
     }
+}
+
+#[test]
+fn low_mark_stays_below_a_write_that_is_being_settled() {
+    let mut script = Script::in_version_2();
+    script.put(2);
+    script.transfer(DEADLINE_MS);
+    let write = script.client.unknown_write(2).expect("its outcome is unknown");
+    script.settle(3, write);
+    let settle_id = script.requests.last().expect("it was sent").1;
+
+    // These writes use up the numbers that may be outstanding, so the next one must wait.
+    for token in 4..3 + IN_FLIGHT_MAX {
+        script.put(token);
+        script.answer("a", written(9));
+    }
+    script.did();
+    script.put(999);
+    assert_eq!(script.did(), "");
+
+    script.frame("a", settle_id, Frame::Reply(Reply { outcome: written(9), leader: None }));
+    assert_eq!(script.did(), "3: done; a< put!258 low=258");
 }

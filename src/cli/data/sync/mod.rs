@@ -9,7 +9,7 @@ mod moves;
 mod plan;
 mod writes;
 
-use super::show::{confirm, line, show_error};
+use super::show::{confirm, line, show_error, show_unknown_writes};
 use super::undo;
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
@@ -121,6 +121,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
         Err(error) => show_error(global, error)?,
     };
 
+    show_unknown_writes(&written.unknown);
     if (1..planned).contains(&written.keys) {
         print_error(&format!("{} of {planned} keys were already written; another sync writes the rest", written.keys));
     }

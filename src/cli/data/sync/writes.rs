@@ -5,8 +5,8 @@ use super::plan::{Step, Verdict};
 use crate::cli::{CliError, CliResult};
 use bytes::Bytes;
 use std::collections::{BTreeSet, VecDeque};
-use synod_client::Cause;
 use synod_client::blocking::{Client, Error, Pipeline};
+use synod_client::{Cause, WriteId};
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::txn::ACTIONS_MAX;
 use synod_proto::kv::{Action, Condition, Op, Test, Txn};
@@ -15,11 +15,13 @@ use synod_proto::wire::{Code, RequestOp};
 /// A revision may always hold this many bytes, so that a folder of small files is split by their number alone.
 const SPLIT_BYTES_MIN: usize = 96 << 10;
 
-/// What has certainly been written.
+/// What has been written.
 #[derive(Default)]
 pub(super) struct Written {
     pub(super) keys: usize,
     pub(super) revisions: Vec<u64>,
+    /// Further transactions, which may or may not take effect.
+    pub(super) unknown: Vec<WriteId>,
 }
 
 /// Which transactions may be in flight together.
@@ -125,6 +127,7 @@ fn write_groups(
             written.revisions.sort_unstable();
             return Ok(stop);
         };
+        written.unknown.extend(ended.write);
         let (batch, result) = ended.into_txn();
         let reason = match result {
             Ok(done) if done.held => {

@@ -13,7 +13,7 @@ mod writes;
 pub(in crate::cli) use offer::{offer, print_command};
 
 use super::history::{each_change, next_start, revision_of};
-use crate::cli::data::show::{confirm, line, show_error};
+use crate::cli::data::show::{confirm, line, show_error, show_unknown_writes};
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
@@ -129,6 +129,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
         let written = tally.written;
         let with = to.map(|to| format!(" with --to {to}")).unwrap_or_default();
         print_error(&format!("the undo has stopped after {written} of {keys}; repeat the command{with} for the rest"));
+        show_unknown_writes(&tally.unknown);
         return show_error(global, error).map_err(|error| {
             CliError::new(Exit::Unknown, format!("unknown, the last transactions may or may not take effect: {error}"))
         });
@@ -248,7 +249,7 @@ fn announce(steps: &[Step], to: Option<u64>, lost_up_to: Option<u64>, transactio
     }
 }
 
-fn summarize(Tally { written, skipped, revisions }: &Tally, is_dry: bool) {
+fn summarize(Tally { written, skipped, revisions, .. }: &Tally, is_dry: bool) {
     let keys = counted(*written, "key");
     match (written, is_dry) {
         (0, _) if *skipped == 0 => print_note("there is nothing to undo"),

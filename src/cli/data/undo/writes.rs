@@ -5,7 +5,7 @@ use super::plan::{Step, Verdict};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use synod_client::blocking::{Client, Error, Pipeline, TxnDone};
-use synod_client::{Cause, Failure};
+use synod_client::{Cause, Failure, WriteId};
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::txn::ACTIONS_MAX;
 use synod_proto::kv::{Action, ActionAnswer, Condition, Op, Test, Txn};
@@ -30,6 +30,8 @@ pub(super) struct Tally {
     pub(super) skipped: u64,
     /// The revisions that the undo itself has created.
     pub(super) revisions: Vec<u64>,
+    /// The transactions that were in flight together, and may or may not take effect.
+    pub(super) unknown: Vec<WriteId>,
 }
 
 pub(super) struct Writer<'a> {
@@ -87,6 +89,7 @@ impl Writer<'_> {
             }
 
             let Some(ended) = pipeline.wait(self.client).map_err(Error::Io)? else { break };
+            self.tally.unknown.extend(ended.write);
             let (batch, result) = ended.into_txn();
             match result {
                 Ok(done) if done.held => self.on_written(&batch, done),
