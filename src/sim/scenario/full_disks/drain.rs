@@ -12,7 +12,8 @@ impl Run {
     /// Removes the items in the workload's way, while the ballast still takes its space. Then removes the rest, and writes again.
     pub(super) fn empty(&mut self) -> Result<(), Violation> {
         if let Err(violation) = self.remove_items() {
-            let is_crowded = self.reached.has_late_file && self.site.state().usage() > self.site.advised_usage();
+            let had_other_file = self.reached.has_late_file || self.shape.flood.is_some();
+            let is_crowded = had_other_file && self.site.state().usage() > self.site.advised_usage();
             if violation.rule != Refusal::RULE || !is_crowded {
                 return Err(violation);
             }

@@ -3,7 +3,7 @@
 //! checker's rules, it checks:
 //!
 //! * `full-store-can-be-emptied`: No refusal of a write that adds nothing lasts, nor one of a consumer. Afterwards, puts succeed.
-//!   If another program's file has put the data beyond the limit, deleting what `synod doctor` advises ends any refusal.
+//!   If another program's file has taken the space of the next snapshot, deleting what `synod doctor` advises ends any refusal.
 //!   Native writes that free nothing, such as renewals, always leave the space for a delete.
 //! * `refusal-needs-full-disks`: No refusal lasts while a majority can hold two snapshots, three segments and the reserve.
 //! * `eviction-needs-full-disks`: Nothing is evicted while a majority has the reserve and one snapshot free, beside the space
@@ -156,13 +156,21 @@ impl Run {
             while self.add_items()? {}
         }
 
-        // A delete logs its key. If that takes most of what it frees, only more space can make a snapshot fit again.
-        let deletes_bytes = self.site.state().keys() as u64 * (self.shape.key_bytes + DELETE_OVERHEAD_BYTES);
-        if self.shape.late_file_eighths > 0 && deletes_bytes < self.site.state().bytes() / 3 * 2 {
-            self.site.add_late_file(&self.shape, self.shape.late_file_eighths, deletes_bytes);
+        if self.shape.late_file_eighths > 0 && self.do_deletes_free_space() {
+            self.site.add_late_file(&self.shape, self.shape.late_file_eighths, self.deletes_bytes());
             self.reached.has_late_file = true;
         }
         Ok(())
+    }
+
+    /// The log that the deletes of all keys would take.
+    fn deletes_bytes(&self) -> u64 {
+        self.site.state().keys() as u64 * (self.shape.key_bytes + DELETE_OVERHEAD_BYTES)
+    }
+
+    /// A delete logs its key. If that takes most of what it frees, only more space can make a snapshot fit again.
+    fn do_deletes_free_space(&self) -> bool {
+        self.deletes_bytes() < self.site.state().bytes() / 3 * 2
     }
 
     /// Runs the phases of the workload in order.

@@ -120,6 +120,14 @@ impl Site {
         self.scenario.machine(self.socket.node).expect("the node runs").state()
     }
 
+    /// Once every disk has been short, any follower may have fallen behind, and reads time out there.
+    pub(super) fn move_client_to_leader(&mut self) {
+        let Some(leader) = self.scenario.leader() else { return };
+        self.scenario.close(self.socket);
+        self.socket = self.scenario.connect(leader, Port::Redis);
+        self.scenario.run_for(STEP);
+    }
+
     /// The other program, if there is one, takes half of the free space, and the node has time to notice.
     pub(super) fn crowd(&mut self) {
         let Some(node) = self.crowded else { return };
