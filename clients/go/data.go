@@ -1,9 +1,13 @@
 package synod
 
 import (
+	"cmp"
 	"time"
 	"unicode/utf8"
 )
+
+// The type of every key that is no Redis collection.
+const typeString = "string"
 
 // object is a JSON object in a request.
 type object map[string]any
@@ -136,16 +140,18 @@ type Answer struct {
 // Entry is a key that was read. Keys and values may hold any bytes.
 type Entry struct {
 	Key      string
-	Value    string        // empty for a Redis collection
+	Value    string        // empty for a Redis collection, whose elements only Redis clients read
 	Version  int64         // the revision of the key's last change
 	TTL      time.Duration // the remaining time; 0 if the key does not expire
 	Revision int64         // the store's revision at the read; a watch after it reports every later change
+	Type     string        // "string", or the type of a Redis collection: "hash", "list", "set", "zset" or "stream"
 }
 
 // Change is a change of one key.
 type Change struct {
 	Key, Value string
-	Deleted    bool // the key was deleted, or has expired
+	Deleted    bool   // the key was deleted, or has expired
+	Type       string // as in [Entry]; empty if the key is gone
 }
 
 // Event has all watched changes of one revision.
@@ -158,12 +164,14 @@ type Event struct {
 type Snapshot struct {
 	Revision int64
 	Values   map[string]string
+	// Collections has the type of each key that holds a Redis collection. The value of such a key is empty.
+	Collections map[string]string
 }
 
 // item is an entry, an answer or a change in a response. Of a field and its base64 form, at most one is set.
 type item struct {
-	Key, Value, Answer, Change, Error string
-	Version, Created, Number, Length  int64
+	Key, Value, Type, Answer, Change, Error string
+	Version, Created, Number, Length        int64
 
 	KeyBytes   []byte `json:"key_base64"`
 	ValueBytes []byte `json:"value_base64"`
@@ -186,8 +194,18 @@ type reply struct {
 func (i item) key() string   { return i.Key + string(i.KeyBytes) }
 func (i item) value() string { return i.Value + string(i.ValueBytes) }
 
+// keyType returns the type of an entry or a put. Events do not name the type of a string.
+func (i item) keyType() string { return cmp.Or(i.Type, typeString) }
+
+func (i item) change() Change {
+	if i.Change != "put" {
+		return Change{Key: i.key(), Deleted: true}
+	}
+	return Change{Key: i.key(), Value: i.value(), Type: i.keyType()}
+}
+
 func (i item) entry(revision int64) Entry {
-	return Entry{i.key(), i.value(), i.Version, time.Duration(i.TTLMs) * time.Millisecond, revision}
+	return Entry{i.key(), i.value(), i.Version, time.Duration(i.TTLMs) * time.Millisecond, revision, i.keyType()}
 }
 
 func (i item) answer() Answer {
@@ -200,7 +218,7 @@ func (i item) answer() Answer {
 func (r *reply) event() Event {
 	event := Event{Revision: r.Revision}
 	for _, change := range r.Changes {
-		event.Changes = append(event.Changes, Change{change.key(), change.value(), change.Change != "put"})
+		event.Changes = append(event.Changes, change.change())
 	}
 	return event
 }

@@ -19,7 +19,8 @@ func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[Snapshot, 
 	return func(yield func(Snapshot, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		m := &mirror{state: Snapshot{Values: map[string]string{}}, current: time.Now()}
+		m := &mirror{state: Snapshot{Values: map[string]string{}, Collections: map[string]string{}}}
+		m.current = time.Now()
 		m.changed.L = &m.mutex
 		go func() { m.end(c.feed(ctx, prefix, m)) }()
 		for {
@@ -127,7 +128,10 @@ func (m *mirror) next() (Snapshot, error) {
 func (m *mirror) copyState() Snapshot {
 	m.isCopying = true
 	m.mutex.Unlock()
-	snapshot := Snapshot{m.state.Revision, maps.Clone(m.state.Values)}
+	snapshot := Snapshot{Revision: m.state.Revision, Values: maps.Clone(m.state.Values)}
+	if len(m.state.Collections) > 0 {
+		snapshot.Collections = maps.Clone(m.state.Collections)
+	}
 	m.mutex.Lock()
 	m.isCopying = false
 	return snapshot
@@ -144,12 +148,18 @@ func (m *mirror) apply(count int) {
 	for _, next := range m.pending[:count] {
 		if next.isReload {
 			clear(m.state.Values)
+			clear(m.state.Collections)
 		}
 		for _, change := range next.Changes {
 			if change.Deleted {
 				delete(m.state.Values, change.Key)
 			} else {
 				m.state.Values[change.Key] = change.Value
+			}
+			if change.Deleted || change.Type == typeString {
+				delete(m.state.Collections, change.Key)
+			} else {
+				m.state.Collections[change.Key] = change.Type
 			}
 		}
 		m.state.Revision = next.Revision

@@ -104,7 +104,13 @@ func (s *scanner) field(i *item, name []byte) bool {
 		return s.number(&i.Number)
 	case "ttl_ms":
 		return s.number(&i.TTLMs)
-	case "type", "time", "user", "cause", "lease":
+	case "type":
+		if s.skip(`"` + typeString + `"`) { // saves an allocation for most keys
+			i.Type = typeString
+			return true
+		}
+		return s.text(&i.Type)
+	case "time", "user", "cause", "lease":
 		return s.quoted() != nil
 	}
 	return false

@@ -13,8 +13,8 @@ func FuzzJSON(f *testing.F) {
 		f.Add(text, int64(-1)<<63)
 	}
 	f.Fuzz(func(t *testing.T, text string, number int64) {
-		entry := object{"version": number, "user": text}.with("key", text).with("value", text)
-		data := object{"held": true, "revision": number, "changes": []object{entry, {}}, "answers": []object{}}.encode()
+		entry := object{"version": number, "user": text, "type": "string"}.with("key", text).with("value", text)
+		data := object{"held": true, "revision": number, "changes": []object{entry, {}, {"type": "hash"}}, "answers": []object{}}.encode()
 		var want, got reply
 		if err := json.Unmarshal(data, &want); err != nil || want.Changes[0].value() != text {
 			t.Fatalf("%s does not encode %q: %v", data, text, err)

@@ -152,6 +152,11 @@ func (c *Client) LockHolder(ctx context.Context, name string) (Holder, error) {
 	if err != nil {
 		return Holder{}, err
 	}
+	if found.keyType() != typeString {
+		cause := fmt.Sprintf("the key %q holds a Redis %s, and not a lock", "lock/"+name, found.Type)
+		return Holder{}, newError(ErrNotDone, "wrong_type", cause)
+	}
+
 	holder := found.value()
 	if end := strings.LastIndex(holder, ",id="); end >= 0 {
 		holder = holder[:end]

@@ -337,6 +337,9 @@ export class Client {
    */
   async lockHolder(name, options = {}) {
     const found = await find(this.#transport, `/v1/keys/lock/${escape(name)}`, checked(options, 'signal').signal);
+    if (found?.type && found.type !== 'string') {
+      throw new NotDoneError('wrong_type', `the key lock/${name} holds a Redis ${found.type}, and not a lock`);
+    }
     return found && { name: textOf(found, 'value').replace(/^(.*),id=.*$/s, '$1'), token: found.created };
   }
 }

@@ -36,15 +36,28 @@ import { isUint8Array } from 'node:util/types';
 /**
  * @typedef {object} Entry A key that was read.
  * @property {string} key
- * @property {string} value Empty for a Redis collection.
+ * @property {string} value Empty for a Redis collection, whose elements only Redis clients read. Check `type`.
+ * @property {string} [type] `string`, or the type of a Redis collection: `hash`, `list`, `set`, `zset` or `stream`.
  * @property {number} version The revision of the key's last change.
  * @property {number} [ttlMs] The remaining time, if the key expires.
  * @property {number} revision The store's revision at the read. A watch after it reports every later change.
  */
 
-/** @typedef {{ key: string, value: string | undefined }} Change Without a value, the key was deleted or has expired. */
+/**
+ * @typedef {object} Change
+ * @property {string} key
+ * @property {string | undefined} value Undefined if the key was deleted or has expired. Empty for a Redis collection.
+ * @property {string} [type] As in an entry, unless the key is gone.
+ */
+
 /** @typedef {{ revision: number, changes: Change[] }} WatchEvent All watched changes of one revision. */
-/** @typedef {{ revision: number, values: Map<string, string> }} Snapshot The keys with a prefix at one revision. */
+
+/**
+ * @typedef {object} Snapshot The keys with a prefix at one revision.
+ * @property {number} revision
+ * @property {Map<string, string>} values
+ * @property {Map<string, string>} collections The type of each key that holds a Redis collection. Its value is empty.
+ */
 
 // In bytes that are not UTF-8, each byte above 0x7f becomes a lone surrogate. So any key or value fits a string.
 const ESCAPE = 0xdc00;
@@ -96,10 +109,19 @@ export function encode(fields) {
   return Object.fromEntries(encoded);
 }
 
+/**
+ * Adds the type of a key. That of a string is not enumerable, because programs compare whole entries and changes.
+ * @type {<T extends object>(fields: T, type?: string) => T}
+ */
+function withType(fields, type = 'string') {
+  const enumerable = type !== 'string';
+  return Object.defineProperty(fields, 'type', { value: type, enumerable, writable: true, configurable: true });
+}
+
 /** @type {(json: Json, revision: number) => Entry} */
 export function entryOf(json, revision) {
   const { version, ttl_ms: ttlMs } = json;
-  return { key: textOf(json, 'key'), value: textOf(json, 'value'), version, ttlMs, revision };
+  return withType({ key: textOf(json, 'key'), value: textOf(json, 'value'), version, ttlMs, revision }, json.type);
 }
 
 /** @type {(json: Json) => Answer} */
@@ -110,8 +132,9 @@ export function answerOf(json) {
 
 /** @type {(json: Json) => Change[]} */
 export function changesOf({ changes = [] }) {
-  return changes.map((/** @type {Json} */ json) => ({
-    key: textOf(json, 'key'),
-    value: json.change === 'put' ? textOf(json, 'value') : undefined,
-  }));
+  return changes.map((/** @type {Json} */ json) => {
+    const key = textOf(json, 'key');
+    if (json.change !== 'put') return { key, value: undefined };
+    return withType({ key, value: textOf(json, 'value') }, json.type);
+  });
 }

@@ -64,6 +64,8 @@ async function feed(transport, path, mirror, signal) {
 class Mirror {
   /** @type {Map<string, string>} */
   #values = new Map();
+  /** @type {Map<string, string>} */
+  #collections = new Map();
   #revision = 0;
   /** The consumer has not seen the values. */
   #isNew = false;
@@ -106,7 +108,7 @@ class Mirror {
     if (!this.#isNew) this.#apply(1);
     this.#isNew = false;
     if (this.#pending.length === 0) this.#current = performance.now();
-    return { revision: this.#revision, values: new Map(this.#values) };
+    return { revision: this.#revision, values: new Map(this.#values), collections: new Map(this.#collections) };
   }
 
   #skipIfBehind() {
@@ -116,10 +118,15 @@ class Mirror {
   /** @param {number} count How many of the oldest pending updates. */
   #apply(count) {
     for (const { revision, changes, isReload } of this.#pending.splice(0, count)) {
-      if (isReload) this.#values.clear();
-      for (const { key, value } of changes) {
+      if (isReload) {
+        this.#values.clear();
+        this.#collections.clear();
+      }
+      for (const { key, value, type } of changes) {
         if (value === undefined) this.#values.delete(key);
         else this.#values.set(key, value);
+        if (type === undefined || type === 'string') this.#collections.delete(key);
+        else this.#collections.set(key, type);
       }
       this.#revision = revision;
       this.#isNew = true;

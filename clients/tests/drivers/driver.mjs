@@ -27,6 +27,20 @@ const ops = {
     const names = keys.toString('latin1').split(' ');
     return Promise.all(names.map((name) => ops.get(Buffer.from(name, 'latin1')).catch(failure)));
   },
+  type: async (key, _, at) => (await client.get(key, { at: at || undefined })).type,
+  async list_types(prefix) {
+    const types = {};
+    for await (const { key, type } of client.list(prefix)) types[key] = type;
+    return types;
+  },
+  async watch_types(prefix, _, after) {
+    for await (const { changes } of client.watch(prefix, { prefix: true, after })) {
+      say(Object.fromEntries(changes.map((it) => [it.key, it.type ?? ''])));
+    }
+  },
+  async follow_types(prefix) {
+    for await (const { collections } of client.follow(prefix)) say(Object.fromEntries(collections));
+  },
   put: (key, value, n) => client.put(key, value, { ttlMs: n || undefined }),
   cas: (key, value, version) => client.compareAndSet(key, value, { version }),
   cas_ttl: (key, value, ttlMs) => client.compareAndSet(key, value, { version: 0, ttlMs }),

@@ -34,6 +34,16 @@ def run(client, op, key, value, n):
             return shown(client.get(key, at=n or None))
         case "gets":
             return [shown(result) for result in client.get_together(key.split(b" "))]
+        case "type":
+            return client.get(key, at=n or None).type
+        case "list_types":
+            return {entry.key: entry.type for entry in client.list(key)}
+        case "watch_types":
+            for event in client.watch(key, prefix=True, after=n):
+                say({it.key: it.type or "" for it in event.changes})
+        case "follow_types":
+            for values in client.follow(key):
+                say(values.collections)
         case "put":
             return client.put(key, value, ttl=n / 1000 if n else None)
         case "cas":

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import dataclasses
 import math
 from dataclasses import dataclass
 from typing import Any, Literal
@@ -131,13 +132,15 @@ class Entry:
 
     key: str
     value: str
-    """Empty for a Redis collection."""
+    """Empty for a Redis collection, whose elements only Redis clients read. Check `type`."""
     version: int
     """The revision of the key's last change."""
     ttl: float | None
     """The remaining seconds. None: the key does not expire."""
     revision: int
     """The store's revision at the read. A watch after it reports every later change."""
+    type: str = "string"
+    """`string`, or the type of a Redis collection: `hash`, `list`, `set`, `zset` or `stream`."""
 
 
 @dataclass(frozen=True)
@@ -175,7 +178,9 @@ class TxnResult:
 class Change:
     key: str
     value: str | None
-    """None: the key was deleted, or has expired."""
+    """None: the key was deleted, or has expired. Empty for a Redis collection."""
+    type: str | None = dataclasses.field(default=None, compare=False)
+    """As in `Entry`, or None if the key is gone. It is not compared, so a change equals `Change(key, value)`."""
 
 
 @dataclass(frozen=True)
@@ -189,14 +194,21 @@ class Event:
 class Snapshot(dict[str, str]):
     """The keys with a prefix and their values, as they were at `revision`."""
 
-    def __init__(self, values: dict[str, str], revision: int) -> None:
+    def __init__(self, values: dict[str, str], revision: int, collections: dict[str, str] | None = None) -> None:
         super().__init__(values)
         self.revision = revision
+        self.collections = dict(collections or {})
+        """The type of each key that holds a Redis collection. The value of such a key is empty."""
+
+
+def type_of(json: Json) -> str:
+    """Events and the answers of transactions do not name the type of a string."""
+    return json.get("type") or "string"
 
 
 def entry_of(json: Json, revision: int) -> Entry:
     ttl = json["ttl_ms"] / 1000 if "ttl_ms" in json else None
-    return Entry(text_of(json, "key"), text_of(json, "value"), json["version"], ttl, revision)
+    return Entry(text_of(json, "key"), text_of(json, "value"), json["version"], ttl, revision, type_of(json))
 
 
 def answer_of(json: Json) -> Answer:
@@ -207,6 +219,8 @@ def answer_of(json: Json) -> Answer:
 
 def changes_of(json: Json) -> list[Change]:
     return [
-        Change(text_of(change, "key"), text_of(change, "value") if change["change"] == "put" else None)
+        Change(text_of(change, "key"), text_of(change, "value"), type_of(change))
+        if change["change"] == "put"
+        else Change(text_of(change, "key"), None)
         for change in json.get("changes", [])
     ]

@@ -86,6 +86,8 @@ class Keys:
     async def lock_holder(self, name: str) -> Holder | None:
         """Tells who holds a lock. Returns None if it is free."""
         found = await find(self._transport, "lock/" + name)
+        if found and (kind := data.type_of(found)) != "string":
+            raise NotDoneError("wrong_type", f"the key {'lock/' + name!r} holds a Redis {kind}, and not a lock")
         return Holder(data.text_of(found, "value").rsplit(",id=", 1)[0], found["created"]) if found else None
 
     async def _write(self, op: Op, condition: If | None = None) -> Json:

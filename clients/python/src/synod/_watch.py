@@ -138,6 +138,7 @@ class Follower:
         self._closed = transport.closed
         self._stream = Stream(transport, "prefix=" + escape(prefix))
         self._values: dict[str, str] = {}
+        self._collections: dict[str, str] = {}
         self._revision: int | None = None  # None: the values are incomplete
         self._caught_up = 0.0  # when no event was last left to apply
         self._has_news = False  # the consumer has not got the current values
@@ -147,7 +148,7 @@ class Follower:
         while not self._closed.is_set():
             if self._has_news:
                 self._has_news = False
-                return Snapshot(self._values, self._revision or 0)
+                return Snapshot(self._values, self._revision or 0, self._collections)
             if not self._stream.is_open:
                 await self._open()
                 continue
@@ -169,6 +170,7 @@ class Follower:
     async def _open(self) -> None:
         if self._revision is None:
             self._values.clear()
+            self._collections.clear()
         try:
             await self._stream.open("&initial" if self._revision is None else f"&after={self._revision}")
         except CompactedError:
@@ -190,6 +192,11 @@ class Follower:
                 self._values.pop(change.key, None)
             else:
                 self._values[change.key] = change.value
+            if change.type is None or change.type == "string":
+                self._collections.pop(change.key, None)
+            else:
+                self._collections[change.key] = change.type
+
         is_news = name == "change" or (name == "progress" and self._revision is None)
         self._revision = fields.get("revision", self._revision)
         return is_news

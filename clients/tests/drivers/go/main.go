@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log"
+	"maps"
 	"os"
 	"strconv"
 	"strings"
@@ -67,6 +68,32 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 	case "get":
 		entry, err := client.Get(ctx, key)
 		return []any{hexed(entry.Value), entry.Version, entry.TTL > 0}, err
+	case "type":
+		entry, err := client.Get(ctx, key)
+		if n != 0 {
+			entry, err = client.GetAt(ctx, key, n)
+		}
+		return entry.Type, err
+	case "list_types":
+		types := map[string]string{}
+		for entry, err := range client.List(ctx, key) {
+			types[entry.Key] = must(entry, err).Type
+		}
+		return types, nil
+	case "watch_types":
+		for event, err := range client.Watch(ctx, key, synod.WithPrefix(), synod.After(n)) {
+			types := map[string]string{}
+			for _, it := range must(event, err).Changes {
+				types[it.Key] = it.Type
+			}
+			say(types)
+		}
+	case "follow_types":
+		for snapshot, err := range client.Follow(ctx, key) {
+			types := map[string]string{}
+			maps.Copy(types, must(snapshot, err).Collections)
+			say(types)
+		}
 	case "put":
 		if n != 0 {
 			return client.Put(ctx, key, value, synod.WithTTL(span))
