@@ -21,6 +21,7 @@ type Client struct {
 	tickets     tickets
 	calls       turns // of the ordinary calls
 	window      window
+	callbacks   atomic.Int32 // how many calls of OnRetry are running
 	lockTurns   lockTurns
 	withdrawals withdrawals
 	created     time.Time

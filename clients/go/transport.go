@@ -25,13 +25,15 @@ type request struct {
 
 // call sends an ordinary request when its turn has come. Renewals, releases, lock requests and watches use send
 // instead, so that they neither wait behind a burst nor hold it up.
-func (c *Client) call(ctx context.Context, r request) (*response, error) {
+func (c *Client) call(ctx context.Context, r request) (result *response, err error) {
 	began := time.Since(c.created)
 	if err := c.calls.enter(ctx, c.config.TurnTimeout); err != nil {
 		return nil, err
 	}
 	defer c.calls.leave()
-	if len(r.body) > smallBytesMax {
+
+	// A call that OnRetry makes would wait for the place of the call that has failed.
+	if len(r.body) > smallBytesMax && c.callbacks.Load() == 0 {
 		left := c.config.TurnTimeout
 		if left > 0 {
 			left = max(left-(time.Since(c.created)-began), 1)
@@ -40,14 +42,18 @@ func (c *Client) call(ctx context.Context, r request) (*response, error) {
 		if err != nil {
 			return nil, err
 		}
-		defer c.window.leave(place)
+		defer func() {
+			place.hasSucceeded = result != nil
+			c.window.leave(place)
+		}()
 	}
+
 	// Waiting counts only while no call is answered. So any burst gets through, but fails together in an outage.
 	stalled := time.Since(c.created) - max(began, time.Duration(c.answered.Load()))
 	if r.timeout = c.config.Timeout - stalled; r.timeout <= 0 {
 		return nil, newError(ErrUnavailable, "timeout", "no node has served the calls ahead of this one")
 	}
-	result, err := c.send(ctx, r)
+	result, err = c.send(ctx, r)
 	if err == nil || isRefusal(err) {
 		c.answered.Store(int64(time.Since(c.created)))
 	}
@@ -133,6 +139,8 @@ func (c *Client) leave(ctx context.Context, node int, err Error) {
 		err.kind = ErrUnavailable
 	}
 	if c.config.OnRetry != nil && ctx.Err() == nil {
+		c.callbacks.Add(1)
+		defer c.callbacks.Add(-1)
 		c.config.OnRetry(&err)
 	}
 }

@@ -65,6 +65,18 @@ func TestEndedContextLeavesSilentNode(t *testing.T) {
 	expect(t, errorOf(client.Get(background, "a")), nil)
 }
 
+func TestLargeWriteInsideOnRetry(t *testing.T) {
+	failed := node(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) })
+	client := clientOf(t, failed, node(t, healthy))
+	large := strings.Repeat("x", thinLinkBytes)
+	inner := errors.New("OnRetry has not run")
+	client.config.TurnTimeout = 5 * time.Second
+	client.config.OnRetry = func(error) { inner = errorOf(client.Put(background, "log", large)) }
+
+	expect(t, errorOf(client.Put(background, "a", large)), nil)
+	expect(t, inner, nil)
+}
+
 func TestEndedContextKeepsHealthyNode(t *testing.T) {
 	ctx, cancel := context.WithCancel(background)
 	defer cancel()

@@ -31,6 +31,8 @@ type place struct {
 	load     float64 // the bytes under way when this request began, including its own
 	began    time.Time
 	admitted chan struct{}
+
+	hasSucceeded bool // the caller sets it before it leaves
 }
 
 // enter waits for a place, which the caller must leave. A timeout of 0 means no limit.
@@ -73,10 +75,10 @@ func (w *window) leave(p *place) {
 func (w *window) adjust(p *place) {
 	took := max(time.Since(p.began), time.Microsecond)
 	carried := p.load * w.target.Seconds() / took.Seconds()
-	if took < w.target {
-		w.limit = max(w.limit, min(carried, w.limit+p.size))
-	} else {
+	if took >= w.target {
 		w.limit = max(thinLinkBytes, min(carried, w.limit))
+	} else if p.hasSucceeded { // a call can fail before the link has carried it
+		w.limit = max(w.limit, min(carried, w.limit+p.size))
 	}
 }
 

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import synod
 from harness import PATIENCE, ROOT, Link, in_background, run, wait_for
-from scripted import done, response, scripted
+from scripted import done, refusal, response, scripted
 from synod import _http, _settings, _threads
 
 ENTRY = json.dumps({"key": "k", "value": "v", "version": 1, "revision": 1}).encode()
@@ -110,6 +110,20 @@ def test_dead_connections_cost_one_retry(cluster, monkeypatch):
         link.is_cut = False
         assert client.get("none") is None
     assert len(retries) == 1
+
+
+@pytest.mark.parametrize("calls_max", [1, 64])
+def test_write_inside_on_retry(calls_max: int) -> None:
+    def on_retry(_: synod.SynodError) -> None:
+        versions.append(client.put("log", "x" * 300_000))
+
+    versions = []
+    with (
+        scripted(*[refusal(503, "no_leader")] * 2, done()) as (url, _),
+        synod.Client(url, on_retry=on_retry, calls_max=calls_max, turn_timeout=5) as client,
+    ):
+        versions.append(client.put("k", "x" * 300_000))
+    assert versions == [1, 1]
 
 
 def test_closed_idle_connection_is_no_attempt(cluster, monkeypatch):

@@ -3,8 +3,11 @@
 import os
 import shutil
 import signal
+import time
+from collections.abc import Callable
 
-from harness import Cluster, Driver, Link, failure, in_background, unhexed
+import pytest
+from harness import Cluster, Driver, Link, failure, in_background, unhexed, wait_for
 from scripted import LOST, done, refusal, response, scripted
 
 BAD_REQUEST = refusal(400, "bad_request")
@@ -109,3 +112,18 @@ def test_cluster_created_again(start, tmp_path):
             each.process.send_signal(signal.SIGCONT)
         assert unhexed(follower.receive()[1]) == {"k/new": ""}
         assert watcher.receive() == failure("compacted", "compacted")
+
+
+@pytest.mark.parametrize("are_done", [False, True])
+def test_only_answered_writes_widen_the_window(start: Callable[..., Driver], are_done: bool) -> None:
+    puts = 16
+    at_first = 5  # of 100 kB, in 512 KiB
+    with scripted(*[done() if are_done else BAD_REQUEST] * puts, None) as (url, seen):
+        call = start(url)
+        assert call("puts", "k", "x" * 100_000, puts) == (puts if are_done else 0)
+
+        call.send("puts", "k", "x" * 100_000, puts)
+        wait_for("the window is full", lambda: len(seen) >= puts + at_first + are_done)
+        time.sleep(0.3)
+        under_way = len({it.key for it in seen[puts:]})
+    assert under_way > at_first if are_done else under_way == at_first

@@ -114,6 +114,7 @@ export class Transport {
     if (turn) await this.#countWait(turn, timing);
     else await undefined; // the node's time must not run while the caller is still starting a burst
     let place;
+    let reply;
     try {
       const plain = messageOf(request);
       const size = largeSize(plain);
@@ -121,14 +122,14 @@ export class Transport {
         const entering = this.#window.enter(size, request.signal, this.#turnTimeoutMs - timing.waitedMs);
         place = await this.#countWait(entering, timing);
       }
-      const reply = await this.send(request, timing.began, plain);
+      reply = await this.send(request, timing.began, plain);
       this.#answered = performance.now();
       return reply;
     } catch (error) {
       if (error instanceof NotDoneError && !isOutage(error)) this.#answered = performance.now();
       throw error;
     } finally {
-      if (place) this.#window.leave(place);
+      if (place) this.#window.leave(place, reply !== undefined);
       this.#calls.release();
     }
   }

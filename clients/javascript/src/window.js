@@ -50,13 +50,17 @@ export class Window {
     return place;
   }
 
-  /** @param {Place} place */
-  leave({ size, load, began }) {
+  /** @type {(place: Place, hasSucceeded: boolean) => void} */
+  leave({ size, load, began }, hasSucceeded) {
     this.#load -= size;
     const tookMs = Math.max(performance.now() - began, 0.001);
     const carried = (load * this.#targetMs) / tookMs;
-    if (tookMs < this.#targetMs) this.#limit = Math.max(this.#limit, Math.min(carried, this.#limit + size));
-    else this.#limit = Math.max(THIN_LINK_BYTES, Math.min(carried, this.#limit));
+    if (tookMs >= this.#targetMs) {
+      this.#limit = Math.max(THIN_LINK_BYTES, Math.min(carried, this.#limit));
+    } else if (hasSucceeded) {
+      // A call can fail before the link has carried it.
+      this.#limit = Math.max(this.#limit, Math.min(carried, this.#limit + size));
+    }
     this.#admit();
   }
 

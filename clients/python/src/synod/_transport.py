@@ -75,11 +75,17 @@ class Reply:
         return (text, self.sent) if text else None
 
 
+class ThreadState(threading.local):
+    is_in_callback = False
+    """The thread is running `on_retry`."""
+
+
 class Transport:
     def __init__(self, settings: Settings, new_runtime: Callable[[int], Runtime], node: int = 0) -> None:
         self.settings = settings
         self._new_runtime = new_runtime
         self._node = node
+        self._thread = ThreadState()
         self._answered = 0.0  # when a call that needed a turn last got a node's answer
         # When each node's first unanswered attempt began. A node that has never answered counts as silent.
         self._silent_since = dict.fromkeys(range(len(settings.nodes)), -math.inf)
@@ -105,11 +111,15 @@ class Transport:
 
     async def send(self, request: Request) -> Reply:
         """Sends a request when its turn has come."""
+        if self._thread.is_in_callback:  # the call that has failed keeps its turn until the callback returns
+            return await self.send_now(request)
+
         self._forget_parent()
         turns = self._turns
         request.began = (request.replaces and request.replaces.began) or time.monotonic()
         request.waited = 0
         window = None
+        reply = None
         try:
             if turn := turns.enter(request):
                 request.began = await self._await_turn(request, turn, request.began)
@@ -127,7 +137,7 @@ class Transport:
             raise
         finally:
             if window:
-                window.leave(request)
+                window.leave(request, has_succeeded=reply is not None)
             turns.leave(request)
 
     async def send_now(self, request: Request) -> Reply:
@@ -144,8 +154,14 @@ class Transport:
         """Makes later requests begin at another node."""
         if self._node == node:
             self._node = (node + 1) % len(self.settings.nodes)
-        if error and self.settings.on_retry:
-            self.settings.on_retry(transient(error) if isinstance(error, UnknownOutcomeError) else error)
+
+        # In an outage, a callback that makes a call would otherwise recurse without end.
+        if error and self.settings.on_retry and not self._thread.is_in_callback:
+            self._thread.is_in_callback = True
+            try:
+                self.settings.on_retry(transient(error) if isinstance(error, UnknownOutcomeError) else error)
+            finally:
+                self._thread.is_in_callback = False
 
     async def close(self) -> None:
         self._forget_parent()

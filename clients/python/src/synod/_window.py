@@ -45,22 +45,22 @@ class Window:
             self._admit()
         return flag
 
-    def leave(self, call: object) -> None:
+    def leave(self, call: object, has_succeeded: bool) -> None:
         """Ends a call's place or its wait."""
         with self._mutex:
             self._waiting.pop(call, None)
             if place := self._running.pop(call, None):
                 self._load -= place.size
-                self._adjust(place)
+                self._adjust(place, has_succeeded)
             self._admit()
 
-    def _adjust(self, place: Place) -> None:
+    def _adjust(self, place: Place, has_succeeded: bool) -> None:
         took = max(time.monotonic() - place.began, 1e-6)
         carried = place.load * self._target / took
-        if took < self._target:
-            self._limit = max(self._limit, min(carried, self._limit + place.size))
-        else:
+        if took >= self._target:
             self._limit = max(THIN_LINK_BYTES, min(carried, self._limit))
+        elif has_succeeded:  # a call can fail before the link has carried it
+            self._limit = max(self._limit, min(carried, self._limit + place.size))
 
     def _admit(self) -> None:
         while self._waiting:
