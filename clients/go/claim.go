@@ -59,6 +59,7 @@ func (c *Client) claim(ctx context.Context, name string, options LockOptions, w 
 			if options.Strict {
 				lease.verdict = sync.OnceValue(func() error { return lease.releaseStrictly(name) })
 			}
+			c.guard(heldLock{lease, "lock/" + name, reply.Token})
 			return &Lock{lease, reply.Token}, nil
 		case err == nil && w == nil:
 			return nil, newError(ErrLockHeld, "lock_held", fmt.Sprintf("the lock %q is taken", name))

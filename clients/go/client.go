@@ -24,6 +24,9 @@ type Client struct {
 	callbacks   atomic.Int32 // how many calls of OnRetry are running
 	lockTurns   lockTurns
 	withdrawals withdrawals
+	renewals    renewals
+	releases    turns
+	sentry      sentry
 	created     time.Time
 	answered    atomic.Int64 // when an ordinary call last got an answer, in nanoseconds since created
 }

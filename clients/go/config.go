@@ -58,6 +58,10 @@ func New(config Config) (*Client, error) {
 	c.window.limit = thinLinkBytes
 	c.lockTurns.byName = map[string]*line{}
 	c.lockTurns.parked = map[*waiter]parkedLease{}
+	c.releases = make(turns, releasesMax)
+	c.renewals.queues = map[time.Duration]*renewalQueue{}
+	c.sentry.locks = map[heldLock]bool{}
+	c.sentry.watched = map[heldLock]bool{}
 	for _, text := range config.URLs {
 		address, err := parseURL(text)
 		if err != nil {

@@ -17,6 +17,9 @@ const (
 	lostAfter  = 70
 )
 
+// So many releases run at once, beside the ordinary calls.
+const releasesMax = 64
+
 // Lease is a lease that a goroutine renews until it is released or lost.
 type Lease struct {
 	ID    string
@@ -76,16 +79,16 @@ func (l *Lease) Release() error {
 		return l.verdict()
 	}
 	l.end(nil)
-	_, err := l.client.send(context.Background(), l.client.revocation(l.ID, l.ttl))
+	_, err := l.client.sendRelease(l.client.revocation(l.ID, l.ttl))
 	return err
 }
 
-// releaseStrictly also checks the fence, because someone may have deleted the lock since the last renewal.
+// releaseStrictly also checks the fence, because someone may have deleted the lock just now.
 func (l *Lease) releaseStrictly(name string) error {
 	wasHeld := l.Held()
 	l.end(nil)
 	revoke := []Op{opRevoke(l.ID)}
-	result, err := l.client.send(context.Background(), request{
+	result, err := l.client.sendRelease(request{
 		path:    "/v1/txn",
 		body:    Txn{If: []Cond{l.Fence}, Then: revoke, Else: revoke}.body(),
 		once:    true, // a second run would find the fence false
@@ -190,27 +193,41 @@ func (c *Client) revocation(id string, ttl time.Duration) request {
 	return request{path: "/v1/txn", body: Txn{Then: []Op{opRevoke(id)}}.body(), timeout: min(c.config.Timeout, ttl)}
 }
 
+// sendRelease waits for a turn for at most half of the request's timeout. After that, a further connection is better
+// than a lock that stays until it expires.
+func (c *Client) sendRelease(r request) (*response, error) {
+	began := time.Now()
+	if c.releases.enter(context.Background(), r.timeout/2) == nil {
+		defer c.releases.leave()
+	}
+	r.timeout -= min(time.Since(began), r.timeout/2)
+	return c.send(context.Background(), r)
+}
+
 func (c *Client) keep(id string, ttl time.Duration, renewed time.Time, fence Cond) *Lease {
 	l := &Lease{ID: id, Fence: fence, client: c, ttl: ttl, renewed: renewed}
 	l.ctx, l.end = context.WithCancelCause(context.Background())
-	go l.renew(Txn{If: []Cond{fence}, Then: []Op{opKeepAlive(id)}}.body())
+	go l.renew(renewal{lease: l, fence: fence, action: opKeepAlive(id)})
 	return l
 }
 
-func (l *Lease) renew(body []byte) {
-	r := request{path: "/v1/txn", body: body, attemptTimeout: l.client.attemptTimeout(l.ttl)}
-	r.timeout = l.ttl / 100 * lostAfter // the signal ends the request before that
+func (l *Lease) renew(next renewal) {
 	for l.Held() {
 		// The timer gives the signal, whatever the request is doing.
 		alarm := time.AfterFunc(time.Until(l.renewed.Add(l.ttl/100*lostAfter)), func() { l.Held() })
 		sleep(l.ctx, time.Until(l.renewed.Add(l.ttl/100*renewAfter)))
-		result, err := l.client.send(l.ctx, r)
+		if l.ctx.Err() != nil {
+			alarm.Stop()
+			return
+		}
+
+		result, err := l.client.sendRenewal(next)
 		l.mutex.Lock()
 		switch {
 		case err != nil:
 			l.end(fmt.Errorf("%w: %v", ErrLost, err))
 		case !result.Held:
-			l.end(fmt.Errorf("%w: it has expired or was deleted", ErrLost))
+			l.end(errGone)
 		case l.check():
 			l.renewed = result.sent
 		}

@@ -3,7 +3,7 @@ import { answerOf, encode, entryOf, escape, textOf, toBytes } from './data.js';
 import { NotDoneError, SynodError, UnknownOutcomeError } from './errors.js';
 import { follow } from './follow.js';
 import { Gets, find } from './gets.js';
-import { Lease, grant } from './lease.js';
+import { Lease, Upkeep, grant } from './lease.js';
 import { Locks } from './lock.js';
 import { Transport } from './transport.js';
 import { watch } from './watch.js';
@@ -30,6 +30,7 @@ const DELETION_KEYS = 500;
 export class Client {
   #transport;
   #gets;
+  #upkeep;
   #locks;
 
   /**
@@ -46,7 +47,8 @@ export class Client {
       this.#transport = new Transport({ ...options, urls: /** @type {Urls} */ (settings) });
     }
     this.#gets = new Gets(this.#transport);
-    this.#locks = new Locks(this.#transport);
+    this.#upkeep = new Upkeep(this.#transport);
+    this.#locks = new Locks(this.#upkeep);
   }
 
   /**
@@ -277,7 +279,7 @@ export class Client {
    */
   async lease(options = {}) {
     const { ttlMs = 10_000, prefix = '', signal } = checked(options, 'ttlMs', 'prefix', 'signal');
-    return new Lease(this.#transport, await grant(this.#transport, prefix, ttlMs, signal));
+    return new Lease(this.#upkeep, await grant(this.#transport, prefix, ttlMs, signal));
   }
 
   /**

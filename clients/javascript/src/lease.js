@@ -1,6 +1,9 @@
 // Leases that renew themselves, and the locks that rest on them.
 import { encode, textOf } from './data.js';
 import { LockLostError, LostError } from './errors.js';
+import { Renewals } from './renewals.js';
+import { Semaphore } from './semaphore.js';
+import { Sentry } from './sentry.js';
 
 /** @typedef {import('./data.js').Condition} Condition */
 /** @typedef {import('./transport.js').Transport} Transport */
@@ -22,10 +25,43 @@ const ATTEMPT = 0.2;
 const LOST_AFTER = 0.7;
 // A longer timer would fire at once.
 const TTL_MS_MAX = 2 ** 31 - 1;
+const GONE = 'it has expired or was deleted';
+
+// So many releases run at once, beside the ordinary calls.
+const RELEASES_MAX = 64;
+
+/** What the leases and locks of one client share. */
+export class Upkeep {
+  #releases = new Semaphore(RELEASES_MAX);
+
+  /** @param {Transport} transport */
+  constructor(transport) {
+    this.transport = transport;
+    this.renewals = new Renewals(transport);
+    this.sentry = new Sentry(transport);
+  }
+
+  /**
+   * Waits for a turn for at most half of the timeout. After that, a further connection is better than a lock that
+   * stays until it expires. The result is undefined after a failure.
+   * @param {import('./transport.js').Request} request
+   * @param {number} timeoutMs
+   */
+  async sendRelease(request, timeoutMs) {
+    const began = performance.now();
+    let hasTurn = true;
+    const turn = this.#releases.acquire(undefined, timeoutMs / 2);
+    if (turn) await turn.catch(() => (hasTurn = false));
+
+    const reply = await this.transport.send({ ...request, timeoutMs }, began).catch(() => undefined);
+    if (hasTurn) this.#releases.release();
+    return reply;
+  }
+}
 
 /** A lease that renews itself until it is released or lost. Until then, it keeps the process alive. */
 export class Lease {
-  #transport;
+  #upkeep;
   #ttlMs;
   #isStrict;
   /** The first release of a strict lock, whose result stands. @type {Promise<void> | undefined} */
@@ -37,11 +73,11 @@ export class Lease {
 
   /**
    * Leases come from `Client.lease`.
-   * @param {Transport} transport
+   * @param {Upkeep} upkeep
    * @param {Granted} granted
    * @param {Condition} [fence]
    */
-  constructor(transport, { id, ttlMs, sent, strict }, fence = { lease: id }) {
+  constructor(upkeep, { id, ttlMs, sent, strict }, fence = { lease: id }) {
     /** @readonly */
     this.id = id;
     /** A condition for transactions. It holds only while the cluster still has this lease or lock. */
@@ -51,10 +87,14 @@ export class Lease {
      * @type {AbortSignal}
      */
     this.signal = this.#ended.signal;
-    this.#transport = transport;
+    this.#upkeep = upkeep;
     this.#ttlMs = ttlMs;
     this.#isStrict = strict;
     this.#schedule(sent);
+    if ('version' in fence) {
+      const lose = () => this.#lose(GONE);
+      upkeep.sentry.guard({ key: String(fence.key), token: fence.version, signal: this.signal, lose });
+    }
   }
 
   /** Whether `signal` has not aborted. It reads the clock, so it is right even after the event loop was blocked. */
@@ -68,13 +108,13 @@ export class Lease {
     const wasHeld = this.#isStrict && this.held;
     this.#timers.forEach(clearTimeout);
     this.#ended.abort();
-    const timeoutMs = Math.min(this.#transport.timeoutMs, this.#ttlMs);
+    const timeoutMs = Math.min(this.#upkeep.transport.timeoutMs, this.#ttlMs);
     if (this.#isStrict) await (this.#verdict ??= this.#releaseStrictly(timeoutMs, wasHeld));
-    else await this.#transport.send({ ...revocation(this.id), timeoutMs }).catch(() => {});
+    else await this.#upkeep.sendRelease(revocation(this.id), timeoutMs);
   }
 
   /**
-   * Also checks the fence, because someone may have deleted the lock since the last renewal.
+   * Also checks the fence, because someone may have deleted the lock just now.
    * @param {number} timeoutMs
    * @param {boolean} [wasHeld]
    */
@@ -82,7 +122,7 @@ export class Lease {
     const actions = [encode({ op: 'revoke', lease: this.id })];
     const body = { if: [encode(this.fence)], then: actions, else: actions };
     // A second run would find the fence false.
-    const reply = await this.#transport.send({ path: '/v1/txn', body, once: true, timeoutMs }).catch(() => undefined);
+    const reply = await this.#upkeep.sendRelease({ path: '/v1/txn', body, once: true }, timeoutMs);
     if (wasHeld && reply?.result.held !== false) return;
     throw new LockLostError('lock_lost', `the lock of the lease ${this.id} was lost, so someone else may have had it`);
   }
@@ -99,11 +139,10 @@ export class Lease {
   }
 
   async #renew() {
-    const body = { if: [encode(this.fence)], then: [encode({ op: 'keep_alive', lease: this.id })] };
-    const times = { timeoutMs: LOST_AFTER * this.#ttlMs, attemptTimeoutMs: attemptMs(this.#transport, this.#ttlMs) };
+    const { transport, renewals } = this.#upkeep;
     try {
-      const { result, sent } = await this.#transport.send({ path: '/v1/txn', body, signal: this.signal, ...times });
-      if (!result.held) this.#lose('it has expired or was deleted');
+      const { result, sent } = await renewals.renew(this, LOST_AFTER * this.#ttlMs, attemptMs(transport, this.#ttlMs));
+      if (!result.held) this.#lose(GONE);
       if (this.held) this.#schedule(sent);
     } catch (error) {
       this.#lose(String(error));
@@ -121,13 +160,13 @@ export class Lease {
 export class Lock extends Lease {
   /**
    * Locks come from `Client.lock`.
-   * @param {Transport} transport
+   * @param {Upkeep} upkeep
    * @param {Granted} granted
    * @param {string} name
    * @param {number} token
    */
-  constructor(transport, granted, name, token) {
-    super(transport, granted, { key: `lock/${name}`, version: token });
+  constructor(upkeep, granted, name, token) {
+    super(upkeep, granted, { key: `lock/${name}`, version: token });
     /** The fencing token, which is larger than that of every earlier holder. */
     this.token = token;
   }

@@ -7,9 +7,8 @@ import { Lock, RENEW_AFTER, attemptMs, grant } from './lease.js';
 import { Lines } from './line.js';
 import { Withdrawals } from './withdrawals.js';
 
-/** @import { LockOptions } from './lease.js' */
+/** @import { LockOptions, Upkeep } from './lease.js' */
 /** @import { Waiter } from './line.js' */
-/** @import { Transport } from './transport.js' */
 
 // The longest wait of one lock request. A paused node is noticed only after it.
 const POLL_MS_MAX = 5000;
@@ -21,12 +20,15 @@ export class Locks {
   #transport;
   #lines;
   #withdrawals;
+  #upkeep;
 
-  /** @param {Transport} transport */
-  constructor(transport) {
+  /** @param {Upkeep} upkeep */
+  constructor(upkeep) {
+    const { transport } = upkeep;
     this.#transport = transport;
     this.#lines = new Lines(transport);
     this.#withdrawals = new Withdrawals(transport);
+    this.#upkeep = upkeep;
   }
 
   /** @type {(name: string, options: LockOptions) => Promise<Lock | undefined>} */
@@ -70,7 +72,7 @@ export class Locks {
           const body = encode({ lease: id, holder, wait_ms: poll, keep_place: Boolean(waiter) });
           const times = { timeoutMs: poll + transport.timeoutMs, attemptTimeoutMs: poll + attemptMs(transport, ttlMs) };
           const { result, sent } = await transport.send({ path, body, signal, waits: poll > 0, ...times });
-          if (result.held) return (lock = new Lock(transport, { id, ttlMs, sent, strict }, name, result.token));
+          if (result.held) return (lock = new Lock(this.#upkeep, { id, ttlMs, sent, strict }, name, result.token));
           joined ??= result.joined;
           if (result.joined > joined) break;
           waiter?.endJoin();

@@ -10,11 +10,21 @@ const say = (reply) => console.log(JSON.stringify(reply ?? null));
 const isReasonOf = (signal, promise) => promise.then(Boolean, (error) => error === signal.reason);
 const failure = (error) => ({ error: KINDS[error.name], code: error.code });
 let kept;
+const many = [];
 
 async function list(prefix, options) {
   const keys = [];
   for await (const { key } of client.list(prefix, options)) keys.push(hexed(key));
   return keys;
+}
+
+async function getMany(count, get) {
+  let next = 0;
+  const work = async () => {
+    for (let number = next++; number < Number(count); number = next++) many[number] = await get(number);
+  };
+  await Promise.all(Array.from({ length: 20 }, work));
+  return many.length;
 }
 
 const ops = {
@@ -110,6 +120,10 @@ const ops = {
     kept = await client.tryLock(String(key), { ttlMs, holder: String(value) });
     return kept?.token;
   },
+  lock_many: (key, count, ttlMs) => getMany(count, (number) => client.lock(`${key}/${number}`, { ttlMs })),
+  lease_many: (key, count, ttlMs) => getMany(count, (number) => client.lease({ prefix: `${key}/${number}/`, ttlMs })),
+  lost: () => [...many.keys()].filter((number) => !many[number].held),
+  release_many: async () => (await Promise.all(many.map((lock) => lock.release()))).length,
   holder: (key) => client.lockHolder(String(key)).then((holder) => holder && [holder.name, holder.token]),
   async strict(key, value, ttlMs) {
     await client.withLock(String(key), { ttlMs, strict: true }, () => client.delete(value));

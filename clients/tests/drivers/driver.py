@@ -11,6 +11,7 @@ import synod
 from synod import If, Op
 
 kept = None
+many = []
 
 
 def hexed(text):
@@ -113,6 +114,21 @@ def run(client, op, key, value, n):
         case "lock" | "try_lock":
             kept = getattr(client, op)(key.decode(), ttl=n / 1000, holder=value.decode())
             return kept and kept.token
+        case "lock_many":
+            names = [f"{key.decode()}/{number}" for number in range(int(value))]
+            with ThreadPoolExecutor(20) as threads:
+                many[:] = threads.map(lambda name: client.lock(name, ttl=n / 1000), names)
+            return len(many)
+        case "lease_many":
+            prefixes = [f"{key.decode()}/{number}/" for number in range(int(value))]
+            with ThreadPoolExecutor(20) as threads:
+                many[:] = threads.map(lambda prefix: client.lease(n / 1000, prefix=prefix), prefixes)
+            return len(many)
+        case "lost":
+            return [number for number, lock in enumerate(many) if not lock.held]
+        case "release_many":
+            with ThreadPoolExecutor(len(many)) as threads:
+                return len(list(threads.map(lambda lock: lock.release(), many)))
         case "strict":
             with client.lock(key.decode(), ttl=n / 1000, strict=True):
                 client.delete(value)

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import os
 import threading
 import time
 
 from ._data import If, Json, field, milliseconds, text_of
-from ._errors import LockLostError, NotDoneError, SynodError
+from ._errors import LockLostError, NotDoneError, SynodError, UnavailableError
+from ._held import HeldLock
+from ._renewals import Renewal
 from ._runtime import CLEANUP_SECONDS_MAX
+from ._sentry import CHECK_PAUSE, guard
 from ._transport import Request, Transport
 
 # Parts of the TTL. They leave time to try three nodes before the lease counts as lost, and time to stop after that.
@@ -34,7 +38,7 @@ class Keeper:
         self._pid = os.getpid()
         self._ended = transport.runtime.flag()
         self._mutex = threading.RLock()
-        transport.runtime.spawn(self._renew())
+        transport.runtime.spawn(self._keep())
 
     def left(self) -> float:
         """The seconds until the lease counts as lost. It reads the clock, so it is right even if renewals are stuck."""
@@ -66,26 +70,51 @@ class Keeper:
             raise LockLostError("lock_lost", f"{key!r} was lost before its release, so others may have held it")
 
     async def _revoke(self, checks_fence: bool) -> None:
-        # The fence shows whether someone has deleted the lock since the last renewal.
-        reply = await revoke(self._transport, [self.id], self._ttl, self.fence if checks_fence else None)
+        timeout = min(self._transport.settings.timeout, self._ttl)
+        deadline = time.monotonic() + timeout
+        call = object()
+        try:
+            if turn := self._transport.releases.enter(call):
+                await turn.wait(timeout / 2)  # a further connection is better than a lock that stays until it expires
+
+            # The fence shows whether someone has just deleted the lock.
+            fence = self.fence if checks_fence else None
+            reply = await revoke(self._transport, [self.id], deadline - time.monotonic(), fence)
+        finally:
+            self._transport.releases.leave(call)
+
         if reply and not reply["held"]:
             self._was_lost = True
 
-    async def _renew(self) -> None:
-        body = {"if": [self.fence.json], "then": [{"op": "keep_alive", **field("lease", self.id)}]}
-        request = Request("POST", "/v1/txn", body, attempt_timeout=attempt_timeout(self._transport, self._ttl))
+    async def _keep(self) -> None:
+        is_lock = "version" in self.fence.json
+        lock = None
         try:
-            while not await self.wait_lost(self._renewed + RENEW_AFTER * self._ttl - time.monotonic()):
-                request.deadline = time.monotonic() + self.left()
-                reply = await self._transport.send_now(request)
-                with self._mutex:
-                    if not (reply.json["held"] and self.left() > 0):
-                        break
-                    self._renewed = reply.sent
+            # Many locks are released before their first check, and then cost no further job.
+            if is_lock and not await self.wait_lost(min(CHECK_PAUSE, self._until_renewal())):
+                lock = HeldLock(text_of(self.fence.json, "key"), self.fence.json["version"], self._ended)
+                guard(self._transport, lock)
+            await self._renew()
         except SynodError:
             pass
         finally:
             self._ended.set()
+            if lock:
+                self._transport.held.remove(lock)
+
+    def _until_renewal(self) -> float:
+        return self._renewed + RENEW_AFTER * self._ttl - time.monotonic()
+
+    async def _renew(self) -> None:
+        action = {"op": "keep_alive", **field("lease", self.id)}
+        while not await self.wait_lost(self._until_renewal()):
+            renewal = Renewal(self.fence.json, action, self._ended, self._transport.runtime.flag())
+            patience = attempt_timeout(self._transport, self._ttl)
+            sent = await renew(self._transport, renewal, patience, time.monotonic() + self.left())
+            with self._mutex:
+                if sent is None or self.left() <= 0:
+                    return
+                self._renewed = sent
 
 
 class BaseLease:
@@ -118,11 +147,60 @@ async def grant(transport: Transport, prefix: str, ttl: float, deadline: float |
     return text_of(reply.json, "id"), reply.sent
 
 
+async def renew(transport: Transport, renewal: Renewal, patience: float, deadline: float) -> float | None:
+    """Renews a lease with a shared request, or else with its own. Returns when that was sent, unless it is lost."""
+    if transport.renewals.enter(patience, renewal):
+        try:
+            return await send_renewals(transport, [renewal], patience, deadline)
+        finally:
+            pass_turn(transport, patience)
+
+    await renewal.answered.wait(deadline - time.monotonic())
+    if renewal.sent is not None or renewal.lease_ended.is_set():
+        return renewal.sent
+    return await send_renewals(transport, [renewal], patience, deadline)
+
+
+def pass_turn(transport: Transport, patience: float) -> None:
+    """Uses a turn for the waiting renewals, or ends it."""
+    while some := transport.renewals.take(patience):
+        try:
+            return transport.runtime.spawn(renew_together(transport, some, patience))
+        except RuntimeError:  # no thread could be started
+            for renewal in some:
+                renewal.answered.set()
+
+
+async def renew_together(transport: Transport, some: list[Renewal], patience: float) -> None:
+    """Keeps trying through an outage, while any of the leases has not ended."""
+    sent = None
+    try:
+        while alive := [renewal for renewal in some if not renewal.lease_ended.is_set()]:
+            with contextlib.suppress(UnavailableError):
+                sent = await send_renewals(transport, alive, patience, None)
+                break
+    except SynodError:
+        pass  # each renewal meets it again, if it concerns that lease
+    finally:
+        for renewal in some:
+            renewal.sent = sent
+            renewal.answered.set()
+        pass_turn(transport, patience)
+
+
+async def send_renewals(
+    transport: Transport, some: list[Renewal], patience: float, deadline: float | None
+) -> float | None:
+    body = {"if": [renewal.fence for renewal in some], "then": [renewal.action for renewal in some]}
+    reply = await transport.send_now(Request("POST", "/v1/txn", body, deadline=deadline, attempt_timeout=patience))
+    return reply.sent if reply.json["held"] else None
+
+
 async def revoke(
-    transport: Transport, leases: list[str], ttl: float = math.inf, fence: If | None = None
+    transport: Transport, leases: list[str], timeout: float = math.inf, fence: If | None = None
 ) -> Json | None:
     """Revokes leases, even if the client is closed. The reply, if there is one, says whether `fence` still held."""
-    timeout = min(transport.settings.timeout, ttl)
+    timeout = min(transport.settings.timeout, timeout)
     try:
         return (await transport.send_now(revocation(leases, timeout, fence))).json
     except SynodError as error:

@@ -17,7 +17,9 @@ from dataclasses import dataclass
 
 from ._data import Json
 from ._errors import CompactedError, NotDoneError, SynodError, UnavailableError, UnknownOutcomeError
+from ._held import HeldLocks
 from ._line import Lines
+from ._renewals import Renewals
 from ._retry import Form, Result, State, next_step, transient
 from ._runtime import Flag, Message, NotSentError, Response, Runtime
 from ._settings import Settings
@@ -26,6 +28,8 @@ from ._window import SMALL_BYTES_MAX, THIN_LINK_BYTES, Window
 from ._withdrawals import Withdrawals
 
 TICKET_SECONDS_MAX = 30.0
+# So many releases run at once, beside the ordinary calls.
+RELEASES_MAX = 64
 NETWORK_ERRORS = (OSError, json.JSONDecodeError, UnicodeDecodeError)
 # The beginning of a response in plain text.
 EXPLANATION = re.compile(rb"\w[ -~]{0,300}")
@@ -47,6 +51,8 @@ class Request:
     is_long_poll: bool = False
     """The node is expected to be silent for a while."""
     retries: bool = True
+    is_optional: bool = False
+    """It has one attempt, whose failure neither makes the client leave the node nor reaches `on_retry`."""
     bytes_max: float = math.inf
     """A larger response fails the request, and is not read."""
     replaces: Request | None = None
@@ -98,6 +104,9 @@ class Transport:
         self._window = Window(self.settings.attempt_timeout, self.runtime.flag)
         self._lines = Lines(self.runtime.flag)
         self.withdrawals = Withdrawals()
+        self.renewals = Renewals()
+        self.releases = Turns(RELEASES_MAX, self.runtime.flag)
+        self.held = HeldLocks(self.runtime.flag)
         self._tickets: deque[Ticket] = deque()  # the newest last; each write takes one, and returns at most one
         self._spare: Transport | None = None
         self._spare_users = 0
@@ -221,6 +230,8 @@ class Transport:
                     self._tickets.append(ticket)
                 return reply
             step = next_step(state, result)
+            if request.is_optional:
+                raise step.state.verdict()
             if step.leaves:
                 self.leave(state.node, None if step.is_final else result.error)
             state = step.state

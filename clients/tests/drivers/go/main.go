@@ -22,6 +22,7 @@ import (
 var (
 	client *synod.Client
 	kept   *synod.Lease
+	many   []*synod.Lease
 )
 
 func must[T any](value T, err error) T {
@@ -217,6 +218,32 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 		}
 		kept = lock.Lease
 		return lock.Token, nil
+	case "lock_many", "lease_many":
+		many = make([]*synod.Lease, must(strconv.Atoi(value)))
+		var next atomic.Int64
+		burst(20, func() (int64, error) {
+			for number := int(next.Add(1) - 1); number < len(many); number = int(next.Add(1) - 1) {
+				name := key + "/" + strconv.Itoa(number)
+				if op == "lock_many" {
+					many[number] = must(client.Lock(ctx, name, synod.LockOptions{TTL: span})).Lease
+				} else {
+					many[number] = must(client.Lease(ctx, name+"/", span))
+				}
+			}
+			return 0, nil
+		})
+		return len(many), nil
+	case "lost":
+		lost := []int{}
+		for number, lock := range many {
+			if !lock.Held() {
+				lost = append(lost, number)
+			}
+		}
+		return lost, nil
+	case "release_many":
+		var next atomic.Int64
+		return burst(int64(len(many)), func() (int64, error) { return 0, many[next.Add(1)-1].Release() }), nil
 	case "holder":
 		holder, err := client.LockHolder(ctx, key)
 		return []any{holder.Name, holder.Token}, err
