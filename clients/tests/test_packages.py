@@ -1,19 +1,27 @@
 """The packages of `make client-packages` install and work outside the checkout."""
 
+import contextlib
 import os
 import re
 import shutil
 import subprocess
 import sys
 import zipfile
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from harness import BUILT, ENVIRONMENT, PATIENCE, ROOT, Driver, build_driver, in_background, run, wait_for
+from harness import BUILT, ENVIRONMENT, PATIENCE, ROOT, Cluster, Driver, build_driver, in_background, run, wait_for
 
 TOOLS = Path(os.environ.get("CLIENT_TOOLS") or ROOT / "target/client-tools")
 VERSION = (ROOT / "Cargo.toml").read_text().split('\nversion = "')[1].split('"')[0]
 DRIVERS = ROOT / "clients/tests/drivers"
+# What the later examples of the manual take from its first program.
+NEW_CLIENT = {
+    "python": "from synod import Client\nclient = Client()\n",
+    "go": "client, err := synod.New(synod.Config{})\ncheck(err)\n",
+    "js": "import { Client } from 'synod-client';\nconst client = new Client();\n",
+}
 
 
 @pytest.fixture(scope="module")
@@ -119,9 +127,13 @@ def test_go_with_a_replace_line(packages, cluster, tmp_path):
     assert_works(build_driver("go", tmp_path, tmp_path / f"synod-go-{VERSION}"), cluster, "go")
 
 
-@pytest.mark.parametrize("language", ["python", "go", "js"])
-def test_the_first_program_of_the_manual(language, cluster, tmp_path):
-    code = (ROOT / "docs/libraries.md").read_text().split(f"```{language}\n")[1].split("```")[0]
+def example(section: str, language: str) -> str:
+    text = (ROOT / "docs/libraries.md").read_text().split(f"\n## {section}\n")[1].split("\n## ")[0]
+    return text.split(f"```{language}\n")[1].split("```")[0]
+
+
+@contextlib.contextmanager
+def running(code: str, language: str, cluster: Cluster, tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
     if language == "python":
         command = [sys.executable, "-Bu", "-c", code]
     elif language == "js":
@@ -130,20 +142,53 @@ def test_the_first_program_of_the_manual(language, cluster, tmp_path):
         run("npm", "install", *offline, ROOT / "clients/javascript", cwd=tmp_path)
         command = ["node", "--input-type=module", "-e", code]
     else:
-        head = 'package main\nimport ("context"; "fmt"; "log"; "synod.invalid/synod")'
+        imports = "".join(f'"{name}"; ' for name in ("fmt", "log", "time") if f"{name}." in code)
+        head = f'package main\nimport ("context"; {imports}"synod.invalid/synod")'
         head += "\nvar ctx = context.Background()\nfunc check(err error) { if err != nil { panic(err) } }"
         (tmp_path / "main.go").write_text(f"{head}\nfunc main() {{\n{code}}}")
         for words in (["init", "app"], ["edit", "-replace", f"synod.invalid/synod={ROOT}/clients/go"], ["tidy"]):
             run("go", "mod", *words, cwd=tmp_path, GOPROXY="off")
         run("go", "build", "-buildvcs=false", cwd=tmp_path)
         command = [tmp_path / "app"]
-    cluster.write({"op": "delete", "key": "config/color"})
+
     env = ENVIRONMENT | {"SYNOD_URLS": cluster.urls(), "PYTHONPATH": str(ROOT / "clients/python/src")}
     with subprocess.Popen(command, cwd=tmp_path, env=env, stdout=subprocess.PIPE, text=True) as program:
-        lines = []
-        in_background(lambda: lines.append(program.stdout.readline())).join(PATIENCE)
-        program.kill()
-    assert "blue" in lines[0]
+        try:
+            yield program
+        finally:
+            program.kill()
+
+
+def next_line(program: subprocess.Popen[str]) -> str:
+    lines = []
+    in_background(lambda: lines.append(program.stdout.readline())).join(PATIENCE)
+    return lines[0]
+
+
+@pytest.mark.parametrize("language", NEW_CLIENT)
+def test_the_first_program_of_the_manual(language: str, cluster: Cluster, tmp_path: Path) -> None:
+    cluster.write({"op": "delete", "key": "config/color"})
+    with running(example("A first program", language), language, cluster, tmp_path) as program:
+        assert "blue" in next_line(program)
+
+
+@pytest.mark.parametrize("language", NEW_CLIENT)
+def test_watch_of_the_manual(language: str, cluster: Cluster, tmp_path: Path) -> None:
+    code = NEW_CLIENT[language] + example("Watching keys", language)
+    with running(code, language, cluster, tmp_path) as program:
+        assert next_line(program).startswith("jobs/1 new")
+        cluster.write({"op": "delete", "key": "jobs/1"})
+        assert next_line(program).split() in (["jobs/1", word] for word in ("None", "true", "undefined"))
+
+
+@pytest.mark.parametrize("language", NEW_CLIENT)
+def test_lease_of_the_manual(language: str, cluster: Cluster, tmp_path: Path) -> None:
+    code = NEW_CLIENT[language] + example("Locks and leases", language)
+    with running(code, language, cluster, tmp_path) as program:
+        entry = wait_for("the server is registered", lambda: cluster.request(0, "/v1/keys/svc/web-1"))
+        assert program.poll() is None
+        cluster.write({"op": "revoke", "lease": entry["lease"]})
+        assert program.wait(PATIENCE) == 0
 
 
 def test_configuration_recipe_without_keys(cluster, tmp_path):
