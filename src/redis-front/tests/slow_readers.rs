@@ -1,10 +1,13 @@
 //! Clients whose sockets take no output for a long time, in a node that has 32 MiB for its connections.
 
-use super::bench::{Bench, found};
+use super::bench::{Bench, found, frames};
 use crate::limits::REDIS_READER_PATIENCE;
 use std::time::Duration;
 use synod_gateway::limits::{LINGER, SLOW_READER_TIMEOUT, SMALL_ANSWER_BYTES};
 use synod_gateway::{Held, Port};
+use synod_paxos::LogTime;
+use synod_proto::kv::{Op, SessionRef};
+use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, frame};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const SECOND: Duration = Duration::from_secs(1);
@@ -108,4 +111,32 @@ fn refused_reply_ends_a_slow_reader() {
     assert_eq!(bench.text(other), "");
     bench.pass(SECOND);
     assert!(bench.gateway.is_lingering(slow));
+}
+
+#[test]
+fn refused_request_ends_a_slow_reader() {
+    // With 13 MiB unread, the node has memory for a request of up to 11 MiB.
+    for (request_mib, is_refused) in [(10, false), (12, true)] {
+        let mut bench = node();
+        let slow = stalled(&mut bench, (Port::Redis, ""), &"x".repeat(13 << 20));
+        bench.pass(HOUR);
+
+        let value = vec![0; request_mib << 20].into();
+        let op = Op::Put { key: "k".into(), value, if_absent: false, want_previous: false };
+        let op = RequestOp::WriteOnce { valid_until: LogTime(90_000), op };
+        let session = SessionRef { id: 7, ..SessionRef::default() };
+        let put = Request { session, number: 1, low: 1, ..Request::without_session(op) };
+        let other = bench.connect(Port::Binary, "alice");
+        bench.send(other, &frame::encode_to_bytes(&Frame::Request(put), 1));
+
+        // An admitted request would itself make memory short while it is open.
+        for (asked, _) in bench.requests() {
+            bench.reply(asked, found(""));
+        }
+        let [(_, Frame::Reply(Reply { outcome, .. }))] = &frames(bench.output(other))[..] else { panic!("no reply") };
+        assert_eq!(matches!(outcome, Outcome::NotDone { code: Code::Busy, .. }), is_refused, "{outcome:?}");
+
+        bench.pass(SECOND);
+        assert_eq!(bench.gateway.is_lingering(slow), is_refused, "{request_mib} MiB");
+    }
 }

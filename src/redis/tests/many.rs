@@ -7,6 +7,42 @@ use crate::testing::{Store, words};
 use synod_proto::kv::Effect;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
+/// Elements are inserted in runs, which end after 256 KiB or after 1,024 elements.
+#[test]
+fn bulk_inserts_keep_every_element() {
+    for (count, bytes) in [(150, 4_000), (2_100, 4)] {
+        let elements = Vec::from_iter((0..count).map(|number| format!("{number:0bytes$}")));
+        let mut store = Store::default();
+        store.log.upgrade(PROTOCOL_VERSION_MAX);
+        let expect_all = |store: &mut Store, read: &str| {
+            let stored = store.call(words(read)).strings();
+            assert!(stored == elements, "{read}: {} of {count} elements", stored.len());
+        };
+
+        for (command, pattern, read) in [
+            ("RPUSH list", "#", "LRANGE list 0 -1"),
+            ("SADD set", "#", "SMEMBERS set"),
+            ("HSET hash", "# v", "HKEYS hash"),
+            ("ZADD zset", "0 #", "ZRANGE zset 0 -1"),
+            (&format!("HSETEX expiring EX 100 FIELDS {count}"), "# v", "HKEYS expiring"),
+        ] {
+            let arguments = Vec::from_iter(elements.iter().map(|element| pattern.replace('#', element)));
+            let reply = store.call(words(&format!("{command} {}", arguments.join(" "))));
+            assert!(reply.integer().is_some(), "{command}: {reply}");
+            expect_all(&mut store, read);
+        }
+
+        for (command, read) in [
+            ("SORT list ALPHA STORE copy", "LRANGE copy 0 -1"),
+            ("SUNIONSTORE copy set", "SMEMBERS copy"),
+            ("ZUNIONSTORE copy 1 zset", "ZRANGE copy 0 -1"),
+        ] {
+            assert_eq!(store.ask(command), format!(":{count}"));
+            expect_all(&mut store, read);
+        }
+    }
+}
+
 #[test]
 fn many_arguments_equal_single_commands() {
     for (seed, protocol) in [(1, Protocol::Resp2), (2, Protocol::Resp3)] {
