@@ -17,7 +17,7 @@ pub(super) fn elements(api: &mut Api<'_>, cluster: &TestCluster) {
         "XGROUP CREATE c/stream group 0",
         "XREADGROUP GROUP group consumer STREAMS c/stream >",
     ] {
-        redis.ask(line);
+        redis.must(line);
     }
     let field = |field, value| json!({ "field": field, "value": value });
     let entry = |id, fields: &[Value]| json!({ "id": id, "fields": fields });
@@ -43,7 +43,7 @@ pub(super) fn elements(api: &mut Api<'_>, cluster: &TestCluster) {
     assert_eq!(api.get("/v1/elements?key=color").error(), "409 wrong_type");
     assert_eq!(api.get("/v1/elements?key=colour").error(), "404 not_found");
 
-    redis.ask("HEXPIRE c/hash 3600 FIELDS 1 b");
+    redis.must("HEXPIRE c/hash 3600 FIELDS 1 b");
     let page = api.get("/v1/elements?key=c/hash").ok();
     let ttl_ms = page["elements"][1]["ttl_ms"].as_u64().unwrap();
     assert!((3_000_000..=3_600_000).contains(&ttl_ms), "{page}");
@@ -51,10 +51,13 @@ pub(super) fn elements(api: &mut Api<'_>, cluster: &TestCluster) {
     assert_eq!(json!([page["type"], page["length"], page["elements"]]), expected);
 
     // Each takes several reads. The stream's pending entries are more than its tail.
-    let fill = "local pad = string.rep('.', 4000) for i = 1, 600 do \
+    let fill = "local pad = string.rep('.', 4000) for i = ARGV[1] + 1, ARGV[1] + 20 do \
                 redis.call('ZADD', KEYS[1], -i, i .. pad) redis.call('XADD', KEYS[2], (i + 2) .. '-0', 'f', pad) end";
-    redis.call(&["EVAL", fill, "2", "c/zset", "c/stream"]);
-    redis.ask("XREADGROUP GROUP group consumer STREAMS c/stream >");
+    // On a busy machine, one script for all elements would exceed its time limit.
+    for done in (0..600).step_by(20) {
+        redis.must_call(&["EVAL", fill, "2", "c/zset", "c/stream", &done.to_string()]);
+    }
+    redis.must("XREADGROUP GROUP group consumer STREAMS c/stream >");
     let scores = (2..=600).rev().map(|n| format!("-{n}")).chain(["-1.5", "-1", "inf"].map(String::from));
     let ids = ["1-1".into()].into_iter().chain((2..=602).map(|n| format!("{n}-0")));
     for (kind, name, expected) in [("zset", "score", Vec::from_iter(scores)), ("stream", "id", Vec::from_iter(ids))] {

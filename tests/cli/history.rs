@@ -13,7 +13,7 @@ fn the_recipe_of_the_manual_undoes_a_delete() {
     let run = |line: &str| with_path("bash").args(["-eo", "pipefail", "-c", line]).envs(cluster.variables()).run();
     run("synod put app/a 1; synod put app/b 2; synod put app/a 3").ok();
     let before = run("synod export app/").ok().stdout;
-    Redis::connect(cluster.redis_address(1)).ask("SADD app/set x");
+    Redis::connect(cluster.redis_address(1)).must("SADD app/set x");
     run("synod del --prefix app/ --yes; synod put other 1").ok();
 
     let (_, section) = include_str!("../../docs/history.md").split_once("## Undo").expect("the section");

@@ -57,7 +57,7 @@ fn the_moment_before_a_mistake_is_restored_from_either_source() {
     }
     let good = put(&cluster, "string", "good");
     let expected = export(&cluster);
-    redis.ask("DEL list hash set zset stream string");
+    redis.must("DEL list hash set zset stream string");
     cluster.synod(["undo", "7", "--dry-run"]).run().shows(1, "docs/archive.md");
     cluster.synod(["backup"]).arg(place.path().join("later.snap")).run().ok();
     archiver.stop();
@@ -251,7 +251,7 @@ mod slow {
         let element = "e".repeat(10_000);
         for _ in 0..30 {
             assert_eq!(redis.call(&[&["RPUSH", "list"][..], &[element.as_str(); 30]].concat()), ":30");
-            redis.ask("DEL list");
+            redis.must("DEL list");
         }
         archiver.stop();
         let [early, late] = [5, 59].map(|at| crate::support::archiver::measure_salvage(root.path(), at).1);
@@ -293,7 +293,7 @@ mod slow {
         assert_eq!(put(&cluster, "k", "other"), revision);
         // These take slots and no revisions, so that only the digest shows the loss.
         for _ in 0..5 {
-            cluster.synod(["del", "absent"]).run();
+            cluster.synod(["del", "absent"]).run().shows(1, "");
         }
         Archiver::start(&mut cluster, root.path(), &[]).stop();
         assert!(!has_confirmed(&cluster), "the alert must fire");

@@ -11,8 +11,8 @@ const FLAGS: [&str; 6] = ["--quota", "256KiB", "--redis-listen", REDIS_ADDRESS, 
 fn a_full_cache_is_counted_without_an_alarm() {
     let mut cluster = start_cluster(1, &FLAGS);
     let mut redis = Redis::connect(cluster.redis_address(1));
-    redis.ask("SET session alice");
-    redis.ask("SELECT 1");
+    redis.must("SET session alice");
+    redis.must("SELECT 1");
     for key in 0..20 {
         assert_eq!(redis.call(&["SET", &key.to_string(), &"x".repeat(40_000)]), "+OK");
     }
@@ -53,8 +53,8 @@ fn a_mistaken_value_deletes_nothing() {
     let mut cluster = start_cluster(1, &[&flags[..], &["--log-cache-bytes", "1MiB"]].concat());
     cluster.wait_for_line(&["--evict 2 looks like a mistake", "write db=2", "write db=0:2"]);
     let mut redis = Redis::connect(cluster.redis_address(1));
-    redis.ask("SET 2-session alice");
-    redis.ask("SET 3-page home");
+    redis.must("SET 2-session alice");
+    redis.must("SET 3-page home");
     assert_eq!(redis.call(&["SET", "report", &"x".repeat(200_000)]), "+OK");
     cluster.wait_for_status(1, |status| status["evicted_keys"] == 1);
     cluster.synod(["get", "2-session"]).run().shows(0, "alice");

@@ -158,11 +158,11 @@ fn a_repair_of_overwritten_keys_spares_later_writes_and_those_of_others() {
     let mut bob = secured.redis("bob", 1);
     let mut set_all = |value: &str| {
         for key in ["app/list a", "app/list-b"] {
-            bob.call(&["DEL", key]);
-            bob.call(&["RPUSH", key, value]);
+            bob.must_call(&["DEL", key]);
+            bob.must_call(&["RPUSH", key, value]);
         }
         for key in ["app/text-a", "app/text-b", "app/text-c", "other"] {
-            bob.call(&["SET", key, value]);
+            bob.must_call(&["SET", key, value]);
         }
     };
     set_all("good");
@@ -170,8 +170,8 @@ fn a_repair_of_overwritten_keys_spares_later_writes_and_those_of_others() {
     set_all("new");
     admin("synod put app/text-c meanwhile");
     let last = revision();
-    bob.ask("RPUSH app/list-b later");
-    bob.ask("SET app/text-b later");
+    bob.must("RPUSH app/list-b later");
+    bob.must("SET app/text-b later");
     admin(&format!("! synod undo {good}..{last} --prefix app/ --user bob"));
     archiver.stop();
     admin(&format!("synod salvage good.snap --archive /backup/log --at {good}"));

@@ -212,8 +212,8 @@ fn slow_script(secured: &Secured) {
 
 fn sleeping_subscriber(secured: &mut Secured) {
     let [mut sleeper, mut publisher] = ["mail", "shop"].map(|user| secured.redis(user, 1));
-    sleeper.ask("CLIENT SETNAME sleeper");
-    sleeper.ask("SUBSCRIBE feed");
+    sleeper.must("CLIENT SETNAME sleeper");
+    sleeper.must("SUBSCRIBE feed");
     let message = "x".repeat(1_000_000);
     let mut is_delivered = || publisher.call(&["PUBLISH", "feed", &message]) == ":1";
     assert!((0..20).all(|_| is_delivered()));
@@ -292,7 +292,7 @@ fn busy_pool(secured: &Secured) {
         for (connections, requests) in [(&mut pool, 1), (&mut workers, 4)] {
             for redis in connections.iter_mut() {
                 for _ in 0..requests {
-                    redis.ask("GET item");
+                    redis.must("GET item");
                 }
             }
         }
@@ -348,8 +348,8 @@ fn top_names_a_connection_leak() {
 fn dropped_clients_are_reported() {
     let mut cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
     let [mut leaving, mut killed, mut killer] = std::array::from_fn(|_| Redis::connect(cluster.redis_address(1)));
-    leaving.ask("QUIT");
-    killed.ask("PING");
+    leaving.must("QUIT");
+    killed.must("PING");
     let address = killed.address();
     assert_eq!(killer.call(&["CLIENT", "KILL", "ADDR", &address]), ":1");
     crate::support::exchange(cluster.redis_address(1), "*1\r\nx\r\n");

@@ -21,7 +21,7 @@ fn has_row(rows: &Value, fields: &Value) -> bool {
 fn top_lists_clients_of_every_port() {
     let cluster = start(3, &[]);
     let mut redis = Redis::connect(cluster.redis_address(2));
-    redis.ask("CLIENT SETNAME worker");
+    redis.must("CLIENT SETNAME worker");
     let expected = [
         json!({ "port": "redis", "node": 2, "name": "worker", "closed": 0, "last_op": "INCR", "last_key": "hot" }),
         json!({ "port": "http", "node": 3, "last_key": "page" }),
@@ -32,7 +32,7 @@ fn top_lists_clients_of_every_port() {
         cluster.synod(["put", "color", "blue"]).run().ok();
         exchange(cluster.api_address(3), "GET /v1/keys/page HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
         for _ in 0..10 {
-            redis.ask("INCR hot");
+            redis.must("INCR hot");
         }
         let endpoint = &cluster.addresses()[0];
         let top = cluster.synod(["--endpoints", endpoint, "--output", "json", "top", "--interval", "1ms"]).run().json();
@@ -47,9 +47,9 @@ fn top_lists_clients_of_every_port() {
 fn explain_names_redis_writes() {
     let cluster = start(1, &[]);
     let mut redis = Redis::connect(cluster.redis_address(1));
-    redis.call(&["EVAL", "return redis.call('incr', KEYS[1])", "1", "visits"]);
+    redis.must_call(&["EVAL", "return redis.call('incr', KEYS[1])", "1", "visits"]);
     for line in ["HSET user name ann", "HGET user name", "SELECT 2", "MULTI", "LLEN other", "LPUSH jobs a", "EXEC"] {
-        redis.ask(line);
+        redis.must(line);
     }
     for (command, key) in [("EVALSHA", "visits"), ("HSET", "user"), ("LPUSH", "__db2__:jobs")] {
         cluster.synod(["explain", key]).run().shows(0, &format!("{command} \"{key}\" reached node 1"));
@@ -76,7 +76,7 @@ fn slowlog_has_large_replies_with_their_client() {
     let follower = cluster.wait_for_leader() % 3 + 1;
     let mut redis = Redis::connect(cluster.redis_address(follower));
     let job = "x".repeat(600_000);
-    redis.call(&["RPUSH", "jobs", &job, &job]);
+    redis.must_call(&["RPUSH", "jobs", &job, &job]);
     assert_eq!(redis.ask("LRANGE jobs 0 -1"), "*2");
     assert_eq!(redis.call(&["EVAL", "return redis.call('lrange', 'jobs', 0, -1)", "0"]), "*2");
     let log = exchange(cluster.redis_address(follower), "SLOWLOG GET\r\nQUIT\r\n");

@@ -9,7 +9,7 @@ fn flag_forbids_every_flush() {
     let cluster =
         start_cluster(1, &["--redis-listen", REDIS_ADDRESS, "--redis-timeout", "40s", "--redis-flush", "off"]);
     let mut redis = Redis::connect(cluster.redis_address(1));
-    redis.ask("RPUSH jobs a");
+    redis.must("RPUSH jobs a");
     for flush in ["FLUSHALL", "flushdb"] {
         let script = format!("return redis.call('{flush}')");
         for words in [&[flush][..], &[flush, "ASYNC"], &["EVAL", &script, "0"]] {

@@ -29,10 +29,10 @@ fn restart(cluster: &mut TestCluster, id: u16, flags: &[&str]) {
 #[test]
 fn only_a_node_with_a_recent_job_drains() {
     let (mut cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
-    redis.ask("SET text 1");
+    redis.must("SET text 1");
     assert!(redis.ask("BLPOP text 0").starts_with("-WRONGTYPE"));
-    redis.ask("RPUSH jobs a b");
-    redis.ask("LPOP jobs");
+    redis.must("RPUSH jobs a b");
+    redis.must("LPOP jobs");
     assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
     assert_eq!(cluster.count_lines(&[DRAINS]), 0);
 
@@ -185,10 +185,10 @@ fn messages_and_replies_leave_disk_space_for_deletes() {
 #[test]
 fn workers_go_on_if_the_hash_has_another_type() {
     let (_cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
-    redis.ask("SET __popped__ text");
-    redis.ask("RPUSH jobs a");
+    redis.must("SET __popped__ text");
+    redis.must("RPUSH jobs a");
     assert_eq!(redis.ask("BLPOP jobs 0"), "*2");
-    redis.ask("SET jobs text");
+    redis.must("SET jobs text");
     assert!(redis.ask("BLPOP jobs 0").starts_with("-WRONGTYPE"));
 }
 
@@ -200,12 +200,12 @@ fn receipts_give_a_user_no_further_access() {
     std::fs::write(&password, "correct-horse-battery").unwrap();
     let login = [TLS, "--users", &users, "--redis-password-file", &password, "--redis-plaintext"];
     let (cluster, mut redis) = start(&[&login[..], &["--redis-redeliver", "jobs"]].concat());
-    redis.ask("AUTH correct-horse-battery");
-    redis.ask("RPUSH jobs a");
+    redis.must("AUTH correct-horse-battery");
+    redis.must("RPUSH jobs a");
     assert_eq!(redis.ask("BLPOP jobs 0"), "*2");
     assert!(cluster.synod(["list"]).run().ok().stdout.contains("__popped__"));
     assert!(redis.ask("HGETALL __popped__").starts_with("-NOPERM"));
-    redis.ask("MULTI");
+    redis.must("MULTI");
     assert!(redis.ask("synod.requeue id").starts_with("-ERR unknown command"));
 }
 

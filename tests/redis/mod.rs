@@ -329,7 +329,7 @@ fn a_blocked_pop_that_waits_for_memory_can_time_out_be_unblocked_or_lose_its_cli
     let [mut other, mut slow, mut worker] = std::array::from_fn(|_| Redis::connect(cluster.redis_address(1)));
     let job = "j".repeat(5 << 20);
     assert_eq!(other.exchange(&resp(&["RPUSH", "l", &job])), b":1\r\n");
-    other.talk("SETRANGE k 4999999 x");
+    assert_eq!(other.talk("SETRANGE k 4999999 x"), ":5000000");
     slow.send("MGET k k k k k k\r\n");
     assert_eq!(slow.read(2), "*6");
 

@@ -43,12 +43,12 @@ fn password_has_the_rights_of_the_default_user() {
     let mut redis = Redis::connect(cluster.redis_address(1));
     for login in [&["AUTH", PASSWORD][..], &["AUTH", "default", PASSWORD], &["HELLO", "2", "AUTH", "default", PASSWORD]]
     {
-        redis.ask("RESET");
+        redis.must("RESET");
         for wrong in [&["AUTH", PASSWORD.trim()][..], &["AUTH", ""], &["AUTH", "admin", PASSWORD]] {
             assert!(redis.call(wrong).starts_with("-WRONGPASS"), "{wrong:?}");
         }
         assert!(redis.ask("GET app:1").starts_with("-NOAUTH"));
-        redis.call(login);
+        redis.must_call(login);
         assert_eq!(redis.ask("SET app:1 blue"), "+OK", "{login:?}");
         assert!(redis.ask("SET other 1").starts_with("-NOPERM"));
     }

@@ -224,8 +224,10 @@ fn a_lease_outlives_its_leader_and_then_expires() {
     let second = Duration::from_secs(1);
     let (mut cluster, leader) = settled(3, seed);
     let survivor = NodeId(leader.0 % 3 + 1);
-    cluster.command(leader, "lease grant 5s --id web", second);
-    cluster.command(leader, "put owner me --lease web", second);
+    for line in ["lease grant 5s --id web", "put owner me --lease web"] {
+        let reply = cluster.command(leader, line, second);
+        assert!(!reply.contains("ERR"), "seed {seed}: {reply}");
+    }
 
     cluster.kill(leader);
     cluster.run_for(4 * second);

@@ -83,6 +83,19 @@ impl Redis {
         self.call(&Vec::from_iter(line.split(' ')))
     }
 
+    /// Runs a command that prepares a test, and fails if the node refuses it.
+    #[track_caller]
+    pub fn must_call(&mut self, words: &[&str]) {
+        let reply = self.call_patiently(words);
+        assert!(!reply.starts_with('-'), "{:.60}: {reply}", words.join(" "));
+    }
+
+    /// Like [`Redis::must_call`], with a line of words.
+    #[track_caller]
+    pub fn must(&mut self, line: &str) {
+        self.must_call(&Vec::from_iter(line.split(' ')));
+    }
+
     fn reply(&mut self) -> String {
         loop {
             if let Some((_, length)) = Value::parse(&self.unread) {

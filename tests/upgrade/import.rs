@@ -16,12 +16,12 @@ fn import_works_with_a_node_of_0_8() {
         |flags: &[&str], lines: &str| cluster.synod(["--timeout", "30s", "import", "-"]).args(flags).run_with(lines);
     let fields = Vec::from_iter((0..600).map(|field| json!([field.to_string(), "x".repeat(1000)])));
     let hash = json!({ "key": "h", "type": "hash", "elements": fields });
-    redis.ask("SET h old");
+    redis.must("SET h old");
     import(&[], &hash.to_string()).reports(0, "\"h\" is written in place");
     assert_eq!(["HLEN h", "DBSIZE"].map(|line| redis.ask(line)), [":600", ":1"]);
 
     for line in ["HDEL h 1 2", "HSET h 3 live", "RPUSH l live"] {
-        redis.ask(line);
+        redis.must(line);
     }
     let list = json!({ "key": "l", "type": "list", "elements": ["a", "b"] });
     let errors = import(&["--merge", "--list-end", "left"], &format!("{hash}\n{list}")).ok().stderr;

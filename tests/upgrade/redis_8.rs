@@ -35,7 +35,7 @@ pub(crate) fn assert_served(cluster: &TestCluster, release: &Build, protocol: u6
     for (words, reply) in WRITES {
         assert_eq!(redis.call(words), reply);
     }
-    redis.call(&["FUNCTION", "LOAD", LIBRARY]);
+    redis.must_call(&["FUNCTION", "LOAD", LIBRARY]);
     assert_eq!(redis.ask("FCALL one 0"), ":1");
     assert!(redis.whole_reply(&["INFO", "server"]).contains("redis_version:8.0.0"));
     assert_eq!(crate::succeed(&release.synod(&cluster.endpoints(), &["list", "session"])), "session\n");

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 fn runs_every_operation(script: &str) {
     let cluster = start_cluster(1, &super::FLAGS);
     let place = directory();
-    Redis::connect(cluster.redis_address(1)).ask("RPUSH jobs a");
+    Redis::connect(cluster.redis_address(1)).must("RPUSH jobs a");
     let (_, served) = http_get(cluster.debug_address(1), "/v1/openapi.json", "localhost");
     std::fs::write(place.path().join("openapi.json"), served).unwrap();
     let mut shell = with_path("sh");

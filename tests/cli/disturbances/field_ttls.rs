@@ -80,7 +80,7 @@ fn ttls_survive_every_copy() {
         check(&site, &format!("a restart {backup}"));
     }
     for export in ["live.jsonl", "saved.jsonl"] {
-        site.redis().ask("MSET small old large old");
+        site.redis().must("MSET small old large old");
         site.run(&format!("synod import --if-absent {export}")).shows(0, "kept 2 existing keys");
         site.run(&format!("synod import {export}")).ok();
         check(&site, export);
@@ -107,7 +107,7 @@ fn fields_may_expire_during_their_import() {
     let mut site = Site::start(1, &[]);
     for (last_ms, left) in [(HOUR_MS, ":1"), (1, ":0")] {
         site.write("brief.jsonl", &line("h", MANY, |number| Some(if number == 3000 { last_ms } else { 1 })));
-        site.redis().ask("SET h old");
+        site.redis().must("SET h old");
         let halted = site.halt("exec synod import brief.jsonl");
         wait_for("the first load has expired", || !site.run("synod export").ok().stdout.contains(",1]"));
         assert_eq!(halted.finish(), (Some(0), "imported 1 line\n".into()));
@@ -121,7 +121,7 @@ fn fields_may_expire_during_their_import() {
 fn lost_staging_key_leaves_the_old_content() {
     let mut site = Site::start(1, &[]);
     site.write("new.jsonl", &line("h", MANY, mixed));
-    site.redis().ask("SET h old");
+    site.redis().must("SET h old");
     let halted = site.halt("exec synod import new.jsonl");
     site.run("synod del --prefix h. --yes").shows(0, "removed 1");
     let (code, output) = halted.finish();
@@ -134,12 +134,12 @@ fn merge_keeps_live_ttls() {
     let site = Site::start(1, &["--redis-steps", "200000"]);
     let merge = |lines: String| site.shell("synod import --merge -").run_with(lines);
     site.import(&line("h", 2, |_| None));
-    site.redis().ask("EXPIRE h 9900");
+    site.redis().must("EXPIRE h 9900");
     merge(line("h", MANY, mixed)).shows(0, "merged 4498 elements");
     assert_eq!(minutes(&site, "h", 5), [-1, -1, 120, -1, 60]);
 
     for request in ["HDEL h 0004 4499", "HSETEX h EX 600 FIELDS 1 0000 live", "SET string 1"] {
-        site.redis().ask(request);
+        site.redis().must(request);
     }
     merge(line("h", MANY, |_| None)).shows(0, "merged 2 elements").reports(0, "left out 1 saved value");
     assert_eq!(minutes(&site, "h", 5), [10, -1, 120, -1, -1]);
@@ -195,7 +195,7 @@ fn import_in_place_notices_a_replaced_key() {
     site.import(&line("h", 7000, |_| None));
     site.write("new.jsonl", &line("h", MANY, mixed));
     let halted = site.halt("exec synod import new.jsonl");
-    site.redis().call(&["EVAL", "redis.call('DEL', 'h') redis.call('HSET', 'h', 'x', 'y')", "0"]);
+    site.redis().must_call(&["EVAL", "redis.call('DEL', 'h') redis.call('HSET', 'h', 'x', 'y')", "0"]);
     let (code, output) = halted.finish();
     assert!(code == Some(3) && output.contains("the collection \"h\" is incomplete"), "{output}");
 }

@@ -18,8 +18,8 @@ fn start(flags: &[&str]) -> Site {
 fn large_import_finishes_beside_a_writer() {
     let mut site = start(&[]);
     let mut other = site.redis();
-    other.ask("HSET k/hash visits 0");
-    other.ask("EXPIRE k/hash 999");
+    other.must("HSET k/hash visits 0");
+    other.must("EXPIRE k/hash 999");
     let halted = site.halt(IMPORT);
     assert_eq!(other.ask("HINCRBY k/hash visits 1"), ":1");
     assert_eq!(halted.finish(), (Some(0), "imported 1 line\n".into()));
@@ -30,7 +30,7 @@ fn large_import_finishes_beside_a_writer() {
 fn lost_staging_key_leaves_the_old_content() {
     let mut site = start(&[]);
     let mut other = site.redis();
-    other.ask("SET k/hash old");
+    other.must("SET k/hash old");
     let halted = site.halt(IMPORT);
     site.run("synod del --prefix k/hash. --yes").shows(0, "removed 1");
     let (code, output) = halted.finish();
@@ -42,7 +42,7 @@ fn lost_staging_key_leaves_the_old_content() {
 fn if_absent_keeps_a_key_created_meanwhile() {
     let mut site = start(&[]);
     let halted = site.halt(&format!("{IMPORT} --if-absent"));
-    site.redis().ask("SET k/hash other");
+    site.redis().must("SET k/hash other");
     assert!(halted.finish().1.contains("kept 1 existing key"));
     assert_eq!(["TTL k/hash", "DBSIZE"].map(|line| site.redis().ask(line)), [":-1", ":1"]);
 }
@@ -64,7 +64,7 @@ fn merge_finishes_beside_a_client_that_never_pauses() {
     let mut other = site.redis();
     let gate = site.gate(move |_| {
         for line in ["RPUSH l live", "HINCRBY h visits 1", "ZINCRBY z 1 live", "SMOVE s a b", "SADD s a"] {
-            other.ask(line);
+            other.must(line);
         }
     });
     let lines = [
@@ -86,12 +86,12 @@ fn merge_keeps_the_ttl_of_a_key_that_vanishes() {
     for mut requests_left in 1..=5_i32 {
         let mut other = site.redis();
         for line in ["DEL h", "HSET h live 1", "EXPIRE h 999"] {
-            other.ask(line);
+            other.must(line);
         }
         let gate = site.gate(move |_| {
             requests_left -= 1;
             if requests_left == 0 {
-                other.ask("HDEL h live");
+                other.must("HDEL h live");
             }
         });
         let mut merge = site.shell(&format!("synod --endpoints {gate} import --merge -"));
@@ -109,7 +109,7 @@ fn quota_refusals(site: &Site) -> u64 {
 #[test]
 fn collection_that_cannot_fit_leaves_the_old_content() {
     let site = start(&["--quota", "1MiB"]);
-    site.redis().ask("HSET k/hash precious 1");
+    site.redis().must("HSET k/hash precious 1");
     site.write("new.jsonl", &hash_line(1_030, "n"));
     site.run(IMPORT).reports(3, "quota");
     assert_eq!(["HEXISTS k/hash precious", "DBSIZE"].map(|line| site.redis().ask(line)), [":1", ":1"]);

@@ -46,7 +46,7 @@ fn waiters_get_the_lock_in_order_although_one_is_killed_and_a_redis_client_compe
     Ran::end_of(start(&cluster, "lock job --wait 100ms --", "true")).reports(1, "is held by redis;");
     assert!(waiters(&mut client, "job") <= 5, "who gives up leaves the queue");
 
-    redis.ask("DEL lock/job");
+    redis.must("DEL lock/job");
     wait_for("all have had the lock", || {
         if takes_it(&mut redis) {
             note("redis\n");

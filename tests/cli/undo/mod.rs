@@ -84,7 +84,7 @@ fn an_undo_keeps_expiries_and_later_changes_and_names_what_it_cannot_restore() {
     let puts = [Action::put("plain", "1"), Action::put("again", "1"), Action::put_with_ttl("ttl", "1", hour)];
     let leased = leased.map(|(key, lease)| Action::put_with_lease(key, "1", lease));
     client.txn(Txn::default().then(leases.into_iter().chain(puts).chain(leased))).expect("written");
-    Redis::connect(cluster.redis_address(1)).ask("SADD set x");
+    Redis::connect(cluster.redis_address(1)).must("SADD set x");
     let expiry = |client: &mut synod::client::blocking::Client, key| client.details(key).expect("read")?.0.expires;
     let Some(Expires::At(original)) = expiry(&mut client, "ttl") else { panic!("it has a TTL") };
     client.put_with_ttl("brief", "1", Duration::from_secs(2)).expect("written");
@@ -165,9 +165,9 @@ fn an_undo_destroys_a_collection_only_if_it_is_forced() {
     let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
     let synod = |line: &str| cluster.synod(line.split(' ')).run();
     let mut redis = Redis::connect(cluster.redis_address(1));
-    redis.ask("HSET h a 1 b 2");
+    redis.must("HSET h a 1 b 2");
     let before = client(&cluster.addresses(), PATIENCE).revision().expect("read");
-    redis.ask("RENAME h h2");
+    redis.must("RENAME h h2");
     let to = format!("undo --key h2 --to {before} --yes");
     for line in [&format!("undo {}", before + 1), &to] {
         assert!(synod(line).reports(1, "cannot be restored").stdout.contains("skip\th2\tit is now a hash"));
