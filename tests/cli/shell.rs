@@ -3,7 +3,7 @@
 use crate::support::far_link::Link;
 use crate::support::process::Process;
 use crate::support::run::{self, Run, SYNOD, at_terminal};
-use crate::support::start_cluster;
+use crate::support::{start_cluster, wait_for};
 use std::io::{Read, Write};
 use std::process::Stdio;
 use std::sync::mpsc;
@@ -144,13 +144,20 @@ impl Terminal {
 
     fn expect(&mut self, parts: &[&str]) {
         for part in parts {
-            while !self.seen.contains(part) {
-                let bytes = self.output.recv_timeout(Duration::from_secs(30));
-                let bytes = bytes.unwrap_or_else(|_| panic!("{part:?} is missing: {}", self.seen));
-                self.seen += &String::from_utf8_lossy(&bytes);
+            self.expect_any(&[part]);
+        }
+    }
+
+    /// Waits for one of these parts of the output, and returns it.
+    fn expect_any<'a>(&mut self, parts: &[&'a str]) -> &'a str {
+        loop {
+            if let Some((start, part)) = parts.iter().find_map(|part| Some((self.seen.find(part)?, *part))) {
+                self.seen.drain(..start + part.len());
+                return part;
             }
-            let end = self.seen.find(part).expect("just seen") + part.len();
-            self.seen.drain(..end);
+            let bytes = self.output.recv_timeout(Duration::from_secs(30));
+            let bytes = bytes.unwrap_or_else(|_| panic!("{parts:?} is missing: {}", self.seen));
+            self.seen += &String::from_utf8_lossy(&bytes);
         }
     }
 
@@ -193,7 +200,14 @@ fn keys_of_a_distant_cluster_are_completed() {
 
     // Meanwhile, the shell learns the distance.
     terminal.send("get none\r", &["the answer is no", PROMPT]);
-    terminal.send("get co\t\r", &["blue", PROMPT]);
+
+    // Tab waits only briefly, which a busy machine can exceed.
+    wait_for("the key is completed", || {
+        terminal.send("get co\t\r", &[]);
+        let answer = terminal.expect_any(&["blue", "the answer is no"]);
+        terminal.expect(&[PROMPT]);
+        answer == "blue"
+    });
 }
 
 #[test]

@@ -84,7 +84,8 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     assert_eq!(code, Some(4), "the lock was removed: {stderr}");
 
     // A lock outlives the leader, and those who wait for it find another node.
-    let holder = start(&cluster, "lock leader --ttl 3s --", &format!("echo $$ > {}; sleep 4", path("leader")));
+    // The TTL leaves time for a split vote, which takes an election timeout.
+    let holder = start(&cluster, "lock leader --ttl 6s --", &format!("echo $$ > {}; sleep 7", path("leader")));
     pid_in(&file("leader"));
     let next = start(&cluster, "lock leader --", "echo next");
     let mut client = client(&cluster.addresses(), PATIENCE);
