@@ -77,6 +77,13 @@ fn keys(api: &mut Api<'_>) {
     assert_eq!(raw.body, b"\xff<html>");
     assert_eq!(raw.headers["content-type"], "application/octet-stream");
 
+    let state = "/v1/keys/state?raw";
+    api.put(state, r#"{"serial":1}"#).ok();
+    assert_eq!(api.get(state).body, br#"{"serial":1}"#);
+    assert_eq!(api.put("/v1/keys/state?raw=yes", "").error(), "400 bad_request");
+    api.send(&format!("DELETE {state}"), &[], "").ok();
+    assert_eq!(api.get(state).error(), "404 not_found");
+
     api.put("/v1/keys/brief?ttl_ms=600000", "").ok();
     api.put("/v1/keys/brief?keep_ttl", vec![0; 1 << 20]).ok();
     assert!(api.get("/v1/keys/brief").ok()["ttl_ms"].as_u64().unwrap() > 500_000);

@@ -230,6 +230,8 @@ pub(super) fn delete(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiErro
 fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Call>, ApiError> {
     let key = key_of(arguments)?;
     let [if_match, if_none_match] = Tags::of(arguments)?;
+    // `raw` changes nothing here. It is accepted for programs that read and write at a single URL, as Terraform does.
+    arguments.flag("raw")?;
 
     let mut choices = None;
     let matches = match if_match {

@@ -42,8 +42,10 @@ pub(super) enum Content {
 /// The most frequent requests come first.
 pub(super) const ROUTES: &[Route] = &[
     Route::new("GET", "/v1/keys/{key}", &["raw", "stale", "at"], keys::get).conditional(),
-    Route::new("PUT", "/v1/keys/{key}", &["ttl_ms", "keep_ttl", "lease"], keys::put).conditional().with(Content::Value),
-    Route::new("DELETE", "/v1/keys/{key}", &[], keys::delete).conditional(),
+    Route::new("PUT", "/v1/keys/{key}", &["ttl_ms", "keep_ttl", "lease", "raw"], keys::put)
+        .conditional()
+        .with(Content::Value),
+    Route::new("DELETE", "/v1/keys/{key}", &["raw"], keys::delete).conditional(),
     Route::new("GET", "/v1/keys", list::PARAMETERS, list::list),
     Route::new("POST", "/v1/txn", &["valid_ms"], txn::txn).with(Content::Json),
     Route::new("GET", "/v1/watch", &["key", "prefix", "after", "initial", "keys_only", "prev"], watch::watch),
