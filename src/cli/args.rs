@@ -76,7 +76,7 @@ pub(super) enum Command {
     Ready(ready::ReadyArgs),
     Top(top::TopArgs),
     Du(du::DuArgs),
-    Trace(trace::TraceArgs),
+    Trace(trace::TraceCommand),
     Explain(explain::ExplainArgs),
     Doctor(doctor::DoctorArgs),
     Bundle(bundle::BundleArgs),

@@ -142,7 +142,7 @@ fn run(cli: &Cli) -> CliResult {
         Command::Status => status::execute(&cli.global),
         Command::Ready(args) => ready::execute(&cli.global, args),
         Command::Top(args) => top::execute(&cli.global, args),
-        Command::Trace(args) => trace::execute(&cli.global, args),
+        Command::Trace(command) => command.execute(&cli.global),
         Command::Explain(args) => explain::execute(&cli.global, args),
         Command::Doctor(args) => doctor::execute(&cli.global, args),
         Command::Du(args) => du::execute(&cli.global, args),

@@ -49,6 +49,22 @@ impl ReportsFrom {
         };
         Ok(Trace::join(&reports.parse()?, reports.viewpoint))
     }
+
+    /// One trace of all nodes that has their last election, however long ago it was.
+    pub(super) fn trace_with_election(&self, global: &Global) -> CliResult<Trace> {
+        let reports = match &self.from {
+            Some(file) => read(file)?,
+            None => collect_elections(global)?,
+        };
+
+        // Each node's events begin at another time. If they counted as incomplete, the join would drop the messages whose
+        // other end is missing, such as those of a node that has died since.
+        let mut list = reports.parse()?;
+        for report in &mut list {
+            report.events_missed = 0;
+        }
+        Ok(Trace::join(&list, reports.viewpoint))
+    }
 }
 
 impl Reports {
@@ -75,15 +91,10 @@ fn failure_of(error: io::Error) -> CliError {
 
 /// The reports of all members. Each has at most `events` events.
 pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> CliResult<Reports> {
-    let ask = |survey: &Survey, node, command: &str| {
-        let mut port = survey.open(node)?;
-        port.set_timeout(ANSWER_TIME.max(global.timeout))?;
-        port.json(&format!("{command} {events}"))
-    };
-
     let mut errors = Vec::new();
     for viewpoint in survey.first_nodes() {
-        let mut list = match ask(survey, viewpoint, "trace").map(|mut trace| trace["reports"].take()) {
+        let answer = ask(global, survey, viewpoint, &format!("trace {events}"));
+        let mut list = match answer.map(|mut trace| trace["reports"].take()) {
             Ok(Value::Array(list)) => list,
             Ok(_) => {
                 let node = viewpoint;
@@ -100,7 +111,8 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Cl
         // A node that the viewpoint cannot reach may still answer this process.
         for missing in list.iter_mut().filter(|report| report["problem"].is_string()) {
             survey.complete().map_err(failure_of)?;
-            if let Some(Ok(report)) = node_of(missing).map(|node| ask(survey, node, "report")) {
+            let command = format!("report {events}");
+            if let Some(Ok(report)) = node_of(missing).map(|node| ask(global, survey, node, &command)) {
                 *missing = report;
             }
         }
@@ -121,6 +133,27 @@ pub(super) fn collect(global: &Global, survey: &mut Survey, events: usize) -> Cl
         problems.push(exit::CHECK_ENDPOINTS.into());
     }
     Err(CliError::new(code, format!("no node returned the reports: {}", problems.join("; "))))
+}
+
+/// The reports of all members, each with the messages of its last election.
+fn collect_elections(global: &Global) -> CliResult<Reports> {
+    let mut survey = global.survey(PROBE_TIMEOUT).map_err(failure_of)?;
+    let mut reports = collect(global, &mut survey, EVENTS)?;
+    survey.complete().map_err(failure_of)?;
+
+    // An older node refuses the command. Its newest events may still reach back to the election.
+    for report in reports.list.iter_mut().filter(|report| !report["problem"].is_string()) {
+        if let Some(Ok(election)) = node_of(report).map(|node| ask(global, &survey, node, "report election")) {
+            *report = election;
+        }
+    }
+    Ok(reports)
+}
+
+fn ask(global: &Global, survey: &Survey, node: NodeId, command: &str) -> Result<Value, DebugError> {
+    let mut port = survey.open(node)?;
+    port.set_timeout(ANSWER_TIME.max(global.timeout))?;
+    port.json(command)
 }
 
 fn node_of(report: &Value) -> Option<NodeId> {

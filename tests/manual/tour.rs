@@ -119,9 +119,17 @@ fn assert_isolated_write_fails(output: &str) {
     assert!(output.contains("exit code 3\nOK ") || output.contains("exit code 4\nOK "), "{output}");
 }
 
+#[track_caller]
+fn assert_election_is_drawn(output: &str) {
+    assert_in_order(output, &["OK ", "PREPARE ", "PROMISE ", "ACCEPT ", "ACCEPTED ", " leader "]);
+    let trace = output.lines().skip(1).take_while(|line| !line.starts_with("id "));
+    assert!(trace.count() <= 20, "{output}");
+}
+
 #[test]
 fn the_tour_works_when_pasted() {
     let printed = play(Duration::ZERO, &["--request-timeout", "1s"]);
+    assert_election_is_drawn(&printed["Kill the leader"]);
     assert_isolated_write_fails(&printed["Partition a node"]);
 }
 
@@ -145,7 +153,7 @@ mod slow {
         let printed = play(TYPING, &[]);
         assert_in_order(&printed["Write and read"], &["OK", "blue", "green", " leader "]);
         assert_in_order(&printed["Trace a write"], &[" ACCEPT ballot=", " ACCEPTED ballot="]);
-        assert_in_order(&printed["Kill the leader"], &["OK ", " leader "]);
+        assert_election_is_drawn(&printed["Kill the leader"]);
         assert_in_order(&printed["Fail an acceptor"], &["OK ", "acceptor is failed", "remembers its promises"]);
         let partition = &printed["Partition a node"];
         assert_isolated_write_fails(partition);

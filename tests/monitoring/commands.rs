@@ -107,6 +107,13 @@ fn findings(shown: &Ran) -> Vec<(String, String, Option<u64>)> {
 const KEY: &str = "<img onerror=\"alert(1)\">\n\x1b[2J;#";
 
 #[test]
+fn a_single_node_has_no_election_to_trace() {
+    let cluster = start_cluster(1, &[]);
+    synod(&cluster, &["trace", "--election"]).reports(1, "remember no election");
+    synod(&cluster, &["trace", "--election", "color"]).reports(2, "cannot be used with");
+}
+
+#[test]
 fn a_write_is_followed_in_the_cluster_and_in_a_bundle() {
     let cluster = start_cluster(3, &[]);
     synod(&cluster, &["put", KEY, "secret value"]).ok();

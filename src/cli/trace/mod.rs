@@ -1,6 +1,7 @@
 //! `synod trace`: the messages between the nodes as a picture, for people, as SVG, or as text that Mermaid draws.
 //!
-//! `select` chooses what belongs to a request. `scene` has what all pictures show; `text`, `svg` and `mermaid` draw it.
+//! `select` chooses what belongs to a request or an election. `scene` has what all pictures show; `text`, `svg` and
+//! `mermaid` draw it.
 //!
 //! Not here: where the reports come from ([`super::reports`]), how they are joined ([`synod_gateway::trace`]), and sentences about
 //! a request ([`super::explain`]).
@@ -32,10 +33,21 @@ use synod_proto::units::parse_positive_duration;
 /// Most events of a picture. No reader of Mermaid or SVG is helped by more.
 const PICTURE_EVENTS_MAX: usize = 400;
 
-/// Draw the messages between nodes: for the last write of KEY, or for the last few seconds
+/// Draw the messages between nodes: for the last write of KEY, the last election, or the last few seconds
 ///
 /// Times are in milliseconds since the first event. A message is listed at the time it was sent, and a sync at the time
 /// it finished. If KEY was only read, its last read is shown.
+// `TraceArgs` is released with all its fields, so new flags go here.
+#[derive(Args, Clone, Debug)]
+pub(super) struct TraceCommand {
+    /// Trace the last election: its PREPARE and PROMISE, and the new leader's first ACCEPT and ACCEPTED
+    #[arg(long, conflicts_with_all = ["key", "last", "all"])]
+    election: bool,
+    #[command(flatten)]
+    args: TraceArgs,
+}
+
+/// The arguments of `synod trace`, except `--election`.
 #[derive(Args, Clone, Debug)]
 pub struct TraceArgs {
     /// Trace the last write of this key
@@ -63,7 +75,34 @@ pub struct TraceArgs {
 
 released!(pub fn run(global: &Global, args: &TraceArgs) => execute);
 
-pub(super) fn execute(global: &Global, args: &TraceArgs) -> CliResult {
+impl TraceCommand {
+    pub(super) fn execute(&self, global: &Global) -> CliResult {
+        if self.election {
+            execute_election(global, &self.args)
+        } else {
+            execute(global, &self.args)
+        }
+    }
+}
+
+fn execute_election(global: &Global, args: &TraceArgs) -> CliResult {
+    let trace = args.reports.trace_with_election(global)?;
+    let Some(part) = select::of_election(&trace) else {
+        note_missing(&trace);
+        let why = if args.reports.from.is_some() {
+            "the file does not reach back to an election"
+        } else {
+            "the nodes remember no election: a single node holds none, and a node forgets it when it restarts"
+        };
+        return Err(CliError::new(Exit::No, why));
+    };
+
+    let mut footer = vec![format!("The election began {} ago.", time(part.now_us - part.from_us))];
+    footer.extend(limits(&trace, 0));
+    show(global, args, &part, "The last election", footer)
+}
+
+fn execute(global: &Global, args: &TraceArgs) -> CliResult {
     let trace = args.reports.trace(global)?;
     let (part, hidden) = match &args.key {
         None => {
@@ -83,14 +122,21 @@ pub(super) fn execute(global: &Global, args: &TraceArgs) -> CliResult {
         },
     };
 
+    let mut footer = vec![format!("The trace reaches back {}.", time(trace.now_us - trace.from_us))];
+    footer.extend(limits(&trace, hidden));
+    show(global, args, &part, &title(args), footer)
+}
+
+/// Prints a part of a trace in the format that the flags ask for. Only SVG has the `title`, and only text the `footer`.
+fn show(global: &Global, args: &TraceArgs, part: &Trace, title: &str, footer: Vec<String>) -> CliResult {
     if global.output == Output::Json {
         print(escape::json_line(part.to_json()).as_bytes())?;
         return Ok(Exit::Done);
     }
 
-    let mut scene = Scene::of(&part);
+    let mut scene = Scene::of(part);
     if args.svg.is_some() || args.mermaid {
-        note_missing(&trace);
+        note_missing(part);
         let excess = scene.events.len().saturating_sub(PICTURE_EVENTS_MAX);
         if excess > 0 {
             print_note(format_args!("the picture shows the last {PICTURE_EVENTS_MAX} events; use a shorter --last"));
@@ -99,7 +145,7 @@ pub(super) fn execute(global: &Global, args: &TraceArgs) -> CliResult {
     }
 
     if let Some(file) = &args.svg {
-        return write_picture(file, &svg::picture(&scene, &title(args)));
+        return write_picture(file, &svg::picture(&scene, title));
     }
     if args.mermaid {
         print(mermaid::diagram(&scene).as_bytes())?;
@@ -112,7 +158,7 @@ pub(super) fn execute(global: &Global, args: &TraceArgs) -> CliResult {
         lines.extend(text::reasons(&scene));
         lines.push(String::new());
     }
-    lines.extend(limits(&trace, hidden));
+    lines.extend(footer);
     print(format!("{}\n", lines.join("\n")).as_bytes())?;
     Ok(Exit::Done)
 }
@@ -133,9 +179,9 @@ fn write_picture(file: &Path, picture: &str) -> CliResult {
     Ok(Exit::Done)
 }
 
-/// What the reader must know of the trace: its reach, the error of its clocks, and what is missing.
+/// What the reader must know of the trace: the error of its clocks, and what is missing.
 fn limits(trace: &Trace, hidden: usize) -> Vec<String> {
-    let mut lines = vec![format!("The trace reaches back {}.", time(trace.now_us - trace.from_us))];
+    let mut lines = Vec::new();
     let error = trace.nodes.iter().filter_map(|node| node.clock_error_us).max();
     if let Some(error) = error.filter(|error| *error > 0) {
         let error = Micros::try_from(error).unwrap_or(Micros::MAX);

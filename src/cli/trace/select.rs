@@ -1,9 +1,11 @@
-//! Chooses the part of a trace that a picture shows: what belongs to one request, or what happened last.
+//! Chooses the part of a trace that a picture shows: what belongs to one request or election, or what happened last.
 //!
 //! Not here: the picture ([`super::scene`]).
 
+use std::collections::BTreeSet;
+use synod_gateway::monitor::event_log::PHASE_MESSAGES;
 use synod_gateway::trace::Trace;
-use synod_gateway::trace::joined::{Message, Micros, Request, Stage, Sync};
+use synod_gateway::trace::joined::{Delivery, Message, Micros, Request, Stage, Sync};
 use synod_paxos::NodeId;
 
 /// Messages that come all the time, whatever clients do.
@@ -59,6 +61,32 @@ pub(super) fn of_key(trace: &Trace, key: &[u8]) -> Option<Trace> {
         requests: vec![request.clone()],
         notes: Vec::new(),
         ..trace.clone()
+    })
+}
+
+/// Phase 1 of the highest ballot, and phase 2 of its first slot, without lost or repeated messages. `None`: the trace has no
+/// PREPARE.
+pub(super) fn of_election(trace: &Trace) -> Option<Trace> {
+    let prepares = trace.messages.iter().filter(|message| message.kind == "PREPARE");
+    let ballot = prepares.filter_map(|message| message.ballot).max()?;
+    let mut messages = trace.messages.clone();
+    messages.retain(|message| message.ballot == Some(ballot) && is_one_of(&PHASE_MESSAGES, message));
+    messages.retain(|message| message.state != Delivery::Lost);
+
+    let accepts = messages.iter().filter(|message| message.kind == "ACCEPT");
+    let first_slot = accepts.filter_map(|message| message.slot).min();
+    messages.retain(|message| is_one_of(&ELECTION, message) || message.slot == first_slot);
+
+    let mut seen = BTreeSet::new();
+    messages.retain(|message| seen.insert((message.from, message.to, message.kind.clone())));
+
+    Some(Trace {
+        viewpoint: trace.viewpoint,
+        now_us: trace.now_us,
+        from_us: messages.first()?.at_us(),
+        nodes: trace.nodes.clone(),
+        messages,
+        ..Trace::default()
     })
 }
 

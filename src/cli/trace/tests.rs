@@ -98,6 +98,21 @@ fn a_write_whose_syncs_are_forgotten_gets_none_of_a_later_write() {
 }
 
 #[test]
+fn an_election_is_drawn_with_its_first_slot() {
+    let mut trace = trace();
+    let earlier = Message { ballot: Some(Ballot { round: 0, node: NodeId(3) }), ..message("PREPARE", [3, 2], 8, 100) };
+    trace.messages.insert(0, earlier);
+    trace.messages.extend([message("PREPARE", [1, 2], 8, 5_000), message("ACCEPT", [1, 3], 9, 6_000)]);
+
+    let part = select::of_election(&trace).expect("there is a PREPARE");
+    let shown = part.messages.iter().map(|message| (&*message.kind, message.at_us()));
+    assert_eq!(Vec::from_iter(shown), [("PREPARE", 400), ("ACCEPT", 1_100), ("ACCEPTED", 3_150)]);
+
+    trace.messages.retain(|message| message.kind != "PREPARE");
+    assert!(select::of_election(&trace).is_none());
+}
+
+#[test]
 fn the_last_part_of_a_trace_has_no_heartbeats() {
     let (part, hidden) = select::last(&trace(), 8_900, false);
     assert_eq!((part.messages.len(), hidden), (5, 1));

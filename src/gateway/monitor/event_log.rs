@@ -3,6 +3,8 @@
 //! Events are stored as plain data, and formatted only when they are read. When the buffer is full, the oldest event is
 //! overwritten. A reader has a [`Position`], and is told how many events it has missed. The times of events never fall.
 //!
+//! Heartbeats displace an election within a minute, so a copy of its messages stays until the next election.
+//!
 //! Not here: the JSON of an event (`trace::event`).
 
 use crate::trace::Recorder;
@@ -11,11 +13,15 @@ use crate::trace::report::{at_us, micros};
 use std::borrow::Cow;
 use std::fmt;
 use synod_engine::event::{Event, FrameSummary};
-use synod_paxos::NodeId;
 use synod_paxos::time::Time;
+use synod_paxos::{Ballot, NodeId};
 
 /// Capacity of the buffer.
 pub const EVENTS_MAX: usize = 4096;
+/// The messages of the two phases of Paxos.
+pub const PHASE_MESSAGES: [&str; 4] = ["PREPARE", "PROMISE", "ACCEPT", "ACCEPTED"];
+/// Events that are kept of an election: each of those messages, for each node of the largest cluster.
+const ELECTION_EVENTS_MAX: usize = 256;
 
 /// An event with its time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +46,10 @@ pub struct EventLog {
     count: u64,
     /// The time of the newest event.
     newest: Time,
+    /// The highest ballot of a PREPARE that this node has sent or received. `None`: there was none since its start.
+    election_ballot: Option<Ballot>,
+    /// The first messages of both phases at that ballot.
+    election: Vec<LoggedEvent>,
 }
 
 impl EventLog {
@@ -52,6 +62,7 @@ impl EventLog {
             return;
         }
         self.record(at.max(self.newest), &event);
+        self.keep_election(at.max(self.newest), &event);
         *self.next_event(at) = event;
     }
 
@@ -97,6 +108,25 @@ impl EventLog {
             Event::Synced { took, .. } => self.recorder.synced(at, *took),
             _ => {}
         }
+    }
+
+    /// Copies the event if it is among the first messages of the highest ballot.
+    fn keep_election(&mut self, at: Time, event: &Event) {
+        let (Event::Sent(_, frame) | Event::Received(_, frame)) = event else { return };
+        if frame.name == "PREPARE" && frame.ballot > self.election_ballot {
+            self.election_ballot = frame.ballot;
+            self.election.clear();
+        }
+
+        let has_space = self.election.len() < ELECTION_EVENTS_MAX;
+        if has_space && frame.ballot == self.election_ballot && PHASE_MESSAGES.contains(&frame.name) {
+            self.election.push(LoggedEvent { at, event: event.clone() });
+        }
+    }
+
+    /// The messages of the last election in which this node took part, and of the first slots after it.
+    pub(crate) fn election(&self) -> &[LoggedEvent] {
+        &self.election
     }
 
     /// Number of events so far.
@@ -233,6 +263,37 @@ mod tests {
             event_log.push(Time::ZERO, Event::Received(NodeId(2), FrameSummary::of(&frame, 0)));
         }
         assert_eq!(event_log.count(), 0);
+    }
+
+    fn receive(event_log: &mut EventLog, name: &'static str, round: u64) {
+        let ballot = Some(Ballot { round, node: NodeId(2) });
+        let frame = FrameSummary { name, ballot, ..FrameSummary::of(&Frame::Ping { nonce: 0 }, 0) };
+        event_log.push(Time::ZERO, Event::Received(NodeId(2), frame));
+    }
+
+    #[test]
+    fn an_election_outlasts_the_buffer() {
+        let mut event_log = EventLog::default();
+        receive(&mut event_log, "PREPARE", 1);
+        for name in ["HEARTBEAT", "ACCEPT"] {
+            for _ in 0..EVENTS_MAX {
+                receive(&mut event_log, name, 1);
+            }
+        }
+        let kept = event_log.election();
+        assert_eq!(kept.len(), ELECTION_EVENTS_MAX);
+        assert!(kept[0].to_string().contains("PREPARE") && kept[1].to_string().contains("ACCEPT"), "{kept:?}");
+    }
+
+    #[test]
+    fn only_a_higher_ballot_replaces_the_election() {
+        let mut event_log = EventLog::default();
+        for (name, round) in [("PREPARE", 1), ("PREPARE", 3), ("ACCEPT", 3), ("PREPARE", 2), ("ACCEPT", 2)] {
+            receive(&mut event_log, name, round);
+        }
+        let kept = event_log.election();
+        assert_eq!(kept.len(), 2);
+        assert!(kept.iter().all(|event| event.to_string().contains("ballot=3.2")), "{kept:?}");
     }
 
     #[test]

@@ -307,7 +307,8 @@ fn next_command(last: Option<&Command>) -> Option<Command> {
         Some(Command::Follow) => Command::TailAfter { seen: 0 },
         Some(Command::TailAfter { .. }) => Command::On { node: NodeId(2), line: b"ping".into() },
         Some(Command::On { .. }) => Command::Report { events: 1, rows: (1, 1) },
-        Some(Command::Report { .. }) => Command::Trace { events: 1 },
+        Some(Command::Report { .. }) => Command::ElectionReport,
+        Some(Command::ElectionReport) => Command::Trace { events: 1 },
         Some(Command::Trace { .. }) => Command::Fault(FaultCommand::Clear),
         Some(Command::Fault(_)) => return None,
     })
@@ -339,6 +340,7 @@ fn monitor_gains_only_diagnostic_commands() {
         Command::Metrics,
         Command::On { node: NodeId(2), line: b"ping".into() },
         Command::Report { events: 1, rows: (1, 1) },
+        Command::ElectionReport,
         Command::Trace { events: 1 },
     ];
     assert_eq!(Vec::from_iter(commands), expected);

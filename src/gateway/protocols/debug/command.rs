@@ -82,6 +82,7 @@ pub(crate) enum Command {
         /// Most requests, and most slots.
         rows: (usize, usize),
     },
+    ElectionReport,
     Trace {
         /// Number of events of each node.
         events: usize,
@@ -114,7 +115,7 @@ impl Diagnostic {
             Command::Ping | Command::Ready | Command::Peers | Command::Metrics => Diagnostic::Public,
             Command::Status => Diagnostic::Status,
             Command::Top => Diagnostic::Top,
-            Command::Report { .. } => Diagnostic::Report,
+            Command::Report { .. } | Command::ElectionReport => Diagnostic::Report,
             _ => return None,
         };
         Some((kind, json))
@@ -131,9 +132,12 @@ impl Command {
             Command::Status => Right::User,
             // The query checks the right to read its prefix.
             Command::Du(_) => Right::User,
-            Command::Peers | Command::Top | Command::Metrics | Command::Report { .. } | Command::Trace { .. } => {
-                Right::Monitor
-            }
+            Command::Peers
+            | Command::Top
+            | Command::Metrics
+            | Command::Report { .. }
+            | Command::ElectionReport
+            | Command::Trace { .. } => Right::Monitor,
             Command::On { line, .. } if Diagnostic::of(line).is_some() => Right::Monitor,
             Command::Ballots
             | Command::Slots { .. }
@@ -178,7 +182,7 @@ impl Command {
 }
 
 /// The form and description of the node's own commands. `command` has those of data commands and faults.
-const HELP: [(&str, &str); 24] = [
+const HELP: [(&str, &str); 25] = [
     ("help", "this list"),
     ("ping", "replies OK pong"),
     ("auth SECRET", "names your user, on a node with --users"),
@@ -202,6 +206,7 @@ const HELP: [(&str, &str); 24] = [
     ("tail -f", "events as they happen, until another line arrives"),
     ("tail --after N", "the events after the first N since the start, and the N for the next call"),
     ("report [N]", "status, and the last N events, requests and slots with their times (1000; at most 4096)"),
+    ("report election", "the same, with the messages of the last election as its events"),
     ("trace [N]", "what all nodes did lately, with the last N events of each (400; at most 4096)"),
 ];
 
@@ -320,6 +325,7 @@ fn parse_words(words: &[OsString], line: &[u8]) -> Result<Command, ParseError> {
         ("tail", ["-f"]) => Ok(Command::Follow),
         ("tail", ["--after", seen]) => Ok(Command::TailAfter { seen: number(seen)? }),
         ("report", []) => Ok(Command::Report { events: ROWS_MAX, rows: (ROWS_MAX, ROWS_MAX) }),
+        ("report", ["election"]) => Ok(Command::ElectionReport),
         ("report", [count]) => Ok(Command::Report { events: events(count)?, rows: (ROWS_MAX, ROWS_MAX) }),
         ("tail", [count]) => Ok(Command::Tail { count: rows(count)? }),
         ("report", [count, requests, slots]) => {

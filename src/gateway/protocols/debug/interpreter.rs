@@ -2,7 +2,7 @@
 
 use super::command::{self, Command, Line};
 use super::feed::{self, Follower};
-use super::report::report;
+use super::report::{election_report, report};
 use super::{entries, relay, reply, top, views};
 use crate::access::{Identity, Right, SecretHash};
 use crate::cluster::TOO_MANY_QUESTIONS;
@@ -189,6 +189,7 @@ impl Interpreter {
                 reply::ok(&mut self.out, "");
             }
             Command::Report { events, rows } => return Some(report(context, node, events, rows).to_json()),
+            Command::ElectionReport => return Some(election_report(context, node).to_json()),
             Command::Snapshot => {
                 context.shared.inputs.push(TurnInput::TakeSnapshot);
                 return Some(views::snapshot(context, node));
