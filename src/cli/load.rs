@@ -271,6 +271,9 @@ pub(super) fn run_program(
         Some(_) => {}
     }
 
+    if !report.run.is_empty() {
+        print_note(format_args!("the keys of this run begin with \"{}\"", report.run));
+    }
     if let Some(error) = &report.history_file_error {
         print_error(&format!("the history is incomplete, its file cannot be written: {error}"));
     }

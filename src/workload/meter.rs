@@ -7,7 +7,6 @@
 
 use super::summary::rounded;
 use serde_json::{Map, Value, json};
-use std::fmt::Write;
 use std::io;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -21,6 +20,9 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Longest line of the text output, in columns.
 const TEXT_COLUMNS: usize = 80;
+
+/// Fewest operations of a run whose text shows the CPU time per operation. With fewer, idle work dominates that figure.
+const COSTED_OPERATIONS_MIN: f64 = 10_000.0;
 
 /// CPU time used during a span of time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,11 +183,15 @@ impl Costs {
 
     /// The costs as text of a few lines.
     pub fn text(&self, ops_per_s: f64) -> String {
-        let mut text = format!("CPU   generator {:.0}% of a core; nodes", 100.0 * self.generator.share());
+        let mut text = format!("CPU   load generator {:.0}% of a core; nodes", 100.0 * self.generator.share());
         let mut line_begins = 0;
         for node in &self.nodes {
             let name = node.id.map_or(node.endpoint.clone(), |id| id.to_string());
-            let share = node.used.map_or("?".to_owned(), |used| format!("{:.0}%", 100.0 * used.share()));
+            let share = match (node.used, node.id) {
+                (Some(used), _) => format!("{:.0}%", 100.0 * used.share()),
+                (None, Some(_)) => "was down".to_owned(),
+                (None, None) => "no answer".to_owned(),
+            };
             let cost = format!("  {name}: {share}");
             if text.len() - line_begins + cost.len() > TEXT_COLUMNS {
                 text.push_str("\n    ");
@@ -193,12 +199,14 @@ impl Costs {
             }
             text.push_str(&cost);
         }
+        text.push('\n');
 
-        let million = |share| format!("{:.1}s", per_million(share, ops_per_s));
-        let nodes = self.nodes_share().map_or("?".to_owned(), million);
-        let generator = million(self.generator.share());
-        writeln!(text, "\n      for a million operations: generator {generator}, nodes {nodes}")
-            .expect("writing to a String cannot fail");
+        if ops_per_s * self.generator.span.as_secs_f64() >= COSTED_OPERATIONS_MIN {
+            let million = |share| format!("{:.1}", per_million(share, ops_per_s));
+            let generator = million(self.generator.share());
+            let nodes = self.nodes_share().map(|share| format!(", nodes {}", million(share))).unwrap_or_default();
+            text += &format!("      CPU seconds per million operations: load generator {generator}{nodes}\n");
+        }
         text
     }
 }
@@ -236,12 +244,16 @@ mod tests {
         assert_eq!(json["generator"]["cpu_share"], 0.25);
         assert_eq!(json["generator"]["cpu_s_per_million"], 25.0);
         assert_eq!(json["nodes_cpu_s_per_million"], 50.0);
-        assert!(costs.text(10_000.0).contains("2: 50%"), "{}", costs.text(10_000.0));
+        let shares = "CPU   load generator 25% of a core; nodes  2: 50%\n";
+        let per_operation = "      CPU seconds per million operations: load generator 25.0, nodes 50.0\n";
+        assert_eq!(costs.text(10_000.0), format!("{shares}{per_operation}"));
+        assert_eq!(costs.text(100.0), shares, "a run of 400 operations");
         let silent = |port| NodeCost::between(&format!("node-{port}.example:7001"), &Value::Null, &Value::Null);
         costs.nodes.extend((2..9).map(silent));
         let text = costs.text(10_000.0);
         assert!(text.lines().all(|line| line.len() <= TEXT_COLUMNS), "{text}");
         assert!(text.contains("\n      node-"), "{text}");
+        assert!(text.contains(":7001: no answer") && text.ends_with("load generator 25.0\n"), "{text}");
         let json = Value::Object(costs.json(10_000.0));
         assert!(json["nodes_cpu_s_per_million"].is_null(), "the sum is not known: {json}");
     }

@@ -4,6 +4,7 @@ use crate::history::Operation;
 use clap::ValueEnum;
 use serde_json::Value;
 use std::fmt;
+use synod_proto::units::counted;
 
 /// How a history is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -79,10 +80,23 @@ impl Checked {
 impl fmt::Display for Checked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Checked { method, operations, failed, unknown, keys, states } = self;
-        write!(f, "{operations} operations on {keys} keys ({unknown} unknown, {failed} failed), ")?;
+        let operations = counted(*operations as u64, "operation");
+        let keys = counted(*keys as u64, "key");
+        write!(f, "{operations} on {keys} ({unknown} unknown, {failed} failed), ")?;
         match method {
             Method::Replay => write!(f, "replayed in the order of their slots"),
-            Method::Search => write!(f, "{states} states tried in a search"),
+            Method::Search => write!(f, "{} tried in a search", counted(*states, "state")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_key_is_singular() {
+        let checked = Checked { method: Method::Search, operations: 2, failed: 0, unknown: 0, keys: 1, states: 3 };
+        assert_eq!(checked.to_string(), "2 operations on 1 key (0 unknown, 0 failed), 3 states tried in a search");
     }
 }
