@@ -223,6 +223,26 @@ pub(super) fn node_hello() -> NodeHello {
     }
 }
 
+/// The two sides of a client's handshake in version 6.
+fn handshake() -> Vec<(&'static str, u64, Frame)> {
+    let client = Hello { version_min: 6, version_max: 6, features: 0, ..Hello::of_client("synod".into(), 0) };
+    let node = Hello {
+        version_min: 1,
+        version_max: 6,
+        features: FEATURES_OF_VERSION_2,
+        cluster_name: "synod".into(),
+        cluster_id: hello::cluster_id("synod", &roster()),
+        kind: HelloKind::Node(Box::new(NodeHello {
+            remembered: None,
+            version: 6,
+            log_time: LogTime(61_250),
+            redis: RedisAddresses { store: "127.0.0.1:7202".into(), sentinel: String::new() },
+            ..node_hello()
+        })),
+    };
+    vec![("hello-client-6", 0, Frame::Hello(client)), ("hello-node-6", 0, Frame::Hello(node))]
+}
+
 fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
     let slot = Slot(40);
     let offer = Transfer::Offer { slot, bytes: 1_400_347, content: 0x4d4d_5f0a_b6d9_bbd6 };
@@ -357,6 +377,7 @@ pub(super) fn frames() -> Vec<(&'static str, u64, Frame)> {
     frames.extend(between_nodes());
     frames.extend(requests());
     frames.extend(replies());
+    frames.extend(handshake());
     frames.extend(version_2::frames());
     frames.extend(super::version_3::frames(&frames));
     frames
