@@ -112,22 +112,21 @@ pub struct StatusView {
     pub resident_bytes: Option<u64>,
     /// On the leader: what it knows of each peer.
     pub followers: Vec<Follower>,
-    /// The number of the configuration that it has applied. `None` before 0.3.0.
+    /// The number of the configuration that it has applied.
     pub config: Option<u64>,
-    /// The voters of that configuration. `None` before 0.3.0, where all nodes vote.
+    /// The voters of that configuration.
     pub voters: Option<Vec<u16>>,
     /// The non-voting members of that configuration.
     pub learners: Vec<u16>,
     /// Whether its `--cluster` lacks a voter.
     pub outdated_list: bool,
-    /// Its `--cluster-name`. `None` before 0.4.0.
+    /// Its `--cluster-name`.
     pub cluster_name: Option<String>,
-    /// Its `--election-timeout`. `None` before 0.6.0.
+    /// Its `--election-timeout`.
     pub election_timeout_ms: Option<u64>,
     /// Whether it uses `--join`.
     pub joins: bool,
     /// How often it has promised a higher ballot in the last 30 minutes, up to 1,000. Changes of members do not count.
-    /// `None` before 0.7.0.
     pub recent_elections: Option<u64>,
     /// The nodes that answered its last probe of the `--join` addresses or remember its lost state, and the silent
     /// addresses. It probes only while it lacks a cluster or a peer.
@@ -137,11 +136,11 @@ pub struct StatusView {
     pub known_peers: Vec<KnownPeer>,
     /// The members whose listed address fails, and that it reaches at an address that it has guessed.
     pub guessed_links: Vec<GuessedLink>,
-    /// On a voter: how late the other voters answer it. Empty before 0.10.0.
+    /// On a voter: how late the other voters answer it.
     pub peer_delays: Vec<PeerDelay>,
-    /// Its `--disk-reserve`. `None` before 0.4.0.
+    /// Its `--disk-reserve`.
     pub disk_reserve_bytes: Option<u64>,
-    /// The highest `quota_used_bytes` whose snapshots and log fit its disk. `None` before 0.9.0.
+    /// The highest `quota_used_bytes` whose snapshots and log fit its disk.
     pub disk_capacity_bytes: Option<u64>,
     /// If its disk is nearly full, the `quota_used_bytes` below which a snapshot frees it. 0 otherwise, or if deleting
     /// data cannot help.
@@ -150,7 +149,7 @@ pub struct StatusView {
     pub disk_withheld_bytes: u64,
     /// Whether it has not applied a chosen entry for seconds, and counts as stalled.
     pub lagging: bool,
-    /// The lowest revision that it can show. `None` before 0.4.0.
+    /// The lowest revision that it can show.
     pub oldest_revision: Option<u64>,
     /// The memory of old values. Needs the monitor right.
     pub history_used_bytes: Option<u64>,
@@ -197,9 +196,9 @@ pub struct StatusView {
     pub leases: Option<u64>,
     /// Clients whose recent writes are remembered. Needs the monitor right.
     pub client_records: Option<u64>,
-    /// The version of the protocol in force. `None` in 0.1.0.
+    /// The version of the protocol in force.
     pub protocol_version: Option<u16>,
-    /// The highest version that its build knows. `None` in 0.1.0.
+    /// The highest version that its build knows.
     pub protocol_version_max: Option<u16>,
     /// What prevents the upgrade to that version.
     pub upgrade_obstacle: Option<String>,
@@ -207,7 +206,7 @@ pub struct StatusView {
     pub upgrade_proposed: bool,
     /// What counts towards the memory quota. Only for users who may read all keys.
     pub quota_used_bytes: Option<u64>,
-    /// The lowest quota of a voter. `None` before 0.3.0.
+    /// The lowest quota of a voter.
     pub quota_bytes: Option<u64>,
     /// The voter with the lowest quota.
     pub quota_node: Option<u16>,
@@ -215,7 +214,7 @@ pub struct StatusView {
     pub quota_lowered: bool,
     /// Whether the version in force enforces that quota. If not, only an explicit quota on the leader applies.
     pub quota_enforced: bool,
-    /// This node's configured quota. `None` before 0.3.0.
+    /// This node's configured quota.
     pub own_quota_bytes: Option<u64>,
     /// The values of its `--evict`. Only for users who may read all keys.
     pub evict: Vec<String>,
@@ -226,7 +225,7 @@ pub struct StatusView {
     pub memory_used_bytes: Option<u64>,
     /// The memory limit that its process is closest to. `None`: the system does not report its use.
     pub memory_limit_bytes: Option<u64>,
-    /// `require`, `allow`, or `off` if it has no certificate. `None` in 0.1.0.
+    /// `require`, `allow`, or `off` if it has no certificate.
     pub tls_mode: Option<String>,
     /// The peers with which TLS has failed, until it succeeds.
     pub tls_failures: Vec<TlsFailure>,
@@ -250,7 +249,7 @@ pub struct StatusView {
     /// The last Redis command or script that it refused at a limit, with its user.
     /// Needs the monitor right, and the right to read all keys.
     pub redis_refusal: Option<String>,
-    /// The beginning of the SHA-256 of the users file in force, or `off`. `None` in 0.1.0.
+    /// The beginning of the SHA-256 of the users file in force, or `off`.
     pub users: Option<String>,
     /// Why the users file on disk was refused.
     /// Only admins see the text. The monitor right shows that there is a problem.
