@@ -1,7 +1,8 @@
 //! Types the README's sessions into a shell, and compares what they print with the page.
 
 use crate::support::run::{self, Run};
-use crate::support::{TestCluster, start_cluster};
+use crate::support::{TestCluster, exchange, start_cluster};
+use synod_gateway::monitor::event_log::EVENTS_MAX;
 
 const PAGE: &str = include_str!("../../README.md");
 
@@ -38,13 +39,37 @@ fn matches(shown: &str, printed: &str) -> bool {
     }
 }
 
+/// The messages in a picture of `synod trace`. Its times, lanes and ballots differ from run to run.
+fn messages(picture: &str) -> Vec<&str> {
+    let arrows = picture.lines().filter(|line| line.contains(['▶', '◀']));
+    arrows.filter_map(|line| line.split(' ').find(|word| word.starts_with(char::is_uppercase))).collect()
+}
+
+/// Makes the survivors forget their recent events, as heartbeats do while a reader types slowly.
+fn displace_events(cluster: &TestCluster, crashed: u16) {
+    for id in cluster.ids().into_iter().filter(|id| *id != crashed) {
+        let reads = "get color --stale\n".repeat(EVENTS_MAX / 2); // a request and its reply are an event each
+        exchange(cluster.debug_address(id), &format!("{reads}quit\n"));
+    }
+    let recent = type_in(cluster, "synod trace --last 1h");
+    assert!(!recent.contains("PREPARE"), "{recent}");
+}
+
 #[test]
 fn sessions_print_what_the_readme_shows() {
     let mut cluster = start_cluster(3, &["--allow-faults"]);
     let leader = cluster.wait_for_leader();
     let steps = steps();
-    assert_eq!(steps.len(), 4, "a put, a crash, a get and a workload");
+    assert_eq!(steps.len(), 5, "a put, a crash, a get, a trace and a workload");
     for (command, shown) in steps {
+        if command.contains("synod trace") {
+            displace_events(&cluster, leader);
+            let printed = type_in(&cluster, command);
+            assert_eq!(messages(&printed), messages(shown), "{printed}");
+            assert!(printed.lines().count() <= 20, "{printed}");
+            continue;
+        }
+
         let shown = shown.replace("node 3", &format!("node {leader}"));
         let printed = type_in(&cluster, command);
         assert!(matches(&shown, printed.trim_end()), "{command}printed:\n{printed}but the README shows:\n{shown}");
@@ -56,6 +81,12 @@ fn sessions_print_what_the_readme_shows() {
     cluster.wait_for("the script has failed an acceptor twice", |cluster| {
         cluster.count_lines(&["injected: fault acceptor down"]) == 2
     });
+}
+
+#[test]
+fn the_page_stays_short() {
+    let words = PAGE.split_whitespace().count();
+    assert!(words < 1_200, "the README has {words} words");
 }
 
 /// `make test-recipes` selects its tests by this name.
