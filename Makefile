@@ -41,6 +41,7 @@
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
 ##   make test-dist [BUILT=dir] [FILTER=word]           the package, image, Compose file and Helm chart; needs root
 ##   make test-release                                  make a release, and run its archive in a bare system; needs root
+##   make test-opentofu                                 the recipe for Terraform's state, with a real `tofu` from the PATH
 ##   make test-promtool [PROMTOOL=promtool]             check /metrics, and when the documented alerts fire
 ##   make test-prometheus [PROMETHEUS=prometheus]       evaluate the dashboard and alert queries
 ##
@@ -127,7 +128,7 @@ PLAIN_PATH = $(if $(word 2,$(CURDIR)),$(error this target needs a clone at a pat
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions test-cost \
-	torture test test-all test-unit test-slow test-upgrade test-members test-recipes test-generated test-hosts test-reconnect test-promtool test-prometheus test-page test-async test-clients \
+	torture test test-all test-unit test-slow test-upgrade test-members test-recipes test-generated test-hosts test-reconnect test-opentofu test-promtool test-prometheus test-page test-async test-clients \
 	soak sim lesson lessons lessons-page model fuzz lint check-package check-macos scripts learn-paxos redis-recordings clean-data clean deb deb-file test-dist
 .PHONY: release image check-tag test-release lint-rust lint-scripts
 
@@ -231,7 +232,7 @@ test:
 	$(TEST) --no-fail-fast $(PRODUCT) --lib --examples --test all --test explore
 
 test-all: test
-	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-libraries test-generated test-hosts test-promtool test-prometheus test-page test-async test-clients test-dist
+	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-libraries test-generated test-hosts test-opentofu test-promtool test-prometheus test-page test-async test-clients test-dist
 	$(MAKE) -j2 soak SEEDS=100 model test-slow lessons fuzz
 	$(MAKE) test-release
 	$(MAKE) test-cost BUILT=target/portable/bin
@@ -338,6 +339,9 @@ test-release: release
 
 test-reconnect:
 	CONNECTIONS=$(CONNECTIONS) $(CARGO) test --locked --release --test all tls::reconnect -- --ignored --nocapture --test-threads=1
+
+test-opentofu:
+	$(TEST) --test all opentofu:: -- --ignored
 
 test-promtool:
 	PROMTOOL=$(PROMTOOL) $(TEST) --test all -- --ignored http::promtool alerts::

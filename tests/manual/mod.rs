@@ -7,6 +7,7 @@ mod documents;
 mod examples;
 mod help;
 mod invariants;
+mod opentofu;
 mod procedures;
 mod protocol_md;
 mod readme;

@@ -76,7 +76,7 @@ fn page(name: &str) -> String {
 }
 
 /// The shell scripts of `examples/recipes` and of the page, by name. A code block has its name in its first comment.
-fn files() -> BTreeMap<String, String> {
+pub(super) fn files() -> BTreeMap<String, String> {
     let page = page("recipes.md");
     let blocks = page.split("\n```").skip(1).step_by(2).map(|block| {
         let (_language, code) = block.split_once('\n').expect("a fence ends its line");
@@ -266,6 +266,47 @@ fn discovery(language: Language) {
     assert!(scene.is_running(stays));
 }
 
+/// Registers a server with `register.sh`. After SIGTERM, the server runs until the file `drained` exists, and exits with 7.
+fn start_draining_server(scene: &mut Scene) -> usize {
+    let server = "trap 'touch draining; until [ -e drained ]; do sleep 0.1; done; exit 7' TERM
+        touch serving; while :; do sleep 0.1; done";
+    let recipe = scene.read("register.sh").replace("sleep 86400", "sh server");
+    for (name, code) in [("server", server), ("register.sh", &recipe)] {
+        fs::write(scene.directory.path().join(name), code).expect("written");
+    }
+
+    let program = scene.start("register web old:80");
+    scene.wait_until("the server runs", |scene| scene.directory.path().join("serving").exists());
+    program
+}
+
+#[test]
+fn a_server_is_withdrawn_when_its_stop_begins() {
+    let mut scene = Scene::new(Language::Shell);
+    let server = start_draining_server(&mut scene);
+    assert_eq!(scene.run("discover"), "services/web/web\told:80\n");
+
+    scene.signal(server, Signal::TERM);
+    let mut client = scene.client();
+    scene.wait_until("the key is gone", |_| client.get("services/web/web").expect("the cluster answers").is_none());
+    assert!(scene.is_running(server));
+
+    fs::write(scene.directory.path().join("drained"), "").expect("written");
+    assert_eq!(scene.wait_for_exit(server), Some(7));
+}
+
+#[test]
+fn a_stopping_server_leaves_its_successor_registered() {
+    let mut scene = Scene::new(Language::Shell);
+    let server = start_draining_server(&mut scene);
+    scene.client().put("services/web/web", "new:80").expect("the cluster answers");
+
+    fs::write(scene.directory.path().join("drained"), "").expect("written");
+    scene.signal(server, Signal::TERM);
+    scene.wait_for_exit(server);
+    assert_eq!(scene.run("discover"), "services/web/web\tnew:80\n");
+}
+
 fn election(language: Language) {
     let mut scene = Scene::new(language);
     let names = ["a", "b", "c"];
@@ -437,7 +478,7 @@ fn the_audit_file_resumes_within_a_revision_and_reports_a_gap() {
     assert!(scene.read(&format!("{third}.err")).contains("compacted"));
 }
 
-/// Only `traefik.sh` has no scenario. `make test-libraries` tests `synod.mjs`.
+/// Only `traefik.sh` has no scenario. `make test-libraries` tests `synod.mjs`, and `make test-opentofu` the files for OpenTofu.
 #[test]
 fn the_scenarios_know_every_file() {
     let started = ["publish", "configure", "register", "discover", "campaign", "nightly", "enqueue", "work"];
@@ -449,7 +490,8 @@ fn the_scenarios_know_every_file() {
         let entries = fs::read_dir(example(folder)).expect("the folder exists");
         BTreeSet::from_iter(entries.map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned()))
     };
-    let scripts = sorted(named(".sh"), &["lead.sh", "audit.sh", "traefik.sh"]);
+    let unnamed = ["lead.sh", "audit.sh", "traefik.sh", "backend.tf", "tofu.sh", "secret.hcl", "rewind.sh"];
+    let scripts = sorted(named(".sh"), &unnamed);
     assert_eq!(BTreeSet::from_iter(files().into_keys()), scripts);
     let others = ["go", "synod.mjs", "nightly.sh", "enqueue.sh", "work.sh", "audit.sh", "traefik.sh"];
     assert_eq!(listed(""), sorted([named(".py"), named(".mjs")].concat(), &others));
