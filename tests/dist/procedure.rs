@@ -14,6 +14,7 @@ const DOCUMENT: &str = concat!(
     include_str!("../../docs/systemd.md"),
     include_str!("../../docs/kubernetes.md"),
     include_str!("../../docs/reference/kubernetes.md"),
+    include_str!("../../docs/reference/platforms.md"),
     include_str!("../../docs/redis.md"),
 );
 
