@@ -49,7 +49,7 @@ pub fn verdict_text(verdict: &Verdict, max_time: Duration) -> String {
             let keys: Vec<_> = open.iter().take(10).map(timeline::short_value).collect();
             let max_time = humantime::format_duration(max_time);
             let keys = keys.join(" ");
-            format!("undecided after {max_time} (--max-time): {checked}; {} keys are open: {keys}\n", open.len())
+            format!("undecided after {max_time} (--max-time): {checked}; open keys ({}): {keys}\n", open.len())
         }
     }
 }
