@@ -77,6 +77,16 @@ impl<'a> FieldTtls<'a> {
         self.0.rank(&BY_FIELD)
     }
 
+    /// The number of stored fields that have a TTL.
+    pub fn expiring_count(self) -> usize {
+        self.0.len() - self.0.rank(&BY_TIME)
+    }
+
+    /// Whether no field is left at `now`.
+    pub fn are_all_due(self, now: LogTime) -> bool {
+        self.due_ranks(now).len() >= self.field_count().max(1)
+    }
+
     /// When `field` expires; `None`: never.
     pub fn deadline(self, field: &[u8]) -> Option<LogTime> {
         self.0.get(&by_field(field)).and_then(time_of)

@@ -38,6 +38,8 @@ pub(in crate::kv) struct Staging {
     pub(in crate::kv) draft: Option<Draft>,
     /// An effect removed the key, so it counts as created now, also if the store has it.
     pub(super) was_removed: bool,
+    /// The only change of the key was to remove a hash whose fields had all expired.
+    pub(super) has_expired: bool,
 }
 
 /// A key that has been searched for among the drafts. It is valid until the next change.

@@ -18,6 +18,7 @@ use crate::kv::data::stored::{self, Stored};
 use smallvec::SmallVec;
 use std::ops::Range;
 use synod_paxos::LogTime;
+use synod_proto::kv::ChangeCause;
 use synod_proto::kv::command::{Command, Op, SMALL_VALUE_BYTES_MAX};
 use synod_proto::kv::effect::Effect;
 use synod_proto::kv::txn::ACTIONS_MAX;
@@ -77,7 +78,7 @@ impl Store {
         if keys.iter().nth(PREFETCHED_KEYS.start).is_some() {
             self.prefetch_keys(keys.iter().take(PREFETCHED_KEYS.end).map(|(key, _)| &**key));
         }
-        for (key, Staging { draft, was_removed }) in keys.drain_sorted() {
+        for (key, Staging { draft, was_removed, has_expired }) in keys.drain_sorted() {
             let value_bytes = match draft.as_ref().map(|draft| &draft.content) {
                 Some(Content::String(value)) => value.len(),
                 Some(Content::Collection(_)) | None => 0,
@@ -96,7 +97,13 @@ impl Store {
                 (content, lifetime.map(|lifetime| Expiry::of(lifetime, index)))
             });
 
-            self.commit_draft(&key, changed, was_removed, index == 0);
+            if has_expired {
+                // Only the history keeps the mark of a removal, so nodes need not agree on its cause.
+                self.revision += u64::from(index == 0);
+                self.remove(&key, |calendar| calendar.mark_expiry(ChangeCause::Expiry));
+            } else {
+                self.commit_draft(&key, changed, was_removed, index == 0);
+            }
             self.recent.note_program();
             index += 1;
             bytes += size;
@@ -178,9 +185,16 @@ impl Staged<'_> {
     fn stage(&mut self, at: Located<'_>, first: impl FnOnce(&mut Store) -> Option<Draft>) -> &mut Staging {
         let place = at.place.unwrap_or_else(|| {
             let draft = first(self.store);
-            self.store.staging.insert(at.key, Staging { draft, was_removed: false })
+            self.store.staging.insert(at.key, Staging { draft, was_removed: false, has_expired: false })
         });
         self.store.staging.at_mut(place)
+    }
+
+    /// Whether the store has a hash at `key` whose fields are all due.
+    fn is_expired_hash(&self, key: &[u8]) -> bool {
+        // Most stores have no such hash, and save the lookup.
+        !self.store.expiring_hashes().is_empty()
+            && self.store.get(key).and_then(Stored::field_ttls).is_some_and(|ttls| ttls.are_all_due(self.now))
     }
 }
 
@@ -211,7 +225,9 @@ impl Drafts for Staged<'_> {
     }
 
     fn set(&mut self, at: Located<'_>, draft: Option<Draft>) {
+        let has_expired = draft.is_none() && at.place.is_none() && self.is_expired_hash(at.key);
         let staging = self.stage(at, |_| None);
+        staging.has_expired = has_expired;
         staging.was_removed |= draft.is_none();
         let old = std::mem::replace(&mut staging.draft, draft);
         if let Some(Draft { content: Content::String(value), .. }) = &old {

@@ -3,8 +3,10 @@
 use super::{Expected, Item};
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use synod_engine::kv::field_ttls::{by_field, is_reserved};
 use synod_paxos::LogTime;
-use synod_proto::kv::{Answer, Deadline, Effect, Effects};
+use synod_proto::kv::typed::EXPIRING_HASH;
+use synod_proto::kv::{Answer, ChangeCause, Deadline, Effect, Effects};
 
 /// The keys that a program has changed. `None`: removed.
 pub(super) type Changed = BTreeMap<Bytes, Option<Item>>;
@@ -25,10 +27,27 @@ impl Expected {
                 expiry: item.expiry.map(|(time, _)| (time, index)),
                 ..item
             });
+            let mut own_effects = effects.iter().filter(|effect| effect.changed_key() == Some(&key[..]));
+            let has_expired =
+                self.is_expired_hash(&key) && own_effects.all(|effect| matches!(effect, Effect::Remove { .. }));
+            self.provenances.timeout = has_expired.then_some(ChangeCause::Expiry);
             self.set(&key, item);
         }
+        self.provenances.timeout = None;
 
         effects.reply.clone().map_or(Answer::ReplyLost, Answer::Program)
+    }
+
+    /// Whether `key` holds a hash whose fields are all due.
+    fn is_expired_hash(&self, key: &[u8]) -> bool {
+        let Some(Item { collection: Some((EXPIRING_HASH, elements)), .. }) = self.present.get(key) else {
+            return false;
+        };
+        let is_due = |field: &Bytes| {
+            let deadline = elements.get(&by_field(field)[..]).and_then(|deadline| deadline.first_chunk());
+            deadline.is_some_and(|deadline| u64::from_be_bytes(*deadline) <= self.log_time.0)
+        };
+        !elements.is_empty() && elements.keys().filter(|subkey| !is_reserved(subkey)).all(is_due)
     }
 
     pub(super) fn apply(&self, effect: Effect<'_>, changed: &mut Changed) {
