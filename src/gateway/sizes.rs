@@ -11,6 +11,7 @@ use crate::views::sizes::{KeySize, PrefixSize, SizesView, Sum, group_prefix_byte
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use std::cmp::Reverse;
+use synod_engine::kv::field_ttls::FieldTtls;
 use synod_engine::kv::{State, Stored, key_usage};
 use synod_engine::machine::Machine;
 use synod_proto::kv::Range;
@@ -176,17 +177,33 @@ impl Key<'_> {
                 Some(ttls) => Some(ttls.field_count() as u64),
                 None => Some(Kind::from_tag(found.kind())?.length(found.elements()) as u64),
             }),
+            expiring_fields: self.field_ttls().map(|ttls| ttls.expiring_count() as u64),
         }
+    }
+
+    fn field_ttls(&self) -> Option<FieldTtls<'_>> {
+        self.stored.collection()?.field_ttls()
+    }
+
+    /// The bytes that never expire. The fields of a hash count as equally large, so that none has to be read.
+    fn bytes_without_ttl(&self) -> u64 {
+        if self.stored.lifetime().is_some() {
+            return 0;
+        }
+        let Some(ttls) = self.field_ttls() else { return self.bytes };
+
+        let fields = ttls.field_count();
+        let lasting = fields.saturating_sub(ttls.expiring_count());
+        (u128::from(self.bytes) * lasting as u128 / fields.max(1) as u128) as u64
     }
 }
 
 impl Sum {
     fn with(self, key: &Key<'_>) -> Sum {
-        let without_ttl = if key.stored.lifetime().is_none() { key.bytes } else { 0 };
         Sum {
             keys: self.keys + 1,
             bytes: self.bytes + key.bytes,
-            bytes_without_ttl: self.bytes_without_ttl + without_ttl,
+            bytes_without_ttl: self.bytes_without_ttl + key.bytes_without_ttl(),
         }
     }
 }

@@ -20,8 +20,8 @@ use synod_proto::wire::{Code, RequestOp, Served};
 ///
 /// `version` is the revision of the key's last change, as `cas --version` expects it, and `created` that of its creation.
 /// A string has `bytes`. A collection has `length`, the number of its elements, and `memory`, its bytes as the quota counts
-/// them. Only a key with a lease has `lease`. `changed` is the time of the last change, and `user` its author, if the
-/// cluster has users.
+/// them. `expiring_fields` counts the fields of a hash that have a TTL of their own, which `ttl` does not show. Only a key
+/// with a lease has `lease`. `changed` is the time of the last change, and `user` its author, if the cluster has users.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct StatArgs {
     /// 1 to 1024 bytes
@@ -93,7 +93,10 @@ fn sizes_of(global: &Global, entry: &Entry) -> Vec<(&'static str, u64)> {
         return vec![("bytes", value.len() as u64)];
     }
     match du::of_key(global, &entry.key) {
-        Ok(key) => key.length.map(|length| ("length", length)).into_iter().chain([("memory", key.bytes)]).collect(),
+        Ok(key) => {
+            let sizes = [("length", key.length), ("expiring_fields", key.expiring_fields), ("memory", Some(key.bytes))];
+            sizes.into_iter().filter_map(|(name, size)| Some((name, size?))).collect()
+        }
         Err(reason) => {
             print_error(&format!("the size is unknown: {reason}"));
             Vec::new()

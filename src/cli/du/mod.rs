@@ -38,8 +38,9 @@ const GROUP_PERCENT_MIN: u64 = 2;
 /// Show which folders and keys use the most memory
 ///
 /// A folder ends at the next `/` or `:` after PREFIX. Sizes are those that the quota counts, including the overhead of
-/// each key and element. `no TTL` is the share of the size that never expires. One node measures its own copy of the data,
-/// and sends no values. This requires the right to read PREFIX.
+/// each key and element. `no TTL` is the share of the size that never expires. A hash counts there with the share of
+/// its fields that have no TTL. One node measures its own copy of the data, and sends no values. This requires the right to
+/// read PREFIX.
 #[derive(Args, Clone, Debug)]
 pub(super) struct DuArgs {
     /// Measure only the keys that begin with this
@@ -142,9 +143,13 @@ fn folder_table(summary: &SizesView) -> String {
 fn key_table(keys: &[KeySize]) -> String {
     let mut rows = vec![["size", "type", "length", "TTL", "key"].map(String::from).to_vec()];
     for key in keys {
-        let ttl = if key.has_ttl { "yes" } else { "no" };
+        let ttl = match (key.has_ttl, key.expiring_fields) {
+            (true, _) => "yes".into(),
+            (false, Some(fields)) => counted(fields, "field"),
+            (false, None) => "no".into(),
+        };
         let kind = cell(Some(&key.kind));
-        rows.push(vec![round_size(key.bytes), kind, cell(key.length), ttl.into(), shown(&key.key)]);
+        rows.push(vec![round_size(key.bytes), kind, cell(key.length), ttl, shown(&key.key)]);
     }
     table(&rows)
 }

@@ -46,7 +46,7 @@ pub struct Sum {
     pub keys: u64,
     /// The memory that the quota counts.
     pub bytes: u64,
-    /// The part of `bytes` that never expires.
+    /// The part of `bytes` that never expires. A hash counts with the share of its fields that have no TTL.
     pub bytes_without_ttl: u64,
 }
 
@@ -79,6 +79,9 @@ pub struct KeySize {
     /// The number of a collection's elements. `None` for a string.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub length: Option<u64>,
+    /// The number of a hash's fields that have a TTL of their own. `None` if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expiring_fields: Option<u64>,
 }
 
 impl Sum {

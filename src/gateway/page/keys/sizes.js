@@ -104,8 +104,10 @@ function showSizes({ total, direct, folders, groups, keys, example }) {
   });
   const keyItems = keys.map((row) => {
     const key = bytesOf(row, "key");
-    const facts = `${row.type}${row.length === undefined ? "" : ` of ${grouped(row.length)}`}, ${row.has_ttl ? "expires" : "no TTL"}`;
-    return sizeItem(linkTo(key, () => inspectKey(key)), facts, { ...row, bytes_without_ttl: row.has_ttl ? 0 : row.bytes }, total.bytes);
+    const fieldTtls = row.expiring_fields ? `${counted(row.expiring_fields, "field")} with a TTL` : "no TTL";
+    const facts = `${row.type}${row.length === undefined ? "" : ` of ${grouped(row.length)}`}, ${row.has_ttl ? "expires" : fieldTtls}`;
+    const lasting = row.expiring_fields ? row.bytes * (1 - row.expiring_fields / row.length) : row.bytes;
+    return sizeItem(linkTo(key, () => inspectKey(key)), facts, { ...row, bytes_without_ttl: row.has_ttl ? 0 : lasting }, total.bytes);
   });
   byId("sizes-bars").replaceChildren(
     make("h3", {}, "Largest folders"), make("ul", {}, ...folderItems),
