@@ -8,8 +8,8 @@ use crate::tasks::page_of;
 use crate::write_id::WriteId;
 use bytes::Bytes;
 use synod_proto::kv::{
-    Action, ActionAnswer, ActionError, Answer, Condition, Details, Done, Entry, Expect, Moment, Op, Query, Range, Ttl,
-    Txn, TxnAnswer, Versioned,
+    Action, ActionAnswer, ActionError, Answer, Condition, Details, Done, Entry, Expect, Moment, Op, Query, Range,
+    RangeContent, Ttl, Txn, TxnAnswer, Versioned,
 };
 use synod_proto::wire::{Code, RequestOp, Served};
 
@@ -130,6 +130,17 @@ pub(crate) fn cas_with_ttl(key: Bytes, expect: Expect, new: Bytes, ttl: Ttl) -> 
 pub(crate) fn expire(key: Bytes, ttl: Ttl) -> Call<bool> {
     let txn = Txn::of(Action::expire(key, ttl));
     transact(txn, |served| Ok(action_done(served)?.1 != ActionAnswer::Absent))
+}
+
+/// Reads the key without its value, so that a collection has a TTL too.
+pub(crate) fn ttl(key: Bytes) -> Call<Option<Ttl>> {
+    Call {
+        op: RequestOp::Query(Query::Range(Range { content: RangeContent::Keys, ..Range::of_key(key) })),
+        decode: |served| {
+            let entry = page_of(served).map_err(Error::NotDone)?.1.entries.pop();
+            Ok(entry.map(|entry| entry.ttl_ms.map_or(Ttl::Never, Ttl::After)))
+        },
+    }
 }
 
 pub(crate) fn incr(key: Bytes, by: i64) -> Call<i64> {

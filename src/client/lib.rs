@@ -32,6 +32,13 @@
 //!   never uses a different one, such as one restored from a backup.
 //! * A watch delivers each change once and in order, even across node failures. If it cannot, it ends with an error.
 //!
+//! # Redis collections
+//!
+//! A call that reads or compares a value, such as `get`, `scan` or `cas`, fails with `wrong_type` if it meets a hash, list,
+//! set, sorted set or stream. `details`, and a scan or watch of a range `with_types`, report the type instead. In any
+//! other watch, a collection looks like an empty string. `put`, `del` and `del_range` destroy a collection, and the history
+//! cannot restore it.
+//!
 //! # Layers
 //!
 //! ```text

@@ -202,9 +202,7 @@ impl Client {
 
     /// When `key` expires: [`Ttl::Never`], or [`Ttl::After`] with the remaining milliseconds. `None`: the key is absent.
     pub async fn ttl(&self, key: impl Into<Bytes>) -> Result<Option<Ttl>, Error> {
-        let mut lookup = Lookup::new(vec![key.into()]);
-        self.run_task(&mut lookup).await?;
-        Ok(lookup.first_ttl())
+        self.send(calls::ttl(key.into())).await
     }
 
     /// The revision of the last change in the store.

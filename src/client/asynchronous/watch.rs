@@ -93,6 +93,8 @@ impl Client {
     /// Watches a range. Every change after the revision `after` is returned once and in order, even across node
     /// failures. Without a revision, the watch begins with the first change after this future has completed.
     ///
+    /// A Redis collection looks like an empty string, unless the range is [`Range::with_types`].
+    ///
     /// A reader that falls behind misses nothing as long as the nodes remember the changes, about 32 MiB. After that,
     /// the watch ends with [`Cause::Compacted`](crate::Cause::Compacted): scan the range and watch it again.
     ///

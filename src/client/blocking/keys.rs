@@ -72,9 +72,7 @@ impl Client {
     /// # Errors
     /// [`Error::NotDone`]; reads are never unknown.
     pub fn ttl(&mut self, key: impl Into<Bytes>) -> Result<Option<Ttl>, Error> {
-        let mut lookup = Lookup::new(vec![key.into()]);
-        self.run_task(&mut lookup)?;
-        Ok(lookup.first_ttl())
+        self.send(calls::ttl(key.into()))
     }
 
     /// Adds `by` to the whole number in `key`, and returns the sum. An absent key counts as 0. The time to live stays.

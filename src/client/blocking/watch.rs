@@ -34,6 +34,8 @@ impl Client {
     /// Watches a range. Every change after the revision `after` is returned once, in the order of the revisions, whatever
     /// happens to single nodes. Without a revision, the watch begins with the first change after this call.
     ///
+    /// A Redis collection looks like an empty string, unless the range is [`Range::with_types`].
+    ///
     /// Nodes remember about 32 MiB of changes. After a longer pause the watch ends with [`Cause::Compacted`]: read the
     /// range again ([`Client::scan`]), and watch it after the revision of that. If the cluster is replaced, as by a restore,
     /// the watch ends with [`Cause::ClusterReplaced`]: do the same with a new client.

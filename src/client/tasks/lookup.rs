@@ -4,7 +4,7 @@ use super::{Task, page_of};
 use crate::outcome::Failure;
 use bytes::Bytes;
 use synod_proto::kv::query::{Entry, KEYS_MAX};
-use synod_proto::kv::{Query, Ttl, Versioned};
+use synod_proto::kv::{Query, Versioned};
 use synod_proto::wire::{RequestOp, Served};
 
 /// A read of several keys.
@@ -28,12 +28,6 @@ impl Lookup {
     pub(crate) fn into_values(self) -> Vec<Option<Versioned>> {
         let found = self.found.into_iter();
         found.map(|entry| entry.map(|entry| entry.value)).collect()
-    }
-
-    /// The TTL of the first key; `None`: it is absent.
-    pub(crate) fn first_ttl(&self) -> Option<Ttl> {
-        let entry = self.found.first()?.as_ref()?;
-        Some(entry.ttl_ms.map_or(Ttl::Never, Ttl::After))
     }
 }
 
