@@ -270,8 +270,19 @@ fn a_link_opens_a_key_with_its_elements_its_json_and_its_ttl() {
     redis.ask("HSETEX hash EX 5400 FIELDS 1 token secret");
     click_row(&mut browser, "hash");
     wait_for_text(&mut browser, "elements", "token\tsecret\t1h29m left");
+    wait_for_text(&mut browser, "key-facts", "fields expire");
     redis.ask("HPEXPIRE hash 1 FIELDS 1 token");
     wait_for_text(&mut browser, "elements-note", "1 element");
+
+    click(&mut browser, "delete");
+    wait_for_text(&mut browser, "confirm-text", "cannot restore this hash");
+    click(&mut browser, "confirm-no");
+    browser.type_into("prefix", "jo");
+    browser.wait_for(&rows_are(&["jobs"]));
+    click(&mut browser, "delete-prefix");
+    wait_for_text(&mut browser, "confirm-text", "cannot restore the 1 Redis collection");
+    click(&mut browser, "confirm-no");
+
     browser.resize(360, 740);
     let page = browser.eval("[document.title, document.images.length, document.documentElement.scrollWidth]");
     assert_eq!(page, json!(["Synod", 0, 360]));

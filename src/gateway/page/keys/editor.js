@@ -82,7 +82,7 @@ function factsOf({ type, value, version, created, expiresAt, lease, time, user }
     ["type", value === undefined ? type : `${type}, ${counted(value.length, "byte")}`],
     ["version", `${version}, created at ${created}`],
     ["changed", `${timeText(time)}${user === undefined ? "" : ` by ${user}`}`],
-    ["TTL", expiresAt === null ? "none" : `${timeLeft(expiresAt - performance.now())} left`],
+    ["TTL", expiresAt === null ? (hasFieldTtls() ? "none for the key, but fields expire" : "none") : `${timeLeft(expiresAt - performance.now())} left`],
     ...(lease === undefined ? [] : [["lease", linkTo(lease, () => inspectLease(lease))]]),
   ];
 }
@@ -113,7 +113,7 @@ function showEditor() {
   byId("conflict").hidden = !hasConflict;
   if (!hasConflict) return;
   say(byId("conflict-text"), entry ? `The key was changed while you edited it. Version ${entry.version} is:` : "The key was deleted while you edited it.");
-  say(byId("conflict-value"), entry?.value === undefined ? `a ${entry?.type}` : excerpt(entry.value));
+  say(byId("conflict-value"), entry?.value === undefined ? `a ${entry?.type}.${lossText("it after you overwrite it")}` : excerpt(entry.value));
   byId("conflict-value").hidden = !entry;
   say(byId("overwrite"), entry ? `Overwrite version ${entry.version} with my value` : "Create it with my value");
 }
@@ -193,7 +193,7 @@ const setTtl = (text) =>
     const ttl_ms = text === null ? undefined : parseDuration(text);
     const changed = await changeKey(key, { version }, { op: "expire", ttl_ms });
     if (drafts.get(key)?.version === version) drafts.get(key).version = changed;
-    return `The key ${lease === undefined ? "" : "has left its lease, and "}${text === null ? "does not expire" : `expires in ${timeLeft(ttl_ms)}`}.`;
+    return `The key ${lease === undefined ? "" : "has left its lease, and "}${text === null ? (hasFieldTtls() ? "has no TTL, but its fields keep theirs" : "does not expire") : `expires in ${timeLeft(ttl_ms)}`}.`;
   });
 
 /** A lock that leaves its lease ends too early, or never. */
@@ -208,8 +208,8 @@ const increment = () =>
 
 /** Deletes only the version that the dialog names. */
 function confirmDeletion() {
-  const { key, version } = editor.entry;
-  const effect = `Version ${version} is removed from every node.${key.startsWith(LOCKS) ? BREAKS_LOCK : ""}`;
+  const { key, version, type } = editor.entry;
+  const effect = `Version ${version} is removed from every node.${type === "string" ? "" : lossText(`this ${type}`)}${key.startsWith(LOCKS) ? BREAKS_LOCK : ""}`;
   const remove = async () => {
     await changeKey(key, { version }, { op: "delete" }, "the key has changed since you were asked.");
     drafts.delete(key);

@@ -6,6 +6,18 @@ const ENTRY_FIELDS_SHOWN = 50;
 /** `starts`: the rank at which each page up to the one shown begins. Large elements make a page shorter. */
 const collection = { starts: [0], page: null };
 
+/**
+ * The warning before collections are deleted or overwritten.
+ * @type {(what: string) => string}
+ */
+const lossText = (what) => ` History and synod undo cannot restore ${what}. To keep a copy, run synod export first.`;
+
+/**
+ * Whether the selected key is a hash, and a field on the shown page has a TTL.
+ * @type {() => boolean}
+ */
+const hasFieldTtls = () => editor.entry?.type === "hash" && Boolean(collection.page?.elements.some((row) => row.ttl_ms !== undefined));
+
 const textIn = (row, name) => excerpt(bytesOf(row, name));
 
 function fieldsIn({ fields }) {
@@ -50,7 +62,7 @@ function showElements() {
   const { page } = collection;
   const columns = Object.entries(COLUMNS[page?.type] ?? {});
   const ttlIn = ({ ttl_ms }) => (ttl_ms === undefined ? "none" : `${timeLeft(page.readAt + ttl_ms - performance.now())} left`);
-  if (page?.elements.some((row) => row.ttl_ms !== undefined)) columns.push(["TTL", ttlIn]);
+  if (hasFieldTtls()) columns.push(["TTL", ttlIn]);
   const head = make("tr", {}, ...columns.map(([title]) => make("th", { scope: "col" }, title)));
   const rows = (page?.elements ?? []).map((row, at) => make("tr", {}, ...columns.map(([, text]) => make("td", {}, text(row, page.start + at)))));
   update(byId("elements"), [make("table", {}, make("thead", {}, head), make("tbody", {}, ...rows))]);
