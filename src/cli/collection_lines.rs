@@ -1,4 +1,4 @@
-//! A collection as JSON Lines, which `export` writes and `import` reads.
+//! A collection as JSON Lines, which `export` and `get --elements` write, and `import` reads.
 //!
 //! A line has the key, the type and some elements. All lines of a collection but the last have `"more":true`, and all
 //! but the first have `"continued":true`. So a missing beginning or end is noticed.
@@ -80,6 +80,11 @@ fn text(bytes: &[u8]) -> Value {
     }
 }
 
+/// The shortest text that gives the same score again.
+pub(super) fn score_text(score: f64) -> String {
+    format!("{score:?}").trim_end_matches(".0").into()
+}
+
 fn to_json(element: &Element<'_>) -> Value {
     match element {
         Element::ExpiringField(field, value, Ttl::After(ttl_ms)) => json!([text(field), text(value), ttl_ms]),
@@ -87,7 +92,7 @@ fn to_json(element: &Element<'_>) -> Value {
         Element::Field(field, value) => json!([text(field), text(value)]),
         Element::Item(item) => text(item),
         // JSON has no infinity, and not all its parsers keep every digit.
-        Element::Scored(member, score) => json!([text(member), format!("{score:?}").trim_end_matches(".0")]),
+        Element::Scored(member, score) => json!([text(member), score_text(*score)]),
         Element::Counters(counters) => json!({
             "last_id": counters.last_id.to_string(),
             "max_deleted_id": counters.max_deleted_id.to_string(),

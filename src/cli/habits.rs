@@ -56,7 +56,11 @@ const COMMANDS: &[(&str, &str)] = &[
     ("cert,tls,certificates,pki,ca", "see `synod help certs`"),
     ("version", "use `synod --version`"),
     (
-        "hset,hget,hgetall,lpush,rpush,lpop,rpop,lrange,sadd,smembers,zadd,zrange,xadd,xrange,publish,eval,touch",
+        "hget,hgetall,lrange,smembers,zrange,xrange",
+        "use `synod get KEY --elements`, or send this Redis command with redis-cli",
+    ),
+    (
+        "hset,lpush,rpush,lpop,rpop,sadd,zadd,xadd,publish,eval,touch",
         "send this Redis command with redis-cli, to the port of synodd --redis-listen",
     ),
 ];

@@ -26,6 +26,8 @@ fn keep_ttl() -> Arg {
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum DataCommand {
     /// Set KEY to VALUE
+    ///
+    /// This also replaces a Redis collection, which `synod undo` cannot restore.
     #[command(arg = keep_ttl())]
     Put {
         /// 1 to 1024 bytes
@@ -97,7 +99,7 @@ pub enum DataCommand {
     /// Delete keys
     ///
     /// Exits with 1 if a key is absent, or if you do not confirm --prefix. Deleting a prefix is not atomic: if it is
-    /// interrupted, run it again.
+    /// interrupted, run it again. `synod undo` cannot restore a Redis collection.
     #[command(group(ArgGroup::new("removed").required(true).args(["key", "prefix"])))]
     Del {
         /// 1 to 1024 bytes
@@ -165,7 +167,8 @@ pub enum DataCommand {
     },
     /// Print the remaining TTL of KEY
     ///
-    /// Exits with 1 if the key is absent.
+    /// Exits with 1 if the key is absent. The fields of a hash can have TTLs of their own, which `synod get KEY --elements`
+    /// shows.
     Ttl {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]

@@ -72,6 +72,10 @@ const USES: [&[Case]; 8] = [
         (r#"echo '{"key":"app/a","value":"imported"}' | synod import -"#, ""),
         ("mkdir app && echo synced > app/b && synod sync app app/ --yes", ""),
         ("synod export app/", "imported"),
+        (
+            r#"echo '{"key":"jobs","type":"list","elements":["mail"]}' | synod import - && synod get jobs --elements"#,
+            "mail",
+        ),
         ("synod du", "app/"),
         ("synod del --prefix app/ --yes", "2"),
     ],

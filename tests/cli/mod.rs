@@ -2,6 +2,7 @@
 
 mod basics;
 mod bulk;
+mod collections;
 mod distance;
 mod disturbances;
 mod environment;

@@ -13,6 +13,8 @@ pub(in crate::cli) struct MoreFlags {
     pub(super) delimiter: Option<OsString>,
     /// `get --at` or `list --at`.
     pub(super) at: Option<Point>,
+    /// `get --elements`.
+    pub(in crate::cli) elements: bool,
     /// `watch --prev`.
     pub(super) prev: bool,
     /// `watch --long`.
@@ -30,7 +32,11 @@ impl MoreFlags {
         };
 
         match command.get_name() {
-            "get" => command.arg(at()),
+            "get" => command.arg(at()).arg(
+                flag("elements", "Print the elements of a hash, list, set, sorted set or stream, one on each line")
+                    .action(ArgAction::SetTrue)
+                    .conflicts_with_all(["more", "stale"]),
+            ),
             "watch" => command
                 .arg(
                     flag("prev", "Also print what each change replaced; COMMAND gets SYNOD_PREVIOUS_VERSION")
@@ -58,7 +64,9 @@ impl MoreFlags {
     /// Reads the flags from the matches of a whole line.
     pub(in crate::cli) fn of(line: &ArgMatches) -> MoreFlags {
         match line.subcommand() {
-            Some(("get", get)) => MoreFlags { at: get.get_one("at").copied(), ..MoreFlags::default() },
+            Some(("get", get)) => {
+                MoreFlags { at: get.get_one("at").copied(), elements: get.get_flag("elements"), ..MoreFlags::default() }
+            }
             Some(("watch", watch)) => {
                 MoreFlags { prev: watch.get_flag("prev"), long: watch.get_flag("long"), ..MoreFlags::default() }
             }

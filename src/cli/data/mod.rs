@@ -6,9 +6,10 @@
 //!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on. `stat`: facts of a key.
 //! * `history`: past changes and values. `changes`: how `history` and `watch` show a change. `undo`: takes changes back.
 //! * `stored_history`: the changes in an archive or in data directories.
-//! * `sync`: makes a prefix equal to a folder.
+//! * `sync`: makes a prefix equal to a folder. `elements`: `get --elements`.
 
 mod changes;
+mod elements;
 mod files;
 mod flags;
 pub(super) mod hints;
@@ -40,7 +41,7 @@ use synod_command::console::{print, print_error, report};
 use synod_command::{DataCommand, Form, LeaseCommand, Part, Verb};
 use synod_proto::kv::Point;
 use synod_proto::units::months_warning;
-use synod_proto::wire::RequestOp;
+use synod_proto::wire::{RequestOp, Served};
 
 /// Runs one command on the data and returns the exit code. For a write, the exit code always reports the outcome of the
 /// write, even if printing fails. The caller closes the client afterwards, so that closing does not delay the output.
@@ -67,6 +68,13 @@ pub(super) fn run_with(global: &Global, client: &mut Client, command: &DataComma
         },
         _ => None,
     };
+
+    if more.elements && more.at.is_some() {
+        return Err(CliError::usage(
+            "--elements cannot be used with --at, because the history keeps no elements; `synod salvage --at` recovers \
+             them from the log (docs/archive.md)",
+        ));
+    }
 
     let command = prepare(global, command)?;
     let is_stale = matches!(command, DataCommand::Get { stale: true, .. });
@@ -111,6 +119,13 @@ fn run_prepared(
         command.name_lease(|| random);
     }
 
+    if let DataCommand::Get { key, .. } = &command
+        && more.elements
+        && let Some(code) = elements::run(global, client, key)?
+    {
+        return Ok(code);
+    }
+
     match command {
         DataCommand::List { count: true, .. } => list::count(global, client, command, at),
         DataCommand::List { .. } => list::run(global, client, command, (more, at)),
@@ -145,6 +160,7 @@ fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form)
         super::quota::warn_before_upgrade(global);
     }
 
+    let write = op.write().cloned();
     let end = match run_pages(client, op) {
         Ok(end) => end,
         Err(error) if is_write => {
@@ -153,18 +169,19 @@ fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form)
         Err(error) => return Err(error.into()),
     };
 
-    let (output, code) = match end {
-        End::Done(served) => show_reply(global, &form.read(served)),
-        end => {
-            let write = client.unknown_write();
-            (show_undone(global, &end, write), Exit::of(&end))
-        }
+    let (output, code) = match &end {
+        End::Done(served) => show_reply(global, &form.read(served.clone())),
+        end => (show_undone(global, end, client.unknown_write()), Exit::of(end)),
     };
     // The exit code of a write must report the write, so a failure to print its reply is not an error.
     if is_write {
         report(&output);
     } else {
         print(&output)?;
+    }
+
+    if let (Some(write), End::Done(Served::Done(done))) = (&write, &end) {
+        undo::warn_of_write(global, client, write, done);
     }
     Ok(code)
 }

@@ -3,7 +3,7 @@
 use super::hints::explain_no_key;
 use super::requests::run_all;
 use super::show::{confirm, line, show_failure};
-use super::undo;
+use super::undo::{self, Census};
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use serde_json::json;
@@ -45,7 +45,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
         match count(client, range.clone())? {
             // There is no key to remove, so there is nothing to ask.
             Ok(0) => {}
-            Ok(keys) if is_wanted(keys, &prefix, &samples(client, &range)?)? => {}
+            Ok(keys) if is_wanted(client, keys, &prefix)? => {}
             Ok(_) => {
                 return Err(CliError::new(Exit::No, "nothing was removed"));
             }
@@ -57,7 +57,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     }
 
     let mut tally = Tally::default();
-    let ended = remove(client, range, &mut tally);
+    let ended = remove(client, range.clone(), &mut tally);
     let Tally { removed, revisions } = tally;
     let code = match ended {
         Ok(Ok(())) => {
@@ -86,7 +86,20 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     if code != Exit::Done && removed > 0 {
         print_error(&format!("{} removed so far; repeat the command to remove the rest", counted(removed, "key")));
     }
-    undo::print_command(global, client, &prefix, revisions);
+
+    let Some(before) = revisions.iter().min().map(|first| first - 1) else { return Ok(code) };
+    // After a failure, another read would probably wait for the timeout too.
+    let census = if code == Exit::Done {
+        Census::take(client, range, Some(before))
+    } else {
+        Census::default()
+    };
+    if let Some(loss) = census.loss() {
+        undo::warn_of_prefix(global, &loss, &prefix, before);
+    }
+    if !census.has_only_collections() {
+        undo::print_command(global, client, &prefix, revisions);
+    }
     Ok(code)
 }
 
@@ -160,13 +173,20 @@ fn samples(client: &mut Client, range: &Range) -> io::Result<Vec<Bytes>> {
 }
 
 /// Asks at the terminal.
-fn is_wanted(keys: u64, prefix: &[u8], samples: &[Bytes]) -> io::Result<bool> {
+fn is_wanted(client: &mut Client, keys: u64, prefix: &Bytes) -> io::Result<bool> {
+    let range = Range::of_prefix(prefix.clone());
+    let samples = samples(client, &range)?;
+    let loss = Census::take(client, range, None).loss();
+
     let mut stderr = io::stderr().lock();
-    for key in samples {
+    for key in &samples {
         writeln!(stderr, "  {}", quote(key))?;
     }
     if !samples.is_empty() && keys > samples.len() as u64 {
         writeln!(stderr, "  and {} more", keys - samples.len() as u64)?;
+    }
+    if let Some(loss) = loss {
+        writeln!(stderr, "`synod undo` cannot restore {loss}. To keep a copy, run `synod export` first.")?;
     }
     confirm(&format!("Remove {} that begin with {}?", counted(keys, "key"), quote(prefix)))
 }

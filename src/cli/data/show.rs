@@ -15,6 +15,9 @@ use synod_command::text::escape;
 use synod_command::{Reply, render};
 use synod_proto::wire::{Code, RefusalCause};
 
+/// The end of the message about a key that holds a collection.
+const WRONG_TYPE_ADVICE: &str = "; `synod get KEY --elements` shows a collection";
+
 /// The reply for standard output, and the exit code. Everything else goes to standard error.
 pub(super) fn show_reply(global: &Global, reply: &Reply) -> (Vec<u8>, Exit) {
     let output = match global.output {
@@ -59,11 +62,16 @@ pub(super) fn show_undone(global: &Global, end: &End, write: Option<WriteId>) ->
         return Vec::new();
     };
 
+    let advice = if failure.cause == Cause::Code(Code::WrongType) {
+        WRONG_TYPE_ADVICE
+    } else {
+        ""
+    };
     if global.output == Output::Json {
         let mut object = json!({
             "outcome": end.class(),
             "code": failure.cause.name(),
-            "reason": failure.to_string(),
+            "reason": format!("{failure}{advice}"),
             "attempts": failure.tries,
             "retryable": end.is_retryable(),
         });
@@ -73,7 +81,7 @@ pub(super) fn show_undone(global: &Global, end: &End, write: Option<WriteId>) ->
         return line(&object);
     }
 
-    print_error(&end.to_string());
+    print_error(&format!("{end}{advice}"));
     if let Some(write) = write {
         // Scripts take the token from the end of the line, so the flags come before the command.
         let flags = cluster_flags(global).join(" ");

@@ -44,7 +44,7 @@ const REFUSALS: &[Refusal] = &[
         "the node could not reach a majority of the nodes",
         "Try another node, start the missing ones, or repair the network.",
     ),
-    refusal("wrong_type", "its key holds a Redis collection, not a string", "Read it with a Redis client."),
+    refusal("wrong_type", "its key holds a Redis collection, not a string", "Read it with `synod get KEY --elements`."),
     refusal("not_founded", "the cluster waits for nodes that have never been up", "Start every listed node once."),
     refusal(
         "busy",

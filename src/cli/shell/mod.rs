@@ -190,7 +190,7 @@ impl Shell<'_> {
         };
 
         let code = match &cli.command {
-            Command::Data(command) if is_one_request(command) && input.is_none() => {
+            Command::Data(command) if is_one_request(command) && !cli.more.elements && input.is_none() => {
                 for hint in &args::mistyped_flags(cli, line) {
                     print_error(hint);
                 }

@@ -1,6 +1,7 @@
 //! The `synod undo` command that `del --prefix`, `import` and `sync` print.
 
 use super::SALVAGE;
+use super::collections::Census;
 use super::revisions::Revisions;
 use crate::cli::Global;
 use crate::cli::global::cluster_flags;
@@ -8,12 +9,21 @@ use std::io::{self, IsTerminal};
 use synod_client::blocking::Client;
 use synod_command::console::{print_error, print_note};
 use synod_command::render::field;
-use synod_proto::kv::Query;
+use synod_proto::kv::{Query, Range};
 use synod_proto::wire::{RequestOp, Served};
 
-/// As [`print_command`], but only on a terminal.
+/// As [`print_command`], but only on a terminal, and for writes that may have replaced collections.
 pub(in crate::cli) fn offer(global: &Global, client: &mut Client, prefix: &[u8], revisions: Vec<u64>) -> bool {
-    io::stdout().is_terminal() && print_command(global, client, prefix, revisions)
+    if !io::stdout().is_terminal() {
+        return false;
+    }
+
+    if let Some(first) = revisions.iter().min()
+        && Census::take(client, Range::of_prefix(prefix.to_vec()), Some(first - 1)).loss().is_some()
+    {
+        print_error(&format!("if this has overwritten a Redis collection, undo cannot restore it; {SALVAGE}"));
+    }
+    print_command(global, client, prefix, revisions)
 }
 
 /// Prints the command that takes back these revisions, as far as the history still has them. All their keys begin with
@@ -53,7 +63,7 @@ pub(in crate::cli) fn print_command(
 }
 
 /// The part of a prefix before its first byte that a terminal would not show as it is.
-fn printable_start(prefix: &[u8]) -> &str {
+pub(super) fn printable_start(prefix: &[u8]) -> &str {
     let text = prefix.utf8_chunks().next().map_or("", |chunk| chunk.valid());
     let is_escaped = |c: char| c != '"' && field(c.to_string().as_bytes()).starts_with(b"\"");
     &text[..text.find(is_escaped).unwrap_or(text.len())]
