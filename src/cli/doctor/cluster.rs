@@ -251,7 +251,7 @@ fn guessed_links(node: &Facts) -> Vec<Finding> {
         let text = format!("it reaches node {id} only by a guess, at {address}: {listed} does not lead to it");
         let advice = "unless DNS is about to follow, correct the name or the member's address: after a restart, the nodes \
                       may not find each other. If the address works by now, restart that member to end the guess \
-                      (docs/members.md, \"Changing a node's address\")";
+                      (docs/reference/node.md, \"Changing a node's address\")";
         Finding::hint("addresses", text, advice)
     });
     at(node, findings.collect())
