@@ -125,7 +125,7 @@ fn run_both(
 /// Runs the command until it exits or `stop` is set, and then ends all processes that it has started.
 fn supervise(command: &Command, signals: &mut Catcher, stop: &AtomicBool) -> Exit {
     let mut end = None;
-    let ended = job::run(command, io::stdin(), signals, |progress| {
+    let ended = job::run(command, io::stdin(), signals, job::Reach::Job, |progress| {
         if progress.status.is_some() || stop.load(Ordering::SeqCst) {
             end.get_or_insert_with(boottime);
         }

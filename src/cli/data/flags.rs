@@ -2,6 +2,7 @@
 //!
 //! The variants of `DataCommand` are released, so they cannot get further fields.
 
+use crate::cli::job::{Reach, SINGLE_CHILD_HELP};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use std::ffi::OsString;
 use synod_proto::kv::Point;
@@ -19,6 +20,8 @@ pub(in crate::cli) struct MoreFlags {
     pub(super) prev: bool,
     /// `watch --long`.
     pub(super) long: bool,
+    /// `lease run --single-child`.
+    pub(super) reach: Reach,
 }
 
 impl MoreFlags {
@@ -57,6 +60,10 @@ impl MoreFlags {
                 .allow_hyphen_values(true)
                 .conflicts_with_all(["reverse", "count"]),
             ),
+            "lease" => command.mut_subcommands(|command| match command.get_name() {
+                "run" => command.arg(flag("single-child", SINGLE_CHILD_HELP).action(ArgAction::SetTrue)),
+                _ => command,
+            }),
             _ => command,
         }
     }
@@ -75,6 +82,10 @@ impl MoreFlags {
                 at: list.get_one("at").copied(),
                 ..MoreFlags::default()
             },
+            Some(("lease", lease)) => {
+                let is_single_child = lease.subcommand_matches("run").is_some_and(|run| run.get_flag("single-child"));
+                MoreFlags { reach: Reach::of_flag(is_single_child), ..MoreFlags::default() }
+            }
             _ => MoreFlags::default(),
         }
     }

@@ -1,7 +1,7 @@
 //! The `lease` commands that last: `keep-alive` until the lease is gone, and `run`.
 
 use super::show::{show_error, show_failure, show_reply};
-use crate::cli::job::Guarded;
+use crate::cli::job::{Guarded, Reach};
 use crate::cli::{CliError, CliResult, Exit, Global};
 use bytes::Bytes;
 use std::ffi::OsStr;
@@ -77,7 +77,14 @@ fn show(global: &Global, end: End) -> (Option<Duration>, Exit) {
 ///
 /// # Errors
 /// The operating system failed this process, and the command did not run.
-pub(super) fn run(global: &Global, client: &Client, ttl: &[u8], prefix: &[u8], words: &[Bytes]) -> CliResult {
+pub(super) fn run(
+    global: &Global,
+    client: &Client,
+    ttl: &[u8],
+    prefix: &[u8],
+    words: &[Bytes],
+    reach: Reach,
+) -> CliResult {
     let ttl = lease_ttl(ttl)?;
     if ttl < RUN_TTL_MIN {
         return Err(CliError::usage(format!("lease run needs a TTL of at least {}", format_duration(RUN_TTL_MIN))));
@@ -100,7 +107,7 @@ pub(super) fn run(global: &Global, client: &Client, ttl: &[u8], prefix: &[u8], w
         .env("SYNOD_LEASE", OsStr::from_bytes(&lease.id()));
 
     let mut guarded = Guarded::begin()?;
-    let ran = lease.run(|held| guarded.run(&command, held, ttl));
+    let ran = lease.run(|held| guarded.run(&command, reach, held, ttl));
     let code = ran.map(|code| revoke(lease, code, &guarded));
     guarded.end();
     Ok(code?)

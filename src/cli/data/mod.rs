@@ -134,7 +134,7 @@ fn run_prepared(
         DataCommand::Watch { .. } => watch::run(global, client, command, more),
         DataCommand::Lease { command: LeaseCommand::KeepAlive { id, once: false } } => lease::keep(global, client, &id),
         DataCommand::Lease { command: LeaseCommand::Run { ttl, prefix, command } } => {
-            lease::run(global, client, &ttl, &prefix.unwrap_or_default(), &command)
+            lease::run(global, client, &ttl, &prefix.unwrap_or_default(), &command, more.reach)
         }
         command => {
             let hint = if global.literal { None } else { prefix_hint(&command) };

@@ -33,6 +33,8 @@ pub(super) enum Order {
     Limit(Limit),
     /// Forwards a signal. True: it came from a key of the terminal.
     Signal(i32, bool),
+    /// As [`Order::Signal`], but to the command alone.
+    SignalCommand(i32, bool),
     /// After [`Report::Ended`]: the other processes may stay.
     Leave,
     /// After [`Report::Ended`]: the other processes must end, too.
@@ -64,6 +66,7 @@ impl Message for Order {
             Order::Signal(signal, is_key) => [2, signal.cast_unsigned().into(), is_key.into()],
             Order::Leave => [3, 0, 0],
             Order::Drain => [4, 0, 0],
+            Order::SignalCommand(signal, is_key) => [5, signal.cast_unsigned().into(), is_key.into()],
         }
     }
 
@@ -76,6 +79,7 @@ impl Message for Order {
             2 => Some(Order::Signal(first.try_into().ok()?, second == 1)),
             3 => Some(Order::Leave),
             4 => Some(Order::Drain),
+            5 => Some(Order::SignalCommand(first.try_into().ok()?, second == 1)),
             _ => None,
         }
     }

@@ -1,6 +1,6 @@
 //! A job whose limit is the time for which a lock or lease is certain to be held.
 
-use super::{Limit, Progress, SIGNALS};
+use super::{Limit, Progress, Reach, SIGNALS};
 use crate::cli::Exit;
 use rustix::process::Signal;
 use std::io;
@@ -66,9 +66,15 @@ impl Guarded {
 
     /// Runs the command while the guard is held, and returns its exit code. `None`: the guard was lost, and the job was
     /// ended.
-    pub(in crate::cli) fn run(&mut self, command: &Command, held: &impl Guard, ttl: Duration) -> Option<Exit> {
+    pub(in crate::cli) fn run(
+        &mut self,
+        command: &Command,
+        reach: Reach,
+        held: &impl Guard,
+        ttl: Duration,
+    ) -> Option<Exit> {
         let mut is_lost = false;
-        let ended = super::run(command, io::stdin(), &mut self.signals, |progress| {
+        let ended = super::run(command, io::stdin(), &mut self.signals, reach, |progress| {
             let now = boottime(); // read first, so that a pause makes the limit earlier and not later
             let limit = limit(held, ttl, progress, now);
             self.was_interrupted = progress.is_interrupted;

@@ -52,6 +52,25 @@ pub(super) const SIGNALS: [i32; 6] = [
     Signal::USR2.as_raw(),
 ];
 
+/// The help of `--single-child`.
+pub(super) const SINGLE_CHILD_HELP: &str =
+    "Forward signals only to the command, which then stops its children by itself";
+
+/// The processes that a forwarded signal reaches. A [`Limit`] always applies to the whole job.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Reach {
+    #[default]
+    Job,
+    Command,
+}
+
+impl Reach {
+    /// The reach with or without `--single-child`.
+    pub(super) fn of_flag(is_single_child: bool) -> Reach {
+        if is_single_child { Reach::Command } else { Reach::Job }
+    }
+}
+
 /// When a job gets SIGTERM and SIGKILL, by [`boottime`]. `Duration::MAX`: never.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Limit {
@@ -90,12 +109,13 @@ pub(super) fn run(
     command: &Command,
     stdin: impl AsFd,
     signals: &mut Catcher,
+    reach: Reach,
     mut limit: impl FnMut(&Progress) -> Limit,
 ) -> io::Result<ExitStatus> {
     let mut job =
         Job::new(command).map_err(|error| io::Error::other(format!("cannot start the supervisor: {error}")))?;
     if job.channel.send_start(command, stdin, limit(&job.progress)).is_ok() {
-        job.follow(signals, limit);
+        job.follow(signals, reach, limit);
     }
     job.finish()
 }
@@ -158,7 +178,7 @@ impl Job {
     }
 
     /// Exchanges messages with the supervisor until it ends.
-    fn follow(&mut self, signals: &mut Catcher, mut limit: impl FnMut(&Progress) -> Limit) {
+    fn follow(&mut self, signals: &mut Catcher, reach: Reach, mut limit: impl FnMut(&Progress) -> Limit) {
         let mut is_decided = false;
         loop {
             let was_started = self.command.is_some();
@@ -173,7 +193,10 @@ impl Job {
                 self.progress.signal.get_or_insert(caught.signal);
                 self.progress.is_interrupted |= [Signal::INT.as_raw(), Signal::TERM.as_raw()].contains(&caught.signal);
                 let is_key = was_started && is_key(caught);
-                self.order(Order::Signal(caught.signal, is_key));
+                self.order(match reach {
+                    Reach::Job => Order::Signal(caught.signal, is_key),
+                    Reach::Command => Order::SignalCommand(caught.signal, is_key),
+                });
             }
 
             let limit = limit(&self.progress);

@@ -88,6 +88,7 @@ impl Supervisor {
                     Ok(None) => break,
                     Ok(Some(Order::Limit(limit))) => self.on_limit(limit),
                     Ok(Some(Order::Signal(signal, is_key))) => self.tree.forward(signal, is_key),
+                    Ok(Some(Order::SignalCommand(signal, is_key))) => self.tree.forward_to_command(signal, is_key),
                     Ok(Some(Order::Leave)) if !self.is_overdue => return,
                     Ok(Some(Order::Leave | Order::Drain)) => self.drain_until = Some(boottime() + GRACE),
                     Err(_) => return self.tree.kill_until_empty(),

@@ -44,6 +44,9 @@ enum Group {
     Shared(Pid),
 }
 
+/// The signals that ask a process to end.
+const ENDING_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
+
 /// Start time and id: unlike the id alone they are not reused, and later processes compare higher.
 type Identity = (u64, i32);
 
@@ -110,7 +113,7 @@ impl Tree {
         let Some(signal) = Signal::from_named_raw(signal) else {
             return;
         };
-        if ![Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal) {
+        if !ENDING_SIGNALS.contains(&signal) {
             // With an empty list of members, only the command and its own group get the signal.
             return self.send(signal, self.members().map(|_| Vec::new()).as_deref());
         }
@@ -137,6 +140,26 @@ impl Tree {
         // Remember who is cleaning up now, so that another signal does not interrupt them.
         let reached = members.iter().flatten().filter(|process| !process.ignores(signal.as_raw()));
         self.asked.extend(reached.map(identity));
+    }
+
+    /// Forwards a signal to the command alone, which stops its children by itself. `is_key`: the terminal has sent it to
+    /// the shared group.
+    pub(super) fn forward_to_command(&self, signal: i32, is_key: bool) {
+        let Some((command, signal)) = self.command.zip(Signal::from_named_raw(signal)) else {
+            return;
+        };
+        if is_key
+            && let Group::Shared(shared) = self.group
+            && platform::process(command).is_none_or(|process| process.group == Some(shared))
+        {
+            return;
+        }
+
+        if ENDING_SIGNALS.contains(&signal) {
+            ask(command, signal);
+        } else {
+            let _ = kill_process(command, signal); // it may belong to another user
+        }
     }
 
     /// Sends SIGTERM to the processes that nothing has asked to end yet.

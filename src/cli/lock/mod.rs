@@ -4,7 +4,7 @@
 
 mod owner;
 
-use super::job::Guarded;
+use super::job::{Guarded, Reach, SINGLE_CHILD_HELP};
 use super::{CliResult, Exit, Global, data};
 use clap::Args;
 use std::ffi::OsString;
@@ -32,7 +32,8 @@ const HOLDER_BYTES_MAX: usize = 4096;
 ///
 /// Waiters get the lock in the order of their arrival.
 ///
-/// Signals are forwarded to the command. After a signal or the loss of the lock, its descendants are terminated too.
+/// SIGTERM, SIGINT and SIGQUIT are forwarded to the command and all its descendants, unless you pass --single-child.
+/// The loss of the lock always terminates all of them.
 #[derive(Args, Clone, Debug)]
 pub struct LockArgs {
     /// Lock name. `synod get lock/NAME` shows the holder
@@ -51,6 +52,8 @@ pub struct LockArgs {
     /// exit with 0 and do not run it
     #[arg(long, value_name = "TIME", value_parser = parse_keep)]
     keep: Option<Duration>,
+    #[arg(long, help = SINGLE_CHILD_HELP)]
+    single_child: bool,
     /// The command and its arguments
     #[arg(value_name = "COMMAND", last = true, required = true)]
     command: Vec<OsString>,
@@ -153,7 +156,8 @@ fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded)
         .envs(global.variables())
         .env("SYNOD_TOKEN", lock.token().to_string())
         .env("SYNOD_OWNER", String::from_utf8_lossy(&lock.value()).as_ref());
-    let code = lock.run(|held| guarded.run(&command, held, args.ttl))?;
+    let reach = Reach::of_flag(args.single_child);
+    let code = lock.run(|held| guarded.run(&command, reach, held, args.ttl))?;
 
     let mut keep = if code == Some(Exit::Done) { args.keep } else { None };
     if guarded.was_interrupted && keep.take().is_some() {

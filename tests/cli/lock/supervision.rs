@@ -163,6 +163,49 @@ fn the_lock_is_held_while_a_child_cleans_up_undisturbed() {
     assert!(scene.read("owner").starts_with("host="), "{}", scene.read("owner"));
 }
 
+/// A command that notes its signals, and its child, which notes SIGTERM. Both exit once the file `finish` exists.
+const WORKER: &str = r#"
+    work='for _ in $(seq 1200); do [ -e finish ] && break; sleep 0.05; done'
+    trap 'echo term >>signals' TERM; trap 'echo usr1 >>signals' USR1
+    sh -c "trap 'echo child >>signals; exit' TERM; echo \$\$ >child; $work" &
+    eval "$work"; wait"#;
+
+#[test]
+fn single_child_signals_only_the_command() {
+    for words in ["synod lock job --single-child --", "synod lease run 10s --single-child --"] {
+        let scene = Scene::new();
+        let mut synod = Process::spawn(&mut scene.job(words, WORKER));
+        let child = scene.pid("child");
+        for (signal, seen) in [(Signal::USR1, "usr1\n"), (Signal::TERM, "usr1\nterm\n")] {
+            synod.signal(signal);
+            wait_for(seen, || scene.read("signals") == seen);
+        }
+        assert!(!have_ended(&[child]), "{words}");
+
+        fs::write(scene.file("finish"), "").expect("written");
+        assert_eq!(synod.status().code(), Some(0), "{words}");
+        assert_eq!(scene.read("signals"), "usr1\nterm\n", "{words}");
+    }
+}
+
+#[test]
+fn single_child_leaves_no_descendant_behind() {
+    let scene = Scene::new();
+    let words = "synod lock job --single-child --";
+    let mut synod = Process::spawn(&mut scene.job(words, FAMILY));
+    let family = scene.family();
+    synod.signal(Signal::TERM);
+    assert_eq!(synod.status().code(), Some(143));
+    assert!(have_ended(&family));
+
+    // After the loss of the lock, the child gets SIGTERM although the command does not pass it on.
+    let mut synod = Process::spawn(&mut scene.job(words, WORKER));
+    let child = scene.pid("child");
+    scene.remove_lock();
+    assert_eq!(synod.status().code(), Some(4));
+    assert!(have_ended(&[child]) && scene.read("signals").contains("child"), "{}", scene.read("signals"));
+}
+
 #[test]
 fn processes_that_ignore_sigterm_are_killed_after_a_grace_period() {
     let scene = Scene::new();
@@ -312,12 +355,17 @@ fn at_a_terminal_a_command_reads_it_and_ctrl_c_ends_the_job_and_the_loop() {
 
 #[test]
 fn at_a_terminal_a_command_gets_each_signal_once() {
+    count_signals_at_terminal(LOCK);
+    count_signals_at_terminal("synod lock job --single-child --");
+}
+
+fn count_signals_at_terminal(words: &str) {
     let scene = Scene::new();
     let job = r#"
         trap 'echo int >>signals' INT; trap 'echo usr1 >>signals' USR1; trap exit TERM
         sleep 60 & echo $PPID >supervisor; while :; do wait; done"#;
     fs::write(scene.file("job.sh"), job).expect("written");
-    let mut terminal = scene.at_terminal(&format!("{LOCK} sh job.sh; exit"));
+    let mut terminal = scene.at_terminal(&format!("{words} sh job.sh; exit"));
     let supervisor = platform::process(scene.pid("supervisor")).expect("it runs");
     let synod = supervisor.parent.expect("it has a parent");
     let expect = |lines: &str| wait_for(lines, || scene.read("signals") == lines);

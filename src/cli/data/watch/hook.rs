@@ -99,7 +99,7 @@ impl Hook<'_> {
         let mut signal = None;
         let mut kill_at = Duration::MAX;
         signals.catch(true);
-        let status = job::run(&command, stdin, signals, |progress| {
+        let status = job::run(&command, stdin, signals, job::Reach::Job, |progress| {
             if signal.is_none() && progress.signal.is_some() {
                 signal = progress.signal;
                 kill_at = boottime() + job::GRACE;
