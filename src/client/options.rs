@@ -25,6 +25,8 @@ pub const LINK_IDLE_MAX: Duration = Duration::from_secs(1);
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time limit for leaving a lock's queue. Without an answer, the place expires.
 pub(super) const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A holder whose watch of its lock has ended opens another one after this time.
+pub(super) const REWATCH_PAUSE: Duration = Duration::from_secs(1);
 /// The timeout of a watch, which has no deadline.
 pub(super) const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// A connection with a watch is sent a PING after this time without input.

@@ -1,12 +1,13 @@
 //! The thread of an async client: one [`Pool`], which takes its work from the [`Mailbox`] and wakes the futures.
 //!
 //! Calls, watches and jobs have a client machine each, and so a connection each. A long list of changes then delays no
-//! call, and a flood of calls delays no renewal of a lock.
+//! call, and a flood of calls delays no renewal of a lock. The holders of locks watch through a fourth machine, so that they
+//! use up none of the program's watches.
 
 use super::jobs::Jobs;
 use super::mailbox::{Command, Mailbox, Queued, Reply, Request, abandon, answer, closed, now};
 use super::signal::Signal;
-use super::watch::Backlog;
+use super::watch::{Backlog, Watcher};
 use super::{CALLS_MAX, Error};
 use crate::options::{CLOSE_TIMEOUT, FOREVER, with_own_ids};
 use crate::outcome::{Cause, End, Failure};
@@ -20,13 +21,15 @@ use synod_proto::wire::{RequestOp, Served};
 const CALLS: usize = 0;
 const WATCHES: usize = 1;
 const JOBS: usize = 2;
+const HOLDERS: usize = 3;
 
 struct Driver {
     pool: Pool,
     mailbox: Arc<Mailbox>,
     /// The open operations, by token.
     calls: BTreeMap<u64, Reply>,
-    watches: BTreeMap<u64, Signal<Backlog>>,
+    /// Each watch has the client that runs it.
+    watches: BTreeMap<u64, (usize, Signal<Backlog>)>,
     job_calls: BTreeMap<u64, Reply>,
     jobs: Jobs,
     /// The error that has ended the thread.
@@ -37,8 +40,8 @@ struct Driver {
 pub(super) fn spawn(endpoints: &[String], options: &Options, security: Security) -> io::Result<Arc<Mailbox>> {
     let mut pool = Pool::with_security(security)?;
     let machine = || with_own_ids(options.clone()).map(|options| ClientMachine::new(endpoints.to_vec(), options));
-    // The order is that of the indexes `CALLS`, `WATCHES` and `JOBS`.
-    for machine in [machine()?, machine()?, machine()?.eager_for_members()] {
+    // The order is that of the indexes `CALLS`, `WATCHES`, `JOBS` and `HOLDERS`.
+    for machine in [machine()?, machine()?, machine()?.eager_for_members(), machine()?] {
         pool.add(machine);
     }
 
@@ -88,8 +91,8 @@ impl Driver {
             }
         }
 
-        for token in self.watches.keys() {
-            self.pool.unwatch(WATCHES, *token);
+        for (token, (client, _)) in &self.watches {
+            self.pool.unwatch(*client, *token);
         }
         self.pool.close(CLOSE_TIMEOUT, &mut completions)
     }
@@ -123,13 +126,18 @@ impl Driver {
     /// have found.
     fn on_command(&mut self, command: Command) {
         match command {
-            Command::Watch { token, range, backlog } => {
-                self.pool.share_members(CALLS, WATCHES);
-                self.pool.share_members(JOBS, WATCHES);
+            Command::Watch { token, watcher, range, backlog } => {
+                let client = match watcher {
+                    Watcher::Program => WATCHES,
+                    Watcher::Holder => HOLDERS,
+                };
+                self.pool.share_members(CALLS, client);
+                self.pool.share_members(JOBS, client);
+
                 let after = backlog.with(|backlog| backlog.received());
-                self.watches.insert(token, backlog);
+                self.watches.insert(token, (client, backlog));
                 let op = RequestOp::Watch { range, after };
-                self.pool.submit(self.pool.now(), WATCHES, token, op, FOREVER);
+                self.pool.submit(self.pool.now(), client, token, op, FOREVER);
             }
             Command::Unwatch { token } => self.unwatch(token),
             Command::Outage { token, reply } => {
@@ -150,8 +158,8 @@ impl Driver {
     }
 
     fn unwatch(&mut self, token: u64) {
-        if self.watches.remove(&token).is_some() {
-            self.pool.unwatch(WATCHES, token);
+        if let Some((client, _)) = self.watches.remove(&token) {
+            self.pool.unwatch(client, token);
         }
     }
 
@@ -161,7 +169,7 @@ impl Driver {
             let write = is_unknown.then(|| self.pool.unknown_write(client, token));
             return answer(&reply, end, write.flatten());
         }
-        let Some(backlog) = self.watches.get(&token) else {
+        let Some((_, backlog)) = self.watches.get(&token) else {
             return; // the watch was paused or dropped earlier in this turn
         };
         let has_room = backlog.update(|backlog| match end {
@@ -180,7 +188,7 @@ impl Driver {
 /// Ends everything that still waits, also after a panic.
 impl Drop for Driver {
     fn drop(&mut self) {
-        let mut watches: Vec<_> = mem::take(&mut self.watches).into_values().collect();
+        let mut watches: Vec<_> = mem::take(&mut self.watches).into_values().map(|(_, backlog)| backlog).collect();
         for command in self.mailbox.stop() {
             match command {
                 Command::Watch { backlog, .. } => watches.push(backlog),

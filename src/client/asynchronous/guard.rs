@@ -5,10 +5,12 @@
 //! and the keeper cleans up after both.
 
 use super::jobs::Job;
+use super::lookout::Lookout;
 use super::mailbox::{Command, Mailbox, Reply, closed, now};
 use super::signal::Signal;
 use super::{Client, Error};
 use crate::lease::{Renewal, notice, was_there};
+use crate::lock::hold::Hold;
 use crate::{Cause, End, Failure, calls};
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -155,15 +157,17 @@ impl<T> Keeper<T> {
     }
 
     /// Reports that the lock or lease is acquired, and renews it until the guard is dropped. Then it sends
-    /// `last_request` to end it, unless the guard has supplied another request.
+    /// `last_request` to end it, unless the guard has supplied another request. `hold`: the lock, if it is one.
     pub(super) async fn keep(
         self,
         acquired: T,
         mut renewal: Renewal,
         last_request: RequestOp,
         loss_of: fn(&Renewal) -> Failure,
+        hold: Option<&Hold>,
     ) {
         let mut acquired = Some(acquired);
+        let mut lookout = hold.map(Lookout::new);
         loop {
             let is_lost = renewal.must_end_within(now()).is_some();
             self.state.with(|state| state.renewal = Some(renewal.clone()));
@@ -183,9 +187,14 @@ impl<T> Keeper<T> {
             let lost_at = renewal.until() - notice(renewal.ttl());
             if is_lost {
                 // A lost lock or lease is not renewed any more. The keeper only waits until it must stop.
+                lookout = None;
                 self.sleep(sent + SLEEP_MAX).await;
             } else if sent < renewal.renew_at() {
-                self.sleep(renewal.renew_at().min(lost_at)).await;
+                let until = renewal.renew_at().min(lost_at);
+                match &mut lookout {
+                    Some(lookout) => self.watch(lookout, &mut renewal, until).await,
+                    None => self.sleep(until).await,
+                }
             } else {
                 let end = self.run(renewal.request(), lost_at.since(sent)).await;
                 renewal.on_answer(sent, now(), end);
@@ -203,6 +212,14 @@ impl<T> Keeper<T> {
 
     async fn sleep(&self, until: Time) {
         self.wait(until, |_| Poll::<()>::Pending).await;
+    }
+
+    /// Waits for the news that the lock is gone, at most until `until`.
+    async fn watch(&self, lookout: &mut Lookout<'_>, renewal: &mut Renewal, until: Time) {
+        let until = lookout.open(&self.mailbox, renewal).map_or(until, |opens_at| opens_at.min(until));
+        if self.wait(until, |context| lookout.poll_loss(context)).await == Some(true) {
+            renewal.on_gone(now());
+        }
     }
 
     fn lose(&self, failure: Failure) {

@@ -90,7 +90,7 @@ async fn run(keeper: Keeper<()>, id: Bytes, ttl: Duration) {
     match crate::calls::result(end, None).and_then(grant.decode) {
         Ok(()) => {
             let renewal = Renewal::new(id.clone(), ttl, sent);
-            keeper.keep((), renewal, lease::revoke(id), Renewal::loss).await;
+            keeper.keep((), renewal, lease::revoke(id), Renewal::loss, None).await;
         }
         Err(error) => keeper.report(Err(error)),
     }
@@ -107,7 +107,8 @@ impl Lease {
         self.guard.time_left()
     }
 
-    /// Completes when the lease is no longer renewed, and says why. The timing is that of [`Lock::lost`](super::Lock::lost).
+    /// Completes when the lease is no longer renewed, and says why. If renewals fail, the timing is that of
+    /// [`Lock::lost`](super::Lock::lost). A revocation is noticed at the next renewal.
     pub fn lost(&self) -> impl Future<Output = Failure> + Send + use<> {
         self.guard.lost()
     }

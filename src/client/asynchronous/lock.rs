@@ -2,7 +2,7 @@
 
 use super::guard::{Guard, Keeper};
 use super::mailbox::{closed, now};
-use super::watch::Subscription;
+use super::watch::{Subscription, Watcher};
 use super::{Client, Error, LockOptions};
 use crate::lock::claim::{Claim, Step};
 use crate::lock::hold::{Hold, loss_of};
@@ -89,7 +89,7 @@ async fn run(keeper: Keeper<Contest>, mut claim: Claim, until: Time, is_done: fn
         Ok(Some(hold)) => {
             let renewal = hold.to_renewal();
             let release = hold.release();
-            keeper.keep(Contest::Won(hold.into()), renewal, release, loss_of).await;
+            keeper.keep(Contest::Won(hold.clone().into()), renewal, release, loss_of, Some(&hold)).await;
         }
         Ok(None) => {
             if let Some(leave) = claim.leave() {
@@ -153,7 +153,7 @@ async fn wait_for_change(
     // Close the watch if the claim now watches another key, or only wants to wait (`after` is `None`).
     watch.take_if(|(watched, _)| *watched != key || after.is_none());
     if let (None, Some(after)) = (&watch, after) {
-        let changes = Subscription::new(keeper.mailbox.clone(), Range::of_key(key.clone()), after);
+        let changes = Subscription::new(keeper.mailbox.clone(), Watcher::Program, Range::of_key(key.clone()), after);
         *watch = Some((key, changes));
     }
 
@@ -195,7 +195,7 @@ impl Lock {
     /// Completes when the work under the lock must end, and says why.
     ///
     /// If renewals fail, that is a fifth of the TTL before [`Lock::time_left`] reaches zero. If somebody deletes the
-    /// lock's key, it is at the next renewal. The future also completes when the lock is dropped or the client is closed.
+    /// lock's key, it is at once. The future also completes when the lock is dropped or the client is closed.
     pub fn lost(&self) -> impl Future<Output = Failure> + Send + use<> {
         self.guard.lost()
     }

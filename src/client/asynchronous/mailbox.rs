@@ -6,7 +6,7 @@
 use super::Error;
 use super::jobs::Job;
 use super::signal::{Signal, lock};
-use super::watch::Backlog;
+use super::watch::{Backlog, Watcher};
 use crate::outcome::{Cause, End, Failure, Outage};
 use crate::{WriteId, calls};
 use std::collections::BTreeMap;
@@ -45,6 +45,7 @@ pub(super) enum Command {
     /// Begins or resumes a watch.
     Watch {
         token: u64,
+        watcher: Watcher,
         range: Range,
         backlog: Signal<Backlog>,
     },

@@ -26,10 +26,20 @@ pub struct Watch {
     _client: Client,
 }
 
+/// Whom a watch serves. Each kind has a connection and a limit of its own.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Watcher {
+    /// The program, or one of its calls that waits for a lock.
+    Program,
+    /// The holder of a lock.
+    Holder,
+}
+
 /// A watch that does not keep its client open.
 #[derive(Debug)]
 pub(super) struct Subscription {
     mailbox: Arc<Mailbox>,
+    watcher: Watcher,
     range: Range,
     /// Changes at each resumption, so that late replies from before the pause are ignored.
     token: u64,
@@ -105,14 +115,15 @@ impl Client {
             Some(after) => after,
             None => self.revision().await?,
         };
-        Ok(Watch { subscription: Subscription::new(self.mailbox().clone(), range, after), _client: self.clone() })
+        let subscription = Subscription::new(self.mailbox().clone(), Watcher::Program, range, after);
+        Ok(Watch { subscription, _client: self.clone() })
     }
 }
 
 impl Subscription {
-    pub(super) fn new(mailbox: Arc<Mailbox>, range: Range, after: u64) -> Subscription {
+    pub(super) fn new(mailbox: Arc<Mailbox>, watcher: Watcher, range: Range, after: u64) -> Subscription {
         let backlog = Backlog { received: after, ..Backlog::default() };
-        let mut subscription = Subscription { mailbox, range, token: 0, backlog: Signal::new(backlog) };
+        let mut subscription = Subscription { mailbox, watcher, range, token: 0, backlog: Signal::new(backlog) };
         subscription.start();
         subscription
     }
@@ -120,7 +131,7 @@ impl Subscription {
     fn start(&mut self) {
         let range = self.range.clone();
         let backlog = self.backlog.clone();
-        match self.mailbox.command(|token| Command::Watch { token, range, backlog }) {
+        match self.mailbox.command(|token| Command::Watch { token, watcher: self.watcher, range, backlog }) {
             Ok(token) => self.token = token,
             Err(failure) => self.backlog.with(|backlog| backlog.end(Error::NotDone(failure))),
         }

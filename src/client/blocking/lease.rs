@@ -153,7 +153,7 @@ impl Lease {
     /// # Errors
     /// The system gives no thread, and `work` did not run.
     pub fn run<T>(&mut self, work: impl FnOnce(&HeldLease) -> T) -> io::Result<T> {
-        self.held.renewed.during(&mut self.client, || work(&self.held))
+        self.held.renewed.during(&mut self.client, None, || work(&self.held))
     }
 
     /// Removes the lease and its keys. Returns whether it existed until then.

@@ -1,5 +1,6 @@
 //! Locks for programs: a guard that is renewed by calls, or by a thread during [`Lock::run`].
 
+use super::lookout::Lookout;
 use super::renewed::{Renewed, now};
 use super::{Client, Error, Watch};
 use crate::Failure;
@@ -25,6 +26,7 @@ const WAIT_MAX: Duration = Duration::from_millis(200);
 pub struct Lock {
     client: Client,
     held: Held,
+    lookout: Box<Lookout>,
     is_released: bool,
 }
 
@@ -88,8 +90,7 @@ impl Client {
         let Some(hold) = hold? else {
             return Ok(if is_done(&claim) { Once::Done } else { Once::Busy });
         };
-        let renewed = Renewed::new(hold.to_renewal());
-        Ok(Once::Held(Box::new(Lock { client, held: Held { hold, renewed }, is_released: false })))
+        Ok(Once::Held(Box::new(Lock::new(client, hold))))
     }
 
     /// Drives the claim until it holds the lock. `None`: `is_done` is true, or `until` has passed.
@@ -200,24 +201,32 @@ impl Held {
 }
 
 impl Lock {
-    /// Renews the lock if a third of its time to live has passed; else does nothing. A program calls it between the
-    /// steps of its work, as often as it likes.
+    fn new(mut client: Client, hold: Hold) -> Lock {
+        let renewed = Renewed::new(hold.to_renewal());
+        let mut lookout = Box::new(Lookout::new(hold.clone()));
+        renewed.watch(&mut client, &mut lookout, Duration::ZERO);
+        Lock { client, held: Held { hold, renewed }, lookout, is_released: false }
+    }
+
+    /// Renews the lock if a third of its time to live has passed. Otherwise it only checks, without waiting, whether the
+    /// cluster has reported that the lock was broken. A program calls it between the steps of its work, as often as it likes.
     ///
     /// # Errors
     /// The lock is not certain to be held any more: [`Cause::LockLost`](crate::Cause::LockLost).
     /// If there is no answer, but some time left, the
     /// next call tries again.
     pub fn renew(&mut self) -> Result<(), Error> {
+        self.held.renewed.watch(&mut self.client, &mut self.lookout, Duration::ZERO);
         self.held.renewed.renew(&mut self.client);
         if self.is_held() { Ok(()) } else { Err(Error::NotDone(self.loss())) }
     }
 
-    /// Runs `work` while a thread renews the lock.
+    /// Runs `work` while a thread renews and watches the lock. If the lock is broken, [`Held`] shows that at once.
     ///
     /// # Errors
     /// The system gives no thread, and `work` did not run.
     pub fn run<T>(&mut self, work: impl FnOnce(&Held) -> T) -> io::Result<T> {
-        self.held.renewed.during(&mut self.client, || work(&self.held))
+        self.held.renewed.during(&mut self.client, Some(&mut self.lookout), || work(&self.held))
     }
 
     /// Releases the lock. Returns whether it was held until then.
@@ -239,6 +248,11 @@ impl Lock {
 
     fn end(&mut self, request: RequestOp) -> Result<bool, Error> {
         self.is_released = true;
+        if !self.held.renewed.is_own() {
+            return Ok(false);
+        }
+
+        self.client.end_lookout();
         self.held.renewed.end(&mut self.client, request)
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! `keys`: transactions, times to live and counters. `ranges`: pages, scans, counting and deleting. `watch`:
 //! changes as they happen. `lease`: one TTL for many keys. `lock`: one holder at a time. `renewed`: the renewals of both.
-//! `members`: the nodes of the cluster. `pipeline`, `window`: bulk transfers.
+//! `lookout`: a holder's watch of its lock. `members`: the nodes of the cluster. `pipeline`, `window`: bulk transfers.
 //!
 #![doc = include_str!("../example.md")]
 
@@ -28,6 +28,7 @@ use synod_proto::wire::{RequestOp, Served};
 mod keys;
 mod lease;
 mod lock;
+mod lookout;
 mod members;
 mod pipeline;
 mod ranges;
@@ -65,6 +66,8 @@ pub struct Client {
     /// The process that the connections belong to.
     process: u32,
     token: u64,
+    /// What has arrived for the watch of a lock's holder, until its `Lookout` reads it.
+    watch_replies: Vec<End>,
     /// Ends a running operation.
     interrupt: Option<Arc<AtomicBool>>,
 }
@@ -92,6 +95,7 @@ impl Client {
             security,
             process: process::id(),
             token: 0,
+            watch_replies: Vec::new(),
             interrupt: None,
         })
     }
@@ -208,6 +212,8 @@ impl Client {
         loop {
             let until = self.interrupt.as_ref().map(|_| self.pool.now() + INTERRUPT_WAIT_MAX);
             self.pool.turn(until, &mut completions)?;
+            let of_watch = completions.extract_if(.., |completion| completion.token == lookout::TOKEN);
+            self.watch_replies.extend(of_watch.map(|completion| completion.end));
             if let Some(completion) = completions.pop() {
                 return Ok(completion.end);
             }
@@ -240,6 +246,7 @@ impl Client {
             security: self.security.clone(),
             process: process::id(),
             token: 0,
+            watch_replies: Vec::new(),
             interrupt: self.interrupt.clone(),
         })
     }

@@ -1,10 +1,11 @@
 //! What the guards of locks and leases share: renewals by calls or by a thread, and a last request that ends them.
 
+use super::lookout::Lookout;
 use super::{Client, Error};
 use crate::lease::{Renewal, was_there};
 use crate::{Cause, End, Failure};
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, process, thread};
 use synod_paxos::time::Time;
@@ -20,6 +21,19 @@ pub(super) struct Renewed {
     renewal: Mutex<Renewal>,
     /// The process that has the lock or lease. Its forks do not have it.
     process: u32,
+}
+
+/// Tells the thread that renews to end, when it is dropped.
+struct EndOfWork<'f> {
+    is_ended: &'f AtomicBool,
+    waker: Arc<mio::Waker>,
+}
+
+impl Drop for EndOfWork<'_> {
+    fn drop(&mut self) {
+        self.is_ended.store(true, Ordering::SeqCst);
+        let _ = self.waker.wake(); // otherwise the thread ends after `SLEEP_MAX`
+    }
 }
 
 impl Renewed {
@@ -39,7 +53,7 @@ impl Renewed {
         self.renewal().must_end_within(now())
     }
 
-    fn is_own(&self) -> bool {
+    pub(super) fn is_own(&self) -> bool {
         self.process == process::id()
     }
 
@@ -63,24 +77,51 @@ impl Renewed {
     }
 
     /// Runs `work` while a thread renews.
-    pub(super) fn during<T>(&self, client: &mut Client, work: impl FnOnce() -> T) -> io::Result<T> {
-        let (end, is_ended) = mpsc::channel::<()>();
+    pub(super) fn during<T>(
+        &self,
+        client: &mut Client,
+        lookout: Option<&mut Lookout>,
+        work: impl FnOnce() -> T,
+    ) -> io::Result<T> {
+        if !self.is_own() {
+            return Ok(work()); // the connection belongs to the parent process
+        }
+
+        let is_ended = AtomicBool::new(false);
+        let waker = client.pool.waker()?;
         thread::scope(|scope| {
-            let _end = end; // dropped after the work, also if that panics
-            let renewals = move || self.keep_renewed(client, &is_ended);
+            let _end = EndOfWork { is_ended: &is_ended, waker }; // dropped after the work, also if that panics
+            let renewals = || self.keep_renewed(client, lookout, &is_ended);
             thread::Builder::new().name("renewals".into()).spawn_scoped(scope, renewals)?;
             Ok(work())
         })
     }
 
-    /// Renews until the other end of the channel is dropped.
-    fn keep_renewed(&self, client: &mut Client, is_ended: &Receiver<()>) {
-        while !self.renewal().is_over() {
+    /// Renews until `is_ended` is set.
+    fn keep_renewed(&self, client: &mut Client, mut lookout: Option<&mut Lookout>, is_ended: &AtomicBool) {
+        while !is_ended.load(Ordering::SeqCst) && !self.renewal().is_over() {
             let wait = self.renewal().renew_at().since(now()).min(SLEEP_MAX);
-            if is_ended.recv_timeout(wait) != Err(RecvTimeoutError::Timeout) {
-                return;
+            match &mut lookout {
+                Some(lookout) => self.watch(client, lookout, wait),
+                None => client.idle(wait),
             }
-            self.renew(client);
+            if !is_ended.load(Ordering::SeqCst) {
+                self.renew(client);
+            }
+        }
+    }
+
+    /// Waits at most `timeout` for the news that the lock is gone.
+    pub(super) fn watch(&self, client: &mut Client, lookout: &mut Lookout, timeout: Duration) {
+        if !self.is_own() || self.renewal().is_over() {
+            return;
+        }
+
+        lookout.open(client, &self.renewal());
+        // Replies that have arrived during a renewal must not wait for the timeout.
+        client.idle(if client.watch_replies.is_empty() { timeout } else { Duration::ZERO });
+        if lookout.has_seen_loss(client) {
+            self.renewal().on_gone(now());
         }
     }
 

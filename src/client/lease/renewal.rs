@@ -19,6 +19,8 @@ pub struct Renewal {
     ttl: Duration,
     until: Time,
     renew_at: Time,
+    /// The store's revision at the last renewal that succeeded; 0 before the first.
+    revision: u64,
     /// The cluster has answered that there is nothing left to renew.
     is_gone: bool,
     /// The work that depends on it was told to end.
@@ -40,6 +42,7 @@ impl Renewal {
             ttl,
             until: Time::ZERO,
             renew_at: Time::ZERO,
+            revision: 0,
             is_gone: false,
             is_ending: false,
             failure: None,
@@ -94,6 +97,11 @@ impl Renewal {
         self.is_gone
     }
 
+    /// The store's revision at the last renewal that succeeded; 0 before the first.
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision
+    }
+
     /// Why the last renewal has no answer. `None`: it has one.
     pub fn failure(&self) -> Option<&Failure> {
         self.failure.as_ref()
@@ -120,18 +128,24 @@ impl Renewal {
             Some(true) => {
                 self.count_from(sent);
                 self.failure = None;
+                if let End::Done(Served::Done(done)) = &end {
+                    self.revision = done.revision;
+                }
             }
-            // The lease is gone. Running work gets time to stop cleanly, although another owner may have taken over.
-            Some(false) => {
-                self.is_gone = true;
-                self.until = self.until.min(now + notice(self.ttl));
-            }
+            Some(false) => self.on_gone(now),
             // There was no answer, so try again soon.
             None => {
                 self.renew_at = now + (self.ttl / 30).min(RETRY_MAX);
                 self.failure = end.failure().cloned();
             }
         }
+    }
+
+    /// A renewal or a watch has shown that the lease or lock is gone. Running work gets time to stop cleanly, although
+    /// another owner may have taken over.
+    pub(crate) fn on_gone(&mut self, now: Time) {
+        self.is_gone = true;
+        self.until = self.until.min(now + notice(self.ttl));
     }
 
     /// Why the lease is not certain to exist any more.

@@ -2,6 +2,9 @@
 //!
 //! `change-own-lock-only`: A holder changes the key only on condition that it has the holder's own value.
 //!
+//! A holder also watches its key, to learn at once that somebody has broken the lock. Only renewals extend the time for
+//! which the lock is certain, so a watch that is late or refused does no harm.
+//!
 //! Not here: the counting of time ([`Renewal`]).
 
 use super::KEPT_SUFFIX;
@@ -12,7 +15,7 @@ use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Action, Condition, Txn};
+use synod_proto::kv::{Action, Condition, KeyChange, Range, Txn};
 use synod_proto::wire::RequestOp;
 
 pub use crate::lease::{notice, was_there as held};
@@ -122,6 +125,16 @@ impl Hold {
     /// Handles the outcome of a renewal that was sent at `sent` and ended at `now`.
     pub fn on_renewal(&mut self, sent: Time, now: Time, end: End) {
         self.renewal.on_answer(begun(self.rules, sent, now), now, end);
+    }
+
+    /// The keys that the holder watches, and the revision up to which `renewal` has shown that the lock was held.
+    pub(crate) fn watched(&self, renewal: &Renewal) -> (Range, u64) {
+        (Range::of_key(self.key().clone()), self.token.max(renewal.revision()))
+    }
+
+    /// Whether this change from the watch of [`Hold::watched`] has ended the lock.
+    pub(crate) fn is_ended_by(&self, change: &KeyChange) -> bool {
+        change.key == self.key() && change.value.as_ref() != Some(&self.value)
     }
 
     /// Why the lock is not certain to be held any more.

@@ -3,6 +3,7 @@
 use super::blocking::{PATIENCE, cluster_of_version, options, wait_until};
 use super::node::FakeNode;
 use crate::asynchronous::{BACKLOG_BYTES_MAX, CALLS_MAX, Cas, Client, Entries, Error, Lease, Lock, Settled, Watch};
+use crate::blocking::{self, LockOptions};
 use crate::{Cause, Options};
 use futures_core::FusedStream;
 use std::pin::{Pin, pin};
@@ -197,6 +198,30 @@ fn a_watch_returns_its_changes_before_its_error_and_then_ends() {
         assert_eq!(cause(watch.next().await.unwrap()), Cause::Compacted);
         assert!(watch.is_terminated() && watch.next().await.is_none());
     });
+}
+
+#[test]
+fn holders_outlive_their_watches_and_open_new_ones() {
+    // The node ends each watch after the changes so far, and no renewal is due during the test.
+    let (node, client) = connect(options());
+    node.conduct.is_forgetful.store(true, SeqCst);
+    let long = LockOptions { ttl: 10 * PATIENCE, ..LockOptions::default() };
+    let blocking = blocking::Client::connect(&[&node.address], options()).unwrap();
+    let mut first = blocking.lock("first", &long).unwrap().unwrap();
+    let second = block_on(client.lock("second", &long)).unwrap().unwrap();
+
+    let requests = node.conduct.requests.load(SeqCst);
+    wait_until("both watch again", || {
+        first.renew().unwrap();
+        node.conduct.requests.load(SeqCst) >= requests + 4
+    });
+    assert!(!second.time_left().is_zero());
+
+    for key in ["lock/first", "lock/second"] {
+        block_on(client.del(key)).unwrap();
+    }
+    wait_until("the blocking holder notices", || first.renew().is_err());
+    assert_eq!(block_on(second.lost()).cause, Cause::LockLost);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! `synod lock` with a real cluster: one command at a time, exit codes, signals, and what happens without the cluster.
 
+mod broken;
 mod queue;
 #[cfg(target_os = "linux")]
 mod supervision;
@@ -11,7 +12,9 @@ use std::fs;
 use std::io;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
+use std::pin::pin;
 use std::process::Child;
+use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::Duration;
 use synod::client::Cause;
@@ -29,6 +32,19 @@ pub(crate) fn end(child: Child) -> (Option<i32>, String, String) {
 /// Options of a lock that needs no renewal during a test.
 fn long_lock() -> LockOptions {
     LockOptions { ttl: Duration::from_secs(600), ..LockOptions::default() }
+}
+
+/// Polls a future until it is ready.
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    let mut future = pin!(future);
+    let started = now();
+    loop {
+        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            return output;
+        }
+        assert!(now() - started < PATIENCE, "the future does not complete");
+        thread::sleep(Duration::from_millis(1));
+    }
 }
 
 /// The process id that a script writes to this file.
@@ -102,14 +118,9 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     let guard = client.lock("guard", &options).expect("an answer").expect("it is free");
     assert!(client.lock("guard", &options).expect("an answer").is_none());
     drop(guard);
-    let mut lose = |options| {
-        let guard = client.lock("guard", options).expect("an answer");
-        client.del("lock/guard").expect("deleted");
-        guard.expect("it is free again")
-    };
-    lose(&options).renew().expect("a renewal is not due");
-    let options = LockOptions { ttl: Duration::from_secs(3), ..options.clone() };
-    let mut guard = lose(&options);
+    let options = LockOptions { ttl: Duration::from_secs(3), ..options };
+    let mut guard = client.lock("guard", &options).expect("an answer").expect("it is free again");
+    client.del("lock/guard").expect("deleted");
     thread::sleep(options.ttl / 3);
     let error = guard.renew().expect_err("the key has gone");
     assert!(matches!(&error, Error::NotDone(failure) if failure.cause == Cause::LockLost), "{error}");
