@@ -23,7 +23,7 @@ pub const TLS_TIMEOUT: Duration = Duration::from_secs(5);
 pub const LINK_IDLE_MAX: Duration = Duration::from_secs(1);
 /// Longest wait for the answer to CLOSE.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time limit for leaving a lock's queue. Without an answer, the place expires.
+/// Time limit for leaving a lock's queue, and for cleaning up after a seat. Without an answer, the keys expire.
 pub(super) const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A holder whose watch of its lock has ended opens another one after this time.
 pub(super) const REWATCH_PAUSE: Duration = Duration::from_secs(1);

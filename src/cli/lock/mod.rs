@@ -13,7 +13,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 use std::time::Duration;
 use synod_client::blocking::{Client, Error, Lock, LockOptions, Once};
-use synod_client::lock::{TTL_MIN, key_of};
+use synod_client::lock::{HOLDERS_MAX, TTL_MIN};
 use synod_client::{Cause, End};
 use synod_command::console::{Notes, print_error};
 use synod_proto::kv::txn::TTL_MS_MAX;
@@ -30,7 +30,8 @@ const HOLDER_BYTES_MAX: usize = 4096;
 /// not answer; the command has then not run. It exits with 4 if the lock was lost and the command was terminated, 126
 /// if the command cannot be run, and 127 if it does not exist.
 ///
-/// Waiters get the lock in the order of their arrival.
+/// Waiters get the lock in the order of their arrival. With --holders, each command receives its seat, from 1 to N, in
+/// SYNOD_SEAT. `synod list lock/NAME, --values` then shows the holders, and `synod del lock/NAME,seat=2` breaks one.
 ///
 /// SIGTERM, SIGINT and SIGQUIT are forwarded to the command and all its descendants, unless you pass --single-child.
 /// The loss of the lock always terminates all of them.
@@ -48,6 +49,9 @@ pub struct LockArgs {
     /// Begin the lock's value with this text, such as the address of an elected server [default: host, pid and time]
     #[arg(long, value_name = "TEXT", value_parser = parse_holder)]
     holder: Option<String>,
+    /// Admit up to N commands at a time. Contenders with another N wait until all of them have ended
+    #[arg(long, value_name = "N", default_value = "1", value_parser = parse_holders, conflicts_with = "keep")]
+    holders: u32,
     /// Run the command once among many machines: after it succeeds, keep the lock this long. Meanwhile others with --keep
     /// exit with 0 and do not run it
     #[arg(long, value_name = "TIME", value_parser = parse_keep)]
@@ -87,6 +91,14 @@ fn parse_holder(text: &str) -> Result<String, String> {
     }
 }
 
+fn parse_holders(text: &str) -> Result<u32, String> {
+    match text.parse() {
+        Ok(holders @ 1..=HOLDERS_MAX) => Ok(holders),
+        Ok(_) => Err(format!("a lock admits 1 to {HOLDERS_MAX} holders")),
+        Err(_) => Err(format!("it must be a number from 1 to {HOLDERS_MAX}; to describe the holder, use --holder")),
+    }
+}
+
 fn parse_keep(text: &str) -> Result<Duration, String> {
     let longest = Duration::from_millis(TTL_MS_MAX);
     match parse_duration(text).map_err(|error| error.to_string())? {
@@ -117,7 +129,7 @@ pub(super) fn execute(global: &Global, args: &LockArgs) -> CliResult {
     Ok(match (ran, guarded.end()) {
         (Ok(code), _) | (_, Some(code)) => code,
         (Err(Ok(once)), None) => {
-            let owner = owner::of(&mut client, &key_of(args.name.as_bytes()));
+            let owner = owner::of(&mut client, args.name.as_bytes(), args.holders);
             print_error(&format!("{owner}; the command did not run"));
             if matches!(once, Once::Done) { Exit::Done } else { Exit::No }
         }
@@ -137,14 +149,16 @@ fn obtain(client: &mut Client, args: &LockArgs, notes: &Notes) -> Result<Once, E
 
     if io::stderr().is_terminal()
         && !options.wait.is_zero()
-        && let Some(owner) = owner::to_wait_for(client, &key_of(name), args.keep.is_some())?
+        && let Some(owner) = owner::to_wait_for(client, name, args.holders, args.keep.is_some())?
     {
         notes.print_error(format!("{owner}; waiting"));
     }
 
     match args.keep {
         Some(_) => client.lock_once(name, &options),
-        None => Ok(client.lock(name, &options)?.map(Box::new).map_or(Once::Busy, Once::Held)),
+        None => {
+            Ok(client.lock_with_holders(name, args.holders, &options)?.map(Box::new).map_or(Once::Busy, Once::Held))
+        }
     }
 }
 
@@ -155,6 +169,7 @@ fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded)
         .args(&args.command[1..])
         .envs(global.variables())
         .env("SYNOD_TOKEN", lock.token().to_string())
+        .env("SYNOD_SEAT", lock.seat().to_string())
         .env("SYNOD_OWNER", String::from_utf8_lossy(&lock.value()).as_ref());
     let reach = Reach::of_flag(args.single_child);
     let code = lock.run(|held| guarded.run(&command, reach, held, args.ttl))?;

@@ -1,12 +1,14 @@
 //! Who has a lock, for people: in the value of its key, and in messages.
 
-use bytes::Bytes;
 use std::time::{Duration, SystemTime};
 use synod_client::blocking::{Client, Error, LockOptions};
-use synod_client::lock::is_kept;
+use synod_client::lock::{holders_in, is_kept, key_of, seat_range};
 use synod_command::render;
 use synod_proto::kv::{Entry, Range};
 use synod_proto::units::format_duration;
+
+/// A message names at most this many holders.
+const SEATS_SHOWN: usize = 3;
 
 /// This process, in the value of its lock: `host=web-3,pid=4711,since=2026-01-31T12:00:00Z`.
 pub(super) fn describe() -> String {
@@ -14,38 +16,84 @@ pub(super) fn describe() -> String {
     format!("{},since={since}", LockOptions::default().holder)
 }
 
-/// Who has the lock with this key, and for how long.
-pub(super) fn of(client: &mut Client, key: &Bytes) -> String {
-    match entry(client, key) {
-        Ok(Some(entry)) => sentence(&entry, unix_now()),
-        Err(error) => format!("another client holds {}, and its owner could not be read: {error}", name(key)),
-        Ok(None) => format!("{} is free at the moment, but others came first", name(key)),
+/// Who keeps a contender that asks for this number of holders from the lock, and for how long.
+pub(super) fn of(client: &mut Client, lock: &[u8], holders: u32) -> String {
+    let key = name(&key_of(lock));
+    match to_wait_for(client, lock, holders, false) {
+        Ok(Some(owner)) => owner,
+        Err(error) => format!("another client holds {key}, and its owner could not be read: {error}"),
+        Ok(None) => format!("{key} is free at the moment, but others came first"),
     }
 }
 
 /// Who has the lock, if a contender has to wait. `is_once`: the contender does not wait for a lock that is kept.
-pub(super) fn to_wait_for(client: &mut Client, key: &Bytes, is_once: bool) -> Result<Option<String>, Error> {
-    let entry = entry(client, key)?.filter(|entry| !(is_once && is_kept(&entry.value.value)));
-    Ok(entry.map(|entry| sentence(&entry, unix_now())))
+pub(super) fn to_wait_for(
+    client: &mut Client,
+    lock: &[u8],
+    holders: u32,
+    is_once: bool,
+) -> Result<Option<String>, Error> {
+    let key = name(&key_of(lock));
+    let entry = client.entries(Range::of_key(key_of(lock))).next().transpose()?;
+    let admitted = entry.as_ref().and_then(|entry| holders_in(&entry.value.value));
+
+    match (entry, admitted) {
+        (Some(entry), None) if is_once && is_kept(&entry.value.value) => Ok(None),
+        (Some(entry), None) if holders == 1 => Ok(Some(sentence(&entry, unix_now()))),
+        (Some(entry), None) => Ok(Some(format!("{key} is in use without --holders: {}", sentence(&entry, unix_now())))),
+        (_, Some(admitted)) if admitted != holders => {
+            Ok(Some(format!("{key} is in use with --holders {admitted}, and this command has --holders {holders}")))
+        }
+        (_, Some(_)) => {
+            let seats = seats(client, lock, holders)?;
+            let is_full = seats.len() == holders as usize;
+            Ok(is_full.then(|| format!("all {holders} seats of {key} are taken: {}", list(&seats))))
+        }
+        (None, None) if holders == 1 => Ok(None),
+        (None, None) => {
+            let seats = seats(client, lock, holders)?;
+            Ok((!seats.is_empty())
+                .then(|| format!("{key} was broken, and its holders have not ended: {}", list(&seats))))
+        }
+    }
 }
 
-fn entry(client: &mut Client, key: &Bytes) -> Result<Option<Entry>, Error> {
-    client.entries(Range::of_key(key.clone())).next().transpose()
+fn seats(client: &mut Client, lock: &[u8], holders: u32) -> Result<Vec<Entry>, Error> {
+    client.entries(seat_range(lock)).take(holders as usize).collect()
+}
+
+/// The first holders of these seats.
+fn list(seats: &[Entry]) -> String {
+    let mut parts = Vec::new();
+    for seat in seats.iter().take(SEATS_SHOWN) {
+        let (holder, held_for) = holder(seat, unix_now());
+        parts.push(format!("{} by {holder}{held_for}", name(&seat.key)));
+    }
+    if seats.len() > SEATS_SHOWN {
+        parts.push(format!("and {} more", seats.len() - SEATS_SHOWN));
+    }
+    parts.join(", ")
 }
 
 fn name(key: &[u8]) -> String {
     String::from_utf8_lossy(&render::field(key)).into_owned()
 }
 
-fn sentence(entry: &Entry, now: SystemTime) -> String {
-    let key = name(&entry.key);
+/// The holder of a lock or a seat, and the words for the time since it has started.
+fn holder(entry: &Entry, now: SystemTime) -> (String, String) {
     let value = String::from_utf8_lossy(&entry.value.value);
     let holder = value.rsplit_once(",id=").map_or(&*value, |(holder, _)| holder);
+    let holder = holder.rsplit_once(",ttl_ms=").map_or(holder, |(holder, _)| holder);
     let (holder, held_for) = match holder.strip_prefix("host=") {
         Some(_) => described(holder, now),
         None => (holder.to_owned(), String::new()),
     };
-    let holder = name(holder.as_bytes());
+    (name(holder.as_bytes()), held_for)
+}
+
+fn sentence(entry: &Entry, now: SystemTime) -> String {
+    let key = name(&entry.key);
+    let (holder, held_for) = holder(entry, now);
 
     let left = |ttl_ms: u64| format_duration(Duration::from_secs(ttl_ms.div_ceil(1000)));
     let ends = match entry.ttl_ms.map(left) {

@@ -11,6 +11,7 @@ use super::signal::Signal;
 use super::{Client, Error};
 use crate::lease::{Renewal, notice, was_there};
 use crate::lock::hold::Hold;
+use crate::options::LEAVE_TIMEOUT;
 use crate::{Cause, End, Failure, calls};
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -206,6 +207,9 @@ impl<T> Keeper<T> {
         if let Some(request) = self.state.with(given_up) {
             self.lose(Failure { detail: "this program has released it".into(), ..loss_of(&renewal) });
             let ended = self.end(&renewal, request.unwrap_or(last_request)).await;
+            if let (Ok(_), Some(clean_up)) = (&ended, hold.and_then(Hold::clean_up)) {
+                self.run(clean_up, LEAVE_TIMEOUT).await;
+            }
             self.state.update(|state| state.ended = Some(ended));
         }
     }

@@ -53,7 +53,22 @@ impl Client {
     /// [`Error::NotDone`] also for wrong options. After [`Error::Unknown`], the lock may exist without a holder until it
     /// expires.
     pub async fn lock(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Option<Lock>, Error> {
-        Ok(match self.contend(name, options, |_| false).await? {
+        self.lock_with_holders(name, 1, options).await
+    }
+
+    /// As [`Client::lock`], for a lock that admits up to `holders` holders at a time, at most
+    /// [`HOLDERS_MAX`](crate::lock::HOLDERS_MAX). Each has a [seat](Lock::seat) and a token of its own. Contenders that ask
+    /// for another number, or for a plain lock, wait until all holders have left.
+    ///
+    /// To see the holders, read [`seat_range`](crate::lock::seat_range). To break the lock of one, delete its
+    /// [`seat_key`](crate::lock::seat_key).
+    pub async fn lock_with_holders(
+        &self,
+        name: impl AsRef<[u8]>,
+        holders: u32,
+        options: &LockOptions,
+    ) -> Result<Option<Lock>, Error> {
+        Ok(match self.contend(name, holders, options, |_| false).await? {
             Once::Held(lock) => Some(lock),
             Once::Done | Once::Busy => None,
         })
@@ -62,17 +77,18 @@ impl Client {
     /// As [`Client::lock`], for work that only one contender is to do. The wait also ends when a holder has done the work
     /// and called [`Lock::keep_for`].
     pub async fn lock_once(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Once, Error> {
-        self.contend(name, options, Claim::is_kept).await
+        self.contend(name, 1, options, Claim::is_kept).await
     }
 
     async fn contend(
         &self,
         name: impl AsRef<[u8]>,
+        holders: u32,
         options: &LockOptions,
         is_done: fn(&Claim) -> bool,
     ) -> Result<Once, Error> {
         let id = Options::random().map_err(Error::Io)?.seed;
-        let claim = options.claim(name.as_ref(), id).map_err(Error::NotDone)?;
+        let claim = options.claim(name.as_ref(), holders, id).map_err(Error::NotDone)?;
         let until = now() + options.wait;
         let (guard, contest) = Guard::acquire(self, |keeper| run(keeper, claim, until, is_done)).await?;
         Ok(match contest {
@@ -141,20 +157,20 @@ async fn wait_for_lock(
 }
 
 /// Waits for a change of the key that the claim watches, at most until `until`. `watch` keeps the open watch and its
-/// key between calls.
+/// range between calls.
 async fn wait_for_change(
     keeper: &Keeper<Contest>,
     claim: &mut Claim,
-    watch: &mut Option<(Bytes, Subscription)>,
+    watch: &mut Option<(Range, Subscription)>,
     after: Option<u64>,
     until: Time,
 ) {
-    let key = claim.watched().clone();
+    let range = claim.watched_range();
     // Close the watch if the claim now watches another key, or only wants to wait (`after` is `None`).
-    watch.take_if(|(watched, _)| *watched != key || after.is_none());
+    watch.take_if(|(watched, _)| *watched != range || after.is_none());
     if let (None, Some(after)) = (&watch, after) {
-        let changes = Subscription::new(keeper.mailbox.clone(), Watcher::Program, Range::of_key(key.clone()), after);
-        *watch = Some((key, changes));
+        let changes = Subscription::new(keeper.mailbox.clone(), Watcher::Program, range.clone(), after);
+        *watch = Some((range, changes));
     }
 
     let next = |context: &Context<'_>| match watch {
@@ -175,6 +191,11 @@ impl Lock {
     /// The fencing token: each holder of a lock has a higher one than all holders before it.
     pub fn token(&self) -> u64 {
         self.hold.token()
+    }
+
+    /// The holder's seat, from 1 to the number of holders that the lock admits. No other holder has it at the same time.
+    pub fn seat(&self) -> u32 {
+        self.hold.seat()
     }
 
     /// The value of the lock's key, which no other holder ever has.
@@ -206,8 +227,10 @@ impl Lock {
     }
 
     /// Marks the work as done, and leaves the lock taken for `time` instead of releasing it. Meanwhile
-    /// [`Client::lock_once`] answers [`Once::Done`]. Returns whether the lock was held until then.
+    /// [`Client::lock_once`] answers [`Once::Done`]. Returns whether the lock was held until then. A lock with several
+    /// holders cannot be kept, and is released.
     pub async fn keep_for(self, time: Duration) -> Result<bool, Error> {
+        self.hold.check_keep().map_err(Error::NotDone)?;
         self.guard.end(Some(self.hold.keep_for(time))).await
     }
 }

@@ -60,7 +60,22 @@ impl Client {
     /// [`Error::NotDone`] also for wrong options. After [`Error::Unknown`] and [`Error::Io`] the lock may exist without a
     /// holder until it expires.
     pub fn lock(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Option<Lock>, Error> {
-        Ok(match self.contend(name.as_ref(), options, |_| false)? {
+        self.lock_with_holders(name, 1, options)
+    }
+
+    /// As [`Client::lock`], for a lock that admits up to `holders` holders at a time, at most
+    /// [`HOLDERS_MAX`](crate::lock::HOLDERS_MAX). Each has a [seat](Held::seat) and a token of its own. Contenders that ask
+    /// for another number, or for a plain lock, wait until all holders have left.
+    ///
+    /// To see the holders, read [`seat_range`](crate::lock::seat_range). To break the lock of one, delete its
+    /// [`seat_key`](crate::lock::seat_key).
+    pub fn lock_with_holders(
+        &self,
+        name: impl AsRef<[u8]>,
+        holders: u32,
+        options: &LockOptions,
+    ) -> Result<Option<Lock>, Error> {
+        Ok(match self.contend(name.as_ref(), holders, options, |_| false)? {
             Once::Held(lock) => Some(*lock),
             Once::Done | Once::Busy => None,
         })
@@ -69,15 +84,21 @@ impl Client {
     /// As [`Client::lock`], for work that only one contender is to do. The wait also ends when a holder has done the work and
     /// called [`Lock::keep_for`].
     pub fn lock_once(&self, name: impl AsRef<[u8]>, options: &LockOptions) -> Result<Once, Error> {
-        self.contend(name.as_ref(), options, Claim::is_kept)
+        self.contend(name.as_ref(), 1, options, Claim::is_kept)
     }
 
     /// Competes for a lock, with a separate client that the guard then owns. It gives up when the wait of `options` is
     /// over (`Once::Busy`), or when `is_done` says that the lock is no longer needed (`Once::Done`).
-    fn contend(&self, name: &[u8], options: &LockOptions, is_done: fn(&Claim) -> bool) -> Result<Once, Error> {
+    fn contend(
+        &self,
+        name: &[u8],
+        holders: u32,
+        options: &LockOptions,
+        is_done: fn(&Claim) -> bool,
+    ) -> Result<Once, Error> {
         let mut client = self.client_for_lock().map_err(Error::Io)?;
         // Each client has a random seed of its own, which therefore serves as the claim's id.
-        let mut claim = options.claim(name, client.options.seed).map_err(Error::NotDone)?;
+        let mut claim = options.claim(name, holders, client.options.seed).map_err(Error::NotDone)?;
         let hold = client.wait_for_lock(&mut claim, now() + options.wait, is_done);
         // Only the wait can be interrupted. Leaving the queue, renewing and releasing cannot.
         client.interrupt = None;
@@ -128,12 +149,12 @@ impl Client {
         Ok(None)
     }
 
-    /// Waits up to `timeout` for a change of the key that the claim watches. `watch` keeps the open watch and its key
+    /// Waits up to `timeout` for a change of the key that the claim watches. `watch` keeps the open watch and its range
     /// between calls.
     fn wait_for_change(
         &mut self,
         claim: &mut Claim,
-        watch: &mut Option<(Bytes, Watch)>,
+        watch: &mut Option<(Range, Watch)>,
         after: Option<u64>,
         timeout: Duration,
     ) -> Result<(), Error> {
@@ -143,10 +164,10 @@ impl Client {
             return Ok(());
         };
 
-        let key = claim.watched().clone();
-        let mut changes = match watch.take().filter(|(watched, _)| *watched == key) {
+        let range = claim.watched_range();
+        let mut changes = match watch.take().filter(|(watched, _)| *watched == range) {
             Some((_, changes)) => changes,
-            None => self.watch(Range::of_key(key.clone()), Some(after))?,
+            None => self.watch(range.clone(), Some(after))?,
         };
 
         match changes.next_within(timeout) {
@@ -154,7 +175,7 @@ impl Client {
                 if let Some(change) = &change {
                     claim.on_change(change);
                 }
-                *watch = Some((key, changes));
+                *watch = Some((range, changes));
             }
             Err(_) => claim.on_watch_ended(now()),
         }
@@ -166,6 +187,11 @@ impl Held {
     /// The fencing token: each holder of a lock has a higher one than all holders before it.
     pub fn token(&self) -> u64 {
         self.hold.token()
+    }
+
+    /// The holder's seat, from 1 to the number of holders that the lock admits. No other holder has it at the same time.
+    pub fn seat(&self) -> u32 {
+        self.hold.seat()
     }
 
     /// The value of the lock's key, which no other holder ever has.
@@ -241,8 +267,10 @@ impl Lock {
     /// [`Client::lock_once`] answers [`Once::Done`]. Returns whether the lock was held until then.
     ///
     /// # Errors
-    /// [`Error`] says whether it may have been done. If not, the lock expires after its TTL.
+    /// [`Error`] says whether it may have been done. If not, the lock expires after its TTL. A lock with several holders
+    /// cannot be kept, and is released.
     pub fn keep_for(mut self, time: Duration) -> Result<bool, Error> {
+        self.held.hold.check_keep().map_err(Error::NotDone)?;
         self.end(self.held.hold.keep_for(time))
     }
 
@@ -253,7 +281,11 @@ impl Lock {
         }
 
         self.client.end_lookout();
-        self.held.renewed.end(&mut self.client, request)
+        let was_held = self.held.renewed.end(&mut self.client, request)?;
+        if let Some(clean_up) = self.held.hold.clean_up() {
+            let _ = self.client.run_within(clean_up, LEAVE_TIMEOUT);
+        }
+        Ok(was_held)
     }
 }
 

@@ -5,6 +5,8 @@
 //!
 //! A request to create the key may end as unknown, and take effect later. So each one has a value of its own: whoever
 //! finds one of its own values in the key has the lock, and knows by which request.
+//!
+//! A claim to a lock with several holders works in the same way, but creates the key of a free seat (`seats`).
 
 #[cfg(test)]
 mod tests;
@@ -13,6 +15,7 @@ use super::expiring::Expiring;
 use super::hold::{Hold, held};
 use super::is_kept;
 use super::queue::{self, Search, Shortlist};
+use super::seats::{self, Found, Seats, Standing};
 use crate::lease::{self, write};
 use crate::outcome::{Cause, End, Failure};
 use crate::tasks::page_of;
@@ -21,7 +24,9 @@ use std::time::Duration;
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
-use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Done, Entry, KeyChange, Txn, TxnAnswer, Versioned};
+use synod_proto::kv::{
+    Action, ActionAnswer, Answer, Condition, Done, Entry, KeyChange, Range, Txn, TxnAnswer, Versioned,
+};
 use synod_proto::wire::{Code, RequestOp, Served};
 
 /// Pause after a failure, when the cluster has answered before.
@@ -38,6 +43,8 @@ const PLACE_TTL_MAX: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub struct Claim {
     lock: Expiring,
+    /// `None`: the lock admits one holder.
+    seats: Option<Box<Seats>>,
     /// This claim's key in the queue. `None`: it competes without the queue.
     place: Option<Expiring>,
     /// This claim's key in the queue, as the cluster last showed it. `None`: it was absent.
@@ -85,9 +92,6 @@ struct Wait {
     until: Time,
 }
 
-/// A key that a transaction has read, with its remaining TTL in milliseconds.
-type Found = (Versioned, Option<u64>);
-
 /// What the caller of a [`Claim`] does next.
 #[derive(Clone, Debug)]
 pub enum Step {
@@ -114,6 +118,7 @@ impl Claim {
         let lease = Some(lease::id([&key[..], b"/"].concat(), id)).filter(|lease| lease.len() <= KEY_BYTES_MAX);
         Claim {
             lock: Expiring { key, lease, is_borrowed: false, ttl },
+            seats: None,
             place: None,
             ticket: None,
             renew_at: Time::ZERO,
@@ -127,6 +132,16 @@ impl Claim {
             state: State::Creating,
             wait: None,
         }
+    }
+
+    /// As [`Claim::new`], for a lock that admits this many holders. Its caller watches [`Claim::watched_range`], and sends
+    /// [`Hold::clean_up`] at the end.
+    pub(crate) fn with_holders(key: Bytes, holders: u32, holder: &str, id: u64, ttl: Duration) -> Claim {
+        if holders == 1 {
+            return Claim::new(key, holder, id, ttl);
+        }
+        let seats = Some(Box::new(Seats::new(key.clone(), holders, ttl)));
+        Claim { seats, ..Claim::new(key, &seats::describe(holder, ttl), id, ttl) }
     }
 
     /// The same claim, which waits for its turn in the lock's queue if its user may write there. A caller that gives up
@@ -158,8 +173,7 @@ impl Claim {
 
     /// Whether this value of the lock's key is from a claim with the same id. An HTTP client may name another holder when it repeats its request.
     pub fn is_own(&self, value: &[u8]) -> bool {
-        let attempts = value.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
-        value[..value.len() - attempts].ends_with(format!("id={:016x}-", self.id).as_bytes())
+        is_from(self.id, value)
     }
 
     /// The same for a lesson or test that breaks a rule.
@@ -178,6 +192,14 @@ impl Claim {
         match &self.state {
             State::Following { key, .. } => key,
             _ => self.key(),
+        }
+    }
+
+    /// As [`Claim::watched`], but with the seats if the claim waits for one.
+    pub(crate) fn watched_range(&self) -> Range {
+        match &self.seats {
+            Some(seats) if !matches!(self.state, State::Following { .. }) => seats.range(),
+            _ => Range::of_key(self.watched().clone()),
         }
     }
 
@@ -213,7 +235,7 @@ impl Claim {
             (State::Confirming(hold), _) => hold.renewal(),
             (State::Searching(search), _) => RequestOp::Query(search.query.clone()),
             (State::Joining, Some(place)) => {
-                let join = place.create(self.value()).into_iter().chain([place.get(), self.lock.get()]);
+                let join = place.create(self.value()).into_iter().chain([place.get()]).chain(self.get_lock());
                 let txn = Txn::when([Condition::absent(place.key.clone())]).then(join);
                 write(txn.otherwise(self.look()))
             }
@@ -231,7 +253,20 @@ impl Claim {
     /// Renews the place in the queue, and reads it and then the lock.
     fn look(&self) -> impl Iterator<Item = Action> {
         let place = self.place.iter().flat_map(|place| [place.renew(), place.get()]);
-        place.chain([self.lock.get()])
+        place.chain(self.get_lock())
+    }
+
+    /// Reads the lock's seats, if it has any, and then its key.
+    fn get_lock(&self) -> impl Iterator<Item = Action> {
+        self.seats.iter().flat_map(|seats| seats.get()).chain([self.lock.get()])
+    }
+
+    /// The key that this claim creates: that of the lock, or of a seat.
+    fn target(&self) -> Expiring {
+        match &self.seats {
+            Some(seats) => Expiring { key: seats.key(), ..self.lock.clone() },
+            None => self.lock.clone(),
+        }
     }
 
     /// `lock-in-order`: A queued claim creates the key only while it has the place that it found to be the first.
@@ -241,8 +276,13 @@ impl Claim {
         let place = self.place.as_ref().zip(self.ticket.as_ref());
         let has_place = place.map(|(place, ticket)| Condition::value(place.key.clone(), ticket.value.clone()));
         let leave = self.place.iter().flat_map(Expiring::remove);
-        Txn::when([Condition::absent(self.key().clone())].into_iter().chain(has_place))
-            .then(leave.chain(self.lock.create(self.value())))
+        let is_free = match &self.seats {
+            Some(seats) => seats.vacancy(),
+            None => vec![Condition::absent(self.key().clone())],
+        };
+        let write_gate = self.seats.iter().flat_map(|seats| seats.write_gate());
+        Txn::when(is_free.into_iter().chain(has_place))
+            .then(leave.chain(write_gate).chain(self.target().create(self.value())))
             .otherwise(self.look())
     }
 
@@ -272,7 +312,7 @@ impl Claim {
     /// Starts again without what the cluster has refused, if the lock works without it: leases, or the queue.
     fn does_without(&mut self, cause: Cause) -> bool {
         let is_possible = match cause {
-            Cause::Code(Code::NotSupported) => {
+            Cause::Code(Code::NotSupported) if self.seats.is_none() => {
                 let of_place = self.place.as_mut().and_then(|place| place.lease.take());
                 self.lock.lease.take().or(of_place).is_some()
             }
@@ -332,15 +372,14 @@ impl Claim {
         }
 
         // The answers end with the claim's place in the queue, if it has one, and then the lock.
-        let lock = found(answers.pop())?;
-        if let Some((lock, _)) = &lock {
-            self.is_kept |= is_kept(&lock.value);
-            if self.is_own(&lock.value) {
-                // An earlier request, whose outcome was unknown, has created the key.
-                self.state = State::Confirming(self.hold(lock.value.clone(), lock.created, (sent, now)));
+        let lock_ttl_ms = match self.read_lock(&mut answers)? {
+            Standing::Own(own) => {
+                self.state = State::Confirming(self.hold(own.value, own.created, (sent, now)));
                 return Ok(());
             }
-        }
+            Standing::Taken { ttl_ms } => Some(ttl_ms),
+            Standing::Free => None,
+        };
 
         if let Some(place) = &self.place {
             self.renew_at = sent + (place.ttl / 3).min(LOOK_EVERY);
@@ -358,17 +397,38 @@ impl Claim {
 
         // Wait for the removal of the waiter ahead, or else of the lock's key. If that key is gone already, find out
         // again whose turn it is. A key that was created at another revision is not the same waiter.
-        let watched = match &self.state {
+        let watched_ttl_ms = match &self.state {
             State::Following { created, .. } => {
-                found(answers.into_iter().next())?.filter(|(ahead, _)| ahead.created == *created)
+                let ahead = found(answers.into_iter().next())?.filter(|(ahead, _)| ahead.created == *created);
+                ahead.map(|(_, ttl_ms)| ttl_ms)
             }
-            _ => lock,
+            _ => lock_ttl_ms,
         };
-        match watched {
-            Some((_, ttl_ms)) => self.wait_for_removal(revision, ttl_ms, now),
+        match watched_ttl_ms {
+            Some(ttl_ms) => self.wait_for_removal(revision, ttl_ms, now),
             None => self.search(),
         }
         Ok(())
+    }
+
+    /// Takes the answers to [`Claim::get_lock`] from the end of `answers`.
+    fn read_lock(&mut self, answers: &mut Vec<ActionAnswer>) -> Result<Standing, Failure> {
+        let lock = found(answers.pop())?;
+        if let Some(seats) = &mut self.seats {
+            let mut taken = (0..seats.count()).map(|_| found(answers.pop())).collect::<Result<Vec<_>, _>>()?;
+            taken.reverse();
+            return Ok(seats.on_read(lock, &taken, |value| is_from(self.id, value)));
+        }
+
+        let Some((lock, ttl_ms)) = lock else {
+            return Ok(Standing::Free);
+        };
+        self.is_kept |= is_kept(&lock.value);
+        Ok(if self.is_own(&lock.value) {
+            Standing::Own(lock)
+        } else {
+            Standing::Taken { ttl_ms }
+        })
     }
 
     /// Looks for the waiter ahead, or joins the queue again if the own place has expired.
@@ -399,13 +459,13 @@ impl Claim {
     }
 
     fn hold(&self, value: Bytes, token: u64, request: (Time, Time)) -> Hold {
-        Hold::new(self.lock.clone(), value, token, request, self.rules)
+        Hold::new(self.target(), self.seats.clone(), value, token, request, self.rules)
     }
 
     /// Handles a change of the key [`Claim::watched`].
     pub fn on_change(&mut self, change: &KeyChange) {
         let after = self.wait.and_then(|wait| wait.after);
-        if change.key != self.watched() || after.is_none_or(|after| change.revision <= after) {
+        if !self.watched_range().contains(&change.key) || after.is_none_or(|after| change.revision <= after) {
             return;
         }
 
@@ -433,6 +493,12 @@ impl Claim {
             wait.until = wait.until.min(now + PAUSE);
         }
     }
+}
+
+/// Whether a claim with this id has written the value.
+fn is_from(id: u64, value: &[u8]) -> bool {
+    let attempts = value.iter().rev().take_while(|byte| byte.is_ascii_digit()).count();
+    value[..value.len() - attempts].ends_with(format!("id={id:016x}-").as_bytes())
 }
 
 fn found(answer: Option<ActionAnswer>) -> Result<Option<Found>, Failure> {

@@ -9,6 +9,7 @@
 
 use super::KEPT_SUFFIX;
 use super::expiring::Expiring;
+use super::seats::Seats;
 use crate::lease::{Renewal, write};
 use crate::outcome::{Cause, End, Failure};
 use bytes::Bytes;
@@ -16,14 +17,17 @@ use std::time::Duration;
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
 use synod_proto::kv::{Action, Condition, KeyChange, Range, Txn};
-use synod_proto::wire::RequestOp;
+use synod_proto::wire::{Code, RequestOp};
 
 pub use crate::lease::{notice, was_there as held};
 
 /// A lock that is held, or was.
 #[derive(Clone, Debug)]
 pub struct Hold {
+    /// The key of the lock, or of the holder's seat.
     lock: Box<Expiring>,
+    /// `None`: the lock admits one holder.
+    seats: Option<Box<Seats>>,
     value: Bytes,
     token: u64,
     renewal: Renewal,
@@ -33,18 +37,36 @@ pub struct Hold {
 impl Hold {
     /// The lock whose key was created with `value` at the revision `token`, by a request that was sent at `sent` and ended
     /// at `now`.
-    pub(super) fn new(lock: Expiring, value: Bytes, token: u64, (sent, now): (Time, Time), rules: Rules) -> Hold {
-        let renewal = Txn::when([Condition::value(lock.key.clone(), value.clone())]).then([lock.renew()]);
+    pub(super) fn new(
+        lock: Expiring,
+        seats: Option<Box<Seats>>,
+        value: Bytes,
+        token: u64,
+        (sent, now): (Time, Time),
+        rules: Rules,
+    ) -> Hold {
+        let mut renewal = Txn::when([Condition::value(lock.key.clone(), value.clone())]).then([lock.renew()]);
+        if let Some(seats) = &seats {
+            renewal.conditions.push(seats.is_admitted());
+            renewal.then.push(seats.renew_gate());
+        }
+
         Hold {
             renewal: Renewal::by(write(renewal), lock.ttl, begun(rules, sent, now)),
             lock: Box::new(lock),
+            seats,
             value,
             token,
             rules,
         }
     }
 
-    /// The key of the lock.
+    /// The holder's seat, from 1 to the number of holders that the lock admits.
+    pub(crate) fn seat(&self) -> u32 {
+        self.seats.as_ref().map_or(1, |seats| seats.seat)
+    }
+
+    /// The key of the lock, or of the holder's seat if the lock admits several holders.
     pub fn key(&self) -> &Bytes {
         &self.lock.key
     }
@@ -111,7 +133,22 @@ impl Hold {
 
     /// The request that releases the lock. It does nothing if another has the lock.
     pub fn release(&self) -> RequestOp {
-        write(Txn::when([self.condition()]).then(self.lock.remove()))
+        let is_admitted = self.seats.as_ref().map(|seats| seats.is_admitted());
+        write(Txn::when([self.condition()].into_iter().chain(is_admitted)).then(self.lock.remove()))
+    }
+
+    /// The request that follows the release or the loss of a seat, so that other contenders need not wait for an expiry.
+    /// `None`: the lock admits one holder.
+    pub(crate) fn clean_up(&self) -> Option<RequestOp> {
+        Some(self.seats.as_ref()?.clean_up(&self.lock))
+    }
+
+    /// Refuses [`Hold::keep_for`] for a seat, which would then outlive the gate.
+    pub(crate) fn check_keep(&self) -> Result<(), Failure> {
+        if self.seats.is_some() {
+            return Err(Failure::new(Cause::Code(Code::BadRequest), "a lock with several holders cannot be kept"));
+        }
+        Ok(())
     }
 
     /// Instead of [`Hold::release`]: the request that marks the work as done and leaves the lock taken for `time`, without
@@ -129,12 +166,15 @@ impl Hold {
 
     /// The keys that the holder watches, and the revision up to which `renewal` has shown that the lock was held.
     pub(crate) fn watched(&self, renewal: &Renewal) -> (Range, u64) {
-        (Range::of_key(self.key().clone()), self.token.max(renewal.revision()))
+        let range = self.seats.as_ref().map_or_else(|| Range::of_key(self.key().clone()), |seats| seats.range());
+        (range, self.token.max(renewal.revision()))
     }
 
     /// Whether this change from the watch of [`Hold::watched`] has ended the lock.
     pub(crate) fn is_ended_by(&self, change: &KeyChange) -> bool {
-        change.key == self.key() && change.value.as_ref() != Some(&self.value)
+        let KeyChange { key, value, .. } = change;
+        let is_gate_lost = self.seats.as_ref().is_some_and(|seats| seats.is_gate_lost(key, value.as_ref()));
+        is_gate_lost || (key == self.key() && value.as_ref() != Some(&self.value))
     }
 
     /// Why the lock is not certain to be held any more.

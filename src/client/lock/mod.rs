@@ -1,4 +1,4 @@
-//! Locks: at most one holder at a time, as long as clocks run at nearly the same rate. Pure, without I/O.
+//! Locks: at most one holder at a time, or a chosen number of them, as long as clocks run at nearly the same rate. Pure, without I/O.
 //!
 //! A lock is an ordinary key that expires. Its holder creates it, renews it, and removes it at the end. Each change is a
 //! transaction with a condition, so nobody changes the lock of another. The revision of the key's creation is the
@@ -12,6 +12,7 @@
 //! may overtake them, but are excluded all the same.
 //!
 //! * [`claim`]: getting a lock. `queue`: who is ahead. [`hold`]: keeping it, and for how long it is certain.
+//! * `seats`: locks with several holders.
 //! * `expiring`: a key with a lease, or with a TTL where the cluster has no leases.
 //!
 //! Not here: sockets and clocks ([`super::blocking`]), and the command `synod lock`.
@@ -21,6 +22,7 @@ mod expiring;
 pub mod hold;
 pub(crate) mod options;
 mod queue;
+mod seats;
 
 #[cfg(test)]
 mod tests;
@@ -31,6 +33,7 @@ use synod_proto::kv::lock::KEPT_SUFFIX;
 
 #[doc(hidden)]
 pub use queue::Shortlist;
+pub use seats::{HOLDERS_MAX, holders_in, seat_key, seat_range};
 pub use synod_proto::kv::lock::{PREFIX, QUEUE_PREFIX};
 
 /// The usual time to live.

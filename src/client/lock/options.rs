@@ -1,12 +1,17 @@
 //! The options with which the blocking and the async client ask for a lock.
 
 use super::claim::Claim;
-use super::{TTL_DEFAULT, TTL_MIN, key_of};
+use super::{HOLDERS_MAX, QUEUE_PREFIX, TTL_DEFAULT, TTL_MIN, key_of};
+use crate::lease::ID_DIGITS;
 use crate::outcome::{Cause, Failure};
 use std::process;
 use std::time::Duration;
+use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::wire::Code;
+
+/// The longest name of a lock with several holders, which leaves space for the keys and leases of its queue and seats.
+const SHARED_NAME_BYTES_MAX: usize = KEY_BYTES_MAX - QUEUE_PREFIX.len() - 1 - ID_DIGITS;
 
 /// How to get a lock, and for how long.
 #[derive(Clone, Debug)]
@@ -34,14 +39,14 @@ impl Default for LockOptions {
 
 impl LockOptions {
     /// The claim to the lock `name` that these options describe. `id` is random.
-    pub(crate) fn claim(&self, name: &[u8], id: u64) -> Result<Claim, Failure> {
+    pub(crate) fn claim(&self, name: &[u8], holders: u32, id: u64) -> Result<Claim, Failure> {
         self.check(name)?;
-        let claim = Claim::new(key_of(name), &self.holder, id, self.ttl);
+        check_holders(name, holders)?;
+        let claim = Claim::with_holders(key_of(name), holders, &self.holder, id, self.ttl);
         Ok(if self.wait.is_zero() { claim } else { claim.queued() })
     }
 
     pub(crate) fn check(&self, name: &[u8]) -> Result<(), Failure> {
-        let wrong = |words: String| Err(Failure::new(Cause::Code(Code::BadRequest), words));
         if name.is_empty() {
             return wrong("a lock needs a name".into());
         }
@@ -52,4 +57,20 @@ impl LockOptions {
             _ => Ok(()),
         }
     }
+}
+
+fn check_holders(name: &[u8], holders: u32) -> Result<(), Failure> {
+    if !(1..=HOLDERS_MAX).contains(&holders) {
+        return wrong(format!("a lock admits 1 to {HOLDERS_MAX} holders, not {holders}"));
+    }
+    if holders > 1 && name.len() > SHARED_NAME_BYTES_MAX {
+        return wrong(format!(
+            "the name of a lock with several holders can have at most {SHARED_NAME_BYTES_MAX} bytes"
+        ));
+    }
+    Ok(())
+}
+
+fn wrong(words: String) -> Result<(), Failure> {
+    Err(Failure::new(Cause::Code(Code::BadRequest), words))
 }

@@ -12,7 +12,7 @@ fn total(cluster: &TestCluster, field: &str) -> u64 {
     statuses.map(|status| status[field].as_u64().expect("a number")).sum()
 }
 
-fn connect(cluster: &TestCluster) -> asynchronous::Client {
+pub(super) fn connect(cluster: &TestCluster) -> asynchronous::Client {
     let options = Options { timeout: PATIENCE, ..Options::random().expect("random numbers") };
     asynchronous::Client::connect(&cluster.addresses(), options).expect("a thread")
 }

@@ -2,6 +2,7 @@
 
 mod broken;
 mod queue;
+mod seats;
 #[cfg(target_os = "linux")]
 mod supervision;
 

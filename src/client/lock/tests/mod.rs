@@ -1,8 +1,9 @@
 //! Claims and holds against the real state machine. This file: one claim at a time. `queue`: many waiters. `random`: with
-//! faults.
+//! faults. `seats`: several holders.
 
 mod queue;
 mod random;
+mod seats;
 
 use super::claim::{Claim, Step};
 use super::hold::Hold;

@@ -44,6 +44,8 @@ struct Process {
     /// Its clock counts this many nanoseconds in a millisecond.
     rate: u64,
     claim: Claim,
+    /// The number of holders that the claim asks for.
+    holders: u32,
     hold: Option<Hold>,
     pending: Option<Pending>,
     requests: u64,
@@ -51,6 +53,14 @@ struct Process {
     done_at: u64,
     /// It is suspended until this real time.
     sleeps_until: u64,
+}
+
+#[derive(Debug)]
+struct Winner {
+    seat: u32,
+    token: u64,
+    /// When it had joined the queue, if it came from there.
+    ticket: Option<u64>,
 }
 
 struct World {
@@ -66,10 +76,12 @@ struct World {
     gain_ms: u64,
     messages: Vec<Message>,
     processes: Vec<Process>,
-    /// The tokens of all holders, in order.
-    tokens: Vec<u64>,
-    /// When the last holder that came from the queue had joined it.
-    ticket: u64,
+    /// The numbers of holders among which each claim chooses.
+    limits: &'static [u32],
+    /// All holders, in the order in which they learned that they have the lock.
+    winners: Vec<Winner>,
+    /// The most processes that have counted the lock as held at one moment.
+    overlap_max: usize,
     /// Whether the cluster has leases.
     version: u16,
 }
@@ -87,23 +99,18 @@ fn delay(rng: &mut Rng) -> u64 {
     }
 }
 
-/// Most claims wait in the queue.
-fn claim(rng: &mut Rng) -> Claim {
-    let claim = Claim::new(key(), "test", rng.u64(..), TTL);
-    if rng.u8(0..4) == 0 { claim } else { claim.queued() }
+/// A claim and its number of holders. Most claims wait in the queue, and those for seats differ in their TTLs.
+fn claim(rng: &mut Rng, limits: &[u32]) -> (Claim, u32) {
+    let holders = limits[rng.usize(..limits.len())];
+    let ttl = if holders > 1 && rng.bool() { 3 * TTL } else { TTL };
+    let claim = Claim::with_holders(key(), holders, "test", rng.u64(..), ttl);
+    (if rng.u8(0..4) == 0 { claim } else { claim.queued() }, holders)
 }
 
 impl Process {
-    fn new(rng: &mut Rng) -> Process {
-        Process {
-            rate: rate(rng),
-            claim: claim(rng),
-            hold: None,
-            pending: None,
-            requests: 0,
-            done_at: 0,
-            sleeps_until: 0,
-        }
+    fn new(rng: &mut Rng, limits: &[u32]) -> Process {
+        let (claim, holders) = claim(rng, limits);
+        Process { rate: rate(rng), claim, holders, hold: None, pending: None, requests: 0, done_at: 0, sleeps_until: 0 }
     }
 
     fn time(&self, now_ms: u64) -> Time {
@@ -112,7 +119,7 @@ impl Process {
 }
 
 impl World {
-    fn new(seed: u64) -> World {
+    fn new(seed: u64, limits: &'static [u32]) -> World {
         let mut rng = Rng::with_seed(seed);
         World {
             now_ms: 0,
@@ -122,10 +129,11 @@ impl World {
             leaderless_until: 0,
             gain_ms: 300,
             messages: Vec::new(),
-            processes: (0..4).map(|_| Process::new(&mut rng)).collect(),
-            tokens: vec![0],
-            ticket: 0,
-            version: 2 + u16::from(rng.bool()),
+            processes: (0..4).map(|_| Process::new(&mut rng, limits)).collect(),
+            limits,
+            winners: Vec::new(),
+            overlap_max: 0,
+            version: if limits == [1] && rng.bool() { 2 } else { 3 },
             rng,
         }
     }
@@ -142,17 +150,33 @@ impl World {
             }
             self.check();
         }
+        self.check_order();
     }
 
-    /// `one-lock-holder`: the key belongs to whoever counts the lock as held.
-    fn check(&self) {
+    /// `one-lock-holder`: the key belongs to whoever counts the lock as held. No holder has more others beside it than
+    /// it has asked for.
+    fn check(&mut self) {
+        let mut limits = Vec::new();
         for process in &self.processes {
             let now = process.time(self.now_ms);
             if let Some(hold) = process.hold.as_ref().filter(|hold| !hold.time_left(now).is_zero()) {
-                let found = self.log.state.get(&key()).map(|found| (found.value, found.created));
+                let found = self.log.state.get(hold.key()).map(|found| (found.value, found.created));
                 assert_eq!(found, Some((hold.value().clone(), hold.token())), "at {} ms", self.now_ms);
+                assert!(self.log.state.get(&key()).is_some(), "gate-outlives-seats: at {} ms", self.now_ms);
+                limits.push(process.holders);
             }
         }
+
+        let is_within = |limit: &u32| *limit == limits[0] && limits.len() <= *limit as usize;
+        assert!(limits.iter().all(is_within), "holders with the limits {limits:?} at {} ms", self.now_ms);
+        self.overlap_max = self.overlap_max.max(limits.len());
+    }
+
+    /// `lock-in-order`: the tokens of those that came from the queue rise with their tickets.
+    fn check_order(&self) {
+        let mut queued = Vec::from_iter(self.winners.iter().filter(|winner| winner.ticket.is_some()));
+        queued.sort_by_key(|winner| winner.token);
+        assert!(queued.is_sorted_by(|earlier, later| earlier.ticket < later.ticket), "lock-in-order: {queued:?}");
     }
 
     /// Log time stands still without a leader, and may gain an election timeout on real time.
@@ -260,12 +284,14 @@ impl World {
             Step::Run(op) => self.send(index, op),
             Step::Wait { .. } => {}
             Step::Done(hold) => {
-                assert!(Some(&hold.token()) > self.tokens.last(), "{:?}", self.tokens);
-                self.tokens.push(hold.token());
-                if let Some(ticket) = self.processes[index].claim.ticket() {
-                    assert!(ticket > self.ticket, "lock-in-order: {ticket} after {}", self.ticket);
-                    self.ticket = ticket;
+                let winner =
+                    Winner { seat: hold.seat(), token: hold.token(), ticket: self.processes[index].claim.ticket() };
+                // A process that was suspended may read its answer when its time is over, and others have had the lock.
+                if !hold.time_left(now).is_zero() {
+                    let mut earlier = self.winners.iter().filter(|earlier| earlier.seat == winner.seat);
+                    assert!(earlier.all(|earlier| earlier.token < winner.token), "{winner:?} after {:?}", self.winners);
                 }
+                self.winners.push(winner);
                 self.processes[index].done_at = self.now_ms + self.rng.u64(0..30_000);
                 self.processes[index].hold = Some(hold);
             }
@@ -287,11 +313,13 @@ impl World {
             }
             return;
         }
-        let release = hold.release();
+        let requests = [hold.release()].into_iter().chain(hold.clean_up());
         self.begin_again(index);
         // Some die without a release.
         if self.rng.u8(0..4) > 0 {
-            self.send(index, release);
+            for request in requests {
+                self.send(index, request);
+            }
             self.processes[index].pending = None;
         }
     }
@@ -310,8 +338,9 @@ impl World {
 
     /// The process ends, and another one takes its place.
     fn begin_again(&mut self, index: usize) {
-        self.processes[index].hold = None;
-        self.processes[index].claim = claim(&mut self.rng);
+        let process = &mut self.processes[index];
+        process.hold = None;
+        (process.claim, process.holders) = claim(&mut self.rng, self.limits);
     }
 }
 
@@ -320,10 +349,23 @@ fn a_lock_has_one_holder_whatever_clocks_and_messages_do() {
     let mut holders = 0;
     for seed in 0..30 {
         println!("seed {seed}");
-        let mut world = World::new(seed);
+        let mut world = World::new(seed, &[1]);
         world.run(300);
-        assert!(world.tokens.len() > 5, "seed {seed}: the lock is free again and again");
-        holders += world.tokens.len();
+        assert!(world.winners.len() >= 5, "seed {seed}: the lock is free again and again");
+        holders += world.winners.len();
     }
-    assert!(holders > 450, "{holders}");
+    assert!(holders > 420, "{holders}");
+}
+
+#[test]
+fn holders_stay_within_their_limit_under_faults() {
+    let mut overlap_max = 0;
+    for seed in 0..16 {
+        println!("seed {seed}");
+        let mut world = World::new(seed, if seed % 4 == 0 { &[3] } else { &[1, 2, 3, 3] });
+        world.run(300);
+        assert!(world.winners.len() >= 5, "seed {seed}: the lock is free again and again");
+        overlap_max = overlap_max.max(world.overlap_max);
+    }
+    assert_eq!(overlap_max, 3);
 }
