@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Copies all keys of a Synod cluster into an empty Redis server, version 7.0 or later.
+"""Copies all keys and libraries of a Synod cluster into an empty Redis server, version 7.0 or later.
 
     pip install redis
     python3 to_redis.py redis://db1:7201 redis://cache:6379
 
 Stop the applications first, because the keys are not read at one moment.
-Exit code 0: all keys were copied. 1: some were not. 2: nothing was written.
+Exit code 0: everything was copied. 1: some keys or libraries were not. 2: nothing was written.
 """
 
 import argparse
@@ -123,6 +123,35 @@ def copy_database(source: Redis, target: Redis, database: int) -> int:
     return missing
 
 
+def libraries_of(server: Redis) -> dict[str, bytes]:
+    """Returns the code of each library of functions, by its name."""
+    libraries = {}
+    replies: Any = server.function_list(withcode=True)
+    for reply in replies:
+        # RESP2 has names and values in one list.
+        facts = reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2], strict=True))
+        libraries[facts[b"library_name"].decode()] = facts[b"library_code"]
+    return libraries
+
+
+def copy_libraries(source: Redis, target: Redis) -> int:
+    """Loads each library alone, and keeps the target's others. Returns the number that Redis refused."""
+    if not source.exists(LIBRARIES):
+        return 0  # an older cluster would not know FUNCTION LIST
+    missing = 0
+    existing = libraries_of(target)
+    for name, code in libraries_of(source).items():
+        try:
+            target.execute_command("FUNCTION", "LOAD", "REPLACE", code)  # type: ignore[no-untyped-call]
+        except ResponseError as error:
+            print(f"the library {name} is not copied: {error}", file=sys.stderr)
+            missing += 1
+            continue
+        if existing.get(name, code) != code:
+            print(f"the library {name} has replaced another version", file=sys.stderr)
+    return missing
+
+
 def evicted_keys(url: str) -> int:
     """A full Redis with an eviction policy accepts every key, and drops earlier ones for it."""
     return int(connect(url, 0).info("stats").get("evicted_keys", 0))
@@ -149,10 +178,7 @@ def main() -> int:
                 connect(args.redis, database),
             )
             missing += copy_database(source, target, database)
-        source, target = connect(args.synod, 0), connect(args.redis, 0)
-        if source.exists(LIBRARIES):
-            payload: Any = source.function_dump()
-            target.function_restore(payload, "REPLACE")
+        missing += copy_libraries(connect(args.synod, 0), connect(args.redis, 0))
         if evicted := evicted_keys(args.redis) - evicted_before:
             print(f"Redis has evicted {evicted} keys: raise its maxmemory, empty it and repeat", file=sys.stderr)
             return 1

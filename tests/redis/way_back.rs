@@ -154,3 +154,24 @@ fn field_ttls_are_never_dropped() {
         assert!(ttls.starts_with(b"*2\r\n:-1\r\n:3"), "{key}: {}", ttls.escape_ascii());
     }
 }
+
+#[test]
+#[ignore = "needs redis-server and redis-py: make test-clients"]
+fn libraries_are_copied_one_by_one() {
+    let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+    let server = Server::start();
+    let mut redis = Redis::connect(server.address);
+    let load = |name: &str, api: &str, result: u8| {
+        format!(
+            r##"FUNCTION LOAD "#!lua name={name}\n{api}.register_function('{name}', function() return {result} end)""##
+        )
+    };
+    run_all(&mut redis, [load("billing", "redis", 1), load("same", "redis", 1), load("shop", "redis", 1)]);
+    // Only Valkey and Synod have the name `server`.
+    let saved = [load("limiter", "server", 2), load("same", "redis", 1), load("shop", "redis", 2)];
+    run_all(&mut Redis::connect(cluster.redis_address(1)), saved);
+
+    let errors = server.copy_from(&cluster).reports(1, "the library limiter is not copied").stderr;
+    assert!(errors.contains("shop has replaced another version") && !errors.contains("same"), "{errors}");
+    assert_eq!(["billing", "shop"].map(|name| redis.talk(&format!("FCALL {name} 0")).trim().to_owned()), [":1", ":2"]);
+}
