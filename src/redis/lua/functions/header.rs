@@ -6,10 +6,18 @@ use crate::spec::is;
 
 /// The longest name of a library. It is stored with each of its functions.
 const NAME_BYTES_MAX: usize = 256;
+/// What editors and shells on Windows put before a text in UTF-8 or UTF-16.
+const BYTE_ORDER_MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 
 /// The name of a library, and the code after its first line.
-pub(super) fn parse(text: &[u8]) -> Result<(&[u8], &[u8]), Error> {
+pub fn parse(text: &[u8]) -> Result<(&[u8], &[u8]), Error> {
     call::check_length(text)?;
+    if BYTE_ORDER_MARKS.iter().any(|mark| text.starts_with(mark)) {
+        return Err(error::fixed(
+            "ERR Missing library metadata: the code begins with a byte order mark; save it as UTF-8 without one",
+        ));
+    }
+
     let text = text.strip_prefix(b"#!").ok_or(error::fixed("ERR Missing library metadata"))?;
     let end = memchr::memchr(b'\n', text).ok_or(error::fixed("ERR Invalid library metadata"))?;
     let (line, body) = text.split_at(end);

@@ -73,7 +73,7 @@ impl Libraries {
         let key = key(cx)?;
         match cx.elements(&key, Kind::Hash) {
             Err(error) if error == error::WRONG_TYPE => Err(Error::new(format!(
-                "ERR the key {} is damaged: run FUNCTION FLUSH, and load the libraries again",
+                "ERR the key {} is reserved for libraries, but holds other data: move that away with RENAME",
                 LIBRARIES.escape_ascii()
             ))),
             elements => elements.map(Libraries),
@@ -137,6 +137,15 @@ pub fn counts(view: &mut dyn View) -> [usize; 2] {
     match view.get(LIBRARIES).ok().flatten().map(|found| found.value) {
         Some(Value::Collection { elements, .. }) => Libraries(elements.clone()).counts(),
         _ => [0, 0],
+    }
+}
+
+/// The name of the library to which a field belongs. `None`: the field is other data.
+pub fn library_of<'a>(field: &'a [u8], value: &'a [u8]) -> Option<&'a [u8]> {
+    if field.starts_with(FUNCTION) {
+        Function::library_in(value)
+    } else {
+        field.strip_prefix(LIBRARY)
     }
 }
 

@@ -107,7 +107,7 @@ fn damaged_libraries_can_be_replaced() {
         ("HSET __db__:functions library:lib other", "is damaged", "DELETE lib"),
         ("HDEL __db__:functions library:lib", "is damaged", "DELETE lib"),
         ("HSET __db__:functions function:run x", "not found", "DELETE lib"),
-        ("SET __db__:functions x", "FUNCTION FLUSH", "FLUSH"),
+        ("SET __db__:functions x", "holds other data", "FLUSH"),
     ] {
         let mut store = store_with(RUN);
         store.ask(damage);
@@ -116,6 +116,26 @@ fn damaged_libraries_can_be_replaced() {
         assert_eq!(store.ask(&format!("FUNCTION {cure}")), "+OK");
         assert_eq!(load(&mut store, RUN), LOADED);
         assert_eq!(store.ask("FCALL run 0 PING"), "+PONG");
+    }
+}
+
+#[test]
+fn other_data_in_the_key_can_be_moved_away() {
+    let mut store = store_with(RUN);
+    store.ask("SET __db__:functions mine");
+    assert!(load(&mut store, RUN).ends_with("holds other data: move that away with RENAME"));
+    assert_eq!(store.ask("RENAME __db__:functions moved"), "+OK");
+    assert_eq!(load(&mut store, RUN), LOADED);
+}
+
+#[test]
+fn byte_order_mark_is_named() {
+    let mut store = store_with(RUN);
+    for (start, is_named) in [(&b"\xef\xbb\xbf"[..], true), (b"\xff\xfe", true), (b" ", false)] {
+        let code = [start, text(RUN).as_bytes()].concat();
+        let reply = store.call([words("FUNCTION LOAD"), vec![code.into()]].concat()).to_string();
+        assert!(reply.starts_with("-ERR Missing library metadata"), "{reply}");
+        assert_eq!(reply.contains("byte order mark"), is_named, "{reply}");
     }
 }
 
