@@ -18,6 +18,8 @@ pub type Run = fn(&mut CommandContext<'_>, &[Bytes]) -> Result<Reply, Error>;
 pub struct Spec {
     /// The name in lower case, with `|` before a subcommand.
     pub name: &'static str,
+    /// The arguments, such as `key [count]`, for COMMAND DOCS.
+    pub syntax: &'static str,
     /// The number of words including the name; negative: at least that many.
     pub arity: i8,
     /// Any of [`WRITE`], [`NO_SCRIPT`] and the other flags of this module.
@@ -83,9 +85,20 @@ pub struct NamedKey<'a, W = Bytes> {
     pub is_written: bool,
 }
 
-/// Shorthand for a row in a family's list of commands.
-pub const fn spec(name: &'static str, arity: i8, flags: u8, keys: Keys, run: Run, summary: &'static str) -> Spec {
-    Spec { name, arity, flags, keys, summary, run, gate: Capability::Basics, gated_words: 0 }
+/// Shorthand for a row in a family's list of commands. `usage` is the name, followed by the syntax.
+pub const fn spec(usage: &'static str, arity: i8, flags: u8, keys: Keys, run: Run, summary: &'static str) -> Spec {
+    let (name, syntax) = split_usage(usage);
+    Spec { name, syntax, arity, flags, keys, summary, run, gate: Capability::Basics, gated_words: 0 }
+}
+
+/// Splits a line such as `lpop key [count]` into the command's name and its syntax.
+pub const fn split_usage(usage: &'static str) -> (&'static str, &'static str) {
+    let mut length = 0;
+    while length < usage.len() && usage.as_bytes()[length] != b' ' {
+        length += 1;
+    }
+    let (name, syntax) = usage.split_at(length);
+    (name, syntax.trim_ascii_start())
 }
 
 /// Whether a word is this option, in any case.

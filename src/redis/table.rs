@@ -132,7 +132,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
          armget armset arnext arop arring arscan arseek arset",
     ),
     ("swapping databases, which are key prefixes", "swapdb"),
-    ("MIGRATE (use DUMP and RESTORE, or synod export)", "migrate restore-asking"),
+    ("MIGRATE (use DUMP and RESTORE, or synod export)", "migrate"),
     ("Redis ACLs (use the users file)", "acl"),
     ("Redis persistence (every write is on disk; use synod backup)", "bgrewriteaof bgsave lastsave save"),
     ("Redis replication (use synod backup or synod export)", "failover psync replconf replicaof slaveof sync"),

@@ -1,5 +1,6 @@
 //! The replies of COMMAND: all commands as a tree, with the places of their keys.
 
+use super::syntax;
 use super::table::{self, Description};
 use crate::error::Error;
 use crate::resp::Reply;
@@ -16,6 +17,7 @@ static ROOTS: LazyLock<Vec<Description>> = LazyLock::new(|| {
         None => command.clone(),
         Some((name, _)) => Description {
             name,
+            syntax: "",
             arity: -2,
             flags: vec![],
             keys: NO_KEY,
@@ -130,6 +132,10 @@ impl Description {
     pub fn docs(&self) -> (Reply, Reply) {
         let facts = [("summary", self.summary), ("since", SINCE), ("group", self.group)];
         let mut fields = Vec::from(facts.map(|(name, value)| (name, Reply::text(value))));
+        if !self.syntax.is_empty() {
+            fields.push(("arguments", syntax::arguments(self.syntax, key_specs(self.keys, self.is_write()).len())));
+        }
+
         let children: Vec<_> = subcommands(self.name).map(Description::docs).collect();
         fields.extend((!children.is_empty()).then_some(("subcommands", Reply::Map(children))));
         (Reply::text(self.name), Reply::fields(fields))
@@ -212,6 +218,26 @@ mod tests {
         );
         assert!(shown(&info(&["command".into()])).starts_with("command :-1 "));
         assert!(shown(&docs(&["config".into()])).contains("subcommands config|get summary"));
+    }
+
+    #[test]
+    fn docs_have_the_arguments() {
+        let arguments =
+            |name: &'static str| shown(&docs(&[name.into()])).split_once(" arguments ").unwrap().1.to_owned();
+        assert_eq!(
+            arguments("pfmerge"),
+            "name target-key type key key_spec_index :0 name source-key type key key_spec_index :1 flags +optional +multiple"
+        );
+        assert_eq!(
+            arguments("zrandmember"),
+            "name key type key key_spec_index :0 name count type block flags +optional \
+             arguments name count type integer name withscores type pure-token token WITHSCORES flags +optional"
+        );
+        assert_eq!(
+            arguments("client|caching"),
+            "name yes type oneof arguments name yes type pure-token token YES name no type pure-token token NO"
+        );
+        assert!(!shown(&docs(&["dbsize".into()])).contains("arguments"));
     }
 
     #[test]

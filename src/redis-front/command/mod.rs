@@ -2,6 +2,7 @@
 //!
 //! * [`table`]: each command with its arity, the right that it needs, and its parser.
 //! * `connection`, `clients`, `server`, `tracking`: the parsers. `catalog`: the replies of COMMAND.
+//! * `syntax`: the arguments in COMMAND DOCS.
 //!
 //! Not here: data commands, which have [their own table](synod_redis::table).
 
@@ -9,6 +10,7 @@ pub(super) mod catalog;
 mod clients;
 mod connection;
 mod server;
+mod syntax;
 pub mod table;
 mod tracking;
 

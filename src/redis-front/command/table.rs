@@ -12,7 +12,7 @@ use crate::slow_log::SlowLogCommand;
 use Needs::{Channels, Nothing, Read, User};
 use bytes::Bytes;
 use std::sync::LazyLock;
-use synod_redis::spec::{ALL_KEYS, Keys, NO_KEY, Spec as DataSpec};
+use synod_redis::spec::{ALL_KEYS, Keys, NO_KEY, Spec as DataSpec, split_usage};
 use synod_redis::table as data;
 
 /// A row of the table.
@@ -24,6 +24,7 @@ pub struct Spec {
     pub arity: i8,
     /// What the client must be allowed to do.
     pub needs: Needs,
+    syntax: &'static str,
     group: &'static str,
     summary: &'static str,
     parse: fn(Words<'_>) -> Parsed,
@@ -60,6 +61,8 @@ pub(crate) struct LastRow(Option<(&'static DataSpec, Route)>);
 pub struct Description {
     /// As in [`Spec`].
     pub name: &'static str,
+    /// The arguments, in the notation of [`syntax`](super::syntax).
+    pub(super) syntax: &'static str,
     pub(super) arity: i8,
     pub(super) flags: Vec<&'static str>,
     pub(super) keys: Keys,
@@ -101,83 +104,90 @@ static UNLISTED: Spec = spec("", 1, Nothing, "", connection::ping, "");
 /// The commands, sorted by name.
 #[rustfmt::skip]
 pub static TABLE: &[Spec] = &[
-    spec("auth", -2, Nothing, "connection", connection::auth, "Authenticates the connection"),
-    spec("client|caching", 3, Nothing, "connection", tracking::caching, "Sets whether the keys of the next command are tracked"),
+    spec("auth [user] password", -2, Nothing, "connection", connection::auth, "Authenticates the connection"),
+    spec("client|caching (YES|NO)", 3, Nothing, "connection", tracking::caching, "Sets whether the keys of the next command are tracked"),
     spec("client|getname", 2, Nothing, "connection", |_| Ok(ClientGetName.into()), "Returns the name of the connection"),
     spec("client|getredir", 2, Nothing, "connection", |_| Ok(Tracking(TrackingCommand::GetRedirect).into()), "Returns the connection that gets the invalidations"),
     spec("client|id", 2, Nothing, "connection", |_| Ok(ClientId.into()), "Returns the id of the connection"),
     spec("client|info", 2, User, "connection", |_| Ok(ClientInfo.into()), "Describes the connection"),
-    spec("client|kill", -3, User, "connection", clients::client_kill, "Closes connections of this node, or one of any node by its ID or ADDR"),
-    spec("client|list", -2, User, "connection", clients::client_list, "Describes the connections of all nodes"),
-    spec("client|no-evict", 3, Nothing, "connection", clients::client_switch, "Has no effect"),
-    spec("client|no-touch", 3, Nothing, "connection", clients::client_switch, "Has no effect: no access is recorded"),
-    spec("client|reply", 3, Nothing, "connection", clients::client_reply, "Turns replies on or off, or skips one"),
-    spec("client|setinfo", 4, Nothing, "connection", clients::client_setinfo, "Names the client's library"),
-    spec("client|setname", 3, Nothing, "connection", clients::client_setname, "Names the connection"),
-    spec("client|tracking", -3, User, "connection", tracking::tracking, "Turns invalidations for client-side caching on or off"),
+    spec("client|kill (address|(ID id|ADDR address|LADDR address|USER user|TYPE (NORMAL|PUBSUB)|MAXAGE seconds|SKIPME (YES|NO))...)", -3, User, "connection", clients::client_kill, "Closes connections of this node, or one of any node by its ID or ADDR"),
+    spec("client|list [TYPE (NORMAL|PUBSUB)|ID id...]", -2, User, "connection", clients::client_list, "Describes the connections of all nodes"),
+    spec("client|no-evict (ON|OFF)", 3, Nothing, "connection", clients::client_switch, "Has no effect"),
+    spec("client|no-touch (ON|OFF)", 3, Nothing, "connection", clients::client_switch, "Has no effect: no access is recorded"),
+    spec("client|reply (ON|OFF|SKIP)", 3, Nothing, "connection", clients::client_reply, "Turns replies on or off, or skips one"),
+    spec("client|setinfo (LIB-NAME name|LIB-VER release)", 4, Nothing, "connection", clients::client_setinfo, "Names the client's library"),
+    spec("client|setname name", 3, Nothing, "connection", clients::client_setname, "Names the connection"),
+    spec("client|tracking (ON|OFF) [REDIRECT id] [PREFIX prefix]... [BCAST] [OPTIN|OPTOUT] [NOLOOP]", -3, User, "connection", tracking::tracking, "Turns invalidations for client-side caching on or off"),
     spec("client|trackinginfo", 2, Nothing, "connection", |_| Ok(Tracking(TrackingCommand::Info).into()), "Describes the tracking of the connection"),
-    spec("client|unblock", -3, User, "connection", clients::client_unblock, "Ends the wait of a blocked connection"),
+    spec("client|unblock id [TIMEOUT|ERROR]", -3, User, "connection", clients::client_unblock, "Ends the wait of a blocked connection"),
     spec("command", -1, User, "server", server::command_info, "Describes all commands"),
     spec("command|count", 2, User, "server", |_| Ok(CommandCount.into()), "Counts the commands"),
-    spec("command|docs", -2, User, "server", server::command_docs, "Explains commands"),
-    spec("command|getkeys", -3, User, "server", |words| server::command_getkeys(words, false), "Finds the keys in a request"),
-    spec("command|getkeysandflags", -3, User, "server", |words| server::command_getkeys(words, true), "Finds the keys in a request, and which of them are written"),
-    spec("command|info", -2, User, "server", server::command_info, "Describes commands"),
-    spec("command|list", -2, User, "server", server::command_list, "Lists the names of all commands"),
-    spec("config|get", -3, User, "server", server::config_get, "Returns the settings that clients ask for"),
-    spec("config|set", -4, User, "server", server::config_set, "Sets notify-keyspace-events, and ignores settings that choose an encoding"),
+    spec("command|docs [command...]", -2, User, "server", server::command_docs, "Explains commands"),
+    spec("command|getkeys command [argument...]", -3, User, "server", |words| server::command_getkeys(words, false), "Finds the keys in a request"),
+    spec("command|getkeysandflags command [argument...]", -3, User, "server", |words| server::command_getkeys(words, true), "Finds the keys in a request, and which of them are written"),
+    spec("command|info [command...]", -2, User, "server", server::command_info, "Describes commands"),
+    spec("command|list [FILTERBY (PATTERN pattern|MODULE module)]", -2, User, "server", server::command_list, "Lists the names of all commands"),
+    spec("config|get pattern...", -3, User, "server", server::config_get, "Returns the settings that clients ask for"),
+    spec("config|set (setting value)...", -4, User, "server", server::config_set, "Sets notify-keyspace-events, and ignores settings that choose an encoding"),
     spec("discard", 1, Nothing, "transactions", |_| Ok(Discard.into()), "Drops the transaction"),
-    spec("echo", 2, Nothing, "connection", connection::echo, "Returns its argument"),
+    spec("echo message", 2, Nothing, "connection", connection::echo, "Returns its argument"),
     spec("exec", 1, Nothing, "transactions", |_| Ok(Exec.into()), "Runs the transaction"),
-    spec("hello", -1, Nothing, "connection", connection::hello, "Chooses the protocol version"),
-    spec("info", -1, User, "server", server::info, "Describes the node"),
+    spec("hello [version [AUTH user password] [SETNAME name]]", -1, Nothing, "connection", connection::hello, "Chooses the protocol version"),
+    spec("info [section...]", -1, User, "server", server::info, "Describes the node"),
     spec("multi", 1, Nothing, "transactions", |_| Ok(Multi.into()), "Begins a transaction"),
-    spec("ping", -1, Nothing, "connection", connection::ping, "Returns PONG"),
-    spec("psubscribe", -2, Channels, "pubsub", |words| connection::subscribe(words, true), "Subscribes to the channels that match patterns"),
-    spec("pubsub|channels", -2, User, "pubsub", server::pubsub_channels, "Lists the channels that have subscribers at any node"),
+    spec("ping [message]", -1, Nothing, "connection", connection::ping, "Returns PONG"),
+    spec("psubscribe pattern...", -2, Channels, "pubsub", |words| connection::subscribe(words, true), "Subscribes to the channels that match patterns"),
+    spec("pubsub|channels [pattern]", -2, User, "pubsub", server::pubsub_channels, "Lists the channels that have subscribers at any node"),
     spec("pubsub|numpat", 2, User, "pubsub", |_| Ok(Pubsub(Question::Patterns).into()), "Counts the patterns that have subscribers at any node"),
-    spec("pubsub|numsub", -2, User, "pubsub", server::pubsub_numsub, "Counts the subscribers of channels at all nodes"),
-    spec("pubsub|shardchannels", -2, User, "pubsub", server::pubsub_shardchannels, "Lists the shard channels that have subscribers at any node"),
-    spec("pubsub|shardnumsub", -2, User, "pubsub", server::pubsub_shardnumsub, "Counts the subscribers of shard channels at all nodes"),
-    spec("punsubscribe", -1, Nothing, "pubsub", |words| connection::unsubscribe(words, true), "Ends subscriptions to patterns"),
+    spec("pubsub|numsub [channel...]", -2, User, "pubsub", server::pubsub_numsub, "Counts the subscribers of channels at all nodes"),
+    spec("pubsub|shardchannels [pattern]", -2, User, "pubsub", server::pubsub_shardchannels, "Lists the shard channels that have subscribers at any node"),
+    spec("pubsub|shardnumsub [channel...]", -2, User, "pubsub", server::pubsub_shardnumsub, "Counts the subscribers of shard channels at all nodes"),
+    spec("punsubscribe [pattern...]", -1, Nothing, "pubsub", |words| connection::unsubscribe(words, true), "Ends subscriptions to patterns"),
     spec("quit", -1, Nothing, "connection", |_| Ok(Quit.into()), "Closes the connection"),
     spec("reset", 1, Nothing, "connection", |_| Ok(Reset.into()), "Resets the connection"),
     spec("role", 1, User, "server", |_| Ok(Role.into()), "Reports that the node is a master"),
-    spec("script|exists", -3, User, "scripting", server::script_exists, "Returns whether scripts are loaded"),
-    spec("script|flush", -2, User, "scripting", server::script_flush, "Forgets the loaded scripts"),
+    spec("script|exists sha1...", -3, User, "scripting", server::script_exists, "Returns whether scripts are loaded"),
+    spec("script|flush [ASYNC|SYNC]", -2, User, "scripting", server::script_flush, "Forgets the loaded scripts"),
     spec("script|kill", 2, User, "scripting", server::script_kill, "Has no effect: a script ends within its budget"),
-    spec("script|load", 3, User, "scripting", server::script_load, "Loads a script"),
-    spec("select", 2, Nothing, "connection", connection::select, "Selects a database"),
-    spec("slowlog|get", -2, User, "server", server::slowlog_get, "Returns the latest slow commands of all nodes"),
+    spec("script|load script", 3, User, "scripting", server::script_load, "Loads a script"),
+    spec("select db", 2, Nothing, "connection", connection::select, "Selects a database"),
+    spec("slowlog|get [count]", -2, User, "server", server::slowlog_get, "Returns the latest slow commands of all nodes"),
     spec("slowlog|len", 2, User, "server", |_| Ok(SlowLog(SlowLogCommand::Len).into()), "Counts the slow commands that the nodes remember"),
     spec("slowlog|reset", 2, User, "server", |_| Ok(SlowLog(SlowLogCommand::Reset).into()), "Forgets the slow commands of all nodes"),
-    spec("ssubscribe", -2, Channels, "pubsub", connection::ssubscribe, "Subscribes to shard channels"),
-    spec("subscribe", -2, Channels, "pubsub", |words| connection::subscribe(words, false), "Subscribes to channels"),
-    spec("sunsubscribe", -1, Nothing, "pubsub", connection::sunsubscribe, "Ends subscriptions to shard channels"),
+    spec("ssubscribe channel...", -2, Channels, "pubsub", connection::ssubscribe, "Subscribes to shard channels"),
+    spec("subscribe channel...", -2, Channels, "pubsub", |words| connection::subscribe(words, false), "Subscribes to channels"),
+    spec("sunsubscribe [channel...]", -1, Nothing, "pubsub", connection::sunsubscribe, "Ends subscriptions to shard channels"),
     spec("time", 1, User, "server", |_| Ok(Time.into()), "Returns the clock of the node"),
-    spec("unsubscribe", -1, Nothing, "pubsub", |words| connection::unsubscribe(words, false), "Ends subscriptions to channels"),
+    spec("unsubscribe [channel...]", -1, Nothing, "pubsub", |words| connection::unsubscribe(words, false), "Ends subscriptions to channels"),
     spec("unwatch", 1, Nothing, "transactions", |_| Ok(Unwatch.into()), "Forgets the watched keys"),
-    spec("wait", 3, User, "generic", server::wait, "Returns how many other nodes have every write"),
-    spec("waitaof", 4, User, "generic", server::waitaof, "Returns how many nodes have every write on disk"),
-    spec("watch", -2, Read, "transactions", connection::watch, "Lets the next transaction run only if these keys do not change"),
+    spec("wait node-count timeout-ms", 3, User, "generic", server::wait, "Returns how many other nodes have every write"),
+    spec("waitaof local-count node-count timeout-ms", 4, User, "generic", server::waitaof, "Returns how many nodes have every write on disk"),
+    spec("watch key...", -2, Read, "transactions", connection::watch, "Lets the next transaction run only if these keys do not change"),
 ];
 
+/// `usage` is the name, followed by the syntax.
 const fn spec(
-    name: &'static str,
+    usage: &'static str,
     arity: i8,
     needs: Needs,
     group: &'static str,
     parse: fn(Words<'_>) -> Parsed,
     summary: &'static str,
 ) -> Spec {
-    Spec { name, arity, needs, group, summary, parse }
+    let (name, syntax) = split_usage(usage);
+    Spec { name, syntax, arity, needs, group, summary, parse }
 }
 
 /// Parses a request, which has at least one word, into a connection command or a data command.
 ///
 /// # Errors
 /// The command is unknown, or has too few or too many words. Within MULTI, such an error also makes EXEC fail.
-pub fn parse(words: Vec<Bytes>) -> Parsed<Request> {
+pub fn parse(mut words: Vec<Bytes>) -> Parsed<Request> {
+    // MIGRATE sends this name from a Redis in cluster mode. It is replaced here, because an older leader does not know it.
+    if is(&words[0], "restore-asking") {
+        words[0] = Bytes::from_static(b"restore");
+    }
+
     let spec = match find(&words) {
         Ok(Some(spec)) => spec,
         not_own => {
@@ -303,8 +313,8 @@ impl Description {
             Channels => (vec!["pubsub", "noscript", "loading", "stale"], NO_KEY),
             Read => (vec!["readonly"], ALL_KEYS),
         };
-        let Spec { name, arity, group, summary, .. } = *spec;
-        Description { name, arity, flags, keys, group, summary }
+        let Spec { name, syntax, arity, group, summary, .. } = *spec;
+        Description { name, syntax, arity, flags, keys, group, summary }
     }
 
     fn of_data(spec: &DataSpec) -> Description {
@@ -320,13 +330,20 @@ impl Description {
         ];
 
         let flags = flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect();
-        Description { name: spec.name, arity: spec.arity, flags, keys, group: spec.group(), summary: spec.summary }
+        let DataSpec { name, syntax, arity, summary, .. } = *spec;
+        Description { name, syntax, arity, flags, keys, group: spec.group(), summary }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn restore_asking_travels_as_restore() {
+        let request = parse(synod_redis::testing::words("RESTORE-ASKING k 0 payload"));
+        assert!(matches!(request, Ok(Request::Data(command)) if command.words[0] == "restore"));
+    }
 
     #[test]
     fn the_table_is_sorted_and_every_command_is_found() {

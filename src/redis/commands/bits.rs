@@ -24,13 +24,13 @@ const FIRST_SEARCHED_BITS: usize = 1 << 15;
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
-    spec("bitcount", -2, READ, ONE_KEY, bitcount, "Counts the bits that are 1"),
-    spec("bitfield", -2, WRITE | DENY_OOM, ONE_KEY, |cx, args| bitfield(cx, args, true), "Reads and changes integers within a string"),
-    spec("bitfield_ro", -2, READ, ONE_KEY, |cx, args| bitfield(cx, args, false), "Reads integers within a string"),
-    spec("bitop", -4, WRITE | DENY_OOM, Keys::Into { target: 2, first: 3, last: -1 }, bitop, "Combines the bits of strings"),
-    spec("bitpos", -3, READ, ONE_KEY, bitpos, "Finds the first bit that is 0 or 1"),
-    spec("getbit", 3, READ, ONE_KEY, getbit, "Returns a bit"),
-    spec("setbit", 4, WRITE | DENY_OOM, ONE_KEY, setbit, "Sets a bit"),
+    spec("bitcount key [first-index last-index [BYTE|BIT]]", -2, READ, ONE_KEY, bitcount, "Counts the bits that are 1"),
+    spec("bitfield key [GET type position|[OVERFLOW (WRAP|SAT|FAIL)] (SET|INCRBY) type position integer]...", -2, WRITE | DENY_OOM, ONE_KEY, |cx, args| bitfield(cx, args, true), "Reads and changes integers within a string"),
+    spec("bitfield_ro key [GET type position]...", -2, READ, ONE_KEY, |cx, args| bitfield(cx, args, false), "Reads integers within a string"),
+    spec("bitop (AND|OR|XOR|NOT) target-key key...", -4, WRITE | DENY_OOM, Keys::Into { target: 2, first: 3, last: -1 }, bitop, "Combines the bits of strings"),
+    spec("bitpos key bit [first-index [last-index [BYTE|BIT]]]", -3, READ, ONE_KEY, bitpos, "Finds the first bit that is 0 or 1"),
+    spec("getbit key offset", 3, READ, ONE_KEY, getbit, "Returns a bit"),
+    spec("setbit key offset bit", 4, WRITE | DENY_OOM, ONE_KEY, setbit, "Sets a bit"),
 ];
 
 fn getbit(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {

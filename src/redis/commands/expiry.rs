@@ -22,15 +22,15 @@ pub(super) const CONDITIONS: [&str; 4] = ["NX", "XX", "GT", "LT"];
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
-    spec("expire", -3, WRITE, ONE_KEY, |cx, args| expire(cx, args, Ex, "expire"), "Sets the TTL in seconds"),
-    spec("expireat", -3, WRITE, ONE_KEY, |cx, args| expire(cx, args, Exat, "expireat"), "Sets the expiry as a Unix time in seconds"),
-    spec("expiretime", 2, READ, ONE_KEY, |cx, args| show(cx, args, Exat), "Returns the expiry as a Unix time in seconds"),
-    spec("persist", 2, WRITE, ONE_KEY, |cx, args| remove_ttl(cx, &cx.key(&args[0])?).map(Reply::yes), "Removes the TTL"),
-    spec("pexpire", -3, WRITE, ONE_KEY, |cx, args| expire(cx, args, Px, "pexpire"), "Sets the TTL in milliseconds"),
-    spec("pexpireat", -3, WRITE, ONE_KEY, |cx, args| expire(cx, args, Pxat, "pexpireat"), "Sets the expiry as a Unix time in milliseconds"),
-    spec("pexpiretime", 2, READ, ONE_KEY, |cx, args| show(cx, args, Pxat), "Returns the expiry as a Unix time in milliseconds"),
-    spec("pttl", 2, READ, ONE_KEY, |cx, args| show(cx, args, Px), "Returns the TTL in milliseconds"),
-    spec("ttl", 2, READ, ONE_KEY, |cx, args| show(cx, args, Ex), "Returns the TTL in seconds"),
+    spec("expire key seconds [NX|XX|GT|LT]", -3, WRITE, ONE_KEY, |cx, args| expire(cx, args, Ex, "expire"), "Sets the TTL in seconds"),
+    spec("expireat key unix-seconds [NX|XX|GT|LT]", -3, WRITE, ONE_KEY, |cx, args| expire(cx, args, Exat, "expireat"), "Sets the expiry as a Unix time in seconds"),
+    spec("expiretime key", 2, READ, ONE_KEY, |cx, args| show(cx, args, Exat), "Returns the expiry as a Unix time in seconds"),
+    spec("persist key", 2, WRITE, ONE_KEY, |cx, args| remove_ttl(cx, &cx.key(&args[0])?).map(Reply::yes), "Removes the TTL"),
+    spec("pexpire key ms [NX|XX|GT|LT]", -3, WRITE, ONE_KEY, |cx, args| expire(cx, args, Px, "pexpire"), "Sets the TTL in milliseconds"),
+    spec("pexpireat key unix-ms [NX|XX|GT|LT]", -3, WRITE, ONE_KEY, |cx, args| expire(cx, args, Pxat, "pexpireat"), "Sets the expiry as a Unix time in milliseconds"),
+    spec("pexpiretime key", 2, READ, ONE_KEY, |cx, args| show(cx, args, Pxat), "Returns the expiry as a Unix time in milliseconds"),
+    spec("pttl key", 2, READ, ONE_KEY, |cx, args| show(cx, args, Px), "Returns the TTL in milliseconds"),
+    spec("ttl key", 2, READ, ONE_KEY, |cx, args| show(cx, args, Ex), "Returns the TTL in seconds"),
 ];
 
 /// How a number states a time, named after the options of SET.
@@ -88,6 +88,12 @@ impl TimeUnit {
 
     pub(super) fn milliseconds(self) -> u64 {
         if matches!(self, Ex | Exat) { 1000 } else { 1 }
+    }
+
+    /// The number of these units that is nearest to `ms`.
+    pub(super) fn round(self, ms: u64) -> i64 {
+        let rounded = ms.saturating_add(self.milliseconds() / 2) / self.milliseconds();
+        i64::try_from(rounded).unwrap_or(i64::MAX)
     }
 }
 
@@ -178,6 +184,5 @@ fn show(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit) -> Result<R
         Some(Some(deadline)) => deadline,
     };
     let ms = deadline.0.saturating_sub(cx.now().0) + if unit.is_date() { cx.unix_ms() } else { 0 };
-    let rounded = (ms + unit.milliseconds() / 2) / unit.milliseconds();
-    Ok(Reply::Number(i64::try_from(rounded).unwrap_or(i64::MAX)))
+    Ok(Reply::Number(unit.round(ms)))
 }

@@ -28,9 +28,9 @@ const PATCHED_ELEMENTS_MAX: usize = 16;
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
-    spec("pfadd", -2, WRITE | DENY_OOM, ONE_KEY, pfadd, "Adds elements to a HyperLogLog").since(Redis72),
-    spec("pfcount", -2, READ, ALL_KEYS, pfcount, "Estimates the number of distinct elements").since(Redis72),
-    spec("pfmerge", -2, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: -1 }, pfmerge, "Adds HyperLogLogs to another").since(Redis72),
+    spec("pfadd key [element...]", -2, WRITE | DENY_OOM, ONE_KEY, pfadd, "Adds elements to a HyperLogLog").since(Redis72),
+    spec("pfcount key...", -2, READ, ALL_KEYS, pfcount, "Estimates the number of distinct elements").since(Redis72),
+    spec("pfmerge target-key [source-key...]", -2, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: -1 }, pfmerge, "Adds HyperLogLogs to another").since(Redis72),
 ];
 
 fn load(cx: &mut CommandContext<'_>, key: &Key) -> Result<Option<Sketch>, Error> {

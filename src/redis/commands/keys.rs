@@ -28,21 +28,21 @@ const NO_ACCESS_RECORDS: Error = error::fixed("ERR Synod does not track the idle
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
-    spec("copy", -3, WRITE | DENY_OOM, Keys::Into { target: 2, first: 1, last: 1 }, copy, "Copies a value with its TTL"),
-    spec("del", -2, WRITE, ALL_KEYS, del, "Deletes keys"),
-    spec("exists", -2, READ, ALL_KEYS, exists, "Counts the keys that exist"),
-    spec("memory|usage", -3, READ, SUBCOMMAND_KEY, memory_usage, "Estimates the memory of a key"),
-    spec("move", 3, WRITE, ONE_KEY, move_to, "Moves a key to another database"),
-    spec("object|encoding", 3, READ, SUBCOMMAND_KEY, encoding, "Returns how Redis would store a value"),
-    spec("object|freq", 3, READ, SUBCOMMAND_KEY, |cx, args| if_present(cx, args, NO_ACCESS_RECORDS.into()), "Fails: accesses are not recorded"),
+    spec("copy source-key target-key [DB db] [REPLACE]", -3, WRITE | DENY_OOM, Keys::Into { target: 2, first: 1, last: 1 }, copy, "Copies a value with its TTL"),
+    spec("del key...", -2, WRITE, ALL_KEYS, del, "Deletes keys"),
+    spec("exists key...", -2, READ, ALL_KEYS, exists, "Counts the keys that exist"),
+    spec("memory|usage key [SAMPLES count]", -3, READ, SUBCOMMAND_KEY, memory_usage, "Estimates the memory of a key"),
+    spec("move key db", 3, WRITE, ONE_KEY, move_to, "Moves a key to another database"),
+    spec("object|encoding key", 3, READ, SUBCOMMAND_KEY, encoding, "Returns how Redis would store a value"),
+    spec("object|freq key", 3, READ, SUBCOMMAND_KEY, |cx, args| if_present(cx, args, NO_ACCESS_RECORDS.into()), "Fails: accesses are not recorded"),
     spec("object|help", 2, READ, NO_KEY, |_, _| Ok(super::common::help("object", COMMANDS)), "Lists the subcommands"),
-    spec("object|idletime", 3, READ, SUBCOMMAND_KEY, |cx, args| if_present(cx, args, NO_ACCESS_RECORDS.into()), "Fails: accesses are not recorded"),
-    spec("object|refcount", 3, READ, SUBCOMMAND_KEY, |cx, args| if_present(cx, args, Reply::Number(1)), "Returns 1 if the key exists"),
-    spec("rename", 3, WRITE, TWO_KEYS, |cx, args| rename(cx, args, true).map(|_| OK), "Renames a key"),
-    spec("renamenx", 3, WRITE, TWO_KEYS, |cx, args| rename(cx, args, false).map(Reply::yes), "Renames a key if the new name is free"),
-    spec("touch", -2, READ, ALL_KEYS, exists, "Counts the keys that exist"),
-    spec("type", 2, READ, ONE_KEY, type_of, "Returns the type of a value"),
-    spec("unlink", -2, WRITE, ALL_KEYS, del, "Deletes keys"),
+    spec("object|idletime key", 3, READ, SUBCOMMAND_KEY, |cx, args| if_present(cx, args, NO_ACCESS_RECORDS.into()), "Fails: accesses are not recorded"),
+    spec("object|refcount key", 3, READ, SUBCOMMAND_KEY, |cx, args| if_present(cx, args, Reply::Number(1)), "Returns 1 if the key exists"),
+    spec("rename key new-key", 3, WRITE, TWO_KEYS, |cx, args| rename(cx, args, true).map(|_| OK), "Renames a key"),
+    spec("renamenx key new-key", 3, WRITE, TWO_KEYS, |cx, args| rename(cx, args, false).map(Reply::yes), "Renames a key if the new name is free"),
+    spec("touch key...", -2, READ, ALL_KEYS, exists, "Counts the keys that exist"),
+    spec("type key", 2, READ, ONE_KEY, type_of, "Returns the type of a value"),
+    spec("unlink key...", -2, WRITE, ALL_KEYS, del, "Deletes keys"),
 ];
 
 pub(super) fn del(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {

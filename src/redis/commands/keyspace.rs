@@ -28,11 +28,11 @@ const CHUNK_KEYS: usize = 256;
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
     spec("dbsize", 1, READ, NO_KEY, dbsize, "Counts the keys of the database"),
-    spec("flushall", -1, WRITE, NO_KEY, |cx, args| flush(cx, args, 0..database::COUNT), "Deletes the keys of all databases"),
-    spec("flushdb", -1, WRITE, NO_KEY, |cx, args| flush(cx, args, cx.db..cx.db + 1), "Deletes the keys of the database"),
-    spec("keys", 2, READ, NO_KEY, keys, "Returns the keys that match a pattern"),
+    spec("flushall [ASYNC|SYNC]", -1, WRITE, NO_KEY, |cx, args| flush(cx, args, 0..database::COUNT), "Deletes the keys of all databases"),
+    spec("flushdb [ASYNC|SYNC]", -1, WRITE, NO_KEY, |cx, args| flush(cx, args, cx.db..cx.db + 1), "Deletes the keys of the database"),
+    spec("keys pattern", 2, READ, NO_KEY, keys, "Returns the keys that match a pattern"),
     spec("randomkey", 1, READ, NO_KEY, randomkey, "Returns a random key"),
-    spec("scan", -2, READ, NO_KEY, scan, "Returns the keys page by page"),
+    spec("scan cursor [MATCH pattern] [COUNT count] [TYPE type]", -2, READ, NO_KEY, scan, "Returns the keys page by page"),
 ];
 
 /// The arguments of SCAN.

@@ -8,8 +8,8 @@ use crate::reply::Reply;
 use crate::spec::is;
 use bytes::Bytes;
 
-/// Maximum memory for the table of lengths, which also bounds the time.
-const TABLE_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of the table of lengths. It then takes 1 MiB, which also bounds the time.
+const CELLS_MAX: usize = 512 * 512;
 
 /// What LCS returns of the longest common subsequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +82,11 @@ pub(super) fn lcs(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, 
     let answer = parse(&args[2..])?;
 
     let cells = (one.len() + 1) * (other.len() + 1);
-    if cells * size_of::<u32>() > TABLE_BYTES_MAX {
-        let text = "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len";
-        return Err(Error::new(text));
+    if cells > CELLS_MAX {
+        return Err(Error::new(format!(
+            "ERR the values are too long for LCS: (length1 + 1) * (length2 + 1) can be at most {CELLS_MAX}, as with 511 \
+             bytes each"
+        )));
     }
     cx.spend(cells as u64 / 3)?;
 

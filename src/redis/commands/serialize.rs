@@ -22,8 +22,8 @@ const ELEMENT_STEPS: u64 = 4;
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
-    spec("dump", 2, READ, ONE_KEY, dump, "Returns a value in the binary format of Redis"),
-    spec("restore", -4, WRITE | DENY_OOM, ONE_KEY, restore, "Creates a key from a reply of DUMP"),
+    spec("dump key", 2, READ, ONE_KEY, dump, "Returns a value in the binary format of Redis"),
+    spec("restore key ttl-ms payload [REPLACE] [ABSTTL] [IDLETIME seconds|FREQ count]", -4, WRITE | DENY_OOM, ONE_KEY, restore, "Creates a key from a reply of DUMP"),
 ];
 
 fn dump(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {

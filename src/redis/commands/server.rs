@@ -19,22 +19,22 @@ const INFO_STEPS: u64 = 100;
 
 #[rustfmt::skip]
 pub(crate) static PUBSUB: &[Spec] = &[
-    spec("publish", 3, WRITE, NO_KEY, |cx, args| publish(cx, args, Channel), "Sends a message to the subscribers at all nodes"),
-    spec("pubsub|channels", -2, READ, NO_KEY, |cx, args| channels(cx, args, Channel), "Lists the channels that have subscribers"),
+    spec("publish channel message", 3, WRITE, NO_KEY, |cx, args| publish(cx, args, Channel), "Sends a message to the subscribers at all nodes"),
+    spec("pubsub|channels [pattern]", -2, READ, NO_KEY, |cx, args| channels(cx, args, Channel), "Lists the channels that have subscribers"),
     spec("pubsub|numpat", 2, READ, NO_KEY, numpat, "Counts the patterns that have subscribers"),
-    spec("pubsub|numsub", -2, READ, NO_KEY, |cx, args| numsub(cx, args, Channel), "Counts the subscribers of channels"),
-    spec("pubsub|shardchannels", -2, READ, NO_KEY, |cx, args| channels(cx, args, Shard), "Lists the shard channels that have subscribers"),
-    spec("pubsub|shardnumsub", -2, READ, NO_KEY, |cx, args| numsub(cx, args, Shard), "Counts the subscribers of shard channels"),
-    spec("spublish", 3, WRITE, NO_KEY, |cx, args| publish(cx, args, Shard), "Sends a message to the subscribers of a shard channel").since(Redis72),
+    spec("pubsub|numsub [channel...]", -2, READ, NO_KEY, |cx, args| numsub(cx, args, Channel), "Counts the subscribers of channels"),
+    spec("pubsub|shardchannels [pattern]", -2, READ, NO_KEY, |cx, args| channels(cx, args, Shard), "Lists the shard channels that have subscribers"),
+    spec("pubsub|shardnumsub [channel...]", -2, READ, NO_KEY, |cx, args| numsub(cx, args, Shard), "Counts the subscribers of shard channels"),
+    spec("spublish channel message", 3, WRITE, NO_KEY, |cx, args| publish(cx, args, Shard), "Sends a message to the subscribers of a shard channel").since(Redis72),
 ];
 
-pub(crate) static SERVER: &[Spec] = &[spec("info", -1, READ, NO_KEY, describe, "Describes the server")];
+pub(crate) static SERVER: &[Spec] = &[spec("info [section...]", -1, READ, NO_KEY, describe, "Describes the server")];
 
 pub(crate) static COMMANDS: &[Spec] = &[
-    spec("echo", 2, READ, NO_KEY, |cx, args| cx.bulk(&args[0]), "Returns its argument"),
-    spec("hello", 2, NO_SCRIPT, NO_KEY, hello, "Chooses the protocol version"),
-    spec("ping", -1, READ, NO_KEY, ping, "Returns PONG"),
-    spec("select", 2, READ, NO_KEY, select, "Selects a database"),
+    spec("echo message", 2, READ, NO_KEY, |cx, args| cx.bulk(&args[0]), "Returns its argument"),
+    spec("hello version", 2, NO_SCRIPT, NO_KEY, hello, "Chooses the protocol version"),
+    spec("ping [message]", -1, READ, NO_KEY, ping, "Returns PONG"),
+    spec("select db", 2, READ, NO_KEY, select, "Selects a database"),
     spec("time", 1, READ, NO_KEY, time, "Returns the current time"),
 ];
 

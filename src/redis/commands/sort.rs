@@ -18,8 +18,8 @@ use synod_engine::program::Value;
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
-    spec("sort", -2, WRITE | DENY_OOM, Keys::Sort, |cx, args| sort(cx, args, true), "Sorts a list, set or sorted set, and may store the result"),
-    spec("sort_ro", -2, READ, ONE_KEY, |cx, args| sort(cx, args, false), "Sorts a list, set or sorted set"),
+    spec("sort key [BY pattern] [LIMIT offset count] [GET pattern]... [ASC|DESC] [ALPHA] [STORE target-key]", -2, WRITE | DENY_OOM, Keys::Sort, |cx, args| sort(cx, args, true), "Sorts a list, set or sorted set, and may store the result"),
+    spec("sort_ro key [BY pattern] [LIMIT offset count] [GET pattern]... [ASC|DESC] [ALPHA]", -2, READ, ONE_KEY, |cx, args| sort(cx, args, false), "Sorts a list, set or sorted set"),
 ];
 
 /// Steps for the comparisons of one element, beside those for its bytes.

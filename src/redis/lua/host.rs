@@ -118,7 +118,8 @@ impl Host<'_, '_> {
             self.cx.require(needed)?;
         }
 
-        if spec.block_option(words).is_some() {
+        // Redis 7.2 refuses BLOCK here, and Redis 8 does not wait.
+        if spec.block_option(words).is_some() && !self.cx.has(Capability::Redis8) {
             let name = String::from_utf8_lossy(&words[0]);
             return Err(Error::new(format!("ERR {name} command is not allowed with BLOCK option from scripts")));
         }

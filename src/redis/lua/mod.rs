@@ -48,10 +48,10 @@ const HASH_BYTES: usize = 40;
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
-    spec("eval", -3, WRITE | NO_SCRIPT, Keys::Counted(2), |cx, args| eval(cx, args, false), "Runs a Lua script."),
-    spec("eval_ro", -3, NO_SCRIPT, Keys::Counted(2), |cx, args| eval(cx, args, true), "Runs a Lua script that only reads."),
-    spec("evalsha", -3, WRITE | NO_SCRIPT, Keys::Counted(2), |cx, args| evalsha(cx, args, false), "Runs a Lua script by its hash."),
-    spec("evalsha_ro", -3, NO_SCRIPT, Keys::Counted(2), |cx, args| evalsha(cx, args, true), "Runs a Lua script that only reads, by its hash."),
+    spec("eval script key-count [key...] [argument...]", -3, WRITE | NO_SCRIPT, Keys::Counted(2), |cx, args| eval(cx, args, false), "Runs a Lua script."),
+    spec("eval_ro script key-count [key...] [argument...]", -3, NO_SCRIPT, Keys::Counted(2), |cx, args| eval(cx, args, true), "Runs a Lua script that only reads."),
+    spec("evalsha sha1 key-count [key...] [argument...]", -3, WRITE | NO_SCRIPT, Keys::Counted(2), |cx, args| evalsha(cx, args, false), "Runs a Lua script by its hash."),
+    spec("evalsha_ro sha1 key-count [key...] [argument...]", -3, NO_SCRIPT, Keys::Counted(2), |cx, args| evalsha(cx, args, true), "Runs a Lua script that only reads, by its hash."),
 ];
 
 /// Checks that a script compiles.

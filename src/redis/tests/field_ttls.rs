@@ -135,3 +135,20 @@ fn random_field_costs_little_among_due_ones() {
     assert!(store.steps_of(vec![words("HRANDFIELD h")]) < 5_000);
     assert!(!store.ask("HRANDFIELD h -50").contains('c'));
 }
+
+#[test]
+fn date_reads_back_despite_a_clock_error() {
+    for error_ms in [-400, -1, 1, 400] {
+        let mut store = with_due_fields(1);
+        store.ask("HEXPIREAT h 4000000000 FIELDS 1 b");
+        store.log.unix_ms = store.log.unix_ms.saturating_add_signed(error_ms);
+        assert_eq!(store.ask("HEXPIRETIME h FIELDS 1 b"), "*[:4000000000 ]", "{error_ms} ms");
+    }
+}
+
+#[test]
+fn httl_rounds_up() {
+    let mut store = with_due_fields(1);
+    store.ask("HPEXPIRE h 1001 FIELDS 1 b");
+    assert_eq!(store.ask("HTTL h FIELDS 1 b"), "*[:2 ]");
+}

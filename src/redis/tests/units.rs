@@ -144,12 +144,16 @@ fn a_blocked_command_ends_the_program_with_its_position_resolved() {
 
 #[test]
 fn scripts_cannot_ask_to_wait() {
-    let mut store = Store::default();
-    for (request, reply) in [
-        ("BLPOP l 0", "$-1"),
-        ("xread BLOCK 0 STREAMS x $", "-ERR xread command is not allowed with BLOCK option from scripts"),
-        ("XREAD STREAMS block $", "$-1"),
+    for (version, request, reply) in [
+        (5, "BLPOP l 0", "$-1"),
+        (5, "xread BLOCK 0 STREAMS x $", "-ERR xread command is not allowed with BLOCK option from scripts"),
+        (5, "XREAD STREAMS block $", "$-1"),
+        (6, "XREAD BLOCK 0 STREAMS x $", "$-1"),
+        (6, "XREADGROUP GROUP g c BLOCK 0 STREAMS x >", "$-1"),
     ] {
+        let mut store = Store::default();
+        store.log.upgrade(version);
+        store.ask("XGROUP CREATE x g $ MKSTREAM");
         let script = ["EVAL", "return redis.pcall(unpack(ARGV))", "0"].map(Bytes::from);
         assert_eq!(store.call([&script[..], &words(request)].concat()).to_string(), reply);
     }
@@ -212,4 +216,13 @@ fn receipt_request_keeps_its_released_bytes() {
     let program =
         Program { scripts: vec![("hash".into(), "1".repeat(40).into()), request.encode()], ..Program::default() };
     assert_eq!(Vec::from_iter(program.receipt_requests()), [request]);
+}
+
+#[test]
+fn lcs_names_its_limit() {
+    let mut store = Store::default();
+    store.ask("SETRANGE a 510 x");
+    assert_eq!(store.ask("LCS a a LEN"), ":511");
+    store.ask("SETRANGE b 511 x");
+    assert!(store.ask("LCS a b LEN").ends_with("at most 262144, as with 511 bytes each"));
 }

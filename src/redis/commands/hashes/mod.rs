@@ -28,22 +28,22 @@ use synod_proto::kv::Deadline;
 
 #[rustfmt::skip]
 pub(super) static COMMANDS: &[Spec] = &[
-    spec("hdel", -3, WRITE, ONE_KEY, hdel, "Removes fields"),
-    spec("hexists", 3, READ, ONE_KEY, hexists, "Returns whether a field exists"),
-    spec("hget", 3, READ, ONE_KEY, hget, "Returns the value of a field"),
-    spec("hgetall", 2, READ, ONE_KEY, all::<true, true>, "Returns all fields with their values"),
-    spec("hincrby", 4, WRITE | DENY_OOM, ONE_KEY, hincrby, "Adds an integer to a field"),
-    spec("hincrbyfloat", 4, WRITE | DENY_OOM, ONE_KEY, hincrbyfloat, "Adds a decimal number to a field"),
-    spec("hkeys", 2, READ, ONE_KEY, all::<true, false>, "Returns all fields"),
-    spec("hlen", 2, READ, ONE_KEY, |cx, args| Hash::open(cx, &args[0])?.len(cx).map(Reply::count), "Counts the fields"),
-    spec("hmget", -3, READ, ONE_KEY, hmget, "Returns the values of several fields"),
-    spec("hmset", -4, WRITE | DENY_OOM, ONE_KEY, |cx, args| set(cx, args, "hmset").map(|_| OK), "Sets fields"),
-    spec("hrandfield", -2, READ, ONE_KEY, hrandfield, "Returns random fields"),
-    spec("hscan", -3, READ, ONE_KEY, |cx, args| scan::collection(cx, args, Kind::Hash), "Returns the fields page by page"),
-    spec("hset", -4, WRITE | DENY_OOM, ONE_KEY, |cx, args| set(cx, args, "hset").map(Reply::count), "Sets fields and counts the new ones"),
-    spec("hsetnx", 4, WRITE | DENY_OOM, ONE_KEY, hsetnx, "Sets a field if it is absent"),
-    spec("hstrlen", 3, READ, ONE_KEY, hstrlen, "Returns the length of a field's value"),
-    spec("hvals", 2, READ, ONE_KEY, all::<false, true>, "Returns all values"),
+    spec("hdel key field...", -3, WRITE, ONE_KEY, hdel, "Removes fields"),
+    spec("hexists key field", 3, READ, ONE_KEY, hexists, "Returns whether a field exists"),
+    spec("hget key field", 3, READ, ONE_KEY, hget, "Returns the value of a field"),
+    spec("hgetall key", 2, READ, ONE_KEY, all::<true, true>, "Returns all fields with their values"),
+    spec("hincrby key field integer", 4, WRITE | DENY_OOM, ONE_KEY, hincrby, "Adds an integer to a field"),
+    spec("hincrbyfloat key field decimal", 4, WRITE | DENY_OOM, ONE_KEY, hincrbyfloat, "Adds a decimal number to a field"),
+    spec("hkeys key", 2, READ, ONE_KEY, all::<true, false>, "Returns all fields"),
+    spec("hlen key", 2, READ, ONE_KEY, |cx, args| Hash::open(cx, &args[0])?.len(cx).map(Reply::count), "Counts the fields"),
+    spec("hmget key field...", -3, READ, ONE_KEY, hmget, "Returns the values of several fields"),
+    spec("hmset key (field value)...", -4, WRITE | DENY_OOM, ONE_KEY, |cx, args| set(cx, args, "hmset").map(|_| OK), "Sets fields"),
+    spec("hrandfield key [count [WITHVALUES]]", -2, READ, ONE_KEY, hrandfield, "Returns random fields"),
+    spec("hscan key cursor [MATCH pattern] [COUNT count] [NOVALUES]", -3, READ, ONE_KEY, |cx, args| scan::collection(cx, args, Kind::Hash), "Returns the fields page by page"),
+    spec("hset key (field value)...", -4, WRITE | DENY_OOM, ONE_KEY, |cx, args| set(cx, args, "hset").map(Reply::count), "Sets fields and counts the new ones"),
+    spec("hsetnx key field value", 4, WRITE | DENY_OOM, ONE_KEY, hsetnx, "Sets a field if it is absent"),
+    spec("hstrlen key field", 3, READ, ONE_KEY, hstrlen, "Returns the length of a field's value"),
+    spec("hvals key", 2, READ, ONE_KEY, all::<false, true>, "Returns all values"),
 ];
 
 /// Runs HSET or HMSET, whose `name` is for the error message. Returns the number of new fields.

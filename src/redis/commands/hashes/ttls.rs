@@ -21,22 +21,22 @@ const NO_TTL: i64 = -1;
 
 #[rustfmt::skip]
 pub(in crate::commands) static COMMANDS: &[Spec] = &[
-    row("hexpire", -6, WRITE, |cx, args| expire(cx, args, Ex, "hexpire"), "Sets the TTL of fields in seconds"),
-    row("hexpireat", -6, WRITE, |cx, args| expire(cx, args, Exat, "hexpireat"), "Sets the expiry of fields as a Unix time in seconds"),
-    row("hexpiretime", -5, READ, |cx, args| show(cx, args, Exat), "Returns the expiry of fields as a Unix time in seconds"),
-    row("hgetdel", -5, WRITE, hgetdel, "Returns the values of fields, and removes them"),
-    row("hgetex", -5, WRITE, hgetex, "Returns the values of fields, and changes their TTL"),
-    row("hpersist", -5, WRITE, hpersist, "Removes the TTL of fields"),
-    row("hpexpire", -6, WRITE, |cx, args| expire(cx, args, Px, "hpexpire"), "Sets the TTL of fields in milliseconds"),
-    row("hpexpireat", -6, WRITE, |cx, args| expire(cx, args, Pxat, "hpexpireat"), "Sets the expiry of fields as a Unix time in milliseconds"),
-    row("hpexpiretime", -5, READ, |cx, args| show(cx, args, Pxat), "Returns the expiry of fields as a Unix time in milliseconds"),
-    row("hpttl", -5, READ, |cx, args| show(cx, args, Px), "Returns the TTL of fields in milliseconds"),
-    row("hsetex", -6, WRITE | DENY_OOM, hsetex, "Sets fields with a TTL"),
-    row("httl", -5, READ, |cx, args| show(cx, args, Ex), "Returns the TTL of fields in seconds"),
+    row("hexpire key seconds [NX|XX|GT|LT] FIELDS field-count field...", -6, WRITE, |cx, args| expire(cx, args, Ex, "hexpire"), "Sets the TTL of fields in seconds"),
+    row("hexpireat key unix-seconds [NX|XX|GT|LT] FIELDS field-count field...", -6, WRITE, |cx, args| expire(cx, args, Exat, "hexpireat"), "Sets the expiry of fields as a Unix time in seconds"),
+    row("hexpiretime key FIELDS field-count field...", -5, READ, |cx, args| show(cx, args, Exat), "Returns the expiry of fields as a Unix time in seconds"),
+    row("hgetdel key FIELDS field-count field...", -5, WRITE, hgetdel, "Returns the values of fields, and removes them"),
+    row("hgetex key [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|PERSIST] FIELDS field-count field...", -5, WRITE, hgetex, "Returns the values of fields, and changes their TTL"),
+    row("hpersist key FIELDS field-count field...", -5, WRITE, hpersist, "Removes the TTL of fields"),
+    row("hpexpire key ms [NX|XX|GT|LT] FIELDS field-count field...", -6, WRITE, |cx, args| expire(cx, args, Px, "hpexpire"), "Sets the TTL of fields in milliseconds"),
+    row("hpexpireat key unix-ms [NX|XX|GT|LT] FIELDS field-count field...", -6, WRITE, |cx, args| expire(cx, args, Pxat, "hpexpireat"), "Sets the expiry of fields as a Unix time in milliseconds"),
+    row("hpexpiretime key FIELDS field-count field...", -5, READ, |cx, args| show(cx, args, Pxat), "Returns the expiry of fields as a Unix time in milliseconds"),
+    row("hpttl key FIELDS field-count field...", -5, READ, |cx, args| show(cx, args, Px), "Returns the TTL of fields in milliseconds"),
+    row("hsetex key [FNX|FXX] [EX seconds|PX ms|EXAT unix-seconds|PXAT unix-ms|KEEPTTL] FIELDS field-count (field value)...", -6, WRITE | DENY_OOM, hsetex, "Sets fields with a TTL"),
+    row("httl key FIELDS field-count field...", -5, READ, |cx, args| show(cx, args, Ex), "Returns the TTL of fields in seconds"),
 ];
 
-const fn row(name: &'static str, arity: i8, flags: u8, run: Run, summary: &'static str) -> Spec {
-    spec(name, arity, flags, ONE_KEY, run, summary).since(Capability::Redis8)
+const fn row(usage: &'static str, arity: i8, flags: u8, run: Run, summary: &'static str) -> Spec {
+    spec(usage, arity, flags, ONE_KEY, run, summary).since(Capability::Redis8)
 }
 
 fn expire(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit, command: &str) -> Result<Reply, Error> {
@@ -89,7 +89,6 @@ fn set_deadlines<'a>(
 /// expires.
 fn show(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit) -> Result<Reply, Error> {
     let hash = Hash::open(cx, &args[0])?;
-    let origin = if unit.is_date() { cx.unix_ms() } else { 0 };
 
     let mut items = Items::new(cx);
     for name in only_fields(&args[1..])? {
@@ -99,7 +98,12 @@ fn show(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit) -> Result<R
             Some(deadline) if cx.is_due(deadline)? => ABSENT,
             Some(deadline) => {
                 let left_ms = deadline.0.saturating_sub(cx.now().0).max(1);
-                origin.saturating_add(left_ms).div_ceil(unit.milliseconds()) as i64
+                if unit.is_date() {
+                    // Two clocks make a date, so it can be slightly too late. Rounding up would turn that into a second.
+                    unit.round(cx.unix_ms().saturating_add(left_ms))
+                } else {
+                    left_ms.div_ceil(unit.milliseconds()) as i64
+                }
             }
         };
         items.push(&Reply::Number(shown));

@@ -12,7 +12,8 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
-pub use stored::counts;
+pub use header::parse as parse_header;
+pub use stored::{counts, library_of};
 
 use super::cache::{AtQuota, Flags, Script};
 use super::call;
@@ -38,15 +39,15 @@ const NOT_BUSY: Error = error::fixed("NOTBUSY No scripts in execution right now.
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
-    spec("fcall", -3, WRITE | NO_SCRIPT, Keys::Counted(2), |cx, args| fcall(cx, args, false), "Calls a function").since(Redis8),
-    spec("fcall_ro", -3, NO_SCRIPT, Keys::Counted(2), |cx, args| fcall(cx, args, true), "Calls a function that only reads").since(Redis8),
-    spec("function|delete", 3, WRITE | NO_SCRIPT, NO_KEY, delete, "Deletes a library").since(Redis8),
+    spec("fcall function key-count [key...] [argument...]", -3, WRITE | NO_SCRIPT, Keys::Counted(2), |cx, args| fcall(cx, args, false), "Calls a function").since(Redis8),
+    spec("fcall_ro function key-count [key...] [argument...]", -3, NO_SCRIPT, Keys::Counted(2), |cx, args| fcall(cx, args, true), "Calls a function that only reads").since(Redis8),
+    spec("function|delete library", 3, WRITE | NO_SCRIPT, NO_KEY, delete, "Deletes a library").since(Redis8),
     spec("function|dump", 2, NO_SCRIPT, NO_KEY, dump, "Returns all libraries in the binary format of Redis").since(Redis8),
-    spec("function|flush", -2, WRITE | NO_SCRIPT, NO_KEY, flush, "Deletes all libraries").since(Redis8),
+    spec("function|flush [ASYNC|SYNC]", -2, WRITE | NO_SCRIPT, NO_KEY, flush, "Deletes all libraries").since(Redis8),
     spec("function|kill", 2, NO_SCRIPT, NO_KEY, |_, _| Err(NOT_BUSY), "Has no effect: a function ends within its budget").since(Redis8),
-    spec("function|list", -2, NO_SCRIPT, NO_KEY, list, "Describes the libraries").since(Redis8),
-    spec("function|load", -3, WRITE | DENY_OOM | NO_SCRIPT, NO_KEY, load, "Stores a library").since(Redis8),
-    spec("function|restore", -3, WRITE | DENY_OOM | NO_SCRIPT, NO_KEY, restore, "Stores the libraries in a reply of FUNCTION DUMP").since(Redis8),
+    spec("function|list [LIBRARYNAME pattern] [WITHCODE]", -2, NO_SCRIPT, NO_KEY, list, "Describes the libraries").since(Redis8),
+    spec("function|load [REPLACE] code", -3, WRITE | DENY_OOM | NO_SCRIPT, NO_KEY, load, "Stores a library").since(Redis8),
+    spec("function|restore payload [APPEND|REPLACE|FLUSH]", -3, WRITE | DENY_OOM | NO_SCRIPT, NO_KEY, restore, "Stores the libraries in a reply of FUNCTION DUMP").since(Redis8),
     spec("function|stats", 2, NO_SCRIPT, NO_KEY, stats, "Counts the libraries and functions").since(Redis8),
 ];
 

@@ -11,7 +11,8 @@ const LIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/session/tests/against_r
 
 /// Commands up to Redis 8.0 that Synod lacks. A name includes its subcommands.
 const ABSENT: &[(&str, &str)] = &[
-    ("every node has all keys, so there is no cluster mode", "asking cluster readonly readwrite restore-asking"),
+    ("every node has all keys, so there is no cluster mode", "asking cluster readonly readwrite"),
+    ("the front takes it as another name of RESTORE, without a row of its own", "restore-asking"),
     ("a node does not connect to other servers for a client", "migrate"),
     ("databases are key prefixes", "swapdb"),
     ("users are in the users file", "acl"),

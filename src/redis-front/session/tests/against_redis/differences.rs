@@ -18,7 +18,7 @@ pub(super) const DIFFERENCES: &[Difference] = &[
     Read("BITCOUNT *", ":0", "-ERR *"),
     Read("BITPOS *", ":*", "-ERR *"),
     // Synod limits LCS to values of about 500 bytes each.
-    Read("LCS *", "*", "-ERR Insufficient memory*"),
+    Read("LCS *", "*", "-ERR the values are too long for LCS*"),
     // Redis keeps the form that a value had when it was changed.
     Read("OBJECT ENCODING *", "$*", "$*"),
     // The other nodes of a majority have every write.

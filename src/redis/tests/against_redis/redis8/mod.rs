@@ -19,6 +19,8 @@ impl Comparison for Redis8 {
         Write("*''*", "*", "-ERR a key must have*"),
         // The older commands keep the error texts of Redis 7.2.
         Read("XREAD *", "-ERR Unbalanced*", "-ERR Unbalanced*"),
+        // Synod rounds a date to the nearest second, and Redis rounds it up.
+        Read("HEXPIRETIME *", "*:4102444801 *", "*:4102444800 *"),
     ];
     const SEQUENCES: u64 = 500;
     const ENDED_EARLY_MAX: u64 = 60;
