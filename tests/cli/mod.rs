@@ -10,6 +10,7 @@ mod export;
 mod history;
 mod install;
 mod lease;
+mod libraries;
 mod lock;
 mod merge;
 mod ready;

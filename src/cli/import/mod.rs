@@ -11,6 +11,7 @@
 //! * `loads`: the parts of a collection. `large`: writing one of several parts. `merge`: adding to collections that exist.
 //! * `requests`: the requests of the last two. `advice`: the commands that the import suggests. `cache`: keys that may be evicted.
 //! * `space`: whether a large collection fits the quota. `gate`: whether the cluster knows field TTLs.
+//! * `libraries`: the key that holds the libraries of Redis functions.
 
 mod advice;
 mod cache;
@@ -20,6 +21,7 @@ mod foreign;
 mod gate;
 mod input;
 mod large;
+mod libraries;
 mod loads;
 mod merge;
 mod rdb;
@@ -37,6 +39,7 @@ use clap::Args;
 use entry::Entry;
 use gate::Gate;
 use input::Input;
+use libraries::LibraryImporter;
 use merge::{ListEnd, Merged, Merger};
 use serde_json::json;
 use std::ffi::OsString;
@@ -52,6 +55,7 @@ use synod_command::console::{Progress, counted, print_error, report, signals};
 use synod_command::render::quote;
 use synod_command::text;
 use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_redis::database::LIBRARIES;
 use writer::{Changes, Skipped, Writer};
 
 /// Import a Synod, etcd or Consul export, or a Redis dump; existing keys are overwritten, and others are kept
@@ -135,10 +139,11 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
         Writer::new(global, args.if_absent)?
     };
     let mut merger = args.merge.then(|| Merger::new(global, args)).transpose()?;
+    let mut libraries = LibraryImporter::new(global, args);
 
     let open_line = on_interrupt(Advice::new(global, args), args.from_line, progress.eraser())?;
     let mut namesake = None;
-    let written = write(&mut input, args, (&mut writer, &mut merger), &mut namesake, |done, line| {
+    let written = write(&mut input, args, (&mut writer, &mut merger, &mut libraries), &mut namesake, |done, line| {
         open_line.store(line, Ordering::SeqCst);
         progress.show(|| match total {
             Some(total) => format!("{done} of {total} {unit}s"),
@@ -157,7 +162,7 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
 
     let merged = merger.map(Merger::close).unwrap_or_default();
     writer.cache.warn();
-    let code = conclude(global, args, &writer, &merged, unit, stopped);
+    let code = conclude(global, args, &writer, &merged, libraries.left_out, unit, stopped);
     let has_no_entry = writer.written() + writer.kept() + merged.entries() == 0;
     if has_no_entry && let Some(hint) = namesake {
         print_error(&hint);
@@ -229,7 +234,7 @@ fn on_interrupt(
 fn write(
     input: &mut Input,
     args: &ImportArgs,
-    (writer, merger): (&mut Writer, &mut Option<Merger>),
+    (writer, merger, libraries): (&mut Writer, &mut Option<Merger>, &mut LibraryImporter<'_>),
     namesake: &mut Option<String>,
     mut show: impl FnMut(u64, u64),
 ) -> io::Result<Option<Stopped>> {
@@ -252,10 +257,8 @@ fn write(
                 {
                     *namesake = other_database(key.as_bytes(), &entry.key);
                 }
-                match (args.select(entry), merger.as_mut()) {
-                    (Some(entry), Some(merger)) => merger.add(writer, number, entry)?,
-                    (Some(entry), None) => writer.add(number, entry)?,
-                    (None, _) => {}
+                if let Some(entry) = args.select(entry) {
+                    add(writer, merger, libraries, number, entry)?;
                 }
                 next = number + 1;
             }
@@ -275,6 +278,27 @@ fn write(
     Ok(Some(Stopped { line, why: bad }))
 }
 
+fn add(
+    writer: &mut Writer,
+    merger: &mut Option<Merger>,
+    libraries: &mut LibraryImporter<'_>,
+    line: u64,
+    entry: Entry,
+) -> io::Result<()> {
+    if entry.key == LIBRARIES {
+        // An earlier line may have the same key, and requests in flight would time out meanwhile.
+        finish(writer, merger)?;
+        if writer.failure().is_none() && libraries.import(writer, line, &entry)? {
+            return Ok(());
+        }
+    }
+
+    match merger {
+        Some(merger) => merger.add(writer, line, entry),
+        None => writer.add(line, entry),
+    }
+}
+
 fn finish(writer: &mut Writer, merger: &mut Option<Merger>) -> io::Result<()> {
     writer.finish()?;
     merger.as_mut().map_or(Ok(()), |merger| merger.merge_existing(writer))
@@ -286,6 +310,7 @@ fn conclude(
     args: &ImportArgs,
     writer: &Writer,
     merged: &Merged,
+    libraries_left_out: u64,
     unit: &str,
     stopped: Option<Stopped>,
 ) -> Exit {
@@ -309,6 +334,9 @@ fn conclude(
                     object["not_merged"] = merged.conflict_count.into();
                     object["partly_merged"] = merged.differing_count.into();
                 }
+                if libraries_left_out > 0 {
+                    object["libraries_left_out"] = libraries_left_out.into();
+                }
                 format!("{object}\n")
             }
             Output::Text => format!("{words}\n"),
@@ -320,7 +348,11 @@ fn conclude(
         }
         report(output.as_bytes());
         let lacks_key = args.key.is_some() && written + kept == 0;
-        return if lacks_key || merged.conflict_count > 0 { Exit::No } else { Exit::Done };
+        return if lacks_key || merged.conflict_count > 0 || libraries_left_out > 0 {
+            Exit::No
+        } else {
+            Exit::Done
+        };
     };
 
     let code = match writer.failure() {

@@ -172,6 +172,16 @@ impl Writer {
         self.kept
     }
 
+    /// Counts a collection that the caller has imported itself, or has left out because it exists.
+    pub(super) fn count_collection(&mut self, is_written: bool) {
+        if is_written {
+            self.written += 1;
+            self.changes.collections += 1;
+        } else {
+            self.kept += 1;
+        }
+    }
+
     pub(super) fn skipped(&self) -> &Skipped {
         &self.skipped
     }

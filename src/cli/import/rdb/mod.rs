@@ -15,10 +15,11 @@ use synod_command::console::counted;
 use synod_command::render::quote;
 use synod_proto::kv::Ttl;
 use synod_redis::dump::{Content, ExpiringHash};
+use synod_redis::lua::functions::parse_header;
 use synod_redis::rdb::{self, Source};
 use synod_redis::{DATE_MS_MAX, database};
 
-/// Maximum number of unsupported keys that the warnings name.
+/// Maximum number of unsupported keys, and of libraries, that the warnings name.
 const NAMED_MAX: usize = 1000;
 /// The first format with a checksum.
 const CHECKSUM_VERSION: u32 = 5;
@@ -42,6 +43,12 @@ pub(super) fn begins_with(head: &[u8]) -> bool {
     matches!(head, [b'R', b'E', b'D', b'I', b'S', b'0'..=b'9', b'0'..=b'9', ..]) || head.starts_with(b"VALKEY0")
 }
 
+/// The quoted name of a library. If Synod would refuse the library, its beginning stands for the name.
+fn library_name(text: &[u8]) -> String {
+    let name = parse_header(text).map_or(&text[..text.len().min(40)], |(name, _)| name);
+    quote(name)
+}
+
 pub(super) struct Dump<R> {
     source: Source<R>,
     version: u32,
@@ -50,7 +57,8 @@ pub(super) struct Dump<R> {
     number: u64,
     now_unix_ms: u64,
     expired: u64,
-    has_libraries: bool,
+    /// The quoted names of the first libraries of functions, which only a node can load.
+    libraries: Vec<String>,
     modules: u64,
     skips_unsupported: bool,
     /// The number of keys that were left out as unsupported, and a warning for each of the first ones.
@@ -77,7 +85,7 @@ impl<R: BufRead> Dump<R> {
             number: 0,
             now_unix_ms,
             expired: 0,
-            has_libraries: false,
+            libraries: Vec::new(),
             modules: 0,
             skips_unsupported,
             skipped: (0, Vec::new()),
@@ -113,8 +121,11 @@ impl<R: BufRead> Dump<R> {
                 append_only::REMEDY
             )
         });
-        let libraries = self.has_libraries.then(|| {
-            "left out the libraries of Redis Functions: copy them with FUNCTION DUMP and FUNCTION RESTORE".to_string()
+        let libraries = (!self.libraries.is_empty()).then(|| {
+            let names = self.libraries.join(", ");
+            format!(
+                "left out the libraries of Redis Functions ({names}): copy them with FUNCTION DUMP and FUNCTION RESTORE"
+            )
         });
 
         self.skipped.1.iter().cloned().chain(left_out).chain(libraries).chain(later).collect()
@@ -186,8 +197,10 @@ impl<R: BufRead> Dump<R> {
                 FREQUENCY => _ = source.byte()?,
                 METADATA => self.is_base |= [source.string()?, source.string()?] == [&b"aof-base"[..], b"1"],
                 rdb::LIBRARY => {
-                    source.string()?;
-                    self.has_libraries = true;
+                    let text = source.string()?;
+                    if self.libraries.len() < NAMED_MAX {
+                        self.libraries.push(library_name(&text));
+                    }
                 }
                 MODULE_DATA => {
                     rdb::skip_module_data(source)?;

@@ -274,7 +274,7 @@ fn a_group_at_either_end_of_a_stream_in_the_first_format_knows_how_much_it_has_r
 
 #[test]
 fn libraries_are_left_out_with_a_warning() {
-    let (entries, warnings) = entries(&dump_of(b"\xf5\x04code\x00\x01k\x01v"), 0).unwrap();
+    let (entries, warnings) = entries(&dump_of(b"\xf5\x04code\xf5\x10#!lua name=shop\n\x00\x01k\x01v"), 0).unwrap();
     assert_eq!(entries.len(), 1);
-    assert!(warnings[0].starts_with("left out the libraries"), "{warnings:?}");
+    assert!(warnings[0].starts_with(r#"left out the libraries of Redis Functions ("code", "shop")"#), "{warnings:?}");
 }

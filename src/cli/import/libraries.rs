@@ -1,0 +1,260 @@
+//! Imports libraries of Redis functions one by one, although they share the key [`LIBRARIES`].
+//!
+//! The saved libraries are compared with the live ones, and those that change are written together. That write requires the
+//! version that was read, so it loses no library that another client loads meanwhile. But such a write can only add fields,
+//! and has a limited size. Otherwise the key is replaced as a whole, on which no condition is possible.
+
+use super::ImportArgs;
+use super::advice::Advice;
+use super::entry::Entry;
+use super::large::{self, Replacer};
+use super::loads::Loads;
+use super::requests::{Requests, Stop, refusal, write};
+use super::writer::Writer;
+use crate::cli::Global;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::io;
+use std::num::NonZeroU64;
+use synod_client::{Cause, End};
+use synod_command::render::quote;
+use synod_engine::kv::Tree;
+use synod_proto::kv::{Answer, Load, Ttl};
+use synod_proto::wire::{Code, RequestOp};
+use synod_redis::database::LIBRARIES;
+use synod_redis::dump::Content;
+use synod_redis::layout::Kind;
+use synod_redis::lua::functions::library_of;
+
+/// The fields of each library, by its name.
+type ByName<'a> = BTreeMap<&'a [u8], BTreeMap<&'a [u8], &'a [u8]>>;
+
+/// What the key holds in the cluster.
+enum Live {
+    Absent,
+    Hash { fields: Tree, version: u64 },
+    OtherType,
+}
+
+/// What an import does to the live libraries.
+#[derive(Default)]
+struct Plan<'a> {
+    /// The saved libraries that are new, or replace another version.
+    changed: ByName<'a>,
+    /// A sentence for each library that is replaced or left out.
+    notes: Vec<String>,
+    /// The number of libraries that are left out, because another library has one of their functions.
+    conflicts: u64,
+}
+
+/// Imports the entries whose key is [`LIBRARIES`].
+pub(super) struct LibraryImporter<'a> {
+    global: &'a Global,
+    args: &'a ImportArgs,
+    /// The number of libraries that could not be loaded. `--if-absent` leaves them out on purpose, so it counts none.
+    pub(super) left_out: u64,
+}
+
+impl<'a> LibraryImporter<'a> {
+    pub(super) fn new(global: &'a Global, args: &'a ImportArgs) -> LibraryImporter<'a> {
+        LibraryImporter { global, args, left_out: 0 }
+    }
+
+    /// Imports an entry, while `writer` has nothing in flight. A failed request becomes the failure of `writer`. Returns
+    /// `false` if the entry must be written like any other, because the key holds other data than libraries.
+    pub(super) fn import(&mut self, writer: &mut Writer, line: u64, entry: &Entry) -> io::Result<bool> {
+        match self.try_import(writer, entry) {
+            Ok(is_handled) => return Ok(is_handled),
+            Err(Stop::Request(end)) => writer.fail_at(line, end),
+            Err(Stop::Io(error)) => return Err(error),
+        }
+        Ok(true)
+    }
+
+    fn try_import(&mut self, writer: &mut Writer, entry: &Entry) -> Result<bool, Stop> {
+        let mut requests = Requests::new(self.global).map_err(Stop::Io)?;
+        let (live_fields, version) = match read(&mut requests)? {
+            Live::Absent => (Tree::default(), None),
+            Live::Hash { fields, version } => (fields, NonZeroU64::new(version)),
+            Live::OtherType => return Ok(false),
+        };
+        let live = by_name(&live_fields);
+
+        let Some(saved) = saved_libraries(entry) else {
+            if !live.is_empty() {
+                self.leave_out_other_data(writer);
+            }
+            return Ok(!live.is_empty());
+        };
+
+        let overwrites = !self.args.if_absent && !self.args.merge;
+        let plan = Plan::new(saved, &live, overwrites);
+        if !plan.changed.is_empty() {
+            self.write(&mut requests, &plan.changed, &live_fields, version)?;
+        }
+
+        let progress = self.global.progress();
+        for note in &plan.notes {
+            progress.print_error(note);
+        }
+        if !self.args.if_absent {
+            self.left_out += plan.conflicts;
+        }
+        writer.count_collection(!plan.changed.is_empty() || overwrites && plan.conflicts == 0);
+        Ok(true)
+    }
+
+    fn leave_out_other_data(&mut self, writer: &mut Writer) {
+        let progress = self.global.progress();
+        let key = quote(LIBRARIES);
+        progress.print_error(&format!("left out {key}, which has other data in the file and libraries in the cluster"));
+        progress.print_error(&Advice::new(self.global, self.args).to_rename(LIBRARIES));
+        self.left_out += u64::from(!self.args.if_absent);
+        writer.count_collection(false);
+    }
+
+    /// Writes the `changed` libraries. `live` has the fields of the key at `version`; `None`: it was absent.
+    fn write(
+        &self,
+        requests: &mut Requests,
+        changed: &ByName<'_>,
+        live: &Tree,
+        version: Option<NonZeroU64>,
+    ) -> Result<(), Stop> {
+        let mut added = Tree::default();
+        for (field, value) in changed.values().flatten() {
+            added.insert(field, value);
+        }
+
+        let mut whole = added.clone();
+        for (field, value) in live.iter() {
+            if library_of(field, value).is_none_or(|name| !changed.contains_key(name)) {
+                whole.insert(field, value);
+            }
+        }
+
+        let only_adds = live.iter().all(|(field, _)| whole.contains(field));
+        let whole = entry_of(whole);
+        let addition = single_load(&entry_of(added));
+        let load = match addition {
+            Some(load) if only_adds && version.is_some() => Some(Load { continues: version, ttl: Ttl::Keep, ..load }),
+            _ => single_load(&whole),
+        };
+        if let Some(load) = load {
+            let done = requests.run(write(Load { if_absent: version.is_none(), ..load }))?;
+            return if matches!(done.answer, Answer::Written { .. }) {
+                Ok(())
+            } else {
+                Err(changed_meanwhile())
+            };
+        }
+
+        let mut replacer = Replacer::new(self.global, version.is_none()).map_err(Stop::Io)?;
+        match replacer.write(&whole).map_err(Stop::Io)? {
+            large::Outcome::Written => Ok(()),
+            large::Outcome::Exists | large::Outcome::Interrupted => Err(changed_meanwhile()),
+            large::Outcome::Failed { end, .. } => Err(Stop::Request(end)),
+        }
+    }
+}
+
+impl<'a> Plan<'a> {
+    fn new(saved: ByName<'a>, live: &ByName<'_>, overwrites: bool) -> Plan<'a> {
+        let mut plan = Plan::default();
+        for (name, fields) in saved {
+            match live.get(name) {
+                Some(live_fields) if *live_fields == fields => {}
+                Some(_) if !overwrites => {
+                    plan.notes.push(format!("left out the library {}, because another version exists", quote(name)));
+                }
+                _ => _ = plan.changed.insert(name, fields),
+            }
+        }
+
+        // A library that is left out keeps the functions of its live version, which can exclude a further one.
+        while let Some((name, note)) = plan.first_conflict(live) {
+            plan.changed.remove(name);
+            plan.notes.push(note);
+            plan.conflicts += 1;
+        }
+
+        let replaced = plan.changed.keys().filter(|name| live.contains_key(*name));
+        plan.notes.extend(replaced.map(|name| format!("replaced the library {}", quote(name))));
+        plan
+    }
+
+    /// Finds a changed library with a function whose name belongs to a live library that stays. Returns its name and a note.
+    fn first_conflict(&self, live: &ByName<'_>) -> Option<(&'a [u8], String)> {
+        let staying = live.iter().filter(|(name, _)| !self.changed.contains_key(*name));
+        let owners =
+            BTreeMap::from_iter(staying.flat_map(|(name, fields)| fields.keys().map(move |field| (field, name))));
+
+        self.changed.iter().find_map(|(name, fields)| {
+            let (field, owner) = fields.keys().find_map(|field| owners.get_key_value(field))?;
+            let function = field.splitn(2, |byte| *byte == b':').last()?;
+            let [library, function, owner] = [*name, function, **owner].map(quote);
+            Some((
+                *name,
+                format!("left out the library {library}, because {owner} already has the function {function}"),
+            ))
+        })
+    }
+}
+
+fn read(requests: &mut Requests) -> Result<Live, Stop> {
+    let mut fields = Tree::default();
+    let mut version = 0;
+    loop {
+        let op = RequestOp::Elements { key: Bytes::from_static(LIBRARIES), version, rank: fields.len() as u64 };
+        let page = match requests.run(op).map(|done| done.answer) {
+            Ok(Answer::Elements(page)) if page.kind == Kind::Hash as u8 => page,
+            Ok(Answer::Elements(_)) => return Ok(Live::OtherType),
+            Ok(_) if version == 0 => return Ok(Live::Absent),
+            // The node has dropped the version that was being read.
+            Ok(_) => return Err(changed_meanwhile()),
+            Err(Stop::Request(End::NotDone(failure))) if failure.cause == Cause::Code(Code::WrongType) => {
+                return Ok(Live::OtherType);
+            }
+            Err(stop) => return Err(stop),
+        };
+
+        version = page.version;
+        for (field, value) in &page.elements {
+            fields.insert(field, value);
+        }
+        if fields.len() as u64 >= page.total {
+            return Ok(Live::Hash { fields, version });
+        }
+    }
+}
+
+/// `None`: the entry holds other data, also if that stands beside libraries.
+fn saved_libraries(entry: &Entry) -> Option<ByName<'_>> {
+    let Content::Collection(Kind::Hash, fields) = &entry.content else { return None };
+    fields.iter().all(|(field, value)| library_of(field, value).is_some()).then(|| by_name(fields))
+}
+
+fn by_name(fields: &Tree) -> ByName<'_> {
+    let mut libraries = ByName::new();
+    for (field, value) in fields.iter() {
+        if let Some(name) = library_of(field, value) {
+            libraries.entry(name).or_default().insert(field, value);
+        }
+    }
+    libraries
+}
+
+fn entry_of(fields: Tree) -> Entry {
+    Entry { key: Bytes::from_static(LIBRARIES), content: Content::Collection(Kind::Hash, fields), ttl: Ttl::Never }
+}
+
+/// `None`: the entry needs several loads.
+fn single_load(entry: &Entry) -> Option<Load> {
+    let mut loads = Loads::of(entry);
+    let first = loads.next();
+    if loads.next().is_some() { None } else { first }
+}
+
+fn changed_meanwhile() -> Stop {
+    Stop::Request(refusal(Code::Refused, "another client has changed the libraries while they were imported"))
+}

@@ -1,0 +1,112 @@
+//! `synod import` of libraries of Redis functions, into a cluster that has some.
+
+use crate::support::redis::{REDIS_FLAGS, Redis};
+use crate::support::run::{Ran, Run};
+use crate::support::{TestCluster, start_cluster};
+
+struct Store {
+    cluster: TestCluster,
+    redis: Redis,
+    /// The length of a comment in each library.
+    padding: usize,
+}
+
+impl Store {
+    fn start() -> Store {
+        let cluster = start_cluster(1, &REDIS_FLAGS);
+        let redis = Redis::connect(cluster.redis_address(1));
+        Store { cluster, redis, padding: 0 }
+    }
+
+    /// Replaces all libraries, and returns their export. In `shop 2 buy, …`, the function `buy` of `shop` returns 2.
+    fn fill(&mut self, libraries: &str) -> String {
+        assert_eq!(self.redis.ask("FUNCTION FLUSH"), "+OK");
+        for library in libraries.split(", ") {
+            let words = Vec::from_iter(library.split(' '));
+            let mut code = format!("#!lua name={}\n--{}\n", words[0], "-".repeat(self.padding));
+            for function in &words[2..] {
+                code += &format!("redis.register_function('{function}', function() return {} end)\n", words[1]);
+            }
+            assert!(self.redis.call(&["FUNCTION", "LOAD", &code]).starts_with('$'), "{library}");
+        }
+        self.export()
+    }
+
+    fn export(&self) -> String {
+        self.cluster.synod(["export"]).run().ok().parts().1
+    }
+
+    /// Imports `saved` over `live`, and checks that exactly the `expected` libraries result.
+    #[track_caller]
+    fn import(&mut self, flags: &[&str], [saved, live, expected]: [&str; 3]) -> Ran {
+        let saved = self.fill(saved);
+        let expected = self.fill(expected);
+        self.fill(live);
+
+        let ran = self.cluster.synod([&["import", "-"], flags].concat()).run_with(&saved);
+        assert!(self.export() == expected, "{flags:?}: {}", ran.stderr);
+        ran
+    }
+}
+
+#[test]
+fn other_libraries_stay() {
+    let mut store = Store::start();
+    for flags in [&[][..], &["--if-absent"], &["--merge"]] {
+        let ran = store
+            .import(flags, ["shop 1 buy, same 1 s", "billing 1 pay, same 1 s", "billing 1 pay, same 1 s, shop 1 buy"]);
+        assert_eq!(ran.ok().stderr, "");
+    }
+}
+
+#[test]
+fn replaced_library_is_named() {
+    let mut store = Store::start();
+    // The last library needs several writes.
+    for (padding, new) in [(0, "shop 2 buy sell"), (0, "shop 2 buy"), (300_000, "shop 2 buy rent")] {
+        store.padding = padding;
+        let ran = store.import(&[], [new, "billing 1 pay, shop 1 buy sell", &format!("billing 1 pay, {new}")]);
+        ran.reports(0, r#"replaced the library "shop""#);
+    }
+}
+
+#[test]
+fn versions_are_never_mixed() {
+    let mut store = Store::start();
+    for flag in ["--if-absent", "--merge"] {
+        let ran = store.import(&[flag], ["mail 1 send, shop 2 buy rent", "shop 1 buy", "mail 1 send, shop 1 buy"]);
+        ran.reports(0, r#"left out the library "shop", because another version exists"#);
+    }
+}
+
+#[test]
+fn function_can_move_between_imported_libraries() {
+    let saved = "cart 2 buy, shop 2 sell";
+    Store::start().import(&[], [saved, "shop 1 buy sell", saved]).ok();
+}
+
+#[test]
+fn library_with_a_taken_function_is_left_out() {
+    // `shop` cannot be replaced, so it keeps the function that `cart` needs.
+    let live = "billing 1 pay, shop 1 buy";
+    let libraries = ["cart 2 buy, mail 2 send, shop 2 PAY", live, &format!("{live}, mail 2 send")];
+    let ran = Store::start().import(&["--output", "json"], libraries);
+    let ran = ran.reports(1, r#"left out the library "shop", because "billing" already has the function "pay""#);
+    assert!(ran.stderr.contains(r#""cart", because "shop""#), "{}", ran.stderr);
+    assert_eq!(ran.json()["libraries_left_out"], 2);
+}
+
+#[test]
+fn other_data_does_not_replace_libraries() {
+    let mut store = Store::start();
+    let line = r#"{"key":"__db__:functions","value":"mine"}"#;
+    let live = store.fill("billing 1 pay");
+    store.cluster.synod(["import", "-"]).run_with(line).reports(1, "to import it under another key");
+    assert_eq!(store.export(), live);
+
+    store.redis.ask("FUNCTION FLUSH");
+    store.cluster.synod(["import", "-"]).run_with(line).ok();
+    assert_eq!(store.export().trim(), line);
+    store.cluster.synod(["import", "-"]).run_with(&live).ok();
+    assert_eq!(store.export(), live);
+}
