@@ -17,7 +17,8 @@
 #   SYNOD_EVICT              the keys that are a cache (docs/cache.md)
 #   SYNOD_REDIS_REDELIVER    the lists that are job queues (docs/redis-failover.md)
 #   SYNOD_REDIS_KEYSPACE_EVENTS
-#                            what notify-keyspace-events is in a redis.conf, such as Ex
+#                            what notify-keyspace-events is in a redis.conf, such as Ex. A value with a dollar sign needs
+#                            single quotes
 #   SYNOD_REDIS_TIMEOUT      how long a Redis command waits for a majority
 #   ARCHIVE_DIR              the archive's directory. Create it first, because the archiver cannot write to one that
 #                            Docker creates
