@@ -82,6 +82,17 @@ impl Scenario {
         Scenario::with(nodes, Options { read_lease: Some(length), ..Options::new(seed) })
     }
 
+    /// A cluster that the first `founders` nodes found. The others list all nodes, and wait until they are added.
+    pub fn with_spares(founders: usize, nodes: usize, seed: u64) -> Scenario {
+        let mut scenario = Scenario::new(nodes, seed);
+        let cluster = &mut scenario.world.cluster;
+        cluster.shared.checks.borrow_mut().set_founders(founders);
+        for node in &mut cluster.nodes[..founders] {
+            node.set_list(founders);
+        }
+        scenario
+    }
+
     /// A cluster whose clients may put the same value twice, which the checker would take for one put that has run twice.
     pub fn with_equal_values(nodes: usize, seed: u64) -> Scenario {
         let overlook = ["run-writes-once".into()].into();
@@ -423,16 +434,23 @@ impl Scenario {
         self.request_members(MembersOp::Change { add, remove: remove.to_vec() });
     }
 
+    /// Asks the leader to replace the voters `old` by `new` ones, in one change.
+    pub fn replace_voters(&mut self, old: &[NodeId], new: &[NodeId]) {
+        let voter = |node: &NodeId| NewMember { node: *node, address: format!("{node}:7001"), role: MemberRole::Voter };
+        self.request_members(MembersOp::Change { add: new.iter().map(voter).collect(), remove: old.to_vec() });
+    }
+
     /// Asks the leader to remove members.
     pub fn remove_members(&mut self, nodes: &[NodeId]) {
         self.request_members(MembersOp::Change { add: Vec::new(), remove: nodes.to_vec() });
     }
 
     fn request_members(&mut self, op: MembersOp) {
-        let leader = self.leader().expect("the cluster has a leader");
+        // Spare nodes follow nobody, so a leader may have no majority of all nodes.
+        let leader = self.leader().map(place).or(self.world.cluster.leader()).expect("the cluster has a leader");
         let change = MembersRequest { config: self.configuration().number, op };
         let request = Frame::Request(Request::without_session(RequestOp::Members(Box::new(change))));
-        let sent = self.world.cluster.send_as_operator(place(leader), "a change", frame::encode_to_bytes(&request, 1));
+        let sent = self.world.cluster.send_as_operator(leader, "a change", frame::encode_to_bytes(&request, 1));
         self.check(sent);
     }
 

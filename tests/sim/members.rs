@@ -89,3 +89,43 @@ fn change_finishes_without_a_voter_that_it_does_not_need() {
     fail_between_the_steps(7, &[ONE], LEADER, Failure::Kill);
     fail_between_the_steps(8, &[LEADER, ONE], ONE, Failure::HangingDisk);
 }
+
+/// Moves a cluster of one node to three new ones, which have met each other before. Returns their generations.
+fn move_to_new_nodes(seed: u64, restarted: &[NodeId]) -> [u32; 3] {
+    eprintln!("seed {seed}, restarted {restarted:?}");
+    let new = [2, 3, 4].map(NodeId);
+    let mut cluster = Scenario::with_spares(1, 4, seed);
+    cluster.change_settings(|settings| settings.progress_every = SECOND / 10);
+    cluster.run_for(2 * SECOND);
+    for node in restarted {
+        cluster.kill(*node);
+        cluster.start(*node);
+    }
+    cluster.run_for(SECOND);
+
+    // Only a founded node compares incarnations, so the new ones must connect again before they are promoted.
+    cluster.replace_voters(&[NodeId(1)], &new);
+    cluster.run_for(SECOND);
+    for node in new {
+        cluster.kill(node);
+        cluster.start(node);
+    }
+
+    let has_moved = |cluster: &Scenario| cluster.configuration().ids(MemberRole::Voter) == new;
+    assert!(cluster.run_until(PROMOTED_WITHIN, has_moved).is_some(), "seed {seed}: the new nodes never vote");
+    assert!(cluster.served(Served::ByAny, PATIENCE).is_some(), "seed {seed}");
+    new.map(|node| cluster.machine(node).expect("the node runs").identity().incarnation().generation)
+}
+
+/// A node without a roster takes a new incarnation at every start, so each of them remembers outdated ones of the others.
+#[test]
+fn new_nodes_that_have_restarted_become_voters() {
+    for seed in 0..3 {
+        move_to_new_nodes(seed, &[2, 3, 4].map(NodeId));
+    }
+}
+
+#[test]
+fn new_nodes_keep_their_incarnation_if_a_peer_has_restarted() {
+    assert_eq!(move_to_new_nodes(0, &[NodeId(4)]), [1, 1, 2]);
+}

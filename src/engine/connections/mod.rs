@@ -325,7 +325,9 @@ impl Connections {
             let is_trusted = is_peer && self.security.check(&hello.kind, &state.channel).is_ok();
             if code == ErrorCode::WrongCluster && !state.is_guess {
                 actions.push(Action::Deliver(Input::Hello { from: peer, hello, dialled: false }));
-            } else if matches!(code, ErrorCode::UnknownNode | ErrorCode::NotAllowed) && is_trusted {
+            } else if is_trusted
+                && matches!(code, ErrorCode::UnknownNode | ErrorCode::NotAllowed | ErrorCode::WrongIncarnation)
+            {
                 actions.push(Action::Deliver(Input::Excluded { hello }));
             }
             return;

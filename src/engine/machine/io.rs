@@ -57,7 +57,7 @@ pub enum Input {
         dialled: bool,
     },
     /// The HELLO of a dialled peer that `check_hello` refused, because one of the two nodes is no member, or is new and
-    /// less secure.
+    /// less secure, or because the peer has an unexpected incarnation.
     Excluded { hello: Hello },
     /// This node requires TLS, and something without TLS has answered its dial to `peer`.
     NoTls { peer: NodeId },

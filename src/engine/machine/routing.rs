@@ -142,7 +142,7 @@ impl Machine {
                 }
             }
             Input::Excluded { hello } => {
-                consensus.identity.on_excluded(&hello);
+                consensus.on_excluded(&hello, state, directives);
                 if let Some((peer, weakness)) = consensus.identity.weakness_of(&hello) {
                     reports.on_weakness(now, peer, weakness, consensus.replica.membership());
                 }

@@ -89,9 +89,15 @@ impl Configurations {
 impl Checks {
     /// The cluster is founded by the first `founders` nodes, and has this α.
     pub(crate) fn with_members(mut self, founders: usize, alpha: u64) -> Checks {
-        self.configurations = Configurations { alpha, ..Configurations::new(founders) };
-        self.time.is_single_voter = founders == 1;
+        self.set_alpha(alpha);
+        self.set_founders(founders);
         self
+    }
+
+    /// Only the first `founders` nodes found the cluster. No node has started yet.
+    pub(crate) fn set_founders(&mut self, founders: usize) {
+        self.configurations = Configurations { alpha: self.configurations.alpha, ..Configurations::new(founders) };
+        self.time.is_single_voter = founders == 1;
     }
 
     /// All nodes restart with this α. No change of members may be in progress.

@@ -98,6 +98,13 @@ impl Consensus {
         }
     }
 
+    /// This node has refused the HELLO of a peer that it has dialled.
+    pub(in crate::machine) fn on_excluded(&mut self, hello: &Hello, state: &State, directives: &mut Vec<Directive>) {
+        self.identity.on_excluded(hello);
+        let records = self.identity.end_mutual_refusal(hello, self.out.written());
+        self.append(records, state, directives);
+    }
+
     /// A peer confirms the roster on its disk.
     pub(in crate::machine) fn on_roster(
         &mut self,

@@ -4,8 +4,9 @@
 
 use super::{Identity, Records};
 use synod_paxos::{Ballot, Incarnation, NodeId, Slot, Start};
-use synod_proto::wire::Record;
-use synod_proto::wire::hello::NodeHello;
+use synod_proto::wire::hello::{HelloKind, NodeHello};
+use synod_proto::wire::message::ErrorCode;
+use synod_proto::wire::{Hello, Record};
 
 impl Identity {
     /// Checks that the data directory contains the incarnation and start that a peer remembers
@@ -38,6 +39,28 @@ impl Identity {
             return None;
         }
         self.state_loss.check_remembered(from, (told, start), info, self.members.newest(), written)
+    }
+
+    /// Lets a learner take a new incarnation if a peer that it refuses remembers another one of it.
+    ///
+    /// New members that restart before they are added may each remember an earlier incarnation of the other. Both then
+    /// refuse the HELLO that would tell them so. Voters need no such rule: the configuration names their incarnations.
+    pub(in crate::machine) fn end_mutual_refusal(&mut self, hello: &Hello, written: u64) -> Records {
+        let HelloKind::Node(peer) = &hello.kind else { return Records::new() };
+        let is_refused = matches!(self.check_hello(hello), Err((ErrorCode::WrongIncarnation, _)));
+        if !is_refused || !peer.founded {
+            return Records::new();
+        }
+
+        let is_voter = self.members.newest().voters.contains(&self.info.node);
+        let remembers_another = peer.remembered.is_some_and(|(incarnation, _)| incarnation != self.info.incarnation);
+        if is_voter || !remembers_another {
+            return Records::new();
+        }
+
+        let mut records = Records::from_iter(self.check_own_memory(peer.node, peer, written));
+        records.extend(self.take_incarnation(written + records.len() as u64));
+        records
     }
 
     /// A leader reports a vote of this node that the data directory does not contain.
