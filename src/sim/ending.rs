@@ -1,6 +1,6 @@
 //! A run to its end: the faults, the liveness phase, and the checks that follow once every request is served.
 
-mod dead_minority;
+pub(super) mod dead_minority;
 pub(super) mod liveness;
 
 use super::clients::lanes::PATIENCE;

@@ -14,6 +14,7 @@ pub mod sickness;
 use super::clients::client::SimClient;
 use super::clients::library::start_lanes;
 use super::cluster::connections::shown_by;
+use super::ending::dead_minority;
 use super::faults::FaultSet;
 use super::faults::disk_loss::UNITS_BEGIN;
 use super::network::sick_links::{LinkIllness, SickLink};
@@ -452,6 +453,17 @@ impl Scenario {
         let request = Frame::Request(Request::without_session(RequestOp::Members(Box::new(change))));
         let sent = self.world.cluster.send_as_operator(leader, "a change", frame::encode_to_bytes(&request, 1));
         self.check(sent);
+    }
+
+    /// Runs the last phase of a run with random faults: a minority that the seed draws dies, and is removed.
+    pub fn remove_dead_minority(&mut self) {
+        let ran = dead_minority::check(&mut self.world);
+        self.check(ran);
+    }
+
+    /// Sets the wall clock of a node this far ahead of the true date.
+    pub fn set_wall_clock_error(&mut self, node: NodeId, error_ms: i64) {
+        self.world.cluster.nodes[place(node)].wall_clock_error_ms = error_ms;
     }
 
     /// The newest configuration that is chosen.

@@ -129,3 +129,25 @@ fn new_nodes_that_have_restarted_become_voters() {
 fn new_nodes_keep_their_incarnation_if_a_peer_has_restarted() {
     assert_eq!(move_to_new_nodes(0, &[NodeId(4)]), [1, 1, 2]);
 }
+
+/// Two wrong clocks are a minority of five voters, but would be a majority of the three that may remain.
+#[test]
+fn last_phase_keeps_a_right_wall_clock_in_every_majority() {
+    const HOUR_MS: i64 = 3_600_000;
+    let wrong = [1, 2].map(NodeId);
+    let both_remain = |seed: u64| {
+        eprintln!("seed {seed}");
+        let mut cluster = Scenario::new(5, seed);
+        cluster.use_real_limits();
+        cluster.change_settings(|settings| settings.progress_every = SECOND / 10);
+        for node in wrong {
+            cluster.set_wall_clock_error(node, HOUR_MS);
+        }
+        cluster.run_for(2 * SECOND);
+
+        cluster.remove_dead_minority();
+        assert!(cluster.served(Served::ByAny, PATIENCE).is_some(), "seed {seed}");
+        wrong.iter().all(|node| cluster.configuration().member(*node).is_some())
+    };
+    assert!((0..20).any(both_remain), "every seed removes a node with a wrong clock");
+}

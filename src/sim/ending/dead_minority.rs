@@ -6,6 +6,7 @@
 
 use crate::cluster::Cluster;
 use crate::faults::disk_loss;
+use crate::node::clock::WALL_CLOCK_ERROR_MS;
 use crate::node::sockets::address_of;
 use crate::node::{SimNode, StopCause};
 use crate::prng::Stream;
@@ -25,6 +26,8 @@ const VOTERS_MIN: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(40);
 /// The leader refuses a change until the voters have reported to it, so the request is repeated at this interval.
 const REPEAT_EVERY: Duration = Duration::from_millis(100);
+/// After this time, no leader uses an earlier reading of a wall clock.
+const READINGS_EXPIRE: Duration = Duration::from_secs(2);
 
 struct Phase<'a> {
     world: &'a mut World,
@@ -50,6 +53,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
 
 impl Phase<'_> {
     fn run(&mut self) -> Result<(), Violation> {
+        self.correct_wall_clocks()?;
         self.replace_dead(VOTERS_MIN.saturating_sub(self.voters().len()))?;
 
         let mut voters = self.voters();
@@ -70,6 +74,21 @@ impl Phase<'_> {
         self.replace_dead(minority.len())?;
         self.world.cluster.shared.counts.borrow_mut().mark("removes a dead minority");
         Ok(())
+    }
+
+    /// Corrects all wrong wall clocks but one. Every majority must include a right one, and two wrong ones may be a majority
+    /// of the voters that remain.
+    fn correct_wall_clocks(&mut self) -> Result<(), Violation> {
+        let is_wrong = |node: &&mut SimNode| node.wall_clock_error_ms.unsigned_abs() > WALL_CLOCK_ERROR_MS;
+        let corrected = Vec::from_iter(self.world.cluster.nodes.iter_mut().filter(is_wrong).skip(1));
+        if corrected.is_empty() {
+            return Ok(());
+        }
+
+        for node in corrected {
+            node.wall_clock_error_ms = 0;
+        }
+        self.world.run_for(READINGS_EXPIRE)
     }
 
     /// Empties a voter's disk, and waits until it has recovered and met the others. In half of the runs, its power then fails
