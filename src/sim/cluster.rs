@@ -140,6 +140,11 @@ impl Cluster {
         self.nodes.iter().position(leads)
     }
 
+    /// Whether a node that has led at or after the time `since` may have forgotten changes after `revision`.
+    pub(super) fn has_forgetful_leader(&self, since: Time, revision: u64) -> bool {
+        self.nodes.iter().any(|node| node.led_at >= Some(since) && node.may_have_forgotten(revision))
+    }
+
     /// The members without faults, at the end of a run.
     pub(super) fn majority(&self) -> Vec<usize> {
         let members = self.shared.checks.borrow().newest_configuration();

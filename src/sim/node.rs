@@ -47,7 +47,7 @@ use synod_engine::turn::{Flow, Turn};
 use synod_gateway::config::QueuePrefix;
 use synod_paxos::rules::Switches;
 use synod_paxos::time::Time;
-use synod_paxos::{NodeId, Start};
+use synod_paxos::{NodeId, Role, Start};
 
 /// One start in this number runs without `--read-lease`.
 const LIVES_WITHOUT_THE_OPTION: u64 = 8;
@@ -67,6 +67,8 @@ pub(super) struct SimNode {
     pub boottime: Clock,
     /// How far its wall clock is ahead of the true date.
     pub wall_clock_error_ms: i64,
+    /// The time of the last turn in which it was a leader; `None`: it has never led.
+    pub led_at: Option<Time>,
     /// Whether an earlier process knew that the cluster is founded.
     pub was_founded: bool,
     /// The speed of its disk now, and without faults.
@@ -173,6 +175,7 @@ impl SimNode {
             clock,
             boottime,
             wall_clock_error_ms: 0,
+            led_at: None,
             was_founded: false,
             speed: DiskSpeed::FAST,
             usual_speed: DiskSpeed::FAST,
@@ -230,6 +233,11 @@ impl SimNode {
     /// The machine, while the node runs.
     pub(super) fn machine(&self) -> Option<&Machine> {
         self.process.as_ref().map(|process| process.turn.machine())
+    }
+
+    /// Whether it lacks some changes after `revision`, or is down and cannot show which it had.
+    pub(super) fn may_have_forgotten(&self, revision: u64) -> bool {
+        self.machine().is_none_or(|machine| machine.state().changes_after(revision).is_none())
     }
 
     /// Sets `--cluster` for the next starts, to the first `count` nodes.
@@ -430,7 +438,13 @@ impl SimNode {
         process.env.syncs.speed = self.speed;
         process.env.is_fetching = process.env.heap.is_some() && process.turn.storage_status().fetch.is_some();
 
+        let leads = |machine: &Machine| matches!(machine.replica().role(), Role::Leader(_));
+        let has_led = leads(process.turn.machine());
         let ran = process.turn.run(&mut process.env);
+        if has_led || leads(process.turn.machine()) {
+            self.led_at = Some(now);
+        }
+
         process.env.syncs.check_untouched(self.id)?;
         if self.is_full {
             self.used_bytes_max = self.used_bytes_max.max(self.disk.used_bytes());

@@ -39,6 +39,7 @@ use synod_engine::storage::sim::SimDisk;
 use synod_engine::thresholds::Thresholds;
 use synod_gateway::Port;
 use synod_gateway::monitor::readiness::Readiness;
+use synod_paxos::time::Time;
 use synod_paxos::{Configuration, MemberRole, NodeId, Role};
 use synod_proto::wire::members::NewMember;
 use synod_proto::wire::{Frame, MembersOp, MembersRequest, Request, RequestOp, frame};
@@ -614,6 +615,13 @@ impl Scenario {
         let mut counts = Counts::default();
         self.world.cluster.shared.checks.borrow().count(&mut counts);
         counts.marked("void entries")
+    }
+
+    /// Whether the checker would excuse the null EXEC of a write whose client has watched an absent key for `span`, since
+    /// `revision`.
+    pub fn excuses_null_exec(&self, span: Duration, revision: u64) -> bool {
+        let cluster = &self.world.cluster;
+        cluster.has_forgetful_leader(Time(cluster.now.0.saturating_sub(span.as_nanos() as u64)), revision)
     }
 
     /// Number of campaigns so far.

@@ -207,6 +207,22 @@ fn a_node_that_sends_a_snapshot_still_bounds_its_replay() {
     assert!(is_reached, "the seed no longer reaches its case");
 }
 
+#[test]
+fn only_the_loss_of_a_leader_excuses_a_null_exec() {
+    const SECOND: Duration = Duration::from_secs(1);
+    let mut cluster = Scenario::new(5, 1);
+    cluster.run_for(2 * SECOND);
+    let leader = cluster.leader().expect("there is no fault");
+    let revision = cluster.machine(leader).expect("the leader runs").state().revision();
+
+    cluster.kill(cluster.ids().into_iter().find(|node| *node != leader).expect("there are five nodes"));
+    assert!(!cluster.excuses_null_exec(SECOND, revision), "a follower is down");
+    cluster.kill(leader);
+    assert!(cluster.excuses_null_exec(SECOND, revision), "the leader is down");
+    cluster.run_for(2 * SECOND);
+    assert!(!cluster.excuses_null_exec(SECOND, revision), "the leader was down before the WATCH");
+}
+
 /// `make soak` runs ten times its seeds.
 #[test]
 fn no_store_is_founded_without_an_init_of_its_own() {

@@ -71,6 +71,8 @@ struct RedisClient {
     /// The node that it uses, or tries next.
     node: usize,
     conversation: Option<Conversation>,
+    /// When the conversation began.
+    begun_at: Time,
     /// The revision that its node had applied when the conversation began.
     begun_at_revision: u64,
     /// The cache of its last connection, if it is the [`CACHING_CLIENT`].
@@ -175,6 +177,7 @@ impl RedisClients {
                 index,
                 node: rng.usize(..) % cluster.nodes.len(),
                 conversation: None,
+                begun_at: Time::ZERO,
                 begun_at_revision: 0,
                 cache: None,
                 must_be_served: false,
@@ -275,11 +278,9 @@ impl RedisClients {
             return Ok(());
         };
 
-        // A leader that has forgotten the changes since a WATCH may abort the transaction without a conflict. Any node
-        // may have led meanwhile, and one that is down cannot show what it remembered.
-        conversation.has_forgetful_node = cluster.nodes.iter().any(|node| {
-            node.machine().is_none_or(|machine| machine.state().changes_after(state.begun_at_revision).is_none())
-        });
+        // The node that runs a transaction may abort it without a conflict, if it has forgotten the changes since WATCH.
+        conversation.has_forgetful_leader = cluster.has_forgetful_leader(state.begun_at, state.begun_at_revision);
+        conversation.has_forgetful_node = cluster.nodes[state.node].may_have_forgotten(state.begun_at_revision);
         state.cut_draw = None;
 
         let outcome = conversation.outcome();
@@ -349,6 +350,7 @@ impl RedisClients {
         let state = self.get(client);
         state.conversation = Some(conversation);
         state.must_be_served = cluster.liveness_phase.is_some();
+        state.begun_at = cluster.now;
         state.begun_at_revision = cluster.nodes[state.node].machine().map_or(0, |machine| machine.state().revision());
         if is_connected {
             return self.continue_conversation(cluster, client);

@@ -28,6 +28,8 @@ pub struct Conversation {
     /// Whether this is the last read of its round.
     pub(super) is_audit: bool,
     /// Whether a leader may have forgotten changes that were made while this conversation ran.
+    pub(crate) has_forgetful_leader: bool,
+    /// Whether the client's own node may have forgotten such changes. That node runs the transactions that only read.
     pub(crate) has_forgetful_node: bool,
     /// The start of each key's name.
     prefix: String,
@@ -80,6 +82,7 @@ impl Conversation {
             client,
             round,
             is_audit: false,
+            has_forgetful_leader: false,
             has_forgetful_node: false,
             prefix,
             requests: Vec::new(),

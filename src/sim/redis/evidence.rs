@@ -38,10 +38,11 @@ pub(super) enum Action {
     Run(DataCommand, Reply),
     /// An EXEC that ran, with the reply to each command.
     Commit(Vec<(DataCommand, Reply)>),
-    /// An EXEC that did not run because a watched key had changed. A leader that has forgotten the changes since WATCH
+    /// An EXEC that did not run because a watched key had changed. A node that has forgotten the changes since WATCH
     /// must assume that of every absent key.
     Abort {
-        has_forgetful_node: bool,
+        /// Whether the node that ran the EXEC may be such a node.
+        may_have_forgotten: bool,
     },
 }
 
@@ -65,6 +66,7 @@ struct Reader {
     must_abort: bool,
     /// A write has failed while keys were watched. The node may count it as a change of those keys.
     may_abort: bool,
+    has_forgetful_leader: bool,
     has_forgetful_node: bool,
     /// A command has failed. The node may discard a transaction that was sent behind it.
     has_failure: bool,
@@ -74,7 +76,11 @@ struct Reader {
 
 /// The evidence of a conversation that has ended.
 pub(super) fn of(conversation: &Conversation) -> Result<Evidence, WrongReply> {
-    let mut reader = Reader { has_forgetful_node: conversation.has_forgetful_node, ..Reader::default() };
+    let mut reader = Reader {
+        has_forgetful_leader: conversation.has_forgetful_leader,
+        has_forgetful_node: conversation.has_forgetful_node,
+        ..Reader::default()
+    };
     for request in &conversation.requests {
         let Some(sent) = request.sent else { break };
         let wrong = |rule, why: &str| conversation.wrong(rule, &format!("{}: {why}", conversation.describe(request)));
@@ -203,7 +209,9 @@ impl Reader {
                 } else {
                     "Redis aborts"
                 });
-                Ok(Some(Action::Abort { has_forgetful_node: self.has_forgetful_node }))
+                let only_reads = !queued.iter().any(DataCommand::may_write);
+                let may_have_forgotten = self.has_forgetful_leader || (only_reads && self.has_forgetful_node);
+                Ok(Some(Action::Abort { may_have_forgotten }))
             }
             Reply::Array(replies) if replies.len() == queued.len() => {
                 self.evidence.events.push("Redis transactions");

@@ -127,8 +127,8 @@ fn take(model: &mut Model, client: usize, action: &Action) -> bool {
             return model.may_commit(client)
                 && commands.all(|(command, reply)| model.run_and_compare(client, command, reply));
         }
-        Action::Abort { has_forgetful_node } => {
-            return model.may_abort(client) || (*has_forgetful_node && model.watches_absent_key(client));
+        Action::Abort { may_have_forgotten } => {
+            return model.may_abort(client) || (*may_have_forgotten && model.watches_absent_key(client));
         }
     }
     true

@@ -17,19 +17,28 @@ const NIL: &str = "$-1";
 /// A client, the milliseconds at which it sends a command and gets the reply, the command, and the reply (empty: none).
 type Exchange = (usize, u64, u64, Command, &'static str);
 
-/// The rule that a history breaks. Each client has one conversation, which the node sees as one pipeline.
-fn broken_rule(exchanges: &[Exchange]) -> Option<&'static str> {
-    broken_rule_with(exchanges, false)
+/// The node that has forgotten the recent changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Forgetful {
+    Nobody,
+    Leader,
+    OwnNode,
 }
 
-fn broken_rule_with(exchanges: &[Exchange], has_forgetful_node: bool) -> Option<&'static str> {
+/// The rule that a history breaks. Each client has one conversation, which the node sees as one pipeline.
+fn broken_rule(exchanges: &[Exchange]) -> Option<&'static str> {
+    broken_rule_with(exchanges, Forgetful::Nobody)
+}
+
+fn broken_rule_with(exchanges: &[Exchange], forgetful: Forgetful) -> Option<&'static str> {
     let mut history = History::new("k");
     let mut checked = Ok(());
     for client in 0..2 {
         let own = || exchanges.iter().filter(|exchange| exchange.0 == client);
         let script = own().map(|exchange| vec![exchange.3.clone()]).collect();
         let mut conversation = history.begin_script(client, 0, script, Duration::ZERO, &mut Rng::with_seed(1));
-        conversation.has_forgetful_node = has_forgetful_node;
+        conversation.has_forgetful_leader = forgetful == Forgetful::Leader;
+        conversation.has_forgetful_node = forgetful == Forgetful::OwnNode;
         for (request, (_, sent, answered, _, reply)) in conversation.requests.iter_mut().zip(own()) {
             let reply = Reply::parse(&format!("{reply}\r\n")).map(|(reply, _)| reply);
             request.reply = reply.ok().map(|reply| (reply, Time::from_millis(*answered)));
@@ -117,9 +126,18 @@ fn forgotten_changes_abort_only_the_watcher_of_an_absent_key() {
     let watch = (0, 5, 6, Command::Watch(vec![0]), "+OK");
     let absent = [&[watch.clone()][..], &transaction("*-1")].concat();
     let present = [&[(1, 1, 2, INCR, ":1"), watch][..], &transaction("*-1")].concat();
-    assert_eq!(broken_rule_with(&absent, true), None);
-    assert_eq!(broken_rule_with(&absent, false), Some(LINEARIZABLE));
-    assert_eq!(broken_rule_with(&present, true), Some(LINEARIZABLE));
+    assert_eq!(broken_rule_with(&absent, Forgetful::Leader), None);
+    assert_eq!(broken_rule_with(&absent, Forgetful::Nobody), Some(LINEARIZABLE));
+    assert_eq!(broken_rule_with(&present, Forgetful::Leader), Some(LINEARIZABLE));
+}
+
+#[test]
+fn forgetful_follower_aborts_only_a_transaction_that_reads() {
+    for (command, rule) in [(GET, None), (INCR, Some(LINEARIZABLE))] {
+        let [multi, _, exec] = transaction("*-1");
+        let history = [(0, 5, 6, Command::Watch(vec![0]), "+OK"), multi, (0, 50, 51, command, "+QUEUED"), exec];
+        assert_eq!(broken_rule_with(&history, Forgetful::OwnNode), rule, "{history:?}");
+    }
 }
 
 #[test]
