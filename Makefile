@@ -6,10 +6,10 @@
 #   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, the manual, man pages, completions, systemd units
 #   make deb                                           the same as a Debian package in target/deb
 #   make release [RELEASE_DIR=target/dist]             an archive, the Debian package, the chart, the client libraries and checksums
-#   make test                                          unit tests, the simulator, fuzzers and real clusters; needs only the compilers
+#   make test [SEED=n]                                 unit tests, the simulator, fuzzers and real clusters; needs only the compilers
 #   make test-all                                      also the long runs, and the tests that need other programs
 #   make lint                                          the linters of every language whose tools are installed
-#   make sim [DURATION=60s] [SEED=n]                   simulated clusters under faults
+#   make sim [DURATION=60s] [SEED=n]                   simulated clusters under faults, with fresh seeds
 #   make torture [DURATION=60s] [SEED=n]               five real nodes under load and faults, checked for lost writes
 #   make bench [TABLES=...]                            throughput and latency of a new cluster; TABLES=help lists the others
 #   make clean                                         remove all build output, and the data of run-cluster
@@ -26,7 +26,7 @@
 ## Parts of test-all
 ##   make test-slow                                     the slowest tests of units, boundaries and refusals, and the examples in rustdoc
 ##   make lessons                                       test the shrinker, and that the simulator notices the rule of every lesson
-##   make soak [SEEDS=2000]                             the simulator with seeds 1 to SEEDS
+##   make soak [SEEDS=2000]                             the simulator with seeds 1 to SEEDS, and a fresh one
 ##   make model                                         the model checker with over 20 million states, and the explorer with 300,000 seeds
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-cost [RECORD=1]                          fail if a command's instructions differ by 5% from the record; needs valgrind
@@ -86,6 +86,8 @@ VERSION = $(shell sed -n 's/^version = "\(.*\)"$$/\1/p' Cargo.toml)
 LINTERS = $(CURDIR)/target/linters
 DURATION ?=
 SEEDS ?= 2000
+# Without this, proptest would draw other cases in every run.
+export PROPTEST_RNG_SEED = $(or $(SEED),7281)
 WORKLOAD ?= workloads/smoke.workload
 # sudo drops rustup's folder from the PATH. `sudo make install` then builds as the calling user, who has the toolchain.
 SUDO_CARGO = $(if $(SUDO_USER),$(shell command -v cargo >/dev/null || echo sudo -H -u $(SUDO_USER) ~$(SUDO_USER)/.cargo/bin/cargo))

@@ -517,7 +517,8 @@ fn an_interrupted_command_dies_by_the_signal() {
 /// As in `synod sim | head -1`: without an error message, and long before the end of its duration.
 #[test]
 fn a_closed_output_pipe_ends_the_simulator_quietly() {
-    let mut child = command("127.0.0.1:1", &["sim", "--duration", "10m", "--storm", "1s", "--jobs", "1"]).start();
+    let words = ["sim", "--from", "1", "--duration", "10m", "--storm", "1s", "--jobs", "1"];
+    let mut child = command("127.0.0.1:1", &words).start();
     drop(child.stdout.take());
     assert_eq!(Ran::end_of(child).ok().stderr, "");
 }

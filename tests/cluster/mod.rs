@@ -217,7 +217,7 @@ fn ten_seconds_of_torture_inject_every_fault_and_lose_no_write() {
     let duration = Duration::from_secs(10);
     let has_all_kinds =
         |seed: &u64| torture::schedule::draw(*seed, 5, duration).len() >= torture::schedule::FaultKind::ALL.len();
-    let seed = (fastrand::u64(..1_000_000)..).find(has_all_kinds).expect("most seeds have");
+    let seed = (support::seeds::seed()..).find(has_all_kinds).expect("most seeds have");
     let settings = torture::Settings { seed, duration, directory: directory.path().to_path_buf(), is_verbose: true };
     println!("seed {seed}: make torture DURATION=10s SEED={seed}");
     let minimum = torture::Operations { native: 1001, redis: 101 };
@@ -241,8 +241,9 @@ fn ten_seconds_of_torture_inject_every_fault_and_lose_no_write() {
 
 #[test]
 fn ctrl_c_ends_a_starting_cluster_and_a_torture_run() {
+    let seed = support::seeds::seed().to_string();
     // Without all its nodes, the cluster never has a leader. A stopped node does not react to SIGTERM.
-    for (flags, patience) in [(&["--torture", "10m"][..], 3000), (&[], 0)] {
+    for (flags, patience) in [(&["--torture", "10m", "--seed", &seed][..], 3000), (&[], 0)] {
         let directory = tempfile::tempdir().expect("the system has room for a directory");
         let ports = Ports::reserve();
         let mut launcher = Command::new(SYNOD)

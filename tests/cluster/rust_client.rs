@@ -1,7 +1,9 @@
 //! The client library against a cluster that loses its leaders.
 
 use crate::support::background::Background;
+use crate::support::seeds::seed;
 use crate::support::{TestCluster, client, start_cluster};
+use fastrand::Rng;
 use std::time::Duration;
 use synod::client::blocking::Client;
 use synod::client::{Options, ReadsFrom};
@@ -17,13 +19,13 @@ fn account(number: u64) -> String {
 }
 
 /// Moves money between accounts.
-fn transfer(endpoints: &[String]) -> Background {
+fn transfer(endpoints: &[String], mut rng: Rng) -> Background {
     let mut client = client(endpoints, Duration::from_secs(20));
 
     Background::start(move || {
-        let from = fastrand::u64(0..ACCOUNTS);
-        let to = fastrand::u64(0..ACCOUNTS);
-        let amount = fastrand::i64(1..10);
+        let from = rng.u64(0..ACCOUNTS);
+        let to = rng.u64(0..ACCOUNTS);
+        let amount = rng.i64(1..10);
         let txn = Txn::default().then([
             Action::incr(account(from), -amount),
             Action::incr(account(to), amount),
@@ -66,7 +68,8 @@ fn scans_show_whole_transactions_and_each_runs_once_while_leaders_are_killed() {
         let filler = format!("{}/filler", account(number));
         client.put(filler, vec![b'f'; FILLER_BYTES]).expect("put");
     }
-    let writers = [transfer(&endpoints), transfer(&endpoints)];
+    let mut rng = Rng::with_seed(seed());
+    let writers = [transfer(&endpoints, rng.fork()), transfer(&endpoints, rng.fork())];
     let auditors = [audit(&endpoints, ReadsFrom::Leader), audit(&endpoints, ReadsFrom::Any)];
     let wait_for_progress = |cluster: &mut TestCluster| {
         for writer in &writers {

@@ -58,8 +58,7 @@ struct Crowd<'a> {
 
 impl Cluster {
     fn start() -> Cluster {
-        let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap());
-        println!("seed {seed}");
+        let seed = crate::support::seeds::seed();
         let mut nodes = Scenario::with_equal_values(3, seed);
         nodes.set_redis_timeout(PATIENCE);
         nodes.use_real_limits();

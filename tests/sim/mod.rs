@@ -1,4 +1,4 @@
-//! Simulated clusters under all faults, with a few chosen seeds (`seeds`) and a new one in each run. `make sim` runs more.
+//! Simulated clusters under all faults, with a few chosen seeds (`seeds`). `make sim` and `make soak` run fresh ones.
 
 mod cache;
 mod catch_up;
@@ -24,6 +24,7 @@ mod sweeps;
 mod transfers;
 mod wake_ups;
 
+use crate::support::seeds::{seed, seed_or};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod::rules::Rules;
@@ -144,22 +145,22 @@ fn missed_limits(counts: &Counts) -> Vec<&'static str> {
     missed
 }
 
-/// Each run reaches the limits. The new seed runs twice, with the same result. `make soak SEEDS=2000` runs more, and checks that
+/// Each run reaches the limits. The last seed runs twice, with the same result. `make soak SEEDS=2000` runs more, and checks that
 /// they reach every fault and event.
 #[test]
 fn under_all_faults_no_rule_is_broken_and_every_request_is_served_in_the_end() {
     let soak = std::env::var("SEEDS").ok();
     let seeds = soak.as_ref().map_or(0, |seeds| seeds.parse().expect("SEEDS is a number"));
-    let fresh = u64::from(fresh_seed());
+    let last = further_seed();
     let mut total = Counts::default();
     let mut digests = BTreeMap::new();
-    for seed in (1..=seeds).chain([fresh]) {
+    for seed in (1..=seeds).chain([last]) {
         let report = run(&Options::new(seed));
         total += &report.counts;
         assert_eq!(missed_limits(&report.counts), [""; 0], "seed {seed} does not reach these limits");
         assert_eq!(*digests.entry(report.digest).or_insert(seed), seed, "two seeds are one run");
     }
-    assert_eq!(digests.get(&run(&Options::new(fresh)).digest), Some(&fresh), "one seed is two runs");
+    assert_eq!(digests.get(&run(&Options::new(last)).digest), Some(&last), "one seed is two runs");
     if soak.is_none() {
         return;
     }
@@ -227,9 +228,9 @@ fn only_the_loss_of_a_leader_excuses_a_null_exec() {
 #[test]
 fn no_store_is_founded_without_an_init_of_its_own() {
     let seeds = std::env::var("SEEDS").map_or(150, |seeds| 10 * seeds.parse::<u64>().expect("SEEDS is a number"));
-    let fresh = u64::from(fresh_seed());
+    let further = further_seed();
     let mut total = Counts::default();
-    for seed in (1..=seeds.max(150)).chain(fresh..fresh + 10) {
+    for seed in (1..=seeds.max(150)).chain(further..further + 10) {
         total += &sim::founding::run(seed, &Transcript::default()).unwrap_or_else(|violation| {
             let transcript = Transcript::whole();
             drop(sim::founding::run(seed, &transcript));
@@ -468,6 +469,11 @@ fn the_library_shows_a_lesson_by_its_smallest_run() {
     assert!(page(&[(lesson, smallest)]).contains("```mermaid\nsequenceDiagram"));
 }
 
-fn fresh_seed() -> u32 {
-    std::process::id().wrapping_mul(2_654_435_761) // another one in every run; printed, so it can be replayed
+/// The seed that a test runs after those from 1 to `SEEDS`. Only `make soak`, which sets `SEEDS`, draws a fresh one.
+fn further_seed() -> u64 {
+    if std::env::var_os("SEEDS").is_some() {
+        seed_or(fastrand::u32(..).into())
+    } else {
+        seed()
+    }
 }

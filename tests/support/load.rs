@@ -3,6 +3,7 @@
 use super::TestCluster;
 use super::process::Process;
 use super::run::{Run, synod};
+use super::seeds::seed;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -28,6 +29,7 @@ impl Load {
             .envs(cluster.variables())
             .args(["--timeout", TIMEOUT, "--output", "json"])
             .args(["bench", "register", "--clients", "4", "--keys", "20", "--rate", "200"])
+            .args(["--seed", &seed().to_string()])
             .args(["--warmup", "0s", "--duration", "1h", "--history"])
             .arg(&history)
             .stdout(Stdio::piped());

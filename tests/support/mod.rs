@@ -18,6 +18,7 @@
 //! * Read a socket with `read_some`, or with a method that repeats an interrupted read, such as `read_exact` or `read_line`.
 //!   A bare `read` or `poll` fails now and then, when the child process of another test ends.
 //! * `Background` is a client that works meanwhile.
+//! * Take all randomness from `seeds::seed`, and pass it to `synod run` and `synod bench` with `--seed`.
 //! * For a number of operations, use a workload with `repeat`, or wait for a counter. A busy machine falls behind any
 //!   `rate`.
 //! * A node's own timeouts are tested in `src/node/server/tests`. Those tests move the node's clock, which stands still
@@ -41,6 +42,7 @@ pub(crate) mod process;
 pub(crate) mod redis;
 pub(crate) mod run;
 pub(crate) mod secured;
+pub(crate) mod seeds;
 pub(crate) mod sick_hosts;
 pub(crate) mod signals;
 

@@ -1,6 +1,7 @@
-//! `synod undo` against a model that keeps a copy of the store for every revision. `SEED=n` repeats a run.
+//! `synod undo` against a model that keeps a copy of the store for every revision. `SEED=n` chooses another run.
 
 use super::undo_beside;
+use crate::support::seeds::seed;
 use crate::support::{PATIENCE, client, start_cluster};
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,9 +111,7 @@ impl Model {
 
 #[test]
 fn an_undo_takes_back_what_the_model_does() {
-    let seed = std::env::var("SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().expect("a number"));
-    println!("SEED={seed}");
-    let mut rng = Rng::with_seed(seed);
+    let mut rng = Rng::with_seed(seed());
     let cluster = start_cluster(1, &[]);
     let mut client = client(&cluster.addresses(), PATIENCE);
     client.txn(Txn::of(Action::grant(LEASE, Duration::from_secs(3600)))).expect("granted");
