@@ -77,6 +77,8 @@ impl Replica {
     /// The disk of this leader is almost full. Offers leadership to a follower with at least `bytes` free. The leader
     /// must have led for an election timeout, so that two nodes without space do not alternate. If no follower has
     /// space, it stays.
+    ///
+    /// Only programs that use the released interface call this. A Synod node calls [`Replica::hand_over_to`].
     pub fn hand_over_for_space(&mut self, now: Time, bytes: u64, out: &mut Outbox) {
         if self.leads_since().is_some_and(|since| now >= since + self.config.timing.election_timeout) {
             self.hand_over_with_space(now, bytes, out);
@@ -91,7 +93,10 @@ impl Replica {
     }
 
     /// Hands leadership to the most up-to-date follower that has answered recently, and steps down. `None` if there is
-    /// none, or if this node does not lead. A Synod node knows more about its followers, and calls [`Replica::hand_over_to`].
+    /// none, or if this node does not lead.
+    ///
+    /// This choice of a successor remains for programs that use the released interface. A Synod node knows more about its
+    /// followers, and calls [`Replica::hand_over_to`].
     pub fn hand_over(&mut self, now: Time, out: &mut Outbox) -> Option<NodeId> {
         self.hand_over_with_space(now, 0, out)
     }
