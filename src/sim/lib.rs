@@ -44,7 +44,7 @@
 //! | [`salvage`] | runs whose disks are salvaged at random moments |
 //! | [`founding`] | runs with several `synod init` commands, in which any disks are lost |
 //! | [`scenario`] | a cluster whose faults a test chooses |
-//! | [`searches`] | scenarios that a seed draws: harm by safeguards, sick nodes and full disks |
+//! | [`searches`] | scenarios that a seed draws: who leads, with and without a sick node; full disks |
 //! | [`shrink`], [`lessons`] | small failing runs, and rules that are broken on purpose |
 //! | [`released`] | the lists of faults, lessons and rules, as earlier releases exported them |
 //!

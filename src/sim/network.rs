@@ -94,6 +94,8 @@ pub(super) struct Network {
     pub bytes_per_second: Option<u64>,
     /// By sender and receiver: the bytes of the long frames that have used that bandwidth.
     pub bulk_bytes: BTreeMap<(Host, Host), usize>,
+    /// The ordinary links of the nodes that are at a site of their own.
+    pub sites: BTreeMap<Host, SickLink>,
     /// The nodes whose links to their peers are sick.
     pub sick_links: BTreeMap<Host, SickLink>,
     nodes: usize,
@@ -181,6 +183,7 @@ impl Network {
             loses_heartbeats: false,
             bytes_per_second: None,
             bulk_bytes: BTreeMap::new(),
+            sites: BTreeMap::new(),
             sick_links: BTreeMap::new(),
             nodes,
             cut: vec![None; nodes * nodes],

@@ -7,8 +7,8 @@
 
 pub mod fields;
 pub mod full_disks;
-pub mod harm;
 pub mod jobs;
+pub mod leadership;
 pub mod sickness;
 
 use super::clients::client::SimClient;
@@ -17,7 +17,7 @@ use super::cluster::connections::shown_by;
 use super::ending::dead_minority;
 use super::faults::FaultSet;
 use super::faults::disk_loss::UNITS_BEGIN;
-use super::network::sick_links::{LinkIllness, SickLink};
+use super::network::sick_links::{LinkIllness, SickLink, Site};
 use super::network::{Conditions, Host};
 use super::node::env::Arrival;
 use super::node::syncs::DiskSpeed;
@@ -267,6 +267,14 @@ impl Scenario {
         let cluster = &mut self.world.cluster;
         let rng = cluster.prng.stream(Stream::Sickness, node.0.into(), 0);
         cluster.network.sick_links.insert(Host::of(node), SickLink::new(illness, cluster.now + NO_END, rng));
+    }
+
+    /// Puts a node at a site. An illness of its link comes on top of that.
+    fn set_site(&mut self, node: NodeId, site: Site) {
+        let cluster = &mut self.world.cluster;
+        let rng = cluster.prng.stream(Stream::Sickness, node.0.into(), 1);
+        let link = SickLink::new(LinkIllness::Ordinary(site), cluster.now + NO_END, rng);
+        cluster.network.sites.insert(Host::of(node), link);
     }
 
     /// Whether a node has recently handed over because of complaints.

@@ -2,7 +2,7 @@
 //! serves in it. `synod sim --search NAME` runs them.
 
 use crate::report::Violation;
-use crate::scenario::{fields, full_disks, harm, sickness};
+use crate::scenario::{fields, full_disks, leadership};
 use crate::{PANIC, text_of};
 use std::panic;
 
@@ -10,9 +10,9 @@ use std::panic;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Search {
-    /// [`harm`]: safeguards leave a healthy cluster alone.
+    /// [`leadership`] without an illness: safeguards leave a healthy cluster alone.
     Harm,
-    /// [`sickness::search`]: a sick minority slows no healthy node.
+    /// [`leadership`] with an illness: a sick minority slows no healthy node.
     Sickness,
     /// [`full_disks`]: a store that has filled its disks can be emptied.
     FullDisks,
@@ -50,8 +50,8 @@ impl Search {
     /// Runs a seed, and describes what it has reached. A panic is reported as a violation.
     pub fn attempt(self, seed: u64) -> Result<String, Violation> {
         let ran = panic::catch_unwind(|| match self {
-            Search::Harm => harm::run(seed).map(|seen| format!("{seen:?}")),
-            Search::Sickness => sickness::search::run(seed).map(|reached| format!("{reached:?}")),
+            Search::Harm => leadership::run_healthy(seed),
+            Search::Sickness => leadership::run_sick(seed),
             Search::FullDisks => full_disks::run(seed).map(|reached| format!("{reached:?}")),
             Search::Fields => fields::run(seed).map(|reached| format!("{reached:?}")),
         });

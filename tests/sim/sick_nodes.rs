@@ -3,7 +3,7 @@
 use crate::support::run::{Run, synod};
 use std::time::Duration;
 use synod_gateway::Port;
-use synod_sim::scenario::sickness::{Illness, LinkIllness, SickCluster, search};
+use synod_sim::scenario::sickness::{Illness, LinkIllness, SickCluster, cases};
 use synod_sim::searches::Search;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
@@ -25,6 +25,38 @@ fn sick_minority_slows_no_healthy_node() {
 #[test]
 fn safeguards_do_no_harm() {
     run_seeds(Search::Harm, 3, 10);
+}
+
+/// 300 clients keep their pace of 1.2 MB/s while the leader's link becomes 95 ms late.
+#[test]
+fn late_leader_is_replaced_under_load() {
+    let reached = Search::Sickness.attempt(1110).unwrap_or_else(|violation| panic!("{violation}"));
+    assert!(reached.starts_with("Link(Distant") && !reached.contains("limit"), "{reached}");
+}
+
+/// Each large write fills the leader's link for 220 ms, and its PINGs wait behind it.
+#[test]
+fn full_link_deposes_no_leader() {
+    Search::Harm.attempt(492).unwrap_or_else(|violation| panic!("{violation}"));
+}
+
+/// Each follower is the distant one once, so that the order of the ids cannot decide.
+#[test]
+fn nearest_voter_succeeds() {
+    for (seed, far, near) in [(1, 1, 2), (1, 2, 1)] {
+        let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
+        let nodes = cluster.settle();
+        let distant = LinkIllness::Distant { latency: 40 * MILLISECOND, jitter: Duration::ZERO };
+        cluster.scenario.kill(nodes[far]); // a delay that begins within a connection is an illness
+        cluster.sicken(nodes[far], Illness::Link(distant));
+        cluster.scenario.start(nodes[far]);
+        cluster.scenario.run_for(10 * SECOND);
+
+        cluster.sicken(nodes[0], Illness::DiskHiccup(2 * SECOND));
+        cluster.scenario.command(nodes[near], "put key value", SECOND);
+        cluster.scenario.run_for(3 * SECOND);
+        assert_eq!(cluster.scenario.leader(), Some(nodes[near]), "seed {seed}");
+    }
 }
 
 #[test]
@@ -101,9 +133,8 @@ fn hand_over_harms_no_client() {
 mod slow {
     use super::*;
 
-    fn reached(seed: u64) -> search::Reached {
-        eprintln!("{}", Search::Sickness.command(seed));
-        search::run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
+    fn reached(seed: u64) -> cases::Reached {
+        cases::run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
     }
 
     /// Two of five voters are sick, and the first hands over to the second.

@@ -10,11 +10,12 @@ use super::bounds::Bounded;
 use super::clients::Clients;
 use super::consensus::Consensus;
 use super::eviction::Evictor;
+use super::health::Evidence;
 use super::identity::Identity;
 use super::init::Init;
 use super::io::{RequestId, Settings};
 use super::leadership::Leadership;
-use super::members::{Fitness, Planner};
+use super::members::Planner;
 use super::node_list::node_list;
 use super::notices::Notices;
 use super::peer_delays::PeerDelays;
@@ -147,22 +148,22 @@ impl Machine {
 
     /// The planner of membership changes, which also shows the members as this node sees them now.
     pub fn member_planner(&self, now: Time) -> Planner<'_> {
-        let fitness = Fitness {
+        let evidence = Evidence {
             now,
             settings: &self.settings,
             identity: &self.consensus.identity,
+            replica: &self.consensus.replica,
             reports: &self.reports,
             delays: &self.delays,
             own: self.own_progress(now),
             started: self.standing.started,
-            chosen_upto: self.consensus.replica.learner().chosen_upto(),
             quota: self.limits().quota(),
             state: &self.state,
             reserve_bytes: self.disk.reserve_bytes,
         };
         let is_occupied =
             self.clients.writes.awaits(EntryKind::Config) || self.leadership.holds_writes() || self.is_ending();
-        Planner { consensus: &self.consensus, state: &self.state, fitness, upgrade: self.upgrade_view(), is_occupied }
+        Planner { consensus: &self.consensus, state: &self.state, evidence, upgrade: self.upgrade_view(), is_occupied }
     }
 
     /// Lets the leadership decide with the planner's view, which borrows all other components.

@@ -4,16 +4,18 @@
 //! The *delay* is the round trip less the shortest one of the connection, so distance is no delay. A peer is *slow* if its
 //! mean delay is long, and much longer than those of the rest of a quorum.
 //!
-//! A PING that has waited no longer than this node's own data needs on a thin link has met *load*, and counts as no delay.
+//! A PING that has waited no longer than this node's own data needs on its link has met *load*, and counts as no delay.
 //!
 //! A leader that loses packets or lacks CPU still sends heartbeats, so this rule looks only at the result. A rule that
 //! matches symptoms, such as gaps between heartbeats, misses a leader that is throttled or policed.
 //!
-//! Not here: what follows for a slow leader (`leadership`).
+//! Not here: how long that data needs (`own_load`), and what follows for a slow leader (`leadership`).
 
+use super::applying::Applier;
 use super::clients::Clients;
 use super::consensus::Consensus;
 use super::io::{Directive, Note, Settings};
+use super::own_load::OwnLoad;
 use super::pauses::ServiceClock;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,8 +30,6 @@ const CONTRAST: u32 = 4;
 const SAMPLE_THRESHOLDS_MAX: u32 = 8;
 /// A lost connection counts as this many of the longest samples. So a nearby peer is slow if it loses two within the samples.
 const LOST_CONNECTION_SAMPLES: usize = 3;
-/// What a link of 4 Mbit/s carries. A link that carries less while data waits is sick.
-const THIN_LINK_BYTES_PER_SECOND: u32 = 450_000;
 /// For how long a delay is held against a peer. A link that loses few packets is prompt most of the time.
 pub(super) const MEMORY: Duration = Duration::from_secs(5);
 /// A peer is logged once it was slow in this many reports.
@@ -42,6 +42,7 @@ pub struct PeerDelays {
     threshold: Duration,
     quorum: usize,
     peers: BTreeMap<NodeId, Peer>,
+    own_load: OwnLoad,
 }
 
 #[derive(Debug, Default)]
@@ -74,13 +75,18 @@ struct Ping {
     at: Time,
     /// The service clock at that time. An announced pause is no delay.
     service_at: Time,
-    /// The time that the entries and forwarded requests before it need on a thin link.
+    /// The time that the entries and forwarded requests before it need on the link.
     load: Duration,
 }
 
 impl PeerDelays {
     pub(super) fn new(settings: &Settings) -> PeerDelays {
-        PeerDelays { threshold: settings.delay_scale() / 15, quorum: 1, peers: BTreeMap::new() }
+        PeerDelays {
+            threshold: settings.delay_scale() / 15,
+            quorum: 1,
+            peers: BTreeMap::new(),
+            own_load: OwnLoad::default(),
+        }
     }
 
     /// The mean delay of each other voter that is connected, or has been.
@@ -136,6 +142,17 @@ impl PeerDelays {
         1 + connected.filter(|peer| peer.late_at.is_none_or(|at| now.since(at) >= MEMORY)).count() >= self.quorum
     }
 
+    /// The shortest round trip to `node` on the current connection.
+    pub(super) fn distance(&self, node: NodeId) -> Option<Duration> {
+        self.peers.get(&node)?.shortest_trip
+    }
+
+    /// Whether the last PINGs have hardly waited, not even for this node's own data.
+    fn has_no_queue(&self) -> bool {
+        let mut connected = self.peers.values().filter(|peer| peer.shortest_trip.is_some());
+        connected.all(|peer| peer.sum + peer.explained < self.threshold * SAMPLES as u32 / 4)
+    }
+
     fn stands_out(&self, node: NodeId, threshold: Duration) -> bool {
         let Some(peer) = self.peers.get(&node) else { return false };
         let prompt =
@@ -174,16 +191,14 @@ impl PeerDelays {
         now: Time,
         consensus: &Consensus,
         clients: &Clients,
-        byte_scale: u64,
+        applier: &Applier,
         directives: &mut Vec<Directive>,
     ) {
         let members = consensus.replica.membership();
         let connected = consensus.identity.links.connected();
         let is_peer = |node: &NodeId| members.contains(consensus.node) && members.contains(*node);
         let service_now = clients.service_clock().read(now);
-        let (_, open_bytes) = consensus.replica.open_size();
-        let sent_bytes = open_bytes * connected.len() + clients.waiting().relay_bytes;
-        let load = Duration::from_secs(sent_bytes as u64 * byte_scale) / THIN_LINK_BYTES_PER_SECOND;
+        let load = self.own_load.update(now, consensus, clients, applier, self.has_no_queue());
 
         self.quorum = members.quorum();
         self.peers.retain(|node, _| is_peer(node));

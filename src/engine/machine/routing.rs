@@ -558,7 +558,7 @@ impl Machine {
         self.clients.on_deadline(now, &self.consensus.agreement(), directives);
 
         if self.reports.deadline().is_some_and(|due| now >= due) {
-            self.delays.sample(now, &self.consensus, &self.clients, self.applier.work.byte_scale, directives);
+            self.delays.sample(now, &self.consensus, &self.clients, &self.applier, directives);
             self.review_leadership(now);
             self.send_progress(now, directives);
         }

@@ -124,15 +124,22 @@ impl Cluster {
             link.stall(to_acceptor, at.max(link.stalled_until[usize::from(!to_acceptor)]) + time);
         }
         let free_at = at.max(link.stalled_until[usize::from(!to_acceptor)]);
-        for end in [from, to] {
-            if is_between_nodes && let Some(sick) = self.network.sick_links.get_mut(&end) {
-                let frame = Crossing { connection, bytes: bytes.len(), sent_at: at, free_at };
-                let crossed_at = sick.cross(frame, end == to);
-                link.stall(to_acceptor, crossed_at);
-                // Empty frames stand for the bytes that arrive meanwhile. Without them, the receiver would close a slow
-                // connection.
-                for heard_at in sick.signs_of_life(free_at, crossed_at) {
-                    self.queue.push(heard_at, Event::Frame { connection, to_acceptor, bytes: Bytes::new(), sent: at });
+        // A frame crosses the links of the sites first, so that an illness adds to their delay.
+        let mut left_at = at;
+        for links in [&mut self.network.sites, &mut self.network.sick_links] {
+            let sent_at = left_at;
+            for end in [from, to] {
+                if is_between_nodes && let Some(crossed) = links.get_mut(&end) {
+                    let frame = Crossing { connection, bytes: bytes.len(), sent_at, free_at: free_at.max(sent_at) };
+                    let crossed_at = crossed.cross(frame, end == to);
+                    link.stall(to_acceptor, crossed_at);
+                    left_at = left_at.max(crossed_at);
+                    // Empty frames stand for the bytes that arrive meanwhile. Without them, the receiver would close a slow
+                    // connection.
+                    for heard_at in crossed.signs_of_life(frame.free_at, crossed_at) {
+                        let sign = Event::Frame { connection, to_acceptor, bytes: Bytes::new(), sent: at };
+                        self.queue.push(heard_at, sign);
+                    }
                 }
             }
         }

@@ -2,16 +2,17 @@
 //!
 //! Data and bandwidth are about a thirtieth of a real cluster's, and so are the parts in which entries and snapshots travel.
 //!
-//! Not here: what a seed draws, and what must hold ([`search`]); a distant member that catches up ([`distance`]).
+//! Not here: what must hold at one site ([`cases`]); a distant member that catches up ([`distance`]).
 
+pub mod cases;
 pub mod distance;
-pub mod search;
 
 pub use crate::network::sick_links::LinkIllness;
 
 use super::{Scenario, Served, Socket, place};
 use crate::network::Host;
 use crate::prng::Stream;
+use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_engine::machine::Settings;
@@ -40,6 +41,22 @@ pub enum Illness {
     Starved(Duration),
     /// One of its connections with other nodes is reset in each period of this length.
     Resets(Duration),
+    /// Each of its syncs takes this long.
+    SlowDisk(Duration),
+    /// Its disk hangs once for this long, and is healthy afterwards.
+    DiskHiccup(Duration),
+}
+
+impl Illness {
+    /// One of the seven illnesses of links and processes. Its rates are those of [`SCALE`].
+    pub(super) fn draw(rng: &mut Rng) -> Illness {
+        let period = Duration::from_millis(rng.u64(60..300));
+        match rng.u8(..7) {
+            5 => Illness::Starved(period),
+            6 => Illness::Resets(period),
+            kind => Illness::Link(LinkIllness::draw(kind, period, rng)),
+        }
+    }
 }
 
 /// What has become of the requests of a period.
@@ -88,7 +105,10 @@ impl SickCluster {
         for node in &mut scenario.world.cluster.nodes {
             node.byte_scale = SCALE as u64;
         }
+        SickCluster::of(scenario)
+    }
 
+    pub(super) fn of(scenario: Scenario) -> SickCluster {
         SickCluster {
             scenario,
             periodic: BTreeMap::new(),
@@ -110,10 +130,12 @@ impl SickCluster {
         nodes
     }
 
-    /// Makes a node sick for good.
+    /// Makes a node sick. Only a hiccup passes.
     pub fn sicken(&mut self, node: NodeId, illness: Illness) {
         let period = match illness {
             Illness::Link(illness) => return self.scenario.set_link(node, illness),
+            Illness::SlowDisk(time) => return self.scenario.set_sync_time(node, time),
+            Illness::DiskHiccup(span) => return self.scenario.hang_disk(node, span),
             Illness::Starved(period) => {
                 self.scenario.pause(node, period * 9 / 10);
                 period
@@ -215,7 +237,7 @@ impl SickCluster {
         }
     }
 
-    fn run_for(&mut self, span: Duration) {
+    pub(super) fn run_for(&mut self, span: Duration) {
         let until = self.now() + span;
         while let now = self.now()
             && now < until

@@ -370,6 +370,11 @@ impl Clients {
             relay_bytes: self.relays.bytes(),
         }
     }
+
+    /// The bytes of all forwarded requests that a leader has answered.
+    pub(super) fn relayed_bytes(&self) -> u64 {
+        self.relays.answered_bytes
+    }
 }
 
 fn read(requester: Requester, what: Lookup, deadline: Time) -> Read {

@@ -52,6 +52,8 @@ struct Upload {
 pub(super) struct Relays {
     pub(super) last: u64,
     bytes: usize,
+    /// The bytes of all relays that were answered.
+    pub(super) answered_bytes: u64,
     in_flight: BTreeMap<u64, Relay>,
     /// A write of more than twice this size is sent in parts of this size.
     part_bytes: usize,
@@ -65,6 +67,7 @@ impl Relays {
         Relays {
             last: start.token >> 1, // halved, so that the counter cannot overflow
             bytes: 0,
+            answered_bytes: 0,
             in_flight: BTreeMap::new(),
             part_bytes,
         }
@@ -159,6 +162,7 @@ impl Relays {
         }
         let relay = self.in_flight.remove(&number)?;
         self.bytes -= relay.bytes;
+        self.answered_bytes += relay.bytes as u64;
         assert!(
             !self.in_flight.is_empty() || self.bytes == 0,
             "totals-match-contents: {} bytes without a relay",

@@ -5,9 +5,9 @@
 //!
 //! Not here: which peers are slow (`peer_delays`).
 
-use super::health::{Cause, Health, Voters};
+use super::successor::{Cause, Voter, Voters};
+use crate::machine::health::Evidence;
 use crate::machine::io::Settings;
-use crate::machine::members::Planner;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::NodeId;
@@ -66,55 +66,92 @@ impl Complaints {
         &mut self,
         now: Time,
         applied_bytes: u64,
-        planner: &Planner<'_>,
+        evidence: &Evidence<'_>,
         voters: &Voters<'_>,
     ) -> Option<(NodeId, Cause)> {
-        let delays = planner.fitness.delays;
-        let quorum = planner.consensus.replica.membership().quorum();
         let elapsed = now.since(std::mem::replace(&mut self.reviewed_at, now)).min(self.patience / 6);
-        self.silent_since.retain(|node, _| voters.others.iter().any(|voter| voter.node == *node));
-        let has_prompt_quorum = delays.has_prompt_quorum(planner.fitness.now);
-        let mut critics = Vec::new();
-        let mut is_stuck = false;
-        for voter in &voters.others {
-            let silence = now.since(*self.silent_since.entry(voter.node).or_insert(now));
-            // An upload can silence a thin link for as long as the patience, so this waits a third longer.
-            let is_silent = silence * 3 / 4 >= self.patience;
-            // If only the critic is slow from here, its own link is probably poor, and its idle connections hide that from the
-            // other voters. They would notice a constant delay, though, so that one lies on the route between these two nodes.
-            let is_bad_route = delays.is_always_late(voter.node) && !voter.drawbacks.lags;
-            // A poor link stalls both connections alike, so this holds less than half of the time, and `borne` does not grow.
-            // At a leader that drops inbound traffic, it holds nearly always. A silent voter would bypass `borne`.
-            let is_jammed_inbound = !silence.is_zero() && !is_silent && delays.is_prompt_now(voter.node);
-            let is_own_fault = voter.drawbacks.was_slow && has_prompt_quorum && !is_bad_route && !is_jammed_inbound;
-            let complains = !voter.vouches_for(planner.consensus.node) && !is_own_fault;
-            if (complains || is_silent && !voter.drawbacks.is_slow) && !delays.is_loaded(voter.node) {
-                critics.push(voter);
-                is_stuck |= is_silent;
-            }
+        self.note_silences(now, voters);
+        self.excuse_if_busy(applied_bytes);
+
+        let critics = Vec::from_iter(voters.others.iter().filter(|voter| self.is_critic(voter, evidence)));
+        let is_better = |to: &Voter<'_>| serves_better(to, &critics, voters, evidence);
+        if !voters.others.iter().any(is_better) {
+            self.borne = self.borne.saturating_sub(elapsed);
+            return None;
         }
+
+        // A stuck connection has already used up the patience.
+        self.borne = self.patience.min(self.borne + elapsed);
+        if self.borne < self.patience && !critics.iter().any(|critic| self.is_stuck(critic)) {
+            return None;
+        }
+
+        let cause = Cause::Complaints(explain(&critics, evidence));
+        Some((voters.successor(&cause, is_better)?, cause))
+    }
+
+    /// Starts the silence of each voter that has been heard since the last review.
+    fn note_silences(&mut self, now: Time, voters: &Voters<'_>) {
+        self.silent_since.retain(|node, _| voters.others.iter().any(|voter| voter.node == *node));
+        for voter in &voters.others {
+            self.silent_since.entry(voter.node).or_insert(now);
+        }
+    }
+
+    /// Forgets the complaints if this leader has applied much while it bore them.
+    fn excuse_if_busy(&mut self, applied_bytes: u64) {
         let busy_bytes = (BUSY_BYTES_PER_SECOND * self.patience.as_secs_f64()) as u64;
         if self.borne.is_zero() || applied_bytes - self.applied_bytes >= busy_bytes {
             self.borne = Duration::ZERO;
             self.applied_bytes = applied_bytes;
         }
-        // A critic that is slow for the other voters too is itself the sick node, and so nobody would serve it better.
-        let serves_better = |to: &Health<'_>| {
-            critics.iter().any(|critic| to.vouches_for(critic.node) && critic.vouches_for(to.node))
-                && 1 + voters.others.iter().filter(|other| other.vouches_for(to.node)).count() >= quorum
-        };
-        if !voters.others.iter().any(serves_better) {
-            self.borne = self.borne.saturating_sub(elapsed);
-            return None;
-        }
-        self.borne = self.patience.min(self.borne + elapsed);
-        if self.borne < self.patience && !is_stuck {
-            return None;
-        }
-        let names = Vec::from_iter(critics.iter().map(|critic| critic.node.to_string())).join(" and ");
-        let why =
-            format!("it answers {names} late: check its network and CPU; delays measured here: {}", delays.describe());
-        let cause = Cause::Complaints(why);
-        Some((voters.successor(&cause, serves_better)?, cause))
     }
+
+    /// Whether `voter` has a complaint that counts.
+    fn is_critic(&self, voter: &Voter<'_>, evidence: &Evidence<'_>) -> bool {
+        if evidence.delays.is_loaded(voter.node) {
+            return false;
+        }
+        // The complaint of a stuck voter cannot arrive.
+        if self.is_stuck(voter) && !voter.drawbacks.is_slow {
+            return true;
+        }
+        !voter.vouches_for(evidence.settings.node) && !self.has_poor_link(voter, evidence)
+    }
+
+    /// Whether the delay lies on the voter's own link. Its idle connections hide such a link from the other followers.
+    fn has_poor_link(&self, voter: &Voter<'_>, evidence: &Evidence<'_>) -> bool {
+        let Evidence { now, delays, .. } = *evidence;
+        let is_slow_alone = voter.drawbacks.was_slow && delays.has_prompt_quorum(now);
+        // The other followers would notice a constant delay, so that one lies on the route between these two nodes.
+        let is_bad_route = delays.is_always_late(voter.node) && !voter.drawbacks.lags;
+        // A poor link stalls both connections alike, so this holds less than half of the time, and `borne` does not grow.
+        // At a leader that drops inbound traffic, it holds nearly always. A stuck voter would bypass `borne`.
+        let is_jammed_inbound =
+            !self.silence(voter).is_zero() && !self.is_stuck(voter) && delays.is_prompt_now(voter.node);
+        is_slow_alone && !is_bad_route && !is_jammed_inbound
+    }
+
+    /// An upload can silence a thin link for as long as the patience, so this waits a third longer.
+    fn is_stuck(&self, voter: &Voter<'_>) -> bool {
+        self.silence(voter) * 3 / 4 >= self.patience
+    }
+
+    fn silence(&self, voter: &Voter<'_>) -> Duration {
+        self.reviewed_at.since(self.silent_since[&voter.node])
+    }
+}
+
+/// Whether `to` and a critic answer each other promptly, and a quorum vouches for `to`. A critic that is slow for the other
+/// voters too is itself the sick node, and so nobody would serve it better.
+fn serves_better(to: &Voter<'_>, critics: &[&Voter<'_>], voters: &Voters<'_>, evidence: &Evidence<'_>) -> bool {
+    let supporters = 1 + voters.others.iter().filter(|other| other.vouches_for(to.node)).count();
+    critics.iter().any(|critic| to.vouches_for(critic.node) && critic.vouches_for(to.node))
+        && supporters >= evidence.replica.membership().quorum()
+}
+
+/// The reason for a trial, as the log shows it.
+fn explain(critics: &[&Voter<'_>], evidence: &Evidence<'_>) -> String {
+    let names = Vec::from_iter(critics.iter().map(|critic| critic.node.to_string())).join(" and ");
+    format!("it answers {names} late: check its network and CPU; delays measured here: {}", evidence.delays.describe())
 }

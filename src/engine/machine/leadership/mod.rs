@@ -4,12 +4,12 @@
 //!
 //! No cause keeps another node from campaigning, so failover stays fast.
 //!
-//! `health`: who succeeds. `complaints`: whether the leader is sick.
+//! `successor`: who succeeds. `complaints`: whether the leader is sick.
 
 mod complaints;
-mod health;
+mod successor;
 
-pub(super) use health::Cause;
+pub(super) use successor::Cause;
 
 use super::clients::reply;
 use super::consensus::Consensus;
@@ -17,8 +17,8 @@ use super::io::{Directive, Settings};
 use super::members::Planner;
 use super::refusals::{not_done, refuse};
 use complaints::Complaints;
-use health::Voters;
 use std::time::Duration;
+use successor::Voters;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::{Code, Outcome};
@@ -106,7 +106,7 @@ impl Leadership {
             return None;
         }
 
-        let now = planner.fitness.now;
+        let now = planner.evidence.now;
         let is_due = match cause {
             // `slow-leader-hands-over`. A disk that hangs ignores the backoff: its node could stop all writes for minutes.
             Cause::SlowDisk { hangs } => self.for_slow_disk.attempt(now) || hangs,
@@ -125,9 +125,9 @@ impl Leadership {
 
     /// Called at each report of a leader. It hands over if voters complain, or if a preferred voter is ready.
     pub(super) fn review(&mut self, planner: &Planner<'_>, service_now: Time, applied_bytes: u64) {
-        let now = planner.fitness.now;
+        let now = planner.evidence.now;
         let voters = Voters::of(planner, self.deposed);
-        let trial = self.complaints.review(service_now, applied_bytes, planner, &voters);
+        let trial = self.complaints.review(service_now, applied_bytes, &planner.evidence, &voters);
 
         // No hand-over begins while one is under way, or soon after a trial (`trials-are-rare`). That includes one to
         // a preferred voter, because the last trial may have deposed that very voter.

@@ -134,7 +134,7 @@ impl Addresses<'_> {
             }
             None if self.identity.has_member_without_list() => {
                 let (_, founders) = self.newest_members();
-                let has_waited = self.now.since(fitness.started) >= self.settings.promote_after;
+                let has_waited = self.now.since(fitness.evidence.started) >= self.settings.promote_after;
                 let are_all_located = founders.iter().all(|founder| !founder.address.is_empty());
                 (has_waited || are_all_located).then_some(founders)
             }

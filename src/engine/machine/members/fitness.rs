@@ -1,4 +1,4 @@
-//! Whether nodes are fit to vote or to lead, by their PROGRESS reports. A node is *current* if it is connected and
+//! Whether nodes are fit to vote or to lead, by their health records. A node is *current* if it is connected and
 //! healthy, keeps up with the log, and reaches a majority of the voters.
 //!
 //! These checks keep a change from stopping the cluster. Safety depends only on `list-has-majority`. Invariants:
@@ -10,16 +10,10 @@
 //!   whose addresses lead nowhere would not find each other after a restart.
 
 use super::plan;
-use crate::kv::State;
-use crate::machine::admission::quota::QuotaView;
-use crate::machine::identity::Identity;
-use crate::machine::io::Settings;
-use crate::machine::peer_delays::PeerDelays;
+use crate::machine::health::Evidence;
 use crate::machine::refusals::names;
-use crate::machine::reports::Reports;
 use std::time::Duration;
-use synod_paxos::time::Time;
-use synod_paxos::{Member, NodeId, Slot};
+use synod_paxos::{Member, NodeId};
 use synod_proto::versions::Capability;
 use synod_proto::wire::Progress;
 use synod_proto::wire::members::PROBLEM_RECOVERING;
@@ -27,39 +21,21 @@ use synod_proto::wire::members::PROBLEM_RECOVERING;
 /// The problem of a node that does not report.
 const NOT_CONNECTED: &str = "is not connected";
 
-/// The members as this node sees them now.
+/// The checks of the members' health.
 #[derive(Debug)]
-pub(in crate::machine) struct Fitness<'a> {
-    pub(in crate::machine) now: Time,
-    pub(in crate::machine) settings: &'a Settings,
-    pub(in crate::machine) identity: &'a Identity,
-    pub(in crate::machine) reports: &'a Reports,
-    pub(in crate::machine) delays: &'a PeerDelays,
-    /// The report of this node, and when it started.
-    pub(in crate::machine) own: Progress,
-    pub(in crate::machine) started: Time,
-    /// End of the prefix that is known as chosen.
-    pub(in crate::machine) chosen_upto: Slot,
-    pub(in crate::machine) quota: QuotaView,
-    pub(in crate::machine) state: &'a State,
-    /// The free disk space below which this node takes no new data.
-    pub(in crate::machine) reserve_bytes: u64,
+pub(super) struct Fitness<'a> {
+    pub(super) evidence: &'a Evidence<'a>,
 }
 
 impl Fitness<'_> {
     fn report(&self, node: NodeId) -> Option<&Progress> {
-        if node == self.settings.node {
-            return Some(&self.own);
-        }
-        if !self.identity.links.connected().contains(&node) {
-            return None;
-        }
-        self.reports.recent(node, self.now, self.reports.age_max)
+        self.evidence.health(node).current_report()
     }
 
     /// Chosen slots that `node` had not applied at its last report.
     pub(super) fn lag(&self, node: NodeId) -> Option<u64> {
-        self.report(node).map(|report| self.chosen_upto.0.saturating_sub(report.applied.0))
+        let chosen_upto = self.evidence.replica.learner().chosen_upto();
+        self.report(node).map(|report| chosen_upto.0.saturating_sub(report.applied.0))
     }
 
     /// For how long `node` has been current.
@@ -67,8 +43,10 @@ impl Fitness<'_> {
     /// # Errors
     /// Why it is not current among these `voters`, as the rest of a sentence that begins with its name.
     pub(super) fn current_for(&self, node: NodeId, voters: &[NodeId]) -> Result<Duration, String> {
-        let is_older = self.identity.links.version_of(node).is_some_and(|known| !Capability::Members.is_in(known));
-        let report = self.report(node).ok_or_else(|| match self.reports.weakness(node, self.now) {
+        let Evidence { now, settings, identity, reports, delays, .. } = *self.evidence;
+        let health = self.evidence.health(node);
+        let is_older = identity.links.version_of(node).is_some_and(|known| !Capability::Members.is_in(known));
+        let report = health.current_report().ok_or_else(|| match reports.weakness(node, now) {
             Some(weakness) => weakness.problem(),
             None if is_older => "runs an older build".into(),
             None => NOT_CONNECTED.into(),
@@ -87,23 +65,18 @@ impl Fitness<'_> {
             return Err("waits for its disk".into());
         }
 
-        let since = if node == self.settings.node {
-            Some(self.started)
-        } else {
-            self.reports.keeps_up_since(node)
-        };
-        let Some(since) = since else {
+        let Some(since) = health.keeps_up_since else {
             return Err(format!("is {} slots behind", self.lag(node).unwrap_or(0)));
         };
 
         // A voter leaves slow peers out of its report, so a missing peer may be slow and not down.
-        let is_slow = |voter| self.delays.is_slow(voter) && self.report(voter).is_some();
-        let may_omit = |voter| [node, self.settings.node].contains(&voter) || is_slow(voter);
+        let is_slow = |voter| delays.is_slow(voter) && self.report(voter).is_some();
+        let may_omit = |voter| [node, settings.node].contains(&voter) || is_slow(voter);
         let reached = voters.iter().filter(|voter| may_omit(**voter) || report.connected.contains(voter));
         if reached.count() <= voters.len() / 2 {
             return Err("cannot reach a majority of the voters".into());
         }
-        Ok(self.now.since(since))
+        Ok(now.since(since))
     }
 
     /// Checks that `node` can take on more work: it has space, and has been current for `span`. A node that has started
@@ -111,38 +84,32 @@ impl Fitness<'_> {
     pub(super) fn check_ready(&self, node: NodeId, voters: &[NodeId], span: Duration) -> Result<(), String> {
         let current_for = self.current_for(node, voters).map_err(|problem| format!("{node} {problem}"))?;
 
-        if let Some(report) = self.report(node) {
-            if report.free_bytes < self.settings.disk_reserve {
-                return Err(format!(
-                    "{node} is short of disk space: it has {} MiB for data, and needs the leader's --disk-reserve of {} MiB",
-                    report.free_bytes >> 20,
-                    self.settings.disk_reserve >> 20
-                ));
-            }
-            if self.lacks_memory(node) {
-                return Err(if report.quota().is_lowered() {
-                    format!("{node} is short of memory")
-                } else {
-                    format!("the data exceeds the --quota of {node}")
-                });
-            }
+        let health = self.evidence.health(node);
+        let reserve = self.evidence.settings.disk_reserve;
+        if let Some(free_bytes) = health.free_bytes.filter(|free_bytes| *free_bytes < reserve) {
+            return Err(format!(
+                "{node} is short of disk space: it has {} MiB for data, and needs the leader's --disk-reserve of {} MiB",
+                free_bytes >> 20,
+                reserve >> 20
+            ));
+        }
+        if health.lacks_memory {
+            return Err(if health.report.is_some_and(|report| report.quota().is_lowered()) {
+                format!("{node} is short of memory")
+            } else {
+                format!("the data exceeds the --quota of {node}")
+            });
         }
 
-        if current_for < span.max(self.identity.read_lease_length()) {
+        if current_for < span.max(self.evidence.identity.read_lease_length()) {
             return Err(format!("{node} has only just caught up"));
         }
         Ok(())
     }
 
-    /// Whether the data exceeds the quota of `node`.
-    pub(in crate::machine) fn lacks_memory(&self, node: NodeId) -> bool {
-        let needed_bytes = self.quota.usage.min(self.quota.lowest.0) + self.reports.surplus(node, self.state);
-        self.report(node).is_some_and(|report| report.quota_bytes < needed_bytes)
-    }
-
     /// The problem of a member that this node reaches only by a guess, as the rest of a sentence that begins with its name.
     pub(super) fn guess_problem(&self, member: &Member) -> Option<String> {
-        let at = self.identity.guessed_link(member.node).filter(|at| *at != member.address)?;
+        let at = self.evidence.identity.guessed_link(member.node).filter(|at| *at != member.address)?;
         Some(format!("is reached only by a guess, at {at}: its address {} does not lead to it", member.address))
     }
 
@@ -150,7 +117,7 @@ impl Fitness<'_> {
     pub(super) fn obstacles_to_targets(&self, members: &[Member]) -> Vec<String> {
         let next = plan::finish(members);
         let voters = plan::voters(&next);
-        let span = self.settings.promote_after;
+        let span = self.evidence.settings.promote_after;
 
         let joining = members.iter().filter(|member| plan::is_joining(member));
         let unready = joining.filter_map(|member| match self.guess_problem(member) {
@@ -215,7 +182,7 @@ impl Fitness<'_> {
     fn check_lists(&self, next: &[Member]) -> Result<(), String> {
         let voters = plan::voters(next);
         let is_short = |node: &NodeId| {
-            let listed = self.report(*node).and(self.identity.listed_by(*node));
+            let listed = self.report(*node).and(self.evidence.identity.listed_by(*node));
             listed
                 .is_some_and(|listed| voters.iter().filter(|voter| listed.contains(voter)).count() <= voters.len() / 2)
         };

@@ -15,16 +15,16 @@ mod addresses;
 mod fitness;
 mod plan;
 
-pub(super) use fitness::Fitness;
-
 use super::admission::availability::not_yet;
 use super::agreement::Agreement;
 use super::clients::Writes;
 use super::consensus::Consensus;
+use super::health::Evidence;
 use super::refusals::{refuse, refuse_for};
 use super::upgrade::Upgrade;
 use crate::kv::State;
 use addresses::Addresses;
+use fitness::Fitness;
 use plan::Refusal;
 use std::time::Duration;
 use synod_paxos::ballot::CONFIG_MAX;
@@ -42,7 +42,7 @@ const LEAVE_TIME: Duration = Duration::from_secs(3);
 pub struct Planner<'a> {
     pub(super) consensus: &'a Consensus,
     pub(super) state: &'a State,
-    pub(super) fitness: Fitness<'a>,
+    pub(super) evidence: Evidence<'a>,
     pub(super) upgrade: Upgrade<'a>,
     /// Whether a proposed configuration, a transfer or a shutdown is under way.
     pub(super) is_occupied: bool,
@@ -53,7 +53,7 @@ impl Planner<'_> {
     pub fn view(&self) -> MembersView {
         let addresses = self.addresses();
         let (config, members) = addresses.newest_members();
-        let fitness = &self.fitness;
+        let fitness = self.fitness();
         let voters = plan::voters(&members);
 
         let lacks_voter = |listed: Vec<NodeId>| !voters.iter().all(|voter| listed.contains(voter));
@@ -94,7 +94,7 @@ impl Planner<'_> {
     pub fn awaits_promotion(&self, node: NodeId) -> bool {
         let (_, members) = self.addresses().newest_members();
         members.iter().any(|member| member.node == node && plan::is_joining(member))
-            && self.fitness.current_for(node, &plan::voters(&members)).is_ok()
+            && self.fitness().current_for(node, &plan::voters(&members)).is_ok()
     }
 
     /// Whether `node` is about to be removed, and must drain its clients now.
@@ -124,12 +124,16 @@ impl Planner<'_> {
     /// Whether no change is under way, and `node` has been ready and prompt for `span`.
     pub(super) fn may_lead_after(&self, node: NodeId, span: Duration) -> bool {
         self.is_settled()
-            && self.fitness.check_ready(node, self.consensus.replica.membership().voters(), span).is_ok()
-            && self.fitness.delays.is_prompt_for(self.fitness.now, node, span)
+            && self.fitness().check_ready(node, self.consensus.replica.membership().voters(), span).is_ok()
+            && self.evidence.delays.is_prompt_for(self.evidence.now, node, span)
+    }
+
+    fn fitness(&self) -> Fitness<'_> {
+        Fitness { evidence: &self.evidence }
     }
 
     fn addresses(&self) -> Addresses<'_> {
-        let Fitness { now, settings, identity, .. } = self.fitness;
+        let Evidence { now, settings, identity, .. } = self.evidence;
         Addresses {
             now,
             settings,
@@ -143,9 +147,9 @@ impl Planner<'_> {
     /// Whether `node` needs time for its Redis clients before it is removed.
     fn must_drain(&self, node: NodeId) -> bool {
         if self.is_leaving(node) {
-            return self.fitness.now.since(self.consensus.switched_at()) < LEAVE_TIME;
+            return self.evidence.now.since(self.consensus.switched_at()) < LEAVE_TIME;
         }
-        self.fitness.lag(node).is_some() && !self.consensus.identity.links.redis_addresses_of(node).store.is_empty()
+        self.fitness().lag(node).is_some() && !self.consensus.identity.links.redis_addresses_of(node).store.is_empty()
     }
 
     /// Whether this node leads, knows the newest configuration, and has neither a switch nor a transfer under way.
@@ -204,7 +208,7 @@ impl Planner<'_> {
             Ok(next) => next,
             Err(Refusal::Invalid(reason)) => return Err(refused(reason)),
             Err(Refusal::InProgress) => {
-                let obstacles = self.fitness.obstacles_to_targets(&members);
+                let obstacles = self.fitness().obstacles_to_targets(&members);
                 let state = obstacles.first().map_or("it is about to finish", String::as_str);
                 return Err(refused(format!("a change is in progress ({state}): wait, or run `synod members cancel`")));
             }
@@ -215,7 +219,7 @@ impl Planner<'_> {
                 self.addresses().check_place(new, &members).map_err(refused)?;
             }
         }
-        self.fitness.check_change(&members, &next).map_err(refused)?;
+        self.fitness().check_change(&members, &next).map_err(refused)?;
         self.proposal(number, next)
     }
 
@@ -250,10 +254,10 @@ impl Planner<'_> {
     fn next_members(&self) -> Option<Vec<Member>> {
         let current = self.state.configurations().current();
         if !current.is_some_and(|current| current.members.iter().any(Member::is_changing)) {
-            return self.addresses().update(&self.fitness);
+            return self.addresses().update(&self.fitness());
         }
         let (_, members) = self.addresses().newest_members();
-        let is_ready = self.fitness.obstacles_to_targets(&members).is_empty();
+        let is_ready = self.fitness().obstacles_to_targets(&members).is_empty();
         let next = plan::keep_leaving(&members, plan::finish(&members), |node| self.must_drain(node));
         (is_ready && next != members).then_some(next)
     }
@@ -269,7 +273,7 @@ impl Planner<'_> {
         if !self.is_preferred(to) && members.iter().any(|member| member.is_preferred) {
             return Err(refused(format!("{to} is not preferred: run `synod members prefer` first")));
         }
-        let ready = self.fitness.check_ready(to, &plan::voters(&members), Duration::ZERO);
+        let ready = self.fitness().check_ready(to, &plan::voters(&members), Duration::ZERO);
         ready.map_err(|problem| refused(format!("{problem}, so it cannot lead now: check `synod members`")))
     }
 }
@@ -304,21 +308,21 @@ mod tests {
     fn decide(parts: &Parts, is_occupied: bool, config: u64, op: MembersOp) -> Result<Option<Entry>, Outcome> {
         let Parts { settings, consensus, state, clients, now, .. } = parts;
         let reports = Reports::new(settings);
-        let fitness = Fitness {
+        let evidence = Evidence {
             now: *now,
             settings,
             identity: &consensus.identity,
+            replica: &consensus.replica,
             reports: &reports,
             delays: &crate::machine::PeerDelays::new(settings),
             own: own_progress(*now, consensus, state.applied(), u64::MAX, Duration::ZERO, false),
             started: *now,
-            chosen_upto: state.applied(),
             quota: Capacity::new(settings).limits(state, consensus, &reports).quota(),
             state,
             reserve_bytes: settings.disk_reserve,
         };
         let upgrade = Upgrade::of(settings, consensus, state, &clients.writes);
-        let planner = Planner { consensus, state, fitness, upgrade, is_occupied };
+        let planner = Planner { consensus, state, evidence, upgrade, is_occupied };
         match op {
             MembersOp::Leader(to) => {
                 planner.check_transfer(to)?;

@@ -1,4 +1,7 @@
-//! Runs in which a minority of the voters stays sick. A client uses a healthy node. The cluster has 10 s to react. Then
+//! The seeds of the [leadership search](crate::scenario::leadership) that have one site and one client. They need no control,
+//! because every healthy cluster serves such a client at once.
+//!
+//! A minority of the voters stays sick, and the client uses a healthy node. The cluster has 10 s to react. Then
 //! these hold for another 10 s, and in every eighth run for a minute:
 //! * `service-despite-sickness`: In each 10 s, 90% of its requests succeed within 100 ms.
 //! * `ballots-are-few`: At most four ballots begin.
@@ -10,7 +13,7 @@
 //! * `catch-up-without-copies`: A node behind a slow link catches up, and receives at most twice what it lacked.
 //!
 //! The cluster has three or five voters. A sick one loses packets or connections, has a thin link, runs in slices or has a
-//! full disk. `make test` runs one seed of each case, and `synod sim --search sickness` more.
+//! full disk.
 
 use super::{Illness, LOAD_BYTES_PER_SECOND, LinkIllness, SEGMENT_BYTES, SickCluster};
 use crate::network::Host;
@@ -205,13 +208,7 @@ impl Run {
 
     fn sicken_minority(&mut self) {
         for node in self.sick.clone() {
-            let rng = &mut self.rng;
-            let period = Duration::from_millis(rng.u64(60..300));
-            let illness = match rng.u8(..7) {
-                5 => Illness::Starved(period),
-                6 => Illness::Resets(period),
-                kind => Illness::Link(LinkIllness::draw(kind, period, rng)),
-            };
+            let illness = Illness::draw(&mut self.rng);
             self.sicken(node, illness);
         }
     }

@@ -1,13 +1,17 @@
-//! The Redis clients and the lock holder of a run. Times count from the end of its set-up.
+//! The Redis clients, the watchers and the lock holder of a run. Times count from the end of its set-up.
 
-use super::Experience;
+use super::experience::Experience;
 use super::shape::{Load, Work};
 use crate::node::env::Arrival;
-use crate::scenario::sickness::SCALE;
 use crate::scenario::{Scenario, Socket};
 use std::time::Duration;
 use synod_gateway::Port;
+use synod_paxos::NodeId;
 
+/// The clients look at their connections at this interval.
+pub(super) const TICK: Duration = Duration::from_millis(10);
+/// The key of the smallest writes. Watchers get its changes.
+const WATCHED_KEY: &str = "w";
 /// The TTL of the README's lock. Its holder renews it after a third of that.
 const LOCK_TTL: Duration = Duration::from_secs(5);
 /// A holder whose renewal has not succeeded in this time also asks the next node.
@@ -16,42 +20,79 @@ const RENEWAL_RETRY_AFTER: Duration = Duration::from_millis(400);
 /// One client of a [`Load`]. It does not repeat a request that has failed.
 pub(super) struct Client {
     load: Load,
+    /// The number of real bytes that a byte stands for.
+    scale: usize,
     socket: Option<Socket>,
-    is_waiting: bool,
+    sent: u64,
+    /// When it sent the request whose reply it awaits.
+    sent_at: Option<Duration>,
     /// When it may send its next request.
     due: Duration,
+    /// Its earlier requests do not count.
+    counts_from: Duration,
 }
 
 impl Client {
-    pub(super) fn new(load: Load) -> Client {
-        Client { load, socket: None, is_waiting: false, due: load.begin }
+    /// The clients of a load that begins after `now`. Their requests are spread over the interval.
+    pub(super) fn all_of(load: Load, scale: usize, now: Duration) -> impl Iterator<Item = Client> {
+        (0..load.clients).map(move |number| Client {
+            load,
+            scale,
+            socket: None,
+            sent: 0,
+            sent_at: None,
+            due: now + load.begin + load.interval * number as u32 / load.clients as u32,
+            counts_from: now,
+        })
     }
 
     pub(super) fn is_waiting(&self) -> bool {
-        self.is_waiting
+        self.sent_at.is_some()
+    }
+
+    pub(super) fn count_from(&mut self, now: Duration) {
+        self.counts_from = now;
     }
 
     pub(super) fn take_reply(&mut self, now: Duration, scenario: &mut Scenario, seen: &mut Experience) {
         let Some(socket) = self.socket else { return };
-        if !self.is_waiting || now < self.due {
+        if !self.is_waiting() {
             return;
         }
 
         if matches!(self.load.work, Work::ReadSlowly) {
+            if now < self.due {
+                return;
+            }
             scenario.deliver(socket.node, Arrival::Reads(socket.id, true));
         }
         match scenario.receive(socket).first() {
-            None if scenario.is_open(socket) => return,
-            None | Some(b'-') => seen.failed += 1,
-            Some(_) => seen.done += 1,
+            None if scenario.is_open(socket) => {}
+            None | Some(b'-') => self.end_request(now, false, seen),
+            Some(_) => self.end_request(now, true, seen),
         }
-        self.is_waiting = false;
+    }
+
+    /// Counts the open request, if there is one.
+    pub(super) fn end_request(&mut self, now: Duration, is_done: bool, seen: &mut Experience) {
+        let Some(sent_at) = self.sent_at.take() else { return };
+        if sent_at < self.counts_from {
+            return;
+        }
+
+        seen.done += u32::from(is_done);
+        seen.failed += u32::from(!is_done);
+        // A slow reader has caused its own wait.
+        if let Work::Write(bytes) = self.load.work {
+            seen.waited += now - sent_at;
+            seen.written_bytes += if is_done { bytes } else { 0 };
+        }
     }
 
     /// Sends the next request if it is due. A client whose node is down waits for it.
     pub(super) fn send(&mut self, now: Duration, scenario: &mut Scenario) {
         let Load { node, requests, interval, work, .. } = self.load;
-        if self.is_waiting || requests == 0 || now < self.due || scenario.machine(node).is_none() {
+        if self.is_waiting() || requests == Some(self.sent) || now < self.due || scenario.machine(node).is_none() {
             return;
         }
 
@@ -60,8 +101,9 @@ impl Client {
         let request = match work {
             Work::Write(bytes) => {
                 // The checker would take equal values for one write that has run twice.
-                let value = format!("{}.{requests}{}", socket.id, "v".repeat(bytes as usize / SCALE));
-                format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${}\r\n{value}\r\n", value.len())
+                let value = format!("{}.{}{}", socket.id, self.sent, "v".repeat(bytes as usize / self.scale));
+                let key = if bytes == 1 { WATCHED_KEY } else { "k" };
+                format!("*3\r\n$3\r\nSET\r\n$1\r\n{key}\r\n${}\r\n{value}\r\n", value.len())
             }
             Work::ReadSlowly => {
                 scenario.stop_reading(socket);
@@ -70,15 +112,23 @@ impl Client {
         };
         scenario.send(socket, request.as_bytes());
 
-        self.load.requests -= 1;
-        self.is_waiting = true;
+        self.sent += 1;
+        self.sent_at = Some(now);
         self.due = now + interval;
     }
+}
+
+/// Opens a watch that lasts as long as the node's process.
+pub(super) fn watch(node: NodeId, scenario: &mut Scenario) {
+    let socket = scenario.connect(node, Port::Debug);
+    scenario.send(socket, format!("watch {WATCHED_KEY}\n").as_bytes());
 }
 
 /// The holder of a lock. Like a real one, it counts the TTL from when it sent its last successful renewal.
 #[derive(Default)]
 pub(super) struct LockHolder {
+    /// The nodes that it asks.
+    nodes: Vec<NodeId>,
     renewed_at: Duration,
     /// The renewals since then, and when they were sent.
     attempts: Vec<(Socket, Duration)>,
@@ -86,11 +136,11 @@ pub(super) struct LockHolder {
 }
 
 impl LockHolder {
-    pub(super) fn acquire(scenario: &mut Scenario) -> LockHolder {
+    pub(super) fn acquire(nodes: Vec<NodeId>, scenario: &mut Scenario) -> LockHolder {
         let grant = format!("lease grant {}s --id holder", LOCK_TTL.as_secs());
-        let reply = scenario.command(scenario.ids()[0], &grant, LOCK_TTL);
+        let reply = scenario.command(nodes[0], &grant, LOCK_TTL);
         assert!(is_ok(&reply), "an idle cluster grants no lease: {reply}");
-        LockHolder::default()
+        LockHolder { nodes, ..LockHolder::default() }
     }
 
     /// Notes whether a renewal of the lock has succeeded or the lock has run out, and sends the next attempt if it is
@@ -107,8 +157,7 @@ impl LockHolder {
 
         let due = self.attempts.last().map_or(self.renewed_at + LOCK_TTL / 3, |(_, at)| *at + RENEWAL_RETRY_AFTER);
         if now >= due && !self.has_lost {
-            let nodes = scenario.ids();
-            let socket = scenario.connect(nodes[self.attempts.len() % nodes.len()], Port::Debug);
+            let socket = scenario.connect(self.nodes[self.attempts.len() % self.nodes.len()], Port::Debug);
             scenario.send(socket, b"lease keep-alive holder\n");
             self.attempts.push((socket, now));
         }

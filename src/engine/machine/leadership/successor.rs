@@ -1,14 +1,13 @@
-//! The health of the other voters as a leader sees it, and the choice of its successor. Invariant:
+//! The choice of a leader's successor, by the health of the other voters. Invariant:
 //! * `healthiest-voter-succeeds`: Unless an operator names one, the voter with the least [`Drawbacks`] gets the leadership. A
 //!   cause decides only which ailments are worse than no hand-over.
 //!
 //! Not here: a new leader that lacks chosen entries, which the replica replaces by a follower that has them.
 
 use crate::machine::clients::Requester;
-use crate::machine::members::{Fitness, Planner};
-use crate::machine::peer_delays::MEMORY;
+use crate::machine::health::Evidence;
+use crate::machine::members::Planner;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Outcome;
@@ -49,11 +48,14 @@ pub(super) struct Drawbacks {
     is_not_preferred: bool,
     /// The voter has been slow in the last seconds.
     pub(super) was_slow: bool,
+    /// The round trip to the voter, in whole milliseconds, so that the voters of one site are equal. A leader knows no other
+    /// distances. Its nearest voter has about the same quorum, and is about as near to the clients.
+    distance_ms: u128,
 }
 
 /// A voter that has recently reported, or answered a heartbeat.
 #[derive(Debug)]
-pub(super) struct Health<'a> {
+pub(super) struct Voter<'a> {
     pub(super) node: NodeId,
     pub(super) drawbacks: Drawbacks,
     /// The end of the prefix that the voter knows as chosen.
@@ -65,53 +67,50 @@ pub(super) struct Health<'a> {
 /// The living voters besides the leader.
 #[derive(Debug)]
 pub(super) struct Voters<'a> {
-    pub(super) others: Vec<Health<'a>>,
+    pub(super) others: Vec<Voter<'a>>,
     leader_lacks_space: bool,
 }
 
 impl<'a> Voters<'a> {
-    /// Assesses the health of every other voter. `deposed` is the last other voter that has stepped aside.
-    pub(super) fn of(planner: &Planner<'a>, deposed: Option<NodeId>) -> Voters<'a> {
-        let Fitness { now, settings, identity, reports, delays, reserve_bytes, .. } = planner.fitness;
-        let replica = &planner.consensus.replica;
-        let answers = BTreeMap::from_iter(replica.peer_progress());
+    /// Assesses every other voter. `deposed` is the last other voter that has stepped aside.
+    pub(super) fn of(planner: &'a Planner<'a>, deposed: Option<NodeId>) -> Voters<'a> {
+        let Evidence { now, settings, replica, reports, reserve_bytes, .. } = planner.evidence;
         // A leader that has stood still has sent no heartbeats, so the voters are compared with each other.
-        let least_silence = answers.values().map(|answer| now.since(answer.heard_at)).min().unwrap_or_default();
-        let silence_max = reports.age_max.min(least_silence + MISSED_HEARTBEATS * settings.heartbeat);
+        let least_silence = replica.peer_progress().iter().map(|(_, answer)| now.since(answer.heard_at)).min();
+        let silence_max =
+            reports.age_max.min(least_silence.unwrap_or_default() + MISSED_HEARTBEATS * settings.heartbeat);
 
-        let health = |node| {
-            let answer = answers.get(&node);
-            let silence = answer.map_or(Duration::MAX, |answer| now.since(answer.heard_at));
-            // A voter that has neither answered nor reported recently is left out.
-            if silence >= reports.age_max {
-                reports.recent(node, now, reports.age_max)?;
+        let assess = |node| {
+            let health = planner.evidence.health(node);
+            let silence = health.silence.unwrap_or(Duration::MAX);
+            if node == settings.node || (silence >= reports.age_max && !health.has_reported_recently) {
+                return None;
             }
 
-            let report = reports.of(node);
             let drawbacks = Drawbacks {
                 is_unresponsive: silence > silence_max
-                    || report.is_some_and(|report| report.is_stalled || report.is_stopping)
-                    || !identity.links.connected().contains(&node),
-                lacks_space: answer.is_some_and(|answer| answer.free_bytes < reserve_bytes),
-                lags: report.is_some() && reports.keeps_up_since(node).is_none(),
-                has_slow_disk: report
-                    .is_some_and(|report| u128::from(report.sync_median_us) > settings.heartbeat.as_micros()),
-                is_slow: delays.is_doubtful(node),
+                    || health.report.is_some_and(|report| report.is_stalled || report.is_stopping)
+                    || !health.is_connected,
+                lacks_space: health.free_bytes.is_some_and(|free_bytes| free_bytes < reserve_bytes),
+                lags: health.report.is_some() && health.keeps_up_since.is_none(),
+                has_slow_disk: health.has_slow_disk,
+                is_slow: health.is_slow,
                 has_stepped_aside: deposed == Some(node),
-                lacks_memory: planner.fitness.lacks_memory(node),
+                lacks_memory: health.lacks_memory,
                 is_not_preferred: !planner.is_preferred(node),
-                was_slow: !delays.is_prompt_for(now, node, MEMORY),
+                was_slow: health.was_slow,
+                distance_ms: health.distance.unwrap_or(Duration::MAX).as_millis(),
             };
-            let chosen_upto = answer.map_or(Slot(0), |answer| answer.chosen_upto);
-            Some(Health { node, drawbacks, chosen_upto, prompt_peers: report.map_or(&[], |report| &report.connected) })
+            let prompt_peers = health.report.map_or(&[][..], |report| &report.connected);
+            Some(Voter { node, drawbacks, chosen_upto: health.chosen_upto, prompt_peers })
         };
 
-        let others = replica.membership().voters().iter().copied().filter_map(health).collect();
+        let others = replica.membership().voters().iter().copied().filter_map(assess).collect();
         Voters { others, leader_lacks_space: replica.free_bytes() < reserve_bytes }
     }
 
     /// The best voter that `cause` accepts, among those that are `eligible`.
-    pub(super) fn successor(&self, cause: &Cause, eligible: impl Fn(&Health<'_>) -> bool) -> Option<NodeId> {
+    pub(super) fn successor(&self, cause: &Cause, eligible: impl Fn(&Voter<'_>) -> bool) -> Option<NodeId> {
         let accepted = self.others.iter().filter(|voter| self.accepts(cause, voter.drawbacks) && eligible(voter));
         accepted.min_by_key(|voter| (voter.drawbacks, Reverse(voter.chosen_upto))).map(|voter| voter.node)
     }
@@ -132,7 +131,7 @@ impl<'a> Voters<'a> {
     }
 }
 
-impl Health<'_> {
+impl Voter<'_> {
     /// Whether this voter reaches `other`, and does not complain about it.
     pub(super) fn vouches_for(&self, other: NodeId) -> bool {
         self.node != other && self.prompt_peers.contains(&other)
@@ -144,13 +143,13 @@ mod tests {
     use super::*;
 
     fn successor(cause: &Cause, drawbacks: &[Drawbacks], leader_lacks_space: bool) -> Option<u16> {
-        let health = |(id, drawbacks): (u16, &Drawbacks)| Health {
+        let voter = |(id, drawbacks): (u16, &Drawbacks)| Voter {
             node: NodeId(id),
             drawbacks: *drawbacks,
             chosen_upto: Slot(0),
             prompt_peers: &[],
         };
-        let voters = Voters { others: (1..).zip(drawbacks).map(health).collect(), leader_lacks_space };
+        let voters = Voters { others: (1..).zip(drawbacks).map(voter).collect(), leader_lacks_space };
         voters.successor(cause, |_| true).map(|node| node.0)
     }
 
@@ -175,6 +174,7 @@ mod tests {
             (Drawbacks { lacks_memory: true, ..sound }, "-xxxx"),
             (Drawbacks { is_not_preferred: true, ..sound }, "-xxxx"),
             (Drawbacks { was_slow: true, ..sound }, "xxxxx"),
+            (Drawbacks { distance_ms: 80, ..sound }, "xxxxx"),
             (sound, "xxxxx"),
         ];
         for (column, cause) in causes.iter().enumerate() {

@@ -1,0 +1,93 @@
+//! One record of the health of each member, as this node sees it.
+//!
+//! Not here: what follows from it for a change of members (`members`) or for a hand-over (`leadership`).
+
+use super::admission::quota::QuotaView;
+use super::identity::Identity;
+use super::io::Settings;
+use super::peer_delays::{MEMORY, PeerDelays};
+use super::reports::Reports;
+use crate::kv::State;
+use std::time::Duration;
+use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Replica, Slot};
+use synod_proto::wire::Progress;
+
+/// What this node knows about the members now.
+#[derive(Debug)]
+pub(super) struct Evidence<'a> {
+    pub(super) now: Time,
+    pub(super) settings: &'a Settings,
+    pub(super) identity: &'a Identity,
+    pub(super) replica: &'a Replica,
+    pub(super) reports: &'a Reports,
+    pub(super) delays: &'a PeerDelays,
+    /// The report of this node, and when it started.
+    pub(super) own: Progress,
+    pub(super) started: Time,
+    pub(super) quota: QuotaView,
+    pub(super) state: &'a State,
+    /// The free disk space below which this node takes no new data.
+    pub(super) reserve_bytes: u64,
+}
+
+/// The health of a voter, of a learner or of this node.
+#[derive(Debug)]
+pub(super) struct Health<'a> {
+    pub(super) is_connected: bool,
+    /// The last report of the member, and whether it is recent.
+    pub(super) report: Option<&'a Progress>,
+    pub(super) has_reported_recently: bool,
+    /// The time since the member has answered a heartbeat of this node; `None`: it has answered none.
+    pub(super) silence: Option<Duration>,
+    /// The end of the prefix that the member knew as chosen in that answer.
+    pub(super) chosen_upto: Slot,
+    /// `None`: the member does not keep up with the log.
+    pub(super) keeps_up_since: Option<Time>,
+    /// The free space on its disk; `None`: unknown.
+    pub(super) free_bytes: Option<u64>,
+    /// The data exceeds the quota of the member.
+    pub(super) lacks_memory: bool,
+    /// The syncs of the member take longer than a heartbeat.
+    pub(super) has_slow_disk: bool,
+    /// Whether the member answers this node later than the others do, and whether it has in the last seconds.
+    pub(super) is_slow: bool,
+    pub(super) was_slow: bool,
+    /// The shortest round trip to the member; `None`: not measured on the current connection.
+    pub(super) distance: Option<Duration>,
+}
+
+impl Evidence<'_> {
+    pub(super) fn health(&self, node: NodeId) -> Health<'_> {
+        let Evidence { now, settings, reports, delays, .. } = *self;
+        let is_own = node == settings.node;
+        let report = if is_own { Some(&self.own) } else { reports.of(node) };
+        let answer =
+            self.replica.peer_progress().into_iter().find_map(|(peer, answer)| (peer == node).then_some(answer));
+        let needed_bytes = self.quota.usage.min(self.quota.lowest.0) + reports.surplus(node, self.state);
+
+        Health {
+            is_connected: is_own || self.identity.links.connected().contains(&node),
+            report,
+            has_reported_recently: is_own || reports.recent(node, now, reports.age_max).is_some(),
+            silence: answer.map(|answer| now.since(answer.heard_at)),
+            chosen_upto: answer.map_or(Slot(0), |answer| answer.chosen_upto),
+            keeps_up_since: if is_own { Some(self.started) } else { reports.keeps_up_since(node) },
+            // Learners answer no heartbeats, and the oldest builds send no reports.
+            free_bytes: answer.map(|answer| answer.free_bytes).or(report.map(|report| report.free_bytes)),
+            lacks_memory: report.is_some_and(|report| report.quota_bytes < needed_bytes),
+            has_slow_disk: report
+                .is_some_and(|report| u128::from(report.sync_median_us) > settings.heartbeat.as_micros()),
+            is_slow: delays.is_doubtful(node),
+            was_slow: !delays.is_prompt_for(now, node, MEMORY),
+            distance: delays.distance(node),
+        }
+    }
+}
+
+impl<'a> Health<'a> {
+    /// The report, if it is recent and the member is still connected.
+    pub(super) fn current_report(&self) -> Option<&'a Progress> {
+        if self.is_connected && self.has_reported_recently { self.report } else { None }
+    }
+}
