@@ -19,7 +19,11 @@ fn run_seeds(search: Search, first: u64, count: u64) {
 
 #[test]
 fn sick_minority_slows_no_healthy_node() {
-    run_seeds(Search::Sickness, 9, 6);
+    run_seeds(Search::Sickness, 6, 2);
+    // These six have every case at a single site.
+    for seed in 9..15 {
+        cases::run(seed).unwrap_or_else(|violation| panic!("seed {seed} of the cases: {violation}"));
+    }
 }
 
 #[test]

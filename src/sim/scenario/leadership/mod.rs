@@ -88,6 +88,9 @@ fn judge_sick_leader(shape: &Shape) -> Result<String, Violation> {
         if is_overloaded(shape, &control) {
             return Ok(format!("{seen}; limit: the links are overloaded under any leader"));
         }
+        if has_stayed && shape.distance_hides_slow_disk() {
+            return Ok(format!("{seen}; limit: the other voters' votes are no earlier than those of the slow disk"));
+        }
         if has_stayed {
             cured += run::run(shape, cured.runs, Variant::WithoutIllness).seen;
             if seen.worse_than(&cured, tolerance).is_none() {

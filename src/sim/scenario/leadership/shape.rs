@@ -13,6 +13,7 @@ use synod_paxos::NodeId;
 pub(super) const FIRST_LEADER: NodeId = NodeId(1);
 /// For how long the requests of the clients count.
 pub(super) const SPAN: Duration = Duration::from_secs(10);
+const HEARTBEAT: Duration = Duration::from_millis(50);
 /// 4 Mbit/s to 10 Gbit/s.
 const LINK_BYTES_PER_SECOND: [u64; 7] =
     [500_000, 1_250_000, 2_500_000, 6_250_000, 12_500_000, 125_000_000, 1_250_000_000];
@@ -183,6 +184,14 @@ impl Shape {
     /// How late a leader may answer without counting as sick, as the reference states it.
     pub(super) fn tolerated_delay(&self) -> Duration {
         self.election_timeout / 15 + self.longest_latency()
+    }
+
+    /// Whether the first leader's slow disk is at most a heartbeat later than the votes of a majority without it.
+    pub(super) fn distance_hides_slow_disk(&self) -> bool {
+        let Some(Ailment { illness: Illness::SlowDisk(sync_time), .. }) = self.ailment else { return false };
+        let trip = |site: &Site| 2 * site.latency.max(self.sites[0].latency) + self.sync_time.unwrap_or_default();
+        let early = self.sites[1..self.voters].iter().filter(|site| trip(site) + HEARTBEAT < sync_time);
+        early.count() <= self.voters / 2
     }
 
     pub(super) fn healthy_nodes(&self) -> Vec<NodeId> {
