@@ -1,6 +1,7 @@
 //! Workloads against real clusters: the scripts of `workloads/`, the presets of `synod bench`, and their output.
 
 use crate::support::run::{Ran, Run, synod};
+use crate::support::seeds::seed;
 use crate::support::{PATIENCE, TestCluster, client, start_cluster};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -9,9 +10,16 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::Stdio;
 use std::time::Duration;
 
-/// Runs `synod`, and reads the nodes' logs meanwhile, because a node blocks if its log pipe is full.
+/// Runs `synod` with the seed of the tests, unless `words` have one. It reads the nodes' logs meanwhile, because a node
+/// blocks if its log pipe is full.
 fn run(cluster: &mut TestCluster, words: &[&str], line: &str) -> Ran {
-    let mut child = cluster.synod(words).args(line.split_whitespace()).env("SYNOD_TIMEOUT", "40s").start();
+    let mut command = cluster.synod(words);
+    command.args(line.split_whitespace()).env("SYNOD_TIMEOUT", "40s");
+    if words.iter().any(|word| ["run", "bench"].contains(word)) && !words.contains(&"--seed") {
+        command.args(["--seed", &seed().to_string()]);
+    }
+
+    let mut child = command.start();
     while child.try_wait().expect("a child").is_none() {
         cluster.rest(Duration::from_millis(20));
     }
@@ -271,7 +279,7 @@ fn the_history_of_register_is_well_formed_and_linearizable(cluster: &mut TestClu
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("history.jsonl");
     let path = path.to_str().expect("text");
-    let flags = "--clients 8 --pipeline 2 --keys 20 --warmup 100ms --rate 2000 --seed 1";
+    let flags = "--clients 8 --pipeline 2 --keys 20 --warmup 100ms --rate 2000";
     let figures = bench(cluster, &["register", "--check", "--history", path], flags, 1_000, 1_500).json();
     assert_eq!(figures["check"]["verdict"], "linearizable", "{figures}");
     let cas = &figures["operations"]["cas"];
@@ -317,8 +325,12 @@ fn leases_are_replayed(cluster: &mut TestCluster) {
 }
 
 fn a_steady_rate_is_kept(cluster: &mut TestCluster) {
-    let figures =
-        run(cluster, &[], "--output json bench get --clients 4 --keys 50 --rate 200 --duration 1s --warmup 0s").json();
+    let figures = run(
+        cluster,
+        &["--output", "json", "bench", "get"],
+        "--clients 4 --keys 50 --rate 200 --duration 1s --warmup 0s",
+    )
+    .json();
     let missed = 200.0 - figures["ops"].as_f64().expect("a number");
     assert!(missed >= 0.0, "the second has only 200 intended starts: {figures}");
     // A start may be missed only if the operations of all four clients have outlasted the run.
