@@ -340,7 +340,8 @@ fn a_steady_rate_is_kept(cluster: &mut TestCluster) {
 fn ctrl_c_ends_a_run_and_prints_its_figures(cluster: &mut TestCluster) {
     let mut client = client(&cluster.addresses(), PATIENCE);
     let before = client.revision().expect("a revision");
-    let mut child = cluster.synod("--output json bench put --duration 60s --warmup 0s".split(' ')).start();
+    let line = format!("--output json bench put --duration 60s --warmup 0s --seed {}", seed());
+    let mut child = cluster.synod(line.split(' ')).start();
     // There are more writes than clients, so some client has had an answer.
     cluster.wait_for("it writes", |_| client.revision().expect("a revision") > before + 100);
     let pid = rustix::process::Pid::from_child(&child);
@@ -374,7 +375,7 @@ fn a_preset_prints_its_script_with_the_flags_applied() {
 #[test]
 fn a_rolling_kill_loses_no_write_and_fails_no_operation() {
     let path = format!("{}/workloads/failover.workload", env!("CARGO_MANIFEST_DIR"));
-    synod(["cluster", "--temporary", "--run", &path, "--", "--segment-bytes", "8MiB"])
+    synod(["cluster", "--temporary", "--run", &path, "--seed", &seed().to_string(), "--", "--segment-bytes", "8MiB"])
         .env("SYNOD_TIMEOUT", "10s")
         .run()
         .ok();
