@@ -110,65 +110,39 @@ fn lost_version_fails_the_output() {
 }
 
 #[test]
-fn prefix_delete_warns_only_of_collections() {
-    let (cluster, mut redis) = start();
+fn prefix_delete_warns_of_collections() {
+    let (cluster, _) = start();
     let asked = on_terminal(&cluster, "synod del --prefix c/", "n\n");
-    assert!(asked.contains(&format!("{WARNING} the 5 Redis collections")), "{asked}");
-    let said = synod(&cluster, "del --prefix c/ --yes").reports(0, WARNING).stderr;
-    assert!(!said.contains(OFFER), "{said}");
+    assert!(asked.contains(WARNING), "{asked}");
+    synod(&cluster, "del --prefix c/ --yes").reports(0, WARNING).reports(0, OFFER);
 
-    fill(&mut redis);
-    redis.ask("SET c/string 1");
-    synod(&cluster, "del --prefix c/ --yes").reports(0, "the 5 Redis collections").reports(0, OFFER);
-
-    redis.ask("SET c/string 1");
-    let said = on_terminal(&cluster, "synod del --prefix c/", "y\n");
-    assert!(said.contains(OFFER) && !said.contains(WARNING), "{said}");
-
-    // The command does not download all values to learn their types.
-    for key in ["c/a", "c/b", "c/c"] {
-        redis.call(&["SET", key, &"x".repeat(700_000)]);
-    }
-    fill(&mut redis);
-    synod(&cluster, "del --prefix c/ --yes").reports(0, "collections that may be among").reports(0, OFFER);
+    let said = synod(&cluster, "del --prefix c/ --yes").ok().stderr;
+    assert!(!said.contains(WARNING), "{said}");
 }
 
 #[test]
-fn delete_by_name_warns_only_of_collections() {
-    let (cluster, mut redis) = start();
-    redis.ask("MSET a 1 b 1 c 1 d 1");
-    synod(&cluster, "del c/hash").reports(0, WARNING);
-    synod(&cluster, "del a c/list").reports(0, WARNING);
-    cluster.synod(["txn", "-"]).run_with("if a exists\ndel b\nelse\ndel c/set\n").reports(1, WARNING);
-
-    assert_eq!(synod(&cluster, "del b").ok().stderr, "");
-    assert_eq!(cluster.synod(["txn", "-"]).run_with("del c d\nexpire c/zset 1h\n").ok().stderr, "");
-}
-
-#[test]
-fn printed_way_back_restores_collections() {
+fn printed_revision_restores_collections() {
     let (cluster, mut redis) = start();
     let saved = synod(&cluster, "export").ok().stdout;
-    let said = ["del c/hash c/list", "del --prefix c/ --yes"].map(|line| synod(&cluster, line).ok().stderr).concat();
+    let said = synod(&cluster, "del --prefix c/ --yes").ok().stderr;
+    let salvage = said.split('`').find(|part| part.starts_with("synod salvage")).expect("a command");
     redis.ask("SET later 1");
 
     // The node is idle, so its directory is as good as that of a stopped one.
     let folder = directory();
     let data = cluster.nodes.data_dir(1).display().to_string();
-    for line in said.lines().filter(|line| line.starts_with("  synod ")) {
-        let line = line.replace("DIR", &data).replace("salvage", "salvage --force");
-        with_path("sh").args(["-c", &line]).envs(cluster.variables()).current_dir(&folder).run().ok();
-    }
+    let line = format!(
+        "{salvage} good.snap --force --data-dir {data} && synod export --backup good.snap c/ | synod import --if-absent -"
+    );
+    with_path("sh").args(["-c", &line]).envs(cluster.variables()).current_dir(&folder).run().ok();
     assert_eq!(synod(&cluster, "export c/").ok().stdout, saved);
 }
 
 #[test]
 fn import_warns_of_an_overwritten_collection() {
     let (cluster, _) = start();
-    for (key, is_lost) in [("c/hash", true), ("new", false)] {
-        let said = on_terminal(&cluster, &format!(r#"echo '{{"key":"{key}","value":"1"}}' | synod import -"#), "");
-        assert!(said.contains(OFFER) && said.contains("undo cannot restore") == is_lost, "{said}");
-    }
+    let said = on_terminal(&cluster, r#"echo '{"key":"c/hash","value":"1"}' | synod import -"#, "");
+    assert!(said.contains(OFFER) && said.contains("undo cannot restore"), "{said}");
 }
 
 #[test]

@@ -41,7 +41,7 @@ use synod_command::console::{print, print_error, report};
 use synod_command::{DataCommand, Form, LeaseCommand, Part, Verb};
 use synod_proto::kv::Point;
 use synod_proto::units::months_warning;
-use synod_proto::wire::{RequestOp, Served};
+use synod_proto::wire::RequestOp;
 
 /// Runs one command on the data and returns the exit code. For a write, the exit code always reports the outcome of the
 /// write, even if printing fails. The caller closes the client afterwards, so that closing does not delay the output.
@@ -160,7 +160,6 @@ fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form)
         super::quota::warn_before_upgrade(global);
     }
 
-    let write = op.write().cloned();
     let end = match run_pages(client, op) {
         Ok(end) => end,
         Err(error) if is_write => {
@@ -169,19 +168,18 @@ fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form)
         Err(error) => return Err(error.into()),
     };
 
-    let (output, code) = match &end {
-        End::Done(served) => show_reply(global, &form.read(served.clone())),
-        end => (show_undone(global, end, client.unknown_write()), Exit::of(end)),
+    let (output, code) = match end {
+        End::Done(served) => show_reply(global, &form.read(served)),
+        end => {
+            let write = client.unknown_write();
+            (show_undone(global, &end, write), Exit::of(&end))
+        }
     };
     // The exit code of a write must report the write, so a failure to print its reply is not an error.
     if is_write {
         report(&output);
     } else {
         print(&output)?;
-    }
-
-    if let (Some(write), End::Done(Served::Done(done))) = (&write, &end) {
-        undo::warn_of_write(global, client, write, done);
     }
     Ok(code)
 }

@@ -3,7 +3,7 @@
 use super::hints::explain_no_key;
 use super::requests::run_all;
 use super::show::{confirm, line, show_failure};
-use super::undo::{self, Census};
+use super::undo;
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use serde_json::json;
@@ -14,13 +14,16 @@ use synod_client::tasks::Task;
 use synod_client::tasks::count::Count;
 use synod_client::tasks::removal::KEYS_PER_TXN;
 use synod_client::{Cause, End, Failure};
-use synod_command::console::{counted, print_error, report};
+use synod_command::console::{counted, print_error, print_note, report};
 use synod_command::render::quote;
 use synod_proto::kv::{Action, ActionAnswer, Answer, Done, Op, Query, Range, RangeContent, Txn};
 use synod_proto::wire::{RequestOp, Served};
 
 /// Number of keys that the confirmation prompt lists.
 const SAMPLES_MAX: u32 = 5;
+
+/// A node sends the type of a key only together with its value, which may be large. So the command warns without looking.
+const COLLECTIONS_WARNING: &str = "if any of these keys is a Redis collection, `synod undo` cannot restore it";
 
 /// What has certainly been removed.
 #[derive(Default)]
@@ -57,7 +60,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
     }
 
     let mut tally = Tally::default();
-    let ended = remove(client, range.clone(), &mut tally);
+    let ended = remove(client, range, &mut tally);
     let Tally { removed, revisions } = tally;
     let code = match ended {
         Ok(Ok(())) => {
@@ -87,19 +90,12 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
         print_error(&format!("{} removed so far; repeat the command to remove the rest", counted(removed, "key")));
     }
 
-    let Some(before) = revisions.iter().min().map(|first| first - 1) else { return Ok(code) };
-    // After a failure, another read would probably wait for the timeout too.
-    let census = if code == Exit::Done {
-        Census::take(client, range, Some(before))
-    } else {
-        Census::default()
-    };
-    if let Some(loss) = census.loss() {
-        undo::warn_of_prefix(global, &loss, &prefix, before);
+    if let Some(before) = revisions.iter().min().map(|first| first - 1) {
+        print_note(format_args!(
+            "{COLLECTIONS_WARNING}; `synod salvage --at {before}` recovers it from the log (docs/archive.md)"
+        ));
     }
-    if !census.has_only_collections() {
-        undo::print_command(global, client, &prefix, revisions);
-    }
+    undo::print_command(global, client, &prefix, revisions);
     Ok(code)
 }
 
@@ -174,9 +170,7 @@ fn samples(client: &mut Client, range: &Range) -> io::Result<Vec<Bytes>> {
 
 /// Asks at the terminal.
 fn is_wanted(client: &mut Client, keys: u64, prefix: &Bytes) -> io::Result<bool> {
-    let range = Range::of_prefix(prefix.clone());
-    let samples = samples(client, &range)?;
-    let loss = Census::take(client, range, None).loss();
+    let samples = samples(client, &Range::of_prefix(prefix.clone()))?;
 
     let mut stderr = io::stderr().lock();
     for key in &samples {
@@ -185,8 +179,6 @@ fn is_wanted(client: &mut Client, keys: u64, prefix: &Bytes) -> io::Result<bool>
     if !samples.is_empty() && keys > samples.len() as u64 {
         writeln!(stderr, "  and {} more", keys - samples.len() as u64)?;
     }
-    if let Some(loss) = loss {
-        writeln!(stderr, "`synod undo` cannot restore {loss}. To keep a copy, run `synod export` first.")?;
-    }
+    writeln!(stderr, "{COLLECTIONS_WARNING}; to keep a copy, run `synod export` first")?;
     confirm(&format!("Remove {} that begin with {}?", counted(keys, "key"), quote(prefix)))
 }

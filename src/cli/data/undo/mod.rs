@@ -2,17 +2,14 @@
 //!
 //! * `plan`: what happens to each key. `revisions`: the argument that names the changes.
 //! * `writes`: the transactions. `offer`: the undo command that other commands print.
-//! * `collections`: their warnings about what an undo cannot restore.
 //!
 //! `docs/reference/cli.md` has the rules that users see.
 
-mod collections;
 mod offer;
 mod plan;
 mod revisions;
 mod writes;
 
-pub(super) use collections::{Census, warn_of_prefix, warn_of_write};
 pub(in crate::cli) use offer::{offer, print_command};
 
 use super::history::{each_change, next_start, revision_of};

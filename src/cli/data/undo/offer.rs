@@ -1,7 +1,6 @@
 //! The `synod undo` command that `del --prefix`, `import` and `sync` print.
 
 use super::SALVAGE;
-use super::collections::Census;
 use super::revisions::Revisions;
 use crate::cli::Global;
 use crate::cli::global::cluster_flags;
@@ -9,7 +8,7 @@ use std::io::{self, IsTerminal};
 use synod_client::blocking::Client;
 use synod_command::console::{print_error, print_note};
 use synod_command::render::field;
-use synod_proto::kv::{Query, Range};
+use synod_proto::kv::Query;
 use synod_proto::wire::{RequestOp, Served};
 
 /// As [`print_command`], but only on a terminal, and for writes that may have replaced collections.
@@ -18,10 +17,8 @@ pub(in crate::cli) fn offer(global: &Global, client: &mut Client, prefix: &[u8],
         return false;
     }
 
-    if let Some(first) = revisions.iter().min()
-        && Census::take(client, Range::of_prefix(prefix.to_vec()), Some(first - 1)).loss().is_some()
-    {
-        print_error(&format!("if this has overwritten a Redis collection, undo cannot restore it; {SALVAGE}"));
+    if !revisions.is_empty() {
+        print_note(format_args!("if this has overwritten a Redis collection, undo cannot restore it; {SALVAGE}"));
     }
     print_command(global, client, prefix, revisions)
 }
@@ -63,7 +60,7 @@ pub(in crate::cli) fn print_command(
 }
 
 /// The part of a prefix before its first byte that a terminal would not show as it is.
-pub(super) fn printable_start(prefix: &[u8]) -> &str {
+fn printable_start(prefix: &[u8]) -> &str {
     let text = prefix.utf8_chunks().next().map_or("", |chunk| chunk.valid());
     let is_escaped = |c: char| c != '"' && field(c.to_string().as_bytes()).starts_with(b"\"");
     &text[..text.find(is_escaped).unwrap_or(text.len())]
