@@ -52,7 +52,7 @@ struct Upload {
 pub(super) struct Relays {
     pub(super) last: u64,
     bytes: usize,
-    /// The bytes of all relays that were answered.
+    /// The bytes of all relays that were sent and answered.
     pub(super) answered_bytes: u64,
     in_flight: BTreeMap<u64, Relay>,
     /// A write of more than twice this size is sent in parts of this size.
@@ -162,7 +162,10 @@ impl Relays {
         }
         let relay = self.in_flight.remove(&number)?;
         self.bytes -= relay.bytes;
-        self.answered_bytes += relay.bytes as u64;
+        // A long write that is answered before its first part has not crossed the link, and so shows no rate.
+        if relay.upload.as_ref().is_none_or(|upload| upload.asked.is_some()) {
+            self.answered_bytes += relay.bytes as u64;
+        }
         assert!(
             !self.in_flight.is_empty() || self.bytes == 0,
             "totals-match-contents: {} bytes without a relay",
