@@ -5,6 +5,7 @@ use super::table::{self, Description};
 use crate::error::Error;
 use crate::resp::Reply;
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use synod_redis::spec::{Keys, NO_KEY};
 
@@ -64,8 +65,11 @@ pub(crate) fn info(names: &[Bytes]) -> Reply {
     Reply::Array(named(names).into_iter().map(|found| found.map_or(Reply::Null, Description::info)).collect())
 }
 
+/// Answers COMMAND DOCS. Each command appears once, or a short request could ask for megabytes by repeating a name.
 pub(crate) fn docs(names: &[Bytes]) -> Reply {
-    Reply::Map(named(names).into_iter().flatten().map(Description::docs).collect())
+    let mut seen = BTreeSet::new();
+    let commands = named(names).into_iter().flatten().filter(|command| seen.insert(command.name));
+    Reply::Map(commands.map(Description::docs).collect())
 }
 
 /// Answers COMMAND GETKEYS and GETKEYSANDFLAGS: lists the keys that the request in `words` names. `words` must not be
@@ -218,6 +222,11 @@ mod tests {
         );
         assert!(shown(&info(&["command".into()])).starts_with("command :-1 "));
         assert!(shown(&docs(&["config".into()])).contains("subcommands config|get summary"));
+    }
+
+    #[test]
+    fn docs_ignore_a_repeated_name() {
+        assert_eq!(shown(&docs(&["client".into(), "CLIENT".into()])), shown(&docs(&["client".into()])));
     }
 
     #[test]
