@@ -29,7 +29,7 @@ pub(super) fn run(global: &Global, client: &mut Client, key: &Bytes) -> CliResul
     };
 
     if let Answer::Elements(first) = std::mem::replace(&mut done.answer, Answer::NotFound) {
-        match print_pages(global, client, key, first) {
+        match print_pages(global, client, key, *first) {
             // A hash whose fields have all expired counts as absent.
             Ok(Exit::No) => {}
             Err(CliError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(Some(Exit::Done)),
@@ -43,7 +43,7 @@ pub(super) fn run(global: &Global, client: &mut Client, key: &Bytes) -> CliResul
 }
 
 /// Prints the first page, and reads and prints the others. [`Exit::No`]: they have no element.
-fn print_pages(global: &Global, client: &mut Client, key: &Bytes, mut page: Box<ElementPage>) -> CliResult {
+fn print_pages(global: &Global, client: &mut Client, key: &Bytes, mut page: ElementPage) -> CliResult {
     let mut json = Lines::new(key, page.kind, page.ttl_ms).map_err(CliError::not_done)?;
     // The first half of a sorted set is its index by member.
     let first_rank = if visible_kind(page.kind) == Some(Kind::SortedSet) {
@@ -72,7 +72,7 @@ fn print_pages(global: &Global, client: &mut Client, key: &Bytes, mut page: Box<
             break;
         }
         page = match client.run(RequestOp::Elements { key: key.clone(), version: page.version, rank })? {
-            End::Done(Served::Done(Done { answer: Answer::Elements(next), .. })) if !next.elements.is_empty() => next,
+            End::Done(Served::Done(Done { answer: Answer::Elements(next), .. })) if !next.elements.is_empty() => *next,
             End::Done(_) => return fail(global, &version_is_gone(key)),
             end => return fail(global, &end),
         };
