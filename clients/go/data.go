@@ -151,7 +151,7 @@ type Entry struct {
 type Change struct {
 	Key, Value string
 	Deleted    bool   // the key was deleted, or has expired
-	Type       string // as in [Entry]; empty if the key is gone
+	Type       string // the type of a Redis collection, as in [Entry]; empty for a string, and if the key is gone
 }
 
 // Event has all watched changes of one revision.
@@ -201,7 +201,11 @@ func (i item) change() Change {
 	if i.Change != "put" {
 		return Change{Key: i.key(), Deleted: true}
 	}
-	return Change{Key: i.key(), Value: i.value(), Type: i.keyType()}
+	if i.keyType() != typeString {
+		return Change{Key: i.key(), Value: i.value(), Type: i.Type}
+	}
+	// Programs compare the change of a string with a literal that has only Key and Value.
+	return Change{Key: i.key(), Value: i.value()}
 }
 
 func (i item) entry(revision int64) Entry {

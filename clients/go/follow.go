@@ -156,7 +156,7 @@ func (m *mirror) apply(count int) {
 			} else {
 				m.state.Values[change.Key] = change.Value
 			}
-			if change.Deleted || change.Type == typeString {
+			if change.Type == "" {
 				delete(m.state.Collections, change.Key)
 			} else {
 				m.state.Collections[change.Key] = change.Type

@@ -86,6 +86,9 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 			types := map[string]string{}
 			for _, it := range must(event, err).Changes {
 				types[it.Key] = it.Type
+				if it == (synod.Change{Key: it.Key, Value: it.Value}) {
+					types[it.Key] = "string"
+				}
 			}
 			say(types)
 		}
