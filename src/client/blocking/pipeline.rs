@@ -28,6 +28,9 @@ const WRITES_PER_WINDOW: usize = 4;
 const OPEN_ACTIONS_MAX: usize = 30_000;
 /// Next to the cluster, the fastest answer is quicker than many a disk sync. This much more work keeps the nodes busy.
 const SLACK: Duration = Duration::from_millis(50);
+/// The queue in which requests wait may also hold the heartbeats between distant nodes. If it grows longer, or
+/// overflows, the nodes elect a new leader.
+const QUEUEING_MAX: Duration = Duration::from_millis(130);
 /// Bytes of a request and its reply, in addition to their payload.
 const OVERHEAD_BYTES: usize = 128;
 /// Bytes that the reply to a read is expected to have until one has arrived.
@@ -89,7 +92,7 @@ impl<T> Pipeline<T> {
     /// An empty pipeline for this client.
     pub fn new(client: &Client) -> Pipeline<T> {
         Pipeline {
-            window: Window::new(WINDOW_BYTES, client.options.timeout).with_slack(SLACK),
+            window: Window::new(WINDOW_BYTES, client.options.timeout).with_slack(SLACK).with_queueing_max(QUEUEING_MAX),
             open: BTreeMap::new(),
             last_token: 0,
             completions: VecDeque::new(),

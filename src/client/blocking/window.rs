@@ -19,6 +19,8 @@ pub struct Window {
     fastest: Duration,
     /// How long work may wait in queues, beyond twice `fastest`.
     slack: Duration,
+    /// No answer should be later than `fastest` by more than this.
+    queueing_max: Duration,
     /// No answer should take longer.
     latency_max: Duration,
 }
@@ -31,6 +33,7 @@ impl Window {
             sizes,
             fastest: Duration::MAX,
             slack: Duration::ZERO,
+            queueing_max: Duration::MAX,
             latency_max: timeout / TIMEOUT_PART,
         }
     }
@@ -38,6 +41,11 @@ impl Window {
     /// Lets the window hold work for this much more time.
     pub fn with_slack(self, slack: Duration) -> Window {
         Window { slack, ..self }
+    }
+
+    /// Keeps the time that work waits in queues below this, however long the link is.
+    pub(super) fn with_queueing_max(self, queueing_max: Duration) -> Window {
+        Window { queueing_max, ..self }
     }
 
     /// The current size.
@@ -49,7 +57,8 @@ impl Window {
     pub fn on_answer(&mut self, amount: usize, latency: Duration) {
         let latency = latency.max(Duration::from_micros(1));
         self.fastest = self.fastest.min(latency);
-        let target = (2 * self.fastest + self.slack).min(self.latency_max);
+        let queueing = (self.fastest + self.slack).min(self.queueing_max);
+        let target = (self.fastest + queueing).min(self.latency_max);
         let fitting = (amount as f64 * target.div_duration_f64(latency)) as usize;
 
         // An early answer is no reason to shrink: the sender may have had little to send.
@@ -94,6 +103,13 @@ mod tests {
     fn window_leaves_most_of_the_timeout() {
         let mut window = Window::new(SIZES, TIMEOUT);
         assert!((1_200..=1_250).contains(&run(&mut window, 50, 1_000, 100)));
+    }
+
+    #[test]
+    fn queueing_is_limited_only_on_a_long_link() {
+        let window = Window::new(SIZES, TIMEOUT).with_queueing_max(Duration::from_millis(100));
+        assert!((290..=300).contains(&run(&mut window.clone(), 30, 200, 4_000)));
+        assert!((35..=40).contains(&run(&mut window.clone(), 30, 20, 4_000)));
     }
 
     #[test]
