@@ -1,7 +1,6 @@
 package synod
 
 import (
-	"cmp"
 	"time"
 	"unicode/utf8"
 )
@@ -144,14 +143,14 @@ type Entry struct {
 	Version  int64         // the revision of the key's last change
 	TTL      time.Duration // the remaining time; 0 if the key does not expire
 	Revision int64         // the store's revision at the read; a watch after it reports every later change
-	Type     string        // "string", or the type of a Redis collection: "hash", "list", "set", "zset" or "stream"
+	Type     string        // empty for a string, or the type of a Redis collection: "hash", "list", "set", "zset" or "stream"
 }
 
 // Change is a change of one key.
 type Change struct {
 	Key, Value string
 	Deleted    bool   // the key was deleted, or has expired
-	Type       string // the type of a Redis collection, as in [Entry]; empty for a string, and if the key is gone
+	Type       string // as in [Entry]; also empty if the key is gone
 }
 
 // Event has all watched changes of one revision.
@@ -194,22 +193,24 @@ type reply struct {
 func (i item) key() string   { return i.Key + string(i.KeyBytes) }
 func (i item) value() string { return i.Value + string(i.ValueBytes) }
 
-// keyType returns the type of an entry or a put. Events do not name the type of a string.
-func (i item) keyType() string { return cmp.Or(i.Type, typeString) }
+// collectionType returns the type of an entry or a put. It is empty for a string, because programs compare those
+// with literals that have no Type.
+func (i item) collectionType() string {
+	if i.Type == typeString {
+		return ""
+	}
+	return i.Type
+}
 
 func (i item) change() Change {
 	if i.Change != "put" {
 		return Change{Key: i.key(), Deleted: true}
 	}
-	if i.keyType() != typeString {
-		return Change{Key: i.key(), Value: i.value(), Type: i.Type}
-	}
-	// Programs compare the change of a string with a literal that has only Key and Value.
-	return Change{Key: i.key(), Value: i.value()}
+	return Change{Key: i.key(), Value: i.value(), Type: i.collectionType()}
 }
 
 func (i item) entry(revision int64) Entry {
-	return Entry{i.key(), i.value(), i.Version, time.Duration(i.TTLMs) * time.Millisecond, revision, i.keyType()}
+	return Entry{i.key(), i.value(), i.Version, time.Duration(i.TTLMs) * time.Millisecond, revision, i.collectionType()}
 }
 
 func (i item) answer() Answer {

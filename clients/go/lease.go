@@ -155,7 +155,7 @@ func (c *Client) LockHolder(ctx context.Context, name string) (Holder, error) {
 	if err != nil {
 		return Holder{}, err
 	}
-	if found.keyType() != typeString {
+	if found.collectionType() != "" {
 		cause := fmt.Sprintf("the key %q holds a Redis %s, and not a lock", "lock/"+name, found.Type)
 		return Holder{}, newError(ErrNotDone, "wrong_type", cause)
 	}

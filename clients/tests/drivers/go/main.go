@@ -74,11 +74,11 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 		if n != 0 {
 			entry, err = client.GetAt(ctx, key, n)
 		}
-		return entry.Type, err
+		return typeName(entry.Type), err
 	case "list_types":
 		types := map[string]string{}
 		for entry, err := range client.List(ctx, key) {
-			types[entry.Key] = must(entry, err).Type
+			types[entry.Key] = typeName(must(entry, err).Type)
 		}
 		return types, nil
 	case "watch_types":
@@ -310,4 +310,15 @@ func main() {
 		}
 		say(reply)
 	}
+}
+
+// typeName returns the type as the other libraries name it. Only an empty Type stands for a string.
+func typeName(collectionType string) string {
+	switch collectionType {
+	case "":
+		return "string"
+	case "string":
+		return "a string with a Type"
+	}
+	return collectionType
 }
