@@ -456,7 +456,7 @@ impl Scenario {
     }
 
     fn request_members(&mut self, op: MembersOp) {
-        // Spare nodes follow nobody, so a leader may have no majority of all nodes.
+        // Spare nodes have no leader, so the leader may lack a majority of all nodes.
         let leader = self.leader().map(place).or(self.world.cluster.leader()).expect("the cluster has a leader");
         let change = MembersRequest { config: self.configuration().number, op };
         let request = Frame::Request(Request::without_session(RequestOp::Members(Box::new(change))));

@@ -36,7 +36,7 @@ import { isUint8Array } from 'node:util/types';
 /**
  * @typedef {object} Entry A key that was read.
  * @property {string} key
- * @property {string} value Empty for a Redis collection, whose elements only Redis clients read. Check `type`.
+ * @property {string} value Empty for a Redis collection, whose elements this library cannot read. Check `type`.
  * @property {string} [type] `string`, or the type of a Redis collection: `hash`, `list`, `set`, `zset` or `stream`.
  * @property {number} version The revision of the key's last change.
  * @property {number} [ttlMs] The remaining time, if the key expires.

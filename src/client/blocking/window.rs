@@ -2,7 +2,8 @@
 //!
 //! Too little leaves a long link idle. Too much waits in the queue of a thin one until it times out, and delays the other
 //! traffic there. So the window holds what the link and the cluster have lately got done in twice the fastest answer's time.
-//! It doubles with each round trip while answers come that early, and shrinks as soon as they come late.
+//! It doubles with each round trip while answers come that early, and shrinks as soon as they come late. On a long link,
+//! a caller can also limit the time that work waits in queues.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -132,7 +132,7 @@ class Entry:
 
     key: str
     value: str
-    """Empty for a Redis collection, whose elements only Redis clients read. Check `type`."""
+    """Empty for a Redis collection, whose elements this library cannot read. Check `type`."""
     version: int
     """The revision of the key's last change."""
     ttl: float | None

@@ -143,7 +143,7 @@ impl Complaints {
 }
 
 /// Whether `to` and a critic answer each other promptly, and a quorum vouches for `to`. A critic that is slow for the other
-/// voters too is itself the sick node, and so nobody would serve it better.
+/// voters too is itself the sick node, so another leader would not help it.
 fn serves_better(to: &Voter<'_>, critics: &[&Voter<'_>], voters: &Voters<'_>, evidence: &Evidence<'_>) -> bool {
     let supporters = 1 + voters.others.iter().filter(|other| other.vouches_for(to.node)).count();
     critics.iter().any(|critic| to.vouches_for(critic.node) && critic.vouches_for(to.node))

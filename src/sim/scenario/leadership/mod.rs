@@ -1,4 +1,4 @@
-//! The search that judges leadership by its outcome: the latency, rate and failures that the clients of healthy nodes see.
+//! The search that checks leadership by its outcome: the latency, rate and failures that the clients of healthy nodes see.
 //!
 //! A seed draws sites, links and loads. `--search harm` adds hiccups, and `--search sickness` an illness at any node. The run
 //! is compared with a *control*. Invariants:
