@@ -247,8 +247,7 @@ mod slow {
     #[test]
     #[ignore = "takes two minutes"]
     fn limit_holds_under_kills_pauses_and_partitions() {
-        let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().expect("SEED is a number"));
-        println!("seed {seed}");
+        let seed = crate::support::seeds::seed();
         let directory = directory();
         let cluster = start_cluster(3, &SHORT_ELECTION_TIMEOUT);
         let log = directory.path().join("log");
