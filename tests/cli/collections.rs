@@ -121,6 +121,26 @@ fn prefix_delete_warns_of_collections() {
 }
 
 #[test]
+fn delete_warns_only_of_collections() {
+    let (cluster, mut redis) = start();
+    redis.ask("MSET a 1 b 2 c 3");
+
+    for (keys, warning) in [
+        ("c/hash", Some("collection c/hash;")),
+        ("a absent c/list", Some("collection c/list;")),
+        ("c/set c/zset", Some(" and 1 more;")),
+        ("b", None),
+        ("c c/hash", None),
+        ("c/stream --prev", None),
+    ] {
+        let said = on_terminal(&cluster, &format!("synod del {keys}"), "");
+        assert_eq!(said.contains(WARNING), warning.is_some(), "{keys}: {said}");
+        assert!(said.contains(warning.unwrap_or_default()), "{keys}: {said}");
+    }
+    assert_eq!(synod(&cluster, "list").ok().stdout, "c/stream\n");
+}
+
+#[test]
 fn printed_revision_restores_collections() {
     let (cluster, mut redis) = start();
     let saved = synod(&cluster, "export").ok().stdout;
@@ -131,9 +151,8 @@ fn printed_revision_restores_collections() {
     // The node is idle, so its directory is as good as that of a stopped one.
     let folder = directory();
     let data = cluster.nodes.data_dir(1).display().to_string();
-    let line = format!(
-        "{salvage} good.snap --force --data-dir {data} && synod export --backup good.snap c/ | synod import --if-absent -"
-    );
+    let salvage = salvage.replace("--archive DIR", &format!("--force --data-dir {data}"));
+    let line = format!("{salvage} && synod export --backup good.snap c/ | synod import --if-absent -");
     with_path("sh").args(["-c", &line]).envs(cluster.variables()).current_dir(&folder).run().ok();
     assert_eq!(synod(&cluster, "export c/").ok().stdout, saved);
 }

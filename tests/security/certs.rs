@@ -73,7 +73,7 @@ fn every_command_connects_with_the_certificate_of_a_user_and_mistakes_are_named(
         (&["trace", "color"], "", "ACCEPTED"),
         (&["explain", "color"], "", "of 3 nodes"),
         (&["bundle", bundle], "", "3 reports"),
-        (&["bench", "put", "--clients", "4", "--duration", "200ms", "--warmup", "0s"], "", "put"),
+        (&["bench", "put", "--clients", "4", "--duration", "200ms", "--warmup", "0s", "--seed", "1"], "", "put"),
         (&["run", "-"], "fault 2 slow-sync 1ms 10ms\n", ""),
     ];
     for (words, input, part) in commands {

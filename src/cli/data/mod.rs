@@ -6,7 +6,7 @@
 //!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on. `stat`: facts of a key.
 //! * `history`: past changes and values. `changes`: how `history` and `watch` show a change. `undo`: takes changes back.
 //! * `stored_history`: the changes in an archive or in data directories.
-//! * `sync`: makes a prefix equal to a folder. `elements`: `get --elements`.
+//! * `sync`: makes a prefix equal to a folder. `elements`: `get --elements`. `lost_collections`: the warning of `del`.
 
 mod changes;
 mod elements;
@@ -16,6 +16,7 @@ pub(super) mod hints;
 pub(super) mod history;
 mod lease;
 mod list;
+mod lost_collections;
 mod removal;
 mod requests;
 mod settle;
@@ -33,11 +34,11 @@ pub(super) use flags::MoreFlags;
 use super::{CliError, CliResult, Exit, Global};
 use hints::prefix_hint;
 use requests::run_pages;
-use show::{show_error, show_reply, show_undone};
+use show::{show_error, show_failure, show_reply, show_undone};
 use std::io;
 use synod_client::blocking::Client;
 use synod_client::{End, Options};
-use synod_command::console::{print, print_error, report};
+use synod_command::console::{print, print_error, print_note, report};
 use synod_command::{DataCommand, Form, LeaseCommand, Part, Verb};
 use synod_proto::kv::Point;
 use synod_proto::units::months_warning;
@@ -136,24 +137,37 @@ fn run_prepared(
         DataCommand::Lease { command: LeaseCommand::Run { ttl, prefix, command } } => {
             lease::run(global, client, &ttl, &prefix.unwrap_or_default(), &command, more.reach)
         }
-        command => {
-            let hint = if global.literal { None } else { prefix_hint(&command) };
-            let (op, form) = command.into_request()?;
-            let code = match at {
-                Some(revision) => history::get(global, client, (op, &form), revision)?,
-                None => run_request(global, client, op, &form)?,
-            };
-            if code == Exit::No
-                && let Some(hint) = &hint
-            {
-                print_error(hint);
-            }
-            Ok(code)
-        }
+        command => run_single(global, client, command, at),
     }
 }
 
-/// Runs a command that is one operation.
+/// Runs a command that is one operation, and adds the advice that its result calls for.
+fn run_single(global: &Global, client: &mut Client, command: DataCommand, at: Option<u64>) -> CliResult {
+    let hint = if global.literal { None } else { prefix_hint(&command) };
+    let warning = match lost_collections::warning(client, &command)? {
+        Ok(warning) => warning,
+        Err(end) => {
+            report(&show_failure(global, &end));
+            return Ok(Exit::of(&end));
+        }
+    };
+
+    let (op, form) = command.into_request()?;
+    let code = match at {
+        Some(revision) => history::get(global, client, (op, &form), revision)?,
+        None => run_request(global, client, op, &form)?,
+    };
+
+    if let (Exit::No, Some(hint)) = (code, hint) {
+        print_error(&hint);
+    }
+    if let (Exit::Done | Exit::No | Exit::Unknown, Some(warning)) = (code, warning) {
+        print_note(warning);
+    }
+    Ok(code)
+}
+
+/// Sends one operation, and prints its outcome.
 fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form) -> CliResult {
     let is_write = matches!(op, RequestOp::Write(_) | RequestOp::FinishUpgrade);
     if op == RequestOp::FinishUpgrade {

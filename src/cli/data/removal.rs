@@ -22,7 +22,7 @@ use synod_proto::wire::{RequestOp, Served};
 /// Number of keys that the confirmation prompt lists.
 const SAMPLES_MAX: u32 = 5;
 
-/// A node sends the type of a key only together with its value, which may be large. So the command warns without looking.
+/// Finding the type of a key takes its value or a request of its own. So the command warns without looking.
 const COLLECTIONS_WARNING: &str = "if any of these keys is a Redis collection, `synod undo` cannot restore it";
 
 /// What has certainly been removed.
@@ -92,7 +92,8 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
 
     if let Some(before) = revisions.iter().min().map(|first| first - 1) {
         print_note(format_args!(
-            "{COLLECTIONS_WARNING}; `synod salvage --at {before}` recovers it from the log (docs/archive.md)"
+            "{COLLECTIONS_WARNING}; `synod salvage good.snap --archive DIR --at {before}` recovers it from the log \
+             (docs/archive.md)"
         ));
     }
     undo::print_command(global, client, &prefix, revisions);

@@ -204,8 +204,9 @@ impl<'a> Plan<'a> {
 fn read(requests: &mut Requests) -> Result<Live, Stop> {
     let mut fields = Tree::default();
     let mut version = 0;
+    let mut rank = 0;
     loop {
-        let op = RequestOp::Elements { key: Bytes::from_static(LIBRARIES), version, rank: fields.len() as u64 };
+        let op = RequestOp::Elements { key: Bytes::from_static(LIBRARIES), version, rank };
         let page = match requests.run(op).map(|done| done.answer) {
             Ok(Answer::Elements(page)) if page.kind == Kind::Hash as u8 => page,
             Ok(Answer::Elements(_)) => return Ok(Live::OtherType),
@@ -222,8 +223,13 @@ fn read(requests: &mut Requests) -> Result<Live, Stop> {
         for (field, value) in &page.elements {
             fields.insert(field, value);
         }
-        if fields.len() as u64 >= page.total {
+
+        rank += page.elements.len() as u64;
+        if rank >= page.total {
             return Ok(Live::Hash { fields, version });
+        }
+        if page.elements.is_empty() {
+            return Err(changed_meanwhile());
         }
     }
 }

@@ -33,7 +33,7 @@ use synod_proto::wire::Code;
 use writes::{Tally, Write, Writer, batches};
 
 /// The next step for what the history cannot take back.
-const SALVAGE: &str = "`synod salvage --at` recovers the old data from the log (docs/archive.md)";
+pub(super) const SALVAGE: &str = "`synod salvage --at` recovers the old data from the log (docs/archive.md)";
 
 /// Take back revisions, or return a key or prefix to an earlier point
 ///
