@@ -27,6 +27,7 @@ use super::prng::{Prng, Stream};
 use super::queue::Queue;
 use super::report::transcript::{Line, LineKind, Transcript};
 use super::report::{Counts, Violation};
+use super::thresholds;
 use super::world::World;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -361,6 +362,13 @@ impl Scenario {
         for node in &mut self.world.cluster.nodes {
             node.thresholds = thresholds;
         }
+    }
+
+    /// The nodes that start from now on have lowered thresholds, as half of the runs with random faults do.
+    pub fn lower_thresholds(&mut self) {
+        let cluster = &self.world.cluster;
+        let mut rng = cluster.prng.stream(Stream::Settings, 40, 0);
+        self.set_thresholds(thresholds::draw(&cluster.nodes[0].settings, &mut rng));
     }
 
     /// The nodes that start from now on scrub their files at this pace. Otherwise they never do.

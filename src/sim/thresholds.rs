@@ -70,7 +70,7 @@ pub(super) fn count_small_blocks(cluster: &Cluster) {
 }
 
 /// Draws the thresholds of a run. Each range holds the exponents of two to which its threshold may be lowered.
-fn draw(settings: &Settings, rng: &mut Rng) -> Thresholds {
+pub(super) fn draw(settings: &Settings, rng: &mut Rng) -> Thresholds {
     let mut drawn = Thresholds::REAL;
     shrink(&mut drawn.ahead_slice_bytes, 10..=14, rng);
     shrink(&mut drawn.snapshot_block_bytes, 7..=12, rng);
@@ -84,8 +84,9 @@ fn draw(settings: &Settings, rng: &mut Rng) -> Thresholds {
     shrink(&mut drawn.chunks_waiting, 2..=2, rng);
     shrink(&mut drawn.transfers_waiting, 2..=2, rng);
 
-    // As in a real node, an acceptor has space for a leader's window.
-    let slots = settings.window_slots.ilog2().max(4);
+    // As in a real node, an acceptor has space for a leader's window, and for the α no-ops that follow a configuration.
+    // Even a run without an operator has configurations, which record addresses.
+    let slots = settings.window_slots.max(2 * settings.alpha).ilog2().max(4);
     let bytes = settings.window_bytes.ilog2();
     shrink(&mut drawn.paxos.ahead_slots, slots..=slots + 1, rng);
     shrink(&mut drawn.paxos.ahead_bytes, bytes + 1..=bytes + 2, rng);

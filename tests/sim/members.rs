@@ -1,10 +1,13 @@
 //! A change with a new voter takes two configurations, and a voter may fail between them.
 
 use std::time::Duration;
+use synod_engine::thresholds::Thresholds;
 use synod_paxos::{Member, MemberRole, NodeId};
 use synod_sim::Scenario;
 use synod_sim::scenario::Served;
 
+/// The threshold that the no-ops before a switch cross.
+pub(super) const CROSSED: &str = "over reach_slots";
 const SECOND: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Longer than a new voter needs to catch up, and to stay current for the three seconds before its promotion.
@@ -22,15 +25,22 @@ const LEADER: usize = 0;
 const ONE: usize = 1;
 const OTHER: usize = 2;
 
-/// Repeats a change until it is chosen: the leader refuses it until the voters have reported their progress.
+/// Requests a change, and lets its first configuration take effect.
 fn request(cluster: &mut Scenario, add: (NodeId, MemberRole), remove: &[NodeId]) {
+    request_until_chosen(cluster, add, remove);
+    cluster.run_for(SECOND / 2);
+}
+
+/// Repeats a change until it is chosen: the leader refuses it until the voters have reported their progress. Returns the
+/// number of the new configuration.
+fn request_until_chosen(cluster: &mut Scenario, add: (NodeId, MemberRole), remove: &[NodeId]) -> u64 {
     let before = cluster.configuration().number;
     let is_chosen = (0..20).any(|_| {
         cluster.change_members(add, remove);
         cluster.run_until(SECOND / 2, |cluster| cluster.configuration().number > before).is_some()
     });
     assert!(is_chosen, "the leader refuses to add {add:?} and to remove {remove:?}");
-    cluster.run_for(SECOND / 2);
+    cluster.configuration().number
 }
 
 fn is_complete(cluster: &Scenario) -> bool {
@@ -128,6 +138,45 @@ fn new_nodes_that_have_restarted_become_voters() {
 #[test]
 fn new_nodes_keep_their_incarnation_if_a_peer_has_restarted() {
     assert_eq!(move_to_new_nodes(0, &[NodeId(4)]), [1, 1, 2]);
+}
+
+/// Makes a follower of a new cluster a read replica. Returns how long the leader takes from the chosen configuration to its
+/// switch.
+fn time_of_switch(cluster: &mut Scenario) -> Duration {
+    cluster.change_settings(|settings| settings.progress_every = SECOND / 10);
+    cluster.run_for(2 * SECOND);
+    let leader = cluster.leader().expect("there is no fault");
+
+    let next = request_until_chosen(cluster, (NodeId(leader.0 % 3 + 1), MemberRole::Learner), &[]);
+    let has_switched = |cluster: &Scenario| {
+        cluster.machine(leader).is_some_and(|machine| machine.replica().membership().number >= next)
+    };
+    cluster.run_until(PATIENCE, has_switched).expect("the leader switches")
+}
+
+/// Neither writes nor expiry get a slot until the no-ops after a configuration are chosen. If acceptors had no space for
+/// them, each few would wait for a retry.
+#[test]
+fn lowered_thresholds_do_not_delay_a_switch() {
+    for seed in 0..8 {
+        eprintln!("seed {seed}");
+        let mut cluster = Scenario::new(3, seed);
+        // The small backlog that a seed may draw would drop no-ops too.
+        cluster.change_settings(|settings| settings.backlog_bytes = 64 << 20);
+        cluster.lower_thresholds();
+        let took = time_of_switch(&mut cluster);
+        assert!(took < SECOND / 4, "seed {seed}: the switch takes {took:?}");
+    }
+}
+
+#[test]
+fn switch_finishes_although_its_no_ops_are_out_of_reach() {
+    let mut thresholds = Thresholds::REAL;
+    thresholds.paxos.reach_slots = 32;
+    let mut cluster = Scenario::new(3, 1);
+    cluster.set_thresholds(thresholds);
+    time_of_switch(&mut cluster);
+    assert!(cluster.count(CROSSED) > 0, "no ACCEPT was out of reach");
 }
 
 /// Two wrong clocks are a minority of five voters, but would be a majority of the three that may remain.

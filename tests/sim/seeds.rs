@@ -2,10 +2,10 @@
 //!
 //! A change to a node or to the simulator changes what a seed does. `make seeds` then chooses them again.
 //!
-//! Each run counts the rare paths that it takes. `make test` runs one new seed and those of `seeds.txt`, and fails if
+//! Each run counts the rare paths that it takes. `make test` runs the seeds of `seeds.txt`, and fails if
 //! they together miss a path that is listed here. `make seeds` takes about a minute.
 
-use super::{run, transfers};
+use super::{members, open_votes, run, transfers};
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
@@ -88,7 +88,8 @@ fn threshold_events() -> Vec<String> {
     let fields = text.lines().filter_map(|line| line.trim().strip_suffix(',')?.split_once(": "));
     let mut events = Vec::from_iter(fields.map(|(name, _)| format!("over {name}")));
     assert!(transfers::CROSSED.iter().all(|crossed| events.iter().any(|event| event == crossed)), "{events:?}");
-    events.retain(|event| !transfers::CROSSED.contains(&event.as_str()) && event != super::open_votes::CROSSED);
+    let in_scenarios = [&transfers::CROSSED[..], &[open_votes::CROSSED, members::CROSSED]].concat();
+    events.retain(|event| !in_scenarios.contains(&event.as_str()));
     events
 }
 
