@@ -3,6 +3,7 @@
 use crate::support::run::{Run, synod};
 use std::time::Duration;
 use synod_gateway::Port;
+use synod_paxos::NodeId;
 use synod_sim::scenario::sickness::{Illness, LinkIllness, SickCluster, cases};
 use synod_sim::searches::Search;
 
@@ -44,22 +45,39 @@ fn full_link_deposes_no_leader() {
     Search::Harm.attempt(492).unwrap_or_else(|violation| panic!("{violation}"));
 }
 
+/// A cluster in which the follower at place `far` is distant. Returns its nodes too, with the leader first.
+fn with_distant_follower(far: usize, latency: Duration) -> (SickCluster, Vec<NodeId>) {
+    let mut cluster = SickCluster::new(3, 1, Duration::ZERO);
+    let nodes = cluster.settle();
+    cluster.scenario.kill(nodes[far]); // a delay that begins within a connection is an illness
+    cluster.sicken(nodes[far], Illness::Link(LinkIllness::Distant { latency, jitter: Duration::ZERO }));
+    cluster.scenario.start(nodes[far]);
+    cluster.scenario.run_for(10 * SECOND);
+    (cluster, nodes)
+}
+
 /// Each follower is the distant one once, so that the order of the ids cannot decide.
 #[test]
 fn nearest_voter_succeeds() {
-    for (seed, far, near) in [(1, 1, 2), (1, 2, 1)] {
-        let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
-        let nodes = cluster.settle();
-        let distant = LinkIllness::Distant { latency: 40 * MILLISECOND, jitter: Duration::ZERO };
-        cluster.scenario.kill(nodes[far]); // a delay that begins within a connection is an illness
-        cluster.sicken(nodes[far], Illness::Link(distant));
-        cluster.scenario.start(nodes[far]);
-        cluster.scenario.run_for(10 * SECOND);
-
+    for (far, near) in [(1, 2), (2, 1)] {
+        let (mut cluster, nodes) = with_distant_follower(far, 40 * MILLISECOND);
         cluster.sicken(nodes[0], Illness::DiskHiccup(2 * SECOND));
         cluster.scenario.command(nodes[near], "put key value", SECOND);
         cluster.scenario.run_for(3 * SECOND);
-        assert_eq!(cluster.scenario.leader(), Some(nodes[near]), "seed {seed}");
+        assert_eq!(cluster.scenario.leader(), Some(nodes[near]));
+    }
+}
+
+/// The near voter has answered the last heartbeat before the pause, and the leader reads the distant one's answer after it.
+#[test]
+fn nearest_voter_succeeds_a_leader_that_has_stood_still() {
+    for (far, near) in [(1, 2), (2, 1)] {
+        let (mut cluster, nodes) = with_distant_follower(far, 40 * MILLISECOND);
+        cluster.scenario.pause(nodes[0], 200 * MILLISECOND);
+        cluster.scenario.run_for(190 * MILLISECOND);
+        cluster.scenario.stop(nodes[0]);
+        cluster.scenario.run_for(2 * SECOND);
+        assert_eq!(cluster.scenario.leader(), Some(nodes[near]));
     }
 }
 

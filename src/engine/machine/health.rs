@@ -9,6 +9,7 @@ use super::peer_delays::{MEMORY, PeerDelays};
 use super::reports::Reports;
 use crate::kv::State;
 use std::time::Duration;
+use synod_paxos::replica::PeerProgress;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Replica, Slot};
 use synod_proto::wire::Progress;
@@ -62,15 +63,15 @@ impl Evidence<'_> {
         let Evidence { now, settings, reports, delays, .. } = *self;
         let is_own = node == settings.node;
         let report = if is_own { Some(&self.own) } else { reports.of(node) };
-        let answer =
-            self.replica.peer_progress().into_iter().find_map(|(peer, answer)| (peer == node).then_some(answer));
+        let answers = self.replica.peer_progress();
+        let answer = answers.iter().find_map(|(peer, answer)| (*peer == node).then_some(answer));
         let needed_bytes = self.quota.usage.min(self.quota.lowest.0) + reports.surplus(node, self.state);
 
         Health {
             is_connected: is_own || self.identity.links.connected().contains(&node),
             report,
             has_reported_recently: is_own || reports.recent(node, now, reports.age_max).is_some(),
-            silence: answer.map(|answer| now.since(answer.heard_at)),
+            silence: answer.and_then(|answer| heard_at(answer, &answers)).map(|at| now.since(at)),
             chosen_upto: answer.map_or(Slot(0), |answer| answer.chosen_upto),
             keeps_up_since: if is_own { Some(self.started) } else { reports.keeps_up_since(node) },
             // Learners answer no heartbeats, and the oldest builds send no reports.
@@ -83,6 +84,12 @@ impl Evidence<'_> {
             distance: delays.distance(node),
         }
     }
+}
+
+/// When `answer` counts as received: not before another voter's answer to the same heartbeat. Otherwise a leader that has stood
+/// still would take a near voter for silent, because it reads only the answer of a distant one afterwards.
+fn heard_at(answer: &PeerProgress, answers: &[(NodeId, PeerProgress)]) -> Option<Time> {
+    answers.iter().filter(|(_, other)| other.round <= answer.round).map(|(_, other)| other.heard_at).max()
 }
 
 impl<'a> Health<'a> {

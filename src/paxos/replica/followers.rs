@@ -47,6 +47,8 @@ pub struct PeerProgress {
     pub free_bytes: u64,
     /// When its last answer arrived.
     pub heard_at: Time,
+    /// The newest round of heartbeats that it has answered.
+    pub round: u64,
     /// The total bytes of entries that the follower has space for at this ballot, including those already proposed.
     capacity_bytes: u64,
     /// The round of the [`Mark`] from which `capacity_bytes` was computed.
@@ -136,6 +138,7 @@ impl Followers {
             chosen_upto: peer.chosen_upto.max(ack.chosen_upto),
             free_bytes: ack.free_bytes,
             heard_at: now,
+            round: peer.round.max(ack.round),
             capacity_bytes: ack.free_bytes.saturating_add(mark.bytes).max(known_bytes),
             marked_round: mark.round.max(peer.marked_round),
             ..*peer
