@@ -37,7 +37,7 @@ pub(super) struct Drawbacks {
     is_unresponsive: bool,
     lacks_space: bool,
     /// The voter does not keep up with the log.
-    pub(super) lags: bool,
+    lags: bool,
     /// Its syncs take so long that it would hand over again.
     has_slow_disk: bool,
     /// The voter answers this leader later than the others do.
@@ -116,12 +116,18 @@ impl<'a> Voters<'a> {
     }
 
     fn accepts(&self, cause: &Cause, drawbacks: Drawbacks) -> bool {
-        let would_hand_back =
-            drawbacks.has_slow_disk || drawbacks.is_slow || (drawbacks.lacks_space && !self.leader_lacks_space);
-        let is_fit = !drawbacks.is_unresponsive && !drawbacks.lags && !would_hand_back;
+        let would_hand_back = drawbacks.has_slow_disk || (drawbacks.lacks_space && !self.leader_lacks_space);
+        let is_fit = !drawbacks.is_unresponsive && !would_hand_back;
         match cause {
-            Cause::Preference => is_fit && !drawbacks.lacks_memory && !drawbacks.is_not_preferred,
-            Cause::Complaints(_) => is_fit,
+            Cause::Preference => {
+                is_fit
+                    && !drawbacks.lags
+                    && !drawbacks.is_slow
+                    && !drawbacks.lacks_memory
+                    && !drawbacks.is_not_preferred
+            }
+            // A sick leader's own link can make a voter seem slow, and make all of them seem to lag.
+            Cause::Complaints(_) => is_fit && (!drawbacks.lags || self.others.iter().all(|other| other.drawbacks.lags)),
             Cause::FullDisk => !drawbacks.is_unresponsive && !drawbacks.lacks_space,
             Cause::Shutdown => !drawbacks.is_unresponsive,
             // A leader whose disk hangs cannot count the answers of a voter that has restarted. The planner has checked the
@@ -169,7 +175,7 @@ mod tests {
             (Drawbacks { lacks_space: true, ..sound }, "---xx"),
             (Drawbacks { lags: true, ..sound }, "--xxx"),
             (Drawbacks { has_slow_disk: true, ..sound }, "--xxx"),
-            (Drawbacks { is_slow: true, ..sound }, "--xxx"),
+            (Drawbacks { is_slow: true, ..sound }, "-xxxx"),
             (Drawbacks { has_stepped_aside: true, ..sound }, "xxxxx"),
             (Drawbacks { lacks_memory: true, ..sound }, "-xxxx"),
             (Drawbacks { is_not_preferred: true, ..sound }, "-xxxx"),
@@ -180,7 +186,9 @@ mod tests {
         for (column, cause) in causes.iter().enumerate() {
             for (row, (drawbacks, marks)) in table.iter().enumerate() {
                 let is_accepted = marks.as_bytes()[column] == b'x';
-                assert_eq!(successor(cause, &[*drawbacks], false).is_some(), is_accepted, "{cause:?}, {drawbacks:?}");
+                // Beside a voter that keeps up, but does not answer.
+                let successor_beside_another = successor(cause, &[*drawbacks, table[0].0], false);
+                assert_eq!(successor_beside_another == Some(1), is_accepted, "{cause:?}, {drawbacks:?}");
                 if !is_accepted {
                     continue;
                 }
@@ -193,6 +201,13 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn sick_leader_is_replaced_although_all_voters_lag() {
+        let lagging = [Drawbacks { lags: true, ..Drawbacks::default() }; 2];
+        assert_eq!(successor(&Cause::Complaints(String::new()), &lagging, false), Some(1));
+        assert_eq!(successor(&Cause::Preference, &lagging, false), None);
     }
 
     #[test]
