@@ -114,13 +114,6 @@ impl PeerDelays {
             && (leader != Some(node) || self.has_prompt_quorum(now))
     }
 
-    /// Whether each of the last PINGs to `node` was late, as on a route that has become longer.
-    pub(super) fn is_always_late(&self, node: NodeId) -> bool {
-        self.peers
-            .get(&node)
-            .is_some_and(|peer| peer.samples[SAMPLES / 2..].iter().all(|delay| *delay >= self.threshold))
-    }
-
     /// Whether `node` is connected, and the last PING to it has not had to wait.
     pub(super) fn is_prompt_now(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.shortest_trip.is_some() && peer.last_delay < self.threshold)

@@ -74,7 +74,7 @@ impl Complaints {
         self.excuse_if_busy(applied_bytes);
 
         let critics = Vec::from_iter(voters.others.iter().filter(|voter| self.is_critic(voter, evidence)));
-        let is_better = |to: &Voter<'_>| serves_better(to, &critics, voters, evidence);
+        let is_better = |to: &Voter<'_>| serves_better(to, &critics);
         if !voters.others.iter().any(is_better) {
             self.borne = self.borne.saturating_sub(elapsed);
             return None;
@@ -123,13 +123,11 @@ impl Complaints {
     fn has_poor_link(&self, voter: &Voter<'_>, evidence: &Evidence<'_>) -> bool {
         let Evidence { now, delays, .. } = *evidence;
         let is_slow_alone = voter.drawbacks.was_slow && delays.has_prompt_quorum(now);
-        // The other followers would notice a constant delay, so that one lies on the route between these two nodes.
-        let is_bad_route = delays.is_always_late(voter.node) && !voter.drawbacks.lags;
         // A poor link stalls both connections alike, so this holds less than half of the time, and `borne` does not grow.
         // At a leader that drops inbound traffic, it holds nearly always. A stuck voter would bypass `borne`.
         let is_jammed_inbound =
             !self.silence(voter).is_zero() && !self.is_stuck(voter) && delays.is_prompt_now(voter.node);
-        is_slow_alone && !is_bad_route && !is_jammed_inbound
+        is_slow_alone && !is_jammed_inbound
     }
 
     /// An upload can silence a thin link for as long as the patience, so this waits a third longer.
@@ -142,12 +140,10 @@ impl Complaints {
     }
 }
 
-/// Whether `to` and a critic answer each other promptly, and a quorum vouches for `to`. A critic that is slow for the other
-/// voters too is itself the sick node, so another leader would not help it.
-fn serves_better(to: &Voter<'_>, critics: &[&Voter<'_>], voters: &Voters<'_>, evidence: &Evidence<'_>) -> bool {
-    let supporters = 1 + voters.others.iter().filter(|other| other.vouches_for(to.node)).count();
+/// Whether `to` and a critic answer each other promptly. A critic that is slow for the other voters too is itself the sick node,
+/// so another leader would not help it.
+fn serves_better(to: &Voter<'_>, critics: &[&Voter<'_>]) -> bool {
     critics.iter().any(|critic| to.vouches_for(critic.node) && critic.vouches_for(to.node))
-        && supporters >= evidence.replica.membership().quorum()
 }
 
 /// The reason for a trial, as the log shows it.
