@@ -114,7 +114,9 @@ impl Client {
 
         self.sent += 1;
         self.sent_at = Some(now);
-        self.due = now + interval;
+        // A late reply does not shift the client's pace for good. Otherwise one stall would make all clients send together.
+        let missed = (now - self.due).as_micros().checked_div(interval.as_micros()).unwrap_or(0);
+        self.due += interval * (missed as u32 + 1);
     }
 }
 

@@ -52,6 +52,11 @@ impl Tolerance {
         Tolerance { share: 0.25, ..Tolerance::of_chance(shape) }
     }
 
+    /// What a follower costs that takes half of the leader's link, and whose votes come too late.
+    pub(super) fn of_shared_link(shape: &Shape) -> Tolerance {
+        Tolerance { share: 1.0, ..Tolerance::of_chance(shape) }
+    }
+
     /// What a leader costs that is almost late enough to count as sick. A forwarded write meets that delay twice.
     pub(super) fn of_mild_illness(shape: &Shape) -> Tolerance {
         Tolerance { latency: TICK + 2 * shape.tolerated_delay(), ..Tolerance::of_hand_over(shape) }
@@ -70,7 +75,8 @@ impl Experience {
             Some("a lock is lost")
         } else if self.failed > stretch(control.failed) + FAILURES_TOLERATED * self.runs {
             Some("more requests fail")
-        } else if self.latency() > latency_max {
+        } else if self.latency() > latency_max && self.done <= stretch(control.done) {
+            // A control that serves far fewer requests is quick only because it refuses them.
             Some("requests take longer")
         } else if stretch(self.done) < control.done {
             Some("fewer requests succeed")
@@ -83,8 +89,14 @@ impl Experience {
         }
     }
 
+    /// Whether these runs wrote this share of the control's bytes, and kept their locks if the control did.
+    pub(super) fn carries_share_of(&self, control: &Experience, share: f64) -> bool {
+        (self.lost_locks == 0 || control.lost_locks > 0)
+            && self.written_bytes as f64 >= share * control.written_bytes as f64
+    }
+
     /// The mean of all requests, including those that failed.
-    fn latency(&self) -> Duration {
+    pub(super) fn latency(&self) -> Duration {
         self.waited / (self.done + self.failed).max(1)
     }
 }

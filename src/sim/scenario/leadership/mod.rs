@@ -23,8 +23,10 @@ mod shape;
 use super::sickness::cases;
 use crate::report::Violation;
 use experience::{Experience, Tolerance};
-use run::Variant;
+use run::{Outcome, Variant};
 use shape::{Ailment, FIRST_LEADER, Shape};
+use std::cell::LazyCell;
+use synod_paxos::NodeId;
 
 /// A seed fails if its sums are still worse after this many pairs of runs. A rare event, such as a lost lock, needs many.
 const PAIRS_MAX: u32 = 64;
@@ -36,38 +38,65 @@ const SEEDS_PER_CASE: u64 = 4;
 /// [`Scenario`](crate::Scenario).
 pub fn run_healthy(seed: u64) -> Result<String, Violation> {
     let shape = Shape::healthy(seed);
+    let tolerance = Tolerance::of_chance(&shape);
     let mut seen = Experience::default();
     let mut control = Experience::default();
 
     loop {
         seen += run::run(&shape, seen.runs, Variant::AsDrawn).seen;
         control += run::run(&shape, control.runs, Variant::WithoutSafeguards).seen;
-        let Some(harm) = seen.worse_than(&control, Tolerance::of_chance(&shape)) else {
-            return Ok(seen.to_string());
-        };
+        let Some(harm) = seen.worse_than(&control, tolerance) else { return Ok(seen.to_string()) };
+
+        if let Some(limit) = limit_of_full_links(&shape, &seen, &control) {
+            return Ok(format!("{seen}; limit: {limit}"));
+        }
         if seen.deposed > 0 || seen.runs >= PAIRS_MAX {
             return Err(violation("safeguards-do-no-harm", harm, &seen, &control, &shape));
         }
     }
 }
 
-/// The same for a seed with an illness.
+/// The limit that excuses a healthy cluster whose links are full, if there is one.
+fn limit_of_full_links(shape: &Shape, seen: &Experience, control: &Experience) -> Option<&'static str> {
+    if seen.deposed > 0 {
+        let is_always_full = shape.can_hold_up_heartbeats() && has_standing_queue(shape, control);
+        let is_excused = (is_always_full || shape.has_burst_on_full_link()) && seen.carries_share_of(control, 0.9);
+        return is_excused.then_some("a full link can replace a healthy leader");
+    }
+
+    if !is_overloaded(shape, control) {
+        None
+    } else if seen.carries_share_of(control, 0.9) {
+        Some("overloaded links carry as many bytes, but other requests fail")
+    } else if has_elections_from_load(shape, control) && seen.carries_share_of(control, 0.5) {
+        Some("a raised timeout can keep the leader with the thinnest link")
+    } else {
+        None
+    }
+}
+
+/// Runs a seed with an illness, and describes what its clients have seen.
 pub fn run_sick(seed: u64) -> Result<String, Violation> {
     if seed.is_multiple_of(SEEDS_PER_CASE) {
         return cases::run(seed / SEEDS_PER_CASE).map(|reached| format!("{reached:?}"));
     }
 
     let (shape, ailment) = Shape::sick(seed);
-    let seen = if ailment.node == FIRST_LEADER {
-        judge_sick_leader(&shape)?
-    } else {
-        judge_sick_follower(&shape)?
-    };
+    let seen = judge_sick(&shape)?;
     let Ailment { node, illness } = ailment;
     Ok(format!("{illness:?} at {node}: {seen}"))
 }
 
+fn judge_sick(shape: &Shape) -> Result<String, Violation> {
+    if shape.ailment.is_some_and(|ailment| ailment.node == FIRST_LEADER) {
+        judge_sick_leader(shape)
+    } else {
+        judge_sick_follower(shape)
+    }
+}
+
 fn judge_sick_leader(shape: &Shape) -> Result<String, Violation> {
+    let is_load_to_blame = LazyCell::new(|| passes_without_heavy_load(shape));
     let mut seen = Experience::default();
     let mut control = Experience::default();
     let mut cured = Experience::default();
@@ -97,6 +126,18 @@ fn judge_sick_leader(shape: &Shape) -> Result<String, Violation> {
                 return Ok(format!("{seen}; limit: a leader stays if its illness adds little delay"));
             }
         }
+        if has_stayed && shape.hides_backlog_from_followers() {
+            return Ok(format!("{seen}; limit: a link with a queue for each connection hides the leader's backlog"));
+        }
+        if has_stayed && *is_load_to_blame {
+            return Ok(format!("{seen}; limit: heavy load hides the illness"));
+        }
+        if has_elections_from_load(shape, &seen) && *is_load_to_blame {
+            return Ok(format!("{seen}; limit: writes that hold up the heartbeats cause elections"));
+        }
+        if !has_stayed && had_no_choice(shape, &outcome, best, tolerance) {
+            return Ok(format!("{seen}; limit: an election or a lone critic has decided the successor"));
+        }
 
         if seen.runs >= SICK_PAIRS_MAX {
             let leader = outcome.leader.map_or("no leader".into(), |leader| leader.to_string());
@@ -106,7 +147,15 @@ fn judge_sick_leader(shape: &Shape) -> Result<String, Violation> {
     }
 }
 
+/// Whether the sick leader could not choose `best`, and the clients are as well off as the actual successor allows.
+fn had_no_choice(shape: &Shape, outcome: &Outcome, best: NodeId, tolerance: Tolerance) -> bool {
+    let Some(successor) = outcome.leader.filter(|leader| *leader != best) else { return false };
+    (outcome.has_had_election || shape.may_have_lone_critic())
+        && outcome.seen.worse_than(&run::run(shape, 0, Variant::LedBy(successor)).seen, tolerance).is_none()
+}
+
 fn judge_sick_follower(shape: &Shape) -> Result<String, Violation> {
+    let is_load_to_blame = LazyCell::new(|| passes_without_heavy_load(shape));
     let tolerance = Tolerance::of_chance(shape);
     let mut seen = Experience::default();
     let mut stopped = Experience::default();
@@ -124,6 +173,13 @@ fn judge_sick_follower(shape: &Shape) -> Result<String, Violation> {
         if is_overloaded(shape, &cured) {
             return Ok(format!("{seen}; limit: the links are overloaded without the illness too"));
         }
+        let is_near = |control| seen.worse_than(control, Tolerance::of_shared_link(shape)).is_none();
+        if (is_near(&stopped) || is_near(&cured)) && *is_load_to_blame {
+            return Ok(format!("{seen}; limit: under heavy load, the sick follower's share of the link is wasted"));
+        }
+        if has_elections_from_load(shape, &seen) && *is_load_to_blame {
+            return Ok(format!("{seen}; limit: writes that hold up the heartbeats cause elections"));
+        }
 
         if seen.runs >= SICK_PAIRS_MAX {
             let harm = format!("{harm}\nwithout the illness: {cured}");
@@ -132,9 +188,23 @@ fn judge_sick_follower(shape: &Shape) -> Result<String, Violation> {
     }
 }
 
-/// Whether writes hold up the heartbeats, and even the control has failed requests.
+/// Whether writes hold up the heartbeats, and even the requests of the control fail or queue up.
 fn is_overloaded(shape: &Shape, control: &Experience) -> bool {
-    shape.can_hold_up_heartbeats() && control.failed > 0
+    shape.can_hold_up_heartbeats() && (control.failed > 0 || has_standing_queue(shape, control))
+}
+
+/// Whether the mean request waits longer than any distance explains.
+fn has_standing_queue(shape: &Shape, control: &Experience) -> bool {
+    control.latency() > 2 * shape.election_timeout
+}
+
+fn has_elections_from_load(shape: &Shape, runs: &Experience) -> bool {
+    shape.can_hold_up_heartbeats() && runs.ballots > 0
+}
+
+/// A limit for heavy load excuses a seed only if it has such a load, and the same illness does no harm without it.
+fn passes_without_heavy_load(shape: &Shape) -> bool {
+    shape.without_heavy_load().is_some_and(|light| judge_sick(&light).is_ok())
 }
 
 fn violation(rule: &'static str, harm: &str, seen: &Experience, control: &Experience, shape: &Shape) -> Violation {

@@ -24,9 +24,11 @@ const WINDOW_BYTES: u64 = 4 << 20;
 const LOAD_BYTES_MAX: u64 = 3 * VALUE_BYTES_MAX;
 /// The scale of a shape with a crowd of writers. At [`SCALE`], their values would be too short to use any bandwidth.
 const CROWD_SCALE: usize = 4;
+/// Writes of this size can hide an illness, as the reference states.
+const LARGE_WRITE_BYTES: u64 = 20_000;
 
 /// A cluster, its clients, and what happens to it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Shape {
     pub(super) seed: u64,
     /// The first nodes vote, and the others are read replicas.
@@ -102,6 +104,13 @@ impl Load {
 
     pub(super) fn is_steady(&self) -> bool {
         self.requests.is_none()
+    }
+
+    fn value_bytes(&self) -> u64 {
+        match self.work {
+            Work::Write(bytes) => bytes,
+            Work::ReadSlowly => 0,
+        }
     }
 }
 
@@ -230,14 +239,57 @@ impl Shape {
     /// Whether the writes that can be open at once take some voter half the election timeout to send. Heartbeats then
     /// count as irregular.
     pub(super) fn can_hold_up_heartbeats(&self) -> bool {
-        let open_bytes = self.loads.iter().map(|load| match load.work {
-            Work::Write(bytes) => load.clients * bytes,
-            Work::ReadSlowly => 0,
-        });
+        let open_bytes = self.loads.iter().map(|load| load.clients * load.value_bytes());
         let sent_bytes = open_bytes.sum::<u64>().min(WINDOW_BYTES) * (self.sites.len() as u64 - 1);
         let time =
             |site: &Site| Duration::from_micros(sent_bytes * 1_000_000 / site.bytes_per_second) + 2 * site.buffer;
         self.sites[..self.voters].iter().any(|site| time(site) >= self.election_timeout / 2)
+    }
+
+    /// Whether an incident can end a leadership that the one before has caused, before its heartbeats count as regular.
+    pub(super) fn has_outages_in_close_succession(&self) -> bool {
+        self.incidents.windows(2).any(|pair| pair[1].at - (pair[0].at + pair[0].length) < 3 * self.election_timeout)
+    }
+
+    /// Whether the first leader's link has become thin, but is not overrun by forwarded writes. The simulator queues each
+    /// connection separately on such a link, so the followers' PINGs do not wait.
+    pub(super) fn hides_backlog_from_followers(&self) -> bool {
+        let Some(Ailment { illness: Illness::Link(LinkIllness::Thin(rate)), .. }) = self.ailment else { return false };
+        self.steady_bytes_per_second() < 2 * rate * self.scale as u64
+    }
+
+    /// Whether the illness may slow only the voters that forward writes. A lone critic does not succeed the leader.
+    pub(super) fn may_have_lone_critic(&self) -> bool {
+        use LinkIllness::{LosesLargePackets, PolicedInbound, Thin};
+        let illness = self.ailment.map(|ailment| ailment.illness);
+        matches!(illness, Some(Illness::Link(LosesLargePackets | PolicedInbound(_) | Thin(_))))
+    }
+
+    /// Whether the steady writes fill two thirds of the first leader's link, and a burst comes on top.
+    pub(super) fn has_burst_on_full_link(&self) -> bool {
+        self.steady_share_of_link() >= 2.0 / 3.0 && !self.loads.iter().all(Load::is_steady)
+    }
+
+    /// The share of the first leader's healthy link that the copies of the steady writes need.
+    fn steady_share_of_link(&self) -> f64 {
+        (self.steady_bytes_per_second() * (self.sites.len() as u64 - 1)) as f64 / self.sites[0].bytes_per_second as f64
+    }
+
+    /// What the steady clients write at their full pace.
+    fn steady_bytes_per_second(&self) -> u64 {
+        let rate = |load: &Load| load.clients * load.value_bytes() * 1_000 / load.interval.as_millis() as u64;
+        self.loads.iter().filter(|load| load.is_steady()).map(rate).sum()
+    }
+
+    /// The same shape without what can hide an illness: bursts, large writes, and small ones that fill half of the first leader's
+    /// link. `None`: it has no such load.
+    pub(super) fn without_heavy_load(&self) -> Option<Shape> {
+        let mut light = self.clone();
+        light.loads.retain(|load| load.is_steady() && load.value_bytes() < LARGE_WRITE_BYTES);
+        if light.steady_share_of_link() >= 0.5 {
+            light.loads.retain(|load| load.value_bytes() <= 1);
+        }
+        (light.loads.len() < self.loads.len()).then_some(light)
     }
 
     /// A healthy node.
