@@ -1,6 +1,6 @@
 //! The warning of a `del` that destroys a Redis collection, which `undo` cannot restore.
 //!
-//! Only a terminal gets it, so that the deletes of a script need no further round trip.
+//! Only a terminal gets it, because the check takes a round trip.
 
 use super::undo::SALVAGE;
 use bytes::Bytes;
@@ -53,11 +53,22 @@ fn collections_among<'a>(
         };
         match ended.end.failure() {
             Some(failure) if failure.cause == Cause::Code(Code::WrongType) => collections.push(ended.tag),
-            Some(failure) if matches!(failure.cause, Cause::Deadline | Cause::NoEndpoint) => {
+            Some(failure) if is_unavailable(failure.cause) => {
                 unanswered = Some(End::NotDone(failure.clone()));
             }
             // The delete may succeed after any other refusal.
             _ => {}
         }
     }
+}
+
+/// Whether a request has ended because the cluster could not serve it in time.
+fn is_unavailable(cause: Cause) -> bool {
+    use Code::{DeadlinePassed, LeaderLost, NoLeader, NoQuorum, NotFounded, NotLeader};
+    matches!(
+        cause,
+        Cause::Deadline
+            | Cause::NoEndpoint
+            | Cause::Code(NoLeader | NoQuorum | NotLeader | NotFounded | LeaderLost | DeadlinePassed)
+    )
 }
