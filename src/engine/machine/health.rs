@@ -86,8 +86,8 @@ impl Evidence<'_> {
     }
 }
 
-/// When `answer` counts as received: not before another voter's answer to the same heartbeat. Otherwise a leader that has stood
-/// still would take a near voter for silent, because it reads only the answer of a distant one afterwards.
+/// When `answer` counts as received: not before another voter's answer to the same or an earlier heartbeat. Otherwise a leader
+/// that has stood still would take a near voter for silent, because afterwards it reads only a distant one's answer.
 fn heard_at(answer: &PeerProgress, answers: &[(NodeId, PeerProgress)]) -> Option<Time> {
     answers.iter().filter(|(_, other)| other.round <= answer.round).map(|(_, other)| other.heard_at).max()
 }

@@ -111,11 +111,12 @@ impl<'a> Voters<'a> {
 
     /// The best voter that `cause` accepts, among those that are `eligible`.
     pub(super) fn successor(&self, cause: &Cause, eligible: impl Fn(&Voter<'_>) -> bool) -> Option<NodeId> {
-        let accepted = self.others.iter().filter(|voter| self.accepts(cause, voter.drawbacks) && eligible(voter));
+        let accepted = self.others.iter().filter(|voter| self.accepts(cause, voter) && eligible(voter));
         accepted.min_by_key(|voter| (voter.drawbacks, Reverse(voter.chosen_upto))).map(|voter| voter.node)
     }
 
-    fn accepts(&self, cause: &Cause, drawbacks: Drawbacks) -> bool {
+    fn accepts(&self, cause: &Cause, voter: &Voter<'_>) -> bool {
+        let drawbacks = voter.drawbacks;
         let would_hand_back = drawbacks.has_slow_disk || (drawbacks.lacks_space && !self.leader_lacks_space);
         let is_fit = !drawbacks.is_unresponsive && !would_hand_back;
         match cause {
@@ -127,13 +128,19 @@ impl<'a> Voters<'a> {
                     && !drawbacks.is_not_preferred
             }
             // A sick leader's own link can make a voter seem slow, and make all of them seem to lag.
-            Cause::Complaints(_) => is_fit && (!drawbacks.lags || self.others.iter().all(|other| other.drawbacks.lags)),
+            Cause::Complaints(_) => is_fit && (!drawbacks.lags || self.lags_least(voter)),
             Cause::FullDisk => !drawbacks.is_unresponsive && !drawbacks.lacks_space,
             Cause::Shutdown => !drawbacks.is_unresponsive,
             // A leader whose disk hangs cannot count the answers of a voter that has restarted. The planner has checked the
             // voter that an operator names.
             Cause::SlowDisk { .. } | Cause::Request(..) => true,
         }
+    }
+
+    /// Whether all responsive voters lag, and none knows more of the log than `voter`.
+    fn lags_least(&self, voter: &Voter<'_>) -> bool {
+        let mut responsive = self.others.iter().filter(|other| !other.drawbacks.is_unresponsive);
+        responsive.all(|other| other.drawbacks.lags && other.chosen_upto <= voter.chosen_upto)
     }
 }
 
@@ -148,15 +155,18 @@ impl Voter<'_> {
 mod tests {
     use super::*;
 
-    fn successor(cause: &Cause, drawbacks: &[Drawbacks], leader_lacks_space: bool) -> Option<u16> {
+    fn voters(drawbacks: &[Drawbacks], leader_lacks_space: bool) -> Voters<'static> {
         let voter = |(id, drawbacks): (u16, &Drawbacks)| Voter {
             node: NodeId(id),
             drawbacks: *drawbacks,
             chosen_upto: Slot(0),
             prompt_peers: &[],
         };
-        let voters = Voters { others: (1..).zip(drawbacks).map(voter).collect(), leader_lacks_space };
-        voters.successor(cause, |_| true).map(|node| node.0)
+        Voters { others: (1..).zip(drawbacks).map(voter).collect(), leader_lacks_space }
+    }
+
+    fn successor(cause: &Cause, drawbacks: &[Drawbacks], leader_lacks_space: bool) -> Option<u16> {
+        voters(drawbacks, leader_lacks_space).successor(cause, |_| true).map(|node| node.0)
     }
 
     #[test]
@@ -186,9 +196,8 @@ mod tests {
         for (column, cause) in causes.iter().enumerate() {
             for (row, (drawbacks, marks)) in table.iter().enumerate() {
                 let is_accepted = marks.as_bytes()[column] == b'x';
-                // Beside a voter that keeps up, but does not answer.
-                let successor_beside_another = successor(cause, &[*drawbacks, table[0].0], false);
-                assert_eq!(successor_beside_another == Some(1), is_accepted, "{cause:?}, {drawbacks:?}");
+                let voters = voters(&[*drawbacks, sound], false);
+                assert_eq!(voters.accepts(cause, &voters.others[0]), is_accepted, "{cause:?}, {drawbacks:?}");
                 if !is_accepted {
                     continue;
                 }
@@ -205,9 +214,12 @@ mod tests {
 
     #[test]
     fn sick_leader_is_replaced_although_all_voters_lag() {
-        let lagging = [Drawbacks { lags: true, ..Drawbacks::default() }; 2];
-        assert_eq!(successor(&Cause::Complaints(String::new()), &lagging, false), Some(1));
-        assert_eq!(successor(&Cause::Preference, &lagging, false), None);
+        let near = Drawbacks { lags: true, ..Drawbacks::default() };
+        let mut voters = voters(&[near, Drawbacks { distance_ms: 80, ..near }], false);
+        voters.others[1].chosen_upto = Slot(9);
+
+        assert_eq!(voters.successor(&Cause::Complaints(String::new()), |_| true), Some(NodeId(2)));
+        assert_eq!(voters.successor(&Cause::Preference, |_| true), None);
     }
 
     #[test]
