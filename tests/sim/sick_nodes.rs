@@ -42,7 +42,8 @@ fn late_leader_is_replaced_under_load() {
 /// Each large write fills the leader's link for 220 ms, and its PINGs wait behind it.
 #[test]
 fn full_link_deposes_no_leader() {
-    Search::Harm.attempt(492).unwrap_or_else(|violation| panic!("{violation}"));
+    let reached = Search::Harm.attempt(492).unwrap_or_else(|violation| panic!("{violation}"));
+    assert!(!reached.contains("limit"), "{reached}");
 }
 
 /// A cluster in which the follower at place `far` is distant. Returns its nodes too, with the leader first.

@@ -75,8 +75,8 @@ impl Experience {
             Some("a lock is lost")
         } else if self.failed > stretch(control.failed) + FAILURES_TOLERATED * self.runs {
             Some("more requests fail")
-        } else if self.latency() > latency_max && self.done <= stretch(control.done) {
-            // A control that serves far fewer requests is quick only because it refuses them.
+        } else if self.latency() > latency_max && self.done < 2 * control.done.max(1) {
+            // A control that serves only half as many requests is quick only because it refuses them.
             Some("requests take longer")
         } else if stretch(self.done) < control.done {
             Some("fewer requests succeed")

@@ -10,23 +10,24 @@
 //!
 //! Two runs also differ by chance. So a seed that looks worse is repeated with other message delays, and the sums are compared.
 //!
-//! The search makes an exception only for a limit that `docs/guarantees.md` or its reference states, and says so in the line of
-//! that seed. Every fourth seed with an illness is one of the [`cases`] at a single site.
+//! Every fourth seed with an illness is one of the [`cases`] at a single site.
 //!
-//! `shape`: what a seed draws. `run`: one run of it. `clients`: its requests. `experience`: what they have seen.
+//! `shape`: what a seed draws. `run`: one run of it, and what counts in it. `clients`: its requests. `experience`: what they have
+//! seen. `limits`: what excuses a seed that is worse than its control.
 
 mod clients;
 mod experience;
+mod limits;
 mod run;
 mod shape;
 
 use super::sickness::cases;
 use crate::report::Violation;
-use experience::{Experience, Tolerance};
-use run::{Outcome, Variant};
+use experience::Tolerance;
+use limits::Sums;
+use run::Variant;
 use shape::{Ailment, FIRST_LEADER, Shape};
 use std::cell::LazyCell;
-use synod_paxos::NodeId;
 
 /// A seed fails if its sums are still worse after this many pairs of runs. A rare event, such as a lost lock, needs many.
 const PAIRS_MAX: u32 = 64;
@@ -38,40 +39,21 @@ const SEEDS_PER_CASE: u64 = 4;
 /// [`Scenario`](crate::Scenario).
 pub fn run_healthy(seed: u64) -> Result<String, Violation> {
     let shape = Shape::healthy(seed);
-    let tolerance = Tolerance::of_chance(&shape);
-    let mut seen = Experience::default();
-    let mut control = Experience::default();
+    let mut sums = Sums::default();
 
     loop {
-        seen += run::run(&shape, seen.runs, Variant::AsDrawn).seen;
-        control += run::run(&shape, control.runs, Variant::WithoutSafeguards).seen;
-        let Some(harm) = seen.worse_than(&control, tolerance) else { return Ok(seen.to_string()) };
+        sums.seen += run::run(&shape, sums.seen.runs, Variant::AsDrawn).seen;
+        sums.control += run::run(&shape, sums.control.runs, Variant::WithoutSafeguards).seen;
+        let Some(harm) = sums.seen.worse_than(&sums.control, Tolerance::of_chance(&shape)) else {
+            return Ok(sums.seen.to_string());
+        };
 
-        if let Some(limit) = limit_of_full_links(&shape, &seen, &control) {
-            return Ok(format!("{seen}; limit: {limit}"));
+        if let Some(limit) = limits::of_healthy_cluster(&shape, &sums) {
+            return Ok(format!("{}; limit: {limit}", sums.seen));
         }
-        if seen.deposed > 0 || seen.runs >= PAIRS_MAX {
-            return Err(violation("safeguards-do-no-harm", harm, &seen, &control, &shape));
+        if sums.seen.deposed > 0 || sums.seen.runs >= PAIRS_MAX {
+            return Err(violation("safeguards-do-no-harm", harm, &sums, &shape));
         }
-    }
-}
-
-/// The limit that excuses a healthy cluster whose links are full, if there is one.
-fn limit_of_full_links(shape: &Shape, seen: &Experience, control: &Experience) -> Option<&'static str> {
-    if seen.deposed > 0 {
-        let is_always_full = shape.can_hold_up_heartbeats() && has_standing_queue(shape, control);
-        let is_excused = (is_always_full || shape.has_burst_on_full_link()) && seen.carries_share_of(control, 0.9);
-        return is_excused.then_some("a full link can replace a healthy leader");
-    }
-
-    if !is_overloaded(shape, control) {
-        None
-    } else if seen.carries_share_of(control, 0.9) {
-        Some("overloaded links carry as many bytes, but other requests fail")
-    } else if has_elections_from_load(shape, control) && seen.carries_share_of(control, 0.5) {
-        Some("a raised timeout can keep the leader with the thinnest link")
-    } else {
-        None
     }
 }
 
@@ -88,125 +70,62 @@ pub fn run_sick(seed: u64) -> Result<String, Violation> {
 }
 
 fn judge_sick(shape: &Shape) -> Result<String, Violation> {
+    // Heavy load is an excuse only if the seed has such a load, and passes without it.
+    let is_load_to_blame = LazyCell::new(|| shape.without_heavy_load().is_some_and(|light| judge_sick(&light).is_ok()));
+
     if shape.ailment.is_some_and(|ailment| ailment.node == FIRST_LEADER) {
-        judge_sick_leader(shape)
+        judge_sick_leader(shape, &|| *is_load_to_blame)
     } else {
-        judge_sick_follower(shape)
+        judge_sick_follower(shape, &|| *is_load_to_blame)
     }
 }
 
-fn judge_sick_leader(shape: &Shape) -> Result<String, Violation> {
-    let is_load_to_blame = LazyCell::new(|| passes_without_heavy_load(shape));
-    let mut seen = Experience::default();
-    let mut control = Experience::default();
-    let mut cured = Experience::default();
+fn judge_sick_leader(shape: &Shape, is_load_to_blame: &dyn Fn() -> bool) -> Result<String, Violation> {
+    let mut sums = Sums::default();
 
     loop {
-        let outcome = run::run(shape, seen.runs, Variant::AsDrawn);
+        let outcome = run::run(shape, sums.seen.runs, Variant::AsDrawn);
         let best = shape.best_leader(outcome.leader);
-        let has_stayed = outcome.leader == Some(FIRST_LEADER);
-        let tolerance = if has_stayed {
+        let tolerance = if outcome.leader == Some(FIRST_LEADER) {
             Tolerance::of_mild_illness(shape)
         } else {
             Tolerance::of_hand_over(shape)
         };
-        seen += outcome.seen;
-        control += run::run(shape, control.runs, Variant::LedBy(best)).seen;
-        let Some(harm) = seen.worse_than(&control, tolerance) else { return Ok(seen.to_string()) };
+        sums.seen += outcome.seen;
+        sums.control += run::run(shape, sums.control.runs, Variant::LedBy(best)).seen;
+        let Some(harm) = sums.seen.worse_than(&sums.control, tolerance) else { return Ok(sums.seen.to_string()) };
 
-        if is_overloaded(shape, &control) {
-            return Ok(format!("{seen}; limit: the links are overloaded under any leader"));
+        if let Some(limit) = limits::of_sick_leader(shape, &mut sums, (&outcome, best), is_load_to_blame) {
+            return Ok(format!("{}; limit: {limit}", sums.seen));
         }
-        if has_stayed && shape.distance_hides_slow_disk() {
-            return Ok(format!("{seen}; limit: the other voters' votes are no earlier than those of the slow disk"));
-        }
-        if has_stayed {
-            cured += run::run(shape, cured.runs, Variant::WithoutIllness).seen;
-            if seen.worse_than(&cured, tolerance).is_none() {
-                return Ok(format!("{seen}; limit: a leader stays if its illness adds little delay"));
-            }
-        }
-        if has_stayed && shape.hides_backlog_from_followers() {
-            return Ok(format!("{seen}; limit: a link with a queue for each connection hides the leader's backlog"));
-        }
-        if has_stayed && *is_load_to_blame {
-            return Ok(format!("{seen}; limit: heavy load hides the illness"));
-        }
-        if has_elections_from_load(shape, &seen) && *is_load_to_blame {
-            return Ok(format!("{seen}; limit: writes that hold up the heartbeats cause elections"));
-        }
-        if !has_stayed && had_no_choice(shape, &outcome, best, tolerance) {
-            return Ok(format!("{seen}; limit: an election or a lone critic has decided the successor"));
-        }
-
-        if seen.runs >= SICK_PAIRS_MAX {
+        if sums.seen.runs >= SICK_PAIRS_MAX {
             let leader = outcome.leader.map_or("no leader".into(), |leader| leader.to_string());
             let harm = format!("{harm} under {leader} than under {best}");
-            return Err(violation("right-node-leads", &harm, &seen, &control, shape));
+            return Err(violation("right-node-leads", &harm, &sums, shape));
         }
     }
 }
 
-/// Whether the sick leader could not choose `best`, and the clients are as well off as the actual successor allows.
-fn had_no_choice(shape: &Shape, outcome: &Outcome, best: NodeId, tolerance: Tolerance) -> bool {
-    let Some(successor) = outcome.leader.filter(|leader| *leader != best) else { return false };
-    (outcome.has_had_election || shape.may_have_lone_critic())
-        && outcome.seen.worse_than(&run::run(shape, 0, Variant::LedBy(successor)).seen, tolerance).is_none()
-}
-
-fn judge_sick_follower(shape: &Shape) -> Result<String, Violation> {
-    let is_load_to_blame = LazyCell::new(|| passes_without_heavy_load(shape));
-    let tolerance = Tolerance::of_chance(shape);
-    let mut seen = Experience::default();
-    let mut stopped = Experience::default();
-    let mut cured = Experience::default();
+fn judge_sick_follower(shape: &Shape, is_load_to_blame: &dyn Fn() -> bool) -> Result<String, Violation> {
+    let mut sums = Sums::default();
 
     loop {
-        seen += run::run(shape, seen.runs, Variant::AsDrawn).seen;
-        stopped += run::run(shape, stopped.runs, Variant::SickNodeStopped).seen;
-        let Some(harm) = seen.worse_than(&stopped, tolerance) else { return Ok(seen.to_string()) };
+        sums.seen += run::run(shape, sums.seen.runs, Variant::AsDrawn).seen;
+        sums.control += run::run(shape, sums.control.runs, Variant::SickNodeStopped).seen;
+        let Some(harm) = sums.seen.worse_than(&sums.control, Tolerance::of_chance(shape)) else {
+            return Ok(sums.seen.to_string());
+        };
 
-        cured += run::run(shape, cured.runs, Variant::WithoutIllness).seen;
-        if seen.worse_than(&cured, tolerance).is_none() {
-            return Ok(format!("{seen}; limit: any follower takes its share of the leader's link"));
+        if let Some(limit) = limits::of_sick_follower(shape, &mut sums, is_load_to_blame) {
+            return Ok(format!("{}; limit: {limit}", sums.seen));
         }
-        if is_overloaded(shape, &cured) {
-            return Ok(format!("{seen}; limit: the links are overloaded without the illness too"));
-        }
-        let is_near = |control| seen.worse_than(control, Tolerance::of_shared_link(shape)).is_none();
-        if (is_near(&stopped) || is_near(&cured)) && *is_load_to_blame {
-            return Ok(format!("{seen}; limit: under heavy load, the sick follower's share of the link is wasted"));
-        }
-        if has_elections_from_load(shape, &seen) && *is_load_to_blame {
-            return Ok(format!("{seen}; limit: writes that hold up the heartbeats cause elections"));
-        }
-
-        if seen.runs >= SICK_PAIRS_MAX {
-            let harm = format!("{harm}\nwithout the illness: {cured}");
-            return Err(violation("sick-follower-costs-nothing", &harm, &seen, &stopped, shape));
+        if sums.seen.runs >= SICK_PAIRS_MAX {
+            let harm = format!("{harm}\nwithout the illness: {}", sums.cured);
+            return Err(violation("sick-follower-costs-nothing", &harm, &sums, shape));
         }
     }
 }
 
-/// Whether writes hold up the heartbeats, and even the requests of the control fail or queue up.
-fn is_overloaded(shape: &Shape, control: &Experience) -> bool {
-    shape.can_hold_up_heartbeats() && (control.failed > 0 || has_standing_queue(shape, control))
-}
-
-/// Whether the mean request waits longer than any distance explains.
-fn has_standing_queue(shape: &Shape, control: &Experience) -> bool {
-    control.latency() > 2 * shape.election_timeout
-}
-
-fn has_elections_from_load(shape: &Shape, runs: &Experience) -> bool {
-    shape.can_hold_up_heartbeats() && runs.ballots > 0
-}
-
-/// A limit for heavy load excuses a seed only if it has such a load, and the same illness does no harm without it.
-fn passes_without_heavy_load(shape: &Shape) -> bool {
-    shape.without_heavy_load().is_some_and(|light| judge_sick(&light).is_ok())
-}
-
-fn violation(rule: &'static str, harm: &str, seen: &Experience, control: &Experience, shape: &Shape) -> Violation {
+fn violation(rule: &'static str, harm: &str, Sums { seen, control, .. }: &Sums, shape: &Shape) -> Violation {
     Violation { rule, text: format!("{harm}\nas drawn: {seen}\ncontrol: {control}\n{shape}") }
 }

@@ -2,7 +2,10 @@
 //!
 //! Data that needs half the election timeout or more on a link can depose a healthy leader, as `docs/guarantees.md` states. Once
 //! such data has raised a timeout or jammed a connection, a run counts no leader that steps aside. Its failover waits until the
-//! timeouts have shrunk again, also if outages in close succession have raised them. Latency, failed requests and lost locks still count.
+//! timeouts have shrunk again, also if outages in close succession have raised them. Latency, failed requests and lost locks
+//! still count.
+//!
+//! Nothing counts until a sick leader has had its time to hand over, not even a lost lock.
 
 use super::clients::{Client, LockHolder, TICK, watch};
 use super::experience::Experience;
@@ -48,7 +51,7 @@ pub(super) struct Outcome {
     pub(super) seen: Experience,
     /// The leader when the clients' requests began to count.
     pub(super) leader: Option<NodeId>,
-    /// Whether the first leader had lost its post in an election by then, and so had no choice of a successor.
+    /// Whether the sick leader had not handed over by then. Any other leader has then won an election.
     pub(super) has_had_election: bool,
 }
 
@@ -69,13 +72,14 @@ struct Run<'a> {
     seen: Experience,
 }
 
-/// Runs the loads, the illness and the incidents of `shape`. `luck` varies the delays of messages and the random timeouts.
+/// Runs the loads, the illness and the incidents of `shape`. `luck` is the number of the repetition, and varies the delays of
+/// messages and the random timeouts.
 pub(super) fn run(shape: &Shape, luck: u32, variant: Variant) -> Outcome {
     let mut run = Run::new(shape, luck, variant);
     run.add_clients(Load::is_steady);
     if let Some(ailment) = shape.ailment {
         run.fall_sick(ailment, variant);
-        if luck > 0 && ailment.node == FIRST_LEADER {
+        if luck > 0 && ailment.node == FIRST_LEADER && run.cluster.scenario.leader() != Some(FIRST_LEADER) {
             run.serve_for(BACKLOG_TIME);
         }
     }
@@ -279,7 +283,8 @@ impl Run<'_> {
             self.now += TICK;
 
             if self.shape.ailment.is_none() && !self.has_been_overloaded {
-                self.has_been_overloaded = self.is_overloaded() || self.has_jammed_link();
+                let is_overloaded = self.has_raised_timeout() && self.shape.can_hold_up_heartbeats();
+                self.has_been_overloaded = is_overloaded || self.has_jammed_link();
                 let is_healthy = |node: &NodeId| self.shape.sites[place(*node)].loss_percent == 0;
                 let healthy = self.cluster.scenario.ids().into_iter().filter(is_healthy);
                 self.deposed.extend(healthy.filter(|node| self.cluster.scenario.has_stepped_aside(*node)));
@@ -287,12 +292,10 @@ impl Run<'_> {
         }
     }
 
-    /// Whether a node has raised its timeout after several elections, and the data or the incidents of the shape explain that.
-    fn is_overloaded(&self) -> bool {
+    fn has_raised_timeout(&self) -> bool {
         let mut machines =
             self.cluster.scenario.ids().into_iter().filter_map(|node| self.cluster.scenario.machine(node));
         machines.any(|machine| machine.replica().election().timeout() > self.shape.election_timeout)
-            && (self.shape.can_hold_up_heartbeats() || self.shape.has_outages_in_close_succession())
     }
 
     /// Whether data has blocked a connection for so long that it looks stuck.
@@ -322,7 +325,9 @@ impl Run<'_> {
 
     /// Silences the leader, and measures how long it takes until another one has applied an entry of its own ballot.
     fn fail_over(&mut self) {
-        self.serve_until(|run| !run.is_overloaded());
+        if self.shape.can_hold_up_heartbeats() || self.shape.has_outages_in_close_succession() {
+            self.serve_until(|run| !run.has_raised_timeout());
+        }
 
         let begun = self.now;
         self.serve_until(|run| run.cluster.scenario.leader().is_some());

@@ -66,7 +66,7 @@ pub(super) struct Load {
     pub(super) clients: u64,
     /// The requests of each client; `None`: it works throughout the run.
     pub(super) requests: Option<u64>,
-    /// The shortest time between two requests of a client.
+    /// The time between two turns of a client. It skips those in which it still waits.
     pub(super) interval: Duration,
     pub(super) work: Work,
 }
@@ -75,7 +75,7 @@ pub(super) struct Load {
 pub(super) enum Work {
     /// Writes values of this many bytes.
     Write(u64),
-    /// Asks for the last value that was written, and leaves the reply unread for one interval.
+    /// Asks for the last value that was written, and leaves the reply unread until its next turn.
     ReadSlowly,
 }
 
@@ -236,14 +236,24 @@ impl Shape {
         chosen.filter(|chosen| *chosen != FIRST_LEADER && known(*chosen) == known(best)).unwrap_or(best)
     }
 
-    /// Whether the writes that can be open at once take some voter half the election timeout to send. Heartbeats then
+    /// Whether the open writes and the buffers of a link can delay a voter's heartbeats by half the election timeout. They then
     /// count as irregular.
     pub(super) fn can_hold_up_heartbeats(&self) -> bool {
+        self.sites[..self.voters]
+            .iter()
+            .any(|site| self.time_of_open_writes(site) + 2 * site.buffer >= self.election_timeout / 2)
+    }
+
+    /// Whether the open writes alone can do that.
+    pub(super) fn can_overload_links(&self) -> bool {
+        self.sites[..self.voters].iter().any(|site| self.time_of_open_writes(site) >= self.election_timeout / 2)
+    }
+
+    /// How long a leader at `site` needs to send the writes that can be open at once.
+    fn time_of_open_writes(&self, site: &Site) -> Duration {
         let open_bytes = self.loads.iter().map(|load| load.clients * load.value_bytes());
         let sent_bytes = open_bytes.sum::<u64>().min(WINDOW_BYTES) * (self.sites.len() as u64 - 1);
-        let time =
-            |site: &Site| Duration::from_micros(sent_bytes * 1_000_000 / site.bytes_per_second) + 2 * site.buffer;
-        self.sites[..self.voters].iter().any(|site| time(site) >= self.election_timeout / 2)
+        Duration::from_micros(sent_bytes * 1_000_000 / site.bytes_per_second)
     }
 
     /// Whether an incident can end a leadership that the one before has caused, before its heartbeats count as regular.
@@ -285,7 +295,13 @@ impl Shape {
     /// link. `None`: it has no such load.
     pub(super) fn without_heavy_load(&self) -> Option<Shape> {
         let mut light = self.clone();
-        light.loads.retain(|load| load.is_steady() && load.value_bytes() < LARGE_WRITE_BYTES);
+        light.loads.retain(Load::is_steady);
+
+        // No load hides a connection that stands still, and only large writes cause that.
+        let illness = self.ailment.map(|ailment| ailment.illness);
+        if illness != Some(Illness::Link(LinkIllness::LosesLargePackets)) {
+            light.loads.retain(|load| load.value_bytes() < LARGE_WRITE_BYTES);
+        }
         if light.steady_share_of_link() >= 0.5 {
             light.loads.retain(|load| load.value_bytes() <= 1);
         }
