@@ -235,3 +235,27 @@ fn a_lease_outlives_its_leader_and_then_expires() {
     cluster.run_for(3 * second);
     assert!(cluster.command(survivor, "get owner", second).contains("ERR not_found"), "seed {seed}");
 }
+
+/// The copy remembers the incarnation that the first node had before its restart. If it told that node so, two of three voters
+/// would wait for a recovery.
+#[test]
+fn copy_from_before_the_founding_disturbs_no_other_node() {
+    let [first, copied, last] = [1, 2, 3].map(NodeId);
+    let mut cluster = Scenario::unchecked(3, 1);
+    cluster.start(first);
+    cluster.start(copied);
+    cluster.run_for(LEADER_WITHIN);
+    let copy = cluster.directory(copied);
+
+    cluster.kill(first);
+    cluster.start(first);
+    cluster.start(last);
+    assert!(cluster.served(Served::ByAll, HEALED_WITHIN).is_some());
+
+    cluster.set_directory(copied, copy);
+    cluster.start(copied);
+    cluster.run_for(HEALED_WITHIN);
+    let generation = |node| cluster.machine(node).expect("the node runs").identity().incarnation().generation;
+    assert_eq!([first, copied, last].map(generation), [1, 2, 1]);
+    assert!(cluster.served(Served::ByAll, HEALED_WITHIN).is_some());
+}

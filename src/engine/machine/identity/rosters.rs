@@ -8,6 +8,7 @@ use super::origin::base_of;
 use super::{Identity, Records};
 use std::collections::BTreeSet;
 use synod_paxos::{Announcement, NodeId};
+use synod_proto::wire::hello::NodeHello;
 use synod_proto::wire::{Record, RosterEntry};
 
 impl Identity {
@@ -148,9 +149,12 @@ impl Identity {
 
         // This node may have met another data directory of a peer, in a founding that failed. That directory has never
         // voted in this cluster. If this node still remembered it, it would later tell the peer that it has lost its
-        // state.
-        if is_founder(&roster, (self.info.node, self.info.incarnation)) {
-            for entry in &roster {
+        // state. If this node is no founder, an id may have passed to a later member since. It then trusts the roster only
+        // for the peers whose HELLO confirms it.
+        let is_founder = is_founder(&roster, (self.info.node, self.info.incarnation));
+        for entry in &roster {
+            let is_confirmed = |peer: &NodeHello| (peer.node, peer.incarnation) == (entry.node, entry.incarnation);
+            if is_founder || self.candidates.reports().any(is_confirmed) {
                 let written = written + records.len() as u64;
                 records.extend(self.peers.correct(entry.node, entry.incarnation, written));
             }
