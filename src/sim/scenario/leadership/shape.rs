@@ -297,8 +297,8 @@ impl Shape {
         let mut light = self.clone();
         light.loads.retain(Load::is_steady);
 
-        // No load hides a connection that stands still, and only large writes cause that.
-        let illness = self.ailment.map(|ailment| ailment.illness);
+        // No load hides that a connection of the leader stands still, and only large writes cause that.
+        let illness = self.ailment.filter(|ailment| ailment.node == FIRST_LEADER).map(|ailment| ailment.illness);
         if illness != Some(Illness::Link(LinkIllness::LosesLargePackets)) {
             light.loads.retain(|load| load.value_bytes() < LARGE_WRITE_BYTES);
         }
