@@ -6,8 +6,10 @@ use synod_paxos::{Member, MemberRole, NodeId};
 use synod_sim::Scenario;
 use synod_sim::scenario::Served;
 
-/// The threshold that the no-ops before a switch cross.
-pub(super) const CROSSED: &str = "over reach_slots";
+/// The thresholds that the no-ops before a switch cross.
+pub(super) const CROSSED: [&str; 2] = ["over reach_slots", "over ahead_slots"];
+/// The small backlog that a seed may draw would drop no-ops too.
+const BACKLOG_BYTES: usize = 64 << 20;
 const SECOND: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Longer than a new voter needs to catch up, and to stay current for the three seconds before its promotion.
@@ -161,8 +163,7 @@ fn lowered_thresholds_do_not_delay_a_switch() {
     for seed in 0..8 {
         eprintln!("seed {seed}");
         let mut cluster = Scenario::new(3, seed);
-        // The small backlog that a seed may draw would drop no-ops too.
-        cluster.change_settings(|settings| settings.backlog_bytes = 64 << 20);
+        cluster.change_settings(|settings| settings.backlog_bytes = BACKLOG_BYTES);
         cluster.lower_thresholds();
         let took = time_of_switch(&mut cluster);
         assert!(took < SECOND / 4, "seed {seed}: the switch takes {took:?}");
@@ -170,13 +171,18 @@ fn lowered_thresholds_do_not_delay_a_switch() {
 }
 
 #[test]
-fn switch_finishes_although_its_no_ops_are_out_of_reach() {
+fn switch_finishes_although_its_no_ops_are_dropped() {
     let mut thresholds = Thresholds::REAL;
     thresholds.paxos.reach_slots = 32;
+    thresholds.paxos.ahead_slots = 16;
     let mut cluster = Scenario::new(3, 1);
+    cluster.change_settings(|settings| settings.backlog_bytes = BACKLOG_BYTES);
     cluster.set_thresholds(thresholds);
+
     time_of_switch(&mut cluster);
-    assert!(cluster.count(CROSSED) > 0, "no ACCEPT was out of reach");
+    for event in CROSSED {
+        assert!(cluster.count(event) > 0, "no ACCEPT was {event}");
+    }
 }
 
 /// Two wrong clocks are a minority of five voters, but would be a majority of the three that may remain.

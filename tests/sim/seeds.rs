@@ -88,7 +88,7 @@ fn threshold_events() -> Vec<String> {
     let fields = text.lines().filter_map(|line| line.trim().strip_suffix(',')?.split_once(": "));
     let mut events = Vec::from_iter(fields.map(|(name, _)| format!("over {name}")));
     assert!(transfers::CROSSED.iter().all(|crossed| events.iter().any(|event| event == crossed)), "{events:?}");
-    let in_scenarios = [&transfers::CROSSED[..], &[open_votes::CROSSED, members::CROSSED]].concat();
+    let in_scenarios = [&transfers::CROSSED[..], &members::CROSSED, &[open_votes::CROSSED]].concat();
     events.retain(|event| !in_scenarios.contains(&event.as_str()));
     events
 }
