@@ -126,8 +126,8 @@ fn delete_warns_only_of_collections() {
     redis.ask("MSET a 1 b 2 c 3");
 
     for (keys, warning) in [
-        ("c/hash", Some("collection c/hash;")),
-        ("a absent c/list", Some("collection c/list;")),
+        ("c/hash", Some("collection \"c/hash\";")),
+        ("a absent c/list", Some("collection \"c/list\";")),
         ("c/set c/zset", Some(" and 1 more;")),
         ("b", None),
         ("c c/hash", None),
