@@ -192,7 +192,7 @@ impl Staged<'_> {
 
     /// Whether the store has a hash at `key` whose fields are all due.
     fn is_expired_hash(&self, key: &[u8]) -> bool {
-        // Most stores have no hash with field TTLs, so the first test avoids a lookup.
+        // Skip the lookup if no hash has field TTLs, as in most stores.
         !self.store.expiring_hashes().is_empty()
             && self.store.get(key).and_then(Stored::field_ttls).is_some_and(|ttls| ttls.are_all_due(self.now))
     }

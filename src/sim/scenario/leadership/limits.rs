@@ -1,7 +1,6 @@
 //! The limits of `docs/guarantees.md` and its reference, which can excuse a seed that is worse than its control.
 //!
-//! Each function returns the first limit that applies, in the words that the seed's line shows. The cheap checks come first,
-//! because the others need further runs.
+//! Each function returns the first limit that applies, in the words that the seed's line shows. Some checks make further runs.
 
 use super::experience::{Experience, Tolerance};
 use super::run::{self, Outcome, Variant};
