@@ -274,8 +274,7 @@ impl Replica {
             return;
         }
         if self.is_backlogged() {
-            self.catch_up.close_requests(); // the next watermark tries again
-            return;
+            return; // the next watermark tries again
         }
 
         self.wait_for_slow_answer(now);

@@ -114,6 +114,11 @@ impl Replica {
         };
 
         self.backlog = Backlog { bytes: out.unsynced_bytes() + self.claims.bytes(), waiting };
+
+        // The answers to open fetches are now dropped. Waiting for them would look like a slow link, and lengthen the timeout.
+        if self.is_backlogged() {
+            self.catch_up.close_requests();
+        }
     }
 
     /// Bytes of records and claims that wait for the disk.

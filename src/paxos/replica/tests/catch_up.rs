@@ -68,6 +68,21 @@ fn fetch_leaves_a_leader_that_sends_only_heartbeats() {
     assert_eq!(cluster.applied(3), 3);
 }
 
+/// The sync ends before the next heartbeat, so no watermark meets the full backlog.
+#[test]
+fn answer_dropped_for_the_backlog_is_fetched_again_at_once() {
+    let mut cluster = n3_fetching(Config { backlog_bytes: 100, ..config(3) });
+    cluster.node(3).holds_syncs = true;
+    cluster.inject(1, 3, accept(ballot(1, 1), 4, &[0; 100]));
+    cluster.deliver(&[3, 1, 3]);
+    assert_eq!(cluster.applied(3), 0);
+
+    cluster.node(3).holds_syncs = false;
+    cluster.sync(3);
+    cluster.run(ms(50));
+    assert!(cluster.applied(3) >= 3);
+}
+
 #[test]
 fn joining_node_waits_for_a_slow_answer() {
     let mut cluster = Cluster::led(Config { alpha: 2, ..config(3) });
