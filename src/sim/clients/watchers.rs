@@ -189,9 +189,11 @@ impl Program for Watchers {
                 }
                 return Ok(());
             }
-            // The changes are lost. A real program would read the range again; this client just continues from there.
+            // The changes are lost, and a real program reads the range again. During the faults, this client continues
+            // from the oldest change on offer instead, to test that. But a short history can outrun it for ever.
             End::Done(Served::Compacted { after }) => {
-                watcher.position.after = *after;
+                let current = cluster.shared.checks.borrow().revision();
+                watcher.position.after = if cluster.liveness_phase.is_some() { current } else { *after };
                 "watches compacted"
             }
             // Older builds cannot report previous values, so the next watch does without them.
