@@ -49,14 +49,19 @@ pub(super) fn of_sick_leader(
     }
 
     let limit = if last.leader == Some(FIRST_LEADER) {
-        of_leader_that_stays(shape, sums, &is_load_to_blame)
+        of_leader_that_stays(shape, sums, last, &is_load_to_blame)
     } else {
         had_no_choice(shape, last, best).then_some("an election or a lone critic has decided the successor")
     };
     limit.or_else(|| (has_elections_from_load(shape, &sums.seen) && is_load_to_blame()).then_some(ELECTIONS))
 }
 
-fn of_leader_that_stays(shape: &Shape, sums: &mut Sums, is_load_to_blame: impl Fn() -> bool) -> Option<&'static str> {
+fn of_leader_that_stays(
+    shape: &Shape,
+    sums: &mut Sums,
+    last: &Outcome,
+    is_load_to_blame: impl Fn() -> bool,
+) -> Option<&'static str> {
     if shape.distance_hides_slow_disk() {
         return Some("the other voters' votes are no earlier than those of the slow disk");
     }
@@ -64,7 +69,7 @@ fn of_leader_that_stays(shape: &Shape, sums: &mut Sums, is_load_to_blame: impl F
     sums.cured += run::run(shape, sums.cured.runs, Variant::WithoutIllness).seen;
     if sums.seen.worse_than(&sums.cured, Tolerance::of_mild_illness(shape)).is_none() {
         Some("a leader stays if its illness adds little delay")
-    } else if shape.hides_backlog_from_followers() {
+    } else if shape.has_queue_for_each_connection() && !last.is_illness_noticed {
         Some("a link with a queue for each connection hides the leader's backlog")
     } else {
         is_load_to_blame().then_some("heavy load hides the illness")
@@ -74,7 +79,7 @@ fn of_leader_that_stays(shape: &Shape, sums: &mut Sums, is_load_to_blame: impl F
 /// Whether the sick leader could not choose `best`, and the clients are as well off as the actual successor allows.
 fn had_no_choice(shape: &Shape, last: &Outcome, best: NodeId) -> bool {
     let Some(successor) = last.leader.filter(|leader| *leader != best) else { return false };
-    if !last.has_had_election && !shape.may_have_lone_critic() {
+    if last.has_handed_over && !shape.may_have_lone_critic() {
         return false;
     }
 

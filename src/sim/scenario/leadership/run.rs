@@ -17,7 +17,7 @@ use crate::scenario::{NO_END, Scenario, place};
 use crate::service::limits::Scale;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use synod_engine::machine::Settings;
+use synod_engine::machine::{Machine, Settings};
 use synod_paxos::NodeId;
 use synod_proto::wire::MembersOp;
 
@@ -51,8 +51,10 @@ pub(super) struct Outcome {
     pub(super) seen: Experience,
     /// The leader when the clients' requests began to count.
     pub(super) leader: Option<NodeId>,
-    /// Whether the sick leader had not handed over by then. Any other leader has then won an election.
-    pub(super) has_had_election: bool,
+    /// Whether the sick leader had handed over by then. If not, any other leader has won an election.
+    pub(super) has_handed_over: bool,
+    /// Whether any voter found the first leader slow at that time.
+    pub(super) is_illness_noticed: bool,
 }
 
 struct Run<'a> {
@@ -65,7 +67,7 @@ struct Run<'a> {
     holder: LockHolder,
     /// The lock has expired before a sick leader was replaced. Like the requests of that time, it does not count.
     is_lock_excused: bool,
-    has_had_election: bool,
+    has_handed_over: bool,
     has_been_overloaded: bool,
     /// The healthy leaders that have stepped aside before any overload.
     deposed: BTreeSet<NodeId>,
@@ -85,6 +87,7 @@ pub(super) fn run(shape: &Shape, luck: u32, variant: Variant) -> Outcome {
     }
 
     let leader = run.cluster.scenario.leader();
+    let is_illness_noticed = run.is_found_slow(FIRST_LEADER);
     run.measure();
     if shape.has_failover {
         run.fail_over();
@@ -92,7 +95,7 @@ pub(super) fn run(shape: &Shape, luck: u32, variant: Variant) -> Outcome {
 
     let lost_locks = (run.holder.has_lost && !run.is_lock_excused).into();
     let seen = Experience { lost_locks, deposed: run.deposed.len() as u32, ..run.seen };
-    Outcome { seen, leader, has_had_election: run.has_had_election }
+    Outcome { seen, leader, has_handed_over: run.has_handed_over, is_illness_noticed }
 }
 
 /// A cluster with real timers, and with the real sizes and rates divided by the scale.
@@ -183,7 +186,7 @@ impl Run<'_> {
             now: Duration::ZERO,
             sends_until: NO_END,
             clients: Vec::new(),
-            has_had_election: false,
+            has_handed_over: false,
             has_been_overloaded: false,
             deposed: BTreeSet::new(),
             seen: Experience::default(),
@@ -208,17 +211,22 @@ impl Run<'_> {
         if self.cluster.scenario.leader() == Some(node) {
             self.await_successor(node);
             // A leader with a sick disk still sends its heartbeats, and hands over without stepping aside.
-            self.has_had_election = !matches!(illness, Illness::SlowDisk(_) | Illness::DiskHiccup(_))
-                && !self.cluster.scenario.has_stepped_aside(node);
+            self.has_handed_over = matches!(illness, Illness::SlowDisk(_) | Illness::DiskHiccup(_))
+                || self.cluster.scenario.has_stepped_aside(node);
         } else {
             self.serve_for(SETTLE_TIME);
         }
 
-        // After a hiccup, a preferred voter takes the leadership back. The control has no such hand-over.
+        if variant == Variant::AsDrawn && matches!(illness, Illness::DiskHiccup(_)) {
+            self.await_preferred_leader();
+        }
+    }
+
+    /// After a hiccup, a preferred voter takes the leadership back. The control has no such hand-over.
+    fn await_preferred_leader(&mut self) {
         let is_led_as_preferred =
             |run: &Run<'_>| run.cluster.scenario.leader().is_some_and(|leader| run.shape.preferred.contains(&leader));
-        let has_recovered = variant == Variant::AsDrawn && matches!(illness, Illness::DiskHiccup(_));
-        if has_recovered && !self.shape.preferred.is_empty() && !is_led_as_preferred(self) {
+        if !self.shape.preferred.is_empty() && !is_led_as_preferred(self) {
             self.serve_until(is_led_as_preferred);
             self.serve_for(SETTLE_TIME);
         }
@@ -292,10 +300,16 @@ impl Run<'_> {
         }
     }
 
+    fn machines(&self) -> impl Iterator<Item = &Machine> {
+        self.cluster.scenario.ids().into_iter().filter_map(|node| self.cluster.scenario.machine(node))
+    }
+
+    fn is_found_slow(&self, node: NodeId) -> bool {
+        self.machines().any(|machine| machine.peer_delays().is_slow(node))
+    }
+
     fn has_raised_timeout(&self) -> bool {
-        let mut machines =
-            self.cluster.scenario.ids().into_iter().filter_map(|node| self.cluster.scenario.machine(node));
-        machines.any(|machine| machine.replica().election().timeout() > self.shape.election_timeout)
+        self.machines().any(|machine| machine.replica().election().timeout() > self.shape.election_timeout)
     }
 
     /// Whether data has blocked a connection for so long that it looks stuck.

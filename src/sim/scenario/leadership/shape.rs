@@ -261,11 +261,9 @@ impl Shape {
         self.incidents.windows(2).any(|pair| pair[1].at - (pair[0].at + pair[0].length) < 3 * self.election_timeout)
     }
 
-    /// Whether the first leader's link has become thin, but is not overrun by forwarded writes. The simulator queues each
-    /// connection separately on such a link, so the followers' PINGs do not wait.
-    pub(super) fn hides_backlog_from_followers(&self) -> bool {
-        let Some(Ailment { illness: Illness::Link(LinkIllness::Thin(rate)), .. }) = self.ailment else { return false };
-        self.steady_bytes_per_second() < 2 * rate * self.scale as u64
+    /// Whether the sick link queues each connection separately, so that the followers' PINGs do not wait behind entries.
+    pub(super) fn has_queue_for_each_connection(&self) -> bool {
+        matches!(self.ailment, Some(Ailment { illness: Illness::Link(LinkIllness::Thin(_)), .. }))
     }
 
     /// Whether the illness may slow only the voters that forward writes. A lone critic does not succeed the leader.
