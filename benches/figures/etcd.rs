@@ -98,6 +98,24 @@ impl Etcd {
         self.addresses.into_iter().find(follows).expect("etcd has a follower")
     }
 
+    /// The place of the leader in `addresses`.
+    pub(crate) fn leader(&self) -> usize {
+        let leads = |address: SocketAddr| Client::connect(address).is_some_and(|mut client| client.leads());
+        self.addresses.into_iter().position(leads).expect("etcd has a leader")
+    }
+
+    pub(crate) fn kill(&mut self, node: usize) {
+        self.nodes[node].kill().expect("the node runs");
+        self.nodes[node].wait().expect("it is a child");
+    }
+
+    /// Whether the node at `address` acknowledges a write on a new connection, without a silence of `timeout`.
+    pub(crate) fn puts_within(address: SocketAddr, timeout: Duration) -> bool {
+        let mut client = Client::connect(address).expect("the node runs");
+        client.stream.set_read_timeout(Some(timeout)).expect("the timeout is not zero");
+        client.put(b"key", b"value").is_some()
+    }
+
     /// A client of a node that has this role.
     pub(crate) fn client(&self, role: Role) -> Option<Client> {
         let mut clients = self.addresses.into_iter().filter_map(Client::connect);

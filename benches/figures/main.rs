@@ -33,6 +33,7 @@ mod figure;
 mod generator;
 mod instructions;
 mod large_store;
+mod leader_kill;
 mod libraries;
 mod lockstep;
 mod mass_expiry;
@@ -70,6 +71,7 @@ const TABLES: &[Table] = &[
     ("slow-leader", "the put rate after the leader's disk has become slow", compare::slow_leader),
     ("sick-leader", "writes that get done under a sick leader, beside etcd; needs root, nft", sick_leader::sick_leader),
     ("failover", "time without writes when a node is killed or stopped", failover::failover),
+    ("leader-kill", "time from the leader's kill to one client's next write, beside etcd", leader_kill::leader_kill),
     ("queues", "writes and jobs that a failover loses, beside Redis with Sentinel; needs Sidekiq", queues::queues),
     ("members", "time without writes in a change of members or a leader transfer", failover::members),
     ("redis", "seven commands on one and three nodes, beside Redis; needs redis-benchmark", redis::commands),

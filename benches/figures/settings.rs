@@ -70,7 +70,7 @@ pub(crate) struct Settings {
     /// links: round trips between nodes, milliseconds
     #[arg(long, env = "LINKS", value_delimiter = ' ', default_value = "1 25 75")]
     pub(crate) links: Vec<u64>,
-    /// failover, queues: how often the leader is killed. queues also cuts off each node once
+    /// failover, leader-kill, queues: how often the leader is killed. queues also cuts off each node once
     #[arg(long, env = "KILLS")]
     pub(crate) kills: Option<usize>,
     /// members: changes of each kind
