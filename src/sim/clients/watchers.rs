@@ -53,6 +53,8 @@ struct Watcher {
     last_token: u64,
     /// It ends its watch, or dies, after some seconds.
     is_restless: bool,
+    /// It was told that changes are lost, and no watch has answered it since.
+    is_starting_over: bool,
     rng: Rng,
 }
 
@@ -78,6 +80,7 @@ impl Watchers {
                 token: None,
                 last_token: 0,
                 is_restless: rng.bool(),
+                is_starting_over: false,
                 rng,
             };
             self.0.insert(client, watcher);
@@ -106,7 +109,7 @@ impl Watchers {
         patience: Duration,
         waited: Duration,
     ) -> Result<bool, Violation> {
-        if self.0.values().all(|watcher| watcher.position.after >= revision) {
+        if self.0.values().all(|watcher| watcher.position.after >= revision && !watcher.is_starting_over) {
             return Ok(true);
         }
         let lacks_change = |watcher: &Watcher| cluster.shared.checks.borrow().lacks_change(&watcher.position, revision);
@@ -173,6 +176,7 @@ impl Program for Watchers {
 
         let event = match end {
             End::Done(Served::Changes(list)) => {
+                watcher.is_starting_over = false;
                 let range = watcher.position.range.clone();
                 let after = watcher.position.after;
                 let who = Host::Client(client).to_string();
@@ -194,6 +198,7 @@ impl Program for Watchers {
             End::Done(Served::Compacted { after }) => {
                 let current = cluster.shared.checks.borrow().revision();
                 watcher.position.after = if cluster.liveness_phase.is_some() { current } else { *after };
+                watcher.is_starting_over = true;
                 "watches compacted"
             }
             // Older builds cannot report previous values, so the next watch does without them.
