@@ -69,7 +69,7 @@ fn of_leader_that_stays(
     sums.cured += run::run(shape, sums.cured.runs, Variant::WithoutIllness).seen;
     if sums.seen.worse_than(&sums.cured, Tolerance::of_mild_illness(shape)).is_none() {
         Some("a leader stays if its illness adds little delay")
-    } else if shape.has_queue_for_each_connection() && !last.is_illness_noticed {
+    } else if shape.has_queue_for_each_connection() && !last.has_piled_up_writes {
         Some("a link with a queue for each connection hides the leader's backlog")
     } else {
         is_load_to_blame().then_some("heavy load hides the illness")
