@@ -1,7 +1,8 @@
 //! The time from `kill -9` of the leader to the next acknowledged write, in Synod and etcd with their default timers.
 //!
 //! Each round has a new, idle cluster and one client. An etcd follower forwards a write to the dead leader, and then waits
-//! for seconds. So that client gives up each attempt early, which favours etcd.
+//! for seconds. So that client gives up each attempt early, which favours etcd. Synod sees the closed connections of a killed
+//! process, while etcd waits for its election timeout. After the loss of a whole machine, both wait.
 
 use crate::cluster::Cluster;
 use crate::conditions::Delays;
@@ -48,7 +49,7 @@ fn outage_of_etcd(settings: &Settings) -> Duration {
     let killed_at = now();
     etcd.kill(leader);
     while !Etcd::puts_within(follower, ETCD_ATTEMPT_TIMEOUT) {
-        assert!(now() - killed_at < OUTAGE_MAX, "etcd elects no leader");
+        assert!(now() - killed_at < OUTAGE_MAX, "no write to etcd succeeds within {ETCD_ATTEMPT_TIMEOUT:?}");
     }
     now() - killed_at
 }
