@@ -16,8 +16,9 @@ use super::world::World;
 use super::{operator, service, thresholds};
 use std::ops::Range;
 use std::time::Duration;
-use synod_paxos::Role;
+use synod_paxos::replica::BACKLOG_BYTES;
 use synod_paxos::time::Time;
+use synod_paxos::{Role, Slot};
 use synod_proto::kv::command::IDLE_EXPIRY_MS;
 
 /// Nobody writes for this time at the end of a run.
@@ -115,8 +116,12 @@ impl World {
     /// Lets time pass without any write, and checks that keys expire all the same.
     fn check_quiet_expiry(&mut self) -> Result<(), Violation> {
         let until = self.cluster.now + QUIET;
-        self.check_last_key_expires()?;
+        let first_quiet = self.cluster.shared.checks.borrow().chosen_upto().next();
+        self.check_last_key_expires(first_quiet)?;
         self.run_to(until.max(self.cluster.now))?;
+        if self.has_slow_switch_after(first_quiet) {
+            return Ok(());
+        }
 
         let majority = self.cluster.majority();
         let machines = majority.iter().filter_map(|node| {
@@ -142,9 +147,16 @@ impl World {
         Ok(())
     }
 
+    /// Whether the no-ops before a new configuration have had to pass a lowered backlog after `slot`. Acceptors then take only a
+    /// few in each retry, and nothing expires meanwhile. A real backlog holds all of them.
+    fn has_slow_switch_after(&self, slot: Slot) -> bool {
+        let is_lowered = self.cluster.nodes.iter().any(|node| node.settings.backlog_bytes < BACKLOG_BYTES);
+        is_lowered && self.cluster.shared.checks.borrow().newest_configuration().first > slot
+    }
+
     /// Sets one more key with a TTL, which must disappear in time without any request. Unlike the check of all keys, this
     /// relies neither on the leader's log time nor on the nodes' index of expiring keys.
-    fn check_last_key_expires(&mut self) -> Result<(), Violation> {
+    fn check_last_key_expires(&mut self, first_quiet: Slot) -> Result<(), Violation> {
         if self.cluster.shared.checks.borrow().version() == 1 {
             return Ok(()); // it has no TTLs
         }
@@ -163,6 +175,9 @@ impl World {
         self.run_to(self.cluster.now + waited)?;
         if self.cluster.shared.counts.borrow().marked("leads") > elections {
             return Ok(()); // an election may lose some log time
+        }
+        if self.has_slow_switch_after(first_quiet) {
+            return Ok(());
         }
 
         let has_key = |node: &&SimNode| {
