@@ -21,7 +21,8 @@ use std::time::Duration;
 
 /// The longest wait for an answer, in election timeouts. By default, a full answer then needs 110 kB/s.
 const WAIT_TIMEOUTS_MAX: u32 = 32;
-/// How long a leader's silence is taken for a slow answer, in election timeouts.
+/// How long a leader's silence is taken for a slow answer, in configured election timeouts. A peer that is cut off is as silent,
+/// and a majority may need this node meanwhile. So a raised timeout must not multiply this wait.
 const SILENT_TIMEOUTS_MAX: u32 = 8;
 
 /// The fetch of missing entries.
@@ -317,7 +318,7 @@ impl Replica {
     /// had dropped the request, they would arrive. If it is gone, those of its successor will.
     fn wait_for_slow_answer(&mut self, now: Time) {
         let heartbeat = self.config.timing.heartbeat;
-        let silence_max = SILENT_TIMEOUTS_MAX * self.election.timeout();
+        let silence_max = SILENT_TIMEOUTS_MAX * self.config.timing.election_timeout;
         if let Some(asked) = self.catch_up.request.as_mut().filter(|asked| now >= asked.until)
             && let Some(heard_at) = asked.leader_heard_at
             && (2 * heartbeat..silence_max).contains(&now.since(heard_at))

@@ -59,6 +59,20 @@ fn fetch_rotates_through_silent_peers() {
 }
 
 #[test]
+fn raised_timeout_does_not_multiply_the_wait_for_a_silent_peer() {
+    let mut cluster = n3_fetching(config(3));
+    cluster.step(3, |replica, now, _| {
+        for silence_ms in [400, 800, 1_200] {
+            replica.election.timeout.on_ballot(now + ms(silence_ms));
+        }
+    });
+    assert_eq!(cluster[3].election().timeout(), ms(2_700));
+
+    cluster.run_alone(3, ms(2_400));
+    assert_eq!(cluster.receivers("FETCH"), [1, 2]);
+}
+
+#[test]
 fn fetch_leaves_a_leader_that_sends_only_heartbeats() {
     let mut cluster = n3_fetching(config(3));
     cluster.network.clear();
