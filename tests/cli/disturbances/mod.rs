@@ -100,7 +100,12 @@ const TABLE: [Row; 9] = [
     Row {
         line: "del --prefix k/ --yes",
         work: Work::WritesKeys,
-        prepare: |_| Keys::new(),
+        // Several transactions begin at once. These keys sort first and fill them, so that there is work left halfway.
+        prepare: |site| {
+            let lines = (0..8 * STRINGS).map(|number| format!("{{\"key\":\"k/-{number:04}\",\"value\":\"\"}}\n"));
+            site.import(&String::from_iter(lines));
+            Keys::new()
+        },
         read: in_cluster,
         expected: [DIES, Finishes, Finishes, Finishes],
     },
