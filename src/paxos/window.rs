@@ -148,6 +148,48 @@ mod tests {
         }
     }
 
+    /// A window for 2 to 16 requests, whose first two requests have been answered after `round_trip_ms`.
+    fn answered_after(round_trip_ms: u64) -> Window<u32> {
+        let mut window = Window::new(2, 16);
+        window.on_request(Time::ZERO, 1);
+        window.on_request(Time::ZERO, 2);
+        assert_eq!(window.deadline(), None, "the smallest window makes no pause");
+
+        for answered in [1, 2] {
+            window.on_answer(Time::from_millis(round_trip_ms), |request| *request == answered);
+        }
+        window
+    }
+
+    #[test]
+    fn window_grows_only_on_a_long_link() {
+        assert_eq!([4, 5].map(|round_trip_ms| answered_after(round_trip_ms).size), [2, 4]);
+    }
+
+    #[test]
+    fn requests_are_spread_in_groups_of_the_smallest_window() {
+        let mut window = answered_after(100);
+        let now = Time::from_millis(100);
+        window.on_request(now, 3);
+        assert_eq!((window.deadline(), window.has_room(now)), (None, true));
+
+        window.on_request(now, 4);
+        assert_eq!((window.deadline(), window.has_room(now)), (Some(Time::from_millis(150)), false));
+        assert!(window.has_room(Time::from_millis(150)));
+    }
+
+    #[test]
+    fn queued_answer_can_only_shorten_the_round_trip() {
+        for (took_ms, round_trip_ms) in [(60, 60), (140, 100)] {
+            let mut window = Window::new(2, 16);
+            window.on_request(Time::ZERO, 1);
+            window.on_request(Time::from_millis(50), 2);
+            window.on_answer(Time::from_millis(100), |request| *request == 1);
+            window.on_answer(Time::from_millis(50 + took_ms), |request| *request == 2);
+            assert_eq!(window.round_trip, Duration::from_millis(round_trip_ms));
+        }
+    }
+
     #[test]
     fn answer_closes_the_dropped_requests_before_it() {
         let mut window = Window::new(1, 16);

@@ -100,9 +100,9 @@ const TABLE: [Row; 9] = [
     Row {
         line: "del --prefix k/ --yes",
         work: Work::WritesKeys,
-        // Several transactions begin at once. These keys sort first and fill them, so that there is work left halfway.
+        // The command deletes a whole page at once. With these keys, which sort first, it needs several pages.
         prepare: |site| {
-            let lines = (0..8 * STRINGS).map(|number| format!("{{\"key\":\"k/-{number:04}\",\"value\":\"\"}}\n"));
+            let lines = (0..20 * STRINGS).map(|number| format!("{{\"key\":\"k/-{number:05}\",\"value\":\"\"}}\n"));
             site.import(&String::from_iter(lines));
             Keys::new()
         },

@@ -97,16 +97,33 @@ fn answer_dropped_for_the_backlog_is_fetched_again_at_once() {
     assert!(cluster.applied(3) >= 3);
 }
 
-#[test]
-fn joining_node_waits_for_a_slow_answer() {
+/// A cluster in which n4 has learned from n1 that it is a member, and has asked it for entries.
+fn n4_joining() -> Cluster {
     let mut cluster = Cluster::led(Config { alpha: 2, ..config(3) });
     cluster.cut_off = vec![4];
     cluster.propose_members(1, &[1, 2, 3], &[4]);
     cluster.run(ms(100));
     cluster.cut_off.clear();
     cluster.announce(1, 4, true);
+    cluster
+}
+
+#[test]
+fn joining_node_waits_for_a_slow_answer() {
+    let mut cluster = n4_joining();
     cluster.run_alone(4, ms(2_000));
     assert_eq!(cluster.receivers("FETCH"), [1]);
+}
+
+#[test]
+fn joining_node_leaves_a_peer_that_sends_only_announcements() {
+    for (announcer, asked) in [(1, vec![1, 2]), (2, vec![1])] {
+        let mut cluster = n4_joining();
+        cluster.run_alone(4, ms(290));
+        cluster.announce(announcer, 4, false);
+        cluster.run_alone(4, ms(10));
+        assert_eq!(cluster.receivers("FETCH"), asked, "n{announcer} is heard");
+    }
 }
 
 #[test]

@@ -161,8 +161,9 @@ fn recovery_waits_for_disk_space() {
     cluster.settle();
     assert!(!cluster[3].votes());
     cluster[3].set_free_bytes(65);
+    assert_eq!(cluster[3].left_bytes(), 65);
     cluster.run_alone(3, ms(300));
-    assert_eq!((cluster[3].votes(), cluster[3].space.left_bytes()), (true, 0));
+    assert_eq!((cluster[3].votes(), cluster[3].left_bytes()), (true, 0));
 }
 
 #[test]
