@@ -407,31 +407,26 @@ fn a_failing_run_is_reduced_to_a_small_one_in_the_same_way_each_time() {
             fault_duration: Duration::from_secs(8),
             ..Options::new(seed)
         });
-        let operations_until_failure = |options: Options| {
-            let transcript = Transcript::default();
-            let violation = sim::attempt(&options, &transcript).err();
-            violation.map(|_| (transcript.summary().ops.len(), options))
-        };
-        // The smallest of some failures: a large one may need more runs than the budget has.
-        let failures = worlds.filter_map(operations_until_failure).take(4);
-        let (_, failed) = failures
-            .min_by_key(|(operations, options)| (options.size(), *operations))
-            .unwrap_or_else(|| panic!("{name} is broken, and no seed shows it"));
-        let found = sim::attempt(&failed, &Transcript::default()).expect_err("it failed");
         let budget = Budget { runs: 300, ..Budget::default() };
-        let shrunk: Vec<_> =
-            (0..times).map(|_| shrink(&failed, budget, &mut |_| ()).expect("it fails again")).collect();
-        let smallest = &shrunk[0];
-        eprintln!("{name}: {}", smallest.options.command());
-        let violation = &smallest.violation;
-        let happened = smallest.transcript.summary();
-        assert_eq!(violation.rule, found.rule, "{name}");
-        let is_small = smallest.nodes <= 4 && happened.faults.len() <= 6 && happened.ops.len() <= 6;
-        assert!(is_small, "{name}: {}", smallest.story());
+        let reduce = |failed: &Options| shrink(failed, budget, &mut |_| ()).expect("it fails again");
+        let failures = worlds.filter_map(|world| Some((sim::attempt(&world, &Transcript::default()).err()?, world)));
+
+        // Some failures depend on the timing of many operations, and stay large. So one of four must become small.
+        let small = failures.take(4).find_map(|(found, failed)| {
+            let smallest = reduce(&failed);
+            eprintln!("{name}: {}", smallest.options.command());
+            assert_eq!(smallest.violation.rule, found.rule, "{name}");
+
+            let happened = smallest.transcript.summary();
+            let is_small = smallest.nodes <= 4 && happened.faults.len() <= 6 && happened.ops.len() <= 6;
+            is_small.then_some((failed, smallest))
+        });
+        let (failed, smallest) = small.unwrap_or_else(|| panic!("{name} is broken, and no small run shows it"));
 
         let replayed = sim::attempt(&smallest.options, &Transcript::default()).expect_err("it fails");
-        assert_eq!(&replayed, violation, "{name}");
-        for again in &shrunk {
+        assert_eq!(replayed, smallest.violation, "{name}");
+        for _ in 1..times {
+            let again = reduce(&failed);
             assert_eq!((again.options.command(), again.mermaid()), (smallest.options.command(), smallest.mermaid()));
         }
     }
