@@ -127,6 +127,29 @@ fn joining_node_leaves_a_peer_that_sends_only_announcements() {
 }
 
 #[test]
+fn only_a_learner_drops_pushed_entries_after_a_gap() {
+    for (id, keeps_second) in [(3, true), (4, false)] {
+        let mut cluster = n4_joining();
+        cluster.run(ms(100));
+        cluster[id].set_thresholds(Thresholds { ahead_bytes: 1, ..Thresholds::REAL });
+        let gap = cluster.applied(id) + 1;
+        cluster.cut_off = vec![id];
+        for body in [b"a", b"b", b"c"] {
+            cluster.commit(1, body);
+        }
+        cluster.cut_off.clear();
+
+        cluster.inject(1, id, chosen(gap + 1, b"b"));
+        cluster.inject(1, id, chosen(gap + 2, b"c"));
+        assert_eq!(cluster[id].learner().knows(Slot(gap + 2)), keeps_second, "n{id}");
+
+        cluster[id].catch_up.close_requests();
+        cluster.inject(1, id, chosen(gap, b"a"));
+        assert!(cluster.applied(id) > gap, "n{id} takes the entry that closes the gap, although it has not asked");
+    }
+}
+
+#[test]
 fn fetch_leaves_a_dead_peer_at_once() {
     for (dead, wait_ms) in [(1, 0), (2, 300)] {
         let mut cluster = n3_fetching(config(3));
@@ -304,6 +327,14 @@ fn long_link_gets_several_requests() {
 }
 
 #[test]
+fn known_slot_is_not_requested() {
+    let mut cluster = n3_fetching_from_afar(1 << 20);
+    cluster.inject(1, 3, chosen(8, &[0; 900]));
+    cluster.run_alone(3, ms(50));
+    assert_eq!(take_fetches(&mut cluster), [(5, 7), (9, 11)]);
+}
+
+#[test]
 fn dropped_or_cut_answer_is_requested_again() {
     let mut cluster = n3_fetching_from_afar(1 << 20);
     cluster.run_alone(3, ms(50));
@@ -317,10 +348,25 @@ fn dropped_or_cut_answer_is_requested_again() {
 
 #[test]
 fn entries_after_a_gap_limit_the_requests() {
-    let mut cluster = n3_fetching_from_afar(450);
-    cluster.inject(1, 3, chosen(30, &[0; 900]));
+    for (ahead_bytes, requests) in [(450, vec![(5, 7)]), (451, vec![(5, 7), (8, 10)])] {
+        let mut cluster = n3_fetching_from_afar(ahead_bytes);
+        cluster.inject(1, 3, chosen(30, &[0; 900]));
+        cluster.run_alone(3, ms(50));
+        assert_eq!(take_fetches(&mut cluster), requests);
+
+        cluster.link_up(3, 1);
+        assert_eq!(take_fetches(&mut cluster), [(5, 29)], "the first missing slot is always requested");
+    }
+}
+
+#[test]
+fn request_ends_before_the_next_open_one() {
+    let mut cluster = n3_fetching_from_afar(1 << 20);
     cluster.run_alone(3, ms(50));
-    assert_eq!(take_fetches(&mut cluster), [(5, 7)]);
+    cluster.network.clear();
+    cluster.inject(1, 3, chosen(5, &[0; 900]));
+    cluster.run_alone(3, ms(50));
+    assert_eq!(take_fetches(&mut cluster), [(6, 7)]);
 }
 
 /// A cluster in which n3 has asked n1 for nine bytes of entries, and n1 takes `ahead_bytes` for what a member can keep.
@@ -332,9 +378,10 @@ fn n1_asked(ahead_bytes: usize) -> Cluster {
     cluster
 }
 
+/// An answer is short below a quarter of 4,000 bytes, of which the record takes 64.
 #[test]
 fn last_entries_are_requested_from_the_leader() {
-    for (body, next_peer) in [(&[0; 1][..], 1), (&[0; 3_000][..], 2)] {
+    for (body, next_peer) in [(&[0; 935][..], 1), (&[0; 936][..], 2)] {
         let mut cluster = Cluster::led(Config { part_bytes: 4_000, ..config(3) });
         cluster.cut_off = vec![3];
         for _ in 0..3 {
