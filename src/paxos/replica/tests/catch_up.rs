@@ -402,6 +402,16 @@ fn last_entries_are_requested_from_the_leader() {
 }
 
 #[test]
+fn leader_knows_which_follower_has_answered_a_later_round() {
+    let mut cluster = Cluster::led(config(3));
+    cluster.commit(1, b"a");
+    cluster.cut_off = vec![3];
+    cluster.commit(1, b"b");
+    let [(_, near), (_, cut_off)] = cluster[1].peer_progress()[..] else { panic!("both have answered") };
+    assert!(near.round > cut_off.round);
+}
+
+#[test]
 fn far_behind_voter_gets_no_new_entries() {
     for (ahead_bytes, receivers) in [(8, vec![2]), (9, vec![2, 3])] {
         let mut cluster = n1_asked(ahead_bytes);
@@ -414,7 +424,7 @@ fn far_behind_voter_gets_no_new_entries() {
 fn far_behind_voter_gets_new_entries_once_a_slot_waits_for_it() {
     let mut cluster = n1_asked(8);
     cluster.cut_off = vec![2];
-    cluster.propose(1, entry(b"a"));
+    cluster.propose(1, entry(b"jkl"));
     cluster.run(ms(110));
     assert_eq!(cluster.applied(1), 4);
 
