@@ -119,7 +119,7 @@ impl World {
         let first_quiet = self.cluster.shared.checks.borrow().chosen_upto().next();
         self.check_last_key_expires(first_quiet)?;
         self.run_to(until.max(self.cluster.now))?;
-        if self.has_slow_switch_after(first_quiet) {
+        if self.may_switch_slowly_after(first_quiet) {
             return Ok(());
         }
 
@@ -147,9 +147,9 @@ impl World {
         Ok(())
     }
 
-    /// Whether the no-ops before a new configuration have had to pass a lowered backlog after `slot`. Acceptors then take only a
-    /// few in each retry, and nothing expires meanwhile. A real backlog holds all of them.
-    fn has_slow_switch_after(&self, slot: Slot) -> bool {
+    /// Whether a configuration begins after `slot` in a run with a lowered backlog. Acceptors may then take only a few of the
+    /// no-ops before it in each retry, and nothing expires meanwhile. A real backlog holds all of them.
+    fn may_switch_slowly_after(&self, slot: Slot) -> bool {
         let is_lowered = self.cluster.nodes.iter().any(|node| node.settings.backlog_bytes < BACKLOG_BYTES);
         is_lowered && self.cluster.shared.checks.borrow().newest_configuration().first > slot
     }
@@ -176,7 +176,7 @@ impl World {
         if self.cluster.shared.counts.borrow().marked("leads") > elections {
             return Ok(()); // an election may lose some log time
         }
-        if self.has_slow_switch_after(first_quiet) {
+        if self.may_switch_slowly_after(first_quiet) {
             return Ok(());
         }
 
