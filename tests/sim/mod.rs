@@ -412,15 +412,18 @@ fn a_failing_run_is_reduced_to_a_small_one_in_the_same_way_each_time() {
         let failures = worlds.filter_map(|world| Some((sim::attempt(&world, &Transcript::default()).err()?, world)));
 
         // Some failures depend on the timing of many operations, and stay large. So one of four must become small.
-        let small = failures.take(4).find_map(|(found, failed)| {
+        let mut small = None;
+        for (found, failed) in failures.take(4) {
             let smallest = reduce(&failed);
             eprintln!("{name}: {}", smallest.options.command());
             assert_eq!(smallest.violation.rule, found.rule, "{name}");
 
             let happened = smallest.transcript.summary();
-            let is_small = smallest.nodes <= 4 && happened.faults.len() <= 6 && happened.ops.len() <= 6;
-            is_small.then_some((failed, smallest))
-        });
+            if smallest.nodes <= 4 && happened.faults.len() <= 6 && happened.ops.len() <= 6 {
+                small = Some((failed, smallest));
+                break;
+            }
+        }
         let (failed, smallest) = small.unwrap_or_else(|| panic!("{name} is broken, and no small run shows it"));
 
         let replayed = sim::attempt(&smallest.options, &Transcript::default()).expect_err("it fails");

@@ -378,7 +378,8 @@ fn n1_asked(ahead_bytes: usize) -> Cluster {
     cluster
 }
 
-/// An answer is short below a quarter of 4,000 bytes, of which the record takes 64.
+/// A short answer shows that the end is near. It has less than a quarter of `part_bytes`, so here less than 1,000 bytes.
+/// An entry counts as its body plus the 64 bytes of its record.
 #[test]
 fn last_entries_are_requested_from_the_leader() {
     for (body, next_peer) in [(&[0; 935][..], 1), (&[0; 936][..], 2)] {
@@ -424,7 +425,7 @@ fn far_behind_voter_gets_no_new_entries() {
 fn far_behind_voter_gets_new_entries_once_a_slot_waits_for_it() {
     let mut cluster = n1_asked(8);
     cluster.cut_off = vec![2];
-    cluster.propose(1, entry(b"jkl"));
+    cluster.propose(1, entry(b"jkl")); // as large as the others, so that the FETCH below shows n3 as far behind again
     cluster.run(ms(110));
     assert_eq!(cluster.applied(1), 4);
 
