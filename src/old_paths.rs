@@ -182,7 +182,7 @@ pub(crate) mod modules {
             pub use synod_redis_front::command::{Command, ConnectionCommand, KillFilter, Login, ReplyMode,
                 TrackingCommand, TrackingOptions, TransactionCommand};
             pub mod table {
-                pub use synod_redis_front::command::table::{Description, ENCODING_SETTINGS, Needs, Request, Spec,
+                pub use synod_redis_front::command::table::{Description, ENCODING_SETTINGS, Needs, ParsedCommand as Request, Spec,
                     TABLE, description, descriptions, parse};
             }
         }
@@ -200,11 +200,11 @@ pub(crate) mod modules {
         }
         pub mod questions { pub use synod_redis_front::questions::Question; }
         pub mod resp {
-            pub use synod_redis_front::resp::{Protocol, ProtocolError, Reader, Reply, Request};
+            pub use synod_redis_front::resp::{Protocol, ProtocolError, Reader, Reply, RespRequest as Request};
             pub mod inline { pub use synod_redis_front::resp::inline::{Unbalanced, is_http, split}; }
             pub mod reader {
                 pub use synod_redis_front::resp::reader::{LINE_BYTES_MAX, ProtocolError, REQUEST_BYTES_MAX, Reader,
-                    Request};
+                    RespRequest as Request};
                 pub use synod_redis_front::run::SpareLists;
             }
             pub mod reply { pub use synod_redis_front::resp::reply::{OK, Protocol, Reply}; }

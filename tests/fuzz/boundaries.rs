@@ -92,7 +92,7 @@ fn boundary_values_of_the_redis_port_are_applied_or_refused() {
         let mut cases = vec![(alone.clone(), 3)];
         // Before the upgrade, a command is a native write, and in a transaction the node computes its result itself.
         let words = line.split(' ').map(|word| word.to_string().into()).collect();
-        if matches!(table::parse(words), Ok(table::Request::Data(command)) if run::is_supported(&command)) {
+        if matches!(table::parse(words), Ok(table::ParsedCommand::Data(command)) if run::is_supported(&command)) {
             cases.extend([(alone, 2), (format!("{before}\nMULTI\n{line}\nCOPY k moved\nEXEC\n{after}\n"), 2)]);
         }
         for (input, version) in cases {

@@ -4,7 +4,7 @@ use super::driver::{Target, fuzz};
 use bytes::{Bytes, BytesMut};
 use synod_redis_front::command::table;
 use synod_redis_front::resp::reader::REQUEST_BYTES_MAX;
-use synod_redis_front::resp::{Reader, Request, inline};
+use synod_redis_front::resp::{Reader, RespRequest, inline};
 
 /// All requests in the input, which arrives in pieces of this length, and the error that ends them.
 fn requests(input: &[u8], piece: usize, is_stranger: bool) -> String {
@@ -18,7 +18,7 @@ fn requests(input: &[u8], piece: usize, is_stranger: bool) -> String {
             match reader.next(&mut unread) {
                 Ok(None) => break,
                 Ok(Some(request)) => {
-                    if let Request::Words(words) = &request {
+                    if let RespRequest::Words(words) = &request {
                         let bytes: usize = words.iter().map(|word| size_of::<Bytes>() + word.len()).sum();
                         assert!(!words.is_empty() && bytes <= REQUEST_BYTES_MAX);
                     }
@@ -83,12 +83,12 @@ fn command(line: &[u8]) -> String {
             let kind: Vec<&str> = error.0.split(' ').take(5).collect();
             format!("refused {}", kind.join(" "))
         }
-        Ok(table::Request::Own(spec, command)) => {
+        Ok(table::ParsedCommand::Own(spec, command)) => {
             let command = format!("{command:?}");
             let kind: Vec<&str> = command.split([' ', '{', '(']).take(3).collect();
             format!("{} {}", spec.name, kind.join(" "))
         }
-        Ok(table::Request::Data(command)) => {
+        Ok(table::ParsedCommand::Data(command)) => {
             let keys = command.spec.keys(&words);
             assert!(keys.iter().all(|named| words[1..].contains(named.key)), "a key is one of the arguments");
             format!("{} {} keys {:?}", command.spec.name, keys.len().min(2), command.spec.timeout(&words).is_some())

@@ -11,7 +11,7 @@ use synod::paxos::NodeId;
 use synod_gateway::Port;
 use synod_redis::spec::Spec;
 use synod_redis::testing::{Side, Value, check_replies, pipeline, words};
-use synod_redis_front::command::table::{self, POINTER, Request};
+use synod_redis_front::command::table::{self, POINTER, ParsedCommand};
 use synod_sim::Scenario;
 use synod_sim::scenario::{Served, Socket};
 
@@ -118,7 +118,7 @@ fn receive(nodes: &mut Scenario, socket: Socket, count: usize) -> Vec<Value> {
 /// The row of a data command whose number of words is right.
 fn data_row(request: &str) -> Option<&'static Spec> {
     match table::parse(words(request)) {
-        Ok(Request::Data(command)) => Some(command.spec),
+        Ok(ParsedCommand::Data(command)) => Some(command.spec),
         _ => None,
     }
 }

@@ -45,7 +45,7 @@ pub enum Needs {
 
 /// A request that names a command.
 #[derive(Debug)]
-pub enum Request {
+pub enum ParsedCommand {
     /// A command of this table. Wrong arguments make a command that answers with an error.
     Own(&'static Spec, Command),
     /// A data command, whose arguments are checked when it runs.
@@ -182,7 +182,7 @@ const fn spec(
 ///
 /// # Errors
 /// The command is unknown, or has too few or too many words. Within MULTI, such an error also makes EXEC fail.
-pub fn parse(mut words: Vec<Bytes>) -> Parsed<Request> {
+pub fn parse(mut words: Vec<Bytes>) -> Parsed<ParsedCommand> {
     // MIGRATE sends this name from a Redis in cluster mode. It is replaced here, because an older leader does not know it.
     if is(&words[0], "restore-asking") {
         words[0] = Bytes::from_static(b"restore");
@@ -196,7 +196,7 @@ pub fn parse(mut words: Vec<Bytes>) -> Parsed<Request> {
                 // A shared command such as PING is in the data table only for scripts and transactions. The node
                 // answers it itself.
                 Ok(spec) if !is_shared(spec.name) => {
-                    return Ok(Request::Data(RedisCommand { spec, words, script: None }));
+                    return Ok(ParsedCommand::Data(RedisCommand { spec, words, script: None }));
                 }
                 other => other.err(),
             };
@@ -213,7 +213,7 @@ pub fn parse(mut words: Vec<Bytes>) -> Parsed<Request> {
     let name_words = if spec.name.contains('|') { 2 } else { 1 };
     let parsed = (spec.parse)(&words[name_words..]);
     // As in Redis, an invalid argument is reported only when the command runs, so it does not abort a transaction.
-    Ok(Request::Own(spec, parsed.unwrap_or_else(|error| ConnectionCommand::Invalid(error).into())))
+    Ok(ParsedCommand::Own(spec, parsed.unwrap_or_else(|error| ConnectionCommand::Invalid(error).into())))
 }
 
 #[inline]
@@ -268,7 +268,7 @@ fn container(name: &[u8]) -> Option<&'static str> {
 
 /// Handles a request that has no row in the table. HELP and the cluster commands get replies of their own, and anything
 /// else fails with `error`.
-fn unlisted(words: &[Bytes], error: Error) -> Parsed<Request> {
+fn unlisted(words: &[Bytes], error: Error) -> Parsed<ParsedCommand> {
     let container = container(&words[0]).or_else(|| data::container(&words[0]));
     let command = if let Some(container) = container
         && let [_, help] = words
@@ -283,7 +283,7 @@ fn unlisted(words: &[Bytes], error: Error) -> Parsed<Request> {
         return Err(error);
     };
 
-    Ok(Request::Own(&UNLISTED, command.into()))
+    Ok(ParsedCommand::Own(&UNLISTED, command.into()))
 }
 
 /// All commands of both tables, sorted by name.
@@ -342,7 +342,7 @@ mod tests {
     #[test]
     fn restore_asking_travels_as_restore() {
         let request = parse(synod_redis::testing::words("RESTORE-ASKING k 0 payload"));
-        assert!(matches!(request, Ok(Request::Data(command)) if command.words[0] == "restore"));
+        assert!(matches!(request, Ok(ParsedCommand::Data(command)) if command.words[0] == "restore"));
     }
 
     #[test]
@@ -356,8 +356,10 @@ mod tests {
             let is_data = by_name(name.as_bytes()).is_none() && !name.contains('|');
             assert_eq!(found, is_data.then_some(name));
             match parse(words) {
-                Ok(Request::Own(spec, _)) => assert_eq!(spec.name, name),
-                Ok(Request::Data(command)) => assert!(command.spec.name == name && by_name(name.as_bytes()).is_none()),
+                Ok(ParsedCommand::Own(spec, _)) => assert_eq!(spec.name, name),
+                Ok(ParsedCommand::Data(command)) => {
+                    assert!(command.spec.name == name && by_name(name.as_bytes()).is_none())
+                }
                 Err(error) => panic!("{name}: {error:?}"),
             }
         }

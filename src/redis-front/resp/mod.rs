@@ -5,5 +5,5 @@
 pub mod inline;
 pub mod reader;
 
-pub use reader::{ProtocolError, Reader, Request};
+pub use reader::{ProtocolError, Reader, RespRequest};
 pub use synod_redis::reply::{self, Protocol, Reply};

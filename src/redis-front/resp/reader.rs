@@ -29,7 +29,7 @@ const _: () = assert!(WHOLE_WORDS_MAX * (size_of::<Bytes>() + SHORT_NUMBER_MAX) 
 
 /// One request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Request {
+pub enum RespRequest {
     /// Its words, at least one.
     Words(Vec<Bytes>),
     /// It had more bytes than a request may have, and they were dropped.
@@ -95,7 +95,7 @@ enum State {
 
 impl Reader {
     /// Takes the next request from the input. `None`: the rest of it has not arrived.
-    pub fn next(&mut self, input: &mut BytesMut) -> Result<Option<Request>, ProtocolError> {
+    pub fn next(&mut self, input: &mut BytesMut) -> Result<Option<RespRequest>, ProtocolError> {
         loop {
             match self.state {
                 State::Start if input.is_empty() => return Ok(None),
@@ -104,7 +104,7 @@ impl Reader {
                         return Ok(None);
                     };
                     if !words.is_empty() {
-                        return Ok(Some(Request::Words(words)));
+                        return Ok(Some(RespRequest::Words(words)));
                     }
                 }
                 State::Start => {
@@ -186,7 +186,7 @@ impl Reader {
         if let State::Word { length, .. } = self.state { length } else { 0 }
     }
 
-    /// After [`Request::TooLarge`]: the memory that it needed. `None`: one of its words is longer than any value.
+    /// After [`RespRequest::TooLarge`]: the memory that it needed. `None`: one of its words is longer than any value.
     pub(crate) fn dropped_bytes(&self) -> Option<usize> {
         self.last_bytes
     }
@@ -204,12 +204,12 @@ impl Reader {
         }
     }
 
-    fn finish(&mut self) -> Request {
+    fn finish(&mut self) -> RespRequest {
         let words = std::mem::take(&mut self.words);
         let is_too_large = self.is_too_large;
         let last_bytes = (!self.has_long_word).then_some(self.held);
         *self = Reader { is_stranger: self.is_stranger, bytes_max: self.bytes_max, last_bytes, ..Reader::default() };
-        if is_too_large { Request::TooLarge } else { Request::Words(words) }
+        if is_too_large { RespRequest::TooLarge } else { RespRequest::Words(words) }
     }
 
     /// How the next word is read: kept, or dropped with the rest of its request.
@@ -313,7 +313,7 @@ mod tests {
     use proptest::prelude::*;
 
     /// All requests in `input`, which arrives in pieces of this length, and the error that ends them.
-    fn read(mut reader: Reader, input: &[u8], piece: usize) -> (Vec<Request>, Option<ProtocolError>) {
+    fn read(mut reader: Reader, input: &[u8], piece: usize) -> (Vec<RespRequest>, Option<ProtocolError>) {
         let mut buffer = BytesMut::new();
         let mut requests = Vec::new();
         for piece in input.chunks(piece.max(1)) {
@@ -329,8 +329,8 @@ mod tests {
         (requests, None)
     }
 
-    fn words(words: &[&str]) -> Request {
-        Request::Words(words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect())
+    fn words(words: &[&str]) -> RespRequest {
+        RespRequest::Words(words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect())
     }
 
     #[test]
@@ -383,7 +383,7 @@ mod tests {
         let many = [b"*200000\r\n".to_vec(), b"$0\r\n\r\n".repeat(200_000)].concat();
         for input in [one, many] {
             let input = [input, b"PING\r\n".to_vec()].concat();
-            let expected = vec![Request::TooLarge, words(&["PING"])];
+            let expected = vec![RespRequest::TooLarge, words(&["PING"])];
             assert_eq!(read(Reader::default(), &input, 100_000), (expected, None));
         }
     }
@@ -399,7 +399,7 @@ mod tests {
                 prop_assert!(whole.is_some() || rest == input.as_bytes());
                 if let Some(words) = whole {
                     let mut buffer = BytesMut::from(input.as_bytes());
-                    let expected = Request::Words(words.iter().copied().map(Bytes::copy_from_slice).collect());
+                    let expected = RespRequest::Words(words.iter().copied().map(Bytes::copy_from_slice).collect());
                     prop_assert_eq!((Reader::default().next(&mut buffer), &buffer[..]), (Ok(Some(expected)), rest));
                 }
             }
@@ -415,7 +415,7 @@ mod tests {
                 let expected = if sent.is_empty() {
     vec![]
     } else {
-    vec![Request::Words(sent.into_iter().map(Bytes::from).collect())]
+    vec![RespRequest::Words(sent.into_iter().map(Bytes::from).collect())]
     };
                 prop_assert_eq!(read(Reader::default(), &input, piece), (expected, None));
             }

@@ -68,7 +68,7 @@ struct Run {
     avoids_native: bool,
     /// The state for running commands at this node, before the upgrade. It is `None` if the cluster runs programs.
     version2: Option<version2::State>,
-    request: Request,
+    request: InFlight,
     has_changed_keys: bool,
     /// The names of the units that have ended at a limit, until the session takes them.
     refused: VecDeque<String>,
@@ -76,7 +76,7 @@ struct Run {
 
 /// The request that is in flight.
 #[derive(Debug, Default)]
-enum Request {
+enum InFlight {
     #[default]
     Program,
     Native(Native),
@@ -256,7 +256,7 @@ impl Batch {
             && !watches_keys
             && let Some(native) = Native::of_all(&self.units, self.run.part)
         {
-            self.run.request = Request::Native(native);
+            self.run.request = InFlight::Native(native);
             return BatchStep::Ask(native.request(&self.units, self.run.part));
         }
 
@@ -274,7 +274,7 @@ impl Batch {
             return self.ask_version2(part, op, unix_ms);
         }
 
-        self.run.request = Request::Program;
+        self.run.request = InFlight::Program;
         if !self.units.may_write(self.run.part) {
             return BatchStep::Ask(RequestOp::ReadProgram(self.encode()));
         }
@@ -298,7 +298,7 @@ impl Batch {
         let answer = match Failure::check(outcome) {
             Ok(done) => done.answer,
             Err(Failure { code: Code::TooLarge, .. }) => return self.on_too_large(unix_ms),
-            Err(Failure { code: Code::WrongType, .. }) if !matches!(request, Request::Program) => {
+            Err(Failure { code: Code::WrongType, .. }) if !matches!(request, InFlight::Program) => {
                 // The cluster has collections, so it runs programs, even if this node has not applied the upgrade.
                 self.run.avoids_native = true;
                 self.run.version2 = None;
@@ -308,29 +308,29 @@ impl Batch {
         };
 
         match (request, answer) {
-            (Request::Program, Answer::Program(reply)) => self.on_reply(reply, unix_ms),
+            (InFlight::Program, Answer::Program(reply)) => self.on_reply(reply, unix_ms),
             // Only the lost reply said how many of the units have run, so the outcome of each is unknown.
-            (Request::Program, Answer::ReplyLost) if self.run.part > 1 => {
+            (InFlight::Program, Answer::ReplyLost) if self.run.part > 1 => {
                 BatchStep::Failed(Failure::unexpected(Code::Other))
             }
-            (Request::Program, Answer::ReplyLost) => {
+            (InFlight::Program, Answer::ReplyLost) => {
                 let text =
                     "ERR the command ran, but its reply was too large for the log and was lost in a leader change";
                 self.refuse(Error::new(text))
             }
-            (Request::Native(_), Answer::Page(page)) if page.next.is_some() => {
+            (InFlight::Native(_), Answer::Page(page)) if page.next.is_some() => {
                 self.run.avoids_native = true; // reading two pages would not be atomic
                 self.ask(unix_ms)
             }
-            (Request::Native(native), answer) => match native.replies(&self.units, self.run.part, answer) {
+            (InFlight::Native(native), answer) => match native.replies(&self.units, self.run.part, answer) {
                 Some(ends) => {
                     self.run.has_changed_keys |= native == Native::Set;
                     self.end(ends)
                 }
                 None => BatchStep::Failed(Failure::unexpected(Code::Other)),
             },
-            (Request::Version2, answer) => self.on_version2(answer, runner, unix_ms),
-            (Request::Program, _) => BatchStep::Failed(Failure::unexpected(Code::Other)),
+            (InFlight::Version2, answer) => self.on_version2(answer, runner, unix_ms),
+            (InFlight::Program, _) => BatchStep::Failed(Failure::unexpected(Code::Other)),
         }
     }
 
@@ -409,7 +409,7 @@ impl Batch {
 
     fn ask_version2(&mut self, part: usize, op: RequestOp, unix_ms: u64) -> BatchStep {
         self.run.part = part;
-        self.run.request = Request::Version2;
+        self.run.request = InFlight::Version2;
         if op.is_large() { self.on_too_large(unix_ms) } else { BatchStep::Ask(op) }
     }
 

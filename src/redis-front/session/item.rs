@@ -97,11 +97,11 @@ impl OwnedItem {
     pub(super) fn of(words: Vec<Bytes>) -> OwnedItem {
         let has_large_word = words.iter().any(|word| word.len() > SMALL_VALUE_BYTES_MAX);
         OwnedItem::Other(match table::parse(words) {
-            Ok(table::Request::Data(command)) => return OwnedItem::Data(command),
+            Ok(table::ParsedCommand::Data(command)) => return OwnedItem::Data(command),
             // Refuse large words, because the connection or the node may keep them, as it does a client's name, without
             // counting their memory.
-            Ok(table::Request::Own(..)) if has_large_word => Item::Refused(error::OWN_WORD_TOO_LONG),
-            Ok(table::Request::Own(spec, command)) => Item::Command(spec, command),
+            Ok(table::ParsedCommand::Own(..)) if has_large_word => Item::Refused(error::OWN_WORD_TOO_LONG),
+            Ok(table::ParsedCommand::Own(spec, command)) => Item::Command(spec, command),
             Err(error) => Item::Refused(error),
         })
     }

@@ -267,23 +267,23 @@ impl ClientRecords {
     }
 
     /// Begins a snapshot of the table as of `slot`. Ends an earlier one.
-    pub(super) fn begin_cut(&mut self, slot: Slot) {
-        self.records.begin_cut(slot);
+    pub(super) fn begin_capture(&mut self, slot: Slot) {
+        self.records.begin_capture(slot);
     }
 
-    /// See [`Records::next_of_cut`].
-    pub(super) fn next_of_cut(
+    /// See [`Records::next_of_capture`].
+    pub(super) fn next_of_capture(
         &mut self,
         bytes_max: usize,
         content: &mut u64,
         give: &mut dyn FnMut(ItemRef<'_>) -> usize,
     ) -> bool {
-        self.records.next_of_cut(bytes_max, content, give)
+        self.records.next_of_capture(bytes_max, content, give)
     }
 
     /// Ends a snapshot early.
-    pub(super) fn end_cut(&mut self) {
-        self.records.end_cut();
+    pub(super) fn end_capture(&mut self) {
+        self.records.end_capture();
     }
 
     /// Loads a client from a snapshot of `slot`, without its replies.

@@ -274,23 +274,23 @@ impl Sessions {
     }
 
     /// Begins a snapshot of the table as of `slot`. Ends an earlier one.
-    pub(in crate::kv) fn begin_cut(&mut self, slot: Slot) {
-        self.records.begin_cut(slot);
+    pub(in crate::kv) fn begin_capture(&mut self, slot: Slot) {
+        self.records.begin_capture(slot);
     }
 
-    /// See [`Records::next_of_cut`].
-    pub(in crate::kv) fn next_of_cut(
+    /// See [`Records::next_of_capture`].
+    pub(in crate::kv) fn next_of_capture(
         &mut self,
         bytes_max: usize,
         content: &mut u64,
         give: &mut dyn FnMut(ItemRef<'_>) -> usize,
     ) -> bool {
-        self.records.next_of_cut(bytes_max, content, give)
+        self.records.next_of_capture(bytes_max, content, give)
     }
 
     /// Ends a snapshot early.
-    pub(in crate::kv) fn end_cut(&mut self) {
-        self.records.end_cut();
+    pub(in crate::kv) fn end_capture(&mut self) {
+        self.records.end_capture();
     }
 
     /// Loads a session from a snapshot, without its replies.

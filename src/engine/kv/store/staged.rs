@@ -118,7 +118,7 @@ impl Store {
     /// changing it copies nothing, unless a snapshot needs it.
     pub(super) fn lend(&mut self, key: &[u8]) -> Option<Draft> {
         let stored = self.map.get_mut(key)?;
-        if stored.collection().is_none() || self.cut.as_ref().is_some_and(|cut| cut.needs(key, stored)) {
+        if stored.collection().is_none() || self.capture.as_ref().is_some_and(|capture| capture.needs(key, stored)) {
             return Some(Draft::of(stored));
         }
         self.totals.subtract(key, stored);

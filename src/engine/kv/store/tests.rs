@@ -55,7 +55,7 @@ fn set_drawn(store: &mut Store, model: &mut Model, rng: &mut Rng) {
 
 /// Reads the next slice of the snapshot. Returns whether there is another.
 fn read_slice(store: &mut Store, read: &mut Vec<(Vec<u8>, Entry)>) -> bool {
-    store.next_of_cut(3, &mut |item| {
+    store.next_of_capture(3, &mut |item| {
         let entry =
             |version, expiry, value: &[u8]| Entry { version, expiry, value: value.into(), elements: Vec::new() };
         match item {
@@ -98,7 +98,7 @@ fn snapshot_is_unaffected_by_changes_of_form() {
             assert!(present.eq(model.clone()));
             assert_eq!(store.wrong_index(), None);
             at_begin = model.clone();
-            store.begin_cut();
+            store.begin_capture();
             snapshots += usize::from(model.len() > 200);
         }
         assert!(snapshots >= 2, "only {snapshots} snapshots had several runs of keys");

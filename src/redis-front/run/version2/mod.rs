@@ -45,11 +45,11 @@ pub(super) struct State {
     pub(super) saw_watched_change: bool,
     /// Bytes of values that were read for the current part.
     pub(super) read_bytes: usize,
-    request: Option<Request>,
+    request: Option<Awaited>,
 }
 
 #[derive(Debug)]
-enum Request {
+enum Awaited {
     /// One transaction. For each command: the form of its reply, and the number of its actions.
     Direct(Vec<(Form, usize)>),
     /// A page of the keys of a copy.
@@ -117,7 +117,7 @@ impl State {
 
         let query = Query::Keys(keys);
         let op = RequestOp::Query(query.clone());
-        self.request = Some(Request::Read { copy, query, is_first: true });
+        self.request = Some(Awaited::Read { copy, query, is_first: true });
         Some((part, op))
     }
 
@@ -145,7 +145,7 @@ impl State {
         }
 
         let reads = txn.then.iter().filter(|action| matches!(action, Action::Get { .. })).count();
-        self.request = Some(Request::Direct(forms));
+        self.request = Some(Awaited::Direct(forms));
         // Two large values would not fit into the answer. Units that only read need no write, so they use a copy too.
         (reads <= DIRECT_READS_MAX && reads < txn.then.len()).then_some(txn)
     }
@@ -154,21 +154,21 @@ impl State {
     pub(super) fn receive(&mut self, answer: Answer, (program, part): (&Program, usize), runner: &mut Runner) -> Step {
         match (self.request.take(), answer) {
             // The conditions on the watched keys have failed, so EXEC is aborted.
-            (Some(Request::Direct(_)), Answer::Txn(txn)) if !txn.held && self.has_watched_keys() => aborted(),
-            (Some(Request::Direct(forms)), Answer::Txn(txn)) => {
+            (Some(Awaited::Direct(_)), Answer::Txn(txn)) if !txn.held && self.has_watched_keys() => aborted(),
+            (Some(Awaited::Direct(forms)), Answer::Txn(txn)) => {
                 Step::Ended(direct_replies(&program.units[..part], forms, txn.answers, program.protocol))
             }
-            (Some(Request::Write(outcomes)), Answer::Txn(txn)) if txn.held => Step::Ended(outcomes),
+            (Some(Awaited::Write(outcomes)), Answer::Txn(txn)) if txn.held => Step::Ended(outcomes),
             // A key has changed since the copy was read.
-            (Some(Request::Write(_)), Answer::Txn(_)) => Step::Conflict,
-            (Some(Request::Read { mut copy, query, is_first }), Answer::Page(mut page)) => {
+            (Some(Awaited::Write(_)), Answer::Txn(_)) => Step::Conflict,
+            (Some(Awaited::Read { mut copy, query, is_first }), Answer::Page(mut page)) => {
                 if !self.load(&mut copy, &mut page, part) {
                     return Step::TooLong;
                 }
 
                 if let Some(query) = query.after(&page) {
                     let op = RequestOp::Query(query.clone());
-                    self.request = Some(Request::Read { copy, query, is_first: false });
+                    self.request = Some(Awaited::Read { copy, query, is_first: false });
                     return Step::Ask(part, op);
                 }
 
@@ -211,7 +211,7 @@ impl State {
         }
 
         self.read_bytes += outcomes.iter().map(Outcome::encoded_bytes).sum::<usize>();
-        self.request = Some(Request::Write(outcomes));
+        self.request = Some(Awaited::Write(outcomes));
         Step::Ask(part, write(Txn { conditions: copy.conditions(), then, otherwise: vec![] }))
     }
 }

@@ -5,7 +5,7 @@
 
 use super::{Ask, CommandProcessor, Work};
 use crate::error;
-use crate::resp::Request;
+use crate::resp::RespRequest;
 use crate::resp::reader::WHOLE_WORDS_MAX;
 use crate::run::request_bytes;
 use crate::session::context::ProcessorContext;
@@ -104,8 +104,8 @@ impl CommandProcessor {
         self.reader.is_stranger = context.needs_login();
         while !self.has_ended() {
             match self.reader.next(input).transpose()? {
-                Ok(Request::Words(words)) => return Some(words),
-                Ok(Request::TooLarge) => self.take(Item::Refused(error::OWN_WORD_TOO_LONG), context),
+                Ok(RespRequest::Words(words)) => return Some(words),
+                Ok(RespRequest::TooLarge) => self.take(Item::Refused(error::OWN_WORD_TOO_LONG), context),
                 Err(error) => self.take(Item::Broken(error), context),
             };
         }
@@ -166,8 +166,8 @@ impl CommandProcessor {
         let queued_bytes = self.transaction.bytes();
         self.reader.set_limit(self.available_bytes(context.shared).saturating_sub(queued_bytes));
         Some(match self.reader.next(input).transpose()? {
-            Ok(Request::Words(words)) => self.parse(words, context),
-            Ok(Request::TooLarge) => {
+            Ok(RespRequest::Words(words)) => self.parse(words, context),
+            Ok(RespRequest::TooLarge) => {
                 self.tracking.on_request(|| self.transaction.is_open());
                 let refusal =
                     |bytes| context.shared.requests.refusal(queued_bytes + bytes, context.shared.unit_bytes());

@@ -1,6 +1,6 @@
 //! How far a snapshot has been read, and the check of its items against the state's digest (`snapshot-is-one-slot`).
 //!
-//! Not here: the copies of what changes while a snapshot is read. Each table keeps its own (`store::cut`,
+//! Not here: the copies of what changes while a snapshot is read. Each table keeps its own (`store::capture`,
 //! `clients::records`).
 
 use crate::kv::clients::ClientRecords;
@@ -88,14 +88,16 @@ impl SnapshotCursor {
         bytes_max: usize,
         give: &mut dyn FnMut(ItemRef<'_>) -> usize,
     ) -> bool {
-        if sessions.next_of_cut(bytes_max, &mut self.sum, give) || clients.next_of_cut(bytes_max, &mut self.sum, give) {
+        if sessions.next_of_capture(bytes_max, &mut self.sum, give)
+            || clients.next_of_capture(bytes_max, &mut self.sum, give)
+        {
             return true;
         }
         let mut counted = |item: ItemRef<'_>| {
             self.sum = self.sum.wrapping_add(self.parts.next(item));
             give(item)
         };
-        store.next_of_cut(bytes_max, &mut counted)
+        store.next_of_capture(bytes_max, &mut counted)
     }
 
     /// After the last item: checks that the items have the digest that the state had when the snapshot began.

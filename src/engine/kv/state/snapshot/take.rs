@@ -42,9 +42,9 @@ impl State {
     /// snapshot. Needs memory for everything that changes before it was read, at most as much as the current state.
     pub fn begin_snapshot(&mut self) -> Summary {
         let summary = self.summary();
-        self.sessions.begin_cut(self.applied);
-        self.clients.begin_cut(self.applied);
-        self.store.begin_cut();
+        self.sessions.begin_capture(self.applied);
+        self.clients.begin_capture(self.applied);
+        self.store.begin_capture();
         self.snapshot = Some(SnapshotCursor::new(
             summary,
             self.configurations.clone(),
@@ -86,9 +86,9 @@ impl State {
     /// Ends a snapshot early.
     pub(crate) fn end_snapshot(&mut self) {
         self.snapshot = None;
-        self.sessions.end_cut();
-        self.clients.end_cut();
-        self.store.end_cut();
+        self.sessions.end_capture();
+        self.clients.end_capture();
+        self.store.end_capture();
     }
 
     /// Frees a part of a state that is no longer used, so that no turn frees all of it. Returns whether anything is

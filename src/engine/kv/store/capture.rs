@@ -19,7 +19,7 @@ const SKIP_BYTES: usize = 64;
 /// The progress of a snapshot of the map. Keys up to `passed` were read. If a later key changes, its old version is
 /// saved in `kept`, which can grow to the size of the whole map as it was when the snapshot began.
 #[derive(Clone, Debug)]
-pub(in crate::kv) struct MapCut {
+pub(in crate::kv) struct MapCapture {
     /// The store's revision at the beginning. Keys with a higher version have changed since.
     revision: u64,
     passed: Option<Vec<u8>>,
@@ -61,9 +61,9 @@ struct Slice<'g> {
     mark: &'g mut Mark,
 }
 
-impl MapCut {
-    pub(in crate::kv) fn new(revision: u64) -> MapCut {
-        MapCut { revision, passed: None, kept: BTreeSet::new(), open: None, mark: Mark::NONE }
+impl MapCapture {
+    pub(in crate::kv) fn new(revision: u64) -> MapCapture {
+        MapCapture { revision, passed: None, kept: BTreeSet::new(), open: None, mark: Mark::NONE }
     }
 
     /// Whether the snapshot contains this version of a key, and has not read it yet.
@@ -71,7 +71,7 @@ impl MapCut {
         self.passed.as_deref().is_none_or(|passed| key > passed) && stored.version() <= self.revision
     }
 
-    /// Keeps a version that the snapshot [needs](MapCut::needs).
+    /// Keeps a version that the snapshot [needs](MapCapture::needs).
     pub(in crate::kv) fn keep(&mut self, old: Stored) {
         self.kept.insert(ByKey(old));
     }
