@@ -182,8 +182,8 @@ pub(crate) mod modules {
             pub use synod_redis_front::command::{Command, ConnectionCommand, KillFilter, Login, ReplyMode,
                 TrackingCommand, TrackingOptions, TransactionCommand};
             pub mod table {
-                pub use synod_redis_front::command::table::{Description, ENCODING_SETTINGS, Needs, ParsedCommand as Request, Spec,
-                    TABLE, description, descriptions, parse};
+                pub use synod_redis_front::command::table::{Description, ENCODING_SETTINGS, Needs,
+                    ParsedCommand as Request, Spec, TABLE, description, descriptions, parse};
             }
         }
         pub mod error {

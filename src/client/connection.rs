@@ -84,7 +84,8 @@ impl Connection {
     /// name of the cluster, or empty.
     pub(super) fn dial(
         mut route: Route,
-        (client, endpoint): (usize, usize),
+        client: usize,
+        endpoint: usize,
         security: &Security,
         cluster: &str,
     ) -> Result<Connection, String> {

@@ -30,8 +30,7 @@ fn parsed<T: FromStr>(word: &[u8]) -> Option<T> {
 
 /// The time after which a key expires.
 pub(super) fn time_to_live(word: &[u8]) -> Result<Ttl, ParseError> {
-    let hints = ("del removes a key immediately", "a key without a TTL never expires");
-    ttl_ms(word, hints).map(Ttl::After)
+    ttl_ms(word, "del removes a key immediately", "a key without a TTL never expires").map(Ttl::After)
 }
 
 /// The TTL of a lease, in whole milliseconds.
@@ -39,13 +38,12 @@ pub(super) fn time_to_live(word: &[u8]) -> Result<Ttl, ParseError> {
 /// # Errors
 /// [`ParseError`] if it is no duration, zero or too long.
 pub fn lease_ttl(word: &[u8]) -> Result<Duration, ParseError> {
-    let hints = ("lease revoke ends a lease immediately", "a lease can be renewed");
-    ttl_ms(word, hints).map(Duration::from_millis)
+    ttl_ms(word, "lease revoke ends a lease immediately", "a lease can be renewed").map(Duration::from_millis)
 }
 
 /// Parses a TTL into milliseconds. `if_zero` and `if_too_long` are the advice that ends the error message in those
 /// cases.
-fn ttl_ms(word: &[u8], (if_zero, if_too_long): (&str, &str)) -> Result<u64, ParseError> {
+fn ttl_ms(word: &[u8], if_zero: &str, if_too_long: &str) -> Result<u64, ParseError> {
     let text = String::from_utf8_lossy(word);
     let time = parse_positive_duration(&text).map_err(|error| match error {
         UnitError::ZeroDuration => ParseError::usage(format!("a TTL must be above zero; {if_zero}")),

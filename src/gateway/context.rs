@@ -380,11 +380,11 @@ impl Context<'_> {
         node: &Node<'_>,
         nodes: &[NodeId],
         line: &[u8],
-        (purpose, timeout): (Purpose, Duration),
+        purpose: Purpose,
+        timeout: Duration,
     ) -> bool {
         let Shared { queries, actions, config, .. } = &mut *self.shared;
-        let Some(question) =
-            queries.collector.begin(self.now, self.client.id, nodes.iter().copied(), (purpose, timeout))
+        let Some(question) = queries.collector.begin(self.now, self.client.id, nodes.iter().copied(), purpose, timeout)
         else {
             return false;
         };
@@ -415,6 +415,6 @@ impl Context<'_> {
             nodes.push(self.shared.config.node);
         }
         let line = crate::cluster::trace::report_command(events, is_for_page);
-        self.ask_nodes(node, &nodes, line.as_bytes(), (Purpose::Debug, crate::limits::TRACE_TIMEOUT))
+        self.ask_nodes(node, &nodes, line.as_bytes(), Purpose::Debug, crate::limits::TRACE_TIMEOUT)
     }
 }

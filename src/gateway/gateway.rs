@@ -72,7 +72,8 @@ impl Gateway {
     pub fn new<F: Front>(
         config: Config,
         users: Option<Users>,
-        (seed, unix_us): ([u8; 32], u64),
+        seed: [u8; 32],
+        unix_us: u64,
         new_front: impl FnOnce(&mut Shared) -> F,
     ) -> Gateway {
         let mut shared = Shared::new(config, users, seed, unix_us);
@@ -186,7 +187,9 @@ impl Gateway {
     /// The connection must be closed, after an attempt to write these bytes.
     pub fn open(
         &mut self,
-        (id, remote, local): (u64, SocketAddr, Option<SocketAddr>),
+        id: u64,
+        remote: SocketAddr,
+        local: Option<SocketAddr>,
         port: Port,
         has_descriptors: bool,
         now: Time,
@@ -406,7 +409,7 @@ impl Gateway {
     }
 
     fn step<T>(&mut self, id: u64, now: Time, step: impl FnOnce(&mut Driver<'_>) -> T) -> Option<T> {
-        self.table.step((&mut self.shared, &mut *self.front), id, now, step)
+        self.table.step(&mut self.shared, &mut *self.front, id, now, step)
     }
 }
 
@@ -640,7 +643,7 @@ impl Gateway {
 /// Commands that nodes run for each other.
 impl Gateway {
     /// A peer asks this node to run a command, in a DEBUG frame with this request id.
-    pub fn on_peer_command(&mut self, (connection, request): (u64, u64), line: &[u8], node: &Node<'_>, now: Time) {
+    pub fn on_peer_command(&mut self, connection: u64, request: u64, line: &[u8], node: &Node<'_>, now: Time) {
         if let Some(text) = self.front.answer_peer(&self.shared, &self.table, line, now) {
             let frame = Frame::DebugReply { text };
             return self.shared.actions.push(Action::Send(connection, request, Box::new(frame)));

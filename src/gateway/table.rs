@@ -121,7 +121,8 @@ impl Table {
     /// Runs one step of a session, and removes the connection if it closes. `None`: there is no such connection.
     pub(crate) fn step<T>(
         &mut self,
-        (shared, front): (&mut Shared, &mut dyn Front),
+        shared: &mut Shared,
+        front: &mut dyn Front,
         id: u64,
         now: Time,
         step: impl FnOnce(&mut Driver<'_>) -> T,

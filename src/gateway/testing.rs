@@ -50,7 +50,7 @@ impl Bench {
         change(&mut config);
         Bench {
             machine: Machine::new(config.settings()),
-            gateway: Gateway::new(config, users.map(|text| text.parse().unwrap()), ([7; 32], 0), super::new_front),
+            gateway: Gateway::new(config, users.map(|text| text.parse().unwrap()), [7; 32], 0, super::new_front),
             now: Time::from_millis(1000),
             host: NoSockets::default(),
             writes: 0,
@@ -89,7 +89,7 @@ impl Bench {
             let hello = Hello::of_client(String::new(), 0);
             self.gateway.adopt(Handover { id, remote, buffers }, Channel::Tls(name), &hello, self.now);
         } else {
-            self.gateway.open((id, remote, None), port, true, self.now).unwrap();
+            self.gateway.open(id, remote, None, port, true, self.now).unwrap();
             self.gateway.secured(id, name);
         }
         id
@@ -134,7 +134,7 @@ impl Bench {
     /// Another node sends a command on connection 3.
     pub(crate) fn command(&mut self, question: u64, line: &str) {
         let node = &Node { machine: &self.machine, host: &self.host };
-        self.gateway.on_peer_command((3, question), line.as_bytes(), node, self.now);
+        self.gateway.on_peer_command(3, question, line.as_bytes(), node, self.now);
     }
 
     pub(crate) fn serve(&mut self, id: u64) {

@@ -208,7 +208,7 @@ impl RedisSession {
         let line = question.line();
         let divisor = if question.needs_all_answers() { 1 } else { REDIS_QUESTION_TIMEOUT_DIVISOR };
         let timeout = shared.timeout() / divisor;
-        if !context.ask_nodes(node, &peers, line.as_bytes(), (Purpose::Redis, timeout)) {
+        if !context.ask_nodes(node, &peers, line.as_bytes(), Purpose::Redis, timeout) {
             run(context, |_, _, inner| self.commands.on_answers(None, inner));
         }
     }

@@ -106,7 +106,7 @@ impl<'a> Element<'a> {
             (Kind::Set, _) => Element::Item(subkey),
             (Kind::List, _) => Element::Item(value),
             (Kind::SortedSet, _) if value.is_empty() => {
-                let (member, score) = sorted_set::decode((subkey, value));
+                let (member, score) = sorted_set::decode(subkey, value);
                 Element::Scored(member, score)
             }
             (Kind::Stream, stream::COUNTERS) => Element::Counters(Counters::decode(value)),
@@ -144,7 +144,7 @@ pub fn in_write_order(kind: Kind, elements: &Tree, skipped: usize) -> impl Exact
     elements.ranks(skipped..index_begins).map(move |(subkey, value)| {
         let index = match (kind, subkey) {
             (Kind::SortedSet, _) => {
-                let (member, score) = sorted_set::decode((subkey, value));
+                let (member, score) = sorted_set::decode(subkey, value);
                 Some(sorted_set::score_subkey(score, member).to_vec())
             }
             (Kind::Stream, [stream::PENDING, ..]) => match Element::read(kind, subkey, value) {

@@ -162,7 +162,7 @@ impl ReceiptRequest<'_> {
     }
 
     /// Reads an entry of [`Program::scripts`]. `None`: it is a script.
-    pub fn decode((hash, text): &(Bytes, Bytes)) -> Option<ReceiptRequest<'_>> {
+    pub fn decode<'e>(hash: &'e [u8], text: &'e [u8]) -> Option<ReceiptRequest<'e>> {
         let list = hash.strip_prefix(Self::PREFIX)?;
         let (id, digits) = text.split_at_checked(Self::ID_BYTES)?;
         Some(ReceiptRequest { list, id, due_after_ms: str::from_utf8(digits).ok()?.parse().ok()? })
@@ -172,7 +172,7 @@ impl ReceiptRequest<'_> {
 impl Program {
     /// The receipts that the program asks for.
     pub fn receipt_requests(&self) -> impl Iterator<Item = ReceiptRequest<'_>> {
-        self.scripts.iter().filter_map(ReceiptRequest::decode)
+        self.scripts.iter().filter_map(|(hash, text)| ReceiptRequest::decode(hash, text))
     }
 
     /// The bytes that the engine carries.

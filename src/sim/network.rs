@@ -202,7 +202,7 @@ impl Network {
     }
 
     /// The random stream of a direction.
-    fn link(&mut self, (from, to): (Host, Host)) -> &mut Rng {
+    fn link(&mut self, from: Host, to: Host) -> &mut Rng {
         let ends = self.links.len().isqrt();
         let nodes = self.nodes;
         let place = |end: Host| match end {
@@ -250,25 +250,25 @@ impl Network {
     }
 
     /// How long a frame between nodes occupies its connection; `None`: no time at all.
-    pub(super) fn transmit(&mut self, way: (Host, Host), bytes: usize) -> Option<Duration> {
+    pub(super) fn transmit(&mut self, from: Host, to: Host, bytes: usize) -> Option<Duration> {
         let bytes_per_second = self.bytes_per_second?;
         if bytes < BULK_BYTES_MIN {
             return None;
         }
 
-        *self.bulk_bytes.entry(way).or_default() += bytes;
+        *self.bulk_bytes.entry((from, to)).or_default() += bytes;
         Some(Duration::from_nanos(bytes as u64 * 1_000_000_000 / bytes_per_second))
     }
 
     /// Draws the delivery of a frame between nodes.
-    pub(super) fn delivery(&mut self, way: (Host, Host), frame: FrameType, counts: &mut Counts) -> Delivery {
+    pub(super) fn delivery(&mut self, from: Host, to: Host, frame: FrameType, counts: &mut Counts) -> Delivery {
         if self.loses_heartbeats && frame == FrameType::Heartbeat {
             counts.fault(Fault::HeartbeatLoss);
             return Delivery::LOST;
         }
 
         let mut conditions = self.conditions;
-        let rng = self.link(way);
+        let rng = self.link(from, to);
         // Nodes rely on TCP not to duplicate a FORWARD, and not to lose the other three. The module's header says why.
         match frame {
             FrameType::Forward => conditions.duplicate = 0,
@@ -301,9 +301,9 @@ impl Network {
     }
 
     /// The latency of everything else: dials, closing, and frames of clients.
-    pub(super) fn delay(&mut self, way: (Host, Host)) -> Duration {
+    pub(super) fn delay(&mut self, from: Host, to: Host) -> Duration {
         let conditions = self.conditions;
-        usual(&conditions, self.link(way))
+        usual(&conditions, self.link(from, to))
     }
 }
 

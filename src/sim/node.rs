@@ -165,8 +165,11 @@ impl SimNode {
     /// pace of the scrub.
     pub(super) fn new(
         settings: Settings,
-        (segment_bytes, snapshot_bytes, pace): (u32, u64, Pace),
-        (clock, boottime): (Clock, Clock),
+        segment_bytes: u32,
+        snapshot_bytes: u64,
+        pace: Pace,
+        clock: Clock,
+        boottime: Clock,
         disk: SimDisk,
     ) -> SimNode {
         SimNode {

@@ -154,7 +154,7 @@ impl World {
             Event::Connect(connection) => cluster.on_connect(connection),
             Event::Connected { connection, refused } => told = cluster.on_connected(connection, refused)?,
             Event::Frame { connection, to_acceptor, bytes, sent } => {
-                told = cluster.on_frame((connection, to_acceptor), bytes, sent)?;
+                told = cluster.on_frame(connection, to_acceptor, bytes, sent)?;
             }
             Event::Closed { connection, to_acceptor } => told = cluster.on_closed(connection, to_acceptor)?,
             Event::ClientWake(client) => clients.wake(cluster, client)?,

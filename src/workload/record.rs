@@ -87,7 +87,7 @@ impl Recorder {
         };
         let argument = open.argument.clone();
         self.open[worker] = Some(open.clone());
-        self.write(worker, (EventKind::Invoke, None), &open, argument, now)
+        self.write(worker, EventKind::Invoke, None, &open, argument, now)
     }
 
     /// Records the end of a worker's operation. `now` must be after its last byte was received.
@@ -104,7 +104,7 @@ impl Recorder {
             Ended::NotDone { .. } => (EventKind::Fail, open.argument.clone(), None),
             Ended::Unknown { .. } => (EventKind::Info, open.argument.clone(), None),
         };
-        self.write(worker, (kind, place), &open, value, now)?;
+        self.write(worker, kind, place, &open, value, now)?;
 
         // The operation may still take effect, so its process stays open and the worker continues as a new one.
         if kind == EventKind::Info {
@@ -132,7 +132,8 @@ impl Recorder {
     fn write(
         &mut self,
         worker: usize,
-        (kind, place): (EventKind, Option<Place>),
+        kind: EventKind,
+        place: Option<Place>,
         open: &Open,
         value: Value,
         now: Time,

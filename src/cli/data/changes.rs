@@ -56,7 +56,7 @@ impl Change {
             let mut object = with_provenance(render::typed_change_json(change), details);
             if let Some(before) = before {
                 object["created"] = before.created.into();
-                object["previous"] = previous.map(previous_json).into();
+                object["previous"] = previous.map(|(details, entry)| previous_json(details, entry)).into();
             }
             return line(&object);
         }
@@ -103,7 +103,7 @@ pub(super) fn with_provenance(mut object: Value, details: &Details) -> Value {
     object
 }
 
-fn previous_json((details, entry): &(Details, Entry)) -> Value {
+fn previous_json(details: &Details, entry: &Entry) -> Value {
     let mut object = with_provenance(render::typed_entry_json(entry), details);
     if let Some(Expires::At(unix_ms)) = details.expires {
         object["expires"] = format_date(unix_ms).into();

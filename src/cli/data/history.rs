@@ -118,7 +118,7 @@ impl History<'_> {
     fn print_from_oldest(&mut self, client: &mut Client, range: &Range) -> Result<(), Error> {
         let mut attempt = 0;
         loop {
-            let read = each_change(self.global, client, range, (self.after, self.end), &mut |change| {
+            let read = each_change(self.global, client, range, self.after, self.end, &mut |change| {
                 if !change.is_by(self.args.user.as_deref()) {
                     return Ok(());
                 }
@@ -153,7 +153,8 @@ pub(super) fn each_change(
     global: &Global,
     client: &mut Client,
     range: &Range,
-    (mut after, end): (u64, u64),
+    mut after: u64,
+    end: u64,
     visit: &mut dyn FnMut(Change) -> io::Result<()>,
 ) -> Result<(), Error> {
     loop {
@@ -165,8 +166,9 @@ pub(super) fn each_change(
         // The watch has failed as "compacted", and could begin again after `oldest`. Either the nodes have dropped
         // these changes, or those of revision `oldest` do not fit into one reply. In the first case, `changed_keys`
         // fails too. In the second, split the changed keys into two halves, and read each separately.
-        let span = (watch.revision(), oldest.min(end));
-        let middle = match &changed_keys(client, range, span)?[..] {
+        let reached = watch.revision();
+        let until = oldest.min(end);
+        let middle = match &changed_keys(client, range, reached, until)?[..] {
             // The revision that is too large comes after the wanted ones, which have no further change.
             [] if oldest > end => return Ok(()),
             [] | [_] => return Err(error),
@@ -174,9 +176,9 @@ pub(super) fn each_change(
         };
 
         for half in [Range { end: middle.clone(), ..range.clone() }, Range { start: middle, ..range.clone() }] {
-            each_change(global, client, &half, span, visit)?;
+            each_change(global, client, &half, reached, until, visit)?;
         }
-        after = span.1;
+        after = until;
     }
 }
 
@@ -201,7 +203,7 @@ fn follow(
 }
 
 /// The keys of a range whose versions differ between two revisions, in order.
-fn changed_keys(client: &mut Client, range: &Range, (one, other): (u64, u64)) -> Result<Vec<Bytes>, Error> {
+fn changed_keys(client: &mut Client, range: &Range, one: u64, other: u64) -> Result<Vec<Bytes>, Error> {
     let mut versions = |revision| {
         let names = client.scan_at(Range { content: RangeContent::Keys, ..range.clone() }, revision)?;
         Ok::<_, Error>(BTreeSet::from_iter(names.entries.into_iter().map(|entry| (entry.key, entry.value.version))))
@@ -230,7 +232,7 @@ pub(in crate::cli) fn revision_of(client: &mut Client, point: Point, is_stale: b
 
 /// Runs a `get` at a past revision. Only a query can name a revision, so a `get` of one key is sent as a query, and its
 /// answer is converted back, to be shown as without `--at`.
-pub(super) fn get(global: &Global, client: &mut Client, (op, form): (RequestOp, &Form), at: u64) -> CliResult {
+pub(super) fn get(global: &Global, client: &mut Client, op: RequestOp, form: &Form, at: u64) -> CliResult {
     let (op, is_single) = match op {
         RequestOp::Get { key } => (RequestOp::Query(Query::Keys(vec![key])), true),
         RequestOp::GetStale { key, at_least } => {

@@ -31,7 +31,8 @@ pub(super) fn run(
     global: &Global,
     client: &mut Client,
     command: DataCommand,
-    (more, at): (&MoreFlags, Option<u64>),
+    more: &MoreFlags,
+    at: Option<u64>,
 ) -> CliResult {
     let prefix = prefix_of(&command);
     let range = range_of(command)?.with_types();

@@ -80,7 +80,7 @@ pub(super) fn run_with(global: &Global, client: &mut Client, command: &DataComma
     let command = prepare(global, command)?;
     let is_stale = matches!(command, DataCommand::Get { stale: true, .. });
     match more.at.or(since).map(|point| history::revision_of(client, point, is_stale)).transpose() {
-        Ok(at) => run_prepared(global, client, command, (more, at)),
+        Ok(at) => run_prepared(global, client, command, more, at),
         Err(error) => show_error(global, error),
     }
 }
@@ -110,7 +110,8 @@ fn run_prepared(
     global: &Global,
     client: &mut Client,
     mut command: DataCommand,
-    (more, at): (&MoreFlags, Option<u64>),
+    more: &MoreFlags,
+    at: Option<u64>,
 ) -> CliResult {
     if let (DataCommand::Watch { from, .. }, Some(revision)) = (&mut command, at) {
         *from = Some(revision.to_string().into());
@@ -129,7 +130,7 @@ fn run_prepared(
 
     match command {
         DataCommand::List { count: true, .. } => list::count(global, client, command, at),
-        DataCommand::List { .. } => list::run(global, client, command, (more, at)),
+        DataCommand::List { .. } => list::run(global, client, command, more, at),
         DataCommand::Del { prefix: Some(prefix), yes, .. } => removal::run(global, client, prefix, yes),
         DataCommand::Settle { token } => settle::run(global, client, &token),
         DataCommand::Watch { .. } => watch::run(global, client, command, more),
@@ -154,7 +155,7 @@ fn run_single(global: &Global, client: &mut Client, command: DataCommand, at: Op
 
     let (op, form) = command.into_request()?;
     let code = match at {
-        Some(revision) => history::get(global, client, (op, &form), revision)?,
+        Some(revision) => history::get(global, client, op, &form, revision)?,
         None => run_request(global, client, op, &form)?,
     };
 

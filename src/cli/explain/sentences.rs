@@ -367,7 +367,8 @@ impl Explainer<'_> {
                 // If the receiver was blocked in a sync, the message's time has two parts: its way there, and its wait
                 // to be read.
                 let times = sent_us.zip(received_us);
-                let unread_us = times.and_then(|times| self.unread_since(from, to, times));
+                let unread_us =
+                    times.and_then(|(sent_us, received_us)| self.unread_since(from, to, sent_us, received_us));
                 part(sent_us, unread_us.or(received_us), &|took| self.way(kind, from, to, &took));
                 part(unread_us, received_us, &|took| {
                     format!("{kind} waited {took} for the disk of node {}, which was blocked in a sync.", to.0)
@@ -383,7 +384,7 @@ impl Explainer<'_> {
 
     /// Since when a message lay unread because a sync blocked the event loop of its receiver. Such a sync ends just
     /// before the message is read, and no other message is read meanwhile.
-    fn unread_since(&self, from: NodeId, to: NodeId, (sent_us, received_us): (Micros, Micros)) -> Option<Micros> {
+    fn unread_since(&self, from: NodeId, to: NodeId, sent_us: Micros, received_us: Micros) -> Option<Micros> {
         let syncs = self.trace.syncs.iter().filter(|sync| sync.node == to);
         // A request is remembered longer than the events around it.
         let proposed_us = self.when(to, Stage::AcceptSent);

@@ -51,7 +51,8 @@ impl Entry {
         let entry = if is_collection || unfinished.is_some() {
             Entry::of_part(object, line, unfinished)?
         } else if let Some(pair) = foreign.decode(&object) {
-            Some(Entry::without_ttl(pair?))
+            let (key, value) = pair?;
+            Some(Entry::without_ttl(key, value))
         } else {
             Some(Entry::of_object(object, line)?)
         };
@@ -109,17 +110,17 @@ impl Entry {
     pub(super) fn parse_element(text: &[u8], foreign: &mut Foreign) -> Result<Entry, String> {
         let object = serde_json::from_slice(text).map_err(|error| format!("not a JSON object: {}", cause(&error)))?;
         // Consul's values are base64 and Synod's are not, so without these names the meaning is unknown.
-        let pair = foreign.decode(&object).ok_or(
+        let (key, value) = foreign.decode(&object).ok_or(
             "an array, but not as etcd or Consul export it; if its values are plain text, import the \
              lines that `jq -c '.[]'` prints",
         )??;
 
-        let entry = Entry::without_ttl(pair);
+        let entry = Entry::without_ttl(key, value);
         entry.check()?;
         Ok(entry)
     }
 
-    fn without_ttl((key, value): (Bytes, Bytes)) -> Entry {
+    fn without_ttl(key: Bytes, value: Bytes) -> Entry {
         let content = Content::String(value);
         let ttl = Ttl::Never;
         Entry { key, content, ttl }

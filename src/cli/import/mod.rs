@@ -143,7 +143,7 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
 
     let open_line = on_interrupt(Advice::new(global, args), args.from_line, progress.eraser())?;
     let mut namesake = None;
-    let written = write(&mut input, args, (&mut writer, &mut merger, &mut libraries), &mut namesake, |done, line| {
+    let written = write(&mut input, args, &mut writer, &mut merger, &mut libraries, &mut namesake, |done, line| {
         open_line.store(line, Ordering::SeqCst);
         progress.show(|| match total {
             Some(total) => format!("{done} of {total} {unit}s"),
@@ -234,7 +234,9 @@ fn on_interrupt(
 fn write(
     input: &mut Input,
     args: &ImportArgs,
-    (writer, merger, libraries): (&mut Writer, &mut Option<Merger>, &mut LibraryImporter<'_>),
+    writer: &mut Writer,
+    merger: &mut Option<Merger>,
+    libraries: &mut LibraryImporter<'_>,
     namesake: &mut Option<String>,
     mut show: impl FnMut(u64, u64),
 ) -> io::Result<Option<Stopped>> {

@@ -123,7 +123,8 @@ impl Busiest {
         if !self.slow_readers.is_empty() {
             lines.extend([String::new(), "clients that do not read their replies or messages".into()]);
             let heads = ["unread", "dropped", "node", "address", "user", "name"];
-            lines.extend(align(heads, NUMBER_COLUMNS, self.slow_readers.iter().take(ROWS).map(slow_reader_cells)));
+            let rows = self.slow_readers.iter().take(ROWS).map(|(node, row)| slow_reader_cells(*node, row));
+            lines.extend(align(heads, NUMBER_COLUMNS, rows));
         }
 
         let window = round_duration(self.window);
@@ -198,7 +199,7 @@ fn slow_command_cells(row: &SlowCommand) -> [String; 6] {
     ]
 }
 
-fn slow_reader_cells((node, row): &(u16, Backlog)) -> [String; 6] {
+fn slow_reader_cells(node: u16, row: &Backlog) -> [String; 6] {
     [
         round_size(row.unread_bytes),
         row.dropped_ms_ago.map_or("-".into(), ago),

@@ -52,7 +52,8 @@ impl Screen {
     pub(super) fn draw(&self, lines: &[String]) -> io::Result<()> {
         let state = lock(&self.0);
         if state.is_shown {
-            print_all(picture(lines, size()).as_bytes())
+            let (columns, rows) = size();
+            print_all(picture(lines, columns, rows).as_bytes())
         } else {
             Ok(())
         }
@@ -108,7 +109,7 @@ fn size() -> (usize, usize) {
 }
 
 /// All lines in one write. Each one replaces an old one, and nothing is erased before, so the picture does not flicker.
-fn picture(lines: &[String], (columns, rows): (usize, usize)) -> String {
+fn picture(lines: &[String], columns: usize, rows: usize) -> String {
     let lines = lines.iter().take(rows).map(|line| {
         let shown: String = line.chars().filter(|char| !char.is_control()).take(columns).collect();
         format!("{shown}\x1b[K")
@@ -123,6 +124,6 @@ mod tests {
     #[test]
     fn a_picture_fits_the_terminal_and_contains_no_foreign_escapes() {
         let lines = ["long line", "a\x1b[2Jb", "third"].map(String::from);
-        assert_eq!(picture(&lines, (4, 2)), "\x1b[Hlong\x1b[K\r\na[2J\x1b[K\x1b[J");
+        assert_eq!(picture(&lines, 4, 2), "\x1b[Hlong\x1b[K\r\na[2J\x1b[K\x1b[J");
     }
 }

@@ -461,13 +461,14 @@ impl Links {
     pub(super) fn follow(
         &mut self,
         from: usize,
-        leader: (NodeId, &str),
+        leader: NodeId,
+        address: &str,
         now: Time,
         options: &Options,
         effects: &mut Vec<Effect>,
     ) -> bool {
         if options.follow_leader
-            && let Some(endpoint) = self.endpoint_of(from, leader)
+            && let Some(endpoint) = self.endpoint_of(from, leader, address)
             && endpoint != self.current
             // Do not go to a node that has refused the last request: its refusal is newer than the hint. Otherwise two
             // nodes could send a client back and forth for ever.
@@ -486,7 +487,7 @@ impl Links {
 
     /// The endpoint of a leader: the one whose HELLO had its id and the same cluster, or else the one with the
     /// advertised address.
-    fn endpoint_of(&mut self, from: usize, (node, address): (NodeId, &str)) -> Option<usize> {
+    fn endpoint_of(&mut self, from: usize, node: NodeId, address: &str) -> Option<usize> {
         let cluster_id = self.endpoints[from].cluster_id;
         let by_id = |endpoint: &Endpoint| {
             let has_id = endpoint.node.as_ref().is_some_and(|(id, _)| *id == node);

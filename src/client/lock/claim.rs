@@ -295,7 +295,7 @@ impl Claim {
         let received = match end {
             End::Done(_) => {
                 self.is_answered = true;
-                self.on_answer((sent, now), end).map_err(End::Unknown)
+                self.on_answer(sent, now, end).map_err(End::Unknown)
             }
             End::NotDone(failure) if self.does_without(failure.cause) => Ok(()),
             end if self.is_answered && (end.is_retryable() || end.is_maybe_done()) => {
@@ -333,8 +333,8 @@ impl Claim {
         };
     }
 
-    /// Advances the claim by the answer to its last request. `request` has the times when that was sent and answered.
-    fn on_answer(&mut self, request: (Time, Time), end: End) -> Result<(), Failure> {
+    /// Advances the claim by the answer to its last request, which was sent at `sent` and answered at `now`.
+    fn on_answer(&mut self, sent: Time, now: Time, end: End) -> Result<(), Failure> {
         let was_held = held(&end) == Some(true);
         let End::Done(served) = end else { return Ok(()) };
         match &mut self.state {
@@ -342,7 +342,7 @@ impl Claim {
                 let (revision, page) = page_of(served)?;
                 if search.receive(revision, page) {
                     let ahead = search.ahead.take();
-                    self.follow(ahead, request.1);
+                    self.follow(ahead, now);
                 }
             }
             // The renewal has found the key with this claim's value, so the lock is held. Otherwise the claim starts
@@ -350,16 +350,16 @@ impl Claim {
             State::Confirming(hold) if was_held => {
                 let value = hold.value().clone();
                 let token = hold.token();
-                self.state = State::Held(self.hold(value, token, request));
+                self.state = State::Held(self.hold(value, token, sent, now));
             }
             State::Confirming(_) => self.begin(),
-            _ => self.on_transaction(request, served)?,
+            _ => self.on_transaction(sent, now, served)?,
         }
         Ok(())
     }
 
     /// Handles the answer to a transaction that creates the lock's key, joins the queue, or looks at the waiter ahead.
-    fn on_transaction(&mut self, (sent, now): (Time, Time), served: Served) -> Result<(), Failure> {
+    fn on_transaction(&mut self, sent: Time, now: Time, served: Served) -> Result<(), Failure> {
         let Served::Done(Done { revision, answer: Answer::Txn(TxnAnswer { held, mut answers }), .. }) = served else {
             return Err(Failure::new(Cause::Protocol, "unexpected reply to a transaction"));
         };
@@ -367,14 +367,14 @@ impl Claim {
             if let Some(ActionAnswer::Failed(error)) = answers.last() {
                 return Err(Failure::new(Cause::Rejected(*error), "the lock's key was not written"));
             }
-            self.state = State::Held(self.hold(self.value(), revision, (sent, now)));
+            self.state = State::Held(self.hold(self.value(), revision, sent, now));
             return Ok(());
         }
 
         // The answers end with the claim's place in the queue, if it has one, and then the lock.
         let lock_ttl_ms = match self.read_lock(&mut answers)? {
             Standing::Own(own) => {
-                self.state = State::Confirming(self.hold(own.value, own.created, (sent, now)));
+                self.state = State::Confirming(self.hold(own.value, own.created, sent, now));
                 return Ok(());
             }
             Standing::Taken { ttl_ms } => Some(ttl_ms),
@@ -458,8 +458,8 @@ impl Claim {
         self.wait = Some(Wait { after, until });
     }
 
-    fn hold(&self, value: Bytes, token: u64, request: (Time, Time)) -> Hold {
-        Hold::new(self.target(), self.seats.clone(), value, token, request, self.rules)
+    fn hold(&self, value: Bytes, token: u64, sent: Time, now: Time) -> Hold {
+        Hold::new(self.target(), self.seats.clone(), value, token, sent, now, self.rules)
     }
 
     /// Handles a change of the key [`Claim::watched`].

@@ -42,7 +42,8 @@ impl Hold {
         seats: Option<Box<Seats>>,
         value: Bytes,
         token: u64,
-        (sent, now): (Time, Time),
+        sent: Time,
+        now: Time,
         rules: Rules,
     ) -> Hold {
         let mut renewal = Txn::when([Condition::value(lock.key.clone(), value.clone())]).then([lock.renew()]);

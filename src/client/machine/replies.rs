@@ -50,8 +50,7 @@ impl ClientMachine {
         let is_compacted = matches!(reply.outcome, Outcome::Done(Served::Compacted { .. }));
         let has_other_endpoint = match &reply.leader {
             Some((node, address)) if !is_compacted => {
-                let leader = (*node, &**address);
-                self.links.follow(endpoint, leader, now, &self.options, effects)
+                self.links.follow(endpoint, *node, address, now, &self.options, effects)
             }
             _ => false,
         };

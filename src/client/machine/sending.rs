@@ -82,7 +82,7 @@ impl ClientMachine {
     fn send(&mut self, now: Time, serial: u64, endpoint: usize, effects: &mut Vec<Effect>) {
         let operation = self.operations.get_mut(serial).expect("taken from the queue, still there");
         let timeout = self.options.attempt_timeout;
-        let (attempt, request) = begin_attempt(now, (serial, operation), endpoint, timeout, &mut self.writes);
+        let (attempt, request) = begin_attempt(now, serial, operation, endpoint, timeout, &mut self.writes);
         if operation.is_watch() {
             self.links.start_keepalive(endpoint, now);
         }
@@ -95,7 +95,8 @@ impl ClientMachine {
 /// Begins the next attempt of an operation, and returns it with its request. `timeout` is that of a first attempt.
 pub(super) fn begin_attempt(
     now: Time,
-    (serial, operation): (u64, &mut Operation),
+    serial: u64,
+    operation: &mut Operation,
     endpoint: usize,
     timeout: Duration,
     writes: &mut Writes,

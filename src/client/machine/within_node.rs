@@ -64,7 +64,7 @@ impl ClientMachine {
 
         let serial = self.operations.next_serial();
         let timeout = self.options.attempt_timeout;
-        let (attempt, request) = begin_attempt(now, (serial, &mut operation), ENDPOINT, timeout, &mut self.writes);
+        let (attempt, request) = begin_attempt(now, serial, &mut operation, ENDPOINT, timeout, &mut self.writes);
         let first =
             FirstAttempt { serial, operation, request_id: attempt.request_id, deadline: attempt.until.min(deadline) };
         Ok((first, request))

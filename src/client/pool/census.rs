@@ -138,7 +138,8 @@ impl Running {
 
     fn connect(&self, address: SocketAddr, token: Token, network: &Network<'_>) -> Option<Connection> {
         let route = Route::new(vec![address], 0);
-        let mut connection = Connection::dial(route, NO_LINE, network.security, &self.cluster_name).ok()?;
+        let (client, endpoint) = NO_LINE;
+        let mut connection = Connection::dial(route, client, endpoint, network.security, &self.cluster_name).ok()?;
         let interest = Interest::READABLE | Interest::WRITABLE;
         network.registry.register(connection.stream(), token, interest).ok()?;
         Some(connection)

@@ -615,7 +615,7 @@ impl Pool {
     /// Dials the next address of a route; an error if there is none.
     fn dial(&mut self, client: usize, endpoint: usize, route: Route) -> Result<(), String> {
         let cluster = self.members[client].machine.cluster_name();
-        let mut connection = Connection::dial(route, (client, endpoint), &self.security, cluster)?;
+        let mut connection = Connection::dial(route, client, endpoint, &self.security, cluster)?;
 
         let place = self.free.pop().unwrap_or(self.connections.len());
         if place == self.connections.len() {

@@ -102,6 +102,13 @@ pub struct Connections {
     rng: fastrand::Rng,
 }
 
+/// A HELLO, and the connection on which it has arrived.
+struct ReceivedHello<'a> {
+    id: ConnectionId,
+    state: &'a mut State,
+    hello: Hello,
+}
+
 impl Connections {
     /// No connections yet; all `peers` are due to be dialled. At most `clients_max` clients are served.
     pub fn new(peers: impl IntoIterator<Item = NodeId>, clients_max: usize, now: Time, seed: u64) -> Connections {
@@ -285,19 +292,19 @@ impl Connections {
                 actions.push(Action::Dismiss(id, survey::answer(identity)));
             }
             // This is the answer to a probe that this node has sent.
-            (Role::Greeting(ANYONE), _) => actions.extend(self.on_probe_hello(now, (id, state), hello)),
+            (Role::Greeting(ANYONE), _) => actions.extend(self.on_probe_hello(now, id, state, hello)),
             (Role::Fresh, HelloKind::Client { .. }) => {
-                actions.push(self.greet_client(now, (id, state), &hello, identity));
+                actions.push(self.greet_client(now, id, state, &hello, identity));
             }
             (Role::Greeting(_), _) if identity.is_early_for(&hello) => {
                 actions.push(Action::Close(id, "it has --join, and waits for `synod init`"));
             }
             (Role::Fresh, HelloKind::Node(node)) => {
                 let from = node.node;
-                self.greet_peer(now, (id, state), (from, hello), identity, actions);
+                self.greet_peer(now, from, ReceivedHello { id, state, hello }, identity, actions);
             }
             (Role::Greeting(peer), _) => {
-                self.on_dialled_hello(now, (id, state), peer, (hello, is_refused), identity, actions)
+                self.on_dialled_hello(now, peer, ReceivedHello { id, state, hello }, is_refused, identity, actions)
             }
             // `Role::next_frame` permits HELLO in no other role.
             _ => {}
@@ -308,12 +315,13 @@ impl Connections {
     fn on_dialled_hello(
         &mut self,
         now: Time,
-        (id, state): (ConnectionId, &mut State),
         peer: NodeId,
-        (hello, is_refused): (Hello, bool),
+        received: ReceivedHello<'_>,
+        is_refused: bool,
         identity: &Identity,
         actions: &mut Vec<Action>,
     ) {
+        let ReceivedHello { id, state, hello } = received;
         let features = hello.features & identity.hello_to(None).features;
         if let Err((code, detail)) = self.check_dialled(peer, &hello, state, identity) {
             actions.push(Action::Refuse(id, Refusal::of(Some(peer), code, detail)));
@@ -352,7 +360,7 @@ impl Connections {
         self.security.check(&hello.kind, &state.channel)
     }
 
-    fn on_probe_hello(&mut self, now: Time, (id, state): (ConnectionId, &mut State), hello: Hello) -> Option<Action> {
+    fn on_probe_hello(&mut self, now: Time, id: ConnectionId, state: &mut State, hello: Hello) -> Option<Action> {
         let has_addresses = hello.features & FEATURE_PROBE != 0;
         let result = match (&hello.kind, self.security.check(&hello.kind, &state.channel)) {
             (HelloKind::Client { .. }, _) => Err("a client answers as a node".into()),
@@ -368,7 +376,8 @@ impl Connections {
     fn greet_client(
         &mut self,
         now: Time,
-        (id, state): (ConnectionId, &mut State),
+        id: ConnectionId,
+        state: &mut State,
         hello: &Hello,
         identity: &Identity,
     ) -> Action {
@@ -416,11 +425,12 @@ impl Connections {
     fn greet_peer(
         &mut self,
         now: Time,
-        (id, state): (ConnectionId, &mut State),
-        (from, hello): (NodeId, Hello),
+        from: NodeId,
+        received: ReceivedHello<'_>,
         identity: &Identity,
         actions: &mut Vec<Action>,
     ) {
+        let ReceivedHello { id, state, hello } = received;
         if let Err((code, detail)) = self.security.check(&hello.kind, &state.channel) {
             let refusal = Refusal { hello: Some(identity.hello_to(None)), ..Refusal::of(Some(from), code, detail) };
             return actions.push(Action::Refuse(id, refusal));

@@ -23,7 +23,7 @@ fn node(id: u16, change: impl FnOnce(&mut Settings)) -> Node {
 }
 
 impl Node {
-    fn receive(&mut self, (id, state): (ConnectionId, &mut State), hello: Hello) -> Vec<Action> {
+    fn receive(&mut self, id: ConnectionId, state: &mut State, hello: Hello) -> Vec<Action> {
         let mut actions = Vec::new();
         self.connections.on_hello(NOW, (id, state), (hello, false), self.machine.identity(), &mut actions);
         actions
@@ -32,7 +32,7 @@ impl Node {
     /// Accepts a connection on which `hello` arrives.
     fn accept(&mut self, id: ConnectionId, hello: Hello) -> (State, Vec<Action>) {
         let mut state = self.connections.accepted(NOW, id);
-        let actions = self.receive((id, &mut state), hello);
+        let actions = self.receive(id, &mut state, hello);
         (state, actions)
     }
 
@@ -112,7 +112,7 @@ fn two_nodes_greet_each_other_and_the_dialler_may_send() {
     let Action::Write(5, Frame::Hello(reply)) = actions.remove(0) else {
         panic!("{actions:?}");
     };
-    let actions = one.receive((ID, &mut dialled), reply);
+    let actions = one.receive(ID, &mut dialled, reply);
     assert!(
         matches!(
             &actions[..],
@@ -162,7 +162,7 @@ fn a_node_of_another_cluster_is_refused_on_both_sides_and_reported_where_it_was_
     let (mut dialled, hello) = one.dial(ID, 2);
     let (_, actions) = two.accept(5, hello);
     assert_eq!((refusal(&actions), actions.len()), ((5, ErrorCode::WrongCluster, true), 1));
-    let actions = one.receive((ID, &mut dialled), two.machine.identity().hello_to(Some(NodeId(1))));
+    let actions = one.receive(ID, &mut dialled, two.machine.identity().hello_to(Some(NodeId(1))));
     assert_eq!(refusal(&actions), (ID, ErrorCode::WrongCluster, false));
     let is_reported = matches!(&actions[1], Action::Deliver(Input::Hello { dialled: false, .. }));
     assert!(is_reported, "{actions:?}");
@@ -174,7 +174,7 @@ fn another_cluster_at_a_guessed_address_is_refused_and_not_reported() {
     let two = node(2, |settings| settings.cluster_name = "other".into());
     let (mut dialled, _) = one.dial(ID, 2);
     dialled.mark_as_guess();
-    let actions = one.receive((ID, &mut dialled), two.machine.identity().hello_to(Some(NodeId(1))));
+    let actions = one.receive(ID, &mut dialled, two.machine.identity().hello_to(Some(NodeId(1))));
     assert_eq!((refusal(&actions), actions.len()), ((ID, ErrorCode::WrongCluster, false), 1));
 }
 
@@ -187,7 +187,7 @@ fn only_the_dialled_peer_may_answer_a_dial() {
         (client("test"), ErrorCode::NotAllowed),
     ] {
         let (mut state, _) = one.dial(ID, 2);
-        let actions = one.receive((ID, &mut state), reply);
+        let actions = one.receive(ID, &mut state, reply);
         assert_eq!((refusal(&actions), actions.len()), ((ID, code, false), 1));
     }
 }
@@ -202,7 +202,7 @@ fn a_dial_that_is_refused_after_a_close_reports_the_death_of_the_peer() {
     };
     assert!(dead(&mut one).is_none(), "never met");
     let (mut state, _) = one.dial(ID, 2);
-    one.receive((ID, &mut state), two.machine.identity().hello_to(Some(NodeId(1))));
+    one.receive(ID, &mut state, two.machine.identity().hello_to(Some(NodeId(1))));
     one.connections.closed(NOW, ID, state, DialFailure::Other);
     assert!(matches!(dead(&mut one), Some(Input::Died { peer: NodeId(2) })));
 }

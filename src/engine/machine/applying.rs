@@ -44,6 +44,14 @@ pub(super) enum Step {
     Done,
 }
 
+/// A chosen entry, or the whole batch of a completed chain, with what its body says.
+struct DecodedEntry<'a> {
+    slot: Slot,
+    entry: &'a Entry,
+    stamp: Stamp,
+    content: &'a EntryContent<&'a [u8]>,
+}
+
 impl Applier {
     pub(super) fn new(version_max: u16) -> Applier {
         Applier {
@@ -105,7 +113,7 @@ impl Applier {
             let batch = translate::completed_batch(slot, &entry, state)?;
             let whole = batch.as_ref().unwrap_or(&entry);
             let (stamp, content) = translate::content(slot, whole, self.version_max)?;
-            self.apply_entry((slot, whole), stamp, &content, state, consensus, writes)?;
+            self.apply_entry(DecodedEntry { slot, entry: whole, stamp, content: &content }, state, consensus, writes)?;
         }
         Ok(())
     }
@@ -173,7 +181,8 @@ impl Applier {
         consensus.replica.next_to_apply();
         self.applied_bytes += entry.body.len() as u64;
         let counted_bytes = state.snapshot_bytes_max() + whole.body.len() as u64;
-        let applied = self.apply_entry((slot, whole), stamp, &content, state, consensus, &mut clients.writes)?;
+        let decoded = DecodedEntry { slot, entry: whole, stamp, content: &content };
+        let applied = self.apply_entry(decoded, state, consensus, &mut clients.writes)?;
 
         // `next-snapshot-fits`: small keys, `COPY` and `SETRANGE` take more in a snapshot than in the log.
         consensus.replica.use_disk_space(state.snapshot_bytes_max().saturating_sub(counted_bytes));
@@ -215,13 +224,12 @@ impl Applier {
     /// that does not complete its chain.
     fn apply_entry(
         &mut self,
-        (slot, entry): (Slot, &Entry),
-        stamp: Stamp,
-        content: &EntryContent<&[u8]>,
+        decoded: DecodedEntry<'_>,
         state: &mut State,
         consensus: &mut Consensus,
         writes: &mut Writes,
     ) -> Result<Option<Vec<Applied>>, String> {
+        let DecodedEntry { slot, entry, stamp, content } = decoded;
         let mut applied = Vec::with_capacity(content.commands().len().max(1));
         state.share(&entry.body);
         // If this node has proposed the entry, it has run its programs, so their data is in the processor's cache

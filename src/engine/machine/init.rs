@@ -22,27 +22,29 @@ pub(super) struct Init {
 }
 
 impl Init {
-    /// `is_ending`: whether a shutdown has begun.
+    /// Returns the outcome of the request, or `None` if it waits for a survey. `is_ending`: whether a shutdown has begun.
     pub(super) fn on_request(
         &mut self,
         now: Time,
-        (requester, request): (Requester, Request),
+        requester: Requester,
+        request: Request,
         is_ending: bool,
         state: &State,
         consensus: &mut Consensus,
-        directives: &mut Vec<Directive>,
-    ) {
+    ) -> Option<Outcome> {
         let answer = match (check(&request), requester, request.op) {
             (Err(invalid), ..) => invalid,
             _ if is_ending => not_done(Code::ShuttingDown),
             (_, Requester::Client(_), RequestOp::Init(init)) => match consensus.identity.begin_init(&init) {
-                Ok(true) => return self.waiting = Some((requester, init)),
+                Ok(true) => {
+                    self.waiting = Some((requester, init));
+                    return None;
+                }
                 decided => outcome(now, state, consensus, decided.map(drop)),
             },
             _ => not_done(Code::BadRequest), // nodes do not forward it
         };
-        let agreement = consensus.agreement();
-        reply(requester, answer, &agreement, directives);
+        Some(answer)
     }
 
     /// Every survey ends within the timeouts of its probes, so the waiting request needs no deadline.
@@ -93,17 +95,9 @@ mod tests {
             RosterEntry { node: OWN, incarnation: parts.consensus.identity.incarnation(), base: Default::default() };
         let asked = InitRequest { is_trial: false, founders: vec![(own, "a:7001".into())] };
         let request = Request::without_session(RequestOp::Init(Box::new(asked)));
-        for _ in 0..2 {
-            init.on_request(
-                parts.now,
-                (CLIENT, request.clone()),
-                false,
-                &parts.state,
-                &mut parts.consensus,
-                &mut parts.directives,
-            );
-        }
-        assert!(matches!(parts.outcomes()[..], [Outcome::NotDone { code: Code::Busy, .. }]));
+        let mut ask = || init.on_request(parts.now, CLIENT, request.clone(), false, &parts.state, &mut parts.consensus);
+        assert!(ask().is_none());
+        assert!(matches!(ask(), Some(Outcome::NotDone { code: Code::Busy, .. })));
         let survey = Survey { demand: parts.consensus.identity.survey_demand().unwrap(), probes: Vec::new() };
         init.on_survey(parts.now, &survey, &parts.state, &mut parts.consensus, &mut parts.directives);
         assert!(parts.outcomes().len() == 1 && init.waiting.is_none());

@@ -24,7 +24,7 @@ use super::reports::{Reports, own_progress};
 use super::shutdown::Shutdown;
 use super::snapshot::SnapshotAccess;
 use super::standing::{Standing, voter_reason};
-use super::status::Status;
+use super::status::{Status, StatusSources};
 use super::upgrade::Upgrade;
 use super::views::SlotView;
 use super::watches::Watches;
@@ -196,7 +196,8 @@ impl Machine {
     pub fn status(&self, now: Time) -> Status {
         let Machine { settings, standing, state, consensus, clients, .. } = self;
         let quota = self.limits().quota();
-        let status = Status::gather(now, (settings, standing), state, consensus, clients, quota, self.watches.len());
+        let sources = StatusSources { settings, standing, state, consensus, clients };
+        let status = Status::gather(now, sources, quota, self.watches.len());
         Status { free_bytes: status.free_bytes.saturating_add(self.disk.withheld_bytes), ..status }
     }
 

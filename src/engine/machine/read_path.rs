@@ -77,7 +77,7 @@ impl ReadPath<'_> {
         let state = self.state;
         let clocks = || (time.read_clock(state), time.estimate(now, state));
         let Clients { reads, runner, .. } = &mut *self.clients;
-        reads.answer(&agreement, (state, runner), clocks, &mut self.consensus.out, directives);
+        reads.answer(&agreement, state, runner, clocks, &mut self.consensus.out, directives);
 
         self.answer_stale(now, directives);
     }

@@ -86,7 +86,7 @@ pub(super) fn on_watch(
             // misses the changes in between. A watch from revision 0 is not affected.
             let begins_there = is_gapless || after == 0;
             let after = if begins_there { after } else { availability.state.revision() };
-            let begun = checked.and_then(|()| watches.begin(now, id, (range, after), availability.state));
+            let begun = checked.and_then(|()| watches.begin(now, id, range, after, availability.state));
             // A watch that has begun gets its first reply from `report_changes`, in this turn.
             if let Err(outcome) = begun {
                 let reply = Reply { outcome, leader: agreement.leader_hint() };

@@ -8,7 +8,7 @@ use super::admission::availability::Availability;
 use super::admission::memory::Memory;
 use super::applying::Step;
 use super::batcher::BatchTerms;
-use super::clients::{Requester, reply};
+use super::clients::{Caller, Requester, reply};
 use super::consensus::Consensus;
 use super::identity::{Origin, Weakness};
 use super::io::{Directive, Input};
@@ -26,6 +26,14 @@ use synod_paxos::{EntryKind, Incarnation, Message, NodeId, Note, Role};
 use synod_proto::kv::Author;
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, MembersOp, MembersRequest, Outcome, Record, Request, RequestOp, Served};
+
+/// A request that a peer has forwarded under its relay number. The fields are those of [`Input::Forward`].
+struct Forwarded {
+    from: NodeId,
+    relay: u64,
+    request: Request,
+    heartbeat: Option<HeartbeatId>,
+}
 
 impl Machine {
     /// Changes one setting.
@@ -119,14 +127,14 @@ impl Machine {
             Input::AuthorOfWrite { id, author } => return clients.expect_author(id, state.users().shortened(&author)),
             Input::UserOfWrite { id, user } => return clients.expect_author(id, state.author(&format!("{user:x}"))),
             Input::Forward { from, relay, request, heartbeat } => {
-                self.on_forward(now, (from, relay), (request, Author::NOBODY), heartbeat, directives);
+                self.on_forward(now, Forwarded { from, relay, request, heartbeat }, Author::NOBODY, directives);
             }
             Input::AuthoredForward { from, relay, request, heartbeat, author } => {
-                self.on_forward(now, (from, relay), (*request, author), heartbeat, directives);
+                self.on_forward(now, Forwarded { from, relay, request: *request, heartbeat }, author, directives);
             }
             Input::ForwardReply { from, relay, reply } => {
                 consensus.on_frame(from, true, state, directives);
-                clients.on_forward_reply((now, consensus.time.last_heartbeat()), (from, relay), reply, directives);
+                clients.on_forward_reply(now, consensus.time.last_heartbeat(), from, relay, reply, directives);
             }
             Input::Paxos { from, message } => self.on_message(now, from, true, message, directives),
             Input::Answer { from, message } => self.on_message(now, from, false, message, directives),
@@ -223,15 +231,9 @@ impl Machine {
         self.clients.split_long_replies(now, &mut directives[earlier..]);
     }
 
-    /// Handles a request that a peer forwards under its relay number.
-    fn on_forward(
-        &mut self,
-        now: Time,
-        (node, relay): (NodeId, u64),
-        (request, author): (Request, Author),
-        heartbeat: Option<HeartbeatId>,
-        directives: &mut Vec<Directive>,
-    ) {
+    /// Handles a request that a peer forwards.
+    fn on_forward(&mut self, now: Time, forwarded: Forwarded, author: Author, directives: &mut Vec<Directive>) {
+        let Forwarded { from: node, relay, request, heartbeat } = forwarded;
         self.leadership.complaints.on_forward(node, &request.op);
         let requester = Requester::Peer { node, relay };
         let Machine { consensus, state, clients, .. } = self;
@@ -278,7 +280,10 @@ impl Machine {
             }
             RequestOp::Init(_) => {
                 let Machine { init, state, consensus, .. } = self;
-                return init.on_request(now, (requester, request), is_ending, state, consensus, directives);
+                if let Some(outcome) = init.on_request(now, requester, request, is_ending, state, consensus) {
+                    reply(requester, outcome, &consensus.agreement(), directives);
+                }
+                return;
             }
             _ => {}
         }
@@ -297,7 +302,14 @@ impl Machine {
             op => {
                 let is_stale = op.is_stale_read();
                 agreement.heartbeat = self.consensus.time.last_heartbeat();
-                self.clients.on_request(now, requester, request, author, (&agreement, &self.state), directives);
+                self.clients.on_request(
+                    now,
+                    Caller { requester, author },
+                    request,
+                    &agreement,
+                    &self.state,
+                    directives,
+                );
                 if is_stale {
                     self.read_path().answer_stale(now, directives);
                 }

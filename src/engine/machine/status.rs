@@ -122,17 +122,19 @@ pub struct Status {
     pub followers: Vec<(NodeId, Slot, Duration)>,
 }
 
+/// The parts of a machine from which its [`Status`] is collected.
+pub(super) struct StatusSources<'a> {
+    pub(super) settings: &'a Settings,
+    pub(super) standing: &'a Standing,
+    pub(super) state: &'a State,
+    pub(super) consensus: &'a Consensus,
+    pub(super) clients: &'a Clients,
+}
+
 impl Status {
     /// Collects the current status of a node. `watches` is the number of its watches.
-    pub(super) fn gather(
-        now: Time,
-        (settings, standing): (&Settings, &Standing),
-        state: &State,
-        consensus: &Consensus,
-        clients: &Clients,
-        quota: QuotaView,
-        watches: usize,
-    ) -> Status {
+    pub(super) fn gather(now: Time, sources: StatusSources<'_>, quota: QuotaView, watches: usize) -> Status {
+        let StatusSources { settings, standing, state, consensus, clients } = sources;
         let upgrade = Upgrade::of(settings, consensus, state, &clients.writes);
         let replica = &consensus.replica;
         let role = match replica.role() {

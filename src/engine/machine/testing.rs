@@ -1,10 +1,10 @@
 //! What the tests of a single component hand to it: the agreement of a node that is the only voter, its state and its clients.
 
 use super::applying::{Applier, Step};
-use super::clients::{Clients, Requester};
+use super::clients::{Caller, Clients, Requester};
 use super::consensus::Consensus;
 use super::io::{Directive, RequestId, Settings};
-use crate::kv::{Author, Op, SessionRef, State};
+use crate::kv::{Op, SessionRef, State};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Entry, NodeId, Slot};
 use synod_proto::wire::body::BODY_BYTES_MAX;
@@ -98,8 +98,15 @@ impl Parts {
 
     /// Queues a request of [`CLIENT`].
     pub(super) fn queue(&mut self, request: Request) {
-        let at = (&self.consensus.agreement(), &self.state);
-        self.clients.on_request(self.now, CLIENT, request, Author::NOBODY, at, &mut self.directives);
+        let agreement = self.consensus.agreement();
+        self.clients.on_request(
+            self.now,
+            Caller::anonymous(CLIENT),
+            request,
+            &agreement,
+            &self.state,
+            &mut self.directives,
+        );
     }
 
     /// Takes the directives, and returns the outcomes of the replies among them.

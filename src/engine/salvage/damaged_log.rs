@@ -61,7 +61,7 @@ impl DamagedLog {
 
         let mut log = DamagedLog::default();
         for name in segments {
-            log.read_segment(files, name, (identity.node, covered), is_wanted)?;
+            log.read_segment(files, name, identity.node, covered, is_wanted)?;
         }
         Ok(Some(log))
     }
@@ -80,7 +80,8 @@ impl DamagedLog {
         &mut self,
         files: &Fs,
         name: &str,
-        (own, covered): (NodeId, Slot),
+        own: NodeId,
+        covered: Slot,
         is_wanted: impl Fn(u64) -> bool,
     ) -> Result<(), Failure> {
         let mut stretch = Stretch::default();

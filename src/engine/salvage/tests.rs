@@ -24,7 +24,7 @@ fn roster() -> Vec<RosterEntry> {
 }
 
 /// Appends each record as a unit of its own, at a new start of the node.
-fn append(disk: &SimDisk, (cluster, node): (&str, u16), records: &[Record]) -> storage::Identity {
+fn append(disk: &SimDisk, cluster: &str, node: u16, records: &[Record]) -> storage::Identity {
     let options =
         storage::Options { segment_bytes: 1 << 20, ..storage::Options::new(NodeId(node), cluster, node.into()) };
     let (mut storage, identity) = Storage::open(disk.clone(), &options).unwrap();
@@ -39,7 +39,7 @@ fn append(disk: &SimDisk, (cluster, node): (&str, u16), records: &[Record]) -> s
 fn directory_of(cluster: &str, node: u16, records: &[Record]) -> SimDisk {
     let disk = SimDisk::new(1).named(&format!("dir{node}"));
     let founded = [Record::Roster(roster()), Record::Founded];
-    append(&disk, (cluster, node), &[&founded, records].concat());
+    append(&disk, cluster, node, &[&founded, records].concat());
     disk
 }
 
@@ -233,7 +233,7 @@ fn logs_that_were_set_aside_fill_each_others_holes_and_are_no_voters() {
     assert!(refusal(&[&two]).contains("no directory has slot 2"));
 
     // After its recovery, the new log has everything.
-    append(&two, ("test", 2), &[Record::Roster(roster()), Record::Founded, Record::Recovered { config: 1 }]);
+    append(&two, "test", 2, &[Record::Roster(roster()), Record::Founded, Record::Recovered { config: 1 }]);
     assert!(refusal(&[&two]).contains("no snapshot and no entry"));
 }
 
@@ -290,7 +290,7 @@ fn a_log_that_has_lost_its_end_adds_entries_but_is_no_voter() {
     let one = directory(1, &[]);
     let two = directory(2, &[vote(1, 1, "a")]);
     let shorter = two.contents(&segment_name(1)).unwrap();
-    append(&two, ("test", 2), &[vote(2, 1, "b")]);
+    append(&two, "test", 2, &[vote(2, 1, "b")]);
     let (mut storage, _) = Storage::open(two.clone(), &storage::Options::new(NodeId(2), "test", 2)).unwrap();
     storage.recover(|_| {}).unwrap();
     storage.mark_synced().unwrap();
@@ -344,7 +344,7 @@ fn directories_that_do_not_belong_together_are_refused() {
     assert!(refusal(&[&directory(2, &[])]).contains("no snapshot and no entry"));
     let new = SimDisk::new(1);
     assert!(refusal(&[&one, &new]).contains("IDENTITY is missing"));
-    append(&new, ("test", 3), &[]);
+    append(&new, "test", 3, &[]);
     assert!(refusal(&[&one, &new]).contains("holds no data of an initialized cluster"));
     let name = add_snapshot(&one, &foreign);
     assert!(refusal(&[&one]).contains(&format!("{name} belongs to a different cluster")));
@@ -357,14 +357,14 @@ fn a_directory_that_may_lack_its_votes_adds_entries_but_is_no_voter() {
     let two = directory(2, &[Record::Life(incarnation), learned(2, "b")]);
     let salvaged = run(&[&one, &two]);
     assert!(values(&salvaged) == "a b" && !salvaged.coverage.is_complete());
-    append(&two, ("test", 2), &[Record::Recovered { config: 1 }]);
+    append(&two, "test", 2, &[Record::Recovered { config: 1 }]);
     assert!(run(&[&one, &two]).coverage.is_complete());
 
     let old_copy = two.fork();
-    let start: Start = append(&two, ("test", 2), &[]).start();
+    let start: Start = append(&two, "test", 2, &[]).start();
     let node = NodeId(2);
     let seen = Record::Peer { node, incarnation, start };
-    append(&one, ("test", 1), &[seen]);
+    append(&one, "test", 1, &[seen]);
     assert!(run(&[&one, &two]).coverage.is_complete() && !run(&[&one, &old_copy]).coverage.is_complete());
 }
 
@@ -409,7 +409,7 @@ fn voters_are_counted_in_the_last_configuration_and_in_any_with_undecided_slots(
 #[test]
 fn a_log_that_changes_while_it_is_read_is_refused() {
     let one = directory(1, &[vote(1, 1, "a")]);
-    let write = &mut |_: &Entry, _: &State| _ = append(&one, ("test", 1), &[vote(2, 1, "b")]);
+    let write = &mut |_: &Entry, _: &State| _ = append(&one, "test", 1, &[vote(2, 1, "b")]);
     let refused = salvage(std::slice::from_ref(&one), &Options::default(), write);
     assert!(matches!(refused, Err(SalvageError::Changed(directory)) if directory == "dir1"));
 }
@@ -449,7 +449,7 @@ fn an_unreadable_block_is_damage_like_any_other_unless_the_error_passes() {
 fn an_outage_of_the_disk_at_any_moment_is_no_damage() {
     let disk = directory(1, &[vote(1, 1, "first")]);
     add_snapshot(&disk, &disk);
-    append(&disk, ("test", 1), &[vote(2, 1, "second"), vote(3, 1, "last")]);
+    append(&disk, "test", 1, &[vote(2, 1, "second"), vote(3, 1, "last")]);
     let mut refusals = 0;
     for reads in 0.. {
         let copy = disk.fork();

@@ -335,7 +335,7 @@ impl<F: File> SnapshotTransfer<F> {
         context: &mut TransferContext<'_, Fs>,
     ) {
         self.discard();
-        self.end((slot, Some(from)), None, reason, context);
+        self.end(slot, Some(from), None, reason, context);
     }
 
     /// Takes a piece of the file.
@@ -423,7 +423,7 @@ impl<F: File> SnapshotTransfer<F> {
             return Err(failed(failure));
         }
         self.discard();
-        self.end((slot, None), None, failure.to_string(), context);
+        self.end(slot, None, None, failure.to_string(), context);
         Ok(())
     }
 
@@ -558,15 +558,17 @@ impl<F: File> SnapshotTransfer<F> {
 
     fn give_up<Fs: Files>(&mut self, at_fault: Option<NodeId>, reason: String, context: &mut TransferContext<'_, Fs>) {
         let Some(fetch) = &self.fetch else { return };
-        let fetched = (fetch.offer.slot, fetch.source);
+        let slot = fetch.offer.slot;
+        let source = fetch.source;
         self.discard();
-        self.end(fetched, at_fault, reason, context);
+        self.end(slot, source, at_fault, reason, context);
     }
 
     /// A fetch has failed. The node at fault is not asked for a while; no node is, if the fault is this node's own.
     fn end<Fs: Files>(
         &mut self,
-        (slot, source): (Slot, Option<NodeId>),
+        slot: Slot,
+        source: Option<NodeId>,
         at_fault: Option<NodeId>,
         reason: String,
         context: &mut TransferContext<'_, Fs>,

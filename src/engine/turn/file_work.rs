@@ -173,7 +173,7 @@ impl<F: Files> Turn<F> {
             let (record, read) = self.reads.0.remove(0);
             assert!(self.machine.consensus().is_synced(record), "log-read-after-sync: record {record} is not synced");
             match read {
-                Read::Chosen { to, first, last, bytes_max } => self.read_chosen(now, to, (first, last), bytes_max)?,
+                Read::Chosen { to, first, last, bytes_max } => self.read_chosen(now, to, first, last, bytes_max)?,
                 Read::Reread { restart } => {
                     let (records, more) = self.storage.wal_mut().reread(restart).map_err(Fatal::Storage)?;
                     self.inputs.push(Input::Reread { records, more }.into());
@@ -184,13 +184,7 @@ impl<F: Files> Turn<F> {
     }
 
     /// Reads entries for a peer. If the log does not contain them, the peer is offered a snapshot instead.
-    fn read_chosen(
-        &mut self,
-        now: Time,
-        to: NodeId,
-        (first, last): (Slot, Slot),
-        bytes_max: usize,
-    ) -> Result<(), Fatal> {
+    fn read_chosen(&mut self, now: Time, to: NodeId, first: Slot, last: Slot, bytes_max: usize) -> Result<(), Fatal> {
         let entries = match self.storage.wal_mut().read_chosen(first, last, bytes_max) {
             Ok(entries) => entries,
             // The peer can get these entries from other nodes, or from the snapshot that the repair will take here.

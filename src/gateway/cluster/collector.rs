@@ -69,7 +69,8 @@ impl Collector {
         now: Time,
         connection: u64,
         nodes: impl IntoIterator<Item = NodeId>,
-        (purpose, patience): (Purpose, Duration),
+        purpose: Purpose,
+        patience: Duration,
     ) -> Option<u64> {
         let limit = match purpose {
             Purpose::Debug => QUESTIONS_MAX,
@@ -149,12 +150,12 @@ impl Question {
 mod tests {
     use super::*;
 
-    const PATIENCE: (Purpose, Duration) = (Purpose::Debug, Duration::from_secs(1));
+    const PATIENCE: Duration = Duration::from_secs(1);
     const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
     fn begin(collector: &mut Collector, ms: u64, connection: u64) -> u64 {
         let asker = connection;
-        collector.begin(Time::from_millis(ms), asker, NODES, PATIENCE).expect("there is room")
+        collector.begin(Time::from_millis(ms), asker, NODES, Purpose::Debug, PATIENCE).expect("there is room")
     }
 
     #[test]
@@ -189,7 +190,7 @@ mod tests {
         for connection in 0..QUESTIONS_MAX as u64 {
             begin(&mut collector, 0, connection);
         }
-        let one_more = collector.begin(Time::ZERO, 99, [NodeId(1)], PATIENCE);
+        let one_more = collector.begin(Time::ZERO, 99, [NodeId(1)], Purpose::Debug, PATIENCE);
         assert_eq!(one_more, None);
         collector.forget(3);
         begin(&mut collector, 0, 99);

@@ -247,7 +247,7 @@ impl Server {
     fn add_client(&mut self, mut stream: TcpStream, remote: SocketAddr, port: Port, now: Time) {
         let number = self.links.next_number();
         let has_descriptors = self.has_descriptor_for(port);
-        match self.gateway.open((number, remote, stream.local_addr().ok()), port, has_descriptors, now) {
+        match self.gateway.open(number, remote, stream.local_addr().ok(), port, has_descriptors, now) {
             Ok(()) => self.add_stream(stream, remote, port, now),
             // One write is enough, because the send buffer of a new socket is empty.
             Err(refusal) => drop(stream.write(refusal)),

@@ -114,8 +114,8 @@ impl Environment<File> for Server {
         }
         match self.gateway.faults().on_send(now, to) {
             Delivery::Drop => self.drop_frame(now, to, summary, "fault"),
-            Delivery::Delay(span) => self.delay_frame((number, to), request_id, frame, span),
-            Delivery::Pass => self.push_or_hold((number, to), request_id, frame, summary),
+            Delivery::Delay(span) => self.delay_frame(number, to, request_id, frame, span),
+            Delivery::Pass => self.push_or_hold(number, to, request_id, frame, summary),
         }
     }
 
@@ -308,7 +308,7 @@ impl Server {
     /// Queues a frame for a peer. Relayed requests, replies and the parts of a promise may be many and large, so they
     /// wait in a queue of their own until there is space in the output. Their order relative to other frames does not
     /// matter.
-    fn push_or_hold(&mut self, (number, to): (u64, NodeId), request_id: u64, frame: Frame, summary: FrameSummary) {
+    fn push_or_hold(&mut self, number: u64, to: NodeId, request_id: u64, frame: Frame, summary: FrameSummary) {
         let is_relayed =
             matches!(frame, Frame::Forward { .. } | Frame::ForwardReply(_)) || part_of_promise(&frame).is_some();
         match self.links.get_mut(number).and_then(|link| link.peer_side.as_mut()) {
@@ -318,9 +318,9 @@ impl Server {
             }
             _ if is_accept(&frame) => {
                 let pieces = self.encode_once(request_id, frame);
-                self.push_to_peer((number, to), summary, |output| output.push_all(pieces));
+                self.push_to_peer(number, to, summary, |output| output.push_all(pieces));
             }
-            _ => self.push_to_peer((number, to), summary, |output| output.push_frame(&frame, request_id)),
+            _ => self.push_to_peer(number, to, summary, |output| output.push_frame(&frame, request_id)),
         }
     }
 
@@ -332,12 +332,12 @@ impl Server {
             && let Some((request_id, frame)) = side.relayed.pop_front()
         {
             let summary = FrameSummary::of(&frame, request_id);
-            self.push_to_peer((number, to), summary, |output| output.push_frame(&frame, request_id));
+            self.push_to_peer(number, to, summary, |output| output.push_frame(&frame, request_id));
         }
     }
 
     /// Appends a frame to the output of a connection with a peer.
-    fn push_to_peer(&mut self, (number, to): (u64, NodeId), summary: FrameSummary, push: impl FnOnce(&mut Output)) {
+    fn push_to_peer(&mut self, number: u64, to: NodeId, summary: FrameSummary, push: impl FnOnce(&mut Output)) {
         self.push(number, push);
         let place = self.place_of(number, |side| side.frames_out);
         let (Some(link), Some(_)) = (self.links.get(number), place) else {
@@ -358,12 +358,12 @@ impl Server {
     /// Sends a PING or a PONG. No injected fault drops it, and it takes the injected delay of both directions.
     pub(super) fn send_probe(&mut self, number: u64, to: NodeId, frame: Frame) {
         match self.gateway.faults().on_send(self.clock, to) {
-            Delivery::Delay(span) => self.delay_frame((number, to), 0, frame, 2 * span),
+            Delivery::Delay(span) => self.delay_frame(number, to, 0, frame, 2 * span),
             Delivery::Pass | Delivery::Drop => self.push_frame(number, 0, &frame),
         }
     }
 
-    fn delay_frame(&mut self, (link, to): (u64, NodeId), request_id: u64, frame: Frame, span: Duration) {
+    fn delay_frame(&mut self, link: u64, to: NodeId, request_id: u64, frame: Frame, span: Duration) {
         let summary = FrameSummary { delayed: span, ..FrameSummary::of(&frame, request_id) };
         let held = HeldFrame { link, to, summary, pieces: self.encode_once(request_id, frame) };
         self.delayed.hold(self.clock + span, Held::Out(Box::new(held)));
@@ -376,7 +376,7 @@ impl Server {
                 Some((_, Held::In(input))) => self.inputs.push(*input),
                 Some((_, Held::Out(held))) => {
                     let pieces = held.pieces;
-                    self.push_to_peer((held.link, held.to), held.summary, |output| output.push_all(pieces));
+                    self.push_to_peer(held.link, held.to, held.summary, |output| output.push_all(pieces));
                 }
                 None => return,
             }

@@ -204,7 +204,7 @@ impl Server {
         let listeners = Listeners::open(config, poll.registry())?;
 
         let new_front = |shared: &mut _| RedisFront::new(shared, Some(host::process_figures));
-        let mut gateway = Gateway::new(config.clone(), users, (seed, unix_us()), new_front);
+        let mut gateway = Gateway::new(config.clone(), users, seed, unix_us(), new_front);
         for (port, address) in listeners.addresses() {
             gateway.listening(port, address);
         }

@@ -100,7 +100,7 @@ impl Server {
                 Ok(Some((header, body))) => {
                     buffers.frame_taken();
                     side.frames_in += 1;
-                    self.on_frame((number, role), header, body, machine, now);
+                    self.on_frame(number, role, header, body, machine, now);
                 }
                 Ok(None) => {
                     buffers.settle(now, bytes_missing(&buffers.input));
@@ -145,7 +145,7 @@ impl Server {
     }
 
     /// Processes a frame that the role of the connection permits.
-    fn on_frame(&mut self, (number, role): (u64, Role), header: Header, body: Bytes, machine: &Machine, now: Time) {
+    fn on_frame(&mut self, number: u64, role: Role, header: Header, body: Bytes, machine: &Machine, now: Time) {
         let frame = match frame::decode(header, body) {
             Ok(frame) => frame,
             Err(error) => {
@@ -155,7 +155,6 @@ impl Server {
         };
 
         self.gateway.monitor().metrics.frame_in(frame.name());
-        let asked = (number, header.request_id);
         match frame {
             Frame::Ping { nonce } => match role {
                 Role::From(peer) => self.send_probe(number, peer, Frame::Pong { nonce }),
@@ -176,9 +175,11 @@ impl Server {
             | Frame::FreeMemory { .. }
             | Frame::Transfer(_)
             | Frame::Forward { .. }
-            | Frame::ForwardReply(_) => self.on_peer_frame((number, role), header.request_id, frame, now),
+            | Frame::ForwardReply(_) => self.on_peer_frame(number, role, header.request_id, frame, now),
             Frame::Debug { line } => {
-                self.with_node(machine, |gateway, node| gateway.on_peer_command(asked, &line, node, now));
+                self.with_node(machine, |gateway, node| {
+                    gateway.on_peer_command(number, header.request_id, &line, node, now)
+                });
             }
             Frame::Subscribers(report) => {
                 if let Some(peer) = role.peer() {
@@ -209,7 +210,7 @@ impl Server {
     }
 
     /// Logs a peer's frame, and makes it an input of the turn, unless an injected fault drops or delays it.
-    fn on_peer_frame(&mut self, (number, role): (u64, Role), request_id: u64, frame: Frame, now: Time) {
+    fn on_peer_frame(&mut self, number: u64, role: Role, request_id: u64, frame: Frame, now: Time) {
         let Some(from) = role.peer() else { return };
         let mut summary = FrameSummary {
             place: self.place_of(number, |side| side.frames_in),

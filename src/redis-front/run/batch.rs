@@ -415,7 +415,7 @@ impl Batch {
 
     fn on_version2(&mut self, answer: Answer, runner: &mut Runner, unix_ms: u64) -> BatchStep {
         let state = self.run.version2.as_mut().expect("it has made the request");
-        match state.receive(answer, (&self.run.program, self.run.part), runner) {
+        match state.receive(answer, &self.run.program, self.run.part, runner) {
             version2::Step::Ask(part, op) => self.ask_version2(part, op, unix_ms),
             version2::Step::Ended(outcomes) => {
                 let mut reply = Vec::new();

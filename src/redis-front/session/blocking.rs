@@ -106,7 +106,8 @@ impl Blocking {
     /// Blocks a command. Returns whether its first attempt is due now.
     pub(super) fn begin(
         &mut self,
-        (connection, db): (u64, u8),
+        connection: u64,
+        db: u8,
         command: RedisCommand,
         context: &mut ProcessorContext<'_>,
     ) -> bool {

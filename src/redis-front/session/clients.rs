@@ -144,7 +144,8 @@ impl Clients<'_> {
     pub(super) fn kill(
         &self,
         filter: &KillFilter,
-        (pipeline, replies): (&mut Pipeline, &mut Replies),
+        pipeline: &mut Pipeline,
+        replies: &mut Replies,
         context: &mut ProcessorContext<'_>,
     ) -> Result<Reply, Error> {
         let mut count = match self.kill_question(filter, context) {

@@ -149,12 +149,7 @@ impl Replies {
     }
 
     /// Ends all units with an error. The first `failed` of them get `error`, and the others get `rest`.
-    pub(super) fn fail(
-        &mut self,
-        mut failed: usize,
-        (error, rest): (Error, Error),
-        context: &mut ProcessorContext<'_>,
-    ) {
+    pub(super) fn fail(&mut self, mut failed: usize, error: Error, rest: Error, context: &mut ProcessorContext<'_>) {
         self.refused.clear();
         while let Some(pending) = self.pending.pop_front() {
             let reply = match pending {

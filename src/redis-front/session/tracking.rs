@@ -64,7 +64,8 @@ impl Tracking {
     /// Runs CLIENT TRACKING ON. `target` is the open connection that its REDIRECT names, which gets the invalidations.
     pub(super) fn turn_on(
         &mut self,
-        (connection, target): (u64, Option<u64>),
+        connection: u64,
+        target: Option<u64>,
         mut options: TrackingOptions,
         context: &mut ProcessorContext<'_>,
     ) -> Result<(), Error> {

@@ -20,7 +20,7 @@ fn node() -> Bench {
 }
 
 /// A client that has asked for this value, or by HTTP for a document, and whose socket is full.
-fn stalled(bench: &mut Bench, (port, connection): (Port, &str), value: &str) -> u64 {
+fn stalled(bench: &mut Bench, port: Port, connection: &str, value: &str) -> u64 {
     let id = bench.connect(port, "alice");
     if port == Port::Api {
         let head = format!("GET /v1/openapi.json HTTP/1.1\r\nHost: localhost\r\nConnection: {connection}\r\n\r\n");
@@ -38,7 +38,7 @@ fn stalled(bench: &mut Bench, (port, connection): (Port, &str), value: &str) -> 
 fn slow_reader_stays_while_memory_is_spare() {
     let dropped = READERS.into_iter().filter(|reader| {
         let mut bench = node();
-        let id = stalled(&mut bench, *reader, "blue");
+        let id = stalled(&mut bench, reader.0, reader.1, "blue");
         bench.hold(15 << 20);
         for _ in 0..10 {
             bench.pass(HOUR);
@@ -52,7 +52,7 @@ fn slow_reader_stays_while_memory_is_spare() {
 fn slow_reader_has_a_deadline_while_memory_is_short() {
     for reader in READERS {
         let mut bench = node();
-        let id = stalled(&mut bench, reader, "blue");
+        let id = stalled(&mut bench, reader.0, reader.1, "blue");
         bench.hold(16 << 20);
         let patience = REDIS_READER_PATIENCE * u32::from(reader.0 == Port::Redis);
         bench.pass(SLOW_READER_TIMEOUT + patience - Duration::from_millis(1));
@@ -69,7 +69,7 @@ fn slow_reader_has_a_deadline_while_memory_is_short() {
 fn later_shortage_ends_a_slow_reader() {
     for reader in READERS {
         let mut bench = node();
-        let id = stalled(&mut bench, reader, "blue");
+        let id = stalled(&mut bench, reader.0, reader.1, "blue");
         bench.pass(HOUR);
         bench.hold(16 << 20);
         bench.pass(SECOND);
@@ -82,7 +82,7 @@ fn later_shortage_ends_a_slow_reader() {
 fn slow_reader_that_stays_leaves_memory_for_the_replies_of_writes() {
     for unread_mib in [0, 8, 12, 15] {
         let mut bench = node();
-        let slow = stalled(&mut bench, (Port::Redis, ""), &"x".repeat(unread_mib << 20));
+        let slow = stalled(&mut bench, Port::Redis, "", &"x".repeat(unread_mib << 20));
         bench.pass(HOUR);
 
         assert!(!bench.gateway.is_lingering(slow), "{unread_mib} MiB");
@@ -104,10 +104,10 @@ fn reservations_for_the_replies_of_writes_are_bounded() {
 fn refused_reply_ends_a_slow_reader() {
     let mut bench = node();
     let value = "x".repeat(13 << 20);
-    let slow = stalled(&mut bench, (Port::Redis, ""), &value);
+    let slow = stalled(&mut bench, Port::Redis, "", &value);
     bench.pass(HOUR);
     assert!(!bench.gateway.is_lingering(slow));
-    let other = stalled(&mut bench, (Port::Redis, ""), &value);
+    let other = stalled(&mut bench, Port::Redis, "", &value);
     assert_eq!(bench.text(other), "");
     bench.pass(SECOND);
     assert!(bench.gateway.is_lingering(slow));
@@ -118,7 +118,7 @@ fn refused_request_ends_a_slow_reader() {
     // With 13 MiB unread, the node has memory for a request of up to 11 MiB.
     for (request_mib, is_refused) in [(10, false), (12, true)] {
         let mut bench = node();
-        let slow = stalled(&mut bench, (Port::Redis, ""), &"x".repeat(13 << 20));
+        let slow = stalled(&mut bench, Port::Redis, "", &"x".repeat(13 << 20));
         bench.pass(HOUR);
 
         let value = vec![0; request_mib << 20].into();

@@ -154,7 +154,8 @@ pub(super) fn remove_subkeys(
 pub(super) fn store(
     cx: &mut CommandContext<'_>,
     name: &Bytes,
-    (kind, event): (Kind, Event),
+    kind: Kind,
+    event: Event,
     count: usize,
     fill: &mut dyn FnMut(&mut CommandContext<'_>, &Key) -> Result<(), Error>,
 ) -> Result<Reply, Error> {

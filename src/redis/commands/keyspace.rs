@@ -101,7 +101,8 @@ fn randomkey(cx: &mut CommandContext<'_>, _: &[Bytes]) -> Result<Reply, Error> {
 /// The next keys with a prefix, with their types: at most `count` of them. `from` moves past them.
 fn chunk(
     cx: &mut CommandContext<'_>,
-    (db, prefix): (u8, &[u8]),
+    db: u8,
+    prefix: &[u8],
     from: &mut Vec<u8>,
     count: usize,
 ) -> Result<Vec<(Bytes, &'static str)>, Error> {
@@ -134,7 +135,7 @@ fn matches(
     let count = options.count as usize;
 
     let mut found = Items::new(cx);
-    while let keys @ [_, ..] = &chunk(cx, (cx.db, prefix), &mut from, count.min(CHUNK_KEYS) + 1)?[..] {
+    while let keys @ [_, ..] = &chunk(cx, cx.db, prefix, &mut from, count.min(CHUNK_KEYS) + 1)?[..] {
         for (name, kind) in keys {
             if found.len() == count {
                 return Ok((found, Some(name.clone())));
@@ -188,7 +189,7 @@ fn search(cx: &mut CommandContext<'_>, cursor: Cursor, prefix: &[u8], near: &[u8
     let mut must_wrap = !near.is_empty();
     // A short attempt never gives up: if it runs out of steps, the unit runs again with more.
     while cx.is_short_attempt() || has_budget(cx) {
-        let keys = chunk(cx, (cx.db, prefix), &mut from, CHUNK_KEYS)?;
+        let keys = chunk(cx, cx.db, prefix, &mut from, CHUNK_KEYS)?;
         for (name, _) in &keys {
             cx.spend(name.len() as u64 / 8)?;
             if let Some(start) = cursor.start_at(name) {
@@ -219,7 +220,7 @@ fn flush(cx: &mut CommandContext<'_>, args: &[Bytes], databases: std::ops::Range
 
     for db in databases {
         let mut from = Vec::new();
-        while let names @ [_, ..] = &chunk(cx, (db, b""), &mut from, CHUNK_KEYS)?[..] {
+        while let names @ [_, ..] = &chunk(cx, db, b"", &mut from, CHUNK_KEYS)?[..] {
             for (name, _) in names {
                 cx.emit(Effect::Remove { key: &database::stored_key(db, name) })?;
             }

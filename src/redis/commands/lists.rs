@@ -129,7 +129,7 @@ fn blocking_pop(cx: &mut CommandContext<'_>, args: &[Bytes], end: End) -> Result
     };
     let popped = pop_up_to(cx, &key, end, None)?;
     if let Reply::Bulk(element) = &popped {
-        receipts::issue(cx, (name, end), element, None)?;
+        receipts::issue(cx, name, end, element, None)?;
     }
     Ok(Reply::Array(vec![Reply::Bulk(name.clone()), popped]))
 }
@@ -145,7 +145,7 @@ fn blmove(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 fn blocking_move(cx: &mut CommandContext<'_>, args: &[Bytes], from: End, to: End) -> Result<Reply, Error> {
     let reply = move_element(cx, common::before_timeout(args)?, from, to)?;
     if let Reply::Bulk(element) = &reply {
-        receipts::issue(cx, (&args[0], from), element, Some(&args[1]))?;
+        receipts::issue(cx, &args[0], from, element, Some(&args[1]))?;
     }
     Ok(common::or_block(cx, args, reply))
 }

@@ -55,7 +55,8 @@ pub fn overdue(view: &mut dyn View, db: u8) -> Vec<Body> {
 /// Stores the receipt of a pop, if the program asks for one. The worker needs no right for that.
 pub(super) fn issue(
     cx: &mut CommandContext<'_>,
-    (list, end): (&[u8], End),
+    list: &[u8],
+    end: End,
     element: &Bytes,
     target: Option<&Bytes>,
 ) -> Result<(), Error> {

@@ -96,7 +96,7 @@ fn read(
     let mut next = ranks.start;
     for (subkey, value) in elements.ranks(ranks) {
         let (name, score) = if kind == Kind::SortedSet {
-            sorted_set::decode((subkey, value))
+            sorted_set::decode(subkey, value)
         } else {
             (subkey, 0.0)
         };

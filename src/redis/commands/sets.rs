@@ -171,7 +171,7 @@ fn combine(cx: &mut CommandContext<'_>, names: &[Bytes], operation: Operation) -
 fn store(cx: &mut CommandContext<'_>, args: &[Bytes], operation: Operation, event: Event) -> Result<Reply, Error> {
     let sets = open_all(cx, &args[1..])?;
     let members = operation(cx, &sets)?;
-    common::store(cx, &args[0], (Set, event), members.len(), &mut |cx, key| {
+    common::store(cx, &args[0], Set, event, members.len(), &mut |cx, key| {
         cx.insert_all(key, members.iter().map(|member| (member, b"")))
     })
 }

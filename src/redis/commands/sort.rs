@@ -111,7 +111,7 @@ fn sort(cx: &mut CommandContext<'_>, args: &[Bytes], may_store: bool) -> Result<
         return Ok(reply.into_array());
     };
 
-    common::store(cx, target, (Kind::List, Event::Sortstore), values.len(), &mut |cx, key| {
+    common::store(cx, target, Kind::List, Event::Sortstore, values.len(), &mut |cx, key| {
         cx.insert_all(key, (0..).map(list::nth).zip(values.iter().map(|value| value.as_deref().unwrap_or_default())))
     })
 }
@@ -123,10 +123,10 @@ fn page<'t>(
     elements: &'t Tree,
     options: &Options<'_>,
 ) -> Result<Vec<&'t [u8]>, Error> {
-    let item = |element: (&'t [u8], &'t [u8])| match kind {
-        Kind::List => element.1,
-        Kind::SortedSet => sorted_set::decode(element).0,
-        _ => element.0,
+    let item = |(subkey, value): (&'t [u8], &'t [u8])| match kind {
+        Kind::List => value,
+        Kind::SortedSet => sorted_set::decode(subkey, value).0,
+        _ => subkey,
     };
     // The items of a sorted set are the second half of its elements, its index by score.
     let item_ranks = elements.len() - kind.length(elements)..elements.len();

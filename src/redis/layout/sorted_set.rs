@@ -76,7 +76,7 @@ pub fn score_subkey(score: f64, member: &[u8]) -> Subkey {
 }
 
 /// The member and the score of an element of either index.
-pub fn decode<'a>((subkey, value): (&'a [u8], &[u8])) -> (&'a [u8], f64) {
+pub fn decode<'a>(subkey: &'a [u8], value: &[u8]) -> (&'a [u8], f64) {
     match subkey {
         [BY_SCORE, rest @ ..] => (rest.get(8..).unwrap_or_default(), decode_score(rest)),
         _ => (subkey.get(1..).unwrap_or_default(), decode_score(value)),
@@ -90,8 +90,8 @@ mod tests {
     #[test]
     fn a_member_of_any_length_comes_back_from_both_subkeys() {
         for member in (0..2 * SHORT_BYTES_MAX as u8).map(|length| Vec::from_iter(0..length)) {
-            assert_eq!(decode((&member_subkey(&member), &encode_score(1.5))), (&member[..], 1.5));
-            assert_eq!(decode((&score_subkey(1.5, &member), b"")), (&member[..], 1.5));
+            assert_eq!(decode(&member_subkey(&member), &encode_score(1.5)), (&member[..], 1.5));
+            assert_eq!(decode(&score_subkey(1.5, &member), b""), (&member[..], 1.5));
         }
     }
 

@@ -67,7 +67,8 @@ pub(super) fn interpreter(cx: &mut CommandContext<'_>) -> Result<Rc<Vm>, Error> 
 pub(super) fn load(
     cx: &mut CommandContext<'_>,
     vm: &Vm,
-    (chunk, hash): (Chunk, &str),
+    chunk: Chunk,
+    hash: &str,
     body: &[u8],
     flags: Flags,
 ) -> Result<Script, Error> {
@@ -95,10 +96,13 @@ pub(super) fn run(cx: &mut CommandContext<'_>, vm: &Vm, script: &Script, input: 
     let seed = cx.random() as u32;
 
     vm.meter.start(cx.steps_left(), cx.timer());
-    let memory @ (memory_bytes, _) = (memory_for(cx), cx.is_short_attempt());
+    let memory_bytes = memory_for(cx);
+    let is_short_attempt = cx.is_short_attempt();
     let mut host = Host { cx, is_read_only: script.flags.is_read_only, at_quota: script.flags.at_quota, charged: 0 };
     let mut words = convert::Words::default();
-    let ended = vm.run(&script.function, input, seed, memory, &mut |env, request| host.serve(env, request, &mut words));
+    let ended = vm.run(&script.function, input, seed, memory_bytes, is_short_attempt, &mut |env, request| {
+        host.serve(env, request, &mut words)
+    });
 
     let steps = vm.meter.total().saturating_sub(host.charged);
     cx.charge(steps);

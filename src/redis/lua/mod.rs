@@ -119,7 +119,7 @@ fn load(cx: &mut CommandContext<'_>, vm: &Vm, hash: &str, text: Option<&Bytes>) 
         return Err(cx.halt(context::Halt::NeedsScript(Bytes::copy_from_slice(hash.as_bytes()))));
     };
     let (flags, body) = shebang(text).inspect_err(|_| cx.charge(compile_steps(text)))?;
-    call::load(cx, vm, (Chunk::Script, hash), body, flags)
+    call::load(cx, vm, Chunk::Script, hash, body, flags)
 }
 
 fn run(

@@ -179,7 +179,8 @@ impl Vm {
         script: &Function,
         Input { function, keys, arguments }: Input<'_>,
         seed: u32,
-        (memory_bytes, is_short_attempt): (usize, bool),
+        memory_bytes: usize,
+        is_short_attempt: bool,
         host: &mut Host<'_>,
     ) -> Result<Ended, Failure> {
         let env = Env { lua: &self.lua, meter: &self.meter };

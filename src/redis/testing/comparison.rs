@@ -64,7 +64,7 @@ pub trait Comparison: Sized {
         cases.check_or_record(&redis, str::to_string);
         random.check_or_record(&redis, |_| {
             let sequences = Vec::from_iter((0..Self::CANDIDATES).map(Self::candidate));
-            selection(&sequences, (&synod, &redis), Self::matters, Self::RECORDED_REQUESTS)
+            selection(&sequences, &synod, &redis, Self::matters, Self::RECORDED_REQUESTS)
         });
     }
 

@@ -80,7 +80,8 @@ impl Recording {
 /// A request that shows nothing new is left out, unless it `matters` to later ones with its answer.
 pub(super) fn selection(
     sequences: &[Vec<String>],
-    (synod, redis): (&Section<'_>, &Section<'_>),
+    synod: &Section<'_>,
+    redis: &Section<'_>,
     matters: fn(&str, &str) -> bool,
     lines: usize,
 ) -> String {

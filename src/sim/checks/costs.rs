@@ -35,9 +35,12 @@ impl Costs {
     /// changed [`usage_of`] from `before` to `after`.
     pub(super) fn check(
         &mut self,
-        (slot, entry): (Slot, &Entry),
-        (commands, authors): (&[Command], &[Author]),
-        [before, after]: [(u64, u64); 2],
+        slot: Slot,
+        entry: &Entry,
+        commands: &[Command],
+        authors: &[Author],
+        before: (u64, u64),
+        after: (u64, u64),
     ) -> CheckResult {
         let Some(cost) = self.admitted.remove(&(slot, entry.crc)) else {
             return Ok(());

@@ -136,7 +136,8 @@ impl Elections {
     pub(super) fn check_proposal(
         &self,
         slot: Slot,
-        (ballot, quorum): (Ballot, usize),
+        ballot: Ballot,
+        quorum: usize,
         entry: &Entry,
         own: Option<(Ballot, u32)>,
     ) -> CheckResult {
@@ -174,7 +175,8 @@ impl Elections {
         &mut self,
         node: NodeId,
         note: &Note,
-        (now, local): (Time, Time),
+        now: Time,
+        local: Time,
         members: &Configurations,
     ) -> CheckResult {
         match note {
@@ -284,7 +286,7 @@ mod tests {
         elections.on_receive(NodeId(1), NodeId(2), &promise(ballot(3, 1), vec![accepted]));
         let own = Some((ballot(1, 1), old.crc));
         let judge =
-            |elections: &Elections, entry| elections.check_proposal(Slot(1), (ballot(3, 1), 2), entry, own).is_ok();
+            |elections: &Elections, entry| elections.check_proposal(Slot(1), ballot(3, 1), 2, entry, own).is_ok();
         assert!(judge(&elections, &new));
         assert!(!judge(&elections, &old), "2.2 is above 1.1");
         assert!(!judge(&elections, &mine), "the slot is not free");

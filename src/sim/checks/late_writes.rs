@@ -37,7 +37,9 @@ impl LateWrites {
     /// this request of bytes that arrived `age` ago.
     pub(crate) fn check(
         &self,
-        (port, request, age): (Port, &Request, Duration),
+        port: Port,
+        request: &Request,
+        age: Duration,
         machine: &Machine,
         local: Time,
     ) -> Result<(), Violation> {

@@ -16,7 +16,8 @@ impl Checks {
     /// Its disk does not prove the message.
     pub(crate) fn on_send(
         &mut self,
-        (node, to): (NodeId, NodeId),
+        node: NodeId,
+        to: NodeId,
         message: &Message,
         now: Time,
         is_synced: bool,
@@ -92,7 +93,7 @@ impl Checks {
             }
             Message::Accept { ballot, slot, chosen_upto, entry, .. } => {
                 self.time.on_entry(*slot, entry, now);
-                self.check_upgrade(node, (*ballot, *slot), entry, now)?;
+                self.check_upgrade(node, *ballot, *slot, entry, now)?;
                 self.check_proposal(node, *slot, *ballot, entry)?;
                 self.check_watermark(node, message, *chosen_upto)
             }
@@ -194,7 +195,7 @@ impl Checks {
         // ballot has replaced the one that it knew in phase 1.
         if own.is_none_or(|(accepted_at, _)| accepted_at < ballot) {
             let quorum = self.configurations.quorum(ballot);
-            self.unless_ignored(self.elections.check_proposal(slot, (ballot, quorum), entry, own))?;
+            self.unless_ignored(self.elections.check_proposal(slot, ballot, quorum, entry, own))?;
         }
 
         match self.chosen(slot) {
@@ -226,7 +227,7 @@ impl Checks {
     /// The note accuses a peer without a reason, or reports an election that should not have happened.
     pub(crate) fn on_note(&mut self, node: NodeId, note: &Note, now: Time, local: Time) -> CheckResult {
         if let Note::Paxos(note) = note {
-            self.elections.on_note(node, note, (now, local), &self.configurations)?;
+            self.elections.on_note(node, note, now, local, &self.configurations)?;
         }
 
         let accuses = matches!(note, Note::Paxos(paxos::Note::VoteMissing { .. }) | Note::LostMemory { .. });

@@ -167,7 +167,7 @@ impl Checks {
             let is_void = !self.expected.begin(slot, *stamp, content);
             let mut created = None;
             if !is_void {
-                match self.time.begin_entry(&self.reference, (entry, *stamp), content) {
+                match self.time.begin_entry(&self.reference, entry, *stamp, content) {
                     Ok(time) => created = time,
                     Err(violation) => self.report(violation.rule, violation.text)?,
                 }
@@ -226,7 +226,7 @@ impl Checks {
 
                 self.operations.runs(slot, command)?;
                 if let Some(created) = created {
-                    self.time.on_write(slot, (command, created), &self.expected)?;
+                    self.time.on_write(slot, command, created, &self.expected)?;
                 }
             }
 
@@ -246,12 +246,8 @@ impl Checks {
                 return fail("lease-ends-whole", format!("slot {slot} leaves {found} leases, it should be {expected}"));
             }
 
-            self.quota.check(slot, entry, excess, (data_before, data_bytes(&self.reference)))?;
-            self.costs.check(
-                (slot, entry),
-                (content.commands(), content.authors()),
-                [before, usage_of(&self.reference)],
-            )?;
+            self.quota.check(slot, entry, excess, data_before, data_bytes(&self.reference))?;
+            self.costs.check(slot, entry, content.commands(), content.authors(), before, usage_of(&self.reference))?;
         }
         Ok(())
     }
@@ -277,7 +273,7 @@ impl Checks {
 
         let kept = node.process.as_ref().map(|process| process.turn.storage_status().snapshots.kept);
         let kept = kept.unwrap_or_default();
-        let most = self.directory_bytes_max(node.id, &kept, (node.segment_bytes.into(), node.snapshot_bytes));
+        let most = self.directory_bytes_max(node.id, &kept, node.segment_bytes.into(), node.snapshot_bytes);
 
         if bytes <= most + spare_excess(&files, &kept) {
             return Ok(());
@@ -296,7 +292,8 @@ impl Checks {
         &self,
         node: NodeId,
         kept: &[SnapshotInfo],
-        (segment_bytes, snapshot_bytes): (u64, u64),
+        segment_bytes: u64,
+        snapshot_bytes: u64,
     ) -> u64 {
         let disk = &self.disks[usize::from(node.0) - 1];
         let between = snapshot_bytes.max(4 * segment_bytes);

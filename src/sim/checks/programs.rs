@@ -33,8 +33,9 @@ impl Programs {
     pub(super) fn on_request(&mut self, request: &Request) {
         if let (Some(writer), Some(Op::Program(program))) = (request.writer(), request.op.write()) {
             let program = Program::decode(program).expect("a node has encoded it");
-            self.scripts
-                .extend(program.scripts.iter().filter(|entry| ReceiptRequest::decode(entry).is_none()).cloned());
+            self.scripts.extend(
+                program.scripts.iter().filter(|(hash, text)| ReceiptRequest::decode(hash, text).is_none()).cloned(),
+            );
             self.sent.insert(name_of(writer, request.number), program);
         }
     }
@@ -76,7 +77,7 @@ impl Programs {
         // An older leader ignores the request for a receipt.
         let has_receipt =
             effects.iter().any(|effect| effect.changed_key().is_some_and(|key| key.ends_with(&receipts::KEY)));
-        program.scripts.retain(|entry| has_receipt && ReceiptRequest::decode(entry).is_some());
+        program.scripts.retain(|(hash, text)| has_receipt && ReceiptRequest::decode(hash, text).is_some());
         program.scripts.extend(self.scripts.clone());
 
         let mut view = PlainView::new(before, version, Terms::seed_of(command));

@@ -76,7 +76,8 @@ fn a_node_with_an_old_copy_may_campaign_at_a_used_ballot_but_not_lead_at_it() {
 }
 
 /// Segment size and log growth between two snapshots, both small.
-const SIZES: (u64, u64) = (1 << 14, 1 << 11);
+const SEGMENT_BYTES: u64 = 1 << 14;
+const SNAPSHOT_BYTES: u64 = 1 << 11;
 
 fn kept(slots: [u64; 2]) -> [SnapshotInfo; 2] {
     slots.map(|slot| SnapshotInfo { slot: Slot(slot), bytes: 1_000, content: 0, at: None })
@@ -84,7 +85,7 @@ fn kept(slots: [u64; 2]) -> [SnapshotInfo; 2] {
 
 /// The largest allowed directory with snapshots of these slots.
 fn most(checks: &Checks, slots: [u64; 2]) -> u64 {
-    checks.directory_bytes_max(NODE, &kept(slots), SIZES)
+    checks.directory_bytes_max(NODE, &kept(slots), SEGMENT_BYTES, SNAPSHOT_BYTES)
 }
 
 fn votes(checks: &mut Checks, slots: impl Iterator<Item = u64>) {

@@ -129,7 +129,8 @@ impl TimeCheck {
     pub(super) fn begin_entry(
         &mut self,
         before: &State,
-        (entry, stamp): (&Entry, Stamp),
+        entry: &Entry,
+        stamp: Stamp,
         content: &EntryContent,
     ) -> Result<Option<Time>, Violation> {
         let slot = before.applied().next();
@@ -190,12 +191,7 @@ impl TimeCheck {
 
     /// Checks that a write does not run after a read has shown it as missing for good, and notes the TTLs that it sets.
     /// The write has just run for the first time, in an entry that was created at `created`.
-    pub(super) fn on_write(
-        &mut self,
-        slot: Slot,
-        (command, created): (&Command, Time),
-        after: &Expected,
-    ) -> CheckResult {
+    pub(super) fn on_write(&mut self, slot: Slot, command: &Command, created: Time, after: &Expected) -> CheckResult {
         let Some((arrived, last)) = self.writes.get(&name_of(command.writer, command.number)).copied() else {
             return Ok(());
         };
@@ -214,14 +210,14 @@ impl TimeCheck {
 
         // The promises about real time hold only from the first barrier of version 3 on.
         if !self.barriers.is_empty() {
-            self.note_lifetimes(slot, &command.op, (arrived, created), after);
+            self.note_lifetimes(slot, &command.op, arrived, created, after);
         }
         Ok(())
     }
 
     /// Records, for each key and lease with a TTL that `op` has written, until when it must live and by when it must be
     /// gone.
-    fn note_lifetimes(&mut self, slot: Slot, op: &Op, (arrived, created): (Time, Time), after: &Expected) {
+    fn note_lifetimes(&mut self, slot: Slot, op: &Op, arrived: Time, created: Time, after: &Expected) {
         let (is_conditional, keys) = match op {
             Op::Effects(effects) => {
                 let keys = effects.iter().filter_map(|effect| effect.changed_key());

@@ -61,7 +61,8 @@ impl Checks {
     pub(super) fn check_upgrade(
         &self,
         leader: NodeId,
-        (ballot, slot): (Ballot, Slot),
+        ballot: Ballot,
+        slot: Slot,
         entry: &Entry,
         now: Time,
     ) -> CheckResult {

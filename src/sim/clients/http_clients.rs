@@ -137,7 +137,7 @@ impl HttpClients {
         }
 
         let node = self.get(client).node;
-        cluster.connect(client, node, (node, Port::Api));
+        cluster.connect(client, node, node, Port::Api);
         self.set_timer(cluster, client, DIAL_TIMEOUT, true);
     }
 

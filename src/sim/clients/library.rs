@@ -143,7 +143,7 @@ impl Library {
             match effect {
                 Effect::Connect { endpoint } => {
                     let node = cluster.clients[client].node_of(endpoint);
-                    cluster.connect(client, endpoint, (node, Port::Binary));
+                    cluster.connect(client, endpoint, node, Port::Binary);
                 }
                 Effect::Send { endpoint, request_id, frame } => {
                     self.client_sends(cluster, client, endpoint, request_id, &frame);
@@ -204,7 +204,7 @@ impl Library {
     ) -> Result<usize, Violation> {
         let (lane, op) = cluster.clients[client].ended(token, end);
         if let Some(op) = &op {
-            self.check_outcome(cluster, (client, lane), token, op, end)?;
+            self.check_outcome(cluster, client, lane, token, op, end)?;
         }
 
         cluster.log_at(Host::Client(client), || format!("is told on lane {lane}: {}", narrate::operation_end(end)));
@@ -235,7 +235,8 @@ impl Library {
     fn check_outcome(
         &mut self,
         cluster: &mut Cluster,
-        (client, lane): (usize, usize),
+        client: usize,
+        lane: usize,
         token: u64,
         op: &RequestOp,
         end: &OperationEnd,

@@ -358,7 +358,7 @@ impl RedisClients {
 
         state.cache = (state.index == CACHING_CLIENT).then(Cache::default);
         let node = state.node;
-        cluster.connect(client, node, (node, Port::Redis));
+        cluster.connect(client, node, node, Port::Redis);
         self.set_timer(cluster, client, DIAL_TIMEOUT, Timer::DialTimeout);
         Ok(())
     }

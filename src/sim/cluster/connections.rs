@@ -61,10 +61,10 @@ pub(crate) fn shown_by(dialler: Host) -> Channel {
 
 impl Cluster {
     /// A client dials a port of a node.
-    pub(crate) fn connect(&mut self, client: usize, endpoint: usize, to: (usize, Port)) -> u64 {
+    pub(crate) fn connect(&mut self, client: usize, endpoint: usize, node: usize, port: Port) -> u64 {
         let connection = self.shared.next_connection();
         self.clients[client].connections.insert(endpoint, connection);
-        self.dial(connection, Host::Client(client), to, self.now);
+        self.dial(connection, Host::Client(client), node, port, self.now);
         connection
     }
 
@@ -87,7 +87,7 @@ impl Cluster {
         self.clients[client].connections.values().next().copied()
     }
 
-    pub(crate) fn dial(&mut self, connection: u64, dialler: Host, (acceptor, port): (usize, Port), at: Time) {
+    pub(crate) fn dial(&mut self, connection: u64, dialler: Host, acceptor: usize, port: Port, at: Time) {
         let made = Connection {
             dialler,
             acceptor,
@@ -97,7 +97,7 @@ impl Cluster {
             has_gap: [false; 2],
         };
         self.connections.insert(connection, made);
-        let at = at + self.network.delay((dialler, Host::Node(acceptor)));
+        let at = at + self.network.delay(dialler, Host::Node(acceptor));
         self.queue.push(at, Event::Connect(connection));
     }
 
@@ -120,7 +120,7 @@ impl Cluster {
 
         // If the bandwidth between nodes is limited, the frame occupies its direction of the connection while it is
         // transmitted.
-        if is_between_nodes && let Some(time) = self.network.transmit((from, to), bytes.len()) {
+        if is_between_nodes && let Some(time) = self.network.transmit(from, to, bytes.len()) {
             link.stall(to_acceptor, at.max(link.stalled_until[usize::from(!to_acceptor)]) + time);
         }
         let free_at = at.max(link.stalled_until[usize::from(!to_acceptor)]);
@@ -158,14 +158,14 @@ impl Cluster {
         // The random faults of the network only delay HELLOs and frames between a client and a node. They may also
         // lose, duplicate or reorder other frames.
         let Some(frame_type) = frame_type.filter(|frame_type| *frame_type != FrameType::Hello) else {
-            let arrives_at = arrives(self.network.delay((from, to)), false);
+            let arrives_at = arrives(self.network.delay(from, to), false);
             let frame = Event::Frame { connection, to_acceptor, bytes, sent: at };
             self.queue.push(arrives_at, frame);
             return;
         };
 
         let counts = &mut self.shared.counts.borrow_mut();
-        let mut delivery = self.network.delivery((from, to), frame_type, counts);
+        let mut delivery = self.network.delivery(from, to, frame_type, counts);
         if let (Host::Node(sender), None) = (from, &self.liveness_phase)
             && self.gap.loses(sender, &bytes, at)
         {
@@ -194,7 +194,7 @@ impl Cluster {
         // After all frames that were sent before.
         let last = link.last[usize::from(!to_acceptor)].max(link.stalled_until[usize::from(!to_acceptor)]);
         let other = if to_acceptor { Host::Node(link.acceptor) } else { link.dialler };
-        let at = (at + self.network.delay((end, other))).max(last);
+        let at = (at + self.network.delay(end, other)).max(last);
         self.queue.push(at, Event::Closed { connection, to_acceptor });
     }
 
@@ -240,7 +240,7 @@ impl Cluster {
             None => true,
         };
 
-        let at = self.now + self.network.delay((Host::Node(acceptor), dialler));
+        let at = self.now + self.network.delay(Host::Node(acceptor), dialler);
         self.queue.push(at, Event::Connected { connection, refused });
     }
 
@@ -273,7 +273,7 @@ impl Cluster {
 
     /// Delivers a frame at the end of its transit, unless its receiver is cut off, has no power or has closed the
     /// connection.
-    pub(crate) fn on_frame(&mut self, (connection, to_acceptor): (u64, bool), bytes: Bytes, sent: Time) -> Delivered {
+    pub(crate) fn on_frame(&mut self, connection: u64, to_acceptor: bool, bytes: Bytes, sent: Time) -> Delivered {
         let Some((from, to)) = self.ends(connection, to_acceptor) else {
             return Ok(None);
         };

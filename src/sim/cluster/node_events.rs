@@ -171,7 +171,7 @@ impl Cluster {
             match out {
                 Out::Dial(connection, peer) => {
                     let acceptor = self.node_at_address_of(usize::from(peer.0) - 1, node);
-                    self.dial(connection, Host::Node(node), (acceptor, Port::Binary), at);
+                    self.dial(connection, Host::Node(node), acceptor, Port::Binary, at);
                 }
                 Out::Frame(connection, bytes) => match self.taps.get_mut(&connection) {
                     Some(tap) => tap.extend_from_slice(&bytes),

@@ -106,8 +106,8 @@ pub(crate) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
             let mut rng = prng.stream(Stream::Node, id.0.into(), 0);
             let clock = Clock::new(Time::ZERO, Time(rng.u64(0..1 << 40)), 0);
             let disk = SimDisk::new(rng.u64(..)).named(&id.to_string());
-            let clocks = (clock, Clock::new(Time::ZERO, Time(rng.u64(0..1 << 40)), 0));
-            let mut node = SimNode::new(settings, (segment_bytes, snapshot_bytes, pace), clocks, disk);
+            let boottime = Clock::new(Time::ZERO, Time(rng.u64(0..1 << 40)), 0);
+            let mut node = SimNode::new(settings, segment_bytes, snapshot_bytes, pace, clock, boottime, disk);
             node.never_blocks = never_blocks;
             node.usual_speed = usual_speed;
             node.speed = usual_speed;

@@ -28,7 +28,8 @@ const OLD_VERSION: u16 = 0;
 pub(crate) fn greet_badly(
     cluster: &mut Cluster,
     kind: Fault,
-    (node, other): (usize, usize),
+    node: usize,
+    other: usize,
     rng: &mut Rng,
 ) -> Result<(), Violation> {
     let now = cluster.now;

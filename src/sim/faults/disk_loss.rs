@@ -291,7 +291,7 @@ mod tests {
         let disk = SimDisk::new(1);
         disk.create("well").expect("the disk has no faults");
         let settings = Settings::new(NodeId(1), vec![NodeId(1)]);
-        SimNode::new(settings, (1 << 14, 1 << 11, Pace::default()), (clock, clock), disk)
+        SimNode::new(settings, 1 << 14, 1 << 11, Pace::default(), clock, clock, disk)
     }
 
     #[test]

@@ -160,7 +160,7 @@ impl Nemesis {
                 }
             }
             Fault::WrongCluster | Fault::OldVersion | Fault::RepeatedHello | Fault::CutOffHello | Fault::Impostor => {
-                bad_hello::greet_badly(cluster, kind, (node, other), rng)?;
+                bad_hello::greet_badly(cluster, kind, node, other, rng)?;
             }
             Fault::RestartAround => restart_around_leader(cluster, rng),
             // With a broken rule, the fault always takes the form in the next arm, which the lessons need.

@@ -411,17 +411,17 @@ impl SimEnvironment {
             }
             Arrival::Frame(connection, bytes) => match self.gateway.port(connection) {
                 Some(port) => {
-                    self.take_client_bytes((connection, port), bytes, at, machine, inputs);
+                    self.take_client_bytes(connection, port, bytes, at, machine, inputs);
                     for input in inputs[first..].iter().filter_map(TurnInput::as_machine) {
                         if let Input::Client { id, request } = input
                             && id.connection == connection
                         {
                             let age = self.now.since(at);
-                            self.report(self.gateway.late_writes.check((port, request, age), machine, local));
+                            self.report(self.gateway.late_writes.check(port, request, age, machine, local));
                         }
                     }
                 }
-                None => self.take_frames((connection, bytes), at, machine, inputs),
+                None => self.take_frames(connection, bytes, at, machine, inputs),
             },
             Arrival::Closed(connection) => {
                 self.gateway.closed(connection, local);
@@ -445,13 +445,7 @@ impl SimEnvironment {
     }
 
     /// Handles bytes on a connection that the gateway does not own: frames of a peer, or the HELLO of a client.
-    fn take_frames(
-        &mut self,
-        (connection, bytes): (u64, Bytes),
-        at: Time,
-        machine: &Machine,
-        inputs: &mut Vec<TurnInput>,
-    ) {
+    fn take_frames(&mut self, connection: u64, bytes: Bytes, at: Time, machine: &Machine, inputs: &mut Vec<TurnInput>) {
         let local = self.local();
         self.sockets.receive(local, connection, bytes);
         while let Some((role, request_id, frame)) =
@@ -479,7 +473,7 @@ impl SimEnvironment {
                         }
                         Frame::Debug { line } => {
                             self.shared.counts.borrow_mut().mark("questions of peers");
-                            gateway.on_peer_command((connection, request_id), &line, &node, local);
+                            gateway.on_peer_command(connection, request_id, &line, &node, local);
                         }
                         Frame::DebugReply { text } => gateway.on_peer_answer(from, request_id, text),
                         frame => inputs.extend(role.peer_input(request_id, frame)),
@@ -488,7 +482,7 @@ impl SimEnvironment {
                 (None, Frame::Hello(hello)) => {
                     let (channel, rest) = self.sockets.release(connection).expect("it has just sent a frame");
                     self.gateway.adopt(connection, channel, &hello, local);
-                    self.take_client_bytes((connection, Port::Binary), rest.freeze(), at, machine, inputs);
+                    self.take_client_bytes(connection, Port::Binary, rest.freeze(), at, machine, inputs);
                 }
                 (None, frame) => unreachable!("{} before the handshake", frame.name()),
             }
@@ -524,7 +518,8 @@ impl SimEnvironment {
     /// Passes the bytes of a client to the gateway, unless they hold a request that this node's build does not know.
     fn take_client_bytes(
         &mut self,
-        (connection, port): (u64, Port),
+        connection: u64,
+        port: Port,
         bytes: Bytes,
         at: Time,
         machine: &Machine,
@@ -625,7 +620,7 @@ impl Environment<SimFile> for SimEnvironment {
             Frame::Paxos(message) => {
                 let is_synced = self.syncs.is_log_synced();
                 let mut checks = self.shared.checks.borrow_mut();
-                checks.on_send((self.node, to), message, self.now, is_synced)
+                checks.on_send(self.node, to, message, self.now, is_synced)
             }
             _ => Ok(()),
         };

@@ -75,7 +75,7 @@ impl SimGateway {
         let buffer_bytes = config.buffer_bytes;
         let first_reply_bytes = FIRST_REPLY_BYTES[seed as usize % FIRST_REPLY_BYTES.len()];
         let late_writes = LateWrites::new(config.request_timeout);
-        let mut gateway = Gateway::new(config, None, (secret, 0), |shared| RedisFront::new(shared, None));
+        let mut gateway = Gateway::new(config, None, secret, 0, |shared| RedisFront::new(shared, None));
         gateway.budget().scale_down(buffer_bytes, first_reply_bytes);
         SimGateway {
             late_writes,
@@ -155,7 +155,7 @@ impl SimGateway {
 
     /// A connection to another port than the binary one was accepted. If that port is closed, the client gets a reset.
     pub(crate) fn open(&mut self, id: u64, port: Port, channel: Channel, now: Time) {
-        if !self.closed_ports.contains(&port) && self.gateway.open((id, REMOTE, None), port, true, now).is_ok() {
+        if !self.closed_ports.contains(&port) && self.gateway.open(id, REMOTE, None, port, true, now).is_ok() {
             self.gateway.secured(id, channel.name().cloned());
             let unread = BytesMut::new();
             self.sockets.insert(id, Socket { port, unread });

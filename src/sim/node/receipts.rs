@@ -30,7 +30,7 @@ struct BeforeReceipts(Box<dyn Executor>);
 impl Executor for BeforeReceipts {
     fn run(&mut self, program: &Bytes, view: &mut dyn View) -> Option<Vec<u8>> {
         let mut program = Program::decode(program).expect("a node has encoded it");
-        program.scripts.retain(|entry| ReceiptRequest::decode(entry).is_none());
+        program.scripts.retain(|(hash, text)| ReceiptRequest::decode(hash, text).is_none());
         for unit in &mut program.units {
             if let Body::Transaction { commands, .. } = &mut unit.body {
                 let requeues = commands.iter_mut().filter(|words| words[0] == receipts::REQUEUE.name);

@@ -12,8 +12,9 @@ fn started() -> SimNode {
     let pace = Pace { bytes_per_second: 1 << 22, rest: Duration::from_millis(1) };
     let clock = Clock::new(Time::ZERO, Time::ZERO, 0);
     let settings = Settings::new(NodeId(1), vec![NodeId(1)]);
-    let sizes = (1 << 14, 1 << 11, pace);
-    let mut node = SimNode::new(settings, sizes, (clock, clock), SimDisk::new(1));
+    let segment_bytes = 1 << 14;
+    let snapshot_bytes = 1 << 11;
+    let mut node = SimNode::new(settings, segment_bytes, snapshot_bytes, pace, clock, clock, SimDisk::new(1));
     let shared = Shared::new(Checks::new(1), Transcript::default());
     assert_eq!(node.start(Time::ZERO, 1, &shared), Ok(None));
     node

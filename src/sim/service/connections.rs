@@ -12,7 +12,7 @@ pub(super) const MOMENT: Duration = Duration::from_millis(5);
 /// Opens a connection. It can be used after a [`MOMENT`].
 pub(super) fn connect(cluster: &mut Cluster, host: usize, node: usize, port: Port) -> u64 {
     let endpoint = cluster.shared.numbers.get() as usize; // no other connection has it
-    let connection = cluster.connect(host, endpoint, (node, port));
+    let connection = cluster.connect(host, endpoint, node, port);
     cluster.sockets.insert(connection, Vec::new());
     connection
 }

@@ -95,7 +95,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
         Ok(to) => to,
         Err(error) => return show_read_error(global, error),
     };
-    let (steps, lost_up_to) = match read_steps(global, &mut client, (args, to), &range) {
+    let (steps, lost_up_to) = match read_steps(global, &mut client, args, to, &range) {
         Ok(read) => read?,
         Err(error) => {
             let is_forbidden =
@@ -163,7 +163,8 @@ type Steps = (Vec<Step>, Option<u64>);
 fn read_steps(
     global: &Global,
     client: &mut Client,
-    (args, to): (&UndoArgs, Option<u64>),
+    args: &UndoArgs,
+    to: Option<u64>,
     range: &Range,
 ) -> Result<CliResult<Steps>, Error> {
     let end = client.revision()?;
@@ -198,7 +199,7 @@ fn plan_steps(
     [after, last, end]: [u64; 3],
 ) -> Result<Vec<Step>, Error> {
     let mut plan = Plan::default();
-    each_change(global, client, range, (after, last), &mut |change| {
+    each_change(global, client, range, after, last, &mut |change| {
         let is_named = args.to.is_some() || args.revisions.iter().any(|span| span.contains(change.change.revision));
         let is_undone = is_named && change.is_by(args.user.as_deref());
         plan.add(change, is_undone);
@@ -209,7 +210,7 @@ fn plan_steps(
     if last < end
         && let Some(range) = plan.range()
     {
-        each_change(global, client, &range, (last, end), &mut |change| {
+        each_change(global, client, &range, last, end, &mut |change| {
             plan.add(change, false);
             Ok(())
         })?;

@@ -33,7 +33,8 @@ impl Burst {
     pub(super) fn gather(
         &mut self,
         backlog: &Backlog,
-        (quiet, wait): (Duration, Duration),
+        quiet: Duration,
+        wait: Duration,
         is_stopped: impl Fn() -> bool,
     ) -> Result<(), Error> {
         let latest = boottime().saturating_add(quiet.saturating_mul(QUIET_TIMES_MAX));
@@ -70,7 +71,7 @@ mod tests {
         let quiet = Duration::from_millis(20);
         let begun = boottime();
         let is_late = || boottime() - begun > Duration::from_secs(120);
-        burst.gather(&backlog, (quiet, quiet), is_late).unwrap();
+        burst.gather(&backlog, quiet, quiet, is_late).unwrap();
         assert!(!is_late());
         assert_eq!((burst.first_revision, burst.count), (1, burst.last.revision));
     }

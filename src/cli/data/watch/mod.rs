@@ -176,7 +176,7 @@ impl Sink<'_> {
         client: &Client,
     ) -> CliResult<Option<Exit>> {
         let mut burst = Burst::of(change);
-        let gather = |quiet| burst.gather(backlog, (quiet, LOOK), || client.is_interrupted());
+        let gather = |quiet| burst.gather(backlog, quiet, LOOK, || client.is_interrupted());
         let ended = self.quiet().map(gather).and_then(Result::err);
         if client.is_interrupted() {
             return Ok(None);

@@ -402,7 +402,7 @@ impl Merger {
             version = page.version;
             let length = page.elements.len() as u64;
             if page.kind == EXPIRING_HASH {
-                page.elements = page.elements.iter().filter_map(without_ttl).collect();
+                page.elements = page.elements.iter().filter_map(|(field, paged)| without_ttl(field, paged)).collect();
             }
 
             let place = page.elements.partition_point(|(other, _)| other[..] < *subkey) as u64;
@@ -430,7 +430,7 @@ struct LivePage {
 }
 
 /// A field in the page of a hash with TTLs, and its value. `None`: it has expired.
-fn without_ttl((field, paged): &(Bytes, Bytes)) -> Option<(Bytes, Bytes)> {
+fn without_ttl(field: &Bytes, paged: &Bytes) -> Option<(Bytes, Bytes)> {
     let PagedField::Present(value, _) = PagedField::decode(paged) else { return None };
     Some((field.clone(), paged.slice_ref(value)))
 }

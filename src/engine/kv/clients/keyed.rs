@@ -60,7 +60,8 @@ impl ClientRecords {
     /// Decides whether a keyed write is new, a repeat, or refused.
     pub(super) fn admit_keyed(
         &mut self,
-        (id, until): (u128, LogTime),
+        id: u128,
+        until: LogTime,
         number: u64,
         slot: Slot,
         now: LogTime,
@@ -118,7 +119,7 @@ mod tests {
     const REUSED: Applied = Applied::Refused(Refusal::NumberReused);
 
     /// Applies a write of client 1 that may run for another second.
-    fn apply(log: &mut ClientLog, (number, low): (u64, u64), op: Op) -> Applied {
+    fn apply(log: &mut ClientLog, number: u64, low: u64, op: Op) -> Applied {
         let id = 1;
         let valid_until = LogTime(log.now.0 + 1000);
         let writer = Writer::Client { id, valid_until };
@@ -128,28 +129,28 @@ mod tests {
     #[test]
     fn a_key_gives_its_first_reply_for_a_minute_and_is_then_forgotten() {
         let mut log = ClientLog::new();
-        let first = apply(&mut log, (1 << 60, 0), put("k", "a"));
+        let first = apply(&mut log, 1 << 60, 0, put("k", "a"));
         log.now.0 += KEY_KEPT_MS + GRACE_MS;
-        assert_eq!(apply(&mut log, (1 << 60, 0), put("k", "a")), first);
-        assert_eq!(apply(&mut log, (7, 0), put("k", "b")), REUSED);
+        assert_eq!(apply(&mut log, 1 << 60, 0, put("k", "a")), first);
+        assert_eq!(apply(&mut log, 7, 0, put("k", "b")), REUSED);
         assert_eq!(log.state.revision(), 1);
         log.now.0 += GROUP_MS + 1;
         log.entry(&[]);
         assert_eq!((log.state.clients().len(), log.state.clients().bytes()), (0, 0));
         assert_eq!(log.state.clients().content(), 0);
-        assert!(matches!(apply(&mut log, (7, 0), put("k", "b")), Applied::Done(_)));
+        assert!(matches!(apply(&mut log, 7, 0, put("k", "b")), Applied::Done(_)));
     }
 
     #[test]
     fn an_ordinary_client_can_neither_read_nor_drop_nor_supply_the_reply() {
         let mut log = ClientLog::new();
-        let first = apply(&mut log, (7, 0), put("k", "a"));
-        assert_eq!(apply(&mut log, (7, 7), Op::Settle), REUSED);
-        assert_eq!(apply(&mut log, (8, 8), put("k", "b")), REUSED);
-        assert_eq!(apply(&mut log, (7, 0), put("k", "a")), first);
+        let first = apply(&mut log, 7, 0, put("k", "a"));
+        assert_eq!(apply(&mut log, 7, 7, Op::Settle), REUSED);
+        assert_eq!(apply(&mut log, 8, 8, put("k", "b")), REUSED);
+        assert_eq!(apply(&mut log, 7, 0, put("k", "a")), first);
 
         let mut log = ClientLog::new();
-        apply(&mut log, (7, 7), put("other", "b"));
-        assert_eq!(apply(&mut log, (7, 0), put("k", "a")), REUSED);
+        apply(&mut log, 7, 7, put("other", "b"));
+        assert_eq!(apply(&mut log, 7, 0, put("k", "a")), REUSED);
     }
 }

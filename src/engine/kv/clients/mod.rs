@@ -141,7 +141,7 @@ impl ClientRecords {
         rules: Rules,
     ) -> Admission<'_> {
         if command.is_keyed() {
-            return self.admit_keyed((id, until), command.number, slot, now, rules);
+            return self.admit_keyed(id, until, command.number, slot, now, rules);
         }
 
         let is_full = self.bytes() >= REPLIES_BYTES_MAX && !matches!(command.op, Op::Settle);
@@ -195,7 +195,7 @@ impl ClientRecords {
     }
 
     /// Whether [`ClientRecords::admit`] would not run this number at `now` or later: it has run, is settled, or is too late.
-    pub(crate) fn is_decided(&self, (id, until): (u128, LogTime), number: u64, now: LogTime) -> bool {
+    pub(crate) fn is_decided(&self, id: u128, until: LogTime, number: u64, now: LogTime) -> bool {
         let replies = self.replies_of(id);
         now > until || replies.is_some_and(|replies| number < replies.low() || replies.find(number).is_some())
     }
@@ -295,7 +295,7 @@ impl ClientRecords {
 
     /// Loads a cached reply of client `id`. Returns false if the client cannot have it.
     pub(super) fn load_reply(&mut self, id: u128, number: u64, until: LogTime, done: Done) -> bool {
-        self.records.load_reply(id, number, (Mark::ValidUntil(until), done), &mut self.holdings)
+        self.records.load_reply(id, number, Mark::ValidUntil(until), done, &mut self.holdings)
     }
 
     pub(super) fn load_owner(&mut self, id: u128, owner: UserNumber) {

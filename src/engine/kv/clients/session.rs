@@ -309,7 +309,7 @@ impl Sessions {
 
     /// Loads a cached reply of session `id`. Returns false if the session cannot have it.
     pub(in crate::kv) fn load_reply(&mut self, id: u128, number: u64, done: Done) -> bool {
-        self.records.load_reply(id, number, (Mark::Fingerprint(None), done), &mut self.holdings)
+        self.records.load_reply(id, number, Mark::Fingerprint(None), done, &mut self.holdings)
     }
 
     pub(in crate::kv) fn load_owner(&mut self, id: u128, owner: UserNumber) {
@@ -333,7 +333,7 @@ impl Admitted<'_> {
     #[inline]
     pub(in crate::kv) fn set_owner(&mut self, author: UserNumber) {
         if self.replies.owner() != author {
-            change_owner((self.id, self.replies), author, self.holdings, self.content);
+            change_owner(self.id, self.replies, author, self.holdings, self.content);
         }
     }
 

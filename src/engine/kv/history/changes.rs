@@ -159,7 +159,8 @@ impl Changes {
     /// of its own, which saves a copy.
     pub(in crate::kv) fn push(
         &mut self,
-        (revision, mark): (u64, Mark),
+        revision: u64,
+        mark: Mark,
         key: Key,
         value: Option<&[u8]>,
         shared: Option<Bytes>,
@@ -327,7 +328,7 @@ mod tests {
         let mut changes = Changes::default();
         changes.begin_after(5);
         for revision in [6, 7, 7, 9] {
-            changes.push((revision, Mark::NONE), key(b'k', 1), Some(b"v"), None);
+            changes.push(revision, Mark::NONE, key(b'k', 1), Some(b"v"), None);
         }
         assert_eq!(revisions(&changes, 5), Some(vec![6, 7, 7, 9]));
         assert_eq!(revisions(&changes, 7), Some(vec![9]));
@@ -341,7 +342,7 @@ mod tests {
         let key = key(b'k', 1_000);
         let most = (CHANGES_BYTES_MAX / (size_of::<Recorded>() + 1_000)) as u64;
         for revision in 1..=most + 10 {
-            changes.push((revision, Mark::NONE), key.clone(), None, None);
+            changes.push(revision, Mark::NONE, key.clone(), None, None);
         }
         assert!(changes.bytes <= CHANGES_BYTES_MAX);
         assert_eq!(revisions(&changes, 9), None);
@@ -356,7 +357,7 @@ mod tests {
         changes.begin_after(0);
         for (revisions, value) in [(1..100_000, None), (100_000..100_100, Some(&value[..]))] {
             for revision in revisions {
-                changes.push((revision, Mark::NONE), key(b'k', 1), value, None);
+                changes.push(revision, Mark::NONE, key(b'k', 1), value, None);
             }
             let empty_bytes = (changes.recent.capacity() - changes.recent.len()) * size_of::<Recorded>();
             assert!((4 << 20..=5 << 20).contains(&changes.bytes), "{} bytes", changes.bytes);
@@ -375,10 +376,10 @@ mod tests {
         for revision in 1..=100 {
             let entry = entry(revision as u8);
             changes.share(&entry);
-            changes.push((2 * revision, Mark::NONE), key(b'a', 1), Some(&entry[10..20]), None);
-            changes.push((2 * revision, Mark::NONE), key(b'b', 1), Some(&entry[20..20]), None);
-            changes.push((2 * revision, Mark::NONE), key(b'c', 1), Some(b"a sum"), None);
-            changes.push((2 * revision + 1, Mark::NONE), key(b'd', 1), Some(&entry[30..40]), None);
+            changes.push(2 * revision, Mark::NONE, key(b'a', 1), Some(&entry[10..20]), None);
+            changes.push(2 * revision, Mark::NONE, key(b'b', 1), Some(&entry[20..20]), None);
+            changes.push(2 * revision, Mark::NONE, key(b'c', 1), Some(b"a sum"), None);
+            changes.push(2 * revision + 1, Mark::NONE, key(b'd', 1), Some(&entry[30..40]), None);
         }
         let kept: Vec<&Recorded> = changes.after(changes.complete_after()).expect("they are there").collect();
         assert_eq!(kept.len(), 4 * 32, "whole revisions, and one entry beyond the bound");
@@ -398,7 +399,7 @@ mod tests {
         for (revisions, value) in [(1..=1, &value[..1]), (2..=41, &value[..]), (42..=42, &value[..1])] {
             changes.share(&Bytes::from_static(b"entry"));
             for revision in revisions {
-                changes.push((revision, Mark::NONE), key(b'k', 1), Some(value), None);
+                changes.push(revision, Mark::NONE, key(b'k', 1), Some(value), None);
             }
         }
         changes.on_turn(Time(29_000_000_000));
@@ -413,7 +414,7 @@ mod tests {
         let value = vec![b'v'; 1 << 20];
         changes.share(&Bytes::from_static(b"entry"));
         for revision in 1..=120 {
-            changes.push((revision, Mark::NONE), key(b'k', 1), Some(&value), None);
+            changes.push(revision, Mark::NONE, key(b'k', 1), Some(&value), None);
         }
         assert!(changes.bytes <= (1 + COPIED_PER_BOUND) * CHANGES_BYTES_MAX + value.len());
         assert_eq!(revisions(&changes, 119), Some(vec![120]));
@@ -423,11 +424,11 @@ mod tests {
     fn a_revision_beyond_the_bound_is_forgotten_whole() {
         let mut changes = Changes::default();
         let value = vec![b'v'; 1 << 20];
-        changes.push((1, Mark::NONE), key(b'a', 1), Some(&value), None);
+        changes.push(1, Mark::NONE, key(b'a', 1), Some(&value), None);
         for _ in 0..100 {
-            changes.push((2, Mark::NONE), key(b'k', 1), Some(&value), None);
+            changes.push(2, Mark::NONE, key(b'k', 1), Some(&value), None);
         }
-        changes.push((3, Mark::NONE), key(b'z', 1), None, None);
+        changes.push(3, Mark::NONE, key(b'z', 1), None, None);
         assert_eq!(changes.complete_after(), 2);
         assert_eq!(revisions(&changes, 2), Some(vec![3]));
         assert_eq!(changes.bytes, changes.recent[0].head_bytes());

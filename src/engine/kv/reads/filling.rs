@@ -99,7 +99,8 @@ impl Filling {
     pub(in crate::kv) fn push(
         &mut self,
         state: &State,
-        (key, stored): (&[u8], &Stored),
+        key: &[u8],
+        stored: &Stored,
         content: RangeContent,
         now: LogTime,
     ) {
@@ -139,7 +140,8 @@ impl Filling {
     pub(super) fn push_old(
         &mut self,
         state: &State,
-        (key, version): (&[u8], Version<'_>),
+        key: &[u8],
+        version: Version<'_>,
         content: RangeContent,
         unix_ms: u64,
     ) {

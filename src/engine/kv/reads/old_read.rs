@@ -57,7 +57,7 @@ impl OldRead {
                 filling.walk(&Range::default(), keys.iter().map(|key| (&**key, ())), |filling, key, ()| {
                     let recorded = || Some(recorded(state, key, *self.found.get(key)?));
                     if let Some(old) = self.unchanged(state, key).or_else(recorded) {
-                        filling.push_old(state, (key, old), RangeContent::Values, self.unix_ms);
+                        filling.push_old(state, key, old, RangeContent::Values, self.unix_ms);
                     }
                 });
             }
@@ -140,7 +140,7 @@ impl OldRead {
         });
 
         filling.walk(range, bounded, |filling, key, old| match old {
-            Some(old) => filling.push_old(state, (key, old), range.content, self.unix_ms),
+            Some(old) => filling.push_old(state, key, old, range.content, self.unix_ms),
             None => filling.end(),
         });
     }

@@ -61,7 +61,7 @@ impl State {
                 break;
             }
             match self.store().get(key) {
-                Some(stored) => filling.push(self, (key, stored), range.content, now),
+                Some(stored) => filling.push(self, key, stored, range.content, now),
                 None => filling.push_removed(key),
             }
         }
@@ -88,7 +88,7 @@ impl State {
         // A hash lookup is much cheaper than finding both bounds in the ordered map.
         if range.is_one_key() {
             if let Some(stored) = self.visible(&range.start) {
-                filling.push(self, (&range.start, stored), range.content, now);
+                filling.push(self, &range.start, stored, range.content, now);
             }
             return;
         }
@@ -99,7 +99,7 @@ impl State {
             if self.hides(stored) {
                 filling.skipped += 1;
             } else {
-                filling.push(self, (key, stored), range.content, now);
+                filling.push(self, key, stored, range.content, now);
             }
         });
     }
@@ -132,7 +132,7 @@ impl State {
                 break;
             }
             let stored = self.store().get(key).expect("a removed key leaves its lease");
-            filling.push(self, (key, stored), RangeContent::Keys, now);
+            filling.push(self, key, stored, RangeContent::Keys, now);
         }
     }
 

@@ -29,7 +29,7 @@ impl State {
         commands: &[Command<B>],
         applied: &mut Vec<Applied>,
     ) {
-        self.apply_at(slot, stamp.into(), 0, (commands, &[]), applied);
+        self.apply_at(slot, stamp.into(), 0, commands, &[], applied);
     }
 
     /// As [`State::apply`], for an entry of any kind: a change of the version in force has one [`Applied`], too. A
@@ -53,10 +53,10 @@ impl State {
 
         match content {
             EntryContent::Commands { unix_ms, commands } => {
-                self.apply_at(slot, stamp, unix_ms.unwrap_or(0), (commands, &[]), applied);
+                self.apply_at(slot, stamp, unix_ms.unwrap_or(0), commands, &[], applied);
             }
             EntryContent::Authored { unix_ms, commands, authors } => {
-                self.apply_at(slot, stamp, *unix_ms, (commands, authors), applied);
+                self.apply_at(slot, stamp, *unix_ms, commands, authors, applied);
             }
             EntryContent::Version(version) => applied.push(self.apply_version(slot, stamp, *version)),
             EntryContent::Config(next) => {
@@ -137,7 +137,8 @@ impl State {
         slot: Slot,
         stamp: Stamp,
         unix_ms: u64,
-        (commands, authors): (&[Command<B>], &[Author]),
+        commands: &[Command<B>],
+        authors: &[Author],
         applied: &mut Vec<Applied>,
     ) {
         self.begin_entry(slot, stamp, unix_ms);
@@ -161,7 +162,7 @@ impl State {
 
                 let author = authors.get(index).map_or(UserNumber::NOBODY, |author| self.enter_author(author));
                 self.store.calendar.begin_write(author);
-                let (effect, refusal) = self.run((command, author), Position { slot, index }, clock);
+                let (effect, refusal) = self.run(command, author, Position { slot, index }, clock);
                 self.note_in_digest(command, &effect);
                 applied.push(refusal.map_or(effect, Applied::Refused));
                 index += 1;

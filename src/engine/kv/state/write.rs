@@ -27,7 +27,8 @@ impl State {
     /// depend on it.
     pub(super) fn run<B: AsRef<[u8]>>(
         &mut self,
-        (command, author): (&Command<B>, UserNumber),
+        command: &Command<B>,
+        author: UserNumber,
         at: Position,
         clock: Clock,
     ) -> (Applied, Option<Refusal>) {
@@ -46,9 +47,9 @@ impl State {
             }
             (Op::Close, Writer::Client { .. }) => Applied::Refused(Refusal::SessionExpired),
             (Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } | Op::Txn(_) | Op::Settle | Op::Load(_), _) => {
-                return self.write((command, author), at, clock);
+                return self.write(command, author, at, clock);
             }
-            (Op::Effects(effects), _) => self.run_effects((command, author), effects, at, clock),
+            (Op::Effects(effects), _) => self.run_effects(command, author, effects, at, clock),
             (Op::Program(_), _) => unreachable!("no entry decodes to a program"),
         };
         (effect, None)
@@ -58,7 +59,8 @@ impl State {
     /// (`effects-need-their-base`). The client's record decides first, so a repeat gets the cached reply.
     fn run_effects<B: AsRef<[u8]>>(
         &mut self,
-        (command, author): (&Command<B>, UserNumber),
+        command: &Command<B>,
+        author: UserNumber,
         effects: &Effects<B>,
         at: Position,
         clock: Clock,
@@ -76,7 +78,7 @@ impl State {
         };
         let mut done = Done { slot: at.slot, revision: 0, answer };
 
-        let admitted = admit(&mut self.sessions, &mut self.clients, (command, author), at, clock, self.rules);
+        let admitted = admit(&mut self.sessions, &mut self.clients, command, author, at, clock, self.rules);
         let client = match admitted {
             Ok(client) if is_valid && client.has_space(command.number, &done) => client,
             not_run => {
@@ -135,7 +137,8 @@ impl State {
     /// change. Returns the same pair as [`State::run`].
     fn write<B: AsRef<[u8]>>(
         &mut self,
-        (command, author): (&Command<B>, UserNumber),
+        command: &Command<B>,
+        author: UserNumber,
         at: Position,
         clock: Clock,
     ) -> (Applied, Option<Refusal>) {
@@ -144,7 +147,7 @@ impl State {
         }
 
         let has_timeline = self.has(Capability::Timeline);
-        let client = match admit(&mut self.sessions, &mut self.clients, (command, author), at, clock, self.rules) {
+        let client = match admit(&mut self.sessions, &mut self.clients, command, author, at, clock, self.rules) {
             Ok(client) => client,
             Err(not_run) => return not_run,
         };
@@ -238,7 +241,8 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
 fn admit<'r, B: AsRef<[u8]>>(
     sessions: &'r mut Sessions,
     clients: &'r mut ClientRecords,
-    (command, author): (&Command<B>, UserNumber),
+    command: &Command<B>,
+    author: UserNumber,
     at: Position,
     clock: Clock,
     rules: Rules,

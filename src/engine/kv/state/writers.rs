@@ -74,7 +74,7 @@ impl State {
         match command.writer {
             Writer::Client { .. } if command.is_keyed() => self.clients().is_key_used(command),
             Writer::Client { id, valid_until } => {
-                self.clients().is_decided((id, valid_until), command.number, self.log_time())
+                self.clients().is_decided(id, valid_until, command.number, self.log_time())
             }
             Writer::Session(session) => {
                 let replies = self.sessions.replies_of(session.id);

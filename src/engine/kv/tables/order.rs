@@ -128,7 +128,8 @@ impl Order {
     /// The places of the keys within the bounds, in order.
     pub(super) fn range<'a, K: Keys>(
         &'a self,
-        (from, to): (Bound<&[u8]>, Bound<&[u8]>),
+        from: Bound<&[u8]>,
+        to: Bound<&[u8]>,
         keys: &K,
     ) -> impl DoubleEndedIterator<Item = Place> + use<'a, K> {
         // The run in which a bound lies, and the index at which it divides the run.

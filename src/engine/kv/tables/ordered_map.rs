@@ -171,7 +171,8 @@ impl<E: Keyed, const SHARDS: usize> OrderedMap<E, SHARDS> {
         &'a self,
         bounds: (Bound<&[u8]>, Bound<&[u8]>),
     ) -> impl DoubleEndedIterator<Item = &'a E> + use<'a, E, SHARDS> {
-        self.order.range(bounds, &self.entries).map(|place| self.entries.at(place))
+        let (from, to) = bounds;
+        self.order.range(from, to, &self.entries).map(|place| self.entries.at(place))
     }
 
     /// The highest key.

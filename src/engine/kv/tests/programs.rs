@@ -116,7 +116,7 @@ fn effects(base: u64, value: &str) -> Op {
 }
 
 /// Applies an entry that was created in `round`. Returns whether each command is done.
-fn entry(state: &mut State, (round, time): (u64, u64), commands: Vec<Command>) -> Vec<bool> {
+fn entry(state: &mut State, round: u64, time: u64, commands: Vec<Command>) -> Vec<bool> {
     let stamp = Stamp { time: LogTime(time), ballot: Ballot { round, node: NodeId(1) }, latest_unix_ms: 1 };
     let content = EntryContent::Commands { unix_ms: Some(1), commands };
     let mut applied = Vec::new();
@@ -129,8 +129,8 @@ fn digest_after(version: u16, op: Op) -> u64 {
     let mut state = State::new();
     state.apply_entry(Slot(1), LogTime(1), &EntryContent::<Bytes>::Version(version), &mut Vec::new());
     let writer = Writer::Client { id: 1, valid_until: LogTime(1_000) };
-    assert_eq!(entry(&mut state, (1, 2), vec![]), []);
-    assert_eq!(entry(&mut state, (1, 3), vec![Command { writer, number: 1, low: 1, op }]), [true]);
+    assert_eq!(entry(&mut state, 1, 2, vec![]), []);
+    assert_eq!(entry(&mut state, 1, 3, vec![Command { writer, number: 1, low: 1, op }]), [true]);
     state.digest()
 }
 
@@ -333,19 +333,19 @@ fn effects_decode_as_they_were_encoded_and_damaged_ones_never_panic() {
 #[test]
 fn effects_apply_only_after_the_entries_that_their_leader_expected() {
     let mut state = Programs::new().state.clone();
-    let mut apply = |origin, commands| entry(&mut state, origin, commands);
-    assert_eq!(apply((2, 0), vec![]), []);
-    assert_eq!(apply((2, 5), vec![command(1, effects(1, "a"))]), [true]);
-    assert_eq!(apply((2, 5), vec![command(2, effects(1, "b"))]), [true]);
-    assert_eq!(apply((1, 5), vec![]), [], "slot 4 is void");
-    assert_eq!(apply((2, 5), vec![command(3, effects(3, "c"))]), [false], "after a void entry");
-    assert_eq!(apply((2, 5), vec![command(4, effects(4, "d"))]), [false], "after refused effects");
+    let mut apply = |round, time, commands| entry(&mut state, round, time, commands);
+    assert_eq!(apply(2, 0, vec![]), []);
+    assert_eq!(apply(2, 5, vec![command(1, effects(1, "a"))]), [true]);
+    assert_eq!(apply(2, 5, vec![command(2, effects(1, "b"))]), [true]);
+    assert_eq!(apply(1, 5, vec![]), [], "slot 4 is void");
+    assert_eq!(apply(2, 5, vec![command(3, effects(3, "c"))]), [false], "after a void entry");
+    assert_eq!(apply(2, 5, vec![command(4, effects(4, "d"))]), [false], "after refused effects");
     let repeat_and_next = vec![command(1, effects(6, "a")), command(5, effects(6, "e"))];
-    assert_eq!(apply((2, 5), repeat_and_next), [true, false], "after a repeat");
-    assert_eq!(apply((2, 6), vec![]), []);
-    assert_eq!(apply((3, 6), vec![command(6, effects(7, "f"))]), [false], "after another origin");
-    assert_eq!(apply((3, 5), vec![command(7, effects(9, "g"))]), [false], "stamped before log time");
-    assert_eq!(apply((3, 6), vec![command(3, effects(10, "c"))]), [true], "a refusal is not kept");
+    assert_eq!(apply(2, 5, repeat_and_next), [true, false], "after a repeat");
+    assert_eq!(apply(2, 6, vec![]), []);
+    assert_eq!(apply(3, 6, vec![command(6, effects(7, "f"))]), [false], "after another origin");
+    assert_eq!(apply(3, 5, vec![command(7, effects(9, "g"))]), [false], "stamped before log time");
+    assert_eq!(apply(3, 6, vec![command(3, effects(10, "c"))]), [true], "a refusal is not kept");
     let published = state.notices_after(Slot(0)).unwrap().map(|notice| notice.slot.0);
     assert_eq!(Vec::from_iter(published), [2, 3, 11]);
     assert_eq!(state.get(b"k").unwrap().value, "c");

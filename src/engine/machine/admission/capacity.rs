@@ -181,7 +181,7 @@ impl Capacity {
     /// Takes a measurement. Returns the note for the operator if a shortage begins or ends.
     pub(in crate::machine) fn measure(&mut self, memory: Memory, state: &State) -> Option<Note> {
         let usage = state.usage();
-        let is_short = self.memory.measure(memory, (usage, state.history_bytes() as u64), self.quota.bytes)?;
+        let is_short = self.memory.measure(memory, usage, state.history_bytes() as u64, self.quota.bytes)?;
         Some(if is_short {
             Note::MemoryShort { memory, usage, quota: self.own_quota_bytes() }
         } else {

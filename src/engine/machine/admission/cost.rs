@@ -88,7 +88,8 @@ impl Admission<'_> {
     pub(in crate::machine) fn check(
         &self,
         command: &Command,
-        (cost, allowance): (WriteCost, Allowance),
+        cost: WriteCost,
+        allowance: Allowance,
         before: WriteCost,
     ) -> Result<(), Shortage> {
         let state = self.quota.state;
@@ -98,26 +99,26 @@ impl Admission<'_> {
 
         let taken_bytes = (before.log_bytes + cost.log_bytes).max(before.data_bytes + cost.data_bytes);
         // A write that needs no more than `sure_bytes` certainly fits, so it skips the check of each member's disk.
-        if taken_bytes > self.disks.sure_bytes && !self.fits_disks(command, (cost, allowance), before) {
+        if taken_bytes > self.disks.sure_bytes && !self.fits_disks(command, cost, allowance, before) {
             return Err(Shortage::Disk);
         }
 
         let adds_data = cost.data_bytes > 0;
         if adds_data
-            && let Err(detail) = self.quota.admit(&command.op, (cost.data_bytes, allowance), before.data_bytes)
+            && let Err(detail) = self.quota.admit(&command.op, cost.data_bytes, allowance, before.data_bytes)
             && !is_repeat()
         {
             return Err(self.over_quota(cost.data_bytes, before.data_bytes, detail));
         }
 
         let kept_bytes = state.kept_reply_bytes() + before.reply_bytes;
-        self.reply_room.check(state, (command, cost.reply_bytes), (kept_bytes, self.held)).map_err(Shortage::Replies)
+        self.reply_room.check(state, command, cost.reply_bytes, kept_bytes, self.held).map_err(Shortage::Replies)
     }
 
     /// Whether the disks of a quorum have space for `command`, beside the writes `before` it. Deletes, and the sessions
     /// that they need, may use most of the reserve: they are what frees a full disk.
     #[cold]
-    fn fits_disks(&self, command: &Command, (cost, allowance): (WriteCost, Allowance), before: WriteCost) -> bool {
+    fn fits_disks(&self, command: &Command, cost: WriteCost, allowance: Allowance, before: WriteCost) -> bool {
         let Disks { replica, votes_bytes, reserve_bytes, .. } = self.disks;
         let total = before + cost;
 

@@ -62,8 +62,10 @@ pub(in crate::machine) fn check_queue_wait(wait: Duration, is_exempt: impl FnOnc
 /// reading to learn the outcome (`uncertain-write-is-decided`).
 #[inline]
 pub(in crate::machine) fn check_age(
-    (service_time, deadline): (Time, Time),
-    (queued, queued_max): (Duration, Duration),
+    service_time: Time,
+    deadline: Time,
+    queued: Duration,
+    queued_max: Duration,
 ) -> Result<(), Outcome> {
     if service_time >= deadline {
         Err(not_done(Code::Expired))

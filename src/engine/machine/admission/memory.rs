@@ -130,7 +130,8 @@ impl RealMemory {
     pub(in crate::machine) fn measure(
         &mut self,
         memory: Memory,
-        (usage, history): (u64, u64),
+        usage: u64,
+        history: u64,
         configured_bytes: u64,
     ) -> Option<bool> {
         self.last = Some((memory, memory.usage_max(usage + history)));

@@ -25,11 +25,7 @@ impl QueueLimits {
 
     /// Whether a request of `request_bytes` may join a queue that holds this many requests and bytes.
     #[inline]
-    pub(in crate::machine) fn check(
-        self,
-        request_bytes: usize,
-        (requests, bytes): (usize, usize),
-    ) -> Result<(), Outcome> {
+    pub(in crate::machine) fn check(self, request_bytes: usize, requests: usize, bytes: usize) -> Result<(), Outcome> {
         // One request counts as at most half, so that the largest fits the smallest queue.
         let leaves_space =
             request_bytes <= LARGE_REQUEST_BYTES || bytes + request_bytes.min(self.bytes / 2) <= self.bytes / 4 * 3;
@@ -39,7 +35,7 @@ impl QueueLimits {
 
     /// Whether a stale read may wait beside this many reads. It needs no leader, so waiting writes do not count.
     pub(in crate::machine) fn check_stale_read(self, reads: usize) -> Result<(), Outcome> {
-        self.check(0, (reads, 0))
+        self.check(0, reads, 0)
     }
 
     /// Whether the slow queue has a place beside this many jobs.

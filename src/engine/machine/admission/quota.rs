@@ -72,7 +72,8 @@ impl QuotaCheck<'_> {
     pub(in crate::machine) fn admit(
         &self,
         op: &Op,
-        (growth, allowance): (u64, Allowance),
+        growth: u64,
+        allowance: Allowance,
         pending: u64,
     ) -> Result<(), String> {
         self.check(growth, pending, allowance).or_else(|detail| match op {

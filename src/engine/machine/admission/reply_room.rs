@@ -67,8 +67,10 @@ impl ReplyRoom {
     pub(in crate::machine) fn check(
         self,
         state: &State,
-        (command, bytes): (&Command, u64),
-        (used, held): (u64, Option<Held>),
+        command: &Command,
+        bytes: u64,
+        used: u64,
+        held: Option<Held>,
     ) -> Result<(), Outcome> {
         let limit = if bytes > SMALL_REPLY_BYTES {
             self.large_bytes

@@ -61,7 +61,9 @@ impl Exports {
     /// string.
     pub(super) fn page(
         &mut self,
-        (key, version, rank): (&Bytes, u64, u64),
+        key: &Bytes,
+        version: u64,
+        rank: u64,
         state: &State,
         log_time: LogTime,
         bytes_max: usize,

@@ -106,11 +106,12 @@ mod tests {
         let mut relays = Relays::new(Start::default(), usize::MAX);
         let mut window = ForwardWindow::new(SLACK);
         let mut now = Time::ZERO;
-        let to = (RequestId { connection: 1, request: 1 }, NodeId(2));
+        let id = RequestId { connection: 1, request: 1 };
+        let to = NodeId(2);
         let write = Request::without_session(RequestOp::Write(put("key", "value")));
-        relays.add(to, (now, now), write.clone(), false);
+        relays.add(id, to, now, now, write.clone(), false);
         for _ in 0..rounds {
-            let numbers: [_; 10] = std::array::from_fn(|_| relays.add(to, (now, now), write.clone(), false).0);
+            let numbers: [_; 10] = std::array::from_fn(|_| relays.add(id, to, now, now, write.clone(), false).0);
             now = now + Duration::from_millis(wait_ms);
             for number in numbers {
                 let refused = relays.take(NodeId(2), number);

@@ -3,10 +3,10 @@
 //! Not here: the tables of what is under way (`relays`, `uploads`, `large_replies`).
 
 use super::read_queue::Read;
-use super::reply::{Requester, reply};
+use super::reply::{Caller, Requester, reply};
 use super::write_queue::request_bytes;
 use super::{Clients, PART_TIME};
-use crate::kv::{Author, Moment, Query, State};
+use crate::kv::{Moment, Query, State};
 use crate::machine::admission::queues::check_forwarded_read;
 use crate::machine::admission::{check, memory};
 use crate::machine::agreement::Agreement;
@@ -25,12 +25,13 @@ impl Clients {
     pub(super) fn forward(
         &mut self,
         now: Time,
-        requester: Requester,
-        (mut request, author): (Request, Author),
+        caller: Caller,
+        mut request: Request,
         deadline: Time,
         agreement: &Agreement<'_>,
         directives: &mut Vec<Directive>,
     ) -> Result<(), Outcome> {
+        let Caller { requester, author } = caller;
         let bytes = request_bytes(&request);
         self.check_queues(bytes)?;
 
@@ -67,8 +68,8 @@ impl Clients {
 
         let service_now = self.runner.service_time(now);
         self.forward_window.check(service_now, bytes, &self.relays)?;
-        let times = (service_now, deadline);
-        let (relay, request) = self.relays.add((id, to), times, request, Capability::LongForwards.is_in(version));
+        let takes_parts = Capability::LongForwards.is_in(version);
+        let (relay, request) = self.relays.add(id, to, service_now, deadline, request, takes_parts);
         let heartbeat = agreement.identity.both_know(to, FEATURE_CLOCKS).then_some(agreement.heartbeat);
         if !author.is_nobody() && Capability::Authors.is_in(version) {
             self.relays.set_author(relay, &author);
@@ -82,20 +83,22 @@ impl Clients {
     /// part of a long reply, or ends the request. `heartbeat` is the last one that this node has received.
     pub(in crate::machine) fn on_forward_reply(
         &mut self,
-        (now, heartbeat): (Time, HeartbeatId),
-        (from, relay): (NodeId, u64),
+        now: Time,
+        heartbeat: HeartbeatId,
+        from: NodeId,
+        relay: u64,
         reply: Reply,
         directives: &mut Vec<Directive>,
     ) {
         if let Outcome::Done(Served::NextPart { offset }) = reply.outcome {
             // If the leader asks for an earlier part than before, it has dropped what it had received. Going back could
             // send the last part twice, so the client must repeat the write.
-            if let Some(relay) = self.relays.take_dropped((from, relay), offset) {
+            if let Some(relay) = self.relays.take_dropped(from, relay, offset) {
                 let reply = Reply { outcome: relay.lost(Code::LeaderLost), leader: reply.leader };
                 return directives.push(Directive::Reply { id: relay.id, reply });
             }
 
-            let next = self.relays.next_part(self.runner.service_time(now), (from, relay), offset);
+            let next = self.relays.next_part(self.runner.service_time(now), from, relay, offset);
             if let Some((id, request)) = next {
                 directives.extend(self.relays.author(relay).map(Directive::AuthorOfForward));
                 directives.push(Directive::Forward { id, to: from, relay, request, heartbeat: Some(heartbeat) });
@@ -103,7 +106,7 @@ impl Clients {
         } else if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome
             && !part.is_empty()
         {
-            let next = self.relays.add_part((from, relay), (*offset, part), self.runner.service_time(now) + PART_TIME);
+            let next = self.relays.add_part(from, relay, *offset, part, self.runner.service_time(now) + PART_TIME);
             if let Some((id, offset)) = next {
                 let request = Request::without_session(RequestOp::ReplyPart { offset });
                 directives.push(Directive::Forward { id, to: from, relay, request, heartbeat: None });
@@ -147,7 +150,7 @@ impl Clients {
     fn forward_reads(&mut self, now: Time, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) {
         for Read { requester, what, deadline } in self.reads.take_without_index() {
             let request = Request::from(what);
-            let forwarded = self.forward(now, requester, (request, Author::NOBODY), deadline, agreement, directives);
+            let forwarded = self.forward(now, Caller::anonymous(requester), request, deadline, agreement, directives);
             if let Err(refusal) = forwarded {
                 reply(requester, refusal, agreement, directives);
             }
@@ -196,8 +199,9 @@ impl Clients {
         }
 
         self.sweep_soon(now);
-        let times = (self.runner.service_time(now), self.deadline_of(now, &request));
-        let op = self.uploads.add(times, (peer, &request), part)?;
+        let service_now = self.runner.service_time(now);
+        let deadline = self.deadline_of(now, &request);
+        let op = self.uploads.add(service_now, deadline, peer, &request, part)?;
         Ok(Request { op, ..request })
     }
 
@@ -214,7 +218,7 @@ impl Clients {
                 && let Some(encoded) = reply.encode_if_long()
             {
                 reply.outcome =
-                    self.writes.large_replies.begin_encoded(self.runner.service_time(now), (*to, *relay), encoded);
+                    self.writes.large_replies.begin_encoded(self.runner.service_time(now), *to, *relay, encoded);
                 self.sweep_soon(now);
             }
         }

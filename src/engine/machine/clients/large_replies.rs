@@ -131,7 +131,7 @@ impl LargeReplies {
     }
 
     /// The first outcome for a peer whose reply is `encoded`. If there is no memory for it, the peer repeats its request.
-    pub(super) fn begin_encoded(&mut self, now: Time, (node, relay): (NodeId, u64), encoded: Bytes) -> Outcome {
+    pub(super) fn begin_encoded(&mut self, now: Time, node: NodeId, relay: u64, encoded: Bytes) -> Outcome {
         if self.bytes() >= self.held_bytes_max() {
             return Outcome::Unknown { code: Code::DeadlinePassed };
         }

@@ -40,7 +40,7 @@ mod writes;
 pub(super) use programs::NextEntry;
 pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
-pub(super) use reply::{Requester, reply};
+pub(super) use reply::{Caller, Requester, reply};
 
 pub(super) use writes::{ProposedBatch, Writes};
 
@@ -196,18 +196,19 @@ impl Clients {
     pub(super) fn on_request(
         &mut self,
         now: Time,
-        requester: Requester,
+        caller: Caller,
         request: Request,
-        author: Author,
-        (agreement, state): (&Agreement<'_>, &State),
+        agreement: &Agreement<'_>,
+        state: &State,
         directives: &mut Vec<Directive>,
     ) {
+        let requester = caller.requester;
         let deadline = self.deadline_of(now, &request);
         let is_stale = request.op.is_stale_read();
         let result = if is_stale || agreement.role.keeps_clients() {
-            self.queue(now, requester, request, author, deadline, (agreement, state))
+            self.queue(now, caller, request, deadline, agreement, state)
         } else {
-            self.forward(now, requester, (request, author), deadline, agreement, directives)
+            self.forward(now, caller, request, deadline, agreement, directives)
         };
 
         match result {
@@ -243,7 +244,7 @@ impl Clients {
         let waiting = self.waiting();
         let requests = (waiting.writes + waiting.slow_writes).max(waiting.reads).max(waiting.relays);
         let bytes = waiting.write_bytes.max(waiting.relay_bytes);
-        self.queue_limits.check(request_bytes, (requests, bytes))
+        self.queue_limits.check(request_bytes, requests, bytes)
     }
 
     /// Puts a request into the queue for its kind. At the leader, a write waits for the turn's batch, and a read for
@@ -251,12 +252,13 @@ impl Clients {
     fn queue(
         &mut self,
         now: Time,
-        requester: Requester,
+        caller: Caller,
         request: Request,
-        author: Author,
         deadline: Time,
-        (agreement, state): (&Agreement<'_>, &State),
+        agreement: &Agreement<'_>,
+        state: &State,
     ) -> Result<(), Outcome> {
+        let Caller { requester, author } = caller;
         let bytes = request_bytes(&request);
         if request.op.is_stale_read() {
             self.queue_limits.check_stale_read(self.waiting().reads)?;

@@ -56,8 +56,10 @@ impl OldReads {
     /// Adds a read for which `state` is recent enough. `age_ms` is `Some` for a stale read.
     pub(super) fn push(
         &mut self,
-        (requester, deadline): (Requester, Time),
-        (point, query): (Point, Query),
+        requester: Requester,
+        deadline: Time,
+        point: Point,
+        query: Query,
         age_ms: Option<u32>,
         state: &State,
     ) -> Result<(), Outcome> {

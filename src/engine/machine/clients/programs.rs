@@ -179,8 +179,10 @@ impl Programs {
     /// Runs the program of `command`, which will join `batch`. `before`: see [`Admission::check`].
     pub(super) fn prepare(
         &mut self,
-        (command, call): (&Command, Call<'_>),
-        (batch, next): (&Batch, &NextEntry<'_>),
+        command: &Command,
+        call: Call<'_>,
+        batch: &Batch,
+        next: &NextEntry<'_>,
         before: WriteCost,
         runner: &mut Runner,
     ) -> Prepared {
@@ -199,7 +201,7 @@ impl Programs {
         if let Some(slot) = self.slots.get(&number) {
             return self.wait_for(*slot);
         }
-        if state.clients().is_decided((id, valid_until), command.number, stamp.time) {
+        if state.clients().is_decided(id, valid_until, command.number, stamp.time) {
             return Prepared::Decided;
         }
         if let Err(refusal) = places::check_client_record(state, id) {
@@ -232,7 +234,7 @@ impl Programs {
         let admitted = Cell::new(WriteCost::default());
         let shortage = Cell::new(None);
         let admit = |cost, allowance| {
-            let checked = next.admission.check(command, (cost, allowance), before);
+            let checked = next.admission.check(command, cost, allowance, before);
             checked.inspect_err(|refused| shortage.set(Some(refused.clone())))?;
             admitted.set(admitted.get().max(cost));
             Ok(())

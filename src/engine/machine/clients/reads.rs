@@ -205,7 +205,8 @@ impl Reads {
     pub(in crate::machine) fn answer(
         &mut self,
         agreement: &Agreement<'_>,
-        (state, runner): (&State, &mut Runner),
+        state: &State,
+        runner: &mut Runner,
         clocks: impl Fn() -> (Option<LogTime>, LogTime),
         out: &mut Outbox,
         directives: &mut Vec<Directive>,
@@ -258,7 +259,7 @@ impl Reads {
 
         while let Some(ready) = self.next_program(runner) {
             let requester = ready.requester;
-            if let Some(outcome) = self.run(ready, (state, runner), clocks.1) {
+            if let Some(outcome) = self.run(ready, state, runner, clocks.1) {
                 reply(requester, outcome, agreement, directives);
             }
         }
@@ -274,8 +275,8 @@ impl Reads {
         state: &State,
         directives: &mut Vec<Directive>,
     ) -> bool {
-        let Some(old) = read.what.old() else { return false };
-        match self.old.push((read.requester, read.deadline), old, age_ms, state) {
+        let Some((point, query)) = read.what.old() else { return false };
+        match self.old.push(read.requester, read.deadline, point, query, age_ms, state) {
             Ok(()) => self.answer_old(agreement, state, directives),
             Err(refusal) => reply(read.requester, refusal, agreement, directives),
         }
@@ -314,7 +315,7 @@ impl Reads {
     }
 
     /// Makes the next attempt of a program. `None`: it waits again.
-    fn run(&mut self, ready: ReadyProgram, (state, runner): (&State, &mut Runner), now: LogTime) -> Option<Outcome> {
+    fn run(&mut self, ready: ReadyProgram, state: &State, runner: &mut Runner, now: LogTime) -> Option<Outcome> {
         let requester = ready.requester;
         let clock = ready.clock;
         let terms = Terms { seed: runner.seed(), access: Access::Read { clock }, ..runner.terms(state, now) };
@@ -374,7 +375,7 @@ impl Reads {
             Lookup::Elements(asked) if clock.is_some_and(|clock| state.has_field_due_by(&asked.0, clock)) => None,
             Lookup::Elements(asked) => {
                 let (key, version, rank) = &**asked;
-                let answer = self.exports.page((key, *version, *rank), state, log_time(), self.page_bytes);
+                let answer = self.exports.page(key, *version, *rank, state, log_time(), self.page_bytes);
                 let count = match &answer {
                     Some(Answer::Elements(page)) => work_in(page.elements.len(), elements_bytes(&page.elements)),
                     _ => 1,

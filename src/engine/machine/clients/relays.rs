@@ -85,8 +85,10 @@ impl Relays {
     /// a write in parts.
     pub(super) fn add(
         &mut self,
-        (id, to): (RequestId, NodeId),
-        (now, deadline): (Time, Time),
+        id: RequestId,
+        to: NodeId,
+        now: Time,
+        deadline: Time,
         mut request: Request,
         takes_parts: bool,
     ) -> (u64, Request) {
@@ -128,7 +130,8 @@ impl Relays {
     pub(super) fn next_part(
         &mut self,
         now: Time,
-        (from, number): (NodeId, u64),
+        from: NodeId,
+        number: u64,
         offset: u32,
     ) -> Option<(RequestId, Request)> {
         let relay = self.in_flight.get_mut(&number).filter(|relay| relay.to == from)?;
@@ -150,7 +153,7 @@ impl Relays {
 
     /// Takes the relay of a write if the leader asks for an earlier part than before: it has dropped the body. Going back
     /// could send the last part twice, so the client must repeat the write.
-    pub(super) fn take_dropped(&mut self, (from, number): (NodeId, u64), offset: u32) -> Option<Relay> {
+    pub(super) fn take_dropped(&mut self, from: NodeId, number: u64, offset: u32) -> Option<Relay> {
         let asked = self.in_flight.get(&number)?.upload.as_ref()?.asked?;
         if offset < asked { self.take(from, number) } else { None }
     }
@@ -178,8 +181,10 @@ impl Relays {
     /// expected one. The relay then lasts at least `until` that time.
     pub(super) fn add_part(
         &mut self,
-        (from, number): (NodeId, u64),
-        (offset, part): (u32, &[u8]),
+        from: NodeId,
+        number: u64,
+        offset: u32,
+        part: &[u8],
         until: Time,
     ) -> Option<(RequestId, u32)> {
         let relay = self.in_flight.get_mut(&number).filter(|relay| relay.to == from)?;
@@ -259,7 +264,7 @@ mod tests {
         let mut relays = Relays::new(Start { counter: 1, token: 80 }, 100);
         let id = RequestId { connection: 1, request: 9 };
         let leader = NodeId(2);
-        let (number, _) = relays.add((id, leader), (Time::ZERO, Time::ZERO), request(RequestOp::Write(Op::Open)), true);
+        let (number, _) = relays.add(id, leader, Time::ZERO, Time::ZERO, request(RequestOp::Write(Op::Open)), true);
         assert_eq!(number, 41, "numbers begin at half of the start's token");
         assert!(relays.take(NodeId(3), number).is_none(), "another node");
         assert!(relays.take(leader, number - 1).is_none(), "a number of an earlier process");
@@ -274,9 +279,9 @@ mod tests {
         let ms = Time::from_millis;
         let id = RequestId { connection: 1, request: 1 };
         let write = RequestOp::Write(put("k", &"v".repeat(500)));
-        let (number, _) = relays.add((id, NodeId(2)), (Time::ZERO, ms(100)), request(write), true);
+        let (number, _) = relays.add(id, NodeId(2), Time::ZERO, ms(100), request(write), true);
         relays.extend_writes(ms(2_000));
-        assert!(relays.next_part(ms(150), (NodeId(2), number), 0).is_none());
+        assert!(relays.next_part(ms(150), NodeId(2), number, 0).is_none());
         let ended = relays.take_if(|relay| relay.deadline <= ms(150));
         assert_eq!(ended[0].lost(Code::DeadlinePassed), not_done(Code::Expired));
     }
@@ -287,7 +292,7 @@ mod tests {
         let id = RequestId { connection: 1, request: 1 };
         let get = RequestOp::Get { key: Bytes::from_static(b"k") };
         for op in [RequestOp::Write(Op::Open), get] {
-            relays.add((id, NodeId(2)), (Time::ZERO, Time::from_millis(5)), request(op), true);
+            relays.add(id, NodeId(2), Time::ZERO, Time::from_millis(5), request(op), true);
         }
         let lost = relays.take_if(|relay| relay.deadline <= Time::from_millis(5));
         let outcomes: Vec<Outcome> = lost.iter().map(|relay| relay.lost(Code::DeadlinePassed)).collect();

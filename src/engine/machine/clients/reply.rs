@@ -6,7 +6,7 @@
 //!
 //! Not here: the outcomes of refused requests (`refusals`).
 
-use crate::kv::HoldsCollection;
+use crate::kv::{Author, HoldsCollection};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::{Directive, RequestId};
 use crate::machine::refusals::refuse;
@@ -20,6 +20,20 @@ pub(in crate::machine) enum Requester {
     Client(RequestId),
     /// A peer that forwards a request of its own client, under its relay number.
     Peer { node: NodeId, relay: u64 },
+}
+
+/// Who has made a request: the sender that gets the reply, and the user to whom a write is attributed.
+#[derive(Debug)]
+pub(in crate::machine) struct Caller {
+    pub(in crate::machine) requester: Requester,
+    pub(in crate::machine) author: Author,
+}
+
+impl Caller {
+    /// A caller without a user.
+    pub(in crate::machine) fn anonymous(requester: Requester) -> Caller {
+        Caller { requester, author: Author::NOBODY }
+    }
 }
 
 /// Sends the reply to a request, with the leader as a hint. A node that refuses for want of a leader names none: the

@@ -90,7 +90,7 @@ impl Node {
         let request = Request { deadline_ms: 1_000, session: SessionRef::default(), number: self.requests, low: 1, op };
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
         self.with(|clients, agreement, directives| {
-            clients.on_request(NOW, requester, request, Author::NOBODY, (agreement, &state), directives);
+            clients.on_request(NOW, Caller::anonymous(requester), request, agreement, &state, directives);
         });
     }
 
@@ -170,7 +170,7 @@ fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
         let mut out = Outbox::default();
         node.with(|clients, agreement, directives| {
-            clients.reads.answer(agreement, (&state, &mut clients.runner), || (None, LogTime(0)), &mut out, directives);
+            clients.reads.answer(agreement, &state, &mut clients.runner, || (None, LogTime(0)), &mut out, directives);
         });
         node.outcomes()
     };

@@ -70,8 +70,10 @@ impl Uploads {
     /// The answer to any other part: where the next one must begin, or a refusal.
     pub(super) fn add(
         &mut self,
-        (now, deadline): (Time, Time),
-        (peer, head): (NodeId, &Request),
+        now: Time,
+        deadline: Time,
+        peer: NodeId,
+        head: &Request,
         part: &WritePart,
     ) -> Result<RequestOp, Outcome> {
         let name =
@@ -148,7 +150,7 @@ mod tests {
         let (body, bytes) = WriteBody::of(&op).expect("it is a write");
         let part = WritePart { body, offset: offset as u32, bytes: bytes.slice(offset..100.min(offset + PART_BYTES)) };
         let head = Request { number, low: number, ..Request::without_session(RequestOp::Status) };
-        let added = uploads.add((Time::from_millis(ms), Time::from_millis(60_000)), (NodeId(2), &head), &part);
+        let added = uploads.add(Time::from_millis(ms), Time::from_millis(60_000), NodeId(2), &head, &part);
         assert!(added.as_ref().ok().is_none_or(|whole| *whole == op));
         added
     }

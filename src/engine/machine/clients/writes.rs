@@ -292,10 +292,8 @@ impl Writes {
         let mut passed = Vec::new();
         while let Some(mut write) = self.next_write(forming, runner) {
             let requester = write.requester;
-            let in_time = delays::check_age(
-                (runner.service_time(now), write.deadline),
-                (now.since(write.since), self.queued_max),
-            );
+            let in_time =
+                delays::check_age(runner.service_time(now), write.deadline, now.since(write.since), self.queued_max);
             let offered = if let Err(refusal) = in_time {
                 Err(refusal)
             } else if write.program().is_none() || write.attempt != Attempt::First || runner.has_time(Kind::Write) {
@@ -519,7 +517,7 @@ impl Forming<'_> {
         let open = |key: &[u8]| OpenLength::of(key, proposed.values().map(|open| &open.values).chain([&self.values]));
         let admit = |command: &Command| -> Result<WriteCost, Shortage> {
             let cost = WriteCost::of(command, self.next.state, open);
-            self.next.admission.check(command, (cost, Allowance::Quota), before)?;
+            self.next.admission.check(command, cost, Allowance::Quota, before)?;
             Ok(cost)
         };
 
@@ -540,16 +538,16 @@ impl Forming<'_> {
                 times: Some(self.next.times),
                 room: None, // set when it runs
             };
-            let (op, cost, large_reply) =
-                match programs.prepare((command, call), (&self.batch, &self.next), before, runner) {
-                    Prepared::Propose { op, cost, large_reply } => (op, cost, large_reply),
-                    // This number has run already, or never will. Applying a `Settle` in its place shows which.
-                    Prepared::Decided => (Op::Settle, admit(&Command { op: Op::Settle, ..*command })?, None),
-                    Prepared::Wait => return Ok(Offered::Later),
-                    Prepared::NeedsSpace(bytes) => return Ok(Offered::NeedsSpace(bytes)),
-                    Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
-                    Prepared::Refuse(refusal) => return Err(refusal),
-                };
+            let (op, cost, large_reply) = match programs.prepare(command, call, &self.batch, &self.next, before, runner)
+            {
+                Prepared::Propose { op, cost, large_reply } => (op, cost, large_reply),
+                // This number has run already, or never will. Applying a `Settle` in its place shows which.
+                Prepared::Decided => (Op::Settle, admit(&Command { op: Op::Settle, ..*command })?, None),
+                Prepared::Wait => return Ok(Offered::Later),
+                Prepared::NeedsSpace(bytes) => return Ok(Offered::NeedsSpace(bytes)),
+                Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
+                Prepared::Refuse(refusal) => return Err(refusal),
+            };
 
             let copied_bytes = self.next.state.rebuilt_bytes(&op, open);
             self.rebuilt_bytes += copied_bytes;

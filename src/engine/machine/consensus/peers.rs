@@ -62,7 +62,7 @@ impl Consensus {
             }
             Message::Forgotten { incarnation, ballot, slot } => {
                 let written = self.out.written();
-                let records = self.identity.on_forgotten(from, incarnation, (ballot, slot), written);
+                let records = self.identity.on_forgotten(from, incarnation, ballot, slot, written);
                 self.append(records, state, directives);
             }
             message => {

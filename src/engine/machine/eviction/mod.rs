@@ -200,7 +200,7 @@ impl Evictor {
             let command = self.command(&victims, slot, stamp.time);
             let cost = WriteCost::of(&command, state, |_| OpenLength::default());
             if places::check_client_record(state, self.client).is_ok()
-                && admission.check(&command, (cost, Allowance::Quota), backlog.open_cost).is_ok()
+                && admission.check(&command, cost, Allowance::Quota, backlog.open_cost).is_ok()
             {
                 self.forming = Some(victims);
                 return Some((command, cost));

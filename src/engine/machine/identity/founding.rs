@@ -100,7 +100,7 @@ impl Founding {
 
     /// Builds a roster from this node and the peers that it has met, with `member` as the entry of `node`. `None`: a
     /// listed node has not been met yet.
-    pub(super) fn roster_with(&self, own: Member, (node, member): (NodeId, Member)) -> Option<Vec<RosterEntry>> {
+    pub(super) fn roster_with(&self, own: Member, node: NodeId, member: Member) -> Option<Vec<RosterEntry>> {
         let mut all = self.met.clone();
         all.extend([(self.own, own), (node, member)]);
         let entry = |node: &NodeId| {
@@ -180,9 +180,9 @@ mod tests {
     fn a_cluster_is_founded_once_all_peers_have_confirmed_the_durable_roster() {
         let mut founding = founding();
         founding.meet(NodeId(2), member(2));
-        assert_eq!(founding.roster_with(member(1), (NodeId(1), member(1))), None, "node 3 was not met");
+        assert_eq!(founding.roster_with(member(1), NodeId(1), member(1)), None, "node 3 was not met");
         founding.meet(NodeId(3), member(3));
-        let roster = founding.roster_with(member(1), (NodeId(1), member(1))).expect("all were met");
+        let roster = founding.roster_with(member(1), NodeId(1), member(1)).expect("all were met");
         founding.replace_roster(roster.clone(), 7);
         assert!(!founding.may_confirm(6) && founding.may_confirm(7));
         founding.on_confirmation(NodeId(2), &roster);
@@ -200,8 +200,8 @@ mod tests {
         for (peer, token) in [(NodeId(2), 2), (NodeId(3), 3)] {
             founding.meet(peer, member(token));
         }
-        let first = founding.roster_with(member(1), (NodeId(1), member(1))).expect("all were met");
-        let second = founding.roster_with(member(1), (NodeId(3), member(4))).expect("all were met");
+        let first = founding.roster_with(member(1), NodeId(1), member(1)).expect("all were met");
+        let second = founding.roster_with(member(1), NodeId(3), member(4)).expect("all were met");
         founding.replace_roster(first.clone(), 1);
         founding.on_confirmation(NodeId(2), &first);
         founding.replace_roster(second.clone(), 2);

@@ -136,7 +136,7 @@ fn check_unfounded(identity: &Identity, peer: &NodeHello) -> Result<(), (ErrorCo
     }
 
     let own = (identity.info.incarnation, identity.info.base);
-    let with_it = identity.founding.roster_with(own, (peer.node, (peer.incarnation, peer.base)));
+    let with_it = identity.founding.roster_with(own, peer.node, (peer.incarnation, peer.base));
     // If this peer would bring back a roster that was replaced before, two data directories take turns under its id.
     // With `--join` that is not checked, because the operator chooses the roster.
     if identity.join.is_none() && with_it.is_some_and(|roster| identity.founding.was_replaced(&roster)) {

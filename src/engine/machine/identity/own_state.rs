@@ -38,7 +38,7 @@ impl Identity {
         if told != own && self.members.names(own) && self.members.is_ahead_of(peer) {
             return None;
         }
-        self.state_loss.check_remembered(from, (told, start), info, self.members.newest(), written)
+        self.state_loss.check_remembered(from, told, start, info, self.members.newest(), written)
     }
 
     /// Lets a learner take a new incarnation if a peer that it refuses remembers another one of it.
@@ -68,7 +68,8 @@ impl Identity {
         &mut self,
         from: NodeId,
         incarnation: Incarnation,
-        (ballot, slot): (Ballot, Slot),
+        ballot: Ballot,
+        slot: Slot,
         written: u64,
     ) -> Records {
         if incarnation != self.info.incarnation || self.state_loss.lost().is_some() || !self.is_founded() {

@@ -114,7 +114,7 @@ impl Identity {
     /// Writes a roster of all members, once this node has met them all.
     pub(super) fn propose_roster(&mut self, written: u64) -> Records {
         let own = (self.info.incarnation, self.info.base);
-        let Some(roster) = self.founding.roster_with(own, (self.info.node, own)) else {
+        let Some(roster) = self.founding.roster_with(own, self.info.node, own) else {
             return Records::new();
         };
         // A node that lost its durable state may have been founded with another roster, so it confirms no new one.

@@ -307,7 +307,8 @@ impl StateLoss {
     pub(super) fn check_remembered(
         &mut self,
         from: NodeId,
-        (told, start): (Incarnation, Option<Start>),
+        told: Incarnation,
+        start: Option<Start>,
         info: &NodeInfo,
         config: &Announcement,
         written: u64,

@@ -179,7 +179,8 @@ impl Watches {
         &mut self,
         now: Time,
         id: RequestId,
-        (range, after): (Range, u64),
+        range: Range,
+        after: u64,
         state: &State,
     ) -> Result<(), Outcome> {
         let bytes = watch_bytes(&range);

@@ -91,7 +91,7 @@ fn each_watch_reports_each_change_of_its_range_once() {
                 let after = rng.u64(0..=revision + 3);
                 let id = id(turn % 5, turn);
                 let range = some_range(&mut rng);
-                let begun = watches.begin(Time::ZERO, id, (range.clone(), after), &log.state);
+                let begun = watches.begin(Time::ZERO, id, range.clone(), after, &log.state);
                 begun.expect("there is room");
                 let told = Vec::new();
                 let told_to = after;
@@ -259,7 +259,7 @@ fn a_watch_ends_when_its_changes_are_forgotten() {
     let mut watches = new_watches();
     let begin = |watches: &mut Watches, request, after, state: &State| {
         let range = Range::of_prefix("k");
-        watches.begin(Time::ZERO, id(1, request), (range, after), state).expect("there is room");
+        watches.begin(Time::ZERO, id(1, request), range, after, state).expect("there is room");
     };
     begin(&mut watches, 1, 0, &log.state);
     report(&mut watches, Time::ZERO, &log.state, None);
@@ -286,7 +286,7 @@ fn a_revision_that_fits_no_frame_ends_the_watch_after_those_before_it() {
     log.write(put_of("k3", vec![b'v'; 1 << 20]));
     let append = |key: &str| Action::Append { key: Bytes::copy_from_slice(key.as_bytes()), suffix: Bytes::new() };
     transact(&mut log, vec![append("k1"), append("k2"), append("k3")]);
-    watches.begin(Time::ZERO, id(1, 1), (range, 2), &log.state).expect("there is room");
+    watches.begin(Time::ZERO, id(1, 1), range, 2, &log.state).expect("there is room");
     let first = report(&mut watches, Time::ZERO, &log.state, None);
     assert!(matches!(&first[..], [(1, Served::Changes(changes))] if changes.revision == 3), "{first:?}");
     assert!(watches.has_more());
@@ -296,7 +296,7 @@ fn a_revision_that_fits_no_frame_ends_the_watch_after_those_before_it() {
 
 /// A watch of a range that begins after `after`.
 fn begin(watches: &mut Watches, id: RequestId, range: Range, after: u64, state: &State) {
-    let begun = watches.begin(Time::ZERO, id, (range, after), state);
+    let begun = watches.begin(Time::ZERO, id, range, after, state);
     begun.expect("there is room");
 }
 

@@ -18,7 +18,8 @@ impl<'a> Arguments<'a> {
     /// # Errors
     /// An escape is malformed, or a parameter is repeated or not `known`. A mistyped `ttl_ms` must not be ignored.
     pub(super) fn new(
-        (subject, query): (&str, &str),
+        subject: &str,
+        query: &str,
         headers: &'a Headers<'a>,
         known: &[&'static str],
     ) -> Result<Arguments<'a>, ApiError> {

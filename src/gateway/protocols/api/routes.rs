@@ -135,7 +135,7 @@ pub(super) fn resolve(head: &Head<'_>) -> Result<Received, ApiError> {
         Content::Value => VALUE_BYTES_MAX,
         Content::Json => JSON_BYTES_MAX,
     };
-    let arguments = Arguments::new((subject, head.query), &head.headers, route.parameters)?;
+    let arguments = Arguments::new(subject, head.query, &head.headers, route.parameters)?;
     Ok(Received {
         call: (route.new)(&arguments)?,
         head_bytes: head.bytes,

@@ -393,7 +393,7 @@ fn with_tls_and_without_users_the_debug_port_serves_data_only_for_a_certificate(
     });
     let plain = 5;
     let get = request("GET /v1/keys/k", "", "");
-    bench.gateway.open((plain, ([127, 0, 0, 1], 9).into(), None), Port::Debug, true, bench.now).unwrap();
+    bench.gateway.open(plain, ([127, 0, 0, 1], 9).into(), None, Port::Debug, true, bench.now).unwrap();
     bench.send(plain, get.as_bytes());
     assert!(bench.text(plain).contains("tls_required") && bench.requests().is_empty());
     let known = bench.connect(Port::Debug, "alice");

@@ -71,7 +71,7 @@ pub(super) fn begin(
         Ok(Some(Line { command: Command::Data(_), .. })) => RELAY_TIMEOUT + context.shared.config.request_timeout,
         _ => RELAY_TIMEOUT,
     };
-    if !context.ask_nodes(node, &[to], line, (Purpose::Debug, timeout)) {
+    if !context.ask_nodes(node, &[to], line, Purpose::Debug, timeout) {
         return Err((Code::Busy.name(), TOO_MANY_QUESTIONS.into()));
     }
     Ok(relay)

@@ -185,7 +185,7 @@ impl HttpSession {
             }
             Page::Trace { events } => context.ask_for_reports(node, events, true),
             Page::Command => match parse_command(context, node, &request.body) {
-                Ok((id, line)) => context.ask_nodes(node, &[id], &line, (Purpose::Debug, PAGE_COMMAND_TIMEOUT)),
+                Ok((id, line)) => context.ask_nodes(node, &[id], &line, Purpose::Debug, PAGE_COMMAND_TIMEOUT),
                 Err(response) => return Some(response),
             },
         };

@@ -59,7 +59,7 @@ impl Recorder {
 
     /// ACCEPTED for the slots `first..=last` has arrived.
     pub fn vote(&mut self, at: Time, from: NodeId, ballot: Ballot, (first, last): (Slot, Slot)) {
-        self.slots.vote(at, from, ballot, (first, last));
+        self.slots.vote(at, from, ballot, first, last);
     }
 
     /// These records are about to be synced.

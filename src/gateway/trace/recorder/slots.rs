@@ -118,7 +118,7 @@ impl Slots {
         }
     }
 
-    pub(super) fn vote(&mut self, at: Time, from: NodeId, ballot: Ballot, (first, last): (Slot, Slot)) {
+    pub(super) fn vote(&mut self, at: Time, from: NodeId, ballot: Ballot, first: Slot, last: Slot) {
         // A peer may claim any number of slots.
         let first = first.0.max(last.0.saturating_sub(SLOTS_MAX as u64));
         for slot in first..=last.0 {

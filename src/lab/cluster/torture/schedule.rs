@@ -11,12 +11,13 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Range of times between two faults, in milliseconds.
-const NEXT_MS: (u64, u64) = (250, 650);
+const NEXT_MS: RangeInclusive<u64> = 250..=650;
 /// Range of a fault's duration, in milliseconds.
-const LASTS_MS: (u64, u64) = (200, 1500);
+const LASTS_MS: RangeInclusive<u64> = 200..=1500;
 /// One fault in this number may take down more than a minority.
 const BEYOND_ONE_IN: u32 = 10;
 
@@ -143,8 +144,8 @@ struct Scheduler {
 }
 
 impl Scheduler {
-    fn span(&mut self, (low, high): (u64, u64)) -> Duration {
-        Duration::from_millis(self.rng.u64(low..=high))
+    fn span(&mut self, range_ms: RangeInclusive<u64>) -> Duration {
+        Duration::from_millis(self.rng.u64(range_ms))
     }
 
     /// Draws the next fault. It begins at `at`, or later if too many nodes are down then.

@@ -151,7 +151,7 @@ impl State {
     }
 
     /// Handles the answer to the last request, which concerned the first `part` units of the program.
-    pub(super) fn receive(&mut self, answer: Answer, (program, part): (&Program, usize), runner: &mut Runner) -> Step {
+    pub(super) fn receive(&mut self, answer: Answer, program: &Program, part: usize, runner: &mut Runner) -> Step {
         match (self.request.take(), answer) {
             // The conditions on the watched keys have failed, so EXEC is aborted.
             (Some(Awaited::Direct(_)), Answer::Txn(txn)) if !txn.held && self.has_watched_keys() => aborted(),

@@ -138,7 +138,7 @@ impl CommandProcessor {
                 self.clients(&self.prepared, context).list(ids.as_deref(), flag, &mut self.pipeline, context)?
             }
             ConnectionCommand::ClientKill(filter) => {
-                self.clients(&self.prepared, context).kill(&filter, (&mut self.pipeline, &mut self.replies), context)?
+                self.clients(&self.prepared, context).kill(&filter, &mut self.pipeline, &mut self.replies, context)?
             }
             ConnectionCommand::ClientUnblock { id, is_error } => {
                 self.clients(&self.prepared, context).unblock(id, is_error, &mut self.pipeline, context)?
@@ -176,7 +176,7 @@ impl CommandProcessor {
         match command {
             TrackingCommand::On(options) => {
                 let target = options.redirect.map(|id| self.clients(&self.prepared, context).target(id, context));
-                self.tracking.turn_on((self.profile.connection(), target.transpose()?), options, context)?;
+                self.tracking.turn_on(self.profile.connection(), target.transpose()?, options, context)?;
             }
             TrackingCommand::Off => self.tracking.turn_off(context.shared),
             TrackingCommand::Caching(is_yes) => self.tracking.set_caching(is_yes)?,

@@ -81,7 +81,7 @@ impl CommandProcessor {
         let has_programs = context.node.has_programs();
 
         if command.route == Route::Blocking {
-            let is_due = self.blocking.begin((self.profile.connection(), self.db), kept, context);
+            let is_due = self.blocking.begin(self.profile.connection(), self.db, kept, context);
             return if is_due { self.attempt(context) } else { None };
         }
 
@@ -229,7 +229,7 @@ impl CommandProcessor {
             // The client is not reading its replies, so refuse the remaining units. The steps of a split command go on,
             // because they share one reply.
             if context.unread_bytes() > OUTPUT_BYTES_MAX && self.replies.split().is_none() {
-                self.abandon_batch(0, (error::UNREAD, error::UNREAD), context);
+                self.abandon_batch(0, error::UNREAD, error::UNREAD, context);
                 return None;
             }
 
@@ -248,13 +248,14 @@ impl CommandProcessor {
 
         // If earlier steps of a split command have changed keys, the error must not claim that nothing was done.
         let is_half_done = self.replies.split().is_some() && self.batch.has_changed_keys();
-        let errors = self.fail(&Failure { is_unknown: failure.is_unknown || is_half_done, ..failure }, context.now);
-        self.abandon_batch(self.batch.part(), errors, context);
+        let (error, rest) =
+            self.fail(&Failure { is_unknown: failure.is_unknown || is_half_done, ..failure }, context.now);
+        self.abandon_batch(self.batch.part(), error, rest, context);
         None
     }
 
-    fn abandon_batch(&mut self, failed: usize, errors: (Error, Error), context: &mut ProcessorContext<'_>) {
-        self.replies.fail(failed, errors, context);
+    fn abandon_batch(&mut self, failed: usize, error: Error, rest: Error, context: &mut ProcessorContext<'_>) {
+        self.replies.fail(failed, error, rest, context);
         self.batch.clear();
         self.blocking.end(context.shared);
         // An open transaction began after the failed commands, and must not run without them.

@@ -97,15 +97,17 @@ impl Members {
     }
 
     fn at(&self, rank: usize) -> Scored<'_> {
-        decode(element(&self.0, self.len() + rank))
+        let (subkey, value) = element(&self.0, self.len() + rank);
+        decode(subkey, value)
     }
 
     fn walk(&self, ranks: Range<usize>, from: End) -> impl Iterator<Item = Scored<'_>> {
-        from.walk(&self.0, self.len() + ranks.start..self.len() + ranks.end).map(decode)
+        from.walk(&self.0, self.len() + ranks.start..self.len() + ranks.end)
+            .map(|(subkey, value)| decode(subkey, value))
     }
 
     fn by_member(&self) -> impl Iterator<Item = Scored<'_>> {
-        self.0.ranks(0..self.len()).map(decode)
+        self.0.ranks(0..self.len()).map(|(subkey, value)| decode(subkey, value))
     }
 
     /// Removes the members with these ranks, and the key if none is left.
@@ -145,7 +147,7 @@ fn store(
     mut members: Vec<Scored<'_>>,
     event: Event,
 ) -> Result<Reply, Error> {
-    common::store(cx, name, (SortedSet, event), members.len(), &mut |cx, key| index(cx, key, &mut members))
+    common::store(cx, name, SortedSet, event, members.len(), &mut |cx, key| index(cx, key, &mut members))
 }
 
 /// Writes distinct members into one index after the other, each in its own order, so that neighbours go into the same leaf.

@@ -104,7 +104,7 @@ fn compiled<'t>(
         return Ok(library);
     }
     let (_, body) = header::parse(text(cx)?)?;
-    call::load(cx, vm, (Chunk::Library, hash), body, Flags::default())
+    call::load(cx, vm, Chunk::Library, hash, body, Flags::default())
 }
 
 fn may_change(cx: &CommandContext<'_>) -> Result<(), Error> {

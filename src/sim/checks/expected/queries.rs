@@ -30,7 +30,7 @@ impl Expected {
             None => (0, LogTime(0)),
         };
         let (RequestOp::Query(query) | RequestOp::QueryStale { query, .. }) = read else {
-            return self.mistake_in_plain(read, done, (revision, log_time));
+            return self.mistake_in_plain(read, done, revision, log_time);
         };
 
         match (query, tagged_instead(query), &done.answer) {
@@ -41,17 +41,17 @@ impl Expected {
             (_, Some(tagged), Answer::Page(page)) => match self.page_without_details(page, read.is_old_read()) {
                 Ok(page) => {
                     let done = Done { answer: Answer::Page(page.into()), ..*done };
-                    self.mistake_in_plain(&RequestOp::Query(tagged), &done, (revision, log_time))
+                    self.mistake_in_plain(&RequestOp::Query(tagged), &done, revision, log_time)
                 }
                 Err(mistake) => Some(mistake),
             },
-            _ => self.mistake_in_plain(read, done, (revision, log_time)),
+            _ => self.mistake_in_plain(read, done, revision, log_time),
         }
     }
 
     /// Checks a read without times or details, given the revision and log time after its slot. Returns the mistake, if
     /// there is one.
-    fn mistake_in_plain(&self, read: &RequestOp, done: &Done, (revision, log_time): (u64, LogTime)) -> Option<String> {
+    fn mistake_in_plain(&self, read: &RequestOp, done: &Done, revision: u64, log_time: LogTime) -> Option<String> {
         let old = match read {
             RequestOp::Query(Query::At { revision, query })
             | RequestOp::QueryStale { query: Query::At { revision, query }, .. } => Some((*revision, &**query)),

@@ -41,7 +41,8 @@ pub(super) fn of_healthy_cluster(shape: &Shape, Sums { seen, control, .. }: &Sum
 pub(super) fn of_sick_leader(
     shape: &Shape,
     sums: &mut Sums,
-    (last, best): (&Outcome, NodeId),
+    last: &Outcome,
+    best: NodeId,
     is_load_to_blame: impl Fn() -> bool,
 ) -> Option<&'static str> {
     if is_overloaded(shape, &sums.control) {

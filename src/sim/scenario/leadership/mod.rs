@@ -95,7 +95,7 @@ fn judge_sick_leader(shape: &Shape, is_load_to_blame: &dyn Fn() -> bool) -> Resu
         sums.control += run::run(shape, sums.control.runs, Variant::LedBy(best)).seen;
         let Some(harm) = sums.seen.worse_than(&sums.control, tolerance) else { return Ok(sums.seen.to_string()) };
 
-        if let Some(limit) = limits::of_sick_leader(shape, &mut sums, (&outcome, best), is_load_to_blame) {
+        if let Some(limit) = limits::of_sick_leader(shape, &mut sums, &outcome, best, is_load_to_blame) {
             return Ok(format!("{}; limit: {limit}", sums.seen));
         }
         if sums.seen.runs >= SICK_PAIRS_MAX {

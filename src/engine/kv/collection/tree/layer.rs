@@ -136,7 +136,7 @@ impl Layer {
 
     /// Adds a key that is absent. It gets `rank` in this layer, and would get the rank `below` among the elements below
     /// it.
-    pub(super) fn insert(&mut self, (rank, below): (usize, usize), key: &[u8], value: &[u8]) {
+    pub(super) fn insert(&mut self, rank: usize, below: usize, key: &[u8], value: &[u8]) {
         let offset = |bytes: usize| u32::try_from(self.bytes.len() + bytes).expect("an element has at most 32 MiB");
         let own = Some(Own { key: offset(0), value: offset(key.len()), end: offset(key.len() + value.len()) });
 

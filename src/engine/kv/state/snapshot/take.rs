@@ -111,7 +111,8 @@ impl State {
         mut store: Store,
         sessions: Sessions,
         clients: ClientRecords,
-        (configurations, users): (Configurations, Users),
+        configurations: Configurations,
+        users: Users,
         rules: Rules,
     ) -> State {
         store.set_revision(summary.revision);
