@@ -17,7 +17,7 @@ pub enum Share {
     Queues,
     /// The default of `--log-cache-bytes`.
     LogCache,
-    /// The default of `--history-bytes`.
+    /// The default of `--history-bytes`. Old values get this much, and ended collections as much again.
     History,
     /// The recent changes, which watches read.
     Changes,
@@ -65,9 +65,10 @@ mod tests {
 
     #[test]
     fn all_shares_together_leave_a_quarter_of_any_memory_from_128_mib_on() {
-        let all = [Buffers, Queues, LogCache, History, Changes, Notices, LargeReplies, OpenCopies, Watches, Scripts];
+        let others = [Buffers, Queues, LogCache, Changes, Notices, LargeReplies, OpenCopies, Watches, Scripts];
         for memory in (128..9_000).step_by(7).map(|mebibytes| mebibytes * MIB) {
-            let sum: usize = all.iter().map(|share| share.bytes(Some(memory))).sum();
+            let history = 2 * History.bytes(Some(memory));
+            let sum = history + others.iter().map(|share| share.bytes(Some(memory))).sum::<usize>();
             assert!(sum as u64 <= memory / 4 * 3, "{sum} of {memory} bytes");
         }
     }

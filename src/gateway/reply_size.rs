@@ -42,10 +42,10 @@ pub(crate) fn is_page(op: &RequestOp) -> bool {
         || matches!(op.write(), Some(Op::Settle))
 }
 
-/// The bytes of a first page of elements, if the collection is so small that its size is a better guess than a full page.
+/// The bytes of a page of elements, if the collection is so small that its size is a better guess than a full page.
 pub(crate) fn small_page_bytes(op: &RequestOp, state: &State) -> Option<usize> {
-    let RequestOp::Elements { key, version: 0, .. } = op else { return None };
-    let elements = state.visible(key)?.collection()?.elements();
+    let RequestOp::Elements { key, version, .. } = op else { return None };
+    let elements = state.collection_version(key, *version)?.collection.elements();
     let bytes = elements.bytes() as usize + elements.len() * size_of::<(Bytes, Bytes)>();
     (bytes <= PAGE_BYTES).then_some(bytes)
 }

@@ -153,6 +153,15 @@ pub struct StatusView {
     pub oldest_revision: Option<u64>,
     /// The memory of old values. Needs the monitor right.
     pub history_used_bytes: Option<u64>,
+    /// The memory of the deleted and replaced collections that it keeps. Needs the monitor right.
+    pub ended_collections_used_bytes: Option<u64>,
+    /// The most that those collections may take now: `--history-bytes`, or less while memory is short.
+    pub ended_collections_limit_bytes: Option<u64>,
+    /// The last revision that ended a collection which did not fit that limit, has been displaced, or had a lease. It is
+    /// at least the revision of the last snapshot that the node has loaded.
+    pub ended_collections_dropped_revision: Option<u64>,
+    /// The date from which it counts the remaining TTLs of the past, in Unix milliseconds.
+    pub clock_unix_ms: Option<u64>,
     /// The length of read leases; 0: they are off.
     pub lease_ms: u64,
     /// What is left of the leader's read lease. `None`: it has to ask a quorum.

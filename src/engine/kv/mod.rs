@@ -14,7 +14,7 @@
 //! | [`state`] | the whole state, applied entry by entry, and its [`snapshot`] |
 //! | `store` | the replicated map with its revisions, TTLs and leases, and what each write does to it |
 //! | [`clients`] | the records that make each write run exactly once, and the users who own them |
-//! | `history` | the recent changes, old values and messages that this node remembers |
+//! | `history` | the recent changes, old values, ended collections and messages that this node remembers |
 //! | `data` | stored values, deadlines, and the [items](item) of a snapshot |
 //! | `collection` | the value of a hash, list, set or stream: an ordered map that is cheap to clone |
 //! | `digest` | the digest that replicas compare |
@@ -56,12 +56,15 @@ pub use data::mark::Mark;
 pub use data::stored::Stored;
 pub use data::timeline::{REVISION_GAP, Timeline};
 pub use history::changes::Recorded;
+pub(crate) use history::ended::DatedTime;
+pub use history::ended::{EndedCollections, ended_usage};
 pub use history::notices::{Notice, NoticeContent};
 pub use history::old_values::HISTORY_BYTES;
 pub use programs::overlay::Overlay;
 pub(crate) use programs::room::{EntryRoom, UnitLimits, UnitMemory};
 pub use programs::run::{Access, Ran, Run, SpaceCheck, Terms};
 pub(crate) use programs::run::{Ended, UnitTimes};
+pub use reads::collections::CollectionVersion;
 pub(crate) use reads::filling::Filled;
 pub(crate) use reads::old_read::OldRead;
 pub(crate) use reads::past::{NoRevision, PastChange, Step};

@@ -62,6 +62,7 @@ impl Machine {
     pub fn new(settings: Settings) -> Machine {
         let mut state = settings.empty_state();
         state.set_history_budget(HISTORY_BYTES);
+        state.set_ended_budget(HISTORY_BYTES);
         Machine {
             consensus: Consensus::new(&settings),
             state,
@@ -92,6 +93,12 @@ impl Machine {
     /// The replicated state.
     pub fn state(&self) -> &State {
         &self.state
+    }
+
+    /// The date of this turn in Unix milliseconds: by a majority of the wall clocks at a leader, and otherwise by this
+    /// node's.
+    pub fn unix_ms(&self) -> u64 {
+        self.clients.reads.unix_ms()
     }
 
     /// This node as a party to the agreement.

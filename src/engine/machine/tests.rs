@@ -4,6 +4,7 @@ mod backlogs;
 mod chains;
 mod cluster;
 mod complaints;
+mod ended;
 mod eviction;
 mod eviction_races;
 mod history;

@@ -172,6 +172,11 @@ fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
 
     view.oldest_revision = Some(machine.state().oldest_revision());
     view.history_used_bytes = Some(machine.state().history_bytes() as u64);
+    let ended = machine.state().ended_collections();
+    view.ended_collections_used_bytes = Some(ended.bytes());
+    view.ended_collections_limit_bytes = Some(ended.budget_bytes());
+    view.ended_collections_dropped_revision = Some(ended.dropped_revision());
+    view.clock_unix_ms = Some(machine.unix_ms());
 
     view.quota_used_bytes = Some(quota.usage);
     view.quota_bytes = Some(quota.lowest.0);

@@ -11,8 +11,8 @@ const PUBLIC: &[&str] = &[
     "queued_bytes", "waiting_reads", "relays", "free_bytes", "faults", "uptime_ms", "cpu_us", "resident_bytes",
     "followers", "config", "voters", "learners", "outdated_list", "cluster_name", "election_timeout_ms", "joins",
     "recent_elections", "join_addresses", "known_peers", "guessed_links", "disk_reserve_bytes", "disk_capacity_bytes",
-    "disk_relief_bytes", "disk_withheld_bytes",
-    "lagging", "oldest_revision", "lease_ms", "lease_left_ms", "lease_holder", "lease_bound_ms",
+    "disk_relief_bytes", "disk_withheld_bytes", "ended_collections_limit_bytes", "ended_collections_dropped_revision",
+    "clock_unix_ms", "lagging", "oldest_revision", "lease_ms", "lease_left_ms", "lease_holder", "lease_bound_ms",
     "lease_reads", "positions_asked", "positions_told", "position_reads", "snapshot_slot", "snapshot_bytes",
     "snapshot_age_ms", "snapshot_log_bytes", "snapshot_taking", "snapshot_written", "snapshot_expected",
     "installing_slot", "installing_received", "installing_bytes", "protocol_version", "protocol_version_max",
@@ -24,7 +24,8 @@ const PUBLIC: &[&str] = &[
 const SIZES: [&str; 7] =
     ["keys", "data_bytes", "quota_used_bytes", "expiring_keys", "evict", "evicted_keys", "redis_redeliver"];
 /// Fields that need the monitor right: other counts, and what names files.
-const DIAGNOSTIC: [&str; 6] = ["history_used_bytes", "sessions", "watches", "leases", "client_records", "damage"];
+const DIAGNOSTIC: [&str; 7] =
+    ["history_used_bytes", "ended_collections_used_bytes", "sessions", "watches", "leases", "client_records", "damage"];
 /// Fields that are derived from keys and values. They need the monitor right, and the right to read all keys.
 const DERIVED: [&str; 3] = ["digest", "content", "redis_refusal"];
 /// Fields that may quote a file of credentials. A monitor learns only that there is a problem.

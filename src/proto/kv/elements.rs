@@ -16,6 +16,23 @@ pub const ELEMENTS_BYTES_MAX: usize = super::effect::ELEMENT_BYTES_MAX + 128;
 /// The same before version 4.
 pub const SMALL_ELEMENTS_BYTES_MAX: usize = (2 << 20) + 128;
 
+/// Follows the name of a key in that of its [staging key](is_staging_key).
+pub const STAGING_MARK: &str = ".synod-import-";
+
+/// Whether tools build a collection under this name, to rename it when it is complete. Such a name ends with
+/// [`STAGING_MARK`] and eight hexadecimal digits, or two such groups with a hyphen between them.
+pub fn is_staging_key(key: &[u8]) -> bool {
+    let Some(head) = without_hex_group(key) else { return false };
+    let head = head.strip_suffix(b"-").and_then(without_hex_group).unwrap_or(head);
+    head.ends_with(STAGING_MARK.as_bytes())
+}
+
+/// What comes before the eight hexadecimal digits at the end of `key`, if it has them.
+fn without_hex_group(key: &[u8]) -> Option<&[u8]> {
+    let (head, digits) = key.split_last_chunk::<8>()?;
+    digits.iter().all(u8::is_ascii_hexdigit).then_some(head)
+}
+
 /// A write that adds elements to a collection. `B`: as in [`Command`](super::Command).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Load<B = Bytes> {

@@ -282,7 +282,8 @@ impl SimEnvironment {
     fn read_inbox(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) {
         self.quotas.on_gather(self.local(), machine.state().version(), machine.replica().membership());
         if let Some(heap) = &mut self.heap {
-            heap.hold(machine.state().usage(), machine.state().history_bytes() as u64);
+            let state = machine.state();
+            heap.hold(state.usage(), state.history_bytes() as u64 + state.ended_collections().bytes());
         }
 
         // Reading takes a little time, in which more input may arrive.

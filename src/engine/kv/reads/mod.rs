@@ -2,10 +2,12 @@
 //!
 //! * `pages`: the answers to queries. `filling`: one page of them. `txn`: transactions that only read.
 //! * `old_read`: queries at an old revision. `past`: changes with their previous values, times and authors.
+//! * `collections`: one version of a collection, current or ended.
 //! * `large_values`: the large values in the answer to a write, which its cached reply leaves out.
 //!
 //! Not here: when a node may answer a read (`machine::clients`).
 
+pub(super) mod collections;
 pub(super) mod filling;
 mod large_values;
 pub(super) mod old_read;

@@ -162,12 +162,13 @@ impl State {
 
     /// Frees a small part of the collections that are no longer used. Returns whether any are left.
     pub(crate) fn free_garbage(&mut self) -> bool {
-        self.store.garbage.step()
+        self.store.free_garbage()
     }
 
     /// Frees the recent changes, messages and unused collections at once. A node does that over many turns.
     pub(crate) fn free_past(&mut self) {
         self.store.recent.begin_after(self.store.revision());
+        self.store.ended.begin_after(self.store.revision());
         self.notices = Notices::beginning_after(self.applied);
         while self.free_garbage() {}
     }
@@ -180,6 +181,11 @@ impl State {
     /// Sets the memory for old values, which is none at first.
     pub fn set_history_budget(&mut self, bytes: usize) {
         self.store.history.set_budget(bytes);
+    }
+
+    /// Sets the memory for ended collections, which is none at first.
+    pub(crate) fn set_ended_budget(&mut self, bytes: usize) {
+        self.store.ended.set_budget(bytes as u64);
     }
 
     /// Adjusts the bounds of the recent changes and messages to the node's memory; `None`: it is not known.

@@ -4,6 +4,7 @@ use super::leases::Leases;
 use crate::kv::data::expiry::Lifetime;
 use crate::kv::data::mark::Mark;
 use crate::kv::data::stored::Stored;
+use crate::kv::history::ended::DatedTime;
 use crate::kv::history::old_values::Term;
 use synod_paxos::LogTime;
 use synod_proto::kv::{ChangeCause, UserNumber};
@@ -60,6 +61,12 @@ impl Calendar {
     /// The mark of a key that time removes. It has no user, even if a write was the first to find the key due.
     pub(super) fn mark_expiry(&mut self, cause: ChangeCause) -> Mark {
         Mark::new(self.mark_write().unix_ms(), UserNumber::NOBODY, cause)
+    }
+
+    /// The time of the last entry that had a date.
+    pub(super) fn today(&self) -> DatedTime {
+        let (log_time, unix_ms) = self.today;
+        DatedTime { log_time, unix_ms }
     }
 
     pub(in crate::kv) fn date_of(&self, deadline: LogTime) -> u64 {

@@ -6,6 +6,7 @@
 //! Not here: where drafts are kept (`programs::overlay` at the leader, [`super::staged`] while an entry is applied).
 
 use super::leases::Leases;
+use super::update::Succession;
 use crate::kv::collection::Collection;
 use crate::kv::collection::tree::{Element, Garbage};
 use crate::kv::data::expiry::Lifetime;
@@ -36,8 +37,8 @@ pub(in crate::kv) enum Content {
 #[derive(Clone, Debug)]
 pub(in crate::kv) struct Staging {
     pub(in crate::kv) draft: Option<Draft>,
-    /// An effect removed the key, so it counts as created now, also if the store has it.
-    pub(super) was_removed: bool,
+    /// How the draft relates to what the store holds.
+    pub(super) succession: Succession,
     /// The only change of the key was to remove a hash whose fields had all expired.
     pub(super) has_expired: bool,
 }

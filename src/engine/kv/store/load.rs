@@ -3,6 +3,7 @@
 use super::Store;
 use super::clock::Clock;
 use super::draft::Content;
+use super::update::Succession;
 use crate::kv::collection::Collection;
 use crate::kv::data::expiry::Expiry;
 use crate::kv::data::stored::Stored;
@@ -34,10 +35,11 @@ impl Store {
         let kept = self.get(key).and_then(Stored::lifetime);
         let Ok(lifetime) = clock.lifetime(load.ttl, kept) else {
             // The TTL is a date that has passed, so the load removes the key.
-            return self.commit_draft(key, None, false, true);
+            return self.commit_draft(key, None, Succession::Replacement, true);
         };
 
         let existing = if load.continues.is_some() { self.lend(key) } else { None };
+        let succession = if existing.is_some() { Succession::Edit } else { Succession::Replacement };
         let mut collection = match existing.map(|draft| draft.content) {
             Some(Content::Collection(collection)) => collection,
             _ => Collection::new(load.kind),
@@ -48,6 +50,6 @@ impl Store {
         }
 
         let expiry = lifetime.map(|lifetime| Expiry::of(lifetime, 0));
-        self.commit_draft(key, Some((Content::Collection(collection), expiry)), false, true);
+        self.commit_draft(key, Some((Content::Collection(collection), expiry)), succession, true);
     }
 }

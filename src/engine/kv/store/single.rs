@@ -1,7 +1,7 @@
 //! What a put, del or cas does to its key.
 
 use super::Store;
-use super::calendar::Calendar;
+use super::update::{Removal, Succession};
 use crate::kv::data::stored::Stored;
 use synod_proto::kv::command::{Answer, Expect, Op, Previous, Refusal};
 
@@ -83,9 +83,9 @@ impl Store {
         self.revision = self.revision_after(change);
         match change {
             Change::Nothing => {}
-            Change::Set { key, value } => self.set(key, value, None, None, false),
+            Change::Set { key, value } => self.set(key, value, None, None, Succession::Replacement),
             Change::Remove { key } => {
-                let is_removed = self.remove(key, Calendar::mark_write);
+                let is_removed = self.remove(key, Removal::Write);
                 assert!(is_removed, "a removal was decided for a key that is there");
             }
         }

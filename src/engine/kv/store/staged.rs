@@ -7,8 +7,8 @@
 //! a program or none of it.
 
 use super::Store;
-use super::calendar::Calendar;
 use super::draft::{self, Content, Draft, Drafts, Located, Staging};
+use super::update::{Removal, Succession};
 use crate::kv::collection::Collection;
 use crate::kv::collection::field_ttls::FieldTtls;
 use crate::kv::collection::tree::{Element, Tree};
@@ -78,7 +78,7 @@ impl Store {
         if keys.iter().nth(PREFETCHED_KEYS.start).is_some() {
             self.prefetch_keys(keys.iter().take(PREFETCHED_KEYS.end).map(|(key, _)| &**key));
         }
-        for (key, Staging { draft, was_removed, has_expired }) in keys.drain_sorted() {
+        for (key, Staging { draft, succession, has_expired }) in keys.drain_sorted() {
             let value_bytes = match draft.as_ref().map(|draft| &draft.content) {
                 Some(Content::String(value)) => value.len(),
                 Some(Content::Collection(_)) | None => 0,
@@ -100,9 +100,9 @@ impl Store {
             if has_expired {
                 // Only the history keeps the mark of a removal, so nodes need not agree on its cause.
                 self.revision += u64::from(index == 0);
-                self.remove(&key, |calendar| calendar.mark_expiry(ChangeCause::Expiry));
+                self.remove(&key, Removal::Timeout(ChangeCause::Expiry));
             } else {
-                self.commit_draft(&key, changed, was_removed, index == 0);
+                self.commit_draft(&key, changed, succession, index == 0);
             }
             self.recent.note_program();
             index += 1;
@@ -128,25 +128,25 @@ impl Store {
         Some(Draft { content, lifetime })
     }
 
-    /// Makes one change of a program or a load. `None` removes the key. `is_new`: as in [`Store::set`].
+    /// Makes one change of a program or a load. `None` removes the key.
     pub(super) fn commit_draft(
         &mut self,
         key: &[u8],
         changed: Option<(Content, Option<Expiry>)>,
-        is_new: bool,
+        succession: Succession,
         takes_revision: bool,
     ) {
         self.revision += u64::from(takes_revision);
         match changed {
             Some((Content::String(value), expiry)) => {
                 let shared = (value.len() > stored::SMALL_BYTES_MAX).then(|| stored::Content::String(value.clone()));
-                self.set(key, &value, shared, expiry, is_new);
+                self.set(key, &value, shared, expiry, succession);
             }
             Some((Content::Collection(collection), expiry)) => {
-                self.set(key, b"", Some(stored::Content::Collection(collection)), expiry, is_new);
+                self.set(key, b"", Some(stored::Content::Collection(collection)), expiry, succession);
             }
             None => {
-                let was_stored = self.remove(key, Calendar::mark_write);
+                let was_stored = self.remove(key, Removal::Write);
                 if !was_stored {
                     // The program created the key and removed it. A transaction that watches it must notice that.
                     let mark = self.calendar.mark_write();
@@ -185,7 +185,7 @@ impl Staged<'_> {
     fn stage(&mut self, at: Located<'_>, first: impl FnOnce(&mut Store) -> Option<Draft>) -> &mut Staging {
         let place = at.place.unwrap_or_else(|| {
             let draft = first(self.store);
-            self.store.staging.insert(at.key, Staging { draft, was_removed: false, has_expired: false })
+            self.store.staging.insert(at.key, Staging { draft, succession: Succession::Edit, has_expired: false })
         });
         self.store.staging.at_mut(place)
     }
@@ -228,7 +228,11 @@ impl Drafts for Staged<'_> {
         let has_expired = draft.is_none() && at.place.is_none() && self.is_expired_hash(at.key);
         let staging = self.stage(at, |_| None);
         staging.has_expired = has_expired;
-        staging.was_removed |= draft.is_none();
+        if draft.is_none() {
+            staging.succession = Succession::Recreation;
+        } else if staging.succession == Succession::Edit {
+            staging.succession = Succession::Replacement;
+        }
         let old = std::mem::replace(&mut staging.draft, draft);
         if let Some(Draft { content: Content::String(value), .. }) = &old {
             self.store.work.bytes += value.len() as u64;

@@ -5,7 +5,7 @@ use crate::kv::collection::Collection;
 use crate::kv::data::expiry::Expiry;
 use crate::kv::data::item::ItemRef;
 use crate::kv::data::stored::{Content, Stored};
-use crate::kv::store::calendar::Calendar;
+use crate::kv::store::update::{Removal, Succession};
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::ops::Bound::Unbounded;
@@ -49,7 +49,8 @@ fn set_drawn(store: &mut Store, model: &mut Model, rng: &mut Rng) {
     } else {
         entry.value = vec![rng.u8(..); [0, 5, 5, 1024, 1025][rng.usize(..5)]];
     }
-    store.set(&key, &entry.value, collection.map(Content::Collection), expiry, rng.bool());
+    let succession = if rng.bool() { Succession::Recreation } else { Succession::Replacement };
+    store.set(&key, &entry.value, collection.map(Content::Collection), expiry, succession);
     model.insert(key, entry);
 }
 
@@ -88,7 +89,7 @@ fn snapshot_is_unaffected_by_changes_of_form() {
                 set_drawn(&mut store, &mut model, rng);
             } else {
                 let key = drawn_key(rng);
-                assert_eq!(store.remove(&key, Calendar::mark_write), model.remove(&key).is_some());
+                assert_eq!(store.remove(&key, Removal::Write), model.remove(&key).is_some());
             }
             if read_slice(&mut store, &mut read) {
                 continue;

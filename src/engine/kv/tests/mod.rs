@@ -1,6 +1,7 @@
 //! Tests of the whole state: entries are applied, and answers are checked.
 
 mod details;
+mod ended;
 mod entries;
 mod history;
 mod leases;

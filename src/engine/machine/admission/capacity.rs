@@ -181,7 +181,8 @@ impl Capacity {
     /// Takes a measurement. Returns the note for the operator if a shortage begins or ends.
     pub(in crate::machine) fn measure(&mut self, memory: Memory, state: &State) -> Option<Note> {
         let usage = state.usage();
-        let is_short = self.memory.measure(memory, usage, state.history_bytes() as u64, self.quota.bytes)?;
+        let past_bytes = state.history_bytes() as u64 + state.ended_collections().bytes();
+        let is_short = self.memory.measure(memory, usage, past_bytes, self.quota.bytes)?;
         Some(if is_short {
             Note::MemoryShort { memory, usage, quota: self.own_quota_bytes() }
         } else {
@@ -190,11 +191,14 @@ impl Capacity {
     }
 
     /// Fits the state into the measured memory (`shares-fit-memory`): the history of old values gets only what the data
-    /// leaves free. Returns the memory limit, from which other components compute their shares; `None`: it is not
-    /// measured.
+    /// leaves free, and ended collections only what both leave. Returns the memory limit, from which other components
+    /// compute their shares; `None`: it is not measured.
     pub(in crate::machine) fn fit_state(&self, state: &mut State) -> Option<u64> {
         let spare = usize::try_from(self.memory.spare_bytes(state.usage())).unwrap_or(usize::MAX);
-        state.set_history_budget(self.history_limit.min(spare));
+        let for_old_values = self.history_limit.min(spare);
+        state.set_history_budget(for_old_values);
+        state.set_ended_budget(self.history_limit.min(spare - for_old_values));
+
         let limit = self.memory.last().map(|memory| memory.limit);
         state.fit_memory(limit);
         limit

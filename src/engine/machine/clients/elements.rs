@@ -1,10 +1,11 @@
 //! Pages of the elements of a collection, for export.
 //!
 //! All pages show one version. The node keeps a clone of the collection while a client reads it, which costs memory only
-//! for what changes meanwhile. A client whose version is gone gets `not_found`, and begins again.
+//! for what changes meanwhile. A client may also name a version that has ended, which the node may have kept. If the version
+//! is gone, the client gets `not_found`.
 
 use crate::kv::elements::{ELEMENTS_MAX, ElementPage, PagedField, SMALL_ELEMENTS_BYTES_MAX};
-use crate::kv::{Answer, Collection, Garbage, State};
+use crate::kv::{Answer, Collection, DatedTime, Garbage, State};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::num::NonZeroU64;
@@ -26,6 +27,8 @@ pub(super) struct Exports {
     clones: VecDeque<Export>,
     garbage: Garbage,
     now: Time,
+    /// The current date, in Unix milliseconds.
+    pub(super) unix_ms: u64,
 }
 
 #[derive(Debug)]
@@ -34,14 +37,17 @@ struct Export {
     version: u64,
     deadline: Option<LogTime>,
     collection: Collection,
+    /// When the collection was deleted or replaced, if a request has found it among the ended ones.
+    ended_at: Option<DatedTime>,
     used_at: Time,
     /// Whether a request has named its version.
     is_continued: bool,
 }
 
 impl Exports {
-    pub(super) fn on_turn(&mut self, now: Time) {
+    pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {
         self.now = now;
+        self.unix_ms = unix_ms;
         let is_surplus = |clones: &VecDeque<Export>| {
             clones.len() > CLONES_MAX || clones.front().is_some_and(|first| now.since(first.used_at) > CLONE_IDLE)
         };
@@ -57,8 +63,8 @@ impl Exports {
         self.garbage.step()
     }
 
-    /// The elements of `version` of `key` from `rank` on; version 0 means the current one. `None`: the key holds a
-    /// string.
+    /// The elements of `version` of `key` from `rank` on; version 0 means the current one. `None`: that version is the
+    /// key's current one, and a string.
     pub(super) fn page(
         &mut self,
         key: &Bytes,
@@ -68,24 +74,35 @@ impl Exports {
         log_time: LogTime,
         bytes_max: usize,
     ) -> Option<Answer> {
-        let present = state.visible(key).filter(|stored| version == 0 || stored.version() == version);
-        let wanted = present.map_or(version, |stored| stored.version());
+        let found = state.collection_version(key, version);
+        let wanted = found.map_or(version, |found| found.version);
         let place = self.clones.iter().position(|clone| clone.version == wanted && clone.key == *key);
-        let mut export = match (place.and_then(|place| self.clones.remove(place)), present) {
+        let mut export = match (place.and_then(|place| self.clones.remove(place)), found) {
             (Some(export), _) => export,
-            (None, None) => return Some(Answer::NotFound),
-            (None, Some(stored)) => Export {
+            (None, None) => {
+                let is_string = state.visible(key).is_some_and(|stored| version == 0 || stored.version() == version);
+                return if is_string { None } else { Some(Answer::NotFound) };
+            }
+            (None, Some(found)) => Export {
                 key: Bytes::copy_from_slice(key),
                 version: wanted,
-                deadline: state.deadline(stored),
-                collection: stored.collection()?.clone(),
+                deadline: found.deadline,
+                collection: found.collection.clone(),
+                ended_at: None,
                 used_at: self.now,
                 is_continued: false,
             },
         };
+        export.ended_at = export.ended_at.or(found.and_then(|found| found.ended_at));
 
-        let page = export.page(usize::try_from(rank).unwrap_or(usize::MAX), state.log_time(), log_time, bytes_max);
-        let has_more_pages = (page.elements.len() as u64) < page.total;
+        let first = usize::try_from(rank).unwrap_or(usize::MAX);
+        let page = match export.ended_at.map(|ended_at| ended_at.log_time_at(self.unix_ms)) {
+            Some(now) => export.page(first, now, now, bytes_max),
+            None => export.page(first, state.log_time(), log_time, bytes_max),
+        };
+
+        // A request beyond the last element only asks whether the node has this version.
+        let has_more_pages = rank < page.total && (page.elements.len() as u64) < page.total;
         // Keep the clone for the requests for further pages, so that all pages show one version. A clone that existed
         // before was taken out above, and is put back.
         if has_more_pages || place.is_some() {

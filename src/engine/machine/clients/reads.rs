@@ -94,7 +94,7 @@ impl Reads {
 
     /// A turn begins. `unix_ms`: the date that reads of the past count from.
     pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {
-        self.exports.on_turn(now);
+        self.exports.on_turn(now, unix_ms);
         self.old.on_turn(unix_ms);
         self.work_left = WORK_MAX;
     }
@@ -102,6 +102,11 @@ impl Reads {
     /// Whether reads are left to the next turn, because queries have taken enough of this one.
     pub(in crate::machine) fn is_pausing(&self) -> bool {
         (self.work_left == 0 && self.queue.len() > 0) || self.old.len() > 0
+    }
+
+    /// The date that reads of the past count from.
+    pub(in crate::machine) fn unix_ms(&self) -> u64 {
+        self.exports.unix_ms
     }
 
     /// See [`State::free_garbage`].

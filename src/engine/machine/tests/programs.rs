@@ -164,7 +164,7 @@ pub(super) fn write(cluster: &mut Cluster, at: NodeId, text: &str) -> String {
     reply(cluster, request)
 }
 
-fn ask(cluster: &mut Cluster, at: NodeId, op: RequestOp) -> Result<Answer, Code> {
+pub(super) fn ask(cluster: &mut Cluster, at: NodeId, op: RequestOp) -> Result<Answer, Code> {
     let request = cluster.request(at, op);
     cluster.run(SOON);
     answer(cluster, request).map(|(answer, _)| answer)

@@ -207,6 +207,8 @@ pub(super) const METRICS: &[Metric] = &[
         "Lowest revision that this node can show."),
     Optional("synod_history_used_bytes", |now| Some(now.machine?.state().history_bytes().to_string()),
         "Memory of replaced and deleted values."),
+    Optional("synod_ended_collections_used_bytes", |now| Some(now.machine?.state().ended_collections().bytes().to_string()),
+        "Memory of the replaced and deleted collections that the history keeps."),
     // Security.
     Both("users_file", "synod_users_file_hash", |_, now| now.users_file,
         "Beginning of the SHA-256 of the users file in force; 0: none. It must be equal on all nodes."),

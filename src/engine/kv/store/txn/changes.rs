@@ -5,7 +5,7 @@ use crate::kv::collection::Collection;
 use crate::kv::data::expiry::{Expiry, LeaseNumber};
 use crate::kv::data::stored::Content;
 use crate::kv::store::Store;
-use crate::kv::store::calendar::Calendar;
+use crate::kv::store::update::{Removal, Succession};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::collections::btree_map::BTreeMap;
@@ -31,6 +31,18 @@ pub(in crate::kv) struct NewValue<'a> {
     pub(in crate::kv) is_new: bool,
 }
 
+impl NewValue<'_> {
+    fn succession(&self) -> Succession {
+        if self.is_new {
+            Succession::Recreation
+        } else if self.collection.is_some() {
+            Succession::Edit
+        } else {
+            Succession::Replacement
+        }
+    }
+}
+
 impl Store {
     /// Makes the changes of a transaction, with one revision for all of them.
     pub(in crate::kv) fn commit_all(&mut self, changes: &Changes<'_>) {
@@ -45,13 +57,14 @@ impl Store {
         for (key, change) in &changes.keys {
             match change {
                 Some(new) => {
-                    self.set(key, &new.value, new.collection.clone().map(Content::Collection), new.expiry, new.is_new);
+                    let content = new.collection.clone().map(Content::Collection);
+                    self.set(key, &new.value, content, new.expiry, new.succession());
                 }
                 None if !revoked.is_empty() && self.lease_of(key).is_some_and(|lease| revoked.contains(&lease)) => {
-                    self.remove(key, Calendar::mark_revocation);
+                    self.remove(key, Removal::Revocation);
                 }
                 // The key may be absent from the store, if the transaction has both created and removed it.
-                None => drop(self.remove(key, Calendar::mark_write)),
+                None => drop(self.remove(key, Removal::Write)),
             }
         }
 
