@@ -2,21 +2,21 @@
 //!
 //! They come from a cluster or, with `--backup`, from a backup file, which is verified before the first line is printed.
 //!
-//! A collection may be newer than that revision (`collections`).
+//! Without `--at`, a collection may be newer than that revision (`collections`).
 //!
 //! Not here: the state of a cluster with its revisions ([`super::backup`]).
 
 mod collections;
 mod saved;
 
+use super::data::elements::KEPT_VERSIONS;
 use super::data::hints::other_database;
 use super::data::history;
 use super::data::show::{fail, show_error};
 use super::data::spool::Spool;
 use super::{CliError, CliResult, Exit, Global, restore};
-use bytes::Bytes;
 use clap::Args;
-use collections::{Listed, Pending, Reader};
+use collections::{Listed, Pending, Reader, Wanted};
 use saved::SavedCollection;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +48,7 @@ pub struct ExportArgs {
     /// Export only keys with this prefix
     #[arg(value_name = "PREFIX")]
     prefix: Option<OsString>,
-    /// Export the strings as of a recent revision or time (10m, 2026-01-31T12:00:00Z), with what is left of their TTLs now
+    /// Export the keys as of a recent revision or time (10m, 2026-01-31T12:00:00Z), with what is left of their TTLs now
     #[arg(long, value_name = "REV|TIME", conflicts_with = "backup")]
     at: Option<Point>,
     /// Read this backup instead of a cluster; - means standard input. TTLs are those left when it was taken
@@ -100,7 +100,7 @@ struct Export {
 }
 
 /// Reads the lines of all keys with the prefix, now or `at` a revision. Collections need a second pass for their
-/// elements, which the history does not keep.
+/// elements.
 fn read(
     mut client: Client,
     prefix: &[u8],
@@ -131,7 +131,10 @@ fn read(
                 "a node of an older release keeps no TTLs or leases in its history: no imported key will expire",
             );
         }
-        return Ok(listing);
+        return match listing {
+            Ok(listing) => fill_in_collections(&mut client, listing, Wanted::Listed, progress),
+            failed => Ok(failed),
+        };
     }
 
     // Try a plain listing first, which needs no second pass. It fails with `WrongType` if the range has a collection.
@@ -141,38 +144,31 @@ fn read(
     }
     // The range has collections, so it is listed again with a placeholder for each.
     match list(RangeContent::Tagged, &mut line_or_placeholder)? {
-        Ok(listing) => fill_in_collections(&mut client, listing, progress),
+        Ok(listing) => fill_in_collections(&mut client, listing, Wanted::Current, progress),
         failed => Ok(failed),
     }
 }
 
-/// The first byte of a collection's placeholder, which no line begins with. Its version and key follow.
-const PLACEHOLDER: u8 = 0;
-
 fn line_or_placeholder(entry: &Entry) -> Vec<u8> {
     match entry.typed_value() {
         TypedValue::String(value) => line(&entry.key, &value, entry.ttl_ms),
-        TypedValue::Collection(_) => [&[PLACEHOLDER][..], &entry.value.version.to_le_bytes(), &entry.key].concat(),
+        TypedValue::Collection(_) => Listed { key: entry.key.clone(), version: entry.value.version }.placeholder(),
     }
 }
 
-fn placeholder(text: &[u8]) -> Option<Listed> {
-    let (version, key) = text.strip_prefix(&[PLACEHOLDER])?.split_first_chunk()?;
-    Some(Listed { key: Bytes::copy_from_slice(key), version: u64::from_le_bytes(*version) })
-}
-
-/// Replaces each placeholder by the lines of its collection.
+/// Replaces each placeholder by the lines of its collection. It stays if the node lacks the listed version that is wanted.
 fn fill_in_collections(
     client: &mut Client,
     listing: Export,
+    wanted: Wanted,
     progress: &mut Progress,
 ) -> io::Result<Result<Export, End>> {
-    let mut reader = Reader::new(client);
+    let mut reader = Reader::new(client, wanted);
     let mut failure = None;
     listing.spool.each(&mut |text| {
         // After a failure, the rest of the listing is still passed through, but nothing more is read.
         if failure.is_none() {
-            let item = placeholder(text).map_or_else(|| Pending::Text(text.to_vec()), Pending::Collection);
+            let item = Listed::of_placeholder(text).map_or_else(|| Pending::Text(text.to_vec()), Pending::Collection);
             failure = reader.push(item)?.err();
             progress.show(|| format!("read {}", counted(reader.count, "collection")));
         }
@@ -194,7 +190,8 @@ fn write(export: Export, prefix: &[u8]) -> io::Result<()> {
 
     print_with(|out| {
         export.spool.each(&mut |lines| {
-            if lines.first() == Some(&PLACEHOLDER) {
+            if let Some(listed) = Listed::of_placeholder(lines) {
+                print_error(&format!("left out {}", quote(&listed.key)));
                 left_out += 1;
                 return Ok(());
             }
@@ -210,7 +207,7 @@ fn write(export: Export, prefix: &[u8]) -> io::Result<()> {
     }
 
     if left_out > 0 {
-        print_error(&format!("left out {}: the history keeps no elements", counted(left_out, "collection")));
+        print_error(&format!("left out {}: {KEPT_VERSIONS}", counted(left_out, "collection")));
     }
     if keys > 0 || left_out == 0 {
         summarize(keys, prefix, &export.revision.to_string());

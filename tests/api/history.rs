@@ -1,6 +1,8 @@
 //! Reads at an old revision, and watches with previous values.
 
 use super::client::Api;
+use crate::support::TestCluster;
+use crate::support::redis::Redis;
 use serde_json::json;
 
 pub(super) fn old_reads(api: &mut Api<'_>) {
@@ -25,6 +27,28 @@ pub(super) fn old_reads(api: &mut Api<'_>) {
     {
         assert_eq!(api.get(&format!("/v1/{target}")).error(), "400 bad_request");
     }
+}
+
+pub(super) fn old_elements(api: &mut Api<'_>, cluster: &TestCluster) {
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    for line in ["ZADD e/deleted 2 b 1 a", "ZADD e/replaced 2 b 1 a", "ZADD e/same 2 b 1 a", "SADD e/edited a"] {
+        redis.must(line);
+    }
+    let at = api.put("/v1/keys/e/string", "").ok()["revision"].take();
+    for line in ["DEL e/deleted", "SET e/replaced text", "SADD e/edited b", "SADD e/new a"] {
+        redis.must(line);
+    }
+
+    let mut get = |query: &str| api.get(&format!("/v1/elements?key=e/{query}&at={at}"));
+    for name in ["deleted", "replaced", "same"] {
+        let page = get(&format!("{name}&start=1")).ok();
+        let shown = json!([page["length"], page["elements"], page["revision"]]);
+        assert_eq!(shown, json!([2, [{ "value": "b", "score": "2" }], at]), "{name}");
+    }
+    for (name, error) in [("edited", "410 compacted"), ("new", "404 not_found"), ("string", "409 wrong_type")] {
+        assert_eq!(get(name).error(), error);
+    }
+    assert_eq!(api.get("/v1/elements?key=e/same&at=0s").ok()["length"], 2);
 }
 
 pub(super) fn times<'a>(api: &mut Api<'a>, connect: impl Fn() -> Api<'a>) {

@@ -38,6 +38,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     browsing::sizes(api);
     browsing::searches(api);
     history::old_reads(api);
+    history::old_elements(api, &cluster);
     history::times(api, connect);
     lists(api);
     transactions(api);

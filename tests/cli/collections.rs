@@ -66,7 +66,6 @@ fn elements_of_each_type() {
         assert_eq!(synod(&cluster, &format!("get {key} --elements")).merged(), (Some(code), text.into()));
     }
     synod(&cluster, "get absent --elements --output json").shows(1, "not_found");
-    synod(&cluster, "get c/hash --elements --at 1").reports(2, "the history keeps no elements");
     synod(&cluster, "get c/hash c/set --elements").reports(2, "cannot be used with");
 }
 

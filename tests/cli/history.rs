@@ -12,8 +12,8 @@ fn the_recipe_of_the_manual_undoes_a_delete() {
     let cluster = start_cluster(3, &["--redis-listen", REDIS_ADDRESS]);
     let run = |line: &str| with_path("bash").args(["-eo", "pipefail", "-c", line]).envs(cluster.variables()).run();
     run("synod put app/a 1; synod put app/b 2; synod put app/a 3").ok();
-    let before = run("synod export app/").ok().stdout;
     Redis::connect(cluster.redis_address(1)).must("SADD app/set x");
+    let before = run("synod export app/").ok().stdout;
     run("synod del --prefix app/ --yes; synod put other 1").ok();
 
     let (_, section) = include_str!("../../docs/history.md").split_once("## Undo").expect("the section");
@@ -24,7 +24,7 @@ fn the_recipe_of_the_manual_undoes_a_delete() {
     let export = section.lines().skip_while(|line| !line.contains("--at 1041")).take(2);
     let folder = crate::support::directory();
     let export = Vec::from_iter(export).join("; ").replace("1041", "4");
-    run(&format!("cd {}; {export}", folder.path().display())).reports(0, "left out 1 collection");
+    run(&format!("cd {}; {export}", folder.path().display())).reports(0, "3 keys as of revision 4");
     assert_eq!(run("synod export app/").ok().stdout, before);
 
     for (words, code, output) in [

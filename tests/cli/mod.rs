@@ -13,6 +13,7 @@ mod lease;
 mod libraries;
 mod lock;
 mod merge;
+mod old_collections;
 mod ready;
 mod shell;
 mod sync;

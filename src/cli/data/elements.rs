@@ -2,31 +2,50 @@
 //!
 //! Not here: the JSON form, which is that of an export (`collection_lines`).
 
-use super::show::{fail, show_reply};
+use super::show::{fail, show_error, show_reply};
 use crate::cli::collection_lines::{Lines, score_text};
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use std::io;
-use synod_client::blocking::Client;
+use synod_client::blocking::{Client, Error};
 use synod_client::{Cause, End, Failure};
 use synod_command::Form;
 use synod_command::console::{print, print_all};
 use synod_command::render::{field, quote};
 use synod_proto::kv::elements::ElementPage;
-use synod_proto::kv::{Answer, Done, Ttl};
+use synod_proto::kv::{Answer, Done, Range, RangeContent, Ttl, TypedValue};
 use synod_proto::units::format_time_left;
 use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::dump::{Element, visible_kind};
 use synod_redis::layout::Kind;
 
-/// Prints the collection at `key`. `None`: the key can only hold a string, and nothing was printed.
-pub(super) fn run(global: &Global, client: &mut Client, key: &Bytes) -> CliResult<Option<Exit>> {
-    let mut done = match client.run(RequestOp::Elements { key: key.clone(), version: 0, rank: 0 })? {
+/// Why a node may lack an old version of a collection, and where else it may be.
+pub(in crate::cli) const KEPT_VERSIONS: &str = "the history keeps only the last version of a deleted or replaced collection, \
+     as far as it fits --history-bytes, and nothing of an edit or an expiry; `synod salvage --at` recovers other versions \
+     from the log (docs/archive.md)";
+
+/// Prints the collection at `key`, now or `at` a revision. `None`: nothing was printed, and a plain `get` has the answer.
+pub(super) fn run(global: &Global, client: &mut Client, key: &Bytes, at: Option<u64>) -> CliResult<Option<Exit>> {
+    let version = match at.map(|revision| version_at(client, key, revision)) {
+        None => 0,
+        Some(Ok(Some(version))) => version,
+        Some(Ok(None)) => return Ok(None),
+        Some(Err(error)) => return show_error(global, error).map(Some),
+    };
+
+    let mut done = match client.run(RequestOp::Elements { key: key.clone(), version, rank: 0 })? {
         End::Done(Served::Done(done)) => done,
         // A cluster that does not support the request has no collections.
         End::NotDone(Failure { cause: Cause::Code(Code::WrongType | Code::NotSupported), .. }) => return Ok(None),
         end => return fail(global, &end).map(Some),
     };
+
+    if let Some(revision) = at {
+        if done.answer == Answer::NotFound {
+            return fail(global, &not_in_history(key, revision)).map(Some);
+        }
+        done.revision = revision;
+    }
 
     if let Answer::Elements(first) = std::mem::replace(&mut done.answer, Answer::NotFound) {
         match print_pages(global, client, key, *first) {
@@ -40,6 +59,20 @@ pub(super) fn run(global: &Global, client: &mut Client, key: &Bytes) -> CliResul
     let (output, code) = show_reply(global, &Form::Plain.read(Served::Done(done)));
     print(&output)?;
     Ok(Some(code))
+}
+
+/// The version of the collection that `key` held at `revision`. `None`: the key was absent, or a string.
+fn version_at(client: &mut Client, key: &Bytes, revision: u64) -> Result<Option<u64>, Error> {
+    let range = Range { content: RangeContent::Tagged, ..Range::of_key(key.clone()) };
+    let entry = client.scan_at(range, revision)?.entries.pop();
+    let collection = entry.filter(|entry| matches!(entry.typed_value(), TypedValue::Collection(_)));
+    Ok(collection.map(|entry| entry.value.version))
+}
+
+fn not_in_history(key: &[u8], revision: u64) -> End {
+    let detail =
+        format!("the node does not have the elements of {} as of revision {revision}: {KEPT_VERSIONS}", quote(key));
+    End::NotDone(Failure { cause: Cause::Compacted, tries: 1, detail })
 }
 
 /// Prints the first page, and reads and prints the others. [`Exit::No`]: they have no element.

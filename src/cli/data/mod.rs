@@ -9,7 +9,7 @@
 //! * `sync`: makes a prefix equal to a folder. `elements`: `get --elements`. `lost_collections`: the warning of `del`.
 
 mod changes;
-mod elements;
+pub(super) mod elements;
 mod files;
 mod flags;
 pub(super) mod hints;
@@ -70,13 +70,6 @@ pub(super) fn run_with(global: &Global, client: &mut Client, command: &DataComma
         _ => None,
     };
 
-    if more.elements && more.at.is_some() {
-        return Err(CliError::usage(
-            "--elements cannot be used with --at, because the history keeps no elements; `synod salvage --at` recovers \
-             them from the log (docs/archive.md)",
-        ));
-    }
-
     let command = prepare(global, command)?;
     let is_stale = matches!(command, DataCommand::Get { stale: true, .. });
     match more.at.or(since).map(|point| history::revision_of(client, point, is_stale)).transpose() {
@@ -123,7 +116,7 @@ fn run_prepared(
 
     if let DataCommand::Get { key, .. } = &command
         && more.elements
-        && let Some(code) = elements::run(global, client, key)?
+        && let Some(code) = elements::run(global, client, key, at)?
     {
         return Ok(code);
     }

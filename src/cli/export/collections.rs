@@ -1,7 +1,8 @@
 //! Reads the collections of an export from a cluster.
 //!
 //! A listing names a collection without its elements. They are read afterwards, in pages of one version that the node
-//! keeps, so each collection is consistent in itself. It may be newer than the listing.
+//! keeps, so each collection is consistent in itself. It may be newer than a listing of the present, but never differs
+//! from a listing of the past.
 
 use crate::cli::collection_lines::Lines;
 use crate::cli::data::spool::Spool;
@@ -20,11 +21,35 @@ const WAITING_BYTES_MAX: usize = 64 << 20;
 const WAITING_KEYS_MAX: usize = 100_000;
 /// How often a collection is read again because a node no longer has its version, as after a failover.
 const RESTARTS_MAX: usize = 10;
+/// The first byte of a collection's placeholder, which no line begins with. Its version and key follow.
+const PLACEHOLDER: u8 = 0;
 
 /// A collection as the listing saw it.
 pub(super) struct Listed {
     pub(super) key: Bytes,
     pub(super) version: u64,
+}
+
+impl Listed {
+    /// What stands for the collection in a spool, until its lines are read.
+    pub(super) fn placeholder(&self) -> Vec<u8> {
+        [&[PLACEHOLDER][..], &self.version.to_le_bytes(), &self.key].concat()
+    }
+
+    /// `None`: `text` holds lines.
+    pub(super) fn of_placeholder(text: &[u8]) -> Option<Listed> {
+        let (version, key) = text.strip_prefix(&[PLACEHOLDER])?.split_first_chunk()?;
+        Some(Listed { key: Bytes::copy_from_slice(key), version: u64::from_le_bytes(*version) })
+    }
+}
+
+/// Which version of each collection an export shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wanted {
+    /// The one that the key has when it is read.
+    Current,
+    /// The one in the listing, or none.
+    Listed,
 }
 
 /// A key whose lines are not in the spool yet.
@@ -37,6 +62,7 @@ pub(super) enum Pending {
 /// Asks for the first pages of many collections at once, and spools all lines in the order of the listing.
 pub(super) struct Reader<'a> {
     client: &'a mut Client,
+    wanted: Wanted,
     /// The requests for pages, each tagged with the key of its collection, which has at most one.
     pipeline: Pipeline<Bytes>,
     pending: VecDeque<Pending>,
@@ -56,10 +82,11 @@ pub(super) struct Reader<'a> {
 type Fetched = Result<Option<Box<ElementPage>>, End>;
 
 impl Reader<'_> {
-    pub(super) fn new(client: &mut Client) -> Reader<'_> {
+    pub(super) fn new(client: &mut Client, wanted: Wanted) -> Reader<'_> {
         Reader {
             pipeline: Pipeline::new(client),
             client,
+            wanted,
             pending: VecDeque::new(),
             text_bytes: 0,
             early: BTreeMap::new(),
@@ -80,7 +107,7 @@ impl Reader<'_> {
 
         match &item {
             Pending::Text(text) => self.text_bytes += text.len(),
-            Pending::Collection(listed) => self.ask(&listed.key, 0, 0),
+            Pending::Collection(listed) => self.ask(&listed.key, self.first_version(listed), 0),
         }
         self.pending.push_back(item);
         Ok(Ok(()))
@@ -94,6 +121,14 @@ impl Reader<'_> {
             }
         }
         Ok(Ok((self.spool, self.changed)))
+    }
+
+    /// The version in the request for a first page. 0 asks for the current one.
+    fn first_version(&self, listed: &Listed) -> u64 {
+        match self.wanted {
+            Wanted::Current => 0,
+            Wanted::Listed => listed.version,
+        }
     }
 
     fn has_space(&self) -> bool {
@@ -117,7 +152,7 @@ impl Reader<'_> {
                 text
             }
             Some(Pending::Collection(listed)) => {
-                let first_page = self.first_page(&listed.key)?;
+                let first_page = self.first_page(&listed)?;
                 self.count += 1;
                 match self.read_on(&listed, first_page)? {
                     Ok(text) => text,
@@ -132,10 +167,10 @@ impl Reader<'_> {
         Ok(Ok(()))
     }
 
-    fn first_page(&mut self, key: &Bytes) -> io::Result<Fetched> {
-        match self.early.remove(key) {
-            None => self.receive(key),
-            Some(None) => self.fetch(key, 0, 0),
+    fn first_page(&mut self, listed: &Listed) -> io::Result<Fetched> {
+        match self.early.remove(&listed.key) {
+            None => self.receive(&listed.key),
+            Some(None) => self.fetch(&listed.key, self.first_version(listed), 0),
             Some(Some(fetched)) => {
                 self.early_bytes -= page_bytes(&fetched);
                 Ok(fetched)
@@ -144,11 +179,13 @@ impl Reader<'_> {
     }
 
     /// Returns the lines of a collection whose first page is `fetched`, and reads its further pages. If the node drops
-    /// that version meanwhile, it starts again with the current one.
+    /// that version meanwhile, it starts again with the current one. If only the listed version is wanted and the node
+    /// lacks it, this returns the placeholder.
     fn read_on(&mut self, listed: &Listed, mut fetched: Fetched) -> io::Result<Result<Vec<u8>, End>> {
         for _ in 0..=RESTARTS_MAX {
             let mut page = match fetched {
                 Ok(Some(page)) => page,
+                Ok(None) if self.wanted == Wanted::Listed => return Ok(Ok(listed.placeholder())),
                 Ok(None) => {
                     // The collection was deleted or replaced since the listing, so it has no lines.
                     self.changed += 1;
@@ -177,8 +214,7 @@ impl Reader<'_> {
                     Err(end) => return Ok(Err(end)),
                 }
             }
-            // Version 0 asks for the current version, from its first element.
-            fetched = self.fetch(&listed.key, 0, 0)?;
+            fetched = self.fetch(&listed.key, self.first_version(listed), 0)?;
         }
 
         let why = format!("the key \"{}\" changes faster than it can be read", listed.key.escape_ascii());

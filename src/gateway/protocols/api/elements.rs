@@ -1,16 +1,18 @@
 //! One page of the elements of a collection, in the order and with the ranks that Redis clients see.
 //!
 //! The store knows only subkeys and their ranks ([`layout`](synod_redis::layout)). The first read shows the type and the
-//! version. A sorted set or a stream may need further reads of that version, each in its own turn.
+//! version. A sorted set or a stream may need further reads of that version, each in its own turn. With `at`, a read of
+//! the history comes first, and finds the version.
 
 use super::arguments::Arguments;
-use super::call::{Call, Facts, Progress};
+use super::at::At;
+use super::call::{Call, Facts, Freshness, Progress, page_of};
 use super::json::Object;
 use super::list::limit_of;
 use super::response::{ApiError, Response};
 use bytes::Bytes;
 use std::ops::Range;
-use synod_proto::kv::{Answer, Done, ElementPage, Ttl};
+use synod_proto::kv::{Answer, Done, ElementPage, Query, Ttl, TypedValue};
 use synod_proto::wire::{Code, RequestOp};
 use synod_redis::dump::{Element, visible_kind};
 use synod_redis::layout::{Kind, stream};
@@ -24,6 +26,7 @@ struct Elements {
     key: Bytes,
     start: u64,
     limit: u64,
+    at: At,
     /// The stored rank at which the read under way begins.
     rank: u64,
     /// The stored ranks that may or may not be entries of a stream. All before them are, and none after them.
@@ -37,19 +40,27 @@ pub(super) fn elements(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiEr
     let key = key.ok_or_else(|| ApiError::bad_request("give the key of a collection, as in /v1/elements?key=jobs"))?;
     let start = arguments.number("start")?.unwrap_or(0).min(1 << 62);
     let limit = limit_of(arguments)? as u64;
-    Ok(Box::new(Elements { key, start, limit, rank: start, undecided: 1..u64::MAX, revision: None }))
+    let at = At::of(arguments, "at")?;
+    Ok(Box::new(Elements { key, start, limit, at, rank: start, undecided: 1..u64::MAX, revision: None }))
 }
 
 impl Call for Elements {
     fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
-        Ok(self.read(0, self.start))
+        Ok(self.at.lookup(Freshness::Linearizable).unwrap_or_else(|| self.read_first()))
     }
 
     fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+        // If the client has asked for the elements at a time, the first read only finds the revision of that time.
+        if self.at.receive(&done) {
+            return Ok(self.read_first());
+        }
+        if self.at.is_given() && self.revision.is_none() {
+            return self.on_old_key(done);
+        }
+
         let page = match done.answer {
             Answer::Elements(page) => page,
-            Answer::NotFound if self.revision.is_none() => return Err(ApiError::not_found().at(done.revision)),
-            Answer::NotFound => return Err(ApiError::of_code(Code::Busy, "the collection has changed".into())),
+            Answer::NotFound => return Err(self.missing_version(done.revision)),
             _ => return Err(ApiError::unexpected()),
         };
         let revision = *self.revision.get_or_insert(done.revision);
@@ -95,6 +106,34 @@ impl Call for Elements {
 }
 
 impl Elements {
+    /// Reads the current elements, or else what the key was at the revision of `at`.
+    fn read_first(&mut self) -> Progress {
+        let Some(revision) = self.at.revision() else { return self.read(0, self.start) };
+        let key = synod_proto::kv::Range::of_key(self.key.clone()).with_details();
+        Progress::read(Query::Range(key).at(revision), Freshness::Linearizable)
+    }
+
+    /// Continues with the version that the key had at the revision of `at`.
+    fn on_old_key(&mut self, done: Done) -> Result<Progress, ApiError> {
+        let entry = page_of(done.answer)?.entries.pop().ok_or_else(|| ApiError::not_found().at(done.revision))?;
+        let (_, entry) = entry.split_details().ok_or_else(ApiError::unexpected)?;
+        if let TypedValue::String(_) = entry.typed_value() {
+            return Err(ApiError::of_code(Code::WrongType, "the key held a string".into()));
+        }
+
+        self.revision = Some(done.revision);
+        Ok(self.read(entry.value.version, self.start))
+    }
+
+    /// The error for a read that has found no collection at the store's `current` revision.
+    fn missing_version(&self, current: u64) -> ApiError {
+        match self.revision {
+            None => ApiError::not_found().at(current),
+            Some(revision) if self.at.is_given() => ApiError::elements_gone(revision),
+            Some(_) => ApiError::of_code(Code::Busy, "the collection has changed".into()),
+        }
+    }
+
     fn read(&mut self, version: u64, rank: u64) -> Progress {
         self.rank = rank;
         Progress::Ask(RequestOp::Elements { key: self.key.clone(), version, rank })

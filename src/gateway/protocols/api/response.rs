@@ -297,6 +297,15 @@ impl ApiError {
         ApiError::new("410 Gone", "compacted", message).with_oldest(oldest)
     }
 
+    /// This node does not have the version that a collection had at `revision`.
+    pub(super) fn elements_gone(revision: u64) -> ApiError {
+        let message = format!(
+            "this node does not have the elements as of revision {revision}: the collection has been edited or has \
+             expired since, or it did not fit --history-bytes"
+        );
+        ApiError::new("410 Gone", "compacted", message)
+    }
+
     /// The request would have worked with this revision.
     pub(super) fn with_oldest(self, revision: u64) -> ApiError {
         ApiError { oldest_revision: Some(revision), ..self }

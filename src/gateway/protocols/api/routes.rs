@@ -57,7 +57,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::new("POST", "/v1/locks/{name}", &[], locks::lock).with(Content::Json),
     Route::new("DELETE", "/v1/keys", &["prefix", "all"], removal::delete),
     Route::new("GET", "/v1/members", &[], members::list),
-    Route::new("GET", "/v1/elements", &["key", "start", "limit"], elements::elements),
+    Route::new("GET", "/v1/elements", &["key", "start", "limit", "at"], elements::elements),
     Route::new("GET", "/v1/sizes", &["prefix", "start", "limit"], sizes::sizes),
     Route::new("GET", "/v1", &[], |_| Ok(Box::new(About::Node))),
     Route::new("GET", "/v1/openapi.json", &[], |_| Ok(Box::new(About::Api))),
