@@ -23,8 +23,8 @@ use synod_proto::kv::{Load, Ttl};
 pub const VERSION: NonZeroU64 = NonZeroU64::MAX;
 /// Pushes the elements of a list at its left end, one after the other.
 pub const PUSH_LEFT: u8 = 128;
-/// Moves another key to this one, with the load's TTL. The only element has that key, and the version that it must have.
-/// From protocol version 6 on, 0 accepts any version.
+/// Moves another key to this one, with the load's TTL. The first element has that key, and the version that it must have.
+/// From protocol version 6 on, 0 accepts any version. [`watch_target`] adds a second element.
 pub const MOVE: u8 = 129;
 /// Answers with the memory of the key, as the quota counts it.
 pub const MEASURE: u8 = 130;
@@ -39,10 +39,32 @@ pub const MERGE_HASH: u8 = 133;
 
 /// The key that a valid [`MOVE`] removes, and its version.
 pub fn source(load: &Load) -> Option<(&Bytes, u64)> {
-    let [(key, version)] = &load.elements[..] else { return None };
-    let version = u64::from_be_bytes(version[..].try_into().ok()?);
+    let (key, version) = load.elements.first()?;
+    let version = version_in(version)?;
+    if load.elements.len() > 1 && target_version(load).is_none() {
+        return None;
+    }
     let is_move = load.continues == Some(VERSION) && load.kind == MOVE;
     (is_move && (1..=KEY_BYTES_MAX).contains(&key.len())).then_some((key, version))
+}
+
+/// Makes a [`MOVE`] change nothing if its target has changed or gone since it had `version`, which must not be 0. Send
+/// such a load only from protocol version 7 on: an older node answers as if it knew no leader loads.
+pub fn watch_target(load: &mut Load, version: u64) {
+    load.elements.push((load.key.clone(), Bytes::copy_from_slice(&version.to_be_bytes())));
+}
+
+/// The version that [`watch_target`] has added.
+fn target_version(load: &Load) -> Option<u64> {
+    let [_, (key, version)] = &load.elements[..] else { return None };
+    if *key != load.key {
+        return None;
+    }
+    version_in(version).filter(|version| *version != 0)
+}
+
+fn version_in(bytes: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(bytes.try_into().ok()?))
 }
 
 /// The transaction that runs `load` for a user who may write its key and its [`source`]. `None`: it is no leader load.
@@ -55,6 +77,9 @@ pub fn program(load: &Load, user_name: Option<String>) -> Option<Program> {
     let mut watched = Vec::from_iter(source(load).map(|(key, version)| (key.clone(), version)));
     let writable = watched.iter().map(|(key, _)| key).chain([&load.key]).cloned().collect();
     watched.retain(|(_, version)| *version != 0);
+    if load.kind == MOVE {
+        watched.extend(target_version(load).map(|version| (load.key.clone(), version)));
+    }
 
     let commands = match load.kind {
         BEGIN_HASH => hash_commands(load, if load.if_absent { "create" } else { "replace" }),
