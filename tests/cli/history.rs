@@ -45,7 +45,7 @@ fn the_recipe_of_the_manual_undoes_a_delete() {
         let ran = run(&format!("synod {words}"));
         assert_eq!((ran.code, &*ran.stdout), (Some(code), output), "{words}: {}", ran.text());
     }
-    run("synod list --at 99").reports(3, "revision 99 is in the future: the store is at revision 8");
+    run("synod list --at 99").reports(3, "revision 99 is in the future: the store is at revision 9");
 }
 
 #[test]
