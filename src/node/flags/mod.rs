@@ -98,8 +98,8 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_REDIS_PASSWORD_FILE", value_name = "FILE")]
     pub redis_password_file: Option<PathBuf>,
 
-    /// Memory for replaced and deleted values, which `synod history` and `--at` show; 0 keeps none [default: 32MiB, at
-    /// most 1/32 of the memory]
+    /// Memory for replaced and deleted values, which `synod history` and `--at` show. Collections get as much again; 0
+    /// keeps none [default: 32MiB, at most 1/32 of the memory]
     #[arg(long, env = "SYNOD_HISTORY_BYTES", value_name = "SIZE", value_parser = units::parse_size)]
     pub history_bytes: Option<u64>,
 
