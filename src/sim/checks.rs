@@ -131,6 +131,8 @@ pub(super) struct Checks {
     done: FirstResults,
     /// What the reference state must answer.
     expected: Expected,
+    /// The pages that nodes have served of collections whose key was deleted, or held a string by then.
+    ended_collections_read: u64,
     operations: Operations,
     programs: Programs,
     builds: Builds,
@@ -314,6 +316,7 @@ impl Checks {
             log_bytes: Vec::new(),
             done: BTreeMap::new(),
             expected: Expected::default(),
+            ended_collections_read: 0,
             operations: Operations::default(),
             programs: Programs::default(),
             builds: Builds::new(nodes),
@@ -427,6 +430,7 @@ impl Checks {
     /// Counts what happened to the reference state.
     pub(super) fn count(&self, counts: &mut Counts) {
         counts.marks("authors checked", self.expected.provenances.authors_checked);
+        counts.marks("ended collections read", self.ended_collections_read);
         counts.marks("keys expired", self.reference.expired_keys());
         self.evictions.count(counts);
 

@@ -57,6 +57,7 @@ const EVENTS: &[&str] = &[
     "authors checked",
     "old reads",
     "old reads compacted",
+    "ended collections read",
     "forwards a write in parts",
     "leases renewed",
     "leases revoked with keys",

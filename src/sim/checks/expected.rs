@@ -8,6 +8,7 @@
 
 mod actions;
 mod effects;
+mod elements;
 mod leases;
 mod loads;
 mod provenance;
@@ -56,6 +57,8 @@ pub(super) struct Expected {
     past: BTreeMap<Bytes, Vec<(Slot, Option<Item>)>>,
     /// The same by revision, without TTLs and elements.
     versions: BTreeMap<Bytes, BTreeMap<u64, Option<Item>>>,
+    /// Each collection that a key has held before its present value, by key and version.
+    former_collections: BTreeMap<(Bytes, u64), Item>,
     /// The key that changed, or the keys, at each revision, with the new value.
     pub(super) changes: Vec<(u64, Bytes, Option<NewValue>)>,
     /// Revision and log time after each slot; the first is slot 1.
@@ -204,10 +207,13 @@ impl Expected {
             self.new_ttls.insert(key.clone());
         }
 
-        match &item {
+        let before = match &item {
             Some(item) => self.present.insert(key.clone(), item.clone()),
             None => self.present.remove(key),
         };
+        if let Some(before) = before.filter(|before| before.collection.is_some()) {
+            self.former_collections.insert((key.clone(), before.version), before);
+        }
 
         let kind = |item: &Item| item.collection.as_ref().map(|(kind, _)| *kind);
         let value = item.as_ref().map(|item| (kind(item), item.value.clone()));

@@ -104,7 +104,9 @@ impl Checks {
         let read =
             || ExpectedReply::Read { read: request.op.clone(), acknowledged: self.acknowledged.by(now), at: now };
         match &request.op {
-            RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::ReadProgram(_) => Some(read()),
+            RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::Elements { .. } | RequestOp::ReadProgram(_) => {
+                Some(read())
+            }
             op if op.read_only_txn().is_some() => Some(read()),
             RequestOp::GetStale { at_least, .. } | RequestOp::QueryStale { at_least, .. } => {
                 Some(ExpectedReply::Stale { read: request.op.clone(), at: now, at_least: *at_least })
@@ -176,11 +178,22 @@ impl Checks {
     /// A read must show the state after the slot that it names.
     fn check_answer(&mut self, node: NodeId, read: &RequestOp, done: &Done) -> CheckResult {
         self.apply_upto(node, done.slot)?;
+        if let (RequestOp::Elements { key, .. }, Answer::Elements(_)) = (read, &done.answer) {
+            self.ended_collections_read += u64::from(self.expected.holds_no_collection(key, done.slot));
+        }
+
         let Some(mistake) = self.expected.mistake_in(read, done) else {
             return Ok(());
         };
         let text = format!("{node} answers {} with {done:?}: {mistake}", narrate::operation(read));
-        fail(if read.is_old_read() { "old-read-is-exact" } else { "answers-fit-slot" }, text)
+        let rule = if matches!(read, RequestOp::Elements { version: 1.., .. }) {
+            "old-elements-are-exact"
+        } else if read.is_old_read() {
+            "old-read-is-exact"
+        } else {
+            "answers-fit-slot"
+        };
+        fail(rule, text)
     }
 
     /// Checks that a stale read is no older than it says, and includes the slot that its client asked for.

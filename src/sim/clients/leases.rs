@@ -41,7 +41,7 @@ pub(crate) fn draw(id: OpId, at_least: Slot, rng: &mut Rng) -> RequestOp {
     RequestOp::Write(Op::Txn(Box::new(named(txn, id))))
 }
 
-/// Whether [`draw`] has made this operation.
+/// Whether [`draw`] has made this operation, or `loads` on the same keys.
 pub(crate) fn is_drawn(op: &RequestOp) -> bool {
     let is_ours = |key: &Bytes| key.starts_with(prefix().as_bytes());
     match op {
@@ -50,6 +50,7 @@ pub(crate) fn is_drawn(op: &RequestOp) -> bool {
             Query::Keys(keys) => keys.iter().any(is_ours),
             Query::Range(_) | Query::Changes { .. } | Query::At { .. } | Query::RevisionAt(_) => false,
         },
+        RequestOp::Elements { key, .. } => is_ours(key),
         op => op.write().and_then(Op::key).is_some_and(is_ours),
     }
 }

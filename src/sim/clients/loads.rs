@@ -1,4 +1,5 @@
-//! Loads of lists in several parts, as `synod import` sends them.
+//! Loads of lists in several parts, as `synod import` sends them, and later reads of their versions, as `synod undo`
+//! sends them.
 //!
 //! They use the keys of `leases`, so other clients change, attach and remove a list between two of its parts.
 
@@ -7,6 +8,7 @@ use super::operations::ttl;
 use crate::options::OpId;
 use bytes::Bytes;
 use fastrand::Rng;
+use std::collections::VecDeque;
 use std::num::NonZeroU64;
 use synod_proto::kv::{Answer, Done, Load, Op};
 use synod_proto::wire::RequestOp;
@@ -14,12 +16,16 @@ use synod_redis::layout::{Kind, list};
 
 /// One operation on the keys of leases in this number begins a load.
 const BEGINS: u8 = 8;
+/// The number of its own versions that a client reads again.
+const VERSIONS_MAX: usize = 6;
 
-/// What a client remembers of its load.
+/// What a client remembers of its loads.
 #[derive(Debug, Default)]
 pub(crate) struct Loads {
     /// The key, its version, and its last position after the last part.
     written: Option<(Bytes, NonZeroU64, Bytes)>,
+    /// The keys and versions of its last parts. Most of them have since been edited, replaced or deleted.
+    versions: VecDeque<(Bytes, u64)>,
 }
 
 impl Loads {
@@ -42,6 +48,19 @@ impl Loads {
         }))))
     }
 
+    /// Draws a read of a list as this client has written it. `None`: it decides on another kind of read.
+    pub(crate) fn draw_read(&self, rng: &mut Rng) -> Option<RequestOp> {
+        if self.versions.is_empty() || rng.bool() {
+            return None;
+        }
+
+        let (key, version) = self.versions[rng.usize(..self.versions.len())].clone();
+        // The next revisions often belong to the Redis commands that race with a part.
+        let version = version + [0, 0, 0, 1, 2][rng.usize(..5)];
+        let rank = [0, 0, 0, 1, u64::MAX][rng.usize(..5)];
+        Some(RequestOp::Elements { key, version, rank })
+    }
+
     /// A part was answered.
     pub(crate) fn on_done(&mut self, load: &Load, done: &Done) {
         let last = load.elements.last().expect("a part has elements");
@@ -49,6 +68,11 @@ impl Loads {
             (Answer::Written { .. }, Some(version)) => Some((load.key.clone(), version, last.0.clone())),
             _ => None,
         };
+
+        self.versions.extend(self.written.as_ref().map(|(key, version, _)| (key.clone(), version.get())));
+        if self.versions.len() > VERSIONS_MAX {
+            self.versions.pop_front();
+        }
     }
 }
 

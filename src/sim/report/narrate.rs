@@ -311,6 +311,7 @@ pub(crate) const RULES: &[(&str, &str)] = &[
     ),
     ("answers-fit-slot", "an answer shows the effect of every command in the log up to its slot, and of nothing else"),
     ("old-read-is-exact", "a read at an old revision shows exactly the keys of that revision"),
+    ("old-elements-are-exact", "a read that names a version of a collection shows exactly its elements, or none"),
     ("expire-by-log-time", "a key is there until log time has reached its end, and is gone in the next entry"),
     ("lease-ends-whole", "a lease is there until it expires or is revoked, and its keys go with it in one revision"),
     ("accepted-data-comes-out", "what the store has accepted can be exported, imported, and popped at a full quota"),

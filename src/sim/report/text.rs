@@ -75,6 +75,7 @@ pub fn of_request(request: &RequestOp) -> String {
         RequestOp::Query(Query::Keys(keys)) => format!("get {}", text(&keys.join(&b' '))),
         RequestOp::Query(Query::Range(range)) => format!("list {}..{}", text(&range.start), text(&range.end)),
         RequestOp::QueryStale { query, .. } => of_request(&RequestOp::Query(query.clone())) + " --stale",
+        RequestOp::Elements { key, version, rank } => format!("elements {} version={version} rank={rank}", text(key)),
         RequestOp::Watch { range, after } => format!("watch {} after={after}", text(&range.start)),
         RequestOp::Members(request) => format!("members {}", request.op),
         other => other.name().into(),

@@ -96,6 +96,7 @@ impl Expected {
                 };
                 checked.err().map(|why| format!("{why}; these keys were there: {keys:?}"))
             }
+            (RequestOp::Elements { key, version, rank }, _) => self.check_elements(key, *version, *rank, done).err(),
             (RequestOp::ReadProgram(_), Answer::Program(_)) => None, // its client checks the reply
             (_, Answer::Txn(answer)) => match read.read_only_txn() {
                 Some(txn) => self.mistake_in_txn(txn, answer, done.slot, log_time),
@@ -181,7 +182,7 @@ impl Expected {
         [numbers.as_flattened(), &(old.value.len() as u32).to_be_bytes(), &old.value, &new.value].concat().into()
     }
 
-    fn item_at(&self, key: &Bytes, slot: Slot) -> Option<&Item> {
+    pub(super) fn item_at(&self, key: &Bytes, slot: Slot) -> Option<&Item> {
         let past = self.past.get(key)?;
         let count = past.partition_point(|(at, _)| *at <= slot);
         past[..count].last()?.1.as_ref()
