@@ -242,7 +242,8 @@ impl SimClient {
         let op = if self.settled[lane].is_some() {
             RequestOp::Write(Op::Settle)
         } else if leases.are_drawn(&mut other) {
-            self.draw_on_leased_keys(id, at_least, &mut other)
+            let load = self.loads.draw(id, &mut Rng::with_seed(!other.clone().u64(..)));
+            load.unwrap_or_else(|| leases::draw(id, at_least, &mut other))
         } else if newer != Newer::None && other.u8(0..8) < self.mix.newer {
             operations::draw(id, at_least, newer, &mut self.pages, &mut other)
         } else {
@@ -305,22 +306,6 @@ impl SimClient {
         let mut effects = Vec::new();
         self.machine.step(now, input, &mut effects);
         effects
-    }
-
-    /// Draws a part of a load, a read of an earlier part, or an operation on leases.
-    fn draw_on_leased_keys(&mut self, id: OpId, at_least: Slot, rng: &mut Rng) -> RequestOp {
-        let mut of_loads = Rng::with_seed(!rng.clone().u64(..));
-        if let Some(load) = self.loads.draw(id, &mut of_loads) {
-            return load;
-        }
-
-        let op = leases::draw(id, at_least, rng);
-        if let RequestOp::Query(_) = op
-            && let Some(read) = self.loads.draw_read(&mut of_loads)
-        {
-            return read;
-        }
-        op
     }
 
     /// Draws a plain operation on one key, by the weights of the mix.

@@ -86,7 +86,7 @@ impl Program for Lanes {
         if sends_redis_commands && leases::is_drawn(&op) && rng.bool() {
             let node = rng.usize(..) % cluster.nodes.len();
             let commands = match op.write() {
-                Some(Op::Load(load)) => loads::redis_commands(load),
+                Some(Op::Load(load)) => loads::redis_commands(load, &mut rng),
                 _ => leases::redis_command(&mut rng),
             };
             cluster.send_redis_command(node, commands)?;

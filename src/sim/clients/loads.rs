@@ -16,6 +16,8 @@ use synod_redis::layout::{Kind, list};
 
 /// One operation on the keys of leases in this number begins a load.
 const BEGINS: u8 = 8;
+/// One other operation on these keys in this number reads a version again.
+const READS: u8 = 4;
 /// The number of its own versions that a client reads again.
 const VERSIONS_MAX: usize = 6;
 
@@ -29,11 +31,12 @@ pub(crate) struct Loads {
 }
 
 impl Loads {
-    /// Draws a part, or decides on another kind of operation.
+    /// Draws a part or a read, or decides on another kind of operation.
     pub(crate) fn draw(&mut self, id: OpId, rng: &mut Rng) -> Option<RequestOp> {
         let (key, continues, first) = match self.written.take() {
             Some((key, version, last)) if rng.u8(0..4) > 0 => (key, Some(version), list::after(&last)),
             _ if rng.u8(0..BEGINS) == 0 => (leases::key(rng).into(), None, list::nth(0)),
+            _ if !self.versions.is_empty() && rng.u8(0..READS) == 0 => return Some(self.draw_read(rng)),
             _ => return None,
         };
 
@@ -48,17 +51,13 @@ impl Loads {
         }))))
     }
 
-    /// Draws a read of a list as this client has written it. `None`: it decides on another kind of read.
-    pub(crate) fn draw_read(&self, rng: &mut Rng) -> Option<RequestOp> {
-        if self.versions.is_empty() || rng.bool() {
-            return None;
-        }
-
+    /// Draws a read of a list as this client has written it.
+    fn draw_read(&self, rng: &mut Rng) -> RequestOp {
         let (key, version) = self.versions[rng.usize(..self.versions.len())].clone();
         // The next revisions often belong to the Redis commands that race with a part.
-        let version = version + [0, 0, 0, 1, 2][rng.usize(..5)];
+        let version = version + [0, 0, 0, 0, 1, 2][rng.usize(..6)];
         let rank = [0, 0, 0, 1, u64::MAX][rng.usize(..5)];
-        Some(RequestOp::Elements { key, version, rank })
+        RequestOp::Elements { key, version, rank }
     }
 
     /// A part was answered.
@@ -77,7 +76,13 @@ impl Loads {
 }
 
 /// Redis commands that race with a part, and the end of their connection.
-pub(crate) fn redis_commands(load: &Load) -> Bytes {
+pub(crate) fn redis_commands(load: &Load, rng: &mut Rng) -> Bytes {
     let key = load.key.escape_ascii();
-    format!("RPUSH {key} x\r\nLRANGE {key} 0 -1\r\nQUIT\r\n").into()
+    let commands = match rng.u8(0..4) {
+        0 => format!("DEL {key}"),
+        // The list that this deletes never had a version, so no read may show it.
+        1 => format!("MULTI\r\nRPUSH {key} x\r\nDEL {key}\r\nEXEC"),
+        _ => format!("RPUSH {key} x\r\nLRANGE {key} 0 -1"),
+    };
+    format!("{commands}\r\nQUIT\r\n").into()
 }
