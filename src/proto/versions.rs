@@ -80,6 +80,8 @@ capabilities! {
     5 IndexedLoads "the import of an element and its index, if they exceed 32 MiB together",
 
     6 Redis8 "TTLs of hash fields, functions, geospatial indexes and the other additions of Redis 8.0",
+
+    7 PageDigests "a digest of large strings that is a sum over their pages",
 }
 
 impl Capability {

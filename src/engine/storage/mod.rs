@@ -194,7 +194,8 @@ impl<Fs: Files> Storage<Fs> {
             3 => format::DISK_FORMAT_OF_VERSION_3,
             4 => format::DISK_FORMAT_OF_VERSION_4,
             5 => format::DISK_FORMAT_OF_VERSION_5,
-            6.. => DISK_FORMAT,
+            6 => format::DISK_FORMAT_OF_VERSION_6,
+            7.. => DISK_FORMAT,
         };
 
         if self.identity.format >= format {

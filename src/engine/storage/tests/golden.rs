@@ -1,7 +1,7 @@
 //! Files of every disk format that this build reads. They are in `storage/tests/golden/`, in hex, so that a diff shows a
 //! changed byte.
 //!
-//! The tests compare the files of the formats that this build writes byte for byte: 3 to 8, as the version of the
+//! The tests compare the files of the formats that this build writes byte for byte: 3 to 9, as the version of the
 //! protocol demands. `RECORD=1` writes them again: only after a deliberate change of the format, and with a new format
 //! number if old bytes get another meaning. Files of older formats never change: a build reads them or refuses them by
 //! name. Format 1 had the first eight kinds of records and no snapshots. Format 2 had zeros after the last unit of every
@@ -155,10 +155,19 @@ fn units_of(format: u32) -> Vec<Vec<Record>> {
     let [first, second] = units();
     let chain = unit_of_version_4();
     let after_chain = chain.iter().filter_map(super::super::unit::slot_of).max().unwrap().next();
-    let upgrade =
-        Record::Accepted { slot: Slot(after_chain.0 + 2), ballot: ballot(4), entry: body::version(LogTime(18), 6) };
-    let all =
-        [first, second, unit_of_version_2(), unit_of_version_3(), chain, unit_of_version_5(after_chain), vec![upgrade]];
+    let upgrade = |slot, time, version| {
+        vec![Record::Accepted { slot: Slot(slot), ballot: ballot(4), entry: body::version(LogTime(time), version) }]
+    };
+    let all = [
+        first,
+        second,
+        unit_of_version_2(),
+        unit_of_version_3(),
+        chain,
+        unit_of_version_5(after_chain),
+        upgrade(after_chain.0 + 2, 18, 6),
+        upgrade(after_chain.0 + 3, 19, 7),
+    ];
     // The third format added no record.
     let count = if format < 3 { format } else { format - 1 };
     all.into_iter().take(count as usize).collect()
@@ -220,14 +229,15 @@ fn this_build_writes_the_present_formats_byte_for_byte() {
 }
 
 /// The states in the golden snapshots.
-fn snapshots() -> [(u32, State); 6] {
+fn snapshots() -> [(u32, State); 7] {
     [
         (1, snapshot::tests::state(3, 20)),
         (2, snapshot::tests::state_of_version_2(3, 20)),
         (3, snapshot::tests::state_of_version_3(3, 20)),
         (4, snapshot::tests::state_of_version_4(3, 20)),
         (5, snapshot::tests::state_of_version_5(3, 20)),
-        (snapshot::SNAPSHOT_FORMAT, snapshot::tests::state_of_version_6(3, 20)),
+        (6, snapshot::tests::state_of_version_6(3, 20)),
+        (snapshot::SNAPSHOT_FORMAT, snapshot::tests::state_of_version_7(3, 20)),
     ]
 }
 
@@ -349,5 +359,5 @@ fn every_golden_file_is_shown_without_damage() {
         assert_eq!(formats.iter().map(u32::to_string).collect::<Vec<_>>(), [stated], "{name}");
         shown += 1;
     }
-    assert_eq!(shown, 22, "files in storage/tests/golden");
+    assert_eq!(shown, 25, "files in storage/tests/golden");
 }
