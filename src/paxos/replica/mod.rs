@@ -8,28 +8,37 @@
 //!   vote, no pre-vote answer and no confirmation. It does not count itself as heard either.
 //!
 //! Modules:
+//! * **`phase1` and `phase2`: the algorithm. Read these first.** `guards`: the checks that it does not need on paper.
 //! * [`mod@self`]: routing, durability, deadlines. `config`: the settings. `replay`: restoring the log's records.
-//! * `votes`: the answers of the acceptor. `campaign`: pre-vote and phase 1. `leader`: phase 2.
+//! * `pre_vote`: whether to start phase 1. `roles`: losing an election, and following a leader. `leader`: a leader's
+//!   timers and bookkeeping. `resend`: what is repeated if an answer is missing.
 //! * `heartbeats`: the rounds that confirm a leader. `round_schedule`: when they are due. `followers`: what the answers
 //!   report. `step_down`: refusals, loss of the quorum, and hand-over. `pauses`: announced silence.
 //! * `read_leases`: read leases, granted and held. `catch_up`: watermarks and missing entries. `fetches`: which of them
 //!   to request next. `state_recovery`: lost durable state. `reconfiguration`: the α window, and the switch to other members.
 //! * `claims`: what waits for a sync. `slow_disk`: what happens if that takes long. `disk_space`: which entries fit.
-//! * `thresholds`: the limits that a simulation lowers.
+//! * `duel`, `acceptor_restart`: injected faults. `thresholds`: the limits that a simulation lowers.
 
-mod campaign;
+mod acceptor_restart;
 mod catch_up;
 mod claims;
 mod config;
 mod disk_space;
+mod duel;
 mod fetches;
 mod followers;
+mod guards;
 mod heartbeats;
 mod leader;
 mod pauses;
+mod phase1;
+mod phase2;
+mod pre_vote;
 mod read_leases;
 mod reconfiguration;
 mod replay;
+mod resend;
+mod roles;
 mod round_schedule;
 mod slow_disk;
 mod state_recovery;
@@ -37,7 +46,6 @@ mod step_down;
 #[cfg(test)]
 mod tests;
 mod thresholds;
-mod votes;
 
 pub use config::{BACKLOG_BYTES, Config, PART_BYTES};
 pub use followers::PeerProgress;
@@ -51,7 +59,7 @@ use super::digests::{Digests, Health};
 use super::election::{Election, PreVote};
 use super::identity::Incarnations;
 use super::learner::Learner;
-use super::outbox::{Note, Outbox, Output, PeerFault, Write};
+use super::outbox::{Note, Outbox, Write};
 use super::proposer::Phase1;
 use super::read_lease::Grants;
 use super::recovery::Recovery;
@@ -298,13 +306,6 @@ impl Replica {
         Slot(self.learner.chosen_upto().0.saturating_add(self.thresholds.reach_slots))
     }
 
-    /// A peer did something that no crash or network failure can explain. The fault is logged and reported to the peer,
-    /// and its links are closed.
-    fn refuse(&mut self, peer: NodeId, fault: PeerFault, out: &mut Outbox) {
-        out.note(Note::PeerFault { peer, fault });
-        out.push(Output::Refuse { peer, fault });
-    }
-
     /// Records the digest of the state as of `applied`.
     pub fn note_digest(&mut self, applied: Slot, digest: u64) {
         self.digests.note(applied, digest);
@@ -501,18 +502,6 @@ impl Replica {
 
         self.catch_up.close_requests();
         self.tick_catch_up(now, out);
-    }
-
-    /// Repeats what a peer may have missed. A campaign keeps its deadline.
-    fn resend_to(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
-        if self.config.membership.contains(peer) {
-            self.send_recover(peer, out);
-            self.resend_open_to(now, peer, out);
-            self.resend_campaign(peer, out);
-        }
-        if self.config.membership.is_member(peer) {
-            self.send_heartbeat_to(now, peer, out);
-        }
     }
 
     /// The process of `peer` has ended. If it led, this node campaigns without waiting for the election timeout.

@@ -162,24 +162,4 @@ impl Replica {
         let opened = self.first_open().prev();
         opened <= self.window_end() && Some(opened) != self.last_slot
     }
-
-    /// Sends the open slots that are now within the α window. If the configuration is about to end, the leader also
-    /// fills its remaining slots with no-ops.
-    pub(super) fn use_window(&mut self, now: Time, out: &mut Outbox) {
-        let limit = self.window_end();
-        // Limit the parts of a large batch that are in flight to half the backlog limit, so that no follower has to
-        // drop one.
-        let window_bytes = if self.is_backlogged() { 0 } else { self.config.backlog_bytes / 2 };
-
-        while let Proposer::Leader(leader) = &mut self.proposer {
-            if let Some((slot, entry)) = leader.phase2.next_to_send(limit, window_bytes, now) {
-                self.send_accept(now, slot, entry, out);
-            } else if self.last_slot.is_some_and(|last| leader.phase2.next_slot <= last) {
-                let slot = leader.phase2.next_slot;
-                leader.phase2.open(slot, (self.config.noop)(), now);
-            } else {
-                return;
-            }
-        }
-    }
 }

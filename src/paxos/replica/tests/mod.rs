@@ -22,7 +22,7 @@ use crate::election::Timing;
 use crate::rules::Rules;
 use crate::testing::{ballot, entry};
 use crate::time::Boottime;
-use crate::{EntryKind, LogTime};
+use crate::{EntryKind, LogTime, Output, PeerFault};
 use cluster::Cluster;
 
 const FIRST_INCARNATION: Incarnation = Incarnation { generation: 1, token: 0 };

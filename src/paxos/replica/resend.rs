@@ -1,0 +1,131 @@
+//! Resending: what a candidate or leader repeats if an answer is missing, or a link is new. Invariant:
+//! * `resend-after-arrival`: The timer sends an ACCEPT again only to a peer that has answered a later round. On a slow link,
+//!   each needless copy would delay the votes and so cause further copies.
+//!
+//! An open slot is resent only if a later slot got votes, or if no slot did. Connections preserve order, so a follower
+//! with a slow disk does not need a second copy.
+
+use super::{Config, Proposer, Replica};
+use crate::outbox::Outbox;
+use crate::time::Time;
+use crate::{Entry, Message, NodeId, Slot};
+use std::time::Duration;
+
+/// A slot without a quorum is sent again after two heartbeats. Links are TCP, so a message is seldom lost without its
+/// link.
+pub(super) fn resend_after(config: &Config) -> Duration {
+    config.timing.heartbeat * 2
+}
+
+impl Replica {
+    /// Repeats what a peer may have missed. A campaign keeps its deadline.
+    pub(super) fn resend_to(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
+        if self.config.membership.contains(peer) {
+            self.send_recover(peer, out);
+            self.resend_open_to(now, peer, out);
+            self.resend_campaign(peer, out);
+        }
+        if self.config.membership.is_member(peer) {
+            self.send_heartbeat_to(now, peer, out);
+        }
+    }
+
+    /// Sends the current pre-vote or PREPARE to one peer.
+    pub(super) fn resend_campaign(&self, node: NodeId, out: &mut Outbox) {
+        match &self.proposer {
+            Proposer::PreCandidate(ask) => {
+                out.send(node, Message::PreVote { attempt: ask.attempt, highest: self.highest_seen });
+            }
+            Proposer::Candidate { phase1, .. } if phase1.is_durable => {
+                let message = Message::Prepare {
+                    ballot: phase1.ballot,
+                    attempt: phase1.attempt,
+                    config: self.config.membership.number,
+                    from_slot: phase1.from_slot,
+                };
+                out.send(node, message);
+            }
+            // A ballot is not sent before it is durable (`use-ballots-once`).
+            Proposer::Candidate { .. } | Proposer::Follower | Proposer::Leader(_) => {}
+        }
+    }
+
+    /// Sends open slots without progress again: the same entry at the same ballot.
+    pub(super) fn resend_overdue(&mut self, now: Time, out: &mut Outbox) {
+        let after = resend_after(&self.config);
+        // While no new round can begin, all heartbeats have the same number. Their answers then do not show whether an
+        // ACCEPT has arrived.
+        let has_rounds = self.may_confirm_reads();
+        let Proposer::Leader(leader) = &mut self.proposer else {
+            return;
+        };
+
+        let ballot = leader.phase2.ballot;
+        let mut bytes = 0;
+        for (slot, open) in leader.phase2.overdue(now - after, now) {
+            bytes += open.entry.body.len();
+            if bytes > self.thresholds.resend_bytes.max(open.entry.body.len()) {
+                // The remaining slots are resent when they are overdue again.
+                break;
+            }
+
+            for node in self.others() {
+                let Proposer::Leader(leader) = &mut self.proposer else { continue };
+                if self.config.membership.has(open.votes, node) {
+                    continue;
+                }
+                // On a slow link, another copy would only delay the vote (`resend-after-arrival`).
+                let may_be_in_flight = has_rounds && !open.has_left_link(node, leader.rounds.answered_by(node));
+                if !may_be_in_flight {
+                    leader.followers.on_vote_needed(node);
+                    self.resend(now, node, slot, open.entry.clone(), out);
+                }
+            }
+
+            // Retry this node's own vote, too: its acceptor may have restarted, or may have disk space again.
+            let voted = self.config.membership.has(open.votes, self.config.node);
+            if !voted && !self.is_backlogged() {
+                self.accept_own(ballot, slot, &open.entry, out);
+            }
+        }
+    }
+
+    /// Sends `peer` the open slots for which it has not voted. It may have missed them, for example with its last link.
+    pub(super) fn resend_open_to(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
+        let Proposer::Leader(leader) = &self.proposer else {
+            return;
+        };
+
+        let mut bytes = 0;
+        let mut missing = Vec::new();
+        for (slot, open) in leader.phase2.iter_open() {
+            bytes += open.entry.body.len();
+            // Resend only a limited number of bytes, but always the first entry, however large it is.
+            if bytes > self.thresholds.resend_bytes.max(open.entry.body.len()) {
+                break;
+            }
+            if !self.config.membership.has(open.votes, peer) {
+                missing.push((slot, open.entry.clone()));
+            }
+        }
+
+        for (slot, entry) in missing {
+            self.resend(now, peer, slot, entry, out);
+        }
+    }
+
+    /// Sends the ACCEPT for an open slot to `peer` again.
+    fn resend(&mut self, now: Time, peer: NodeId, slot: Slot, entry: Entry, out: &mut Outbox) {
+        let Proposer::Leader(leader) = &mut self.proposer else {
+            return;
+        };
+        leader.phase2.on_resent(slot, peer, leader.rounds.last());
+
+        let ballot = leader.phase2.ballot;
+        let is_long = entry.body.len() >= self.config.part_bytes / 2;
+        out.send(peer, self.accept_message(ballot, slot, entry));
+        if is_long {
+            self.send_heartbeat_to(now, peer, out); // `progress-is-no-timeout`
+        }
+    }
+}
