@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 pub(crate) struct Promises {
     from_slot: Slot,
     parts: BTreeMap<NodeId, Vec<message::Promise>>,
-    whole: VoterSet,
+    complete: VoterSet,
 }
 
 /// What the complete promises of a quorum report together.
@@ -38,13 +38,13 @@ pub struct QuorumReport {
 impl Promises {
     /// Begins to collect promises for all slots from `from_slot` on.
     pub(crate) fn new(from_slot: Slot) -> Promises {
-        Promises { from_slot, parts: BTreeMap::new(), whole: VoterSet::EMPTY }
+        Promises { from_slot, parts: BTreeMap::new(), complete: VoterSet::EMPTY }
     }
 
     /// Adds one part of a promise. Returns false and ignores the part if the sender is not a voter, an earlier part was
     /// lost, or the sender's promise is already complete.
     pub(crate) fn add(&mut self, members: &Membership, from: NodeId, part: message::Promise) -> bool {
-        if !members.contains(from) || members.has(self.whole, from) {
+        if !members.contains(from) || members.has(self.complete, from) {
             return false;
         }
 
@@ -73,30 +73,30 @@ impl Promises {
                 (began, first) == (attempt, self.from_slot),
                 "promise-is-one-moment: attempt {attempt} of {from} began as attempt {began} at slot {first}"
             );
-            members.add(&mut self.whole, from);
+            members.add(&mut self.complete, from);
         }
         true
     }
 
     /// Nodes whose promise is complete.
-    pub(crate) fn whole_of(&self) -> VoterSet {
-        self.whole
+    pub(crate) fn promised_by(&self) -> VoterSet {
+        self.complete
     }
 
     /// Nodes whose promise is incomplete.
     pub(crate) fn missing<'a>(&'a self, members: &'a Membership) -> impl Iterator<Item = NodeId> + 'a {
         let voters = members.voters().iter().copied();
-        voters.filter(|node| !members.has(self.whole, *node))
+        voters.filter(|node| !members.has(self.complete, *node))
     }
 
     /// Drops the promise of `node`, which lost the state that gave it.
     pub(crate) fn forget(&mut self, members: &Membership, node: NodeId) {
-        members.remove(&mut self.whole, node);
+        members.remove(&mut self.complete, node);
         self.parts.remove(&node);
     }
 
     /// Whether the promise of `node` reports a vote for `slot` at `ballot` or above, or knows the slot as chosen.
-    pub(crate) fn show(&self, node: NodeId, ballot: Ballot, slot: Slot) -> bool {
+    pub(crate) fn remembers(&self, node: NodeId, ballot: Ballot, slot: Slot) -> bool {
         let parts = self.parts.get(&node).map(Vec::as_slice).unwrap_or_default();
         let reported = parts.iter().flat_map(|part| &part.accepted).find(|accepted| accepted.slot == slot);
 
@@ -110,7 +110,7 @@ impl Promises {
         let mut report = QuorumReport::default();
 
         // An incomplete promise may lack a vote, so it does not count (`promise-is-one-moment`).
-        let complete = self.parts.iter().filter(|(node, _)| members.has(self.whole, **node));
+        let complete = self.parts.iter().filter(|(node, _)| members.has(self.complete, **node));
         for (node, parts) in complete {
             for part in parts {
                 report.promised = report.promised.max(part.ballot);

@@ -55,7 +55,7 @@ impl Phase1 {
         }
 
         let is_added = self.promises.add(members, from, part);
-        is_added && members.is_quorum(self.promises.whole_of())
+        is_added && members.is_quorum(self.promises.promised_by())
     }
 
     /// Nodes whose promise is incomplete.
@@ -75,12 +75,12 @@ impl Phase1 {
 
     /// Nodes whose promise is complete.
     pub(crate) fn promised_by(&self) -> VoterSet {
-        self.promises.whole_of()
+        self.promises.promised_by()
     }
 
     /// Whether the promise of `node` reports a vote for `slot` at `ballot` or above, or knows the slot as chosen.
     pub(crate) fn remembers(&self, node: NodeId, ballot: Ballot, slot: Slot) -> bool {
-        self.promises.show(node, ballot, slot)
+        self.promises.remembers(node, ballot, slot)
     }
 
     /// What the complete promises report together.

@@ -94,7 +94,7 @@ impl Recovery {
 
     /// What the answers report together, once there are enough.
     pub fn report(&self, members: &Membership, rules: Rules) -> Option<QuorumReport> {
-        let has_enough = self.answers.whole_of().len() >= members.witnesses();
+        let has_enough = self.answers.promised_by().len() >= members.witnesses();
         if !has_enough || self.stage != Stage::Asking {
             return None;
         }
@@ -108,7 +108,7 @@ impl Recovery {
 
     /// The recovery as it is shown to users.
     pub fn view(&self, members: &Membership) -> View {
-        let whole = self.answers.whole_of();
+        let whole = self.answers.promised_by();
         let answered = members.voters().iter().copied().filter(|node| members.has(whole, *node)).collect();
         View { stage: self.stage, answered, needed: members.witnesses() }
     }

@@ -126,7 +126,7 @@ impl Replica {
             log_time: _,
         } = heartbeat;
 
-        self.observe(ballot);
+        self.observe_ballot(ballot);
         if ballot.node != from || !self.on_leader_contact(now, ballot, out) {
             return;
         }
@@ -168,7 +168,7 @@ impl Replica {
 
     /// Learns from a watermark that this node has requested for its reads.
     pub(super) fn on_position(&mut self, now: Time, from: NodeId, ballot: Ballot, upto: Slot, out: &mut Outbox) {
-        self.observe(ballot);
+        self.observe_ballot(ballot);
         if ballot.node == from && self.on_leader_contact(now, ballot, out) {
             self.on_watermark(now, from, ballot, upto, out);
         }
@@ -445,7 +445,7 @@ impl Replica {
 
             // A slot that this leader has open is skipped, because only votes at its own ballot close it.
             if self.open_entry(slot).is_none() {
-                let is_learned = self.is_in_reach(slot) && self.learn_from_peer(slot, entry, out);
+                let is_learned = self.is_in_reach(slot) && self.learn_chosen(slot, entry, out);
                 if !is_learned {
                     // The entry is too far ahead, or the disk has no space for it, so the rest is dropped like a lost
                     // message. The open request still waits for its deadline, but that time does not lengthen the

@@ -55,7 +55,7 @@ impl Replica {
 
     /// A peer did something that no crash or network failure can explain. The fault is logged and reported to the peer,
     /// and its links are closed.
-    pub(super) fn refuse(&mut self, peer: NodeId, fault: PeerFault, out: &mut Outbox) {
+    pub(super) fn disconnect(&mut self, peer: NodeId, fault: PeerFault, out: &mut Outbox) {
         out.note(Note::PeerFault { peer, fault });
         out.push(Output::Refuse { peer, fault });
     }

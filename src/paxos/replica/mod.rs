@@ -408,7 +408,7 @@ impl Replica {
     /// record runs at once.
     pub fn release(&mut self, now: Time, out: &mut Outbox) {
         self.finish_recovery(out);
-        self.use_window(now, out);
+        self.send_proposals(now, out);
 
         while let Some(claim) = self.claims.pop_durable(out.synced()) {
             match claim {
@@ -417,7 +417,7 @@ impl Replica {
                     out.send(to, message);
                 }
                 DiskClaim::OwnVote { ballot, slot } => self.on_own_vote(now, ballot, slot, out),
-                DiskClaim::BallotUsed { ballot } => self.on_ballot_used(now, ballot, out),
+                DiskClaim::BallotUsed { ballot } => self.on_ballot_synced(now, ballot, out),
                 DiskClaim::Recovered => self.on_recovered(out),
             }
         }
@@ -712,7 +712,7 @@ impl Replica {
 
     /// Notes a ballot, so that this node's next one is higher. A ballot of a later configuration is ignored, because
     /// the next ballot must belong to the current one (`ballot-has-one-configuration`).
-    fn observe(&mut self, ballot: Ballot) {
+    fn observe_ballot(&mut self, ballot: Ballot) {
         if ballot.config() <= self.config.membership.number {
             self.highest_seen = self.highest_seen.max(ballot);
         }

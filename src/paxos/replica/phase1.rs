@@ -25,7 +25,7 @@ impl Replica {
         assert!(ballot > self.used || !rules.use_ballots_once, "use-ballots-once: ballot {ballot} after {}", self.used);
 
         self.used = ballot;
-        self.observe(ballot);
+        self.observe_ballot(ballot);
         out.write(Write::Used(ballot));
 
         // This node's own promise is synced together with the used ballot. A read lease binds this node's acceptor like
@@ -60,7 +60,7 @@ impl Replica {
 
     /// Called once the record that marks `ballot` as used is synced. Now PREPARE can be sent, and this node's own
     /// promise counts.
-    pub(super) fn on_ballot_used(&mut self, now: Time, ballot: Ballot, out: &mut Outbox) {
+    pub(super) fn on_ballot_synced(&mut self, now: Time, ballot: Ballot, out: &mut Outbox) {
         let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
             return;
         };
@@ -104,7 +104,7 @@ impl Replica {
         from_slot: Slot,
         out: &mut Outbox,
     ) {
-        self.observe(ballot);
+        self.observe_ballot(ballot);
         if !self.votes() || ballot.node != from {
             return; // a failed acceptor does not answer, and only its owner may prepare a ballot
         }
@@ -215,13 +215,13 @@ impl Replica {
 
     /// Handles one part of a peer's promise.
     pub(super) fn on_promise(&mut self, now: Time, from: NodeId, promise: Promise, out: &mut Outbox) {
-        self.observe(promise.ballot);
+        self.observe_ballot(promise.ballot);
 
         // No correct acceptor votes this far ahead. As leader, this node would have to fill every slot up to that vote.
         let chosen_upto = promise.chosen_upto.max(self.learner.chosen_upto());
         let last_in_reach = chosen_upto.0.saturating_add(REACH_SLOTS);
         if let Some(accepted) = promise.accepted.iter().find(|accepted| accepted.slot.0 > last_in_reach) {
-            return self.refuse(from, PeerFault::OutOfReach { slot: accepted.slot }, out);
+            return self.disconnect(from, PeerFault::OutOfReach { slot: accepted.slot }, out);
         }
 
         if self.counts(from, &promise.voter) {
@@ -291,12 +291,12 @@ impl Replica {
         // Entries below it can be fetched later, so it does no harm if they do not fit on the disk yet.
         let watermark = report.chosen_upto;
         for (slot, entry) in report.chosen.range(watermark.next()..) {
-            if !self.learn_from_peer(*slot, entry, out) {
+            if !self.learn_chosen(*slot, entry, out) {
                 return self.lose_election(now, "its disk has no room for what is chosen".into(), out);
             }
         }
         for (slot, entry) in report.chosen.range(..=watermark) {
-            self.learn_from_peer(*slot, entry, out);
+            self.learn_chosen(*slot, entry, out);
         }
 
         let phase2 = Phase2::new(ballot, &report, self.learner.highest(), now).under(self.config.rules);
@@ -317,7 +317,7 @@ impl Replica {
         }));
         self.election.lead(ballot, now);
 
-        let recovered = self.propose_recovered(now, &report, recovery_upto, out);
+        let recovered = self.propose_reported(now, &report, recovery_upto, out);
         out.note(Note::Leads { ballot, recovered, first_open: recovery_upto.next() });
 
         // The slots up to the watermark are fetched, preferably from the node that reported them as chosen.
@@ -334,7 +334,7 @@ impl Replica {
 
     /// Proposes again what phase 1 reported above the watermark: the entry of the highest ballot, or a no-op
     /// (`highest-ballot-wins`, `never-propose-over-chosen`). Returns the number of slots.
-    fn propose_recovered(&mut self, now: Time, report: &QuorumReport, upto: Slot, out: &mut Outbox) -> u64 {
+    fn propose_reported(&mut self, now: Time, report: &QuorumReport, upto: Slot, out: &mut Outbox) -> u64 {
         let mut slot = report.chosen_upto.max(self.learner.chosen_upto()).next();
         let mut recovered = 0;
         while slot <= upto {
@@ -345,13 +345,13 @@ impl Replica {
                     Some((_, entry)) => entry.clone(),
                     None => (self.config.noop)(),
                 };
-                self.open(now, slot, entry);
+                self.open_slot(now, slot, entry);
                 recovered += 1;
             }
             slot = slot.next();
         }
 
-        self.use_window(now, out);
+        self.send_proposals(now, out);
         recovered
     }
 }

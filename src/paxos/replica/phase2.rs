@@ -29,13 +29,13 @@ impl Replica {
         };
 
         let slot = leader.phase2.next_slot;
-        self.open(now, slot, entry);
-        self.use_window(now, out);
+        self.open_slot(now, slot, entry);
+        self.send_proposals(now, out);
         Some(slot)
     }
 
-    /// Makes `entry` this ballot's proposal for `slot`. `use_window` sends it once the α window allows.
-    pub(super) fn open(&mut self, now: Time, slot: Slot, entry: Entry) {
+    /// Makes `entry` this ballot's proposal for `slot`. `send_proposals` sends it once the α window allows.
+    pub(super) fn open_slot(&mut self, now: Time, slot: Slot, entry: Entry) {
         assert!(!self.learner.knows(slot), "never-propose-over-chosen: slot {slot} proposed, and known as chosen");
         if let Proposer::Leader(leader) = &mut self.proposer {
             leader.phase2.open(slot, entry, now);
@@ -44,7 +44,7 @@ impl Replica {
 
     /// Sends the open slots that are now within the α window. If the configuration is about to end, the leader also
     /// fills its remaining slots with no-ops.
-    pub(super) fn use_window(&mut self, now: Time, out: &mut Outbox) {
+    pub(super) fn send_proposals(&mut self, now: Time, out: &mut Outbox) {
         let limit = self.window_end();
         // Limit the parts of a large batch that are in flight to half the backlog limit, so that no follower has to
         // drop one.
@@ -126,12 +126,12 @@ impl Replica {
         entry: &Entry,
         out: &mut Outbox,
     ) {
-        self.observe(ballot);
+        self.observe_ballot(ballot);
         if ballot.node != from {
             return; // only the owner of a ballot may propose at it
         }
         if self.contradicts(ballot, slot, entry) {
-            return self.refuse(from, PeerFault::TwoEntries { ballot, slot }, out);
+            return self.disconnect(from, PeerFault::TwoEntries { ballot, slot }, out);
         }
         if self.keeps_first_vote(slot, entry) {
             // This happens only in the playground, with ballots turned off.
@@ -285,7 +285,7 @@ impl Replica {
 
         for (slot, entry) in chosen {
             // This node may not have voted, for example while its acceptor is down. The entry is then written now.
-            if !self.learn_from_peer(slot, &entry, out) {
+            if !self.learn_chosen(slot, &entry, out) {
                 // Without the entry on disk, this node could not send it to others. The next leader will find it in
                 // phase 1, because a quorum has accepted it.
                 return self.step_down(now, "its disk has no room for what is chosen".into(), out);
@@ -296,7 +296,7 @@ impl Replica {
 
     /// Learns a chosen entry, and writes it unless the record of this node's own vote holds it. False if the disk has no
     /// space for it. Nothing has changed then.
-    pub(super) fn learn_from_peer(&mut self, slot: Slot, entry: &Entry, out: &mut Outbox) -> bool {
+    pub(super) fn learn_chosen(&mut self, slot: Slot, entry: &Entry, out: &mut Outbox) -> bool {
         let own_vote = self.acceptor().and_then(|acceptor| acceptor.vote(slot));
         let is_on_disk = own_vote.is_some_and(|vote| vote.entry == *entry);
         let needs_space = !is_on_disk && !self.learner.knows(slot);

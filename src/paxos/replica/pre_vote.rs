@@ -77,7 +77,7 @@ impl Replica {
     /// Answers a pre-vote: would this node promise a higher ballot? It refuses only if it leads, hears a leader other
     /// than `from`, or is bound by a read lease. It promises nothing.
     pub(super) fn on_pre_vote(&mut self, now: Time, from: NodeId, attempt: u32, highest: Ballot, out: &mut Outbox) {
-        self.observe(highest);
+        self.observe_ballot(highest);
         if !self.votes() {
             return;
         }
@@ -104,7 +104,7 @@ impl Replica {
         voter: &Voter,
         out: &mut Outbox,
     ) {
-        self.observe(highest);
+        self.observe_ballot(highest);
         if !self.counts(from, voter) {
             return;
         }

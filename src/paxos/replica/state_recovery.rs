@@ -148,7 +148,7 @@ impl Replica {
 
     /// Handles one part of a peer's answer to RECOVER.
     pub(super) fn on_recover_answer(&mut self, now: Time, from: NodeId, answer: RecoverAnswer, out: &mut Outbox) {
-        self.observe(answer.highest.max(answer.promise.ballot));
+        self.observe_ballot(answer.highest.max(answer.promise.ballot));
         if !self.counts(from, &answer.promise.voter) {
             return;
         }
@@ -178,7 +178,7 @@ impl Replica {
             assert!(promised, "promise-survives-restart: a higher promise than {} is granted", self.promised());
         }
         for (slot, entry) in &report.chosen {
-            self.learn_from_peer(*slot, entry, out);
+            self.learn_chosen(*slot, entry, out);
         }
         let copied = self.copy(&report, out);
 

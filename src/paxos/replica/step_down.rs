@@ -49,7 +49,7 @@ impl Replica {
     /// Handles a NACK, which says that a peer has promised a higher ballot. A candidate gives up. A leader first asks
     /// whether a quorum would follow it to a still higher ballot, so that one peer cannot depose it.
     pub(super) fn on_nack(&mut self, now: Time, ballot: Ballot, promised: Ballot, out: &mut Outbox) {
-        self.observe(promised);
+        self.observe_ballot(promised);
 
         match &self.proposer {
             Proposer::Candidate { phase1, .. } if phase1.ballot == ballot => {
