@@ -118,8 +118,8 @@
 //! # Reading order
 //!
 //! 1. `ballot`, `entry`, `message`, `membership`: the vocabulary, and quorums.
-//! 2. `acceptor`, `promises`, `proposer`, `learner`: the three roles. They hold the safety argument and know no time.
-//! 3. `outbox`, `replica`: the roles wired together, with timers and durability.
+//! 2. `replica::phase1`, `replica::phase2`: the algorithm, with the rules in `acceptor` and `promises`.
+//! 3. `proposer`, `learner`: the state of those roles. `outbox`, `replica`: routing, timers and durability.
 //! 4. `election`, `rounds`, `read_lease`: when to campaign, and how a leader knows that it still leads.
 //! 5. `identity`, `recovery`, `digests`: nodes that lose their disk, and nodes whose state has diverged.
 //! 6. `configuration`, `replica::reconfiguration`: changing the members.

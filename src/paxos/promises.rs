@@ -1,7 +1,8 @@
 //! Promises of several acceptors, and what they report together.
 //!
 //! Phase 1 collects promises. So does a node that has lost its durable state ([`super::recovery`]), because its peers
-//! answer in the form of a promise. Invariants:
+//! answer in the form of a promise. A promise that is too large for one message travels in *parts*. Each repetition of
+//! PREPARE is a new *attempt*, and is answered with all parts again. Invariants:
 //! * `promise-is-one-moment`: A promise describes an acceptor's state at a single moment. It counts when the parts of
 //!   one attempt cover all slots from `from_slot` on, without a gap. A mix of parts from two attempts could miss a vote
 //!   that changed in between.
@@ -17,6 +18,7 @@ use std::collections::BTreeMap;
 pub(crate) struct Promises {
     from_slot: Slot,
     parts: BTreeMap<NodeId, Vec<message::Promise>>,
+    /// The nodes whose last part has arrived.
     complete: VoterSet,
 }
 
@@ -151,4 +153,31 @@ impl QuorumReport {
         let last_accepted = self.accepted.keys().next_back().copied().unwrap_or(Slot::ZERO);
         self.chosen_upto.max(last_chosen).max(last_accepted)
     }
+}
+
+/// Splits a promise into parts whose entries take at most `part_bytes`. A larger entry gets a part of its own.
+pub(crate) fn split_promise(mut promise: message::Promise, part_bytes: usize) -> Vec<message::Promise> {
+    let accepted = std::mem::take(&mut promise.accepted);
+    let empty_part = |first: Slot| message::Promise { first, last: first.prev(), is_last: false, ..promise.clone() };
+
+    let mut parts = Vec::new();
+    let mut part = empty_part(promise.first);
+    let mut bytes = 0;
+    for reported in accepted {
+        let is_full = bytes > 0 && bytes + reported.entry.body.len() > part_bytes;
+        if is_full {
+            let next = empty_part(part.last.next());
+            parts.push(part);
+            part = next;
+            bytes = 0;
+        }
+
+        bytes += reported.entry.body.len();
+        part.last = reported.slot;
+        part.accepted.push(reported);
+    }
+
+    part.is_last = true;
+    parts.push(part);
+    parts
 }

@@ -15,11 +15,10 @@
 //! So every quorum of disks has what a leader has counted a quorum for: its promise (`every-quorum-has-promise`), and
 //! each chosen entry, as chosen or at a ballot no lower than the one that chose it (`every-quorum-has-chosen`).
 //!
-//! Not here: durability, time, elections (`election`), the clients that wait for an entry.
+//! Not here: the steps that use this state (`replica::phase1`, `replica::phase2`), durability, time,
+//! elections (`election`), the clients that wait for an entry.
 
-pub(crate) use super::promises::QuorumReport;
-
-use super::promises::Promises;
+use super::promises::{Promises, QuorumReport};
 use super::{Ballot, Entry, EntryKind, Membership, NodeId, Slot, VoterSet, message};
 use crate::rules::Rules;
 use crate::time::Time;
@@ -42,20 +41,16 @@ pub(crate) struct Phase1 {
 
 impl Phase1 {
     /// Begins phase 1 of `ballot` for all slots from `from_slot` on.
-    pub(crate) fn new(ballot: Ballot, from_slot: Slot, resend_at: Time) -> Phase1 {
+    pub(crate) fn new(ballot: Ballot, from_slot: Slot) -> Phase1 {
+        let resend_at = Time(u64::MAX);
         Phase1 { ballot, attempt: 1, from_slot, is_durable: false, resend_at, promises: Promises::new(from_slot) }
     }
 
-    /// Adds one part of a promise. Returns true once a quorum has promised completely. The part may answer an earlier
-    /// attempt, as happens over a slow link. It still counts, because the ballot is the same.
+    /// Adds one part of a promise, and returns false if it is ignored. The part may answer an earlier attempt, as
+    /// happens over a slow link. It still counts, because the ballot is the same.
     pub(crate) fn add(&mut self, members: &Membership, from: NodeId, part: message::Promise) -> bool {
         let is_ours = part.ballot == self.ballot && (1..=self.attempt).contains(&part.attempt);
-        if !is_ours {
-            return false;
-        }
-
-        let is_added = self.promises.add(members, from, part);
-        is_added && members.is_quorum(self.promises.promised_by())
+        is_ours && self.promises.add(members, from, part)
     }
 
     /// Nodes whose promise is incomplete.
@@ -208,20 +203,23 @@ impl Phase2 {
         self.open.entry(slot).and_modify(|open| _ = open.resent.insert(peer, round));
     }
 
-    /// Takes the vote of one node for `slot` at this ballot. Returns the entry once a quorum has voted: it is chosen.
-    pub(crate) fn vote(&mut self, members: &Membership, slot: Slot, from: NodeId) -> Option<Entry> {
-        let open = self.open.get_mut(&slot)?; // the slot is already chosen, so further votes change nothing
-        let is_new = members.add(&mut open.votes, from);
-        // A repeated vote counts only if the rule `count-votes-once` is broken on purpose. Otherwise `repeated` stays
-        // 0.
-        if !is_new && !self.rules.count_votes_once {
-            open.repeated += 1;
-        }
-        if !members.suffice(open.votes.len() + open.repeated) {
-            return None;
-        }
+    /// Adds the vote of `from` for `slot` at this ballot, and returns how many voters the slot now has. A slot that is
+    /// not open has none.
+    pub(crate) fn add_vote(&mut self, members: &Membership, slot: Slot, from: NodeId) -> usize {
+        let Some(open) = self.open.get_mut(&slot) else {
+            return 0;
+        };
 
-        let Open { entry, votes, .. } = self.open.remove(&slot)?;
+        let is_new = members.add(&mut open.votes, from);
+        if !is_new && !self.rules.count_votes_once {
+            open.repeated += 1; // `count-votes-once` is broken on purpose
+        }
+        open.votes.len() + open.repeated
+    }
+
+    /// Closes the open `slot`, for which a quorum has voted, and returns its chosen entry.
+    pub(crate) fn close(&mut self, members: &Membership, slot: Slot) -> Entry {
+        let Open { entry, votes, .. } = self.open.remove(&slot).expect("only an open slot gets votes");
         assert!(
             members.is_majority(votes) || !self.rules.count_votes_once,
             "chosen-needs-quorum: slot {slot} has {} votes in {members}",
@@ -234,7 +232,7 @@ impl Phase2 {
             "totals-match-contents: {} bytes without an open slot",
             self.open_bytes
         );
-        Some(entry)
+        entry
     }
 
     /// Open slots in `first..=last` that were sent.
@@ -340,8 +338,8 @@ mod tests {
     #[test]
     fn report_prefers_chosen_then_highest_ballot() {
         let members = members();
-        let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
-        assert!(!phase1.add(
+        let mut phase1 = Phase1::new(ballot(5, 1), Slot(1));
+        assert!(phase1.add(
             &members,
             NodeId(1),
             part(1, 2, true, vec![at(1, 4, false, b"new"), at(2, 3, false, b"x")])
@@ -356,18 +354,22 @@ mod tests {
     #[test]
     fn only_complete_promises_count() {
         let members = members();
-        let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
-        assert!(!phase1.add(&members, NodeId(1), part(1, 3, true, vec![])));
-        assert!(!phase1.add(&members, NodeId(1), part(1, 3, true, vec![])), "the same voter again is no quorum");
-        assert!(!phase1.add(&members, NodeId(2), part(1, 3, false, vec![])), "the promise is incomplete");
-        assert!(!phase1.add(&members, NodeId(2), part(6, 9, true, vec![])), "slots 4 and 5 are missing");
-        assert!(phase1.add(&members, NodeId(2), part(4, 9, true, vec![])));
+        let mut phase1 = Phase1::new(ballot(5, 1), Slot(1));
+        let mut add = |node, part| {
+            phase1.add(&members, NodeId(node), part);
+            phase1.promised_by().len()
+        };
+        assert_eq!(add(1, part(1, 3, true, vec![])), 1);
+        assert_eq!(add(1, part(1, 3, true, vec![])), 1, "the same voter again");
+        assert_eq!(add(2, part(1, 3, false, vec![])), 1, "the promise is incomplete");
+        assert_eq!(add(2, part(6, 9, true, vec![])), 1, "slots 4 and 5 are missing");
+        assert_eq!(add(2, part(4, 9, true, vec![])), 2);
     }
 
     #[test]
     fn promise_parts_must_share_an_attempt() {
         let members = members();
-        let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
+        let mut phase1 = Phase1::new(ballot(5, 1), Slot(1));
         let of = |attempt, mut part: Promise| {
             part.attempt = attempt;
             part
@@ -402,29 +404,30 @@ mod tests {
         let members = Membership::founding((1..=5).map(NodeId));
         let mut phase2 = Phase2::new(ballot(1, 1), &QuorumReport::default(), Slot::ZERO, Time::ZERO);
         phase2.open(Slot(1), entry(b"a"), Time::ZERO);
-        assert_eq!(phase2.vote(&members, Slot(1), NodeId(1)), None);
-        assert_eq!(phase2.vote(&members, Slot(1), NodeId(2)), None);
+        assert_eq!(phase2.add_vote(&members, Slot(1), NodeId(1)), 1);
+        assert_eq!(phase2.add_vote(&members, Slot(1), NodeId(2)), 2);
         phase2.forget(&members, NodeId(2));
-        assert_eq!(phase2.vote(&members, Slot(1), NodeId(3)), None, "n1 and n3 are two of five");
-        assert_eq!(phase2.vote(&members, Slot(1), NodeId(4)), Some(entry(b"a")));
+        assert_eq!(phase2.add_vote(&members, Slot(1), NodeId(3)), 2, "n1 and n3");
+        assert_eq!(phase2.add_vote(&members, Slot(1), NodeId(4)), 3);
     }
 
     #[test]
-    fn choosing_needs_a_majority_of_distinct_voters() {
+    fn slot_counts_distinct_voters() {
         let members = members();
         let mut phase2 = Phase2::new(ballot(5, 1), &QuorumReport::default(), Slot::ZERO, Time::ZERO);
         phase2.open(Slot(1), entry(b"a"), Time::ZERO);
-        assert_eq!(phase2.vote(&members, Slot(1), NodeId(2)), None);
-        assert_eq!(phase2.vote(&members, Slot(1), NodeId(2)), None, "a vote that arrives twice counts once");
-        assert_eq!(phase2.vote(&members, Slot(1), NodeId(3)), Some(entry(b"a")), "its own vote is not needed");
-        assert_eq!(phase2.vote(&members, Slot(1), NodeId(1)), None, "more votes than needed change nothing");
+        assert_eq!(phase2.add_vote(&members, Slot(1), NodeId(2)), 1);
+        assert_eq!(phase2.add_vote(&members, Slot(1), NodeId(2)), 1, "a vote that arrives twice counts once");
+        assert_eq!(phase2.add_vote(&members, Slot(1), NodeId(3)), 2);
+        assert_eq!(phase2.close(&members, Slot(1)), entry(b"a"), "its own vote is not needed");
+        assert_eq!(phase2.add_vote(&members, Slot(1), NodeId(1)), 0, "more votes than needed change nothing");
         assert_eq!(phase2.open_size(), (0, 0));
     }
 
     #[test]
     fn report_does_not_depend_on_node_order() {
         for (newer, older) in [(1, 2), (2, 1)] {
-            let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
+            let mut phase1 = Phase1::new(ballot(5, 1), Slot(1));
             phase1.add(&members(), NodeId(newer), part(1, 1, true, vec![at(1, 4, false, b"new")]));
             phase1.add(&members(), NodeId(older), part(1, 1, true, vec![at(1, 2, false, b"old")]));
             let report = phase1.report(&members(), Rules::KEPT);
@@ -434,7 +437,7 @@ mod tests {
 
     #[test]
     fn repeated_part_keeps_a_complete_promise() {
-        let mut phase1 = Phase1::new(ballot(5, 1), Slot(1), Time::ZERO);
+        let mut phase1 = Phase1::new(ballot(5, 1), Slot(1));
         let first = part(1, 1, false, vec![]);
         for part in [first.clone(), part(2, 2, true, vec![at(2, 4, false, b"a")]), first] {
             phase1.add(&members(), NodeId(2), part);
@@ -444,7 +447,7 @@ mod tests {
 
     #[test]
     fn promise_accounts_for_earlier_votes() {
-        let mut phase1 = Phase1::new(ballot(5, 1), Slot(2), Time::ZERO);
+        let mut phase1 = Phase1::new(ballot(5, 1), Slot(2));
         let votes = vec![at(3, 3, false, b"same"), at(4, 2, false, b"older"), at(5, 0, true, b"chosen")];
         phase1.add(&members(), NodeId(2), Promise { chosen_upto: Slot(2), ..part(2, 5, true, votes) });
         let remembered = (1..=6).filter(|slot| phase1.remembers(NodeId(2), ballot(3, 2), Slot(*slot)));
@@ -456,7 +459,7 @@ mod tests {
         let rules = Rules { count_votes_once: false, ..Rules::KEPT };
         let mut phase2 = Phase2::new(ballot(5, 1), &QuorumReport::default(), Slot::ZERO, Time::ZERO).under(rules);
         phase2.open(Slot(1), entry(b"a"), Time::ZERO);
-        assert_eq!(phase2.vote(&members(), Slot(1), NodeId(2)), None);
-        assert_eq!(phase2.vote(&members(), Slot(1), NodeId(2)), Some(entry(b"a")));
+        assert_eq!(phase2.add_vote(&members(), Slot(1), NodeId(2)), 1);
+        assert_eq!(phase2.add_vote(&members(), Slot(1), NodeId(2)), 2);
     }
 }

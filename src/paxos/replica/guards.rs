@@ -1,10 +1,30 @@
-//! The checks of promises and proposals that the algorithm on paper does not need.
+//! The checks that Paxos does not need on paper, where no node is faulty and memory and disks are infinite.
+//!
+//! An acceptor accepts nothing more than 65,536 slots beyond its chosen prefix (`slot_out_of_reach_is_refused`).
+//! Otherwise one message with a slot near 2^62 would make the next leader fill every slot up to it.
+//!
+//! Not here: the rules of the algorithm (`phase1`, `phase2`), and whose votes count (`identity`).
 
-use super::{Proposer, Replica};
+use super::{Proposer, REACH_SLOTS, Replica, Thresholds};
+use crate::acceptor::Acceptor;
+use crate::message::Promise;
 use crate::outbox::{Note, Outbox, Output, PeerFault};
+use crate::proposer::Phase1;
 use crate::{Ballot, Entry, Message, NodeId, Slot};
 
 impl Replica {
+    /// Disconnects `from` and returns false if its promise reports a vote that is out of reach. No correct acceptor
+    /// votes that far ahead. As leader, this node would have to fill every slot up to that vote.
+    pub(super) fn check_promise(&mut self, from: NodeId, promise: &Promise, out: &mut Outbox) -> bool {
+        let chosen_upto = promise.chosen_upto.max(self.learner.chosen_upto());
+        let last_in_reach = chosen_upto.0.saturating_add(REACH_SLOTS);
+        if let Some(accepted) = promise.accepted.iter().find(|accepted| accepted.slot.0 > last_in_reach) {
+            self.disconnect(from, PeerFault::OutOfReach { slot: accepted.slot }, out);
+            return false;
+        }
+        true
+    }
+
     /// Drops a complete promise that lacks a vote of its node (`missing-vote-is-state-loss`), and informs the node.
     /// True if it was dropped.
     pub(super) fn reject_forgetful(&mut self, from: NodeId, out: &mut Outbox) -> bool {
@@ -30,17 +50,73 @@ impl Replica {
         true
     }
 
+    pub(super) fn assert_may_lead(&self, phase1: &Phase1) {
+        let ballot = phase1.ballot;
+        let members = &self.config.membership;
+        let promised = phase1.promised_by();
+        assert!(
+            members.is_majority(promised) || !self.switches.promises,
+            "majority: {ballot} leads with {} promises in {members}",
+            promised.len()
+        );
+
+        // The assertion reads the field directly, so that it does not depend on the function that refuses campaigns.
+        assert!(!self.catch_up.is_installing, "no-leader-while-installing: {ballot} leads during a fetch");
+    }
+
+    /// Returns false for an ACCEPT that no correct peer sends, and tells its sender where that helps.
+    pub(super) fn check_accept(
+        &mut self,
+        from: NodeId,
+        ballot: Ballot,
+        slot: Slot,
+        entry: &Entry,
+        out: &mut Outbox,
+    ) -> bool {
+        if ballot.node != from {
+            return false; // only the owner of a ballot may propose at it
+        }
+        if self.contradicts(ballot, slot, entry) {
+            self.disconnect(from, PeerFault::TwoEntries { ballot, slot }, out);
+            return false;
+        }
+        if self.keeps_first_vote(slot, entry) {
+            out.send(from, Message::Nack { ballot, promised: self.promised() });
+            return false;
+        }
+        true
+    }
+
+    /// Whether this node can hold a vote for `entry`. If so, the disk space for it is reserved.
+    pub(super) fn admit_vote(&mut self, ballot: Ballot, slot: Slot, entry: &Entry) -> bool {
+        if self.keeps_first_vote(slot, entry) {
+            return false;
+        }
+
+        // A node that is far behind, or holds too many votes, must catch up first.
+        let Thresholds { ahead_slots, ahead_bytes, .. } = self.thresholds;
+        let is_full = |acceptor: &Acceptor| !acceptor.has_room_within(slot, ahead_slots, ahead_bytes);
+        if !self.is_in_reach(slot) || self.acceptor().is_some_and(is_full) {
+            return false;
+        }
+
+        // A repeated ACCEPT needs no more disk space. A new one that does not fit is dropped like a lost message.
+        let vote = self.acceptor().and_then(|acceptor| acceptor.vote(slot));
+        let is_held = vote.is_some_and(|vote| vote.ballot == ballot);
+        is_held || self.space.take(entry)
+    }
+
     /// Whether another entry was accepted for `slot` at this ballot (`one-entry-per-ballot`). If this node accepted the
     /// second one, two entries could reach a quorum at one ballot. If it stopped, a broken leader could stop every
     /// correct node.
-    pub(super) fn contradicts(&self, ballot: Ballot, slot: Slot, entry: &Entry) -> bool {
+    fn contradicts(&self, ballot: Ballot, slot: Slot, entry: &Entry) -> bool {
         let vote = self.acceptor().and_then(|acceptor| acceptor.vote(slot));
         vote.is_some_and(|vote| vote.ballot == ballot && vote.entry != *entry)
     }
 
     /// Whether the acceptor refuses `entry` because it has voted for another one. This happens only in the playground
     /// with ballots turned off, where an acceptor cannot know which of two entries is newer.
-    pub(super) fn keeps_first_vote(&self, slot: Slot, entry: &Entry) -> bool {
+    fn keeps_first_vote(&self, slot: Slot, entry: &Entry) -> bool {
         !self.switches.ballots
             && self.acceptor().and_then(|acceptor| acceptor.vote(slot)).is_some_and(|vote| vote.entry != *entry)
     }
@@ -55,7 +131,7 @@ impl Replica {
 
     /// A peer did something that no crash or network failure can explain. The fault is logged and reported to the peer,
     /// and its links are closed.
-    pub(super) fn disconnect(&mut self, peer: NodeId, fault: PeerFault, out: &mut Outbox) {
+    fn disconnect(&mut self, peer: NodeId, fault: PeerFault, out: &mut Outbox) {
         out.note(Note::PeerFault { peer, fault });
         out.push(Output::Refuse { peer, fault });
     }

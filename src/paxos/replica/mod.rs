@@ -723,6 +723,17 @@ impl Replica {
         self.claims.push(out.written(), claim);
     }
 
+    /// Runs `claim` without waiting for a record. Only a rule that is broken on purpose does this.
+    fn run_without_sync(&mut self, claim: DiskClaim) {
+        self.claims.push(0, claim);
+    }
+
+    /// Writes a record that holds an entry. The watermark will share its sync ([`Replica::on_gathered`]).
+    fn write_entry(&mut self, record: Write, out: &mut Outbox) {
+        out.write(record);
+        self.wrote_acceptance = true;
+    }
+
     /// The voters, without this node.
     fn others(&self) -> impl Iterator<Item = NodeId> + use<> {
         let own = self.config.node;
@@ -736,7 +747,8 @@ impl Replica {
         self.others().chain(learners).collect()
     }
 
-    /// Drops votes that the learner has as chosen.
+    /// Drops the votes that the learner has as chosen, without waiting for peers to learn them. This keeps promises
+    /// short.
     fn forget_chosen(&mut self) {
         let upto = self.learner.chosen_upto();
         match &mut self.acceptor {

@@ -1,25 +1,26 @@
-//! Phase 2: ACCEPT and ACCEPTED, until an entry is chosen.
-//! Invariant:
-//! * `last-record-is-chosen`: Once a node knows a slot to be chosen, the slot's last record in its log holds that entry.
+//! Phase 2: the leader proposes an entry for a slot, and a quorum of acceptors chooses it.
 //!
-//! A vote for a slot that is known to be chosen writes no entry. The acceptor syncs its promise and its watermark, and
-//! answers ACCEPTED. Every later promise reports the slot as chosen, which has the same effect as the vote
-//! (`sync-before-promise`). If the proposed entry differs from the chosen one, the acceptor does not vote, because its
-//! record would break the invariant above.
+//! This is phase 2 of Lamport, "Paxos Made Simple", section 2.2. The leader has run phase 1 for all slots at once, so
+//! each entry costs one round trip. A slot is *open* from its proposal until it is chosen, and many can be open at once.
 //!
-//! An acceptor accepts nothing more than 65,536 slots beyond its chosen prefix (`slot_out_of_reach_is_refused`).
-//! Otherwise one message with a slot near 2^62 would make the next leader fill every slot up to it.
+//! | step | who | what | function |
+//! |---|---|---|---|
+//! | 2a | leader | gives the entry a slot, and sends ACCEPT | `propose`, `send_accept` |
+//! | 2b | acceptor | refuses a lower ballot, or votes and answers ACCEPTED | `on_accept`, `accept` |
+//! | | leader | waits for the votes of a quorum, and learns the entry | `on_accepted`, `add_votes` |
 //!
-//! An acceptor forgets a slot as soon as its own learner can send it to others, without waiting for peers to learn it.
-//! This keeps promises short.
+//! The header of `phase1` explains `out`, `run_after_sync` and `rules`. Functions named `track_…` are bookkeeping for
+//! timers, leases and monitoring. You can skip them.
+//!
+//! Not here: lost messages (`resend`), a NACK's arrival (`step_down`), and how followers learn (`catch_up`).
 
-use super::disk_space::record_bytes;
-use super::{Config, DiskClaim, Proposer, Replica, Thresholds};
-use crate::acceptor::{Acceptor, Change};
-use crate::outbox::{Outbox, PeerFault, Write};
+use super::{DiskClaim, Proposer, Replica};
+use crate::acceptor::{Change, Refused};
+use crate::outbox::{Outbox, Write};
 use crate::time::Time;
 use crate::{Ballot, Entry, Message, NodeId, Slot, Voter};
 
+// Phase 2a: the leader sends ACCEPT.
 impl Replica {
     /// Proposes `entry` for the next free slot. `None` if this node does not lead. The caller limits the number of open
     /// slots.
@@ -28,13 +29,14 @@ impl Replica {
             return None;
         };
 
+        // No promise has reported this slot, so the leader is free to propose any entry.
         let slot = leader.phase2.next_slot;
         self.open_slot(now, slot, entry);
         self.send_proposals(now, out);
         Some(slot)
     }
 
-    /// Makes `entry` this ballot's proposal for `slot`. `send_proposals` sends it once the α window allows.
+    /// Makes `entry` the only proposal for `slot` at this ballot (`one-entry-per-ballot`).
     pub(super) fn open_slot(&mut self, now: Time, slot: Slot, entry: Entry) {
         assert!(!self.learner.knows(slot), "never-propose-over-chosen: slot {slot} proposed, and known as chosen");
         if let Proposer::Leader(leader) = &mut self.proposer {
@@ -42,79 +44,55 @@ impl Replica {
         }
     }
 
-    /// Sends the open slots that are now within the α window. If the configuration is about to end, the leader also
-    /// fills its remaining slots with no-ops.
+    /// Sends ACCEPT for the open slots that have had none yet. A slot that must wait is sent by a later call.
     pub(super) fn send_proposals(&mut self, now: Time, out: &mut Outbox) {
-        let limit = self.window_end();
-        // Limit the parts of a large batch that are in flight to half the backlog limit, so that no follower has to
-        // drop one.
-        let window_bytes = if self.is_backlogged() { 0 } else { self.config.backlog_bytes / 2 };
+        // The log itself can change the voters, so the leader knows them only for a window of slots (`alpha-window`).
+        let window_end = self.window_end();
+        let bytes_max = self.bytes_in_flight_max();
 
         while let Proposer::Leader(leader) = &mut self.proposer {
-            if let Some((slot, entry)) = leader.phase2.next_to_send(limit, window_bytes, now) {
+            if let Some((slot, entry)) = leader.phase2.next_to_send(window_end, bytes_max, now) {
                 self.send_accept(now, slot, entry, out);
-            } else if self.last_slot.is_some_and(|last| leader.phase2.next_slot <= last) {
-                let slot = leader.phase2.next_slot;
-                leader.phase2.open(slot, (self.config.noop)(), now);
-            } else {
+            } else if !self.hasten_change_of_members(now) {
                 return;
             }
         }
     }
 
-    /// Phase 2a: sends ACCEPT for a slot to the other voters, and accepts the entry here too. The message does not wait
-    /// for this node's sync, so that all disks work at the same time.
+    /// Sends ACCEPT for a slot to the other voters, and accepts the entry here too. The message does not wait for this
+    /// node's sync, because it claims nothing about this node's disk. So all disks work at the same time.
     fn send_accept(&mut self, now: Time, slot: Slot, entry: Entry, out: &mut Outbox) {
         assert!(slot <= self.window_end(), "alpha-window: ACCEPT for slot {slot}, window up to {}", self.window_end());
         let Proposer::Leader(leader) = &mut self.proposer else {
             return;
         };
-
         let ballot = leader.phase2.ballot;
-        leader.schedule.on_proposed(now);
-        leader.rounds.propose(slot);
-        leader.phase2.on_sent(slot, leader.rounds.last());
-        leader.followers.on_proposed(record_bytes(&entry));
-        let needs_heartbeat = leader.schedule.on_bytes_sent(entry.body.len(), self.config.part_bytes / 2);
+        let needs_heartbeat = leader.track_proposal(now, slot, &entry, &self.config);
 
         let message = self.accept_message(ballot, slot, entry.clone());
         for node in self.others() {
             if self.is_spared(node) {
-                continue;
+                continue; // this voter is far behind, and fetches the entry once it is chosen
             }
             out.send(node, message.clone());
             if needs_heartbeat {
-                // A vote needs a sync, but the answer to a heartbeat does not. So heartbeats between large entries let
-                // the leader hear its followers during a long transfer (`progress-is-no-timeout`).
-                self.send_heartbeat_to(now, node, out);
+                self.send_heartbeat_to(now, node, out); // keeps the leader in touch during a long transfer
             }
         }
+
         self.accept_own(ballot, slot, &entry, out);
     }
 
+    /// Every ACCEPT also carries the leader's *watermark*, `chosen_upto`: all slots up to there are chosen.
     pub(super) fn accept_message(&self, ballot: Ballot, slot: Slot, entry: Entry) -> Message {
         let config = self.config.membership.number;
         Message::Accept { ballot, config, slot, chosen_upto: self.learner.chosen_upto(), entry }
     }
+}
 
-    /// The leader's acceptor votes like any other, after its sync (`sync-before-own-vote`). A quorum of others chooses the
-    /// entry without it.
-    pub(super) fn accept_own(&mut self, ballot: Ballot, slot: Slot, entry: &Entry, out: &mut Outbox) {
-        if !self.votes() || !self.accept(ballot, slot, entry, out) {
-            return;
-        }
-
-        if let Proposer::Leader(leader) = &mut self.proposer {
-            leader.lag.on_own_accept(slot);
-        }
-
-        // The vote counts once all records so far are synced. If the rule is broken on purpose, it waits for no record.
-        let record = if self.config.rules.sync_before_own_vote { out.written() } else { 0 };
-        self.claims.push(record, DiskClaim::OwnVote { ballot, slot });
-    }
-
-    /// Phase 2b: votes for `entry` unless a higher ballot is promised, and learns from the watermark that every ACCEPT
-    /// carries.
+// Phase 2b: an acceptor answers with ACCEPTED or NACK.
+impl Replica {
+    /// Votes for `entry`, or refuses if a higher ballot is promised.
     #[expect(clippy::too_many_arguments, reason = "the fields of one message, in its order")]
     pub(super) fn on_accept(
         &mut self,
@@ -127,76 +105,63 @@ impl Replica {
         out: &mut Outbox,
     ) {
         self.observe_ballot(ballot);
-        if ballot.node != from {
-            return; // only the owner of a ballot may propose at it
-        }
-        if self.contradicts(ballot, slot, entry) {
-            return self.disconnect(from, PeerFault::TwoEntries { ballot, slot }, out);
-        }
-        if self.keeps_first_vote(slot, entry) {
-            // This happens only in the playground, with ballots turned off.
-            return out.send(from, Message::Nack { ballot, promised: self.promised() });
+        if !self.check_accept(from, ballot, slot, entry, out) {
+            return; // no correct peer sends this
         }
 
-        if !self.on_leader_contact(now, ballot, out) {
-            return;
+        // Refuse a ballot below the promised one. The leader of the higher ballot relies on the votes that this node
+        // has reported to it, so none may be added at a lower ballot.
+        if ballot < self.promised() {
+            return self.send_nack(ballot, out);
+        }
+        if !self.follow_leader(now, ballot, out) {
+            return; // this node follows or campaigns for a higher ballot, which its acceptor has not promised
         }
 
-        // A vote can confirm the leader's round, so it must also grant a lease (`lease-binds-quorum`).
         if self.votes() && self.accept(ballot, slot, entry, out) {
-            self.grant(ballot, out);
+            self.grant(ballot, out); // a vote confirms the leader, so it grants a read lease (`lease-binds-quorum`)
             self.send_accepted(from, ballot, slot, out);
         }
 
-        // The watermark is true whether or not this node has voted.
+        // Learn which earlier slots are chosen. The watermark is true whether or not this node has voted.
         self.on_watermark(now, from, ballot, chosen_upto, out);
     }
 
-    /// Accepts `entry`, and writes the vote if it is new. False: this node does not vote for it.
+    /// Asks the acceptor to accept `entry`, and writes the vote if it is new. False if this node does not vote for it.
+    /// That is always safe, because it has the effect of a lost message.
     pub(super) fn accept(&mut self, ballot: Ballot, slot: Slot, entry: &Entry, out: &mut Outbox) -> bool {
         self.assert_may_vote(slot);
 
-        // The ACCEPT of an old leader may arrive after another entry was chosen. A vote would break
-        // `last-record-is-chosen`.
+        // The ACCEPT of an old leader may arrive after another entry was chosen. This node does not vote for it, so
+        // that the slot's last record in its log remains the chosen entry (`last-record-is-chosen`).
         if self.learner.knows(slot) && self.learner.entry(slot).is_some_and(|chosen| chosen != entry) {
             return false;
         }
+
+        // In the chosen prefix, the acceptor stores no vote. Every later promise reports the slot as chosen, which
+        // stops other proposals as the vote would. So only the end of the prefix and the ballot must be durable.
         if slot <= self.learner.chosen_upto() {
-            // The slot is chosen, and every promise says so. Only the promise and the watermark must be durable.
             self.record_chosen_upto(out);
             return self.promise(ballot, out);
         }
-        // This happens only in the playground, with ballots turned off.
-        if self.keeps_first_vote(slot, entry) {
-            return false;
-        }
 
-        // A node that is far behind, or holds too many votes, must catch up first.
-        let Thresholds { ahead_slots, ahead_bytes, .. } = self.thresholds;
-        let is_full = |acceptor: &Acceptor| !acceptor.has_room_within(slot, ahead_slots, ahead_bytes);
-        if !self.is_in_reach(slot) || self.acceptor().is_some_and(is_full) {
+        if !self.admit_vote(ballot, slot, entry) {
+            return false; // this node is too far behind, or has no space for the entry
+        }
+        let Some(acceptor) = self.acceptor_mut() else {
             return false;
-        }
+        };
 
-        // A repeated ACCEPT needs no more disk space. A new one that does not fit is dropped like a lost message.
-        let vote = self.acceptor().and_then(|acceptor| acceptor.vote(slot));
-        let is_held = vote.is_some_and(|vote| vote.ballot == ballot);
-        if !is_held && !self.space.take(entry) {
-            return false;
+        match acceptor.accept(ballot, slot, entry) {
+            Ok(Change::New) => self.write_entry(Write::Accepted { slot, ballot, entry: entry.clone() }, out),
+            Ok(Change::Known) => {}
+            Err(Refused { .. }) => return false,
         }
-
-        match self.acceptor_mut().map(|acceptor| acceptor.accept(ballot, slot, entry)) {
-            Some(Ok(Change::New)) => {
-                out.write(Write::Accepted { slot, ballot, entry: entry.clone() });
-                self.wrote_acceptance = true;
-                true
-            }
-            Some(Ok(Change::Known)) => true,
-            Some(Err(_)) | None => false,
-        }
+        true
     }
 
-    /// Sends ACCEPTED after the sync.
+    /// ACCEPTED waits for the sync. If it left earlier, this node could crash and forget a vote that has helped to
+    /// choose the entry, and the next leader might not find that entry (`sync-before-promise`).
     fn send_accepted(&mut self, to: NodeId, ballot: Ballot, slot: Slot, out: &mut Outbox) {
         let promised = self.promised();
         assert!(
@@ -204,12 +169,31 @@ impl Replica {
             "never-accept-below-promise: slot {slot} accepted at {ballot}, promised {promised}"
         );
 
-        let voter = self.voter();
-        let message = Message::Accepted { ballot, first: slot, last: slot, voter };
+        // Votes for consecutive slots that one sync covers are merged into one message, from `first` to `last`.
+        let message = Message::Accepted { ballot, first: slot, last: slot, voter: self.voter() };
         self.run_after_sync(DiskClaim::Send { to, message }, out);
     }
 
-    /// Phase 2b: a peer has accepted the slots from `first` to `last`. Only votes at the leader's ballot count.
+    /// The leader's acceptor votes like any other, without a message. A quorum of others can choose the entry without it.
+    pub(super) fn accept_own(&mut self, ballot: Ballot, slot: Slot, entry: &Entry, out: &mut Outbox) {
+        if !self.votes() || !self.accept(ballot, slot, entry, out) {
+            return;
+        }
+        self.track_own_accept(slot);
+
+        // The leader's own vote waits for the sync, too (`sync-before-own-vote`).
+        let vote = DiskClaim::OwnVote { ballot, slot };
+        if self.config.rules.sync_before_own_vote {
+            self.run_after_sync(vote, out); // continues in `on_own_vote`
+        } else {
+            self.run_without_sync(vote);
+        }
+    }
+}
+
+// The leader collects the votes of a quorum.
+impl Replica {
+    /// Handles a peer's ACCEPTED for the slots from `first` to `last`.
     #[expect(clippy::too_many_arguments, reason = "the fields of one message, in its order")]
     pub(super) fn on_accepted(
         &mut self,
@@ -221,37 +205,28 @@ impl Replica {
         voter: &Voter,
         out: &mut Outbox,
     ) {
+        // A vote does not count if its sender has lost its disk since.
         let counts = self.counts(from, voter);
         let Some(leader) = self.proposer.leader_of(ballot) else {
-            return;
+            return; // a vote at another ballot may be for another entry
         };
 
         // A vote can only be for a slot that was proposed.
         let last = last.min(leader.phase2.next_slot.prev());
-        leader.lag.on_vote(now, &self.config.membership, from, last);
-        if !counts {
-            return;
+
+        self.track_peer_vote(now, from, last, counts);
+        if counts {
+            self.add_votes(now, from, first, last, out);
         }
-
-        leader.heard.hear(from, now);
-        self.incarnations.note_vote(from, ballot, last);
-
-        // A vote also confirms this leader, as the answer to a heartbeat does, and so may extend its read lease.
-        leader.rounds.voted(&self.config.membership, from, last);
-        self.renew_lease();
-
-        self.add_votes(now, from, first, last, out);
     }
 
-    /// This node's own vote is durable (`sync-before-promise`).
+    /// The leader's own vote for `slot` is on disk.
     pub(super) fn on_own_vote(&mut self, now: Time, ballot: Ballot, slot: Slot, out: &mut Outbox) {
         let Some(leader) = self.proposer.leader_of(ballot) else {
-            return;
+            return; // this node has given up the ballot during the sync
         };
 
-        let Config { membership, timing, .. } = &self.config;
-        leader.lag.excuse_until(self.paused_until.min(now));
-        leader.lag.on_own_vote(now, membership, slot, timing.heartbeat);
+        leader.track_own_vote(now, slot, self.paused_until, &self.config);
         if self.votes() {
             self.add_votes(now, self.config.node, slot, slot, out);
         }
@@ -262,52 +237,48 @@ impl Replica {
         let Proposer::Leader(leader) = &mut self.proposer else {
             return;
         };
+        let members = &self.config.membership;
 
-        let open = leader.phase2.open_in(first, last);
-        if from != self.config.node
-            && let Some(last) = open.last()
-        {
-            // A peer's vote shows that its link is moving, which postpones the resending of later slots.
-            leader.phase2.note_voted(*last, now);
-        }
-
+        // An entry is chosen once a quorum, which is any majority of the voters, has accepted it at this ballot
+        // (`chosen-needs-quorum`). A slot keeps the set of its voters, so a duplicated message counts once.
+        let slots = leader.phase2.open_in(first, last);
         let mut chosen = Vec::new();
-        for slot in open {
-            if let Some(entry) = leader.phase2.vote(&self.config.membership, slot, from) {
-                chosen.push((slot, entry));
+        for &slot in &slots {
+            let voter_count = leader.phase2.add_vote(members, slot, from);
+            let has_quorum = members.suffice(voter_count);
+            if has_quorum {
+                chosen.push((slot, leader.phase2.close(members, slot)));
             }
         }
-
-        // Followers learn of a chosen entry from the next proposal. If none comes soon, an early heartbeat tells them.
-        if !chosen.is_empty() && self.has_early_heartbeats && self.config.membership.voters().len() > 1 {
-            leader.schedule.on_chosen(now);
-        }
+        self.track_progress(now, from, &slots, chosen.len());
 
         for (slot, entry) in chosen {
-            // This node may not have voted, for example while its acceptor is down. The entry is then written now.
             if !self.learn_chosen(slot, &entry, out) {
                 // Without the entry on disk, this node could not send it to others. The next leader will find it in
                 // phase 1, because a quorum has accepted it.
                 return self.step_down(now, "its disk has no room for what is chosen".into(), out);
             }
         }
+
+        // The acceptor can now forget its votes in the chosen prefix. The followers learn of the entries from the
+        // watermark of the next ACCEPT or heartbeat.
         self.after_learning(now, out);
     }
 
-    /// Learns a chosen entry, and writes it unless the record of this node's own vote holds it. False if the disk has no
-    /// space for it. Nothing has changed then.
+    /// Gives a chosen entry to the learner, which hands out entries in slot order to be applied. False if the disk has
+    /// no space for it. Nothing has changed then.
     pub(super) fn learn_chosen(&mut self, slot: Slot, entry: &Entry, out: &mut Outbox) -> bool {
+        // Usually the record of this node's own vote holds the entry. Otherwise it needs a record of its own.
         let own_vote = self.acceptor().and_then(|acceptor| acceptor.vote(slot));
-        let is_on_disk = own_vote.is_some_and(|vote| vote.entry == *entry);
-        let needs_space = !is_on_disk && !self.learner.knows(slot);
+        let is_written = own_vote.is_some_and(|vote| vote.entry == *entry);
+        let needs_space = !is_written && !self.learner.knows(slot);
         if needs_space && !self.space.take(entry) {
             return false;
         }
 
         let is_new = self.learner.learn(slot, entry);
-        if is_new && !is_on_disk {
-            out.write(Write::Learned { slot, entry: entry.clone() });
-            self.wrote_acceptance = true;
+        if is_new && !is_written {
+            self.write_entry(Write::Learned { slot, entry: entry.clone() }, out);
         }
         true
     }

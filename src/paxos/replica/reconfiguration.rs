@@ -162,4 +162,19 @@ impl Replica {
         let opened = self.first_open().prev();
         opened <= self.window_end() && Some(opened) != self.last_slot
     }
+
+    /// If this configuration is about to end, the leader opens its next free slot with a no-op, so that the switch needs
+    /// no client writes. Returns whether it has opened one.
+    pub(super) fn hasten_change_of_members(&mut self, now: Time) -> bool {
+        let Proposer::Leader(leader) = &mut self.proposer else {
+            return false;
+        };
+        let slot = leader.phase2.next_slot;
+        if self.last_slot.is_none_or(|last| slot > last) {
+            return false;
+        }
+
+        leader.phase2.open(slot, (self.config.noop)(), now);
+        true
+    }
 }

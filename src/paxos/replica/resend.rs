@@ -11,8 +11,8 @@ use crate::time::Time;
 use crate::{Entry, Message, NodeId, Slot};
 use std::time::Duration;
 
-/// A slot without a quorum is sent again after two heartbeats. Links are TCP, so a message is seldom lost without its
-/// link.
+/// A message without an answer is sent again after two heartbeats. Links are TCP, so a message is seldom lost without
+/// its link.
 pub(super) fn resend_after(config: &Config) -> Duration {
     config.timing.heartbeat * 2
 }
@@ -31,22 +31,42 @@ impl Replica {
     }
 
     /// Sends the current pre-vote or PREPARE to one peer.
-    pub(super) fn resend_campaign(&self, node: NodeId, out: &mut Outbox) {
+    fn resend_campaign(&self, node: NodeId, out: &mut Outbox) {
         match &self.proposer {
             Proposer::PreCandidate(ask) => {
                 out.send(node, Message::PreVote { attempt: ask.attempt, highest: self.highest_seen });
             }
-            Proposer::Candidate { phase1, .. } if phase1.is_durable => {
-                let message = Message::Prepare {
-                    ballot: phase1.ballot,
-                    attempt: phase1.attempt,
-                    config: self.config.membership.number,
-                    from_slot: phase1.from_slot,
-                };
-                out.send(node, message);
-            }
+            Proposer::Candidate { phase1, .. } if phase1.is_durable => self.send_prepare(node, out),
             // A ballot is not sent before it is durable (`use-ballots-once`).
             Proposer::Candidate { .. } | Proposer::Follower | Proposer::Leader(_) => {}
+        }
+    }
+
+    /// Sets the time at which PREPARE is repeated. Each one costs a copy of the peer's open entries, so that time is
+    /// later on overloaded links.
+    pub(super) fn schedule_prepare_resend(&mut self, now: Time) {
+        if let Proposer::Candidate { phase1, .. } = &mut self.proposer {
+            phase1.resend_at = now + resend_after(&self.config) + self.election.timeout.extension();
+        }
+    }
+
+    /// Repeats PREPARE to the nodes whose promise is incomplete.
+    pub(super) fn resend_prepare(&mut self, now: Time, out: &mut Outbox) {
+        let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
+            return;
+        };
+        phase1.next_attempt();
+        let ballot = phase1.ballot;
+        let missing: Vec<NodeId> = phase1.missing(&self.config.membership).collect();
+
+        for node in self.others().filter(|node| missing.contains(node)) {
+            self.send_prepare(node, out);
+        }
+        self.schedule_prepare_resend(now);
+
+        // Retry this node's own promise, too: its acceptor may have been down, and have restarted since.
+        if missing.contains(&self.config.node) {
+            self.add_own_promise(now, ballot, out);
         }
     }
 
@@ -91,7 +111,7 @@ impl Replica {
     }
 
     /// Sends `peer` the open slots for which it has not voted. It may have missed them, for example with its last link.
-    pub(super) fn resend_open_to(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
+    fn resend_open_to(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
         let Proposer::Leader(leader) = &self.proposer else {
             return;
         };

@@ -46,16 +46,7 @@ impl Replica {
         }
 
         if phase1.is_durable && now >= phase1.resend_at {
-            phase1.next_attempt();
-            let ballot = phase1.ballot;
-            self.send_prepare(now, out);
-
-            // Retry this node's own promise, too: its acceptor may have been down, and have restarted since.
-            if let Proposer::Candidate { phase1, .. } = &self.proposer
-                && phase1.missing(&self.config.membership).any(|node| node == self.config.node)
-            {
-                self.add_own_promise(now, ballot, out);
-            }
+            self.resend_prepare(now, out);
         }
     }
 
@@ -111,16 +102,27 @@ impl Replica {
         }
     }
 
-    /// Follows the leader of `ballot`, from which a message has arrived. Returns false if the message must be ignored,
-    /// because this node has promised, follows or campaigns for a higher ballot.
+    /// A heartbeat or a read index has arrived from the leader of `ballot`. It is refused or followed like an ACCEPT.
+    /// Returns false if the message must be ignored.
     pub(super) fn on_leader_contact(&mut self, now: Time, ballot: Ballot, out: &mut Outbox) -> bool {
-        let promised = self.promised();
-        if ballot < promised {
-            if self.votes() {
-                out.send(ballot.node, Message::Nack { ballot, promised });
-            }
+        if ballot < self.promised() {
+            self.send_nack(ballot, out);
             return false;
         }
+        self.follow_leader(now, ballot, out)
+    }
+
+    /// Tells the leader of `ballot` that a higher one is promised, unless this node may not vote
+    /// (`nonvoter-stays-silent`).
+    pub(super) fn send_nack(&self, ballot: Ballot, out: &mut Outbox) {
+        if self.votes() {
+            out.send(ballot.node, Message::Nack { ballot, promised: self.promised() });
+        }
+    }
+
+    /// Follows the leader of `ballot`, which is not below the promised one. Returns false if this node follows or
+    /// campaigns for a higher ballot.
+    pub(super) fn follow_leader(&mut self, now: Time, ballot: Ballot, out: &mut Outbox) -> bool {
         if self.election.following().is_some_and(|followed| ballot < followed) {
             return false; // a late message of an older leader, while this node's acceptor is down and cannot refuse it
         }
@@ -128,7 +130,7 @@ impl Replica {
         match &self.proposer {
             // A leader follows its own ballot, so the sender's ballot is higher.
             Proposer::Leader(_) => self.step_down(now, format!("{} leads at {ballot}", ballot.node), out),
-            // The leader is older than this candidate. This node's acceptor is down, or it would have refused above.
+            // The leader is older than this candidate. This node's acceptor is down, or it would have refused it.
             Proposer::Candidate { phase1, .. } if phase1.ballot > ballot => return false,
             Proposer::Candidate { .. } | Proposer::PreCandidate(_) | Proposer::Follower => {
                 self.proposer = Proposer::Follower;

@@ -131,6 +131,12 @@ impl Replica {
         self.backlog.bytes >= self.config.backlog_bytes
     }
 
+    /// How many bytes of a large batch a leader may have in flight. It is half the backlog limit, so that no follower has
+    /// to drop a part.
+    pub(super) fn bytes_in_flight_max(&self) -> usize {
+        if self.is_backlogged() { 0 } else { self.config.backlog_bytes / 2 }
+    }
+
     /// Whether `message` is dropped because of the backlog, as if it had been lost.
     pub fn drops_for_backlog(&self, message: &Message) -> bool {
         self.is_backlogged()
