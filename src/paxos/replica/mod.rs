@@ -8,28 +8,37 @@
 //!   vote, no pre-vote answer and no confirmation. It does not count itself as heard either.
 //!
 //! Modules:
+//! * **`phase1` and `phase2`: the algorithm. Read these first.** `guards`: the checks that it does not need on paper.
 //! * [`mod@self`]: routing, durability, deadlines. `config`: the settings. `replay`: restoring the log's records.
-//! * `votes`: the answers of the acceptor. `campaign`: pre-vote and phase 1. `leader`: phase 2.
+//! * `pre_vote`: whether to start phase 1. `roles`: losing an election, and following a leader. `leader`: a leader's
+//!   timers and bookkeeping. `resend`: what is repeated if an answer is missing.
 //! * `heartbeats`: the rounds that confirm a leader. `round_schedule`: when they are due. `followers`: what the answers
 //!   report. `step_down`: refusals, loss of the quorum, and hand-over. `pauses`: announced silence.
 //! * `read_leases`: read leases, granted and held. `catch_up`: watermarks and missing entries. `fetches`: which of them
 //!   to request next. `state_recovery`: lost durable state. `reconfiguration`: the α window, and the switch to other members.
 //! * `claims`: what waits for a sync. `slow_disk`: what happens if that takes long. `disk_space`: which entries fit.
-//! * `thresholds`: the limits that a simulation lowers.
+//! * `duel`, `acceptor_restart`: injected faults. `thresholds`: the limits that a simulation lowers.
 
-mod campaign;
+mod acceptor_restart;
 mod catch_up;
 mod claims;
 mod config;
 mod disk_space;
+mod duel;
 mod fetches;
 mod followers;
+mod guards;
 mod heartbeats;
 mod leader;
 mod pauses;
+mod phase1;
+mod phase2;
+mod pre_vote;
 mod read_leases;
 mod reconfiguration;
 mod replay;
+mod resend;
+mod roles;
 mod round_schedule;
 mod slow_disk;
 mod state_recovery;
@@ -37,7 +46,6 @@ mod step_down;
 #[cfg(test)]
 mod tests;
 mod thresholds;
-mod votes;
 
 pub use config::{BACKLOG_BYTES, Config, PART_BYTES};
 pub use followers::PeerProgress;
@@ -51,7 +59,7 @@ use super::digests::{Digests, Health};
 use super::election::{Election, PreVote};
 use super::identity::Incarnations;
 use super::learner::Learner;
-use super::outbox::{Note, Outbox, Output, PeerFault, Write};
+use super::outbox::{Note, Outbox, Write};
 use super::proposer::Phase1;
 use super::read_lease::Grants;
 use super::recovery::Recovery;
@@ -298,13 +306,6 @@ impl Replica {
         Slot(self.learner.chosen_upto().0.saturating_add(self.thresholds.reach_slots))
     }
 
-    /// A peer did something that no crash or network failure can explain. The fault is logged and reported to the peer,
-    /// and its links are closed.
-    fn refuse(&mut self, peer: NodeId, fault: PeerFault, out: &mut Outbox) {
-        out.note(Note::PeerFault { peer, fault });
-        out.push(Output::Refuse { peer, fault });
-    }
-
     /// Records the digest of the state as of `applied`.
     pub fn note_digest(&mut self, applied: Slot, digest: u64) {
         self.digests.note(applied, digest);
@@ -407,7 +408,7 @@ impl Replica {
     /// record runs at once.
     pub fn release(&mut self, now: Time, out: &mut Outbox) {
         self.finish_recovery(out);
-        self.use_window(now, out);
+        self.send_proposals(now, out);
 
         while let Some(claim) = self.claims.pop_durable(out.synced()) {
             match claim {
@@ -416,7 +417,7 @@ impl Replica {
                     out.send(to, message);
                 }
                 DiskClaim::OwnVote { ballot, slot } => self.on_own_vote(now, ballot, slot, out),
-                DiskClaim::BallotUsed { ballot } => self.on_ballot_used(now, ballot, out),
+                DiskClaim::BallotUsed { ballot } => self.on_ballot_synced(now, ballot, out),
                 DiskClaim::Recovered => self.on_recovered(out),
             }
         }
@@ -501,18 +502,6 @@ impl Replica {
 
         self.catch_up.close_requests();
         self.tick_catch_up(now, out);
-    }
-
-    /// Repeats what a peer may have missed. A campaign keeps its deadline.
-    fn resend_to(&mut self, now: Time, peer: NodeId, out: &mut Outbox) {
-        if self.config.membership.contains(peer) {
-            self.send_recover(peer, out);
-            self.resend_open_to(now, peer, out);
-            self.resend_campaign(peer, out);
-        }
-        if self.config.membership.is_member(peer) {
-            self.send_heartbeat_to(now, peer, out);
-        }
     }
 
     /// The process of `peer` has ended. If it led, this node campaigns without waiting for the election timeout.
@@ -723,7 +712,7 @@ impl Replica {
 
     /// Notes a ballot, so that this node's next one is higher. A ballot of a later configuration is ignored, because
     /// the next ballot must belong to the current one (`ballot-has-one-configuration`).
-    fn observe(&mut self, ballot: Ballot) {
+    fn observe_ballot(&mut self, ballot: Ballot) {
         if ballot.config() <= self.config.membership.number {
             self.highest_seen = self.highest_seen.max(ballot);
         }
@@ -732,6 +721,17 @@ impl Replica {
     /// Runs `claim` once all records written so far are durable (`sync-before-promise`).
     fn run_after_sync(&mut self, claim: DiskClaim, out: &mut Outbox) {
         self.claims.push(out.written(), claim);
+    }
+
+    /// Runs `claim` without waiting for a record. Only a rule that is broken on purpose does this.
+    fn run_without_sync(&mut self, claim: DiskClaim) {
+        self.claims.push(0, claim);
+    }
+
+    /// Writes a record that holds an entry. The watermark will share its sync ([`Replica::on_gathered`]).
+    fn write_entry(&mut self, record: Write, out: &mut Outbox) {
+        out.write(record);
+        self.wrote_acceptance = true;
     }
 
     /// The voters, without this node.
@@ -747,7 +747,8 @@ impl Replica {
         self.others().chain(learners).collect()
     }
 
-    /// Drops votes that the learner has as chosen.
+    /// Drops the votes that the learner has as chosen, without waiting for peers to learn them. This keeps promises
+    /// short.
     fn forget_chosen(&mut self) {
         let upto = self.learner.chosen_upto();
         match &mut self.acceptor {
