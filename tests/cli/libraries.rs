@@ -97,6 +97,28 @@ fn library_with_a_taken_function_is_left_out() {
 }
 
 #[test]
+fn edited_library_is_left_out() {
+    let mut store = Store::start();
+    let edited = store.fill("mail 1 send, shop 2 buy").replace("return 2", "return 3");
+    let expected = store.fill("mail 1 send, shop 1 buy");
+    let note = r#"left out the library "shop", because its code was edited"#;
+
+    store.fill("shop 1 buy");
+    let ran = store.cluster.synod(["import", "-", "--output", "json"]).run_with(&edited).reports(1, note);
+    assert_eq!(ran.json()["libraries_left_out"], 1);
+    assert_eq!(store.export(), expected);
+
+    // The file replaces other data as a whole, but not with a damaged library.
+    let expected = store.fill("mail 1 send");
+    store.cluster.synod(["put", "__db__:functions", "mine"]).run().ok();
+    store.cluster.synod(["import", "-"]).run_with(&edited).reports(1, note);
+    assert_eq!(store.export(), expected);
+
+    store.cluster.synod(["import", "-"]).run_with(edited.replace("mail", "post")).reports(1, r#""post", because its"#);
+    assert_eq!(store.export(), expected);
+}
+
+#[test]
 fn other_data_does_not_replace_libraries() {
     let mut store = Store::start();
     let line = r#"{"key":"__db__:functions","value":"mine"}"#;

@@ -24,7 +24,7 @@ use synod_proto::wire::{Code, RequestOp};
 use synod_redis::database::LIBRARIES;
 use synod_redis::dump::Content;
 use synod_redis::layout::Kind;
-use synod_redis::lua::functions::library_of;
+use synod_redis::lua::functions::{damaged_libraries, library_of};
 
 /// The fields of each library, by its name.
 type ByName<'a> = BTreeMap<&'a [u8], BTreeMap<&'a [u8], &'a [u8]>>;
@@ -62,13 +62,40 @@ impl<'a> LibraryImporter<'a> {
 
     /// Imports an entry, while `writer` has nothing in flight. A failed request becomes the failure of `writer`. Returns
     /// `false` if the entry must be written like any other, because the key holds other data than libraries.
-    pub(super) fn import(&mut self, writer: &mut Writer, line: u64, entry: &Entry) -> io::Result<bool> {
+    /// Libraries whose code was edited are first removed from the entry.
+    pub(super) fn import(&mut self, writer: &mut Writer, line: u64, entry: &mut Entry) -> io::Result<bool> {
+        if let Some(intact) = self.leave_out_edited(entry) {
+            if intact.is_empty() {
+                writer.count_collection(false);
+                return Ok(true);
+            }
+            entry.content = Content::Collection(Kind::Hash, intact);
+        }
+
         match self.try_import(writer, entry) {
             Ok(is_handled) => return Ok(is_handled),
             Err(Stop::Request(end)) => writer.fail_at(line, end),
             Err(Stop::Io(error)) => return Err(error),
         }
         Ok(true)
+    }
+
+    /// Names the saved libraries whose code was edited, and returns the fields of the others. `None`: the entry holds other
+    /// data. Only a node can run edited code, to learn which functions it registers.
+    fn leave_out_edited(&mut self, entry: &Entry) -> Option<Tree> {
+        let Content::Collection(_, fields) = &entry.content else { return None };
+        let mut saved = saved_libraries(entry)?;
+
+        let progress = self.global.progress();
+        for name in damaged_libraries(fields) {
+            saved.remove(name);
+            let name = quote(name);
+            progress.print_error(&format!(
+                "left out the library {name}, because its code was edited in the file: load it with FUNCTION LOAD REPLACE"
+            ));
+            self.left_out += u64::from(!self.args.if_absent);
+        }
+        Some(fields_of(&saved))
     }
 
     fn try_import(&mut self, writer: &mut Writer, entry: &Entry) -> Result<bool, Stop> {
@@ -121,11 +148,7 @@ impl<'a> LibraryImporter<'a> {
         live: &Tree,
         version: Option<NonZeroU64>,
     ) -> Result<(), Stop> {
-        let mut added = Tree::default();
-        for (field, value) in changed.values().flatten() {
-            added.insert(field, value);
-        }
-
+        let added = fields_of(changed);
         let mut whole = added.clone();
         for (field, value) in live.iter() {
             if library_of(field, value).is_none_or(|name| !changed.contains_key(name)) {
@@ -248,6 +271,14 @@ fn by_name(fields: &Tree) -> ByName<'_> {
         }
     }
     libraries
+}
+
+fn fields_of(libraries: &ByName<'_>) -> Tree {
+    let mut fields = Tree::default();
+    for (field, value) in libraries.values().flatten() {
+        fields.insert(field, value);
+    }
+    fields
 }
 
 fn entry_of(fields: Tree) -> Entry {

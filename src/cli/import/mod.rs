@@ -285,12 +285,12 @@ fn add(
     merger: &mut Option<Merger>,
     libraries: &mut LibraryImporter<'_>,
     line: u64,
-    entry: Entry,
+    mut entry: Entry,
 ) -> io::Result<()> {
     if entry.key == LIBRARIES {
         // An earlier line may have the same key, and requests in flight would time out meanwhile.
         finish(writer, merger)?;
-        if writer.failure().is_none() && libraries.import(writer, line, &entry)? {
+        if writer.failure().is_none() && libraries.import(writer, line, &mut entry)? {
             return Ok(());
         }
     }

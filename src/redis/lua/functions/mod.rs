@@ -13,7 +13,7 @@ mod stored;
 mod tests;
 
 pub use header::parse as parse_header;
-pub use stored::{counts, library_of};
+pub use stored::{counts, damaged_libraries, library_of};
 
 use super::cache::{AtQuota, Flags, Script};
 use super::call;

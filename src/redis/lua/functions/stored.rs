@@ -14,9 +14,10 @@ use crate::context::{CommandContext, Key, LOOKUP_STEPS};
 use crate::database::LIBRARIES;
 use crate::error::{self, Error};
 use crate::layout::Kind;
+use crate::lua::hash::sha1_hex;
 use bytes::Bytes;
 use smallvec::SmallVec;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::kv::Tree;
 use synod_engine::program::{Value, View};
 use synod_proto::kv::Effect;
@@ -147,6 +148,16 @@ pub fn library_of<'a>(field: &'a [u8], value: &'a [u8]) -> Option<&'a [u8]> {
     } else {
         field.strip_prefix(LIBRARY)
     }
+}
+
+/// The libraries in these fields whose text is missing, or is not the one that has registered their functions.
+pub fn damaged_libraries(fields: &Tree) -> BTreeSet<&[u8]> {
+    let texts = fields.prefix(LIBRARY);
+    let hashes = BTreeMap::from_iter(texts.map(|(field, text)| (&field[LIBRARY.len()..], sha1_hex(text))));
+
+    let functions = fields.prefix(FUNCTION).filter_map(|(_, value)| Function::decode(value));
+    let damaged = functions.filter(|function| hashes.get(function.library).is_none_or(|hash| hash != function.hash));
+    damaged.map(|function| function.library).collect()
 }
 
 pub(super) fn add(cx: &mut CommandContext<'_>, library: &Library<'_>) -> Result<(), Error> {
