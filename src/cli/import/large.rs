@@ -13,7 +13,7 @@
 
 use super::cache::is_cached;
 use super::entry::{Entry, unix_ms};
-use super::loads::Loads;
+use super::loads::{Loads, has_large_element};
 use super::requests::{LeaderAnswer, Requests, Stop, number, refusal, write};
 use super::space::{Fit, disk_capacity};
 use crate::cli::Global;
@@ -30,7 +30,7 @@ use synod_engine::kv::field_ttls::by_time;
 use synod_engine::kv::{Tree, key_usage};
 use synod_engine::program::Value;
 use synod_paxos::LogTime;
-use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::command::{KEY_BYTES_MAX, VALID_MS_MAX};
 use synod_proto::kv::elements::elements_bytes;
 use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::kv::typed::EXPIRING_HASH;
@@ -40,7 +40,7 @@ use synod_proto::wire::{Code, RefusalCause, RequestOp};
 use synod_redis::dump::Content;
 use synod_redis::leader_load;
 
-/// A staging key outlives the two timeouts of a load and its settling by this much.
+/// A staging key outlives the upload of a load, its timeout and that of its settling by this much.
 const SPARE_TTL_MS: u64 = 10_000;
 /// The cluster's clock may be this far ahead.
 const CLOCK_MARGIN_MS: u64 = 1_000;
@@ -82,9 +82,8 @@ pub(super) struct Replacer {
     disk_capacity: Option<u64>,
     requests: Requests,
     progress: Progress,
+    /// Whether the key of the current collection must be absent.
     is_if_absent: bool,
-    /// Each load renews it.
-    staging_ttl: Ttl,
     /// Whether the current staging key has vanished. To a user who may not see `--evict`, only that shows a cache.
     suspects_cache: bool,
     /// When the write of the current collection began, as a Unix time.
@@ -92,22 +91,22 @@ pub(super) struct Replacer {
 }
 
 impl Replacer {
-    pub(super) fn new(global: &Global, is_if_absent: bool) -> io::Result<Replacer> {
-        let ttl_ms = (2 * global.timeout.as_millis() + u128::from(SPARE_TTL_MS)).min(TTL_MS_MAX.into());
+    pub(super) fn new(global: &Global) -> io::Result<Replacer> {
         Ok(Replacer {
             global: global.clone(),
             disk_capacity: None,
             requests: Requests::new(global)?,
             progress: global.progress(),
-            is_if_absent,
-            staging_ttl: Ttl::After(ttl_ms as u64),
+            is_if_absent: false,
             suspects_cache: false,
             began_ms: 0,
         })
     }
 
-    pub(super) fn write(&mut self, entry: &Entry) -> io::Result<Outcome> {
+    /// Writes a collection. `is_if_absent`: a key that exists is kept.
+    pub(super) fn write(&mut self, entry: &Entry, is_if_absent: bool) -> io::Result<Outcome> {
         let mut is_incomplete = false;
+        self.is_if_absent = is_if_absent;
         self.suspects_cache = false;
         self.began_ms = unix_ms();
 
@@ -196,8 +195,9 @@ impl Replacer {
         loads.bytes_max = self.requests.load_bytes();
         let mut version = None;
         let mut unstaged_bytes = usage_max(entry);
+        let ttl = self.staging_ttl(entry);
         while let Some(load) = loads.next() {
-            let load = Load { key: staging_key.clone(), continues: version, ttl: self.staging_ttl, ..load };
+            let load = Load { key: staging_key.clone(), continues: version, ttl, ..load };
             let load_bytes = usage(entry, &load);
             let op = write(load);
 
@@ -247,6 +247,14 @@ impl Replacer {
         // Each field that expires changes the version, so the move of such a hash passes 0, which accepts any.
         let version = if entry.has_field_ttls() { 0 } else { version.map_or(0, NonZeroU64::get) };
         self.move_staged(entry, staging_key, version)
+    }
+
+    /// The TTL that each load gives to the staging key. It must last until the next load has arrived.
+    fn staging_ttl(&self, entry: &Entry) -> Ttl {
+        // Loads shrink to suit the link, but an element cannot be split. It may take as long as any write may.
+        let upload_ms = if has_large_element(entry) { VALID_MS_MAX } else { 0 };
+        let ttl_ms = 2 * self.global.timeout.as_millis() + u128::from(upload_ms + SPARE_TTL_MS);
+        Ttl::After(ttl_ms.min(TTL_MS_MAX.into()) as u64)
     }
 
     /// Whether the entry is a hash whose last field has expired since its write began.

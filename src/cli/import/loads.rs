@@ -98,6 +98,16 @@ pub(super) fn has_indexed_load(entry: &Entry) -> bool {
         && in_write_order(*kind, tree, 0).any(|element| element_bytes(&element) > ELEMENTS_BYTES_MAX)
 }
 
+/// Whether a single element exceeds the usual size of a load.
+pub(super) fn has_large_element(entry: &Entry) -> bool {
+    let elements = match &entry.content {
+        Content::String(_) => return false,
+        Content::Collection(_, elements) => elements,
+        Content::ExpiringHash(hash) => &hash.fields,
+    };
+    elements.iter().any(|(subkey, value)| subkey.len() + value.len() > BATCH_BYTES)
+}
+
 fn element_bytes((subkey, value, index): &Indexed<'_>) -> usize {
     subkey.len() + value.len() + index.as_ref().map_or(0, Vec::len)
 }

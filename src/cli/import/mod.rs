@@ -11,7 +11,7 @@
 //! * `loads`: the parts of a collection. `large`: writing one of several parts. `merge`: adding to collections that exist.
 //! * `requests`: the requests of the last two. `advice`: the commands that the import suggests. `cache`: keys that may be evicted.
 //! * `space`: whether a large collection fits the quota. `gate`: whether the cluster knows field TTLs.
-//! * `libraries`: the key that holds the libraries of Redis functions.
+//! * `libraries`: the key that holds the libraries of Redis functions. `locks`: the keys of held locks, which are left out.
 
 mod advice;
 mod cache;
@@ -23,6 +23,7 @@ mod input;
 mod large;
 mod libraries;
 mod loads;
+mod locks;
 mod merge;
 mod rdb;
 mod requests;
@@ -327,6 +328,11 @@ fn conclude(
     }
 
     warn_of(writer.skipped());
+    if writer.held_locks() > 0 {
+        let keys = counted(writer.held_locks(), "key");
+        print_error(&format!("left out {keys} of held locks or their waiters, which an import would break"));
+    }
+
     let Some(Stopped { line, why }) = stopped else {
         let output = match global.output {
             Output::Json => {
@@ -335,6 +341,9 @@ fn conclude(
                     object["merged_elements"] = merged.elements.into();
                     object["not_merged"] = merged.conflict_count.into();
                     object["partly_merged"] = merged.differing_count.into();
+                }
+                if writer.held_locks() > 0 {
+                    object["lock_keys_left_out"] = writer.held_locks().into();
                 }
                 if libraries_left_out > 0 {
                     object["libraries_left_out"] = libraries_left_out.into();

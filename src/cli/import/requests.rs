@@ -7,6 +7,7 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use synod_client::blocking::{Client, Settled, Window};
+use synod_client::outcome::STILL_TRANSFERRING;
 use synod_client::status::StatusView;
 use synod_client::{Cause, End, Failure};
 use synod_platform::boottime;
@@ -23,6 +24,9 @@ const LOAD_SLACK: Duration = Duration::from_millis(100);
 /// A load above [`BATCH_BYTES`] takes at most this part of the quota. A cache evicts for a small write, but refuses
 /// one near its own size.
 const QUOTA_PER_LOAD: u64 = 16;
+/// A write is sent this many times, if each timeout passes before it has run. That outlasts a stall, but not a link that is
+/// too slow for the timeout.
+const SENDS_MAX: u32 = 3;
 
 /// Why a request has no answer.
 pub(super) enum Stop {
@@ -40,6 +44,33 @@ pub(super) enum LeaderAnswer {
     Refused(String),
     /// The node does not know leader loads.
     OlderNode,
+}
+
+/// Counts the times that one write has timed out, and was then settled as never run.
+#[derive(Debug, Default)]
+pub(super) struct LostSends {
+    count: u32,
+    /// The attempts of all those sends.
+    tries: u32,
+}
+
+impl LostSends {
+    /// Notes a send that has ended with `failure`. Returns the outcome of the write if it must not be sent again.
+    pub(super) fn add(&mut self, failure: Failure) -> Option<End> {
+        self.count += 1;
+        self.tries += failure.tries;
+        if self.count < SENDS_MAX {
+            return None;
+        }
+
+        let advice = format!("the write timed out {SENDS_MAX} times: raise --timeout");
+        let detail = match failure.detail.as_str() {
+            STILL_TRANSFERRING => failure.detail, // it has its own advice, as for any command
+            "" => advice,
+            detail => format!("{detail}; {advice}"),
+        };
+        Some(End::NotDone(Failure { cause: failure.cause, tries: self.tries, detail }))
+    }
 }
 
 /// A client that connects at its first request.
@@ -62,7 +93,8 @@ impl Requests {
         self.window.size().min(of_quota.max(BATCH_BYTES))
     }
 
-    /// Runs a request. A write whose outcome is unknown is settled, and sent again if it has not run.
+    /// Runs a request. A write whose outcome is unknown is settled, and sent again if it has not run, up to
+    /// [`SENDS_MAX`] times in all.
     pub(super) fn run(&mut self, op: RequestOp) -> Result<Done, Stop> {
         self.run_with(op, Client::run)
     }
@@ -82,16 +114,22 @@ impl Requests {
 
     fn run_with(&mut self, op: RequestOp, run: fn(&mut Client, RequestOp) -> io::Result<End>) -> Result<Done, Stop> {
         let began = boottime();
+        let mut lost_sends = LostSends::default();
         let done = loop {
-            let end = match run(&mut self.client, op.clone()).map_err(Stop::Io)? {
+            let failure = match run(&mut self.client, op.clone()).map_err(Stop::Io)? {
                 End::Done(Served::Done(done)) => break done,
-                end => end,
+                End::Unknown(failure) => failure,
+                end => return Err(Stop::Request(end)),
             };
+
             // A write with an unknown outcome is settled first, and sent again only if it has never run.
             match self.client.unknown_write().map(|write| self.client.settle(write)) {
                 Some(Ok(Settled::Done(done))) => break done,
                 Some(Ok(Settled::Never)) => {}
-                Some(Err(_)) | None => return Err(Stop::Request(end)),
+                Some(Err(_)) | None => return Err(Stop::Request(End::Unknown(failure))),
+            }
+            if let Some(end) = lost_sends.add(failure) {
+                return Err(Stop::Request(end));
             }
         };
 

@@ -5,20 +5,25 @@
 //!
 //! A collection is written alone. One that needs several writes waits until nothing is in flight ([`large`]).
 //!
+//! The key of a lock is written alone too, after a look at it ([`locks`](super::locks)). The write requires the version that the
+//! look has seen, so a lock that is taken in between causes another look. Only a collection that replaces an existing key
+//! has no such condition, because a load cannot have one.
+//!
 //! Collections overtake the strings that wait for their transaction to fill, because the types alternate in a Redis dump.
 
 use super::cache::Cache;
 use super::entry::{Entry, unix_ms};
 use super::large::{self, Replacer};
 use super::loads::{BATCH_BYTES, Loads, has_indexed_load};
-use super::requests::{as_plain_load, refusal, write};
+use super::locks::{LockKey, is_lock_key, look_at};
+use super::requests::{LostSends, as_plain_load, refusal, write};
 use crate::cli::Global;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use synod_client::End;
 use synod_client::blocking::{Client, Ended, Pipeline};
-use synod_proto::kv::{Action, Answer, Condition, Load, Op, Query, Ttl, Txn};
+use synod_client::{End, Failure};
+use synod_proto::kv::{Action, Answer, Condition, Done, Load, Op, Query, Ttl, Txn};
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::dump::Content;
@@ -32,6 +37,8 @@ const OVERTAKING_LINES_MAX: u64 = 10_000;
 const EXPIRES_SOON_MS: u64 = 60_000;
 /// Maximum number of skipped collections whose names are remembered.
 const SKIPPED_NAMES_MAX: usize = 10_000;
+/// The key of a lock that has changed after each of this many looks is in use, and is left out like a held one.
+const LOOKS_MAX: u32 = 10;
 
 /// The collections that `--if-absent` has left out. One new element creates a key again, so these may be a large loss.
 #[derive(Debug, Default)]
@@ -58,8 +65,21 @@ struct Batch {
     line: u64,
     entries: Vec<Entry>,
     bytes: usize,
-    /// The outcome of its transaction is unknown, and being settled.
-    is_unknown: bool,
+    step: Step,
+    lost_sends: LostSends,
+    /// For the key of a lock: the version that the last look has seen; 0: the key was absent.
+    seen_version: Option<u64>,
+    looks: u32,
+}
+
+/// The request that a batch has in flight.
+#[derive(Debug, Default)]
+enum Step {
+    Look,
+    #[default]
+    Write,
+    /// The write has ended with this failure, and its outcome is being decided.
+    Settle(Failure),
 }
 
 /// Writes entries to a cluster.
@@ -77,6 +97,8 @@ pub(super) struct Writer {
     open_keys: BTreeSet<Bytes>,
     written: u64,
     kept: u64,
+    /// The number of kept keys that belong to held locks.
+    held_locks: u64,
     skipped: Skipped,
     /// For `--merge`: the entries whose keys exist, by line, until the caller takes them. `None`: they count as kept.
     existing: Option<BTreeMap<u64, Entry>>,
@@ -110,23 +132,37 @@ impl Changes {
 }
 
 impl Batch {
+    fn keys(&self) -> impl Iterator<Item = Bytes> {
+        self.entries.iter().map(|entry| entry.key.clone())
+    }
+
     fn is_collection(&self) -> bool {
         self.entries.first().is_some_and(|entry| !matches!(entry.content, Content::String(_)))
     }
 
+    /// Whether it is a collection that needs several loads.
+    fn is_large(&self) -> bool {
+        Loads::of(&self.entries[0]).nth(1).is_some()
+    }
+
+    /// The version that its write requires of its only key; 0: the key must be absent. `None`: it has no condition.
+    fn required_version(&self, is_if_absent: bool) -> Option<u64> {
+        if is_if_absent { Some(0) } else { self.seen_version }
+    }
+
     /// The write of all strings of the batch, or of its collection, which must fit one load.
     fn op(&self, is_if_absent: bool) -> RequestOp {
+        let version = self.required_version(is_if_absent);
         if let Some(load) = Loads::of(&self.entries[0]).next() {
-            return write(Load { if_absent: is_if_absent, ..load });
+            return write(Load { if_absent: version == Some(0), ..load });
         }
 
-        let must_be_absent = if is_if_absent { &self.entries[..] } else { &[] };
-        let conditions = must_be_absent.iter().map(|entry| Condition::absent(entry.key.clone()));
+        let condition = version.map(|version| Condition::version(self.entries[0].key.clone(), version));
         let puts = self.entries.iter().filter_map(|entry| match &entry.content {
             Content::String(value) => Some(Action::put_with_ttl(entry.key.clone(), value.clone(), entry.ttl)),
             Content::Collection(..) | Content::ExpiringHash(_) => None,
         });
-        RequestOp::Write(Op::Txn(Box::new(Txn::when(conditions).then(puts))))
+        RequestOp::Write(Op::Txn(Box::new(Txn::when(condition).then(puts))))
     }
 }
 
@@ -138,12 +174,13 @@ impl Writer {
             open: Pipeline::new(&client),
             client,
             is_if_absent,
-            replacer: Replacer::new(global, is_if_absent)?,
+            replacer: Replacer::new(global)?,
             cache: Cache::new(global)?,
             next: Batch::default(),
             open_keys: BTreeSet::new(),
             written: 0,
             kept: 0,
+            held_locks: 0,
             skipped: Skipped::default(),
             existing: None,
             changes: Changes::default(),
@@ -170,6 +207,17 @@ impl Writer {
     /// The number of entries whose keys existed and were kept.
     pub(super) fn kept(&self) -> u64 {
         self.kept
+    }
+
+    /// The number of those that were kept because they belong to held locks.
+    pub(super) fn held_locks(&self) -> u64 {
+        self.held_locks
+    }
+
+    /// Counts an entry that is left out, because its key belongs to a held lock.
+    pub(super) fn count_held_lock(&mut self) {
+        self.kept += 1;
+        self.held_locks += 1;
     }
 
     /// Counts a collection that the caller has imported itself, or has left out because it exists.
@@ -207,8 +255,8 @@ impl Writer {
     /// Adds an entry. It is written with the next ones, at the latest by [`Writer::finish`].
     pub(super) fn add(&mut self, line: u64, entry: Entry) -> io::Result<()> {
         let bytes = entry.key.len() + entry.value_bytes();
-        if !matches!(entry.content, Content::String(_)) {
-            // A collection is sent alone, and may overtake the strings that wait for their batch. They go first if one
+        if !matches!(entry.content, Content::String(_)) || is_lock_key(&entry.key) {
+            // The entry is sent alone, and may overtake the strings that wait for their batch. They go first if one
             // has the same key, or if they lag far behind, because an interrupted import repeats all lines since the
             // first unwritten one.
             let has_key = self.next.entries.iter().any(|waiting| waiting.key == entry.key);
@@ -255,7 +303,7 @@ impl Writer {
             return Ok(());
         }
 
-        let is_large = Loads::of(&batch.entries[0]).nth(1).is_some();
+        let is_large = batch.is_large();
         // A large collection waits until nothing else is in flight. Any other batch waits until it fits the limits, and
         // shares no key with a write in flight.
         self.wait(|writer| {
@@ -274,26 +322,44 @@ impl Writer {
             return Ok(());
         }
 
-        if is_large {
-            return self.write_large(&batch);
+        if is_lock_key(&batch.entries[0].key) {
+            self.look(batch);
+        } else {
+            self.write(batch)?;
         }
-        self.open_keys.extend(batch.entries.iter().map(|entry| entry.key.clone()));
-        self.submit(batch);
+        if is_large {
+            return self.wait(|writer| writer.open.is_empty());
+        }
 
         // Send the batch, and take the answers that have arrived, without waiting.
         while let Some(ended) = self.open.poll(&mut self.client)? {
-            self.on_end(ended);
+            self.on_end(ended)?;
         }
         Ok(())
     }
 
-    fn write_large(&mut self, batch: &Batch) -> io::Result<()> {
+    fn look(&mut self, mut batch: Batch) {
+        batch.looks += 1;
+        let op = look_at(&batch.entries[0].key);
+        self.submit(op, Batch { step: Step::Look, ..batch });
+    }
+
+    /// Begins the write of a batch. A large collection is written at once, while nothing else is in flight.
+    fn write(&mut self, batch: Batch) -> io::Result<()> {
+        if batch.is_large() {
+            return self.write_large(batch);
+        }
+        self.submit(batch.op(self.is_if_absent), Batch { step: Step::Write, ..batch });
+        Ok(())
+    }
+
+    fn write_large(&mut self, batch: Batch) -> io::Result<()> {
         let entry = &batch.entries[0];
         let can_merge = self.existing.is_some() && !matches!(entry.content, Content::Collection(Kind::Stream, _));
-        match self.replacer.write(entry)? {
-            large::Outcome::Written => self.on_written(batch, 0),
-            large::Outcome::Exists => self.on_existing(batch),
-            large::Outcome::Interrupted if can_merge => self.on_existing(batch),
+        match self.replacer.write(entry, batch.required_version(self.is_if_absent) == Some(0))? {
+            large::Outcome::Written => self.on_written(&batch, 0),
+            large::Outcome::Exists => self.on_failed_condition(batch),
+            large::Outcome::Interrupted if can_merge => self.on_existing(&batch),
             large::Outcome::Interrupted => {
                 self.incomplete = Some(entry.key.clone());
                 let why = "another client has changed a collection while it was imported";
@@ -324,9 +390,9 @@ impl Writer {
         })
     }
 
-    fn submit(&mut self, mut batch: Batch) {
-        batch.is_unknown = false;
-        self.open.submit(&mut self.client, batch.op(self.is_if_absent), batch);
+    fn submit(&mut self, op: RequestOp, batch: Batch) {
+        self.open_keys.extend(batch.keys());
+        self.open.submit(&mut self.client, op, batch);
     }
 
     /// Waits for answers until this holds. After a failure, waits for all of them.
@@ -334,36 +400,74 @@ impl Writer {
         while (self.failed.is_some() || !is_enough(self))
             && let Some(ended) = self.open.wait(&mut self.client)?
         {
-            self.on_end(ended);
+            self.on_end(ended)?;
         }
         Ok(())
     }
 
-    fn on_end(&mut self, Ended { tag: mut batch, end, write }: Ended<Batch>) {
-        match end {
-            End::Done(Served::Done(done)) => match done.answer {
-                Answer::Never => return self.submit(batch),
-                _ if batch.entries[0].has_field_ttls() => match as_plain_load(done).map(|done| done.answer) {
-                    Ok(Answer::Exists { .. }) => self.on_existing(&batch),
-                    Ok(_) => self.on_written(&batch, 0),
-                    Err(end) => self.fail_at(batch.line, end),
-                },
-                Answer::Txn(answer) if !answer.held => self.on_existing(&batch),
-                Answer::Exists { .. } => self.on_existing(&batch),
-                _ => self.on_written(&batch, done.revision),
-            },
-            End::Unknown(failure) if !batch.is_unknown => match write {
+    /// Handles the end of a batch's request, and begins its next one if it needs another.
+    fn on_end(&mut self, Ended { tag: mut batch, end, write }: Ended<Batch>) -> io::Result<()> {
+        for entry in &batch.entries {
+            self.open_keys.remove(&entry.key);
+        }
+
+        match (std::mem::take(&mut batch.step), end) {
+            (Step::Look, End::Done(Served::Done(done))) => self.on_look(batch, &done.answer)?,
+            (Step::Settle(failure), End::Done(Served::Done(Done { answer: Answer::Never, .. }))) => {
+                match batch.lost_sends.add(failure) {
+                    Some(end) => self.fail_at(batch.line, end),
+                    None => self.write(batch)?,
+                }
+            }
+            (Step::Write | Step::Settle(_), End::Done(Served::Done(done))) => self.on_answer(batch, done),
+            (Step::Write, End::Unknown(failure)) => match write {
                 Some(write) => {
-                    batch.is_unknown = true;
-                    return self.open.settle(&mut self.client, write, batch);
+                    self.open_keys.extend(batch.keys());
+                    self.open.settle(&mut self.client, write, Batch { step: Step::Settle(failure), ..batch });
                 }
                 None => self.fail_at(batch.line, End::Unknown(failure)),
             },
-            End::NotDone(failure) if batch.is_unknown => self.fail_at(batch.line, End::Unknown(failure)),
-            end => self.fail_at(batch.line, end),
+            // The failure of the write says more than that of a settle which has waited behind it.
+            (Step::Settle(failure), _) => self.fail_at(batch.line, End::Unknown(failure)),
+            (Step::Look | Step::Write, end) => self.fail_at(batch.line, end),
         }
-        for entry in &batch.entries {
-            self.open_keys.remove(&entry.key);
+        Ok(())
+    }
+
+    fn on_look(&mut self, batch: Batch, answer: &Answer) -> io::Result<()> {
+        match LockKey::of(answer) {
+            Ok(LockKey::Held) => self.count_held_lock(),
+            Ok(LockKey::Free { version }) if version != 0 && self.is_if_absent => self.on_existing(&batch),
+            Ok(LockKey::Free { version }) => self.write(Batch { seen_version: Some(version), ..batch })?,
+            Err(end) => self.fail_at(batch.line, end),
+        }
+        Ok(())
+    }
+
+    /// Handles the answer to a write that has run.
+    fn on_answer(&mut self, batch: Batch, mut done: Done) {
+        if batch.entries[0].has_field_ttls() {
+            match as_plain_load(done) {
+                Ok(plain) => done = plain,
+                Err(end) => return self.fail_at(batch.line, end),
+            }
+        }
+
+        match done.answer {
+            Answer::Txn(answer) if !answer.held => self.on_failed_condition(batch),
+            Answer::Exists { .. } => self.on_failed_condition(batch),
+            _ => self.on_written(&batch, done.revision),
+        }
+    }
+
+    /// The key of the batch did not have the version that its write required.
+    fn on_failed_condition(&mut self, batch: Batch) {
+        if batch.seen_version.is_none() {
+            self.on_existing(&batch);
+        } else if batch.looks < LOOKS_MAX {
+            self.look(batch);
+        } else {
+            self.count_held_lock();
         }
     }
 

@@ -1,7 +1,7 @@
 //! A proxy between a command and its cluster, which lets a test act at an exact point of the command's work.
 
 use crate::support::read_some;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -29,6 +29,43 @@ pub(super) fn start(nodes: Vec<SocketAddr>, hook: impl FnMut(usize) + Send + 'st
         }
     });
     address
+}
+
+/// Returns the address of a proxy to `node` that shows each frame of a command to `may_pass`, and drops those that it refuses.
+pub(super) fn filter(node: SocketAddr, may_pass: impl FnMut(&[u8]) -> bool + Send + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("it is bound").to_string();
+    let may_pass = Arc::new(Mutex::new(may_pass));
+    thread::spawn(move || -> io::Result<()> {
+        loop {
+            let mut from_command = listener.accept()?.0;
+            let mut to_command = from_command.try_clone()?;
+            let mut from_node = TcpStream::connect(node)?;
+            let mut to_node = from_node.try_clone()?;
+            thread::spawn(move || io::copy(&mut from_node, &mut to_command));
+
+            let may_pass = may_pass.clone();
+            thread::spawn(move || {
+                while let Ok(frame) = read_frame(&mut from_command) {
+                    if may_pass.lock().expect("no filter panics")(&frame) {
+                        to_node.write_all(&frame)?;
+                    }
+                }
+                to_node.shutdown(Shutdown::Both)
+            });
+        }
+    });
+    address
+}
+
+/// A frame begins with the length of its rest, and a checksum.
+fn read_frame(from: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut frame = vec![0; 8];
+    from.read_exact(&mut frame)?;
+    let length = u32::from_be_bytes(frame[..4].try_into().expect("four bytes"));
+    frame.resize(8 + length as usize, 0);
+    from.read_exact(&mut frame[8..])?;
+    Ok(frame)
 }
 
 fn relay(mut from: TcpStream, mut to: TcpStream, is_from_node: bool, shared: Arc<Mutex<Shared>>) {

@@ -39,6 +39,21 @@ fn lost_staging_key_leaves_the_old_content() {
 }
 
 #[test]
+fn staging_key_outlives_the_upload_of_a_large_element() {
+    // The site's timeout is 30 s.
+    for (element_bytes, expected_ms) in [(200_000, 1..=70_000), (300_000, 70_001..=130_000)] {
+        let mut site = Site::start(1, &[]);
+        let line = json!({ "key": "jobs", "type": "list", "elements": vec!["x".repeat(element_bytes); 2] });
+        site.write("new.jsonl", &line.to_string());
+
+        let halted = site.halt(IMPORT);
+        let stat = site.run("synod --output json stat $(synod list jobs.)").ok().json();
+        assert!(stat["ttl_ms"].as_u64().is_some_and(|ms| expected_ms.contains(&ms)), "{stat}");
+        assert_eq!(halted.finish().0, Some(0));
+    }
+}
+
+#[test]
 fn if_absent_keeps_a_key_created_meanwhile() {
     let mut site = start(&[]);
     let halted = site.halt(&format!("{IMPORT} --if-absent"));

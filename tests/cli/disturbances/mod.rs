@@ -2,10 +2,13 @@
 //! one. That also holds for the keys in a command's files. Afterwards, the same command must finish the job.
 //!
 //! `site`: the cluster, and halting a command. `gate`: the proxy that finds the moment. `import`: that command's own cases.
+//! `import_locks`, `lost_writes`: an import that meets held locks, or whose writes do not arrive.
 
 mod field_ttls;
 mod gate;
 mod import;
+mod import_locks;
+mod lost_writes;
 mod site;
 
 use crate::support::archiver::Archiver;

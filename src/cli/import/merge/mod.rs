@@ -20,6 +20,7 @@ use super::ImportArgs;
 use super::advice::Advice;
 use super::entry::Entry;
 use super::loads::EXPIRING_FIELDS_MAX;
+use super::locks::{LockKey, is_lock_key, look_at};
 use super::requests::{LeaderAnswer, Requests, Stop, number, write};
 use super::writer::Writer;
 use crate::cli::Global;
@@ -165,10 +166,24 @@ impl Merger {
         writer.finish()?;
         self.merge_existing(writer)?;
         if writer.failure().is_some() {
-            Ok(())
-        } else {
-            self.merge(writer, line, &entry)
+            return Ok(());
         }
+
+        match self.is_held_lock(&entry.key) {
+            Ok(false) => self.merge(writer, line, &entry)?,
+            Ok(true) => writer.count_held_lock(),
+            Err(Stop::Request(end)) => writer.fail_at(line, end),
+            Err(Stop::Io(error)) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn is_held_lock(&mut self, key: &Bytes) -> Result<bool, Stop> {
+        if !is_lock_key(key) {
+            return Ok(false);
+        }
+        let done = self.requests.run(look_at(key))?;
+        Ok(LockKey::of(&done.answer).map_err(Stop::Request)? == LockKey::Held)
     }
 
     /// Merges the entries whose keys `writer` has found to exist.
