@@ -507,86 +507,24 @@ impl Forming<'_> {
         // If one write of a batch names its user, every write has an author in the log.
         let author_bytes = author.as_ref().unwrap_or(&Author::NOBODY).encoded_bytes() as u64;
         let before = self.open_cost + self.cost + WriteCost { log_bytes: author_bytes, ..WriteCost::default() };
-        // `one-user-leaves-room`: until writes are applied, they count towards the share of every user.
-        let unapplied = Held { bytes: before.reply_bytes, records: (self.open_writes + self.waiters.len()) as u64 };
-        self.next.admission.held = author.as_ref().map(|author| match author {
-            Author::Number(number) => self.next.state.held_by(*number) + unapplied,
-            Author::Name(_) => unapplied,
-        });
-
-        let open = |key: &[u8]| OpenLength::of(key, proposed.values().map(|open| &open.values).chain([&self.values]));
-        let admit = |command: &Command| -> Result<WriteCost, Shortage> {
-            let cost = WriteCost::of(command, self.next.state, open);
-            self.next.admission.check(command, cost, Allowance::Quota, before)?;
-            Ok(cost)
-        };
+        self.next.admission.held = author.as_ref().map(|author| self.held_by(author, before));
 
         // `copying-counts-as-work`: the batch ends when its writes copy too much. What a program copies is known only
         // once it has run, so a program may exceed the limit, and is then the last write of the batch.
-        let rebuilt_bytes = self.next.state.rebuilt_bytes(&command.op, open);
+        let rebuilt_bytes = self.next.state.rebuilt_bytes(&command.op, |key| self.open_length(key, proposed));
         if !self.waiters.is_empty() && self.rebuilt_bytes + rebuilt_bytes > self.next.rebuilt_bytes_max {
             return Ok(Offered::Later);
         }
 
-        if let Op::Program(program) = &command.op {
-            // This node's own programs, such as a sweep, clean up after all clients. With the share of a single client
-            // they would fall behind, so the programs behind them are not counted.
-            let call = Call {
-                program,
-                attempt: write.attempt,
-                share: runner.slow.share(if write.is_own() { 0 } else { behind }),
-                times: Some(self.next.times),
-                room: None, // set when it runs
-            };
-            let (op, cost, large_reply) = match programs.prepare(command, call, &self.batch, &self.next, before, runner)
-            {
-                Prepared::Propose { op, cost, large_reply } => (op, cost, large_reply),
-                // This number has run already, or never will. Applying a `Settle` in its place shows which.
-                Prepared::Decided => (Op::Settle, admit(&Command { op: Op::Settle, ..*command })?, None),
-                Prepared::Wait => return Ok(Offered::Later),
-                Prepared::NeedsSpace(bytes) => return Ok(Offered::NeedsSpace(bytes)),
-                Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
-                Prepared::Refuse(refusal) => return Err(refusal),
-            };
-
-            let copied_bytes = self.next.state.rebuilt_bytes(&op, open);
-            self.rebuilt_bytes += copied_bytes;
-            self.copied_bytes += copied_bytes;
-            self.values.note(&op);
-            self.cost = self.cost + cost;
-            let command = Command { op, ..*command };
-            self.batch.try_push(&command).expect("entries-decode: the request and its effects were checked");
-            self.bytes += command_bytes(&command);
-            if let Some(reply) = large_reply {
-                let free_bytes = &mut self.next.admission.free_large_reply_bytes;
-                *free_bytes = free_bytes.saturating_sub(reply.len());
-                self.large_replies.insert(self.waiters.len(), reply);
-            }
+        let offered = if let Op::Program(program) = &command.op {
+            let call = self.call_of(program, write, behind, runner);
+            let prepared = programs.prepare(command, call, &self.batch, &self.next, before, runner);
+            self.push_program(command, prepared, before, proposed)?
         } else {
-            let state = self.next.state;
-            let spare = self.next.admission.spare_memory;
-            let bytes = command_bytes(command) as u64;
-            if let Err(refusal) = memory::check_write(spare, bytes, rebuilt_bytes) {
-                // A repeat rebuilds nothing, but its own bytes still go through the log.
-                let is_repeat = state.keeps_no_reply_for(command);
-                if !is_repeat || memory::check_write(spare, bytes, 0).is_err() {
-                    return Err(memory::refusal_unless(is_repeat && command.is_keyed(), refusal));
-                }
-            }
-
-            let cost = match admit(command) {
-                Err(Shortage::Eviction(bytes)) => return Ok(Offered::NeedsSpace(bytes)),
-                cost => cost?,
-            };
-
-            let batch_bytes = self.batch.bytes();
-            self.batch.try_push(command).map_err(undecodable)?;
-            self.values.note(&command.op);
-            programs.on_native_write(batch_bytes, self.next.slot);
-            self.cost = self.cost + cost;
-            self.bytes += write.bytes;
-            self.rebuilt_bytes += rebuilt_bytes;
-        }
+            self.check_memory(command, rebuilt_bytes)?;
+            self.push_native(write, rebuilt_bytes, before, proposed, programs)?
+        };
+        let Offered::Added = offered else { return Ok(offered) };
 
         if let Some(author) = author {
             self.batch.set_author(&author);
@@ -594,6 +532,132 @@ impl Forming<'_> {
         self.cost.log_bytes += author_bytes;
         self.waiters.push(Waiter { requester: Some(write.requester), deadline: write.deadline });
         Ok(Offered::Added)
+    }
+
+    /// Checks that the members have the memory for a write that is no program.
+    #[inline]
+    fn check_memory(&self, command: &Command, rebuilt_bytes: usize) -> Result<(), Outcome> {
+        let spare = self.next.admission.spare_memory;
+        let bytes = command_bytes(command) as u64;
+        let Err(refusal) = memory::check_write(spare, bytes, rebuilt_bytes) else { return Ok(()) };
+
+        // A repeat rebuilds nothing, but its own bytes still go through the log.
+        let is_repeat = self.next.state.keeps_no_reply_for(command);
+        if is_repeat && memory::check_write(spare, bytes, 0).is_ok() {
+            return Ok(());
+        }
+        Err(memory::refusal_unless(is_repeat && command.is_keyed(), refusal))
+    }
+
+    /// Admits a write that is no program, and pushes its command. `before` is the cost of all that precedes it.
+    #[inline]
+    fn push_native(
+        &mut self,
+        write: &QueuedWrite,
+        rebuilt_bytes: usize,
+        before: WriteCost,
+        proposed: &BTreeMap<Slot, ProposedBatch>,
+        programs: &mut Programs,
+    ) -> Result<Offered, Outcome> {
+        let command = &write.command;
+        let cost = match self.admit(command, before, proposed) {
+            Err(Shortage::Eviction(bytes)) => return Ok(Offered::NeedsSpace(bytes)),
+            cost => cost?,
+        };
+
+        let batch_bytes = self.batch.bytes();
+        self.batch.try_push(command).map_err(undecodable)?;
+        self.values.note(&command.op);
+        programs.on_native_write(batch_bytes, self.next.slot);
+        self.cost = self.cost + cost;
+        self.bytes += write.bytes;
+        self.rebuilt_bytes += rebuilt_bytes;
+        Ok(Offered::Added)
+    }
+
+    /// The terms on which the `program` of `write` runs, with `behind` programs waiting behind it.
+    #[inline]
+    fn call_of<'a>(&'a self, program: &'a Bytes, write: &QueuedWrite, behind: usize, runner: &Runner) -> Call<'a> {
+        // This node's own programs, such as a sweep, clean up after all clients. With the share of a single client
+        // they would fall behind, so the programs behind them are not counted.
+        let behind = if write.is_own() { 0 } else { behind };
+        Call {
+            program,
+            attempt: write.attempt,
+            share: runner.slow.share(behind),
+            times: Some(self.next.times),
+            room: None, // set when it runs
+        }
+    }
+
+    /// Pushes the command that takes the place of the program in `command`, if the program has come that far.
+    #[inline]
+    fn push_program(
+        &mut self,
+        command: &Command,
+        prepared: Prepared,
+        before: WriteCost,
+        proposed: &BTreeMap<Slot, ProposedBatch>,
+    ) -> Result<Offered, Outcome> {
+        let (op, cost, large_reply) = match prepared {
+            Prepared::Propose { op, cost, large_reply } => (op, cost, large_reply),
+            // This number has run already, or never will. Applying a `Settle` in its place shows which.
+            Prepared::Decided => {
+                let cost = self.admit(&Command { op: Op::Settle, ..*command }, before, proposed)?;
+                (Op::Settle, cost, None)
+            }
+            Prepared::Wait => return Ok(Offered::Later),
+            Prepared::NeedsSpace(bytes) => return Ok(Offered::NeedsSpace(bytes)),
+            Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
+            Prepared::Refuse(refusal) => return Err(refusal),
+        };
+
+        let copied_bytes = self.next.state.rebuilt_bytes(&op, |key| self.open_length(key, proposed));
+        self.rebuilt_bytes += copied_bytes;
+        self.copied_bytes += copied_bytes;
+        self.values.note(&op);
+        self.cost = self.cost + cost;
+
+        let command = Command { op, ..*command };
+        self.batch.try_push(&command).expect("entries-decode: the request and its effects were checked");
+        self.bytes += command_bytes(&command);
+
+        if let Some(reply) = large_reply {
+            let free_bytes = &mut self.next.admission.free_large_reply_bytes;
+            *free_bytes = free_bytes.saturating_sub(reply.len());
+            self.large_replies.insert(self.waiters.len(), reply);
+        }
+        Ok(Offered::Added)
+    }
+
+    /// Returns the cost of `command`, if it fits into the limits on top of `before`.
+    #[inline]
+    fn admit(
+        &self,
+        command: &Command,
+        before: WriteCost,
+        proposed: &BTreeMap<Slot, ProposedBatch>,
+    ) -> Result<WriteCost, Shortage> {
+        let cost = WriteCost::of(command, self.next.state, |key| self.open_length(key, proposed));
+        self.next.admission.check(command, cost, Allowance::Quota, before)?;
+        Ok(cost)
+    }
+
+    /// How long the value of `key` can become by the open entries and this batch.
+    #[inline]
+    fn open_length(&self, key: &[u8], proposed: &BTreeMap<Slot, ProposedBatch>) -> OpenLength {
+        OpenLength::of(key, proposed.values().map(|open| &open.values).chain([&self.values]))
+    }
+
+    /// The replies and client records that count towards the share of `author`.
+    #[inline]
+    fn held_by(&self, author: &Author, before: WriteCost) -> Held {
+        // `one-user-leaves-room`: until writes are applied, they count towards the share of every user.
+        let unapplied = Held { bytes: before.reply_bytes, records: (self.open_writes + self.waiters.len()) as u64 };
+        match author {
+            Author::Number(number) => self.next.state.held_by(*number) + unapplied,
+            Author::Name(_) => unapplied,
+        }
     }
 
     /// The author that the batch will name for the next write, if any. Its share then applies.
