@@ -391,8 +391,10 @@ impl Exchange {
 
         self.contacts.retain(|node, contact| {
             let link = self.peers.links.get(node).copied();
-            // A report that was sent on an earlier link may never be answered, so forget that one was sent.
-            if std::mem::replace(&mut contact.link, link.unwrap_or_default()) != contact.link {
+            let current = link.unwrap_or_default();
+            if contact.link != current {
+                contact.link = current;
+                // A report that was sent on an earlier link may never be answered, so forget that one was sent.
                 contact.asked = None;
                 contact.unanswered_since = None;
             }

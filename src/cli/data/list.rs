@@ -54,7 +54,11 @@ pub(super) fn run(
     };
 
     let mut is_empty = false;
-    print_with(|out| lines.write(revision, out).map(|count| is_empty = count == 0))?;
+    print_with(|out| {
+        let count = lines.write(revision, out)?;
+        is_empty = count == 0;
+        Ok(())
+    })?;
     if is_empty {
         explain_no_key(&prefix);
     }

@@ -40,7 +40,12 @@ impl Pieces {
         }
 
         let lost = self.missing.keys().find(|offset| self.window.open().all(|open| open != *offset));
-        let offset = lost.copied().or((self.next < self.bytes).then_some(self.next))?;
+        let offset = match lost {
+            Some(offset) => *offset,
+            None if self.next < self.bytes => self.next,
+            None => return None,
+        };
+
         let length = self.length_at(offset);
         self.missing.entry(offset).or_insert(0);
         self.next = self.next.max(offset + u64::from(length));
