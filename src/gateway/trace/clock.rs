@@ -6,14 +6,19 @@
 //! its width is the error: at most half of the shortest round trip.
 //!
 //! * A node without messages in both directions to the viewpoint is aligned through others; the errors add up.
-//! * Clocks also run at slightly different rates, so in a long trace the bounds may contradict each other. The error then
-//!   covers the contradiction: no message arrives earlier than it was sent by more than the errors of its two nodes.
+//! * Clocks also run at slightly different rates, so the bounds may contradict each other. The error then covers the
+//!   contradiction: no message arrives earlier than it was sent by more than the errors of its two nodes.
+//! * A trace can have a write that is hours old. By then the clocks have drifted by much more than a message takes, so
+//!   each minute of the trace is aligned by its own messages.
 //!
 //! Not here: which event at B belongs to which at A ([`messages`](super::messages)).
 
 use super::joined::Micros;
 use std::collections::BTreeMap;
 use synod_paxos::NodeId;
+
+/// The length of a period that is aligned by its own messages.
+const PERIOD_US: Micros = 60_000_000;
 
 /// A message with both ends, each on the clock of its node.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +36,70 @@ pub(super) struct Clock {
     pub(super) offset_us: Micros,
     /// `None`: no messages connect the node with the viewpoint.
     pub(super) error_us: Option<u64>,
+}
+
+/// The clocks of all nodes, for each period of a trace. Period 0 ends with the newest message, period 1 is the one before
+/// it, and so on.
+#[derive(Debug, Default)]
+pub(super) struct Clocks {
+    /// The alignment by all messages. It finds the period of a moment, and stands in where a period has no messages.
+    rough: BTreeMap<NodeId, Clock>,
+    /// When the newest message was sent, on the clock of the viewpoint.
+    newest_us: Micros,
+    /// The nodes that the messages of each period connect with the viewpoint.
+    aligned: BTreeMap<(Micros, NodeId), Clock>,
+    /// The bounds of period 0.
+    pub(super) bounds: Bounds,
+}
+
+impl Clocks {
+    /// Refines the `rough` clocks by the messages of each period.
+    pub(super) fn align(viewpoint: NodeId, rough: BTreeMap<NodeId, Clock>, pairs: &[Pair]) -> Clocks {
+        let nodes: Vec<NodeId> = rough.keys().copied().collect();
+        let mut clocks = Clocks { rough, ..Clocks::default() };
+        clocks.newest_us =
+            pairs.iter().map(|pair| clocks.rough_time(pair.from, pair.sent_us)).max().unwrap_or_default();
+
+        let mut periods: BTreeMap<Micros, Vec<Pair>> = BTreeMap::new();
+        for pair in pairs {
+            periods.entry(clocks.period(pair.from, pair.sent_us)).or_default().push(*pair);
+        }
+
+        for (period, pairs) in periods {
+            let bounds = Bounds::of(&pairs);
+            for (node, clock) in bounds.align(viewpoint, &nodes, |_| 0) {
+                if clock.error_us.is_some() {
+                    clocks.aligned.insert((period, node), clock);
+                }
+            }
+            if period == 0 {
+                clocks.bounds = bounds;
+            }
+        }
+        clocks
+    }
+
+    /// The clock of a node in the newest period.
+    pub(super) fn newest(&self, node: NodeId) -> Option<&Clock> {
+        self.of(0, node)
+    }
+
+    /// A time of a node on the clock of the viewpoint.
+    pub(super) fn time(&self, node: NodeId, at_us: Micros) -> Micros {
+        at_us - self.of(self.period(node, at_us), node).map_or(0, |clock| clock.offset_us)
+    }
+
+    fn of(&self, period: Micros, node: NodeId) -> Option<&Clock> {
+        self.aligned.get(&(period, node)).or_else(|| self.rough.get(&node))
+    }
+
+    fn period(&self, node: NodeId, at_us: Micros) -> Micros {
+        (self.newest_us - self.rough_time(node, at_us)).max(0) / PERIOD_US
+    }
+
+    fn rough_time(&self, node: NodeId, at_us: Micros) -> Micros {
+        at_us - self.rough.get(&node).map_or(0, |clock| clock.offset_us)
+    }
 }
 
 /// Upper bounds of offsets: `(a, b)` has the lowest `received at b − sent at a`.

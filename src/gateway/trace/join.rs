@@ -2,10 +2,10 @@
 //!
 //! Not here: matching messages ([`messages`](super::messages)), clocks ([`clock`](super::clock)), collecting the reports.
 
-use super::clock::{Bounds, Clock};
+use super::clock::Clocks;
 use super::event::ProtocolEvent;
 use super::joined::{
-    Link, Message, Micros, Node, Note, Progress, Request, SlotView, Stage, Step, Sync, Trace, UNKNOWN_ENTRY,
+    Delivery, Link, Message, Micros, Node, Note, Progress, Request, SlotView, Stage, Step, Sync, Trace, UNKNOWN_ENTRY,
 };
 use super::messages::Messages;
 use super::report::{self, Report, SlotTimes, Times};
@@ -40,11 +40,10 @@ impl Trace {
             notes: joiner.notes(),
         };
 
-        // Before `from_us`, some node's events are missing. A message from that time is kept only if both of its ends
-        // are known.
+        // Before `from_us`, some node's events are missing. A message from that time is kept only if the trace
+        // shows what became of it.
         let from_us = trace.from_us;
-        let is_whole = |sent: Option<Micros>, received: Option<Micros>| sent.is_some() && received.is_some();
-        trace.messages.retain(|message| message.at_us() >= from_us || is_whole(message.sent_us, message.received_us));
+        trace.messages.retain(|message| message.at_us() >= from_us || message.state != Delivery::Unmatched);
         trace
     }
 }
@@ -53,8 +52,7 @@ impl Trace {
 struct Joiner<'a> {
     reports: &'a [&'a Report],
     messages: Messages<'a>,
-    clocks: BTreeMap<NodeId, Clock>,
-    bounds: Bounds,
+    clocks: Clocks,
     /// When each FORWARD was sent and received, by its sender and its number.
     forwards: BTreeMap<(NodeId, u64), (Option<Micros>, Option<Micros>)>,
 }
@@ -69,8 +67,8 @@ impl<'a> Joiner<'a> {
             let report = reports.iter().find(|report| report.node == node);
             report.map_or(0, |report| start(viewpoint) - start(report))
         };
-        let (clocks, bounds) = messages.clocks(viewpoint.node, &nodes, by_day);
-        Joiner { reports, messages, clocks, bounds, forwards: BTreeMap::new() }
+        let clocks = messages.clocks(viewpoint.node, &nodes, by_day);
+        Joiner { reports, messages, clocks, forwards: BTreeMap::new() }
     }
 
     fn index_forwards(&mut self, messages: &[Message]) {
@@ -82,7 +80,7 @@ impl<'a> Joiner<'a> {
 
     /// A time of a node on the clock of the viewpoint.
     fn time(&self, node: NodeId, at_us: u64) -> Micros {
-        at_us as Micros - self.clocks.get(&node).map_or(0, |clock| clock.offset_us)
+        self.clocks.time(node, at_us as Micros)
     }
 
     /// From when on each node has all events of its process.
@@ -114,13 +112,13 @@ impl<'a> Joiner<'a> {
         let links = peers.into_iter().map(|to| Link {
             to,
             up: is_up(to),
-            round_trip_us: self.bounds.round_trip(report.node, to),
+            round_trip_us: self.clocks.bounds.round_trip(report.node, to),
         });
 
         Node {
             id: report.node,
             problem: None,
-            clock_error_us: self.clocks.get(&report.node).and_then(|clock| clock.error_us),
+            clock_error_us: self.clocks.newest(report.node).and_then(|clock| clock.error_us),
             status: report.status.clone(),
             events_from_us: self.time(report.node, report.events_from_us),
             events_missed: report.events_missed,

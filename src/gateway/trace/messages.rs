@@ -11,7 +11,7 @@
 //!
 //! Not here: the offsets of the clocks ([`clock`](super::clock)).
 
-use super::clock::{Bounds, Clock, Pair};
+use super::clock::{Bounds, Clock, Clocks, Pair};
 use super::event::{Frame, ProtocolEvent};
 use super::joined::{Delivery, Message, Micros};
 use super::json::Name;
@@ -98,21 +98,21 @@ impl<'a> Messages<'a> {
         }
     }
 
-    /// The clocks of `nodes` on that of `viewpoint`, with the bounds from which they follow.
+    /// The clocks of `nodes` on that of `viewpoint`.
     pub(super) fn clocks(
         &self,
         viewpoint: NodeId,
         nodes: &[NodeId],
         fallback: impl Fn(NodeId) -> Micros + Copy,
-    ) -> (BTreeMap<NodeId, Clock>, Bounds) {
+    ) -> Clocks {
         let rough = Bounds::of(&plausible(self.unique()));
         let clocks = rough.align(viewpoint, nodes, fallback);
         let pairs = self.ends.iter().flat_map(|(identity, ends)| {
-            let pairs = fit(ends, clocks.get(&identity.0), clocks.get(&identity.1));
+            let pairs = fit(identity, ends, clocks.get(&identity.0), clocks.get(&identity.1));
             pairs.into_iter().filter_map(|(sent, received)| Some(pair(identity, sent?, received?)))
         });
-        let bounds = Bounds::of(&pairs.collect::<Vec<Pair>>());
-        (bounds.align(viewpoint, nodes, fallback), bounds)
+        let pairs: Vec<Pair> = pairs.collect();
+        Clocks::align(viewpoint, Bounds::of(&pairs).align(viewpoint, nodes, fallback), &pairs)
     }
 
     /// Messages whose identity no other message has.
@@ -125,17 +125,13 @@ impl<'a> Messages<'a> {
     }
 
     /// All messages, on the clock of the viewpoint. `covered_from`: how far back the events of a node reach.
-    pub(super) fn join(
-        &self,
-        clocks: &BTreeMap<NodeId, Clock>,
-        covered_from: &BTreeMap<NodeId, Micros>,
-    ) -> Vec<Message> {
-        let time = |node: &NodeId, at_us: Micros| at_us - clocks.get(node).map_or(0, |clock| clock.offset_us);
+    pub(super) fn join(&self, clocks: &Clocks, covered_from: &BTreeMap<NodeId, Micros>) -> Vec<Message> {
+        let time = |node: &NodeId, at_us: Micros| clocks.time(*node, at_us);
 
         let mut messages = Vec::new();
         for (identity, ends) in &self.ends {
             let (from, to, ..) = identity;
-            for (sent, received) in fit(ends, clocks.get(from), clocks.get(to)) {
+            for (sent, received) in fit(identity, ends, clocks.newest(*from), clocks.newest(*to)) {
                 let Some(frame) = sent.or(received).map(|end| end.frame) else {
                     continue;
                 };
@@ -257,7 +253,20 @@ fn plausible(pairs: Vec<Pair>) -> Vec<Pair> {
 
 /// Pairs the ends of the messages that share one identity. Each receipt is matched with the last sending before it. An
 /// end without a match is paired with `None`.
-fn fit<'a>(ends: &Ends<'a>, from: Option<&Clock>, to: Option<&Clock>) -> Vec<(Option<End<'a>>, Option<End<'a>>)> {
+fn fit<'a>(
+    identity: &Identity<'_>,
+    ends: &Ends<'a>,
+    from: Option<&Clock>,
+    to: Option<&Clock>,
+) -> Vec<(Option<End<'a>>, Option<End<'a>>)> {
+    // A message of a write names its slot or its request, so its ends need no clocks. Those may have drifted for hours.
+    let (_, _, _, kind, ..) = *identity;
+    if let ([sent], [received]) = (&ends.sent[..], &ends.received[..])
+        && matches!(kind, "ACCEPT" | "ACCEPTED" | "FORWARD" | "FORWARD_REPLY")
+    {
+        return vec![(Some(*sent), Some(*received))];
+    }
+
     let offset = |clock: Option<&Clock>| clock.map_or(0, |clock| clock.offset_us);
     let error = |clock: Option<&Clock>| clock.and_then(|clock| clock.error_us).map(|error| error as Micros);
     let slack = error(from).zip(error(to)).map(|(from, to)| from + to + SLACK_US);

@@ -161,6 +161,52 @@ fn no_message_goes_back_in_time_beyond_the_error_although_clocks_drift() {
     }
 }
 
+/// Node 1 replicates one write at the start, and three after an hour. Each message takes 100 µs, and the sync 1 ms.
+fn writes_an_hour_apart(drift: Micros) -> Vec<Report> {
+    const HOUR_US: Micros = 3_600_000_000;
+    let clocks = [Clock { start_us: 0, drift: 0 }, Clock { start_us: -5_000_000, drift }];
+    let mut reports = [1, 2].map(|node| Report { node: NodeId(node), events_missed: 1, ..Report::default() });
+
+    for (slot, at_us) in [(1, 1_000), (2, HOUR_US), (3, HOUR_US + 5_000), (4, HOUR_US + 10_000)] {
+        for (kind, from, to, sent_us) in [("ACCEPT", 0, 1, at_us), ("ACCEPTED", 1, 0, at_us + 1_100)] {
+            let frame = |peer: usize| Frame {
+                peer: NodeId(peer as u16 + 1),
+                kind: kind.into(),
+                ballot: None,
+                slot: Some(Slot(slot)),
+                last_slot: None,
+                request: 0,
+                place: Some(Place { dialled_by: NodeId(1), number: slot }),
+                delayed_us: 0,
+                says: None,
+            };
+            let sent = Event { at_us: clocks[from].show(sent_us), what: ProtocolEvent::Sent(frame(to)) };
+            let received = Event { at_us: clocks[to].show(sent_us + 100), what: ProtocolEvent::Received(frame(from)) };
+            reports[from].events.push(sent);
+            reports[to].events.push(received);
+        }
+    }
+
+    for (report, clock) in reports.iter_mut().zip(&clocks) {
+        report.events_from_us = clock.show(HOUR_US - 1_000);
+        report.now_us = clock.show(HOUR_US + 20_000);
+    }
+    reports.into()
+}
+
+#[test]
+fn old_write_is_aligned_by_its_own_messages() {
+    for drift in [-100, -1, 0, 1, 100] {
+        let trace = Trace::join(&writes_an_hour_apart(drift), NodeId(1));
+        assert_eq!(trace.messages.len(), 8, "a drift of {drift}");
+        for message in &trace.messages {
+            let took_us = message.received_us.unwrap() - message.sent_us.unwrap();
+            assert!((98..=102).contains(&took_us), "a drift of {drift}: {message:?}");
+        }
+        assert!(trace.nodes[1].clock_error_us.unwrap() <= 101, "a drift of {drift}: {:?}", trace.nodes[1]);
+    }
+}
+
 #[test]
 fn nodes_that_no_message_connects_are_aligned_by_the_time_of_day() {
     let mut reports = run(1, 0, 3000).reports;
