@@ -3,7 +3,7 @@
 use crate::machine::Note;
 use std::fmt;
 use std::time::Duration;
-use synod_paxos::{Ballot, Message, NodeId, Slot};
+use synod_paxos::{Ballot, EntryKind, Message, NodeId, Slot};
 use synod_proto::wire::Frame;
 
 /// A protocol event on this node.
@@ -76,7 +76,7 @@ pub struct FrameSummary {
 #[expect(missing_docs, reason = "the names say it")]
 pub enum MessageDetail {
     /// ACCEPT.
-    Entry { checksum: u32 },
+    Entry { checksum: u32, is_noop: bool },
     /// PREVOTE_ANSWER.
     Answer { granted: bool },
     /// NACK.
@@ -90,7 +90,9 @@ pub enum MessageDetail {
 impl MessageDetail {
     fn of(message: &Message) -> Option<MessageDetail> {
         Some(match message {
-            Message::Accept { entry, .. } => MessageDetail::Entry { checksum: entry.crc },
+            Message::Accept { entry, .. } => {
+                MessageDetail::Entry { checksum: entry.crc, is_noop: entry.kind == EntryKind::Noop }
+            }
             Message::PreVoteAnswer { granted, .. } => MessageDetail::Answer { granted: *granted },
             Message::Nack { promised, .. } => MessageDetail::Refusal { promised: *promised },
             Message::Promise(promise) => match promise.accepted.first() {

@@ -3,10 +3,12 @@
 //! Events are stored as plain data, and formatted only when they are read. When the buffer is full, the oldest event is
 //! overwritten. A reader has a [`Position`], and is told how many events it has missed. The times of events never fall.
 //!
-//! Heartbeats displace an election within a minute, so a copy of its messages stays until the next election.
+//! Heartbeats fill the buffer within half a minute, and load within a second. So a copy of an election's messages stays
+//! until the next election, and a copy of a write's events until later writes displace it (`write_events`).
 //!
 //! Not here: the JSON of an event (`trace::event`).
 
+use super::write_events::WriteEvents;
 use crate::trace::Recorder;
 use crate::trace::event::{self, ProtocolEvent};
 use crate::trace::report::{at_us, micros};
@@ -50,6 +52,16 @@ pub struct EventLog {
     election_ballot: Option<Ballot>,
     /// The first messages of both phases at that ballot.
     election: Vec<LoggedEvent>,
+    writes: WriteEvents,
+}
+
+/// The events for a report.
+#[derive(Debug)]
+pub(crate) struct Excerpt {
+    /// The events of writes that came before `newest`.
+    pub(crate) earlier_writes: Vec<event::Event>,
+    /// The newest events, without a gap.
+    pub(crate) newest: Vec<event::Event>,
 }
 
 impl EventLog {
@@ -61,8 +73,11 @@ impl EventLog {
         {
             return;
         }
-        self.record(at.max(self.newest), &event);
-        self.keep_election(at.max(self.newest), &event);
+
+        let at = at.max(self.newest);
+        self.record(at, &event);
+        self.keep_election(at, &event);
+        self.writes.offer(self.count, at, &event);
         *self.next_event(at) = event;
     }
 
@@ -127,6 +142,19 @@ impl EventLog {
     /// The messages of the last election in which this node took part, and of the first slots after it.
     pub(crate) fn election(&self) -> &[LoggedEvent] {
         &self.election
+    }
+
+    /// At most `count` events for a report. They are the newest, but up to a quarter of the space goes to earlier writes.
+    pub(crate) fn excerpt(&self, count: usize) -> Excerpt {
+        let share = count / 4;
+        let reserved = self.writes.before(self.last(count - share).0).len().min(share);
+        let first = self.last(count - reserved);
+
+        let writes = self.writes.before(first.0);
+        let excess = writes.len().saturating_sub(reserved);
+        let earlier_writes = writes.skip(excess).map(|(at, event)| LoggedEvent { at, event }.report());
+        let (_, newest) = self.since(first);
+        Excerpt { earlier_writes: earlier_writes.collect(), newest: newest.map(LoggedEvent::report).collect() }
     }
 
     /// Number of events so far.
@@ -230,6 +258,10 @@ impl fmt::Display for LoggedEvent {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::monitor::write_events::WRITE_EVENTS_MAX;
+    use std::time::Duration;
+    use synod_engine::event::MessageDetail;
+    use synod_paxos::Slot;
     use synod_proto::wire::Frame;
 
     fn numbers(event_log: &EventLog, from: Position) -> (u64, Vec<u16>) {
@@ -294,6 +326,73 @@ mod tests {
         let kept = event_log.election();
         assert_eq!(kept.len(), 2);
         assert!(kept.iter().all(|event| event.to_string().contains("ballot=3.2")), "{kept:?}");
+    }
+
+    /// The events of a leader for one entry: ACCEPT, its own sync, and a vote.
+    fn replicate(event_log: &mut EventLog, slot: u64, is_noop: bool) {
+        let vote =
+            FrameSummary { name: "ACCEPTED", slot: Some(Slot(slot)), ..FrameSummary::of(&Frame::Ping { nonce: 0 }, 0) };
+        let detail = Some(MessageDetail::Entry { checksum: 0, is_noop });
+        event_log.push(Time::ZERO, Event::Sent(NodeId(2), FrameSummary { name: "ACCEPT", detail, ..vote }));
+        event_log.push(Time::ZERO, Event::Synced { records: 1, up_to: slot, took: Duration::ZERO });
+        event_log.push(Time::ZERO, Event::Received(NodeId(2), vote));
+    }
+
+    fn words(events: &[event::Event]) -> Vec<String> {
+        let word = |event: &event::Event| match &event.what {
+            ProtocolEvent::Sent(frame) | ProtocolEvent::Received(frame) => {
+                format!("{} {}", frame.kind, frame.slot.unwrap_or_default())
+            }
+            ProtocolEvent::Synced { up_to, .. } => format!("synced {up_to}"),
+            other => format!("{other:?}"),
+        };
+        events.iter().map(word).collect()
+    }
+
+    #[test]
+    fn write_outlasts_an_idle_hour() {
+        let mut event_log = EventLog::default();
+        replicate(&mut event_log, 1, false);
+        for slot in 2..=361 {
+            for _ in 0..3_200 {
+                receive(&mut event_log, "HEARTBEAT_ACK", 1);
+            }
+            replicate(&mut event_log, slot, true);
+        }
+
+        let excerpt = event_log.excerpt(400);
+        assert_eq!(words(&excerpt.earlier_writes), ["ACCEPT 1", "synced 1", "ACCEPTED 1", "synced 2"]);
+        assert_eq!(excerpt.newest.len(), 396);
+        assert_eq!(words(&excerpt.newest[393..]), ["ACCEPT 361", "synced 361", "ACCEPTED 361"]);
+    }
+
+    #[test]
+    fn later_writes_displace_a_write() {
+        let mut event_log = EventLog::default();
+        for slot in 1..=1000 {
+            replicate(&mut event_log, slot, false);
+        }
+        for _ in 0..EVENTS_MAX {
+            receive(&mut event_log, "HEARTBEAT_ACK", 1);
+        }
+
+        let kept = words(&event_log.excerpt(EVENTS_MAX).earlier_writes);
+        assert_eq!(kept.len(), WRITE_EVENTS_MAX);
+        assert_eq!(kept.last().unwrap(), "ACCEPTED 1000");
+    }
+
+    #[test]
+    fn excerpt_has_each_event_once() {
+        let mut event_log = EventLog::default();
+        for slot in 1..=30 {
+            replicate(&mut event_log, slot, false);
+        }
+
+        let all = words(&event_log.excerpt(EVENTS_MAX).newest);
+        for count in 0..=all.len() {
+            let Excerpt { earlier_writes, newest } = event_log.excerpt(count);
+            assert_eq!(words(&[earlier_writes, newest].concat()), all[all.len() - count..], "{count} events");
+        }
     }
 
     #[test]

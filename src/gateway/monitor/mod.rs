@@ -2,6 +2,7 @@
 //!
 //! * [`metrics`]: counters and histograms. [`event_log`]: the latest protocol events. `log_limiter`: rate limits for the
 //!   log. `unit_limits`: Redis units that were refused at a limit. `redis_counts`: the totals of the Redis front.
+//! * `write_events`: a copy of the events of the last writes, which heartbeats do not displace.
 //! * `elections`: how many there were lately. `quota_log`: when refusals at the quota begin and end.
 //! * `drops`: clients that the node has disconnected. `sign_ins`: hosts that fail to sign in.
 //! * [`status`], [`readiness`]: the current state, for people and for probes. `status_rights`: who may see which field.
@@ -18,6 +19,7 @@ mod sign_ins;
 pub mod status;
 pub(crate) mod status_rights;
 pub(crate) mod unit_limits;
+mod write_events;
 
 pub use log_limiter::LogLimiter;
 

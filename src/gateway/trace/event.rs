@@ -100,7 +100,7 @@ impl From<MessageDetail> for Says {
     fn from(detail: MessageDetail) -> Says {
         let mut says = Says::default();
         match detail {
-            MessageDetail::Entry { checksum } => says.checksum = Some(checksum.into()),
+            MessageDetail::Entry { checksum, .. } => says.checksum = Some(checksum.into()),
             MessageDetail::Answer { granted } => says.granted = Some(granted),
             MessageDetail::Refusal { promised } => says.promised = Some(promised),
             MessageDetail::NoVotes => says.reported = Some(0),

@@ -54,7 +54,7 @@ pub struct Node {
     pub clock_error_us: Option<u64>,
     /// The object that `json status` shows.
     pub status: Value,
-    /// Its events reach back to this time.
+    /// Its events are complete from this time on.
     pub events_from_us: Micros,
     /// Events since its start that are not in the trace.
     pub events_missed: u64,

@@ -41,12 +41,12 @@ pub struct Report {
     pub build: String,
     /// The object that `json status` shows.
     pub status: Value,
-    /// The events reach back to this time.
+    /// From this time on, the report has every event. Before it, it has only messages and syncs of writes.
     #[serde(deserialize_with = "json::time")]
     pub events_from_us: u64,
     /// Events since the start of the node that are not in the report.
     pub events_missed: u64,
-    /// The newest events, in their order.
+    /// The newest events and those of the last writes, in their order.
     #[serde(skip_deserializing)]
     pub events: Vec<Event>,
     /// The last 1,000 answered requests on any port, in the order of their replies. Those without keys are omitted.
@@ -229,7 +229,8 @@ impl Report {
         self.slots.drain(..slots);
         self.slowest.truncate(lengths[3] - slowest);
         self.events_missed += events as u64;
-        self.events_from_us = self.events.first().map_or(self.now_us, |event| event.at_us);
+        let first_us = self.events.first().map_or(self.now_us, |event| event.at_us);
+        self.events_from_us = self.events_from_us.max(first_us);
         lengths != [0; 4]
     }
 

@@ -95,6 +95,22 @@ fn the_page_shows_the_leader_and_follows_a_write_and_a_dead_node() {
 }
 
 #[test]
+fn page_draws_a_write_that_heartbeats_have_long_followed() {
+    let mut cluster = start_default_cluster(3, &[]);
+    ask(&mut cluster, "put color blue");
+    // The page asks for 1,000 events of each node at first.
+    cluster.wait_until(Duration::from_secs(120), |nodes| {
+        (1..=3).all(|node| nodes.ask(node, "tail 1000").is_ok_and(|events| !events.contains("ACCEPT")))
+    });
+
+    let mut browser = Browser::start(&[]);
+    open(&mut browser, &cluster, 1);
+    browser.wait_for(&format!("{VALUES}.some((text) => text.endsWith('put color'))"));
+    browser.wait_for("[...document.querySelectorAll('#drawing .pill-text')].some((label) => label.textContent.startsWith('ACCEPTED'))");
+    assert_eq!(browser.complaints(), [""; 0]);
+}
+
+#[test]
 fn the_page_fits_a_phone_and_the_keyboard_and_changes_nothing_without_permission() {
     let mut cluster = start_default_cluster(3, &[]);
     let mut browser = Browser::start(&[]);

@@ -41,13 +41,26 @@ function remember(trace, isReading) {
   for (const slot of trace.slots) seen.slots.set(slot.slot, slot);
   if (seen.isFull) return forgetFormerMembers();
   const untilUs = seen.untilUs ?? trace.from_us;
-  if (seen.untilUs === null) seen.startUnixMs = Date.now() - trace.now_us / 1000;
+  if (seen.untilUs === null) {
+    seen.startUnixMs = Date.now() - trace.now_us / 1000;
+    rememberEarlierWrites(trace);
+  }
   if (trace.from_us > untilUs + SAME_US) seen.gaps.push({ from_us: untilUs, to_us: trace.from_us });
   const cut = Math.max(trace.from_us, untilUs - SETTLED_US);
   for (const [name, kind] of Object.entries(records)) seen[name] = join(seen[name], trace[name], cut, kind);
   seen.untilUs = trace.now_us;
   forgetFormerMembers();
   if (!isReading) trim();
+}
+
+/** Before `from_us`, a trace has only the messages of the last writes. They begin the record, and a gap follows them. */
+function rememberEarlierWrites(trace) {
+  const firstUs = Math.min(trace.from_us, ...trace.messages.slice(0, 1).map(timeOfMessage));
+  if (firstUs >= trace.from_us) return;
+  for (const [name, { at }] of Object.entries(records)) {
+    seen[name] = trace[name].filter((record) => firstUs <= at(record) && at(record) < trace.from_us);
+  }
+  seen.gaps.push({ from_us: firstUs, to_us: trace.from_us });
 }
 
 /** A node that was removed has no place to draw its records at. */
