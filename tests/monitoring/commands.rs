@@ -1,10 +1,12 @@
 //! Commands that show what a running cluster does.
 
 use crate::support::run::{Ran, Run, SYNOD, at_terminal, read_to};
-use crate::support::{TestCluster, start_cluster};
+use crate::support::{PATIENCE, RawClient, TestCluster, client, start_cluster};
 use serde_json::Value;
 use std::io::Write;
 use std::process::Stdio;
+use synod_gateway::monitor::event_log::EVENTS_MAX;
+use synod_proto::wire::{Frame, Request, RequestOp};
 
 fn synod(cluster: &TestCluster, words: &[&str]) -> Ran {
     cluster.synod(words).run()
@@ -111,6 +113,44 @@ fn a_single_node_has_no_election_to_trace() {
     let cluster = start_cluster(1, &[]);
     synod(&cluster, &["trace", "--election"]).reports(1, "remember no election");
     synod(&cluster, &["trace", "--election", "color"]).reports(2, "cannot be used with");
+}
+
+/// What `synod trace` prints for these arguments, in each of its formats.
+fn trace_in_every_format(cluster: &TestCluster, arguments: &[&str]) -> [String; 4] {
+    let formats: [&[&str]; 4] = [&[], &["--mermaid"], &["--svg", "-"], &["--output", "json"]];
+    formats.map(|format| synod(cluster, &[&["trace"], arguments, format].concat()).ok().stdout)
+}
+
+#[test]
+fn only_later_writes_displace_the_votes_of_a_write() {
+    let cluster = start_cluster(3, &[]);
+    synod(&cluster, &["put", "color", "blue"]).ok();
+
+    // Requests for the status fill the ring of events, as heartbeats do in half a minute.
+    for address in cluster.addresses() {
+        let mut client = RawClient::connect(&address);
+        for id in 1..=EVENTS_MAX as u64 / 2 {
+            client.send(id, &Frame::Request(Request::without_session(RequestOp::Status)));
+            client.receive().expect("the node answers");
+        }
+    }
+    for picture in trace_in_every_format(&cluster, &["color"]) {
+        assert!(picture.contains("ACCEPTED") && !picture.contains("Incomplete"), "{picture}");
+    }
+    for picture in trace_in_every_format(&cluster, &["--last", "1h"]) {
+        assert!(picture.contains("ACCEPTED") && picture.contains("Incomplete"), "{picture}");
+    }
+
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    for number in 0..800 {
+        client.put("other", number.to_string()).expect("it is written");
+    }
+    for picture in trace_in_every_format(&cluster, &["color"]) {
+        assert!(!picture.contains("ACCEPTED") && picture.contains("Incomplete"), "{picture}");
+    }
+    for picture in trace_in_every_format(&cluster, &["other"]) {
+        assert!(picture.contains("ACCEPTED") && !picture.contains("Incomplete"), "{picture}");
+    }
 }
 
 #[test]

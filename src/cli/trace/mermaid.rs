@@ -13,6 +13,10 @@ pub(super) fn diagram(scene: &Scene) -> String {
         diagram.participant(id(lane), Some(name));
     }
 
+    if let Some(incomplete) = &scene.incomplete {
+        diagram.note(format!("{},{}", id(usize::from(!has_clients)), id(scene.nodes.len())), &[incomplete]);
+    }
+
     for event in &scene.events {
         let from = id(event.from);
         let to = id(event.to);

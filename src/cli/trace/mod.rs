@@ -32,6 +32,7 @@ use synod_proto::units::parse_positive_duration;
 
 /// Most events of a picture. No reader of Mermaid or SVG is helped by more.
 const PICTURE_EVENTS_MAX: usize = 400;
+const LOST_MESSAGES: &str = "Incomplete: the nodes no longer remember all messages of this request.";
 
 /// Draw the messages between nodes: for the last write of KEY, the last election, or the last few seconds
 ///
@@ -73,6 +74,17 @@ pub struct TraceArgs {
     pub reports: ReportsFrom,
 }
 
+/// What the command has chosen to show.
+struct Drawing {
+    part: Trace,
+    /// Only SVG has it.
+    title: String,
+    /// A sentence that says what is missing. Every format has it.
+    incomplete: Option<String>,
+    /// Only text has these lines.
+    footer: Vec<String>,
+}
+
 released!(pub fn run(global: &Global, args: &TraceArgs) => execute);
 
 impl TraceCommand {
@@ -99,44 +111,56 @@ fn execute_election(global: &Global, args: &TraceArgs) -> CliResult {
 
     let mut footer = vec![format!("The election began {} ago.", time(part.now_us - part.from_us))];
     footer.extend(limits(&trace, 0));
-    show(global, args, &part, "The last election", footer)
+    show(global, args, Drawing { part, title: "The last election".into(), incomplete: None, footer })
 }
 
 fn execute(global: &Global, args: &TraceArgs) -> CliResult {
     let trace = args.reports.trace(global)?;
-    let (part, hidden) = match &args.key {
-        None => {
-            let span_us = Micros::try_from(args.last.as_micros()).unwrap_or(Micros::MAX);
-            select::last(&trace, span_us, args.all)
-        }
-        Some(key) => match select::of_key(&trace, key.as_bytes()) {
-            Some(part) => (part, 0),
-            None => {
-                note_missing(&trace);
-                let key = quote(key.as_bytes());
-                return Err(CliError::new(
-                    Exit::No,
-                    format!("the nodes remember no request for {key}; `synod explain` says how far back"),
-                ));
-            }
-        },
+    let drawing = match &args.key {
+        Some(key) => of_key(&trace, key.as_bytes())?,
+        None => of_last(&trace, args),
     };
-
-    let mut footer = vec![format!("The trace reaches back {}.", time(trace.now_us - trace.from_us))];
-    footer.extend(limits(&trace, hidden));
-    show(global, args, &part, &title(args), footer)
+    show(global, args, drawing)
 }
 
-/// Prints a part of a trace in the format that the flags ask for. Only SVG has the `title`, and only text the `footer`.
-fn show(global: &Global, args: &TraceArgs, part: &Trace, title: &str, footer: Vec<String>) -> CliResult {
+fn of_key(trace: &Trace, key: &[u8]) -> CliResult<Drawing> {
+    let name = quote(key);
+    let Some(part) = select::of_key(trace, key) else {
+        note_missing(trace);
+        let why = format!("the nodes remember no request for {name}; `synod explain` says how far back");
+        return Err(CliError::new(Exit::No, why));
+    };
+
+    let incomplete = select::lacks_messages(&part).then(|| LOST_MESSAGES.to_owned());
+    let footer = footer(trace, 0);
+    Ok(Drawing { part, title: format!("The last write of {name}"), incomplete, footer })
+}
+
+fn of_last(trace: &Trace, args: &TraceArgs) -> Drawing {
+    let span_us = Micros::try_from(args.last.as_micros()).unwrap_or(Micros::MAX);
+    let (part, hidden) = select::last(trace, span_us, args.all);
+
+    let reach = time(trace.now_us - trace.from_us);
+    let incomplete = select::lacks_events(trace, span_us).then(|| {
+        format!("Incomplete: before the last {reach}, the nodes remember only the messages of their last writes.")
+    });
+    let footer = footer(trace, hidden);
+    Drawing { part, title: "Messages between the nodes".into(), incomplete, footer }
+}
+
+/// Prints the drawing in the format that the flags ask for.
+fn show(global: &Global, args: &TraceArgs, drawing: Drawing) -> CliResult {
+    let Drawing { part, title, incomplete, footer } = drawing;
     if global.output == Output::Json {
-        print(escape::json_line(part.to_json()).as_bytes())?;
+        let mut json = part.to_json();
+        json["incomplete"] = incomplete.into();
+        print(escape::json_line(json).as_bytes())?;
         return Ok(Exit::Done);
     }
 
-    let mut scene = Scene::of(part);
+    let mut scene = Scene { incomplete, ..Scene::of(&part) };
     if args.svg.is_some() || args.mermaid {
-        note_missing(part);
+        note_missing(&part);
         let excess = scene.events.len().saturating_sub(PICTURE_EVENTS_MAX);
         if excess > 0 {
             print_note(format_args!("the picture shows the last {PICTURE_EVENTS_MAX} events; use a shorter --last"));
@@ -145,7 +169,7 @@ fn show(global: &Global, args: &TraceArgs, part: &Trace, title: &str, footer: Ve
     }
 
     if let Some(file) = &args.svg {
-        return write_picture(file, &svg::picture(&scene, title));
+        return write_picture(file, &svg::picture(&scene, &title));
     }
     if args.mermaid {
         print(mermaid::diagram(&scene).as_bytes())?;
@@ -163,11 +187,11 @@ fn show(global: &Global, args: &TraceArgs, part: &Trace, title: &str, footer: Ve
     Ok(Exit::Done)
 }
 
-fn title(args: &TraceArgs) -> String {
-    match &args.key {
-        Some(key) => format!("The last write of {}", quote(key.as_bytes())),
-        None => "Messages between the nodes".into(),
-    }
+fn footer(trace: &Trace, hidden: usize) -> Vec<String> {
+    let first_us = trace.messages.first().map_or(trace.from_us, |message| message.at_us().min(trace.from_us));
+    let mut lines = vec![format!("The trace reaches back {}.", time(trace.now_us - first_us))];
+    lines.extend(limits(trace, hidden));
+    lines
 }
 
 fn write_picture(file: &Path, picture: &str) -> CliResult {

@@ -26,6 +26,8 @@ pub(super) struct Scene {
     pub(super) nodes: Vec<NodeId>,
     /// In order of time.
     pub(super) events: Vec<Event>,
+    /// A sentence that says what is missing from the picture. `None`: it is complete.
+    pub(super) incomplete: Option<String>,
 }
 
 /// Something on one lane, or between two.
@@ -114,7 +116,7 @@ impl Scene {
         }
 
         events.sort_by_key(|event| event.shown_us());
-        Scene { nodes, events }
+        Scene { nodes, events, incomplete: None }
     }
 
     /// Begin of the picture.

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use synod_gateway::monitor::event_log::PHASE_MESSAGES;
 use synod_gateway::trace::Trace;
 use synod_gateway::trace::joined::{Delivery, Message, Micros, Request, Stage, Sync};
+use synod_gateway::trace::report::is_read;
 use synod_paxos::NodeId;
 
 /// Messages that come all the time, whatever clients do.
@@ -34,14 +35,21 @@ pub(super) fn last(trace: &Trace, span_us: Micros, is_all: bool) -> (Trace, usiz
     (part, hidden)
 }
 
+/// Whether the nodes have forgotten events within `span_us` before the end of the trace.
+pub(super) fn lacks_events(trace: &Trace, span_us: Micros) -> bool {
+    let has_forgotten = trace.nodes.iter().any(|node| node.events_missed > 0);
+    has_forgotten && trace.now_us.saturating_sub(span_us) < trace.from_us
+}
+
 /// What belongs to the last write of a key or, if it was only read, to its last read. `None`: the trace has no request
 /// for it.
 pub(super) fn of_key(trace: &Trace, key: &[u8]) -> Option<Trace> {
     let requests = trace.requests.iter().rev();
     let mut requests = requests.filter(|request| request.key.as_deref() == Some(key));
-    let write = requests.clone().find(|request| accept_sent(request).is_some());
+    let write = requests.clone().find(|request| is_write(trace, request));
     let request = write.or_else(|| requests.next())?;
 
+    let is_write = write.is_some();
     let forwarded = forwarded(trace, request);
     let belongs = |message: &&Message| {
         let is_forward = message.request.is_some() && message.request == forwarded;
@@ -49,9 +57,10 @@ pub(super) fn of_key(trace: &Trace, key: &[u8]) -> Option<Trace> {
             return true;
         }
         // A write has a slot. A read has none, and waits for the messages that confirm the leader.
-        match accept_sent(request) {
-            Some(_) => is_about_slot(message, request),
-            None => is_one_of(&READ, message) && is_during(message, request),
+        if is_write {
+            is_about_slot(message, request)
+        } else {
+            is_one_of(&READ, message) && is_during(message, request)
         }
     };
 
@@ -94,19 +103,43 @@ fn is_one_of(kinds: &[&str], message: &Message) -> bool {
     kinds.contains(&&*message.kind)
 }
 
-fn accept_sent(request: &Request) -> Option<Micros> {
-    let mut steps = request.steps.iter();
-    steps.find(|step| step.what == Stage::AcceptSent).map(|step| step.at_us)
+/// Whether the request has taken a slot. A write that changes nothing may not, and then names an earlier slot. If the
+/// leader's times of the slot are forgotten, the operation's name has to tell.
+fn is_write(trace: &Trace, request: &Request) -> bool {
+    let is_remembered = trace.slots.iter().any(|view| Some(view.slot) == request.slot);
+    has_proposal(request) || (request.slot.is_some() && !is_remembered && !is_read(&request.op))
 }
 
-/// The number under which the node has forwarded the request: that of the first FORWARD after its arrival.
+/// Whether a node remembers that the request's slot was proposed after its arrival.
+fn has_proposal(request: &Request) -> bool {
+    request.steps.iter().any(|step| matches!(step.what, Stage::AcceptSent | Stage::AcceptReceived))
+}
+
+/// Whether the nodes have forgotten messages of the request that [`of_key`] has chosen.
+pub(super) fn lacks_messages(part: &Trace) -> bool {
+    let [request] = &part.requests[..] else { return false };
+    if part.nodes.len() == 1 || request.at_us >= part.from_us {
+        return false;
+    }
+    if !is_write(part, request) {
+        return true;
+    }
+
+    // A node forgets the events of writes in their order, so it is enough to look for the first ones.
+    let first = if request.forwarded_to.is_some() { "FORWARD" } else { "ACCEPT" };
+    let has = |kind: &str| part.messages.iter().any(|message| message.kind == kind);
+    let has_accept =
+        |voter: NodeId| part.messages.iter().any(|message| message.kind == "ACCEPT" && message.to == voter);
+    let mut votes = request.steps.iter().filter(|step| step.what == Stage::VoteReceived);
+    !(has(first) && has("ACCEPTED") && votes.all(|vote| has_accept(vote.node)))
+}
+
+/// The number under which the node has forwarded the request: that of the first FORWARD while the request was open.
 fn forwarded(trace: &Trace, request: &Request) -> Option<u64> {
     let leader = request.forwarded_to?;
     let mut messages = trace.messages.iter();
     let is_it = |message: &&Message| {
-        (message.from, message.to) == (request.node, leader)
-            && message.kind == "FORWARD"
-            && message.at_us() >= request.at_us
+        (message.from, message.to) == (request.node, leader) && message.kind == "FORWARD" && is_during(message, request)
     };
     messages.find(is_it)?.request
 }
@@ -116,12 +149,14 @@ fn is_between(message: &Message, request: &Request) -> bool {
     ends.contains(&Some(request.node)) && ends.contains(&request.forwarded_to)
 }
 
-/// An election is about all later slots, so only one that happened after the request belongs to it.
+/// An election is about all later slots, so only one that happened after the request belongs to it. The same goes for a
+/// slot that the request may not have taken itself.
 fn is_about_slot(message: &Message, request: &Request) -> bool {
     let slots = message.slot.map(|first| first..=message.last_slot.unwrap_or(first));
     let is_same = slots.zip(request.slot).is_some_and(|(slots, slot)| slots.contains(&slot));
-    let is_earlier_election = is_one_of(&ELECTION, message) && message.at_us() < request.at_us;
-    is_same && !is_earlier_election && !is_one_of(&READ, message)
+    let is_earlier = message.at_us() < request.at_us;
+    let is_unrelated = is_earlier && (is_one_of(&ELECTION, message) || !has_proposal(request));
+    is_same && !is_unrelated && !is_one_of(&READ, message)
 }
 
 fn is_during(message: &Message, request: &Request) -> bool {

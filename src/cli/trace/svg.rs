@@ -28,9 +28,10 @@ pub(super) fn picture(scene: &Scene, title: &str) -> String {
     let heights = heights(&scene.events);
     let bottom = heights.values().copied().fold(TOP, f64::max) + 30.0;
     let width = MARGIN + LANE_WIDTH * (scene.nodes.len() + 1) as f64;
+    let height = if scene.incomplete.is_some() { bottom + 30.0 } else { bottom };
 
     let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {bottom}\" role=\"img\">\n\
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" role=\"img\">\n\
          <title>{}</title>\n<style>{STYLE}</style>\n\
          <defs><marker id=\"head\" viewBox=\"0 0 8 8\" refX=\"8\" refY=\"4\" markerWidth=\"8\" markerHeight=\"8\" \
          orient=\"auto\"><path class=\"head\" d=\"M0 0 8 4 0 8z\"/></marker></defs>\n",
@@ -55,6 +56,10 @@ pub(super) fn picture(scene: &Scene, title: &str) -> String {
         let height = |at_us: Micros| heights.get(&at_us).copied().unwrap_or(TOP);
         let ms = (event.from_us - begin_us) as f64 / 1e3;
         svg += &draw(event, height(event.from_us), height(event.to_us), ms);
+    }
+
+    if let Some(incomplete) = &scene.incomplete {
+        svg += &format!("<text x=\"4\" y=\"{:.0}\">{}</text>\n", bottom + 20.0, escape::xml(incomplete));
     }
     svg + "</svg>\n"
 }

@@ -98,6 +98,27 @@ fn a_write_whose_syncs_are_forgotten_gets_none_of_a_later_write() {
 }
 
 #[test]
+fn old_write_is_complete_while_its_messages_are_kept() {
+    let mut trace = trace();
+    trace.from_us = 8_000;
+    assert!(!select::lacks_messages(&select::of_key(&trace, KEY).unwrap()));
+
+    // After 1,000 slots, the nodes have forgotten the steps too.
+    trace.requests[0].steps.clear();
+    let part = select::of_key(&trace, KEY).unwrap();
+    assert_eq!(Vec::from_iter(part.messages.iter().map(|message| &*message.kind)), ["ACCEPT", "ACCEPT", "ACCEPTED"]);
+    assert!(!select::lacks_messages(&part));
+}
+
+#[test]
+fn old_write_without_its_first_message_is_incomplete() {
+    let mut trace = trace();
+    trace.from_us = 8_000;
+    trace.messages.retain(|message| message.kind != "ACCEPT");
+    assert!(select::lacks_messages(&select::of_key(&trace, KEY).unwrap()));
+}
+
+#[test]
 fn an_election_is_drawn_with_its_first_slot() {
     let mut trace = trace();
     let earlier = Message { ballot: Some(Ballot { round: 0, node: NodeId(3) }), ..message("PREPARE", [3, 2], 8, 100) };

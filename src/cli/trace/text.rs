@@ -31,6 +31,10 @@ pub(super) fn lines(scene: &Scene) -> Vec<String> {
         let label: String = event.label.chars().filter(|char| !char.is_control()).collect();
         lines.push(format!("{ms:>TIME_WIDTH$.3}  {}  {label}", row(event, lanes, width)));
     }
+
+    if let Some(incomplete) = &scene.incomplete {
+        lines.extend([String::new(), incomplete.clone()]);
+    }
     lines
 }
 
