@@ -297,14 +297,6 @@ mod slow {
 
     #[test]
     #[ignore = "make test-slow"]
-    fn duel_loses_no_increment() {
-        let script = format!("{ROOT}/workloads/duel.workload");
-        let ran = Place::new().cluster("3", &["--run", &script, "--check"]).run().shows(0, "linearizable");
-        assert!(ran.text().contains("ends the duel, backoff="), "{ran:?}");
-    }
-
-    #[test]
-    #[ignore = "make test-slow"]
     fn example_survives_outages() {
         let flags = ["--run", "workloads/outages.workload", "--exec", "python3 -B examples/transfers.py"];
         let ran = Place::new().cluster("3", &flags).current_dir(ROOT).env("PYTHONPATH", "clients/python/src").run();

@@ -114,23 +114,72 @@ fn assert_in_order(output: &str, parts: &[&str]) {
     }
 }
 
-#[track_caller]
-fn assert_isolated_write_fails(output: &str) {
-    assert!(output.contains("exit code 3\nOK ") || output.contains("exit code 4\nOK "), "{output}");
+/// Checks what the page says of each step. A step with commands must have a check.
+fn check(printed: &BTreeMap<&str, String>) {
+    for (heading, output) in printed {
+        match *heading {
+            "Write and read" => check_write_and_read(output),
+            "Trace a write" => check_trace(output),
+            "Kill the leader" => check_election(output),
+            "Fail an acceptor" => assert_in_order(output, &["OK ", "acceptor is failed", "remembers its promises"]),
+            "Partition a node" => check_partition(output),
+            _ => panic!("nothing checks the step {heading:?}, which printed:\n{output}"),
+        }
+    }
 }
 
-#[track_caller]
-fn assert_election_is_drawn(output: &str) {
-    assert_in_order(output, &["OK ", "PREPARE ", "PROMISE ", "ACCEPT ", "ACCEPTED ", " leader "]);
+/// The number of leaders and of followers in the table of `synod status`.
+fn roles(output: &str) -> [usize; 2] {
+    let column: Vec<&str> = output.lines().filter_map(|line| line.split_whitespace().nth(2)).collect();
+    ["leader", "follower"].map(|role| column.iter().filter(|word| **word == role).count())
+}
+
+fn check_write_and_read(output: &str) {
+    let lines: Vec<&str> = output.lines().collect();
+    assert_eq!(lines[..3], ["OK 1", "blue", "OK 2"], "{output}");
+    assert!(["blue", "green"].contains(&lines[3]), "a stale read has one of the values:\n{output}");
+    assert_eq!(roles(output), [1, 4], "{output}");
+}
+
+fn check_trace(output: &str) {
+    let (before, _) = output.split_once("done after").unwrap_or_else(|| panic!("no reply is drawn:\n{output}"));
+    assert_in_order(before, &["OK ", "put \"color\"", "ACCEPT ", "synced in", "ACCEPTED "]);
+    assert_eq!(output.matches("ACCEPT ").count(), 4, "the leader asks all other nodes:\n{output}");
+    assert!(before.matches("ACCEPTED ").count() >= 2, "the reply waits for three of five nodes:\n{output}");
+}
+
+fn check_election(output: &str) {
+    assert_in_order(output, &["OK ", "PREPARE ", "PROMISE ", "ACCEPT ", "ACCEPTED "]);
+    assert!(output.matches("PROMISE ").count() >= 2, "the candidate and two others are a majority:\n{output}");
+    assert_eq!(roles(output), [1, 3], "one node is dead:\n{output}");
+
     let trace = output.lines().skip(1).take_while(|line| !line.starts_with("id "));
     assert!(trace.count() <= 20, "{output}");
 }
 
+fn check_partition(output: &str) {
+    let failure = ["exit code 3\nOK ", "exit code 4\nOK "].into_iter().find(|failure| output.contains(failure));
+    let failure = failure.unwrap_or_else(|| panic!("only the write at the isolated node fails:\n{output}"));
+    assert_in_order(output, &[failure, "value \"orange\"", "value \"white\""]);
+}
+
+/// Runs the page's indented command that has `word`, from the project directory.
+fn run_indented(word: &str) -> run::Ran {
+    let line = PAGE.lines().find(|line| line.starts_with("    synod ") && line.contains(word));
+    let words = line.expect("the page has the command").split_whitespace();
+    run::synod(words.skip(1)).current_dir(env!("CARGO_MANIFEST_DIR")).run()
+}
+
 #[test]
 fn the_tour_works_when_pasted() {
-    let printed = play(Duration::ZERO, &["--request-timeout", "1s"]);
-    assert_election_is_drawn(&printed["Kill the leader"]);
-    assert_isolated_write_fails(&printed["Partition a node"]);
+    check(&play(Duration::ZERO, &["--request-timeout", "1s"]));
+}
+
+#[test]
+fn lesson_shows_each_message_of_the_duel() {
+    let command = PAGE.split('`').find(|code| code.starts_with("synod lesson ")).expect("the page names a lesson");
+    let ran = run::synod(command.split(' ').skip(1)).run().ok();
+    assert_in_order(&ran.stdout, &["PREPARE ballot=1.", "PROMISE ballot=1.", "PREPARE ballot=2.", "PREPARE ballot=3."]);
 }
 
 mod slow {
@@ -142,22 +191,22 @@ mod slow {
     #[test]
     #[ignore = "make test-slow"]
     fn acceptors_fail_at_random() {
-        let line = PAGE.lines().find(|line| line.contains("--acceptor-failures")).expect("the page has the command");
-        let ran = run::synod(line.split_whitespace().skip(1)).current_dir(env!("CARGO_MANIFEST_DIR")).run();
-        ran.shows(0, "linearizable").reports(0, "acceptor failed");
+        let ran = run_indented("--acceptor-failures").ok();
+        assert_in_order(&ran.stderr, &["acceptor failed", "acceptor restarted", "acceptor failed"]);
+        assert!(ran.stderr.lines().last().is_some_and(|line| line.starts_with("linearizable")), "{ran:?}");
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
+    fn proposers_duel() {
+        let ran = run_indented("duel.workload").ok();
+        assert_in_order(&ran.stderr, &["fault duel", "ballot=", "ballot=", "ballot=", "ends the duel, backoff="]);
+        assert!(ran.stderr.lines().last().is_some_and(|line| line.starts_with("linearizable")), "{ran:?}");
     }
 
     #[test]
     #[ignore = "pauses before each command: make test-slow"]
     fn the_tour_works_when_typed() {
-        let printed = play(TYPING, &[]);
-        assert_in_order(&printed["Write and read"], &["OK", "blue", "green", " leader "]);
-        assert_in_order(&printed["Trace a write"], &[" ACCEPT ballot=", " ACCEPTED ballot="]);
-        assert_election_is_drawn(&printed["Kill the leader"]);
-        assert_in_order(&printed["Fail an acceptor"], &["OK ", "acceptor is failed", "remembers its promises"]);
-        let partition = &printed["Partition a node"];
-        assert_isolated_write_fails(partition);
-        assert_in_order(partition, &["exit code", "orange", " leader "]);
-        assert_eq!(partition.matches(" follower ").count(), 4, "{partition}");
+        check(&play(TYPING, &[]));
     }
 }
