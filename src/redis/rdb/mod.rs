@@ -25,12 +25,19 @@ static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS)
 
 /// The first version of the format that only Valkey writes.
 const VALKEY_VERSION: u16 = 80;
+/// Valkey's tag for a hash with field TTLs. Redis has used it only in the release candidates of 7.4, with this version.
+const VALKEY_EXPIRING_HASH: u8 = 22;
+const REDIS_7_4_VERSION: u16 = 12;
 
 /// The type and value in a reply of DUMP. `None`: its checksum is wrong.
 pub(crate) fn verified(payload: &[u8], steps_max: u64) -> Option<Source<&[u8]>> {
     let (summed, checksum) = payload.split_last_chunk()?;
     let (value, version) = summed.split_last_chunk()?;
+    let version = u16::from_le_bytes(*version);
+
+    // RedisShake marks every payload as version 6, so a low version does not rule out Valkey.
+    let is_hash_of_valkey = value.first() == Some(&VALKEY_EXPIRING_HASH) && version != REDIS_7_4_VERSION;
     let mut source = Source::new(value, steps_max);
-    source.set_valkey(u16::from_le_bytes(*version) >= VALKEY_VERSION);
+    source.set_valkey(version >= VALKEY_VERSION || is_hash_of_valkey);
     (CHECKSUM.checksum(summed) == u64::from_le_bytes(*checksum)).then_some(source)
 }

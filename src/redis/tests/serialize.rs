@@ -11,7 +11,11 @@ fn restore(store: &mut Store, head: &str, payload: &Bytes, options: &[&str]) -> 
 
 /// A payload with this type and value, and a correct checksum.
 fn sealed(value: &[u8]) -> Bytes {
-    let summed = [value, b"\x0a\0"].concat();
+    sealed_as(10, value)
+}
+
+fn sealed_as(version: u16, value: &[u8]) -> Bytes {
+    let summed = [value, &version.to_le_bytes()].concat();
     let checksum = crc::Crc::<u64>::new(&crc::CRC_64_REDIS).checksum(&summed);
     [&summed[..], &checksum.to_le_bytes()].concat().into()
 }
@@ -100,6 +104,20 @@ fn a_hash_that_carries_its_template_is_refused_with_the_cause() {
     for tag in [29, 31] {
         let reply = restore(&mut Store::default(), "RESTORE k 0", &sealed(&[tag, 0]), &[]);
         assert!(reply.starts_with("-ERR nothing was done: the hash carries its own template"), "{reply}");
+    }
+}
+
+/// Valkey 9 writes version 80, RedisShake marks that as version 6, and the release candidates of Redis 7.4 write version 12.
+#[test]
+fn hash_with_tag_22_is_read_in_the_layout_of_its_writer() {
+    let date_ms: u64 = 2_000_000_000_000;
+    let of_valkey =
+        [&b"\x16\x02\x01a\x011"[..], &(-1_i64).to_le_bytes(), b"\x01b\x012", &date_ms.to_le_bytes()].concat();
+    let of_redis = [&b"\x16\x02\x00\x01a\x011\x81"[..], &date_ms.to_be_bytes(), b"\x01b\x012"].concat();
+    let (mut store, _) = samples();
+    for (version, value) in [(80, &of_valkey), (6, &of_valkey), (12, &of_redis)] {
+        assert_eq!(restore(&mut store, "RESTORE k 0", &sealed_as(version, value), &["REPLACE"]), "+OK", "{version}");
+        assert_eq!(store.ask("HPEXPIRETIME k FIELDS 2 a b"), format!("*[:-1 :{date_ms} ]"), "{version}");
     }
 }
 
