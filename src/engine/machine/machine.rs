@@ -292,6 +292,7 @@ impl Machine {
             self.consensus.replica.deadline(),
             self.clients.deadline(),
             self.batcher.next_batch_at(&self.clients),
+            self.consensus.time.next_expiry_entries_at(),
             self.watches.deadline(),
             self.reports.deadline(),
             self.consensus.identity.members.deadline(),
@@ -304,6 +305,7 @@ impl Machine {
     pub fn timers(&self) -> Vec<(&'static str, Time)> {
         let mut timers = self.replica().timers();
         timers.extend(self.consensus.time.idle_entry_at(&self.state).map(|due| ("idle_entry", due)));
+        timers.extend(self.consensus.time.next_expiry_entries_at().map(|due| ("expiry_entries", due)));
         timers.extend(self.batcher.next_batch_at(&self.clients).map(|due| ("next_batch", due)));
         timers.extend(self.clients.deadline().map(|due| ("request_deadlines", due)));
         timers.extend(self.reports.deadline().map(|due| ("progress", due)));

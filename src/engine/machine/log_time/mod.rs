@@ -6,8 +6,8 @@
 //!   it has applied this barrier it serves no read and stamps no entry, because an older entry could still take that slot.
 //! * `count-downtime`: After its barrier, a leader adds to its clock the time that has certainly passed since the last
 //!   stamped entry. A single voter does not while a lock may be held: it has no second wall clock.
-//! * `expire-without-writes`: While keys are due, the leader keeps enough entries open to remove them. If writers outrun
-//!   that, it opens more, and these take the writers' slots. The same holds for leases and client records.
+//! * `expire-without-writes`: While keys are due, the leader keeps some entries open to remove them (`expiry_window`). If
+//!   writers outrun that, it opens more, and these take the writers' slots. The same holds for leases and client records.
 //! * `forward-is-recent`: A leader takes a forwarded write only if the forwarder had a recent heartbeat of this ballot.
 //! * `reads-wait-for-old-writes`: A read waits for the writes that have been open for an election timeout.
 //! * `unit-times-increase`: Each unit that may write sees a later Unix time than those before it. None is beyond the latest
@@ -20,6 +20,7 @@
 //! (`clients::reads`).
 
 mod clock;
+mod expiry_window;
 mod rounds;
 mod wall_clocks;
 
@@ -28,6 +29,7 @@ use crate::backlog::BacklogGrowth;
 use crate::kv::state::EXPIRED_KEYS_MAX;
 use crate::kv::{Stamp, State, UnitTimes};
 use clock::LogClock;
+use expiry_window::ExpiryWindow;
 use rounds::RecentRounds;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -42,8 +44,8 @@ use wall_clocks::{Dates, Reading, WallClocks};
 
 /// While anything can expire, an idle leader stamps a no-op at this interval.
 const IDLE_ENTRY_EVERY: Duration = Duration::from_secs(10);
-/// Limit for the due keys for which entries are open, unless their backlog grows. It bounds the work of a turn.
-const DUE_KEYS_MAX: usize = 32 * EXPIRED_KEYS_MAX as usize;
+/// Limit for the due keys for which entries are open, unless their backlog grows.
+const DUE_KEYS_MAX: usize = expiry_window::ENTRIES_MAX * EXPIRED_KEYS_MAX as usize;
 /// If no entry has been stamped for this long, a due field gets a no-op.
 const SWEEP_WAIT: Duration = Duration::from_millis(20);
 /// Free disk space that a no-op needs if requests wait for it, bytes. Other no-ops leave the reserve for votes alone.
@@ -103,6 +105,7 @@ struct Term {
     growth: BacklogGrowth,
     /// That growth plus the client records that are left over. The open entries must remove this many beside the due keys.
     arrears: usize,
+    expiry_window: ExpiryWindow,
     rounds: RecentRounds,
     wall_clocks: WallClocks,
     /// The earliest Unix time that the next unit may see, in microseconds.
@@ -155,6 +158,9 @@ impl Timekeeper {
         if self.turn.replace(TurnClocks { now, boottime, unix_ms }).is_none() {
             self.follow(state);
         }
+        if let Some(term) = &mut self.term {
+            term.expiry_window.on_turn(now);
+        }
     }
 
     /// The machine was suspended, and has measured that only roughly.
@@ -174,6 +180,7 @@ impl Timekeeper {
             let applied = term.open_writes.partition_point(|(open, _)| *open <= slot);
             term.open_writes.drain(..applied);
             term.measure_arrears(state);
+            term.expiry_window.on_applied();
         } else if is_stamped {
             self.follow(state);
         }
@@ -334,6 +341,11 @@ impl Timekeeper {
         (state.needs_time() && slot <= state.applied()).then(|| at + IDLE_ENTRY_EVERY)
     }
 
+    /// When a leader that waits for votes opens further entries for due keys.
+    pub(super) fn next_expiry_entries_at(&self) -> Option<Time> {
+        self.term.as_ref()?.expiry_window.deadline()
+    }
+
     /// Follows the replica's role, and takes a new leader through its barrier. Returns a note if downtime was counted.
     pub(super) fn pass_barrier(
         &mut self,
@@ -406,6 +418,7 @@ impl Timekeeper {
             open_writes: VecDeque::new(),
             growth: BacklogGrowth::default(),
             arrears: 0,
+            expiry_window: ExpiryWindow::default(),
             rounds: RecentRounds::new(self.slack),
             wall_clocks: WallClocks::new(self.slack),
             next_unix_us: 0,
@@ -414,6 +427,7 @@ impl Timekeeper {
         term.has_timeline = has_timeline;
         term.is_past_barrier = false;
         term.is_serving = false;
+        term.expiry_window.rest();
     }
 
     /// `count-downtime`. The last stamped entry was created before the date that the state has stored, and the current
@@ -447,7 +461,7 @@ impl Timekeeper {
     ) {
         self.announce_expiry(now, replica, state, out);
         if !state.needs_time() {
-            return;
+            return self.rest_expiry_window();
         }
 
         let keys_per_entry = EXPIRED_KEYS_MAX as usize;
@@ -457,14 +471,17 @@ impl Timekeeper {
         let lacks_sweep = state.next_field_expiry().is_some()
             && self.term.as_ref().is_some_and(|term| now >= term.last_stamped.1 + SWEEP_WAIT)
             && state.has_fields_due_by(clock);
-        let arrears = self.term.as_ref().map_or(0, |term| term.arrears);
-        let due = state.count_due(clock, DUE_KEYS_MAX) + arrears + usize::from(lacks_sweep);
+        // Open entries and the coming batch carry stamps too, so they count towards the wanted entries.
+        let open = (replica.first_open().0 - 1 - state.applied().0) as usize + usize::from(demand.has_writes);
+
+        let Some(term) = &mut self.term else { return };
+        let due_keys = state.count_due(clock, DUE_KEYS_MAX);
+        let window = term.expiry_window.size(now, due_keys.div_ceil(keys_per_entry), open);
+        let due = due_keys.min(window * keys_per_entry) + term.arrears + usize::from(lacks_sweep);
 
         let is_idle = self.idle_entry_at(state).is_some_and(|at| now >= at);
         // A leader confirms no reads while it has more than α open slots.
         let wanted = due.div_ceil(keys_per_entry).clamp(is_idle.into(), ALPHA as usize);
-        // Open entries and the coming batch carry stamps too, so they count towards the wanted entries.
-        let open = (replica.first_open().0 - 1 - state.applied().0) as usize + usize::from(demand.has_writes);
         // A no-op that requests wait for may use the disk's reserve for votes. Other no-ops leave it alone.
         let free_bytes = if demand.is_awaited && due > 0 {
             AWAITED_NOOP_BYTES
@@ -474,9 +491,15 @@ impl Timekeeper {
 
         for _ in open..wanted {
             if !replica.hears_quorum(now) || !replica.has_room_at_quorum(free_bytes) {
-                return;
+                return self.rest_expiry_window();
             }
             self.propose_noop(now, due > 0, replica, state, out);
+        }
+    }
+
+    fn rest_expiry_window(&mut self) {
+        if let Some(term) = &mut self.term {
+            term.expiry_window.rest();
         }
     }
 
