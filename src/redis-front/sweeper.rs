@@ -20,9 +20,9 @@ use synod_redis::sweep;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Limit for the parts of a sweep. They take about a second, which is as long as a write may be queued.
 const PARTS_MAX: usize = 128;
-/// The work that each element of growth adds to a sweep, in fields. A hash of one field has three elements and costs as
-/// much as four fields, so a lower value would not make up for the growth.
-const FIELDS_PER_ELEMENT: usize = 2;
+/// The work that each field of growth adds to a sweep, in fields. A hash of one field costs as much as four fields, so
+/// the value must be higher than that to make up for the growth.
+const WORK_PER_GROWN_FIELD: usize = 6;
 
 /// This node's sweeps.
 #[derive(Debug, Default)]
@@ -30,6 +30,7 @@ pub(crate) struct Sweeper {
     phase: Phase,
     /// Whether the last sweep had too few parts for all due fields.
     is_behind: bool,
+    /// The growth of the fields with a TTL. Other elements never need a sweep, so they must not hurry one.
     growth: BacklogGrowth,
 }
 
@@ -70,8 +71,8 @@ impl Sweeper {
 
     fn plan(&mut self, machine: &Machine, now: Time) {
         let state = machine.state();
-        let growth = self.growth.measure(state.stored_elements(), self.is_behind);
-        let count = PARTS_MAX.min(1 + (growth * FIELDS_PER_ELEMENT).div_ceil(sweep::PART_FIELDS_MAX));
+        let growth = self.growth.measure(state.expiring_fields(), self.is_behind);
+        let count = PARTS_MAX.min(1 + (growth * WORK_PER_GROWN_FIELD).div_ceil(sweep::PART_FIELDS_MAX));
 
         let mut parts = sweep::parts(state, machine.log_time(now));
         self.phase = Phase::Planned(parts.by_ref().take(count).collect());

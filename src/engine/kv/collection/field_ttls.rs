@@ -123,6 +123,12 @@ impl<'a> FieldTtls<'a> {
         Some(self.listed_at(self.0.rank(&BY_TIME))?.0)
     }
 
+    /// [`FieldTtls::first_deadline`] and [`FieldTtls::expiring_count`], for the cost of one of them.
+    pub(in crate::kv) fn first_deadline_and_count(self) -> Option<(LogTime, usize)> {
+        let first = self.0.rank(&BY_TIME);
+        Some((self.listed_at(first)?.0, self.0.len() - first))
+    }
+
     /// The earliest deadline after `now`.
     pub fn next_deadline(self, now: LogTime) -> Option<LogTime> {
         Some(self.listed_at(self.due_ranks(now).end)?.0)

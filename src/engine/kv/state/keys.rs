@@ -109,6 +109,11 @@ impl State {
         self.store.expiring_hashes().first().map(|(deadline, _)| *deadline)
     }
 
+    /// The number of stored hash fields with a TTL, including due ones.
+    pub fn expiring_fields(&self) -> usize {
+        self.store.expiring_fields()
+    }
+
     /// The hashes that have a due field at `now`, in the order of their earliest deadlines.
     pub fn due_hashes(&self, now: LogTime) -> impl Iterator<Item = (&[u8], FieldTtls<'_>)> {
         let due = self.store.expiring_hashes().iter().take_while(move |(deadline, _)| *deadline <= now);

@@ -20,6 +20,8 @@ pub(super) struct Totals {
     pub(super) cache: CacheUsage,
     /// The hashes with TTLs, by the earliest deadline of their fields.
     pub(super) expiring_hashes: BTreeSet<(LogTime, Key)>,
+    /// The fields with a TTL in those hashes.
+    pub(super) expiring_fields: usize,
 }
 
 impl Totals {
@@ -63,14 +65,17 @@ impl Totals {
 
     #[cold]
     fn list(&mut self, stored: &Stored, ttls: FieldTtls<'_>) {
-        self.expiring_hashes.extend(ttls.first_deadline().map(|deadline| (deadline, stored.to_key())));
+        let Some((deadline, fields)) = ttls.first_deadline_and_count() else { return };
+        self.expiring_hashes.insert((deadline, stored.to_key()));
+        self.expiring_fields += fields;
     }
 
     #[cold]
     fn unlist(&mut self, stored: &Stored, ttls: FieldTtls<'_>) {
-        let Some(deadline) = ttls.first_deadline() else { return };
+        let Some((deadline, fields)) = ttls.first_deadline_and_count() else { return };
         let was_listed = self.expiring_hashes.remove(&(deadline, stored.to_key()));
         assert!(was_listed, "totals-match-contents: a hash that expires from {} on is not listed", deadline.0);
+        self.expiring_fields -= fields;
     }
 
     fn database_of(&mut self, key: &[u8]) -> Option<&mut KeyCount> {
