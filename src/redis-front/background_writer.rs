@@ -1,13 +1,14 @@
 //! A session without a socket, which makes the writes of [`deliveries`] and the [sweeps](crate::sweeper). They are all
 //! safe to repeat.
 
+use crate::client_group::ClientGroup;
 use crate::deliveries;
 use crate::port::RedisFront;
 use bytes::Bytes;
 use std::time::Duration;
 use synod_gateway::Node;
 use synod_gateway::config::QueuePrefix;
-use synod_gateway::front::{Client, Context, Cost, LocalClient, LocalStep, Pressure, ProtocolSession, Step, Task};
+use synod_gateway::front::{Client, Context, Cost, Pressure, ProtocolSession, Step};
 use synod_paxos::time::Time;
 use synod_proto::kv::{Answer, Done, Op};
 use synod_proto::wire::message::ErrorCode;
@@ -21,59 +22,35 @@ use synod_redis::{database, receipts};
 const WRITES_MAX: usize = 1_024;
 /// The pause after a request has failed.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// Each client numbers its own requests, so the session puts the client's index into an id's bits from this one on.
-const INDEX_SHIFT: u32 = 48;
 
 /// The front's own session. It gets a notice in each turn in which writes are due.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct BackgroundWriter {
     /// One client for each part of a sweep. The first one also writes the receipts.
-    clients: Vec<LocalClient>,
+    clients: ClientGroup,
     retry_at: Time,
     /// Whether the open requests, or else the last ones, are a sweep.
     is_sweep: bool,
 }
 
 impl BackgroundWriter {
-    fn is_busy(&self) -> bool {
-        self.clients.iter().any(LocalClient::is_busy)
+    pub(crate) fn new() -> BackgroundWriter {
+        let clients = ClientGroup::new(Cost { has_memory: true, ..Cost::SMALL });
+        BackgroundWriter { clients, retry_at: Time::ZERO, is_sweep: false }
     }
 
-    /// Sends each program through a client of its own.
-    fn begin(&mut self, context: &mut Context<'_>, programs: Vec<Program>) {
-        let RedisFront { shared, cluster, .. } = context.front.downcast();
-        let timeout = shared.timeout();
-        let cluster = *cluster;
-        self.clients.resize_with(self.clients.len().max(programs.len()), LocalClient::default);
-
-        let mut steps = Vec::new();
-        for (client, program) in self.clients.iter_mut().zip(programs) {
-            let task = Task::Request(RequestOp::Write(Op::Program(program.encode())));
-            client.set_cluster(cluster);
-            steps.push(client.begin(context.clocks(), task, timeout, || context.shared.random_id()));
+    /// Goes on if the open requests have ended with these `outcomes`.
+    fn follow(&mut self, context: &mut Context<'_>, outcomes: Option<Vec<Outcome>>) {
+        let Some(outcomes) = outcomes else { return };
+        if self.is_sweep {
+            context.front.downcast::<RedisFront>().sweeper.end(outcomes.iter().all(is_committed), context.now);
+        } else if let [Outcome::Done(Served::Done(Done { answer: Answer::Program(reply), .. }))] = &outcomes[..] {
+            note_outcomes(context, reply);
+        } else {
+            self.retry_at = context.now + RETRY_AFTER;
+            return;
         }
-        for (index, next) in steps.into_iter().enumerate() {
-            self.follow(context, index, next);
-        }
-    }
-
-    /// Takes the next step of the client at `index`.
-    fn follow(&mut self, context: &mut Context<'_>, index: usize, next: LocalStep) {
-        match next {
-            LocalStep::Ask(id, request) => {
-                context.admit((index as u64) << INDEX_SHIFT | id, request, Cost { has_memory: true, ..Cost::SMALL });
-            }
-            LocalStep::Wait => {}
-            LocalStep::End(outcome) if self.is_sweep => {
-                context.front.downcast::<RedisFront>().sweeper.end_part(is_committed(&outcome), context.now);
-                self.on_notice(context);
-            }
-            LocalStep::End(Outcome::Done(Served::Done(Done { answer: Answer::Program(reply), .. }))) => {
-                note_outcomes(context, &reply);
-                self.on_notice(context);
-            }
-            LocalStep::End(_) => self.retry_at = context.now + RETRY_AFTER,
-        }
+        self.on_notice(context);
     }
 }
 
@@ -81,7 +58,7 @@ impl ProtocolSession for BackgroundWriter {
     /// Sends the next request if none is in flight: a sweep, or else a batch of the writes that confirm or return jobs.
     fn on_notice(&mut self, context: &mut Context<'_>) {
         let RedisFront { shared, sweeper, .. } = context.front.downcast();
-        if self.is_busy() {
+        if self.clients.is_busy() {
             return;
         }
 
@@ -89,7 +66,7 @@ impl ProtocolSession for BackgroundWriter {
         // Sweeps and receipts alternate, so that neither can starve the other.
         let sweep = if self.is_sweep && has_receipts { None } else { sweeper.begin() };
         self.is_sweep = sweep.is_some();
-        let programs = match sweep {
+        let programs: Vec<Program> = match sweep {
             Some(parts) => parts.into_iter().map(|units| Program { units, ..Program::default() }).collect(),
             None if has_receipts => {
                 let units = Vec::from_iter(shared.deliveries.writes.iter().take(WRITES_MAX).cloned());
@@ -100,29 +77,25 @@ impl ProtocolSession for BackgroundWriter {
             }
             None => return,
         };
-        self.begin(context, programs);
+
+        let timeout = shared.timeout();
+        let ops = programs.iter().map(|program| RequestOp::Write(Op::Program(program.encode())));
+        let outcomes = self.clients.begin(context, ops.collect(), timeout);
+        self.follow(context, outcomes);
     }
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
-        let index = (request >> INDEX_SHIFT) as usize;
-        let Some(client) = self.clients.get_mut(index) else { return };
-        let next = client.on_reply(context.clocks(), request % (1 << INDEX_SHIFT), reply);
-        self.follow(context, index, next);
+        let outcomes = self.clients.on_reply(context, request, reply);
+        self.follow(context, outcomes);
     }
 
     fn deadline(&self) -> Option<Time> {
-        self.clients.iter().filter_map(LocalClient::deadline).min()
+        self.clients.deadline()
     }
 
     fn on_deadline(&mut self, context: &mut Context<'_>, _: &Node<'_>) {
-        for index in 0..self.clients.len() {
-            let client = &mut self.clients[index];
-            if client.deadline().is_some_and(|deadline| deadline <= context.now) {
-                client.set_cluster(context.front.downcast::<RedisFront>().cluster);
-                let next = client.on_deadline(context.clocks());
-                self.follow(context, index, next);
-            }
-        }
+        let outcomes = self.clients.on_deadline(context, Duration::ZERO);
+        self.follow(context, outcomes);
     }
 
     fn on_input(&mut self, _: &mut Context<'_>, _: &Node<'_>) -> Step {
@@ -134,7 +107,7 @@ impl ProtocolSession for BackgroundWriter {
     }
 
     fn is_waiting(&self, _: &Client) -> bool {
-        self.is_busy()
+        self.clients.is_busy()
     }
 
     fn refusal(&self, _: ErrorCode, _: &str) -> Bytes {

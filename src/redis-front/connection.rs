@@ -1,6 +1,7 @@
 //! Connections of the Redis and Sentinel ports. [`crate::session`] understands the commands, and a [`LocalClient`] runs
-//! the requests that they lead to, one at a time.
+//! the requests that they lead to, one at a time. Only a flush has several requests in flight.
 
+use crate::client_group::{ClientGroup, close_client};
 use crate::count_exchange::Exchange;
 use crate::deliveries::Receipt;
 use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE};
@@ -24,13 +25,15 @@ use synod_gateway::limits::{FRAME_TIMEOUT, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX};
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Reply, Request};
+use synod_proto::wire::{Outcome, Reply, Request, RequestOp};
 
 /// A connection of the Redis port.
 #[derive(Debug)]
 pub(crate) struct RedisSession {
     commands: CommandProcessor,
     cluster: LocalClient,
+    /// Takes the place of `cluster` for a round of a flush that has several requests. `None`: there has been no such round.
+    flushers: Option<Box<ClientGroup>>,
     /// When input last arrived, or a wait ended.
     active_at: Time,
     /// How long the commands in progress have waited to be read.
@@ -57,6 +60,7 @@ impl RedisSession {
         RedisSession {
             commands: CommandProcessor::of(profile),
             cluster: LocalClient::default(),
+            flushers: None,
             active_at: now,
             waited: Duration::ZERO,
             reserved_bytes: None,
@@ -91,6 +95,11 @@ impl RedisSession {
 
             if self.commands.is_flushing() {
                 audit_deletion(context, &op);
+                let further = self.commands.further_ops();
+                if !further.is_empty() {
+                    ask = self.begin_round(context, op, further, timeout);
+                    continue;
+                }
             }
 
             self.half_time = context.now + timeout / 2;
@@ -109,10 +118,7 @@ impl RedisSession {
                 self.reserved_bytes = None;
                 context.release(self.cluster.release(Occasion::Answered));
 
-                // After an outage, a refusal says LOADING instead of TRYAGAIN (`hiccup-ends-no-worker`). A stall of
-                // less than half the timeout does not count as one, because it has left the request most of its time.
-                let has_stalled = context.stall() >= front(context).shared.timeout() / 2;
-                self.commands.set_outage(has_stalled || self.cluster.has_lost_leader());
+                self.commands.set_outage(has_stalled(context) || self.cluster.has_lost_leader());
 
                 let ask = run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
                 if let Some(receipt) = self.commands.delivered.take() {
@@ -122,6 +128,39 @@ impl RedisSession {
             }
         }
         None
+    }
+
+    /// Sends the requests of a flush's round together.
+    #[cold]
+    fn begin_round(
+        &mut self,
+        context: &mut Context<'_>,
+        first: RequestOp,
+        further: Vec<RequestOp>,
+        timeout: Duration,
+    ) -> Option<Ask> {
+        let mut ops = vec![first];
+        for op in further {
+            audit_deletion(context, &op);
+            ops.push(op);
+        }
+
+        let flushers = self.flushers.get_or_insert_with(|| Box::new(ClientGroup::new(Cost::SMALL)));
+        let outcomes = flushers.begin(context, ops, timeout)?;
+        self.end_round(context, outcomes)
+    }
+
+    /// All requests of such a round have ended. Returns the session's next request.
+    #[cold]
+    fn end_round(&mut self, context: &mut Context<'_>, outcomes: Vec<Outcome>) -> Option<Ask> {
+        let mut has_lost_leader = false;
+        for client in self.flushers.as_mut()?.used_clients() {
+            context.release(client.release(Occasion::Answered));
+            has_lost_leader |= client.has_lost_leader();
+        }
+
+        self.commands.set_outage(has_stalled(context) || has_lost_leader);
+        run(context, |_, _, inner| self.commands.on_outcomes(outcomes, inner))
     }
 
     /// A job was written to the output. If the client has already gone, nothing confirms its receipt.
@@ -171,6 +210,9 @@ impl RedisSession {
     fn stop_if_given_up(&mut self, client: &Client) {
         if client.hung_up_after >= Some(self.default_end) {
             self.cluster.stop_attempts();
+            for client in self.flushers.iter_mut().flat_map(|flushers| flushers.used_clients()) {
+                client.stop_attempts();
+            }
         }
     }
 
@@ -274,6 +316,13 @@ impl ProtocolSession for RedisSession {
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
         self.stop_if_given_up(context.client);
+        if ClientGroup::has_sent(request) {
+            return self.wake(context, |session, context| {
+                let outcomes = session.flushers.as_mut()?.on_reply(context, request, reply)?;
+                session.end_round(context, outcomes)
+            });
+        }
+
         let next = self.cluster.on_reply(context.clocks(), request, reply);
         self.wake(context, |session, context| session.follow(context, next));
     }
@@ -315,6 +364,7 @@ impl ProtocolSession for RedisSession {
 
     fn deadline(&self) -> Option<Time> {
         let of_command = self.cluster.deadline().or(self.commands.timeout());
+        let of_command = of_command.or_else(|| self.flushers.as_ref()?.deadline());
         earliest([of_command, self.space_deadline(), self.silence_deadline(), self.commands.dismissal_deadline()])
     }
 
@@ -338,15 +388,21 @@ impl ProtocolSession for RedisSession {
 
         context.front.downcast::<RedisFront>().observe(context.shared, node.machine, context.now);
         self.wake(context, |session, context| {
+            session.stop_if_given_up(context.client);
+            // If this node has stalled, a write in doubt gets the lost time back, to find out whether it has run.
+            let stall = context.stall().min(front(context).shared.timeout());
+
+            if let Some(flushers) = session.flushers.as_mut().filter(|flushers| flushers.is_busy()) {
+                let outcomes = flushers.on_deadline(context, stall)?;
+                return session.end_round(context, outcomes);
+            }
             if !session.cluster.is_busy() {
                 // No request is in flight, so the deadline is the timeout of a blocked command.
                 return run(context, |_, _, inner| session.commands.on_timeout(inner));
             }
 
             session.cluster.set_cluster(front(context).cluster);
-            session.stop_if_given_up(context.client);
-            // If this node has stalled, a write in doubt gets the lost time back, to find out whether it has run.
-            session.cluster.settle_late(context.clocks(), context.stall().min(front(context).shared.timeout()));
+            session.cluster.settle_late(context.clocks(), stall);
 
             let next = if session.space_deadline().is_some_and(|deadline| deadline <= context.now) {
                 session.cluster.give_up()?
@@ -365,9 +421,9 @@ impl ProtocolSession for RedisSession {
             deliveries.on_close(context.client.id, context.now);
         }
         self.commands.close(&mut front(context).shared);
-        context.release(self.cluster.release(Occasion::ConnectionCloses));
-        if let Some((id, request)) = self.cluster.close(context.shared.config.request_timeout) {
-            context.admit(id, request, Cost::SMALL);
+        close_client(&mut self.cluster, context, 0);
+        if let Some(flushers) = &mut self.flushers {
+            flushers.close(context);
         }
     }
 
@@ -477,6 +533,13 @@ fn complete(
         Err(reason) => is_missed(id, &reason).then(|| questions::silence(id)),
     }));
     completed
+}
+
+/// After an outage, a refusal says LOADING instead of TRYAGAIN (`hiccup-ends-no-worker`). A stall of less than half the
+/// timeout does not count as one, because it has left the request most of its time.
+#[inline]
+fn has_stalled(context: &mut Context<'_>) -> bool {
+    context.stall() >= front(context).shared.timeout() / 2
 }
 
 /// Redis clients write a whole pipeline before they read a reply, so unsent output pauses them only at the memory limit.

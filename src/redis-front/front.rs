@@ -98,7 +98,7 @@ impl Front for RedisFront {
     }
 
     fn own_session(&self) -> Option<Box<dyn ProtocolSession>> {
-        Some(Box::new(BackgroundWriter::default()))
+        Some(Box::new(BackgroundWriter::new()))
     }
 
     fn on_event(&mut self, event: Event<'_>) {

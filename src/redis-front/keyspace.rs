@@ -3,23 +3,25 @@
 //! Not here: the same commands in transactions and scripts (`synod_redis`), and what a cursor of SCAN is
 //! ([`synod_redis::key_cursors`]).
 
+mod flush;
+
 use super::error::Error;
 use super::glob;
 use super::resp::reply::{OK, Reply};
 use super::run::{RedisCommand, Route};
 use bytes::{Buf, Bytes};
 use fastrand::Rng;
-use synod_client::tasks::Task as _;
-use synod_client::tasks::removal::Removal;
+use flush::Flush;
+use std::time::Duration;
 use synod_gateway::access::Right;
+use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::{PAGE_KEYS_MAX, end_of_prefix, next_key};
-use synod_proto::kv::{Answer, Done, Op, Page, Query, Range, RangeContent};
-use synod_proto::wire::{RequestOp, Served};
+use synod_proto::kv::{Answer, Done, Page, Query, Range, RangeContent};
+use synod_proto::wire::RequestOp;
 use synod_redis::key_cursors::{Cursor, KeyCursors, Resume};
 use synod_redis::program::{Body, Outcome, Program, RedisUnit};
 use synod_redis::spec::is;
-use synod_redis::tracking::FLUSHED;
 use synod_redis::{ScanOptions, check_flush, database};
 
 /// Maximum bytes of keys in the reply to KEYS.
@@ -49,12 +51,7 @@ enum Kind {
         seen: u64,
         chosen: Option<Bytes>,
     },
-    Flush {
-        ranges: Ranges,
-        current: Option<Removal>,
-        /// Whether the flush must still be announced to tracking clients. That is done by the command's last request.
-        must_announce: bool,
-    },
+    Flush(Flush),
 }
 
 /// The keys of a database that may match a pattern, and have not been read yet.
@@ -63,14 +60,6 @@ struct Pages {
     db: u8,
     /// `None`: all were read.
     range: Option<Range>,
-}
-
-/// The key ranges of a database on which work has not begun yet.
-#[derive(Debug)]
-enum Ranges {
-    /// Database 0 is one range if the others are empty, which the next request finds out.
-    Unknown,
-    Known(Vec<Range>),
 }
 
 #[derive(Debug)]
@@ -135,15 +124,7 @@ impl Task {
     /// strings. `seed` drives the choice of RANDOMKEY, and tells one SCAN from another.
     pub fn new(command: &RedisCommand, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Result<Task, Error> {
         let args = &command.words[1..];
-        // The ranges that a flush deletes. Those of database 0 depend on whether other databases have keys, which the
-        // first request finds out.
-        let ranges = match db {
-            _ if command.spec.name == "flushall" => Ranges::Known(vec![Range::default()]),
-            0 => Ranges::Unknown,
-            _ => Ranges::Known(vec![Range::of_prefix(database::prefix(db))]),
-        };
-
-        let mut task = Task(match command.spec.name {
+        Ok(Task(match command.spec.name {
             "scan" => Kind::Scan(Scan::new(ScanOptions::parse(args)?, db, has_types, cursors, seed)),
             "keys" => {
                 Kind::Keys { pages: Pages::new(db, &args[0]), pattern: args[0].clone(), keys: Vec::new(), bytes: 0 }
@@ -153,14 +134,11 @@ impl Task {
                 let is_count = name == "dbsize";
                 Kind::Walk { pages, is_count, rng: Rng::with_seed(seed), seen: 0, chosen: None }
             }
-            _ => {
+            name => {
                 check_flush(args)?;
-                Kind::Flush { ranges, current: None, must_announce: has_types }
+                Kind::Flush(Flush::new((name == "flushdb").then_some(db), has_types))
             }
-        });
-
-        task.begin_next_range();
-        Ok(task)
+        }))
     }
 
     /// The next request; `None`: the command has its reply.
@@ -169,21 +147,12 @@ impl Task {
             Kind::Scan(scan) => scan.next_op(),
             Kind::Keys { bytes, .. } if *bytes > KEYS_BYTES_MAX => None,
             Kind::Keys { pages, .. } | Kind::Walk { pages, .. } => pages.next_op(0),
-            Kind::Flush { ranges: Ranges::Unknown, .. } => {
-                let content = RangeContent::Count;
-                Some(RequestOp::Query(Query::Range(Range { content, limit: 1, ..other_databases() })))
-            }
-            Kind::Flush { .. } if self.is_announcing() => {
-                let body = Body::Transaction { watched: Vec::new(), commands: vec![vec![FLUSHED.name.into()]] };
-                let program = Program { units: vec![RedisUnit { db: 0, body }], ..Program::default() };
-                Some(RequestOp::Write(Op::Program(program.encode())))
-            }
-            Kind::Flush { current, .. } => current.as_ref()?.next_op(),
+            Kind::Flush(flush) => flush.request(0),
         }
     }
 
     /// Handles the answer to the last request.
-    pub fn receive(&mut self, mut done: Done) -> Result<(), Unexpected> {
+    pub fn receive(&mut self, done: Done) -> Result<(), Unexpected> {
         match &mut self.0 {
             Kind::Scan(scan) => scan.receive(done)?,
             Kind::Keys { pages, pattern, keys, bytes } => {
@@ -204,56 +173,48 @@ impl Task {
                     }
                 }
             }
-            Kind::Flush { current: Some(removal), .. } => {
-                // The function libraries are stored as a key, but a flush keeps them.
-                if let Answer::Page(page) = &mut done.answer {
-                    page.entries.retain(|entry| entry.key != database::LIBRARIES);
-                }
-                removal.receive(Served::Done(done)).map_err(|_| Unexpected)?;
-            }
-            // No range is being removed any more, so this answers the last request, which announced the flush to
-            // tracking clients.
-            Kind::Flush { ranges: Ranges::Known(_), must_announce, .. } => *must_announce = false,
-            Kind::Flush { ranges, .. } => {
-                // This is the count of keys in the other databases. If they are empty, database 0 is the whole key
-                // space.
-                *ranges = Ranges::Known(if page_of(done)?.count == 0 {
-                    vec![Range::default()]
-                } else {
-                    first_database()
-                });
-            }
+            Kind::Flush(flush) => flush.receive(done)?,
         }
-
-        self.begin_next_range();
         Ok(())
     }
 
-    fn begin_next_range(&mut self) {
-        if matches!(self.0, Kind::Flush { .. })
-            && self.next_op().is_none()
-            && let Kind::Flush { ranges: Ranges::Known(ranges), current, .. } = &mut self.0
-        {
-            *current = ranges.pop().map(Removal::new);
+    /// The requests that may run together with [`Task::next_op`]. Their answers also go to [`Task::receive`].
+    pub(crate) fn further_ops(&self) -> Vec<RequestOp> {
+        let Kind::Flush(flush) = &self.0 else { return Vec::new() };
+        (1..).map_while(|index| flush.request(index)).collect()
+    }
+
+    /// The next requests are sent.
+    pub(crate) fn on_sent(&mut self, now: Time) {
+        if let Kind::Flush(flush) = &mut self.0 {
+            flush.begin_round(now);
+        }
+    }
+
+    /// Those requests have ended, and their answers follow.
+    pub(crate) fn on_ended(&mut self, now: Time, timeout: Duration) {
+        if let Kind::Flush(flush) = &mut self.0 {
+            flush.end_round(now, timeout);
         }
     }
 
     /// Whether all keys are deleted, so that the command has succeeded even if its last request fails.
     pub(crate) fn is_announcing(&self) -> bool {
-        matches!(&self.0, Kind::Flush { ranges: Ranges::Known(left), current: None, must_announce: true } if left.is_empty())
+        matches!(&self.0, Kind::Flush(flush) if flush.is_announcing())
     }
 
     /// Bytes of the keys in memory.
     pub fn held_bytes(&self) -> usize {
         match &self.0 {
             Kind::Keys { bytes, .. } => *bytes,
+            Kind::Flush(flush) => flush.held_bytes(),
             _ => 0,
         }
     }
 
     /// Whether keys may have been removed.
     pub fn has_changed_keys(&self) -> bool {
-        matches!(self.0, Kind::Flush { .. })
+        matches!(self.0, Kind::Flush(_))
     }
 
     /// The reply, after the last request.
@@ -269,7 +230,7 @@ impl Task {
             Kind::Keys { keys, .. } => bulks(keys),
             Kind::Walk { is_count: true, seen, .. } => Reply::count(seen as usize),
             Kind::Walk { chosen, .. } => Reply::optional(chosen),
-            Kind::Flush { .. } => OK,
+            Kind::Flush(_) => OK,
         }
     }
 }
@@ -418,27 +379,6 @@ fn keys_like(db: u8, pattern: &[u8]) -> Range {
     let mut prefix = [database::prefix(db), &glob::prefix(pattern)].concat();
     prefix.truncate(KEY_BYTES_MAX);
     Range { content: RangeContent::Keys, ..Range::of_prefix(prefix) }
-}
-
-/// The prefixes of databases 1 to 15, in the order of their keys.
-fn other_prefixes() -> Vec<&'static [u8]> {
-    let mut prefixes: Vec<&[u8]> = (1..database::COUNT).map(database::prefix).collect();
-    prefixes.sort_unstable();
-    prefixes
-}
-
-/// A range with all keys of databases 1 to 15, and hardly any of database 0.
-fn other_databases() -> Range {
-    let prefixes = other_prefixes();
-    Range { start: prefixes[0].into(), end: end_of_prefix(prefixes[prefixes.len() - 1]), ..Range::default() }
-}
-
-/// The ranges between the other databases.
-fn first_database() -> Vec<Range> {
-    let prefixes = other_prefixes();
-    let starts = [Bytes::new()].into_iter().chain(prefixes.iter().map(|prefix| end_of_prefix(prefix)));
-    let ends = prefixes.iter().map(|prefix| Bytes::from(*prefix)).chain([Bytes::new()]);
-    starts.zip(ends).map(|(start, end)| Range { start, end, ..Range::default() }).collect()
 }
 
 fn page_of(done: Done) -> Result<Page, Unexpected> {

@@ -4,7 +4,7 @@
 //! a reader who does not come for Redis can skip it.
 //!
 //! * [`resp`]: bytes to requests. [`command`]: the commands that concern a connection or a node.
-//! * `connection`: admission and retries for a connection of the Redis or the Sentinel port.
+//! * `connection`: admission and retries for a connection of the Redis or the Sentinel port. `client_group`: requests that run together.
 //! * [`session`]: one connection: its order, transactions, blocked command, subscriptions and settings.
 //! * [`run`]: data commands as requests to the cluster. [`keyspace`]: commands on all keys, page by page.
 //! * [`shared`]: what the connections of a node share: `waiters`, [`subscribers`], `trackers` and [`scripts`].
@@ -24,6 +24,7 @@
 mod background_writer;
 pub mod channels;
 mod claims;
+mod client_group;
 mod clients;
 pub mod command;
 mod connection;

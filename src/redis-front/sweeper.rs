@@ -40,10 +40,7 @@ enum Phase {
     Idle,
     /// These parts wait for the background writer.
     Planned(Vec<Vec<RedisUnit>>),
-    Open {
-        parts: usize,
-        has_failed: bool,
-    },
+    Open,
     PausedUntil(Time),
 }
 
@@ -83,17 +80,12 @@ impl Sweeper {
     pub(crate) fn begin(&mut self) -> Option<Vec<Vec<RedisUnit>>> {
         let Phase::Planned(parts) = &mut self.phase else { return None };
         let parts = std::mem::take(parts);
-        self.phase = Phase::Open { parts: parts.len(), has_failed: false };
+        self.phase = Phase::Open;
         Some(parts)
     }
 
-    /// One part has ended. The sweep ends with its last one.
-    pub(crate) fn end_part(&mut self, is_committed: bool, now: Time) {
-        let Phase::Open { parts, has_failed } = &mut self.phase else { return };
-        *parts -= 1;
-        *has_failed |= !is_committed;
-        if *parts == 0 {
-            self.phase = if *has_failed { Phase::PausedUntil(now + RETRY_AFTER) } else { Phase::Idle };
-        }
+    /// All parts of the open sweep have ended.
+    pub(crate) fn end(&mut self, is_committed: bool, now: Time) {
+        self.phase = if is_committed { Phase::Idle } else { Phase::PausedUntil(now + RETRY_AFTER) };
     }
 }
