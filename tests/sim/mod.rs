@@ -1,5 +1,6 @@
 //! Simulated clusters under all faults, with a few chosen seeds (`seeds`). `make sim` and `make soak` run fresh ones.
 
+mod bulk_removals;
 mod cache;
 mod catch_up;
 mod expiry;

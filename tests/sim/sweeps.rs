@@ -13,7 +13,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Nodes with the real limits. The checker is off, because it would run every command again.
-fn distant_nodes(count: usize) -> (Scenario, NodeId) {
+pub(super) fn near_nodes(count: usize) -> (Scenario, NodeId) {
     eprintln!("seed {SEED}");
     let mut cluster = Scenario::unchecked(count, SEED);
     cluster.set_segment_bytes(64 << 20);
@@ -24,6 +24,12 @@ fn distant_nodes(count: usize) -> (Scenario, NodeId) {
         cluster.lift_reply_limit(node);
     }
     cluster.run_for(2_000 * MS);
+    let leader = cluster.leader().expect("there is no fault");
+    (cluster, leader)
+}
+
+fn distant_nodes(count: usize) -> (Scenario, NodeId) {
+    let (mut cluster, _) = near_nodes(count);
     cluster.set_latency(ROUND_TRIP / 2, ROUND_TRIP / 2);
     cluster.run_for(1_000 * MS);
     let leader = cluster.leader().expect("there is no fault");
