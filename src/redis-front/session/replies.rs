@@ -30,6 +30,11 @@ pub(super) enum Pending {
     Publish(Topic),
     /// EXEC, with the source of each reply.
     Transaction(Vec<Slot>),
+    /// EXEC with a SELECT, which the connection has followed ahead of the outcome. It was in `previous_db` before.
+    Selecting {
+        slots: Vec<Slot>,
+        previous_db: u8,
+    },
     /// A unit that reports its keys. It has no slots if the client has sent one command.
     Observed {
         slots: Option<Vec<Slot>>,
@@ -115,6 +120,19 @@ impl Replies {
         } else {
             None
         }
+    }
+
+    /// The number of replies that are not written yet.
+    pub(super) fn pending(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// The `previous_db` of the first [`Pending::Selecting`], and the number of replies after that one.
+    pub(super) fn first_selecting(&self) -> Option<(u8, usize)> {
+        self.pending.iter().enumerate().find_map(|(index, pending)| match pending {
+            Pending::Selecting { previous_db, .. } => Some((*previous_db, self.pending.len() - index - 1)),
+            _ => None,
+        })
     }
 
     /// Keeps a place for the reply of a unit that has joined the batch.

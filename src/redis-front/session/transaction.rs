@@ -29,6 +29,17 @@ impl Slot {
     pub(super) fn is_local(&self) -> bool {
         matches!(self, Slot::Both(_) | Slot::Local(_))
     }
+
+    /// The database, if its command is a SELECT that runs in the unit.
+    pub(super) fn selected_db(&self) -> Option<u8> {
+        let Slot::Both(command) = self else { return None };
+        if let ConnectionCommand::Select(db) = **command { Some(db) } else { None }
+    }
+
+    /// Whether its command must run between the units before the transaction and those after it.
+    pub(super) fn ends_batch(&self) -> bool {
+        self.is_local() && self.selected_db().is_none()
+    }
 }
 
 /// The transaction of a connection. It is empty unless it is open.
@@ -42,7 +53,7 @@ pub(super) struct Transaction {
     bytes: usize,
     /// The database of the last SELECT among them.
     db: Option<u8>,
-    /// Whether one of the slots [is local](Slot::is_local).
+    /// Whether one of the slots [ends a batch](Slot::ends_batch).
     has_local_commands: bool,
     /// A command was refused, so EXEC will be, too.
     is_broken: bool,
@@ -158,7 +169,7 @@ impl Transaction {
     fn queue(&mut self, slot: Slot, command: Option<&CommandRef<'_>>, bytes: usize) -> Reply {
         if !self.is_broken {
             self.bytes += bytes;
-            self.has_local_commands |= slot.is_local();
+            self.has_local_commands |= slot.ends_batch();
             self.slots.push(slot);
             if let Some(command) = command {
                 self.commands.push(command);

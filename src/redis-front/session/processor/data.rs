@@ -12,6 +12,7 @@ use crate::session::replies::{Pending, published, receivers};
 use crate::session::transaction::Slot;
 use crate::session::{blocking, scripts};
 use bytes::Bytes;
+use synod_gateway::front::DropReason;
 use synod_proto::kv::Query;
 use synod_proto::wire::{Code, Outcome, RequestOp, Served};
 use synod_redis::encoded::{OutcomeRef, Strings};
@@ -148,14 +149,21 @@ impl CommandProcessor {
         None
     }
 
-    /// A transaction runs at once if it watches keys or concerns the connection.
+    /// A transaction runs at once if it watches keys, or concerns the connection by more than SELECT.
     fn add_transaction(
         &mut self,
         commands: Queued,
         slots: Vec<Slot>,
         context: &mut ProcessorContext<'_>,
     ) -> Option<Ask> {
-        let runs_now = !self.watches.keys().is_empty() || slots.iter().any(Slot::is_local);
+        let is_watching = !self.watches.keys().is_empty();
+        let has_local_commands = slots.iter().any(Slot::is_local);
+        if has_local_commands && !is_watching && !self.tracking.is_on() && !slots.iter().any(Slot::ends_batch) {
+            self.add_selecting(commands, slots);
+            return None;
+        }
+
+        let runs_now = is_watching || has_local_commands;
         let tracked = if self.tracking.is_on() { commands.to_commands() } else { Vec::new() };
         let (commands, pending) = if self.tracking.must_observe(&tracked, self.batch.is_empty(), context) {
             self.tracking.observe(commands, Some(slots))
@@ -166,6 +174,34 @@ impl CommandProcessor {
         self.batch.add_transaction(self.db, commands, self.watches.keys());
         self.replies.push(pending);
         if runs_now { self.begin_batch(context) } else { None }
+    }
+
+    /// Adds a transaction with a SELECT, which is how a replication stream changes the database before a transaction or
+    /// script. The connection follows it at once, so that later commands can join the batch.
+    #[cold]
+    fn add_selecting(&mut self, commands: Queued, mut slots: Vec<Slot>) {
+        let previous_db = self.db;
+        self.batch.add_transaction(previous_db, commands, &[]);
+
+        for slot in &mut slots {
+            if let Some(db) = slot.selected_db() {
+                self.db = db;
+                *slot = Slot::Data;
+            }
+        }
+        self.replies.push(Pending::Selecting { slots, previous_db });
+    }
+
+    /// Such a transaction has failed, and `later_replies` are due after its own. The commands that the client has sent
+    /// behind it were meant for the selected database, but those that it sends after the error are meant for the previous
+    /// one. The node cannot tell the two apart, so it ends a connection that has sent any.
+    #[cold]
+    fn take_back_select(&mut self, previous_db: u8, later_replies: usize) {
+        self.db = previous_db;
+        if later_replies > 0 || self.ahead.is_some() {
+            self.replies
+                .drop_client(DropReason::Unavailable, "a transaction with a SELECT has failed within a pipeline");
+        }
     }
 }
 
@@ -255,6 +291,9 @@ impl CommandProcessor {
     }
 
     fn abandon_batch(&mut self, failed: usize, error: Error, rest: Error, context: &mut ProcessorContext<'_>) {
+        if let Some((previous_db, later_replies)) = self.replies.first_selecting() {
+            self.take_back_select(previous_db, later_replies);
+        }
         self.replies.fail(failed, error, rest, context);
         self.batch.clear();
         self.blocking.end(context.shared);
@@ -294,9 +333,16 @@ impl CommandProcessor {
                 self.blocking.end(context.shared);
                 self.replies.write_ended(ended, context);
             }
-            (Pending::Transaction(slots), EndedRef::Program(OutcomeRef::Committed(replies))) => {
+            (
+                Pending::Transaction(slots) | Pending::Selecting { slots, .. },
+                EndedRef::Program(OutcomeRef::Committed(replies)),
+            ) => {
                 let reply = self.committed(slots, replies, context);
                 self.replies.write(&reply, context);
+            }
+            (Pending::Selecting { previous_db, .. }, ended) => {
+                self.take_back_select(previous_db, self.replies.pending());
+                self.replies.write_ended(ended, context);
             }
             (Pending::Observed { slots, is_cached }, EndedRef::Program(OutcomeRef::Committed(replies))) => {
                 let replies = Vec::from_iter(replies);

@@ -155,6 +155,8 @@ impl CommandProcessor {
                     self.watches.keys().is_empty() && self.transaction.joins(&self.batch)
                 }
                 Item::Command(_, Command::Connection(ConnectionCommand::Tracking(TrackingCommand::Caching(_)))) => true,
+                // Each unit names its own database. A replication stream has a SELECT at every change between two.
+                Item::Command(_, Command::Connection(ConnectionCommand::Select(_))) => true,
                 Item::Command(_, Command::Connection(_)) => is_open && item.is_queued(),
                 Item::Command(_, Command::Transaction(_)) | Item::Broken(_) => false,
             }

@@ -102,3 +102,47 @@ fn dbsize_and_randomkey_read_no_pages_and_draw_every_key_of_their_database() {
     assert!(drawn.len() > 40 && drawn.iter().all(|key| key.starts_with('k')), "{drawn:?}");
     assert_eq!(store.paged_keys, 0);
 }
+
+#[test]
+fn pipeline_across_databases_is_one_request() {
+    let mut store = Store::new();
+    let mut client = Client::new();
+    let lines = "RPUSH k a | SELECT 1 | SET k b | MULTI | SELECT 2 | INCR k | EXEC | INCR k | SELECT 0 | RPUSH k c";
+    assert_eq!(client.talk(&mut store, lines), ":1 +OK +OK +OK +QUEUED +QUEUED *2 +OK :1 :2 +OK :2");
+    assert_eq!(store.requests, 1);
+    assert_eq!(client.talk(&mut store, "LLEN k | MGET __db1__:k __db2__:k"), ":2 *2 $1 b $1 2");
+}
+
+/// A transient refusal of the request, and a final one.
+fn refusals() -> [Outcome; 2] {
+    [not_done(Code::NoLeader, ""), not_done(Code::NoSpace, "")]
+}
+
+#[test]
+fn refused_transaction_leaves_the_database_as_it_was() {
+    for refusal in refusals() {
+        let mut store = Store::new();
+        let mut client = Client::new();
+        store.plan.push_back(Some(refusal));
+        let replies = client.talk(&mut store, "SELECT 1 | MULTI | SELECT 2 | SET k 2 | EXEC");
+        assert!(replies.ends_with("nothing was done"), "{replies}");
+        assert_eq!(client.talk(&mut store, "SET k 1 | SELECT 0 | MGET k __db1__:k"), "+OK +OK *2 $-1 $1 1");
+    }
+}
+
+#[test]
+fn write_behind_a_refused_select_never_reaches_the_previous_database() {
+    // The first write joins the batch of the transaction. The second one waits behind that batch.
+    for rest in ["SET k 2", "PING | SET k 2"] {
+        for refusal in refusals() {
+            let mut store = Store::new();
+            let mut client = Client::new();
+            store.plan.extend([Some(refusal.clone()), Some(refusal)]);
+            let replies = client.talk(&mut store, &format!("MULTI | SELECT 2 | INCR n | EXEC | {rest}"));
+            assert!(replies.contains("nothing was done") && client.session.has_ended(), "{rest}: {replies}");
+
+            store.plan.clear();
+            assert_eq!(Client::numbered(2).talk(&mut store, "EXISTS k n"), ":0", "{rest}: {replies}");
+        }
+    }
+}
