@@ -12,6 +12,7 @@ mod jobs;
 mod keyspace_events;
 mod one_redis;
 mod programs;
+mod real_server;
 mod recorded;
 mod ring;
 mod sharding;

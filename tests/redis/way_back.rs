@@ -2,36 +2,13 @@
 
 use super::Redis;
 use super::programs::program;
-use crate::support::ports::Ports;
-use crate::support::process::Process;
+use super::real_server::Server;
 use crate::support::redis::resp;
 use crate::support::run::{Ran, Run};
-use crate::support::{TestCluster, directory, start_cluster, wait_for};
-use std::net::{SocketAddr, TcpStream};
-use std::process::Stdio;
+use crate::support::{TestCluster, start_cluster};
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
-struct Server {
-    address: SocketAddr,
-    _held: (Process, Ports, tempfile::TempDir),
-}
-
 impl Server {
-    fn start() -> Server {
-        Server::named_by("REDIS_SERVER")
-    }
-
-    fn named_by(variable: &str) -> Server {
-        let ports = Ports::reserve();
-        let folder = directory();
-        let mut command = program(variable, "redis-server");
-        command.args(["--bind", "127.0.0.1", "--save", "", "--port", &ports.base.to_string()]);
-        let process = Process::spawn(command.current_dir(folder.path()).stdout(Stdio::null()));
-        let address = SocketAddr::from(([127, 0, 0, 1], ports.base));
-        wait_for("redis-server listens", || TcpStream::connect(address).is_ok());
-        Server { address, _held: (process, ports, folder) }
-    }
-
     fn copy_from(&self, cluster: &TestCluster) -> Ran {
         let urls = [cluster.redis_address(1), self.address].map(|address| format!("redis://{address}/0"));
         program("PYTHON", "python3").arg(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/to_redis.py")).args(urls).run()
