@@ -14,6 +14,7 @@ mod one_redis;
 mod programs;
 mod real_server;
 mod recorded;
+mod replication_stream;
 mod ring;
 mod sharding;
 mod slow_subscribers;
