@@ -83,7 +83,7 @@ const TABLES: &[Table] = &[
     ("archive", "writes beside an archiver, its gaps, and the replay of ten times the log", archive::archive),
     ("cache", "hit rate with --evict beside Redis, and the write rate; needs redis-benchmark", cache::cache),
     ("memory", "memory of keys and elements, beside Redis", size::memory),
-    ("mass-expiry", "the longest pause while a million keys or hash fields expire", mass_expiry::mass_expiry),
+    ("mass-expiry", "how long writes wait while a million keys or hash fields expire", mass_expiry::mass_expiry),
     ("growth", "CPU time of commands on ten times the data; needs redis-benchmark", size::growth),
     ("large-store", "memory, rates, pauses and restarts with ten million keys; needs 12 GiB", large_store::large_store),
     ("instructions", "instructions and system calls per operation; needs valgrind, strace", instructions::instructions),

@@ -1,4 +1,4 @@
-//! The longest pause of a client that writes, while a million other keys or hash fields expire in the same millisecond.
+//! How long the writes of one client wait, while a million other keys or hash fields expire in the same millisecond.
 
 use crate::background::{Work, beside};
 use crate::cluster::Cluster;
@@ -10,7 +10,8 @@ use crate::redis::ask;
 use crate::redis_server::connect;
 use crate::settings::Settings;
 use std::net::TcpStream;
-use std::time::{Duration, SystemTime};
+use std::ops::Range;
+use std::time::{Duration, Instant, SystemTime};
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
 /// A name, and the commands that write a group of items: their beginning, and the part for each item. `@` stands for
@@ -26,6 +27,8 @@ const GROUP_ITEMS: usize = 100;
 const PIPELINED_GROUPS: usize = 10;
 /// The client also writes for this long before the deadline, and after the items are gone.
 const MARGIN: Duration = Duration::from_secs(1);
+/// The end of the removal is noticed up to this late.
+const POLL_EVERY: Duration = Duration::from_millis(50);
 const REMOVAL_MAX: Duration = Duration::from_secs(600);
 
 pub(crate) fn mass_expiry(settings: &Settings, driver: &mut Driver) {
@@ -57,16 +60,19 @@ fn measure(settings: &Settings, load: Load) -> Figures {
     let wait_for_removal = || {
         while cluster.highest("quota_used_bytes") > full_bytes / 100.0 {
             assert!(deadline.elapsed() < REMOVAL_MAX, "the expired items are not removed");
-            cluster.rest(Duration::from_millis(100));
+            cluster.rest(POLL_EVERY);
         }
-        let took = deadline.elapsed();
+        let removed = now();
         cluster.rest(MARGIN);
-        took
+        removed
     };
-    let (latencies, took) = beside(|work| keep_writing(&socket, work), wait_for_removal);
-    Figures::of("longest pause, ms", latencies.at(1.0))
-        .and("p99, ms", latencies.at(0.99))
-        .and("99% are freed after, s", took.as_secs_f64())
+    let (writes, removed) = beside(|work| keep_writing(&socket, work), wait_for_removal);
+
+    let waits = waits_during(&writes, deadline..removed);
+    Figures::of("median wait, ms", waits.at(0.5))
+        .and("p99, ms", waits.at(0.99))
+        .and("longest wait, ms", waits.at(1.0))
+        .and("99% are freed after, s", (removed - deadline).as_secs_f64())
 }
 
 /// Writes `count` items, which all expire `ttl` from now.
@@ -83,12 +89,27 @@ fn fill(socket: &TcpStream, (_, head, item): Load, count: usize, ttl: Duration) 
     }
 }
 
-fn keep_writing(socket: &TcpStream, work: &Work) -> Latencies {
-    let mut latencies = Latencies::new();
+/// The wait of the write that was open at each millisecond of `span`. If each write counted once, the many quick ones at the
+/// edges of the span would hide the slow ones.
+fn waits_during(writes: &[Range<Instant>], span: Range<Instant>) -> Latencies {
+    let mut waits = Latencies::new();
+    let mut moment = span.start;
+    for write in writes {
+        while moment < write.end.min(span.end) {
+            waits.add(write.end - write.start);
+            moment += Duration::from_millis(1);
+        }
+    }
+    waits
+}
+
+/// Returns when each write began and ended.
+fn keep_writing(socket: &TcpStream, work: &Work) -> Vec<Range<Instant>> {
+    let mut writes = Vec::new();
     while work.lasts() {
         let begun = now();
         ask(socket, "INCR other");
-        latencies.add(begun.elapsed());
+        writes.push(begun..now());
     }
-    latencies
+    writes
 }
