@@ -20,9 +20,9 @@ use synod_redis::sweep;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Limit for the parts of a sweep. They take about a second, which is as long as a write may be queued.
 const PARTS_MAX: usize = 128;
-/// The work that each element of growth adds to a sweep, in fields. A hash of one field has three elements and costs as
-/// much as four fields, so a lower value would not make up for the growth.
-const FIELDS_PER_ELEMENT: usize = 2;
+/// The work that each field of growth adds to a sweep, in fields. A hash of one field costs as much as four fields, so
+/// the value must be higher than that to make up for the growth.
+const WORK_PER_GROWN_FIELD: usize = 6;
 
 /// This node's sweeps.
 #[derive(Debug, Default)]
@@ -30,6 +30,7 @@ pub(crate) struct Sweeper {
     phase: Phase,
     /// Whether the last sweep had too few parts for all due fields.
     is_behind: bool,
+    /// The growth of the fields with a TTL. Other elements never need a sweep, so they must not hurry one.
     growth: BacklogGrowth,
 }
 
@@ -39,10 +40,7 @@ enum Phase {
     Idle,
     /// These parts wait for the background writer.
     Planned(Vec<Vec<RedisUnit>>),
-    Open {
-        parts: usize,
-        has_failed: bool,
-    },
+    Open,
     PausedUntil(Time),
 }
 
@@ -70,8 +68,8 @@ impl Sweeper {
 
     fn plan(&mut self, machine: &Machine, now: Time) {
         let state = machine.state();
-        let growth = self.growth.measure(state.stored_elements(), self.is_behind);
-        let count = PARTS_MAX.min(1 + (growth * FIELDS_PER_ELEMENT).div_ceil(sweep::PART_FIELDS_MAX));
+        let growth = self.growth.measure(state.expiring_fields(), self.is_behind);
+        let count = PARTS_MAX.min(1 + (growth * WORK_PER_GROWN_FIELD).div_ceil(sweep::PART_FIELDS_MAX));
 
         let mut parts = sweep::parts(state, machine.log_time(now));
         self.phase = Phase::Planned(parts.by_ref().take(count).collect());
@@ -82,17 +80,12 @@ impl Sweeper {
     pub(crate) fn begin(&mut self) -> Option<Vec<Vec<RedisUnit>>> {
         let Phase::Planned(parts) = &mut self.phase else { return None };
         let parts = std::mem::take(parts);
-        self.phase = Phase::Open { parts: parts.len(), has_failed: false };
+        self.phase = Phase::Open;
         Some(parts)
     }
 
-    /// One part has ended. The sweep ends with its last one.
-    pub(crate) fn end_part(&mut self, is_committed: bool, now: Time) {
-        let Phase::Open { parts, has_failed } = &mut self.phase else { return };
-        *parts -= 1;
-        *has_failed |= !is_committed;
-        if *parts == 0 {
-            self.phase = if *has_failed { Phase::PausedUntil(now + RETRY_AFTER) } else { Phase::Idle };
-        }
+    /// All parts of the open sweep have ended.
+    pub(crate) fn end(&mut self, is_committed: bool, now: Time) {
+        self.phase = if is_committed { Phase::Idle } else { Phase::PausedUntil(now + RETRY_AFTER) };
     }
 }
