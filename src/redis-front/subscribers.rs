@@ -250,7 +250,7 @@ impl Subscribers {
             Event::EXPIRED
         } else if change.is_by_program() {
             return; // the program's notices report the change instead
-        } else if change.value().is_some() {
+        } else if change.string().is_some() {
             Event::SET
         } else {
             Event::DEL

@@ -345,7 +345,7 @@ impl Scratch<'_> {
         self.view.begin_unit().ok()?;
         let kind = self.view.get(key).ok().map(|found| {
             found.map(|found| match found.value {
-                Value::String(_) => 0,
+                Value::String(_) | Value::Paged(_) => 0,
                 Value::Collection { kind, .. } => kind,
             })
         });

@@ -21,7 +21,7 @@ use std::ops::{Bound, ControlFlow, Range};
 use std::sync::LazyLock;
 use std::time::Duration;
 use synod_engine::kv::Tree;
-use synod_engine::program::{Allowance, BYTES_PER_STEP, Found, Stop, Timer, Value, View, Visitor};
+use synod_engine::program::{Allowance, BYTES_PER_STEP, Found, Stop, StringRef, Timer, Value, View, Visitor};
 use synod_paxos::LogTime;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::effect::{EffectError, PROGRAM_REPLY_BYTES_MAX};
@@ -433,10 +433,11 @@ impl CommandContext<'_> {
     }
 
     /// Reads a key that must be a string or absent.
-    pub fn string(&mut self, key: &Key) -> Result<Option<&[u8]>, Error> {
+    pub fn string(&mut self, key: &Key) -> Result<Option<StringRef<'_>>, Error> {
         match self.get(key)?.map(|found| found.value) {
             None => Ok(None),
-            Some(Value::String(value)) => Ok(Some(value)),
+            Some(Value::String(value)) => Ok(Some(StringRef::Flat(value))),
+            Some(Value::Paged(string)) => Ok(Some(StringRef::Paged(string))),
             Some(Value::Collection { .. }) => Err(error::WRONG_TYPE),
         }
     }

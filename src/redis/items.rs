@@ -3,6 +3,7 @@
 use crate::context::CommandContext;
 use crate::error::Error;
 use crate::reply::{self, Protocol, Reply};
+use synod_engine::program::StringRef;
 
 /// Space for a short reply. The allocator keeps blocks up to this size at hand.
 const FIRST_BYTES: usize = 1000;
@@ -48,6 +49,17 @@ impl Items {
     #[inline(always)]
     pub(crate) fn push_bulk(&mut self, bytes: &[u8]) {
         reply::string(&mut self.bytes, bytes);
+        self.total += 1;
+    }
+
+    /// As [`Items::push_bulk`], for a string that may be in pieces.
+    pub(crate) fn push_string(&mut self, string: StringRef<'_>) {
+        reply::length(&mut self.bytes, b'$', string.len());
+        self.bytes.reserve(string.len() + 2);
+        for piece in string.pieces(0..string.len()) {
+            self.bytes.extend_from_slice(piece);
+        }
+        self.bytes.extend_from_slice(b"\r\n");
         self.total += 1;
     }
 

@@ -1,5 +1,5 @@
 //! A Redis list that is used through every node at every stage of an upgrade, so that both builds forward, run and apply
-//! each other's programs.
+//! each other's programs. A large string is edited beside it, whose digest both builds must agree on.
 
 use crate::support::TestCluster;
 use std::io::{BufRead, BufReader, Write};
@@ -28,11 +28,14 @@ impl Queue {
             (stream.set_read_timeout(Some(Duration::from_secs(30)))).expect("it is not zero");
             let job = "j".repeat(20_000);
             write!(stream, "EVAL \"{SCRIPT}\" 1 jobs {job}\r\nGETSET page {job}\r\n").expect("the node reads");
+            write!(stream, "SETRANGE bitmap {} edit\r\n", 100_000 + self.length).expect("the node reads");
             let mut lines = BufReader::new(stream).lines().map(|line| line.expect("the node replies"));
             self.length += 1;
             assert_eq!(lines.next(), Some(format!(":{}", self.length)), "at {address}");
             let previous = if self.length == 1 { "$-1" } else { "$20000" };
             assert_eq!(lines.next().as_deref(), Some(previous), "at {address}");
+            let edited = lines.find(|line| !line.starts_with('j'));
+            assert_eq!(edited, Some(format!(":{}", 100_003 + self.length)), "at {address}");
         }
     }
 }

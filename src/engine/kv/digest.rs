@@ -52,11 +52,9 @@ impl Digest {
     /// word, and the last word is filled with zeros.
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         let (chunks, rest) = bytes.as_chunks();
-        // This mixes like `word`, but is arranged so that the CPU can do the shift and add the next word in parallel.
-        let next = |mixed: u64, word: u64| ((mixed ^ word) ^ (mixed >> 32)).wrapping_mul(MULTIPLIER);
         let mut mixed = (self.0 ^ bytes.len() as u64).wrapping_mul(MULTIPLIER);
 
-        let add = |mixed, chunk: &[u8; 8]| next(mixed, u64::from_be_bytes(*chunk));
+        let add = |mixed, chunk: &[u8; 8]| mix_next(mixed, u64::from_be_bytes(*chunk));
         let (blocks, chunks) = chunks.as_chunks::<8>(); // the compiler unrolls a loop of fixed length
         mixed = blocks.iter().fold(mixed, |mixed, block| block.iter().fold(mixed, add));
         mixed = chunks.iter().fold(mixed, add);
@@ -67,7 +65,21 @@ impl Digest {
             Some(end) => u64::from_be_bytes(*end),
             None => rest.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)),
         };
-        mixed = next(mixed, end.unbounded_shl(64 - 8 * rest.len() as u32));
+        mixed = mix_next(mixed, end.unbounded_shl(64 - 8 * rest.len() as u32));
+        self.0 = mixed ^ (mixed >> 32);
+    }
+
+    /// As [`Digest::bytes`], for a string of `length` bytes in pieces. All pieces but the last must be whole words.
+    pub(crate) fn pieces<'p>(&mut self, length: usize, pieces: impl Iterator<Item = &'p [u8]>) {
+        let mut mixed = (self.0 ^ length as u64).wrapping_mul(MULTIPLIER);
+        let mut last = [0; 8];
+        for piece in pieces {
+            let (chunks, rest) = piece.as_chunks();
+            mixed = chunks.iter().fold(mixed, |mixed, chunk| mix_next(mixed, u64::from_be_bytes(*chunk)));
+            last[..rest.len()].copy_from_slice(rest);
+        }
+
+        mixed = mix_next(mixed, u64::from_be_bytes(last));
         self.0 = mixed ^ (mixed >> 32);
     }
 
@@ -370,6 +382,12 @@ impl Digest {
             }
         }
     }
+}
+
+/// Mixes like [`Digest::word`], but leaves the shift to the next call, so that the CPU can do it and add that word in parallel.
+#[inline(always)]
+fn mix_next(mixed: u64, word: u64) -> u64 {
+    ((mixed ^ word) ^ (mixed >> 32)).wrapping_mul(MULTIPLIER)
 }
 
 /// The digest of an element, whichever collection has it.

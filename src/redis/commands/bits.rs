@@ -3,7 +3,7 @@
 mod operations;
 
 use super::strings::{copied, length, write_at};
-use crate::context::CommandContext;
+use crate::context::{CommandContext, Key};
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::number::{self, integer};
@@ -11,6 +11,8 @@ use crate::reply::Reply;
 use crate::spec::{DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
 use operations::{BitOperation, Field, FieldChange, FieldStep, Overflow, Part};
+use std::ops::Range;
+use synod_engine::program::StringRef;
 use synod_proto::kv::Deadline;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 
@@ -36,7 +38,8 @@ pub(crate) static COMMANDS: &[Spec] = &[
 fn getbit(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let offset = bit_offset(&args[1], None)?;
     let key = cx.key(&args[0])?;
-    Ok(Reply::yes(operations::get(cx.string(&key)?.unwrap_or_default(), offset)))
+    let byte = byte_at(cx, &key, offset / 8)?;
+    Ok(Reply::yes(operations::get(&[byte.unwrap_or(0)], offset % 8)))
 }
 
 fn setbit(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -48,7 +51,7 @@ fn setbit(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     };
 
     let key = cx.key(&args[0])?;
-    let before = cx.string(&key)?.and_then(|value| value.get(offset / 8)).copied();
+    let before = byte_at(cx, &key, offset / 8)?;
     let mut byte = [before.unwrap_or(0)];
     let was_set = operations::get(&byte, offset % 8);
     operations::set(&mut byte, offset % 8, is_set);
@@ -60,13 +63,29 @@ fn setbit(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     Ok(Reply::yes(was_set))
 }
 
+/// One byte of a string; `None`: the string is shorter, or absent.
+fn byte_at(cx: &mut CommandContext<'_>, key: &Key, offset: usize) -> Result<Option<u8>, Error> {
+    Ok(cx.string(key)?.and_then(|string| string.pieces(offset..offset + 1).next()).map(|piece| piece[0]))
+}
+
+/// The pieces of `string` that hold `bits`. Each comes with the position of its first bit, and its own part of `bits`.
+fn pieces_of(string: StringRef<'_>, bits: Range<usize>) -> impl Iterator<Item = (usize, &[u8], Range<usize>)> {
+    let mut next = bits.start / 8 * 8;
+    string.pieces(bits.start / 8..bits.end.div_ceil(8)).map(move |piece| {
+        let first = next;
+        next += 8 * piece.len();
+        (first, piece, bits.start.saturating_sub(first)..bits.end.min(next) - first)
+    })
+}
+
 fn bitcount(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
     let bytes = length(cx, &key)?;
     let part = if args.len() == 2 { Err(error::SYNTAX) } else { part(&args[1..], false) };
     let bits = operations::range(bytes, part?);
     cx.spend((bits.len() / 8 / BYTES_PER_STEP) as u64)?;
-    Ok(Reply::count(operations::count(cx.string(&key)?.unwrap_or_default(), bits)))
+    let pieces = pieces_of(cx.string(&key)?.unwrap_or_default(), bits);
+    Ok(Reply::count(pieces.map(|(_, piece, bits)| operations::count(piece, bits)).sum()))
 }
 
 fn bitpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
@@ -91,8 +110,10 @@ fn bitpos(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     while start < bits.end {
         let end = bits.end.min(start + FIRST_SEARCHED_BITS.max(start - bits.start));
         cx.spend(((end - start) / 8 / BYTES_PER_STEP) as u64)?;
-        if let Some(position) = operations::position(cx.string(&key)?.unwrap_or_default(), is_set, start..end) {
-            return Ok(Reply::count(position));
+        for (first, piece, bits) in pieces_of(cx.string(&key)?.unwrap_or_default(), start..end) {
+            if let Some(position) = operations::position(piece, is_set, bits) {
+                return Ok(Reply::count(first + position));
+            }
         }
         start = end;
     }
@@ -119,7 +140,9 @@ fn bitop(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         let key = cx.key(name)?;
         let bytes = length(cx, &key)?.max(result.len());
         cx.spend((bytes / BYTES_PER_STEP) as u64)?;
-        operations::combine(operation, &mut result, cx.string(&key)?.unwrap_or_default());
+        let source = cx.string(&key)?.unwrap_or_default();
+        result.resize(bytes, 0);
+        operations::combine(operation, &mut result, source.pieces(0..bytes));
     }
 
     if !result.is_empty() {
@@ -144,7 +167,7 @@ fn bitfield(cx: &mut CommandContext<'_>, args: &[Bytes], may_write: bool) -> Res
 
     let key = cx.key(&args[0])?;
     // As in Redis, the string first grows to hold every written field, even if a write then fails with OVERFLOW FAIL.
-    let mut has_changed = end > cx.string(&key)?.map_or(0, <[u8]>::len);
+    let mut has_changed = end > length(cx, &key)?;
     if has_changed {
         write_at(cx, &key, end - 1, &[0])?;
     }
@@ -153,8 +176,8 @@ fn bitfield(cx: &mut CommandContext<'_>, args: &[Bytes], may_write: bool) -> Res
     for mut step in steps {
         // Each step runs on a copy of the bytes that its field covers.
         let bytes = bytes_of(step.field);
-        let value = cx.string(&key)?.unwrap_or_default();
-        let before: Vec<u8> = bytes.clone().map(|at| value.get(at).copied().unwrap_or(0)).collect();
+        let mut before = cx.string(&key)?.unwrap_or_default().slice(bytes.clone()).into_owned();
+        before.resize(bytes.len(), 0);
         let mut after = before.clone();
         step.field.offset %= 8;
         replies.push(operations::run_step(&mut after, &step).map_or(Reply::Null, Reply::Number));

@@ -9,6 +9,7 @@ use crate::reply::{OK, Reply};
 use crate::spec::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, spec};
 use bytes::Bytes;
 use foldhash::quality::FixedState;
+use std::borrow::Cow;
 use std::hash::BuildHasher;
 use synod_proto::kv::Deadline;
 use synod_proto::versions::Capability::Redis72;
@@ -33,9 +34,14 @@ pub(crate) static COMMANDS: &[Spec] = &[
     spec("pfmerge target-key [source-key...]", -2, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: -1 }, pfmerge, "Adds HyperLogLogs to another").since(Redis72),
 ];
 
+/// The string of `key`, cut after one byte more than any sketch has.
+fn sketch_bytes<'c>(cx: &'c mut CommandContext<'_>, key: &Key) -> Result<Option<Cow<'c, [u8]>>, Error> {
+    Ok(cx.string(key)?.map(|string| string.slice(0..SKETCH_BYTES_MAX + 1)))
+}
+
 fn load(cx: &mut CommandContext<'_>, key: &Key) -> Result<Option<Sketch>, Error> {
-    let Some(bytes) = cx.string(key)? else { return Ok(None) };
-    let sketch = Sketch::decode(bytes);
+    let Some(bytes) = sketch_bytes(cx, key)? else { return Ok(None) };
+    let sketch = Sketch::decode(&bytes);
     let length = bytes.len().min(2 * REGISTERS);
     cx.spend(length as u64 / if sketch.as_ref().is_ok_and(Sketch::is_dense) { 128 } else { 2 })?;
     sketch.map(Some).map_err(|invalid| match invalid {
@@ -47,7 +53,7 @@ fn load(cx: &mut CommandContext<'_>, key: &Key) -> Result<Option<Sketch>, Error>
 /// Stores a sketch. Most changes concern a few registers, so only their blocks go into the log, and not all 12 KiB.
 fn store(cx: &mut CommandContext<'_>, key: &Key, sketch: &Sketch) -> Result<(), Error> {
     let new = sketch.encode();
-    let changed = cx.string(key)?.filter(|old| old.len() == new.len()).map(|old| {
+    let changed = sketch_bytes(cx, key)?.filter(|old| old.len() == new.len()).map(|old| {
         let blocks = old.chunks(BLOCK_BYTES).zip(new.chunks(BLOCK_BYTES)).enumerate();
         // The header is always written, because a merge that changes nothing still counts for WATCH.
         let changed = blocks.filter(|(number, (old, new))| *number == 0 || differ(old, new));
@@ -98,7 +104,7 @@ fn pfadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
         cx.spend_bytes(element.len())?;
     }
 
-    if args[1..].len() <= PATCHED_ELEMENTS_MAX && cx.string(&key)?.is_some_and(is_patchable) {
+    if args[1..].len() <= PATCHED_ELEMENTS_MAX && sketch_bytes(cx, &key)?.is_some_and(|bytes| is_patchable(&bytes)) {
         return add_in_place(cx, &key, &args[1..]).map(Reply::yes);
     }
 
@@ -120,7 +126,7 @@ fn pfadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 fn add_in_place(cx: &mut CommandContext<'_>, key: &Key, elements: &[Bytes]) -> Result<bool, Error> {
     let mut has_changed = false;
     for element in elements {
-        if let Some((offset, part)) = cx.string(key)?.and_then(|bytes| patch(bytes, element)) {
+        if let Some((offset, part)) = sketch_bytes(cx, key)?.and_then(|bytes| patch(&bytes, element)) {
             write_at(cx, key, offset, &part)?;
             has_changed = true;
         }
@@ -139,8 +145,8 @@ fn pfcount(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
 
     let key = cx.key(name)?;
     cx.spend(PASS_STEPS / 16)?;
-    let Some(bytes) = cx.string(&key)? else { return Ok(Reply::Number(0)) };
-    let hash = FixedState::default().hash_one(&bytes[..bytes.len().min(SKETCH_BYTES_MAX)]);
+    let Some(bytes) = sketch_bytes(cx, &key)? else { return Ok(Reply::Number(0)) };
+    let hash = FixedState::default().hash_one(&bytes[..]);
     if let Some((_, count)) = cx.caches.counts.get(&key[..]).filter(|(known, _)| *known == hash) {
         return Ok(Reply::Number(*count));
     }

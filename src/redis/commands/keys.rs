@@ -142,7 +142,7 @@ fn encoding(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error>
     let name = match found.value {
         Value::String(value) if number::parse(value).is_some() => "int",
         Value::String(value) if value.len() <= EMBEDDED_BYTES_MAX => "embstr",
-        Value::String(_) => "raw",
+        Value::String(_) | Value::Paged(_) => "raw",
         Value::Collection { kind: EXPIRING_HASH, elements } => {
             let mut fields = elements.ranks(0..FieldTtls(elements).field_count()).enumerate();
             let is_compact = fields.all(|(rank, (field, value))| {

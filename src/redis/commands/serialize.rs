@@ -11,7 +11,7 @@ use crate::rdb;
 use crate::reply::{OK, Reply};
 use crate::spec::{DENY_OOM, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
-use synod_engine::program::Value;
+use synod_engine::program::{StringRef, Value};
 use synod_proto::kv::typed::EXPIRING_HASH;
 use synod_proto::kv::{Deadline, Effect, Ttl};
 use synod_proto::versions::Capability;
@@ -31,6 +31,7 @@ fn dump(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (bytes, count) = match cx.get(&key)?.map(|found| found.value) {
         None => return Ok(Reply::Null),
         Some(Value::String(value)) => (value.len() as u64, 0),
+        Some(Value::Paged(string)) => (StringRef::Paged(string).len() as u64, 0),
         Some(Value::Collection { elements, .. }) => (elements.bytes(), elements.len() as u64),
     };
     cx.spend(bytes / BYTES_PER_STEP + count * ELEMENT_STEPS)?;

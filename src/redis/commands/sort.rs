@@ -88,7 +88,7 @@ fn sort(cx: &mut CommandContext<'_>, args: &[Bytes], may_store: bool) -> Result<
     let (kind, elements) = match cx.get(&key)?.map(|found| found.value) {
         None => (Some(Kind::List), Tree::default()),
         Some(Value::Collection { kind, elements }) => (Kind::from_tag(kind), elements.clone()),
-        Some(Value::String(_)) => return Err(error::WRONG_TYPE),
+        Some(Value::String(_) | Value::Paged(_)) => return Err(error::WRONG_TYPE),
     };
     let items = match kind {
         Some(kind @ (Kind::List | Kind::Set | Kind::SortedSet)) => page(cx, kind, &elements, &options)?,
@@ -205,7 +205,7 @@ fn resolve<'t>(cx: &mut CommandContext<'_>, pattern: &[u8], item: &'t [u8]) -> R
 
     let key = cx.key(&[&pattern[..star], item, suffix].concat().into())?;
     let value = match (cx.get(&key)?.map(|found| found.value), field) {
-        (Some(Value::String(value)), None) => Some(value.to_vec()),
+        (Some(value), None) => value.string().map(|string| string.contiguous().into_owned()),
         (Some(value), Some(field)) => match Hash::of(value) {
             Some(hash) => hash.get(cx, field)?.map(<[u8]>::to_vec),
             None => None,

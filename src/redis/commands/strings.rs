@@ -10,7 +10,7 @@ use crate::reply::{OK, Reply};
 use crate::spec::{ALL_KEYS, DENY_OOM, Keys, ONE_KEY, READ, Spec, TWO_KEYS, WRITE, is, spec};
 use bytes::Bytes;
 use std::ops::Range;
-use synod_engine::program::Value;
+use synod_engine::program::{StringRef, Value};
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::{Deadline, Effect, Ttl};
 
@@ -109,35 +109,37 @@ impl SetOptions {
 }
 
 fn value(cx: &mut CommandContext<'_>, key: &Key) -> Result<Reply, Error> {
-    let Some(bytes) = cx.string(key)?.map(<[u8]>::len) else { return Ok(Reply::Null) };
+    let Some(bytes) = cx.string(key)?.map(StringRef::len) else { return Ok(Reply::Null) };
     substring(cx, key, 0..bytes)
 }
 
 fn substring(cx: &mut CommandContext<'_>, key: &Key, bytes: Range<usize>) -> Result<Reply, Error> {
     cx.spend_reply(bytes.len())?;
-    Ok(Reply::copy(&cx.string(key)?.unwrap_or_default()[bytes]))
+    Ok(Reply::Bulk(cx.string(key)?.unwrap_or_default().slice(bytes).into_owned().into()))
 }
 
 pub(super) fn length(cx: &mut CommandContext<'_>, key: &Key) -> Result<usize, Error> {
-    Ok(cx.string(key)?.map_or(0, <[u8]>::len))
+    Ok(cx.string(key)?.map_or(0, StringRef::len))
 }
 
 fn mget(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let mut items = Items::new(cx);
     for key in cx.keys(args.iter())? {
-        let Some(Value::String(value)) = cx.get(&key)?.map(|found| found.value) else {
+        let Some(value) = cx.get(&key)?.and_then(|found| Value::string(found.value)) else {
             items.push(&Reply::Null);
             continue;
         };
 
         // A long value is charged before it is copied, which takes a second lookup. A short one is copied at once.
         let bytes = value.len();
-        if bytes <= SHORT_BYTES_MAX {
+        if let StringRef::Flat(value) = value
+            && bytes <= SHORT_BYTES_MAX
+        {
             items.push_bulk(value);
             cx.spend_reply(bytes)?;
         } else {
             cx.spend_reply(bytes)?;
-            items.push_bulk(cx.string(&key)?.unwrap_or_default());
+            items.push_string(cx.string(&key)?.unwrap_or_default());
         }
     }
     Ok(items.into_array())
@@ -149,7 +151,7 @@ fn store(cx: &mut CommandContext<'_>, key: &Key, value: &[u8], options: &SetOpti
         let holds = match condition {
             SetCondition::Absent => cx.get(key)?.is_none(),
             SetCondition::Exists => cx.get(key)?.is_some(),
-            SetCondition::Equals(expected) => cx.string(key)? == Some(expected),
+            SetCondition::Equals(expected) => cx.string(key)?.is_some_and(|string| string.equals(expected)),
         };
         if !holds {
             return Ok(false);
@@ -245,7 +247,7 @@ fn getex(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 fn delifeq(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
-    let is_equal = cx.string(&key)? == Some(&args[1]);
+    let is_equal = cx.string(&key)?.is_some_and(|string| string.equals(&args[1]));
     if is_equal {
         cx.delete(&key)?;
     }
@@ -313,7 +315,7 @@ fn decrby(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
 
 fn add(cx: &mut CommandContext<'_>, name: &Bytes, by: i64) -> Result<Reply, Error> {
     let key = cx.key(name)?;
-    let before = cx.string(&key)?.map_or(Ok(0), integer)?;
+    let before = cx.string(&key)?.map_or(Ok(0), |string| integer(string.number_text()))?;
     let sum = before.checked_add(by).ok_or(error::WOULD_OVERFLOW)?;
     cx.put(&key, itoa::Buffer::new().format(sum).as_bytes(), Deadline::Keep)?;
     cx.notify(&key, Event::Incrby)?;
@@ -324,7 +326,7 @@ fn incrbyfloat(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Err
     let key = cx.key(&args[0])?;
     let bytes = length(cx, &key)? + args[1].len();
     cx.spend(bytes as u64)?;
-    let sum = number::add_floats(cx.string(&key)?.unwrap_or(b"0"), &args[1])?;
+    let sum = number::add_floats(&cx.string(&key)?.unwrap_or(StringRef::Flat(b"0")).contiguous(), &args[1])?;
     cx.put(&key, sum.as_bytes(), Deadline::Keep)?;
     cx.notify(&key, Event::Incrbyfloat)?;
     Ok(Reply::text(sum))
@@ -335,5 +337,5 @@ pub(super) fn copied(cx: &mut CommandContext<'_>, name: &Bytes) -> Result<Vec<u8
     let key = cx.key(name)?;
     let bytes = length(cx, &key)?;
     cx.spend_bytes(bytes)?;
-    Ok(cx.string(&key)?.unwrap_or_default().to_vec())
+    Ok(cx.string(&key)?.unwrap_or_default().contiguous().into_owned())
 }

@@ -60,7 +60,7 @@ impl Kind {
 /// The name that TYPE returns for a value.
 pub fn type_name(value: Value<'_>) -> &'static str {
     match value {
-        Value::String(_) => "string",
+        Value::String(_) | Value::Paged(_) => "string",
         Value::Collection { kind, .. } => collection_type(kind),
     }
 }

@@ -5,7 +5,7 @@ use crate::dump::Element;
 use crate::layout::Kind;
 use crate::layout::stream::{self, COUNTERS, Counters, ENTRY, GROUP, Group, Id, Pending};
 use synod_engine::kv::Tree;
-use synod_engine::program::{self, Value};
+use synod_engine::program::{self, StringRef, Value};
 
 /// The format of Redis 7.0.
 const VERSION: u16 = 10;
@@ -23,6 +23,7 @@ struct Output(Vec<u8>);
 pub(crate) fn payload(value: Value<'_>) -> Option<Vec<u8>> {
     let mut out = Output::default();
     match value {
+        Value::Paged(string) => return payload(Value::String(&StringRef::Paged(string).contiguous())),
         Value::String(text) => {
             out.raw(&[0]);
             out.string(text);

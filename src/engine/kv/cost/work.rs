@@ -1,53 +1,42 @@
-//! The work of applying entries. Changing any part of a string copies and hashes all of it, so a short entry can take long.
+//! The work of applying entries. An edit copies and hashes the whole string, unless that is in pages and has their sum. So a
+//! short entry can take long.
 //!
 //! No result depends on these numbers, so they may change between versions.
 //!
 //! Not here: how much of it a turn does (`machine::work`).
 
 use super::open_values::OpenLength;
+use crate::kv::data::paged::{PAGE_BYTES, PagedString};
+use crate::kv::data::stored::Stored;
 use crate::kv::state::State;
+use std::collections::BTreeMap;
 use synod_proto::kv::command::Op;
 use synod_proto::kv::effect::Effect;
 use synod_proto::kv::txn::Action;
 
+/// The estimate for one write, while its effects or actions are added in order.
+struct Estimate<'a, F> {
+    state: &'a State,
+    open: F,
+    /// The lengths that earlier edits of this write have given to paged strings.
+    lengths: BTreeMap<&'a [u8], usize>,
+}
+
 impl State {
     /// About the bytes of values that `op` copies although it does not carry them.
     pub(crate) fn rebuilt_bytes<B: AsRef<[u8]>>(&self, op: &Op<B>, open: impl Fn(&[u8]) -> OpenLength) -> usize {
-        let length = |key: &[u8]| open(key).estimate(self.value_bytes(key));
-
-        let of_action = |action: &Action<B>| match action {
-            Action::Append { key, .. } | Action::Expire { key, .. } | Action::Attach { key, .. } => {
-                length(key.as_ref())
-            }
-            Action::SetRange { key, offset, .. } => length(key.as_ref()).max(*offset as usize),
-            Action::Get { .. }
-            | Action::Put { .. }
-            | Action::Del { .. }
-            | Action::Add { .. }
-            | Action::AddDecimal { .. }
-            | Action::Grant { .. }
-            | Action::KeepAlive { .. }
-            | Action::Revoke { .. }
-            | Action::PutWithLease { .. } => 0,
-        };
-
-        let of_effect = |effect: Effect<'_>| match effect {
-            Effect::SetDeadline { key, .. } | Effect::Copy { from: key, .. } => length(key),
-            Effect::Write { key, offset, .. } => length(key).max(offset as usize),
-            Effect::Put { .. }
-            | Effect::Remove { .. }
-            | Effect::Create { .. }
-            | Effect::SetKind { .. }
-            | Effect::Insert { .. }
-            | Effect::Cut { .. }
-            | Effect::Publish { .. }
-            | Effect::ShardPublish { .. }
-            | Effect::Event { .. } => 0,
+        let estimate = || Estimate { state: self, open: &open, lengths: BTreeMap::new() };
+        let of_branch = |actions| {
+            let mut estimate = estimate();
+            <[Action<B>]>::iter(actions).map(|action| estimate.of_action(action)).sum::<usize>()
         };
 
         match op {
-            Op::Txn(txn) => usize::max(txn.then.iter().map(of_action).sum(), txn.otherwise.iter().map(of_action).sum()),
-            Op::Effects(effects) => effects.iter().map(of_effect).sum(),
+            Op::Txn(txn) => usize::max(of_branch(&txn.then), of_branch(&txn.otherwise)),
+            Op::Effects(effects) => {
+                let mut estimate = estimate();
+                effects.iter().map(|effect| estimate.of_effect(effect)).sum()
+            }
             Op::Open
             | Op::Close
             | Op::Settle
@@ -57,5 +46,70 @@ impl State {
             | Op::Load(_)
             | Op::Program(_) => 0,
         }
+    }
+}
+
+impl<'a, F: Fn(&[u8]) -> OpenLength> Estimate<'a, F> {
+    #[inline]
+    fn of_action(&mut self, action: &'a Action<impl AsRef<[u8]>>) -> usize {
+        match action {
+            Action::Append { key, .. } => self.of_write(key.as_ref(), 0, 0),
+            Action::SetRange { key, offset, part } => {
+                self.of_write(key.as_ref(), *offset as usize, part.as_ref().len())
+            }
+            Action::Expire { key, .. } | Action::Attach { key, .. } => self.of_deadline(key.as_ref()),
+            Action::Get { .. }
+            | Action::Put { .. }
+            | Action::Del { .. }
+            | Action::Add { .. }
+            | Action::AddDecimal { .. }
+            | Action::Grant { .. }
+            | Action::KeepAlive { .. }
+            | Action::Revoke { .. }
+            | Action::PutWithLease { .. } => 0,
+        }
+    }
+
+    #[inline]
+    fn of_effect(&mut self, effect: Effect<'a>) -> usize {
+        match effect {
+            Effect::Write { key, offset, part } => self.of_write(key, offset as usize, part.len()),
+            Effect::SetDeadline { key, .. } => self.of_deadline(key),
+            Effect::Copy { from, .. } => self.look_up(from).0,
+            Effect::Put { .. }
+            | Effect::Remove { .. }
+            | Effect::Create { .. }
+            | Effect::SetKind { .. }
+            | Effect::Insert { .. }
+            | Effect::Cut { .. }
+            | Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. } => 0,
+        }
+    }
+
+    /// A write into pages copies one of them, and fills the gap before `offset`.
+    fn of_write(&mut self, key: &'a [u8], offset: usize, part_bytes: usize) -> usize {
+        let (length, summed) = self.look_up(key);
+        if summed.is_none_or(|string| string.whole().is_some()) {
+            return length.max(offset);
+        }
+
+        let length = self.lengths.entry(key).or_insert(length);
+        let gap_bytes = offset.saturating_sub(*length);
+        *length = usize::max(*length, offset + part_bytes);
+        PAGE_BYTES + gap_bytes
+    }
+
+    fn of_deadline(&self, key: &[u8]) -> usize {
+        let (length, summed) = self.look_up(key);
+        if summed.is_some() { 0 } else { length }
+    }
+
+    /// The length that the string of `key` may reach, and the stored string if it has the sum over its pages.
+    fn look_up(&self, key: &[u8]) -> (usize, Option<&'a PagedString>) {
+        let stored = self.state.store().get(key);
+        let length = (self.open)(key).estimate(stored.map_or(0, |stored| stored.string().len()));
+        (length, stored.and_then(Stored::paged).filter(|string| string.sum().is_some()))
     }
 }

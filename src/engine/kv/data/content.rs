@@ -3,10 +3,16 @@
 //! It is a sum of one number for each key, session and cached reply ([`of_key`], [`of_session`], [`of_reply`]), which
 //! is called that item's *part*. Every change updates the sum, and the order of the items does not matter. So a
 //! snapshot can be checked against it.
+//!
+//! `marks-name-the-digest`: The part of a string hashes either all its bytes in one chain, or the sum over its pages, which
+//! an edit can update. The key's [`Mark`] says which. A large string gets the sum at its first write under version 7 of the
+//! protocol. So the change to that version hashes nothing, and a snapshot may hold keys of both kinds.
 
 use super::expiry::Expiry;
 use super::item::{ClientHead, CollectionHead, ItemRef, LeaseHead, SessionHead, Summary};
 use super::mark::Mark;
+use super::paged::{PagedString, page_sum};
+use super::string_ref::StringRef;
 use crate::kv::digest::{Digest, MULTIPLIER, of_element};
 use synod_paxos::ids::LogTime;
 use synod_proto::kv::UserNumber;
@@ -16,11 +22,48 @@ use synod_proto::versions::Capability;
 
 /// The part of a key and its value in the digest of the content.
 pub(in crate::kv) fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>, mark: Mark) -> u64 {
+    if mark.sums_pages() {
+        return of_summed_key(key, found, expiry, mark);
+    }
+    of_string(key, found, expiry, mark, |digest| digest.bytes(found.value))
+}
+
+#[cold]
+fn of_summed_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>, mark: Mark) -> u64 {
+    of_string(key, found, expiry, mark, |digest| digest.word(page_sum(found.value)))
+}
+
+/// [`of_key`] for the bytes of `string`, in place of those in `found` (`digest-ignores-form`).
+#[cold]
+pub(super) fn of_paged_key(
+    key: &[u8],
+    found: ValueRef<'_>,
+    string: &PagedString,
+    expiry: Option<Expiry>,
+    mark: Mark,
+) -> u64 {
+    of_string(key, found, expiry, mark, |digest| {
+        if mark.sums_pages() {
+            digest.word(string.sum().expect("marks-name-the-digest: a string is stored without its sum"));
+        } else {
+            digest.pieces(string.len(), StringRef::Paged(string).pieces(0..string.len()));
+        }
+    })
+}
+
+#[inline(always)]
+fn of_string(
+    key: &[u8],
+    found: ValueRef<'_>,
+    expiry: Option<Expiry>,
+    mark: Mark,
+    add_value: impl FnOnce(&mut Digest),
+) -> u64 {
     let mut digest = Digest::default();
     digest.bytes(key);
     digest.word(found.created);
     digest.word(found.version);
-    digest.bytes(found.value);
+    add_value(&mut digest);
     if let Some(expiry) = expiry {
         digest.word(expiry.word());
     }

@@ -1,6 +1,8 @@
 //! A key as a program finds it, whether it is stored or still a draft.
 
 use super::expiry::{LeaseNumber, Lifetime};
+use super::paged::PagedString;
+use super::string_ref::StringRef;
 use crate::kv::collection::Collection;
 use crate::kv::collection::tree::Tree;
 use synod_paxos::LogTime;
@@ -21,7 +23,7 @@ pub struct Found<'a> {
 /// The value of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Value<'a> {
-    /// Bytes.
+    /// A string in one piece. [`Value::string`] also finds a paged one.
     String(&'a [u8]),
     /// An ordered map. Clone it to keep it while effects are emitted.
     Collection {
@@ -30,6 +32,20 @@ pub enum Value<'a> {
         /// Subkeys and their values.
         elements: &'a Tree,
     },
+    /// A large string that has been edited.
+    Paged(&'a PagedString),
+}
+
+impl<'a> Value<'a> {
+    /// The string, in whichever form it has; `None`: it is a collection.
+    #[inline]
+    pub fn string(self) -> Option<StringRef<'a>> {
+        match self {
+            Value::String(bytes) => Some(StringRef::Flat(bytes)),
+            Value::Paged(string) => Some(StringRef::Paged(string)),
+            Value::Collection { .. } => None,
+        }
+    }
 }
 
 impl<'a> From<&'a Collection> for Value<'a> {

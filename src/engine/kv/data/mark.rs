@@ -2,11 +2,16 @@
 //! * `times-never-fall`: The time of a change is the date of its entry, or that of the change before it if that is later.
 //! * `changes-name-their-author`: The user of a change is the author that the log has for its write.
 //!
+//! The mark of a stored key also says which digest its string has (`content`).
+//!
 //! Not here: the form that clients get (`synod_proto::kv::details`), and the names of users (`clients::users`).
 
 use synod_proto::kv::{ChangeCause, UserNumber};
 
 const CAUSE_BITS: u32 = 2;
+const CAUSE_MASK: u64 = (1 << CAUSE_BITS) - 1;
+/// In place of the cause: a write of a large string, from version 7 of the protocol on.
+const SUMMED_WRITE: u64 = 3;
 const TIME_SHIFT: u32 = CAUSE_BITS + u16::BITS;
 /// In the year 4199.
 const UNIX_MS_MAX: u64 = u64::MAX >> TIME_SHIFT;
@@ -54,10 +59,21 @@ impl Mark {
     }
 
     pub(in crate::kv) fn cause(self) -> ChangeCause {
-        match self.0 & ((1 << CAUSE_BITS) - 1) {
-            0 => ChangeCause::Write,
+        match self.0 & CAUSE_MASK {
+            0 | SUMMED_WRITE => ChangeCause::Write,
             1 => ChangeCause::Expiry,
             _ => ChangeCause::LeaseEnd,
         }
+    }
+
+    /// The mark of this write for a string whose digest is a sum over its pages.
+    pub(in crate::kv) fn summing_pages(self) -> Mark {
+        Mark(self.0 | SUMMED_WRITE)
+    }
+
+    /// Whether the digest of the key's string is a sum over its pages.
+    #[inline]
+    pub(in crate::kv) fn sums_pages(self) -> bool {
+        self.0 & CAUSE_MASK == SUMMED_WRITE
     }
 }

@@ -12,7 +12,11 @@
 
 use super::headroom::Headroom;
 use crate::kv::data::mark::Mark;
+use crate::kv::data::paged::PagedString;
+use crate::kv::data::stored::Stored;
+use crate::kv::data::string_ref::StringRef;
 use crate::kv::tables::key::Key;
+use crate::kv::tables::ordered_map::Keyed;
 use crate::memory_shares::Share;
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -28,11 +32,21 @@ pub struct Recorded {
     revision: u64,
     mark: Mark,
     key: Key,
-    value: Option<Bytes>,
+    value: NewValue,
     collection: Option<u8>,
+    is_removal: bool,
     has_expired: bool,
     is_by_program: bool,
     is_creation: bool,
+}
+
+/// The string that a change has set. It is empty after a removal, and for a collection.
+#[derive(Clone, Debug)]
+enum NewValue {
+    /// Its memory counts in a [`Block`].
+    Flat(Bytes),
+    /// `charged_bytes` is 0 while the map has this version (`pages-are-charged`).
+    Paged { string: PagedString, charged_bytes: usize },
 }
 
 /// Recent changes in the order of their revisions.
@@ -78,9 +92,28 @@ impl Recorded {
         &self.key
     }
 
-    /// The new value, which is empty for a collection; `None`: the key was removed.
+    /// The new string, which is empty for a collection; `None`: the key was removed.
+    pub fn string(&self) -> Option<StringRef<'_>> {
+        (!self.is_removal).then(|| match &self.value {
+            NewValue::Flat(value) => StringRef::Flat(value),
+            NewValue::Paged { string, .. } => StringRef::Paged(string),
+        })
+    }
+
+    /// [`Recorded::string`] for an answer.
+    pub(crate) fn to_bytes(&self) -> Option<Bytes> {
+        (!self.is_removal).then(|| match &self.value {
+            NewValue::Flat(value) => value.clone(),
+            NewValue::Paged { string, .. } => string.to_bytes(),
+        })
+    }
+
+    /// [`Recorded::string`] in one piece. For a paged string, this leaves a copy behind.
     pub fn value(&self) -> Option<&Bytes> {
-        self.value.as_ref()
+        (!self.is_removal).then(|| match &self.value {
+            NewValue::Flat(value) => value,
+            NewValue::Paged { string, .. } => string.pinned(),
+        })
     }
 
     /// The kind of the collection that the key holds after the change; `None`: it holds a string, or was removed.
@@ -169,13 +202,15 @@ impl Changes {
         assert!(revision >= last, "changes-without-gaps: revision {revision} after {last}");
 
         let bytes_before = self.bytes;
-        let value = value.map(|value| self.keep(value, shared));
+        let is_removal = value.is_none();
+        let value = NewValue::Flat(self.keep(value.unwrap_or_default(), shared));
         let change = Recorded {
             revision,
             mark,
             key,
             value,
             collection: None,
+            is_removal,
             has_expired: false,
             is_by_program: false,
             is_creation: false,
@@ -183,12 +218,47 @@ impl Changes {
         self.bytes += change.head_bytes();
         push_tightly(&mut self.recent, change);
 
-        if !self.entry.is_empty() && self.copied_bytes <= self.entry.len() + COPIED_PER_BOUND * self.bound_bytes() {
-            self.headroom.add(self.bytes - bytes_before);
-        }
+        self.raise_headroom(self.bytes - bytes_before);
         // If earlier changes of this revision are forgotten already, this one must go too (`changes-without-gaps`).
         if self.is_over_bound() || revision <= self.complete_after {
             self.forget();
+        }
+    }
+
+    #[inline]
+    fn raise_headroom(&mut self, bytes: usize) {
+        if !self.entry.is_empty() && self.copied_bytes <= self.entry.len() + COPIED_PER_BOUND * self.bound_bytes() {
+            self.headroom.add(bytes);
+        }
+    }
+
+    /// Must precede the change that replaces or removes `old`. `next`: the new string, if that is paged.
+    #[inline]
+    pub(in crate::kv) fn charge_replaced(&mut self, old: &Stored, next: Option<&PagedString>) {
+        if old.paged().is_some() {
+            self.charge_pages(old, next);
+        }
+    }
+
+    /// `pages-are-charged`: the change that has set `old` now keeps the pages that `next` lacks, if it is still here.
+    #[cold]
+    fn charge_pages(&mut self, old: &Stored, next: Option<&PagedString>) {
+        let first = self.recent.partition_point(|change| change.revision < old.version());
+        let mut of_revision = self.recent.range_mut(first..).take_while(|change| change.revision == old.version());
+        let change = of_revision.find(|change| *change.key == *old.key());
+        let Some(Recorded { value: NewValue::Paged { string, charged_bytes }, .. }) = change else { return };
+
+        let bytes = string.bytes_not_in(next);
+        *charged_bytes += bytes;
+        self.bytes += bytes;
+        self.copied_bytes = self.copied_bytes.saturating_add(bytes);
+        self.raise_headroom(bytes);
+    }
+
+    /// After the last change, its key holds this string.
+    pub(in crate::kv) fn note_paged(&mut self, string: PagedString) {
+        if let Some(last) = self.recent.back_mut() {
+            last.value = NewValue::Paged { string, charged_bytes: 0 };
         }
     }
 
@@ -262,6 +332,9 @@ impl Changes {
         {
             self.complete_after = first.revision;
             self.bytes -= first.head_bytes();
+            if let NewValue::Paged { charged_bytes, .. } = first.value {
+                self.bytes -= charged_bytes;
+            }
             self.recent.pop_front();
             if let Some(block) = self.blocks.front().filter(|block| block.last <= self.forgotten) {
                 self.bytes -= block.bytes;

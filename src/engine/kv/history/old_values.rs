@@ -10,11 +10,11 @@
 //! Not here: reading them (`reads::old_read`, `reads::past`).
 
 use crate::kv::data::mark::Mark;
+use crate::kv::data::paged::PagedString;
 use crate::kv::data::stored::Stored;
+use crate::kv::data::string_ref::StringRef;
 use bytes::Bytes;
 use std::collections::VecDeque;
-use synod_proto::kv::command::ValueRef;
-use synod_proto::kv::history::KeyState;
 
 /// The default of `--history-bytes` on a node with enough memory.
 pub const HISTORY_BYTES: usize = crate::memory_shares::Share::History.bytes(None);
@@ -66,7 +66,12 @@ pub(in crate::kv) enum Term<'a> {
 /// One state of a key, now or in the past.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::kv) struct Version<'a> {
-    pub(in crate::kv) state: KeyState<'a>,
+    /// Empty for a collection.
+    pub(in crate::kv) string: StringRef<'a>,
+    /// The kind of the collection; `None`: the key holds a string.
+    pub(in crate::kv) collection: Option<u8>,
+    pub(in crate::kv) created: u64,
+    pub(in crate::kv) version: u64,
     pub(in crate::kv) mark: Mark,
     pub(in crate::kv) term: Term<'a>,
 }
@@ -78,6 +83,7 @@ struct Chunk {
     text: Vec<u8>,
     /// Larger values, taken over from the map.
     shared: Vec<Bytes>,
+    paged: Vec<PagedString>,
     bytes: usize,
 }
 
@@ -105,6 +111,7 @@ enum Kept {
     Absent,
     Text { bytes: u16 },
     Shared { index: u16 },
+    Paged { index: u16 },
     Collection { kind: u8 },
 }
 
@@ -139,11 +146,12 @@ impl<'a> Record<'a> {
     pub(in crate::kv) fn previous(self) -> Option<Version<'a>> {
         let Head { created, version, old_mark, offset, key_bytes, term_bytes, value, .. } = *self.head;
         let (term, rest) = self.chunk.text[(offset + key_bytes).into()..].split_at(term_bytes.into());
-        let (value, collection) = match value {
+        let (string, collection) = match value {
             Kept::Absent => return None,
-            Kept::Text { bytes } => (&rest[..bytes.into()], None),
-            Kept::Shared { index } => (&self.chunk.shared[usize::from(index)][..], None),
-            Kept::Collection { kind } => (&[][..], Some(kind)),
+            Kept::Text { bytes } => (StringRef::Flat(&rest[..bytes.into()]), None),
+            Kept::Shared { index } => (StringRef::Flat(&self.chunk.shared[usize::from(index)]), None),
+            Kept::Paged { index } => (StringRef::Paged(&self.chunk.paged[usize::from(index)]), None),
+            Kept::Collection { kind } => (StringRef::default(), Some(kind)),
         };
 
         let term = match term.split_first_chunk() {
@@ -151,15 +159,15 @@ impl<'a> Record<'a> {
             Some((date, [])) => Term::Date(u64::from_le_bytes(*date)),
             Some((serial, id)) => Term::Lease(u64::from_le_bytes(*serial), id),
         };
-        let state = KeyState { value: ValueRef { value, created, version }, collection };
-        Some(Version { state, mark: old_mark, term })
+        Some(Version { string, collection, created, version, mark: old_mark, term })
     }
 }
 
 impl Chunk {
-    /// Stores the replaced state `old`: its revisions and mark in `head`, and its term and value in this chunk.
+    /// Stores the replaced state `old`: its revisions and mark in `head`, and its term and value in this chunk. What
+    /// `next` shares with it is charged when that version ends (`pages-are-charged`).
     #[inline]
-    fn keep(&mut self, head: &mut Head, old: &Stored, term: Term<'_>) {
+    fn keep(&mut self, head: &mut Head, old: &Stored, term: Term<'_>, next: Option<&PagedString>) {
         head.created = old.created();
         head.version = old.version();
         head.old_mark = old.mark();
@@ -170,21 +178,29 @@ impl Chunk {
             self.text.extend_from_slice(id);
             head.term_bytes = (size_of::<u64>() + id.len()) as u16;
         }
+        self.bytes += usize::from(head.term_bytes);
 
-        let string = old.value();
-        head.value = match (old.kind(), old.shared_value()) {
-            (Some(kind), _) => Kept::Collection { kind },
-            (None, Some(shared)) => {
+        head.value = match (old.kind(), old.shared_value(), old.string()) {
+            (Some(kind), ..) => Kept::Collection { kind },
+            (None, Some(shared), _) => {
                 self.shared.push(shared.clone());
                 self.bytes += 2 * size_of::<Bytes>(); // with its reference count
+                if !next.is_some_and(|next| next.wraps(shared)) {
+                    self.bytes += shared.len();
+                }
                 Kept::Shared { index: self.shared.len() as u16 - 1 }
             }
-            (None, None) => {
+            (None, None, StringRef::Flat(string)) => {
                 self.text.extend_from_slice(string);
+                self.bytes += string.len();
                 Kept::Text { bytes: string.len() as u16 }
             }
+            (None, None, StringRef::Paged(string)) => {
+                self.paged.push(string.clone());
+                self.bytes += size_of::<PagedString>() + string.bytes_not_in(next);
+                Kept::Paged { index: self.paged.len() as u16 - 1 }
+            }
         };
-        self.bytes += usize::from(head.term_bytes) + string.len();
     }
 }
 
@@ -209,13 +225,14 @@ impl History {
         self.trim();
     }
 
-    /// Notes a change of `key`. `old`: what it replaces or removes.
+    /// Notes a change of `key`. `old`: what it replaces or removes. `next`: the new string, if that is paged.
     #[inline]
     pub(in crate::kv) fn push(
         &mut self,
         Event { revision, mark, kind }: Event,
         key: &[u8],
         old: Option<(&Stored, Term<'_>)>,
+        next: Option<&PagedString>,
     ) {
         if self.budget_bytes == 0 {
             self.complete_after = revision;
@@ -238,7 +255,7 @@ impl History {
         };
         open.text.extend_from_slice(key);
         if let Some((old, term)) = old {
-            open.keep(&mut head, old, term);
+            open.keep(&mut head, old, term, next);
         }
         open.heads.push(head);
         open.bytes += size_of::<Head>() + key.len();

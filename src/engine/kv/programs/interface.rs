@@ -16,7 +16,7 @@ use synod_paxos::LogTime;
 use synod_proto::versions::Capability;
 
 pub use crate::kv::collection::tree::Element;
-pub use crate::kv::{Found, Value};
+pub use crate::kv::{Found, StringRef, Value};
 pub use crate::timer::{Clocks, TimeLimit, Timer};
 
 /// Default budget of a unit: about 100 ms, a third of the election timeout. A step is worth about 10 ns. In an announced

@@ -112,7 +112,7 @@ impl Filling {
         let value = match content {
             RangeContent::Values => self.value_of(key, stored),
             RangeContent::Tagged | RangeContent::Transitions => Versioned {
-                value: tagged(stored.collection().map(|collection| collection.kind()), stored.value()),
+                value: tagged(stored.collection().map(|collection| collection.kind()), &stored.string().contiguous()),
                 created: stored.created(),
                 version: stored.version(),
             },
@@ -146,13 +146,14 @@ impl Filling {
         unix_ms: u64,
     ) {
         self.page.count += 1;
-        let old = version.state;
         let mut ttl_ms = None;
         let value = match content {
             RangeContent::Count => return,
             RangeContent::Keys => Bytes::new(),
-            RangeContent::Values => Bytes::copy_from_slice(old.value.value),
-            RangeContent::Tagged | RangeContent::Transitions => tagged(old.collection, old.value.value),
+            RangeContent::Values => version.string.to_bytes(),
+            RangeContent::Tagged | RangeContent::Transitions => {
+                tagged(version.collection, &version.string.contiguous())
+            }
             RangeContent::Details | RangeContent::DetailedTransitions => {
                 ttl_ms = state.ttl_ms_at(version.term, unix_ms);
                 state.detailed_value(version)
@@ -160,10 +161,10 @@ impl Filling {
         };
 
         let key = Bytes::copy_from_slice(key);
-        if content == RangeContent::Values && old.collection.is_some() {
+        if content == RangeContent::Values && version.collection.is_some() {
             self.collection.get_or_insert(key.clone());
         }
-        let value = Versioned { value, created: old.value.created, version: old.value.version };
+        let value = Versioned { value, created: version.created, version: version.version };
         self.push_entry(Entry { key, value, ttl_ms });
     }
 

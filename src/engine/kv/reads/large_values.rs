@@ -45,7 +45,7 @@ impl State {
                         && is_note(value)
                     {
                         let stored = current(actions.get(index).map(|action| action.key().as_ref()), value);
-                        bytes += stored.map_or(0, |stored| stored.value().len());
+                        bytes += stored.map_or(0, |stored| stored.string().len());
                         match stored {
                             Some(stored) if bytes <= VALUE_BYTES_MAX => *value = stored.to_versioned(),
                             _ => *answer = ActionAnswer::Failed(ActionError::TooLarge),

@@ -2,11 +2,13 @@
 //!
 //! Not here: the records (`history::old_values`), and pages at an old revision (`old_read`).
 
+use crate::kv::data::string_ref::StringRef;
 use crate::kv::history::changes::Recorded;
 use crate::kv::history::old_values::{EventKind, Record, Term, Version};
 use crate::kv::state::State;
 use bytes::Bytes;
-use synod_proto::kv::history::{TRANSITION_HEAD_BYTES, encode_transition};
+use synod_proto::kv::command::ValueRef;
+use synod_proto::kv::history::{KeyState, TRANSITION_HEAD_BYTES, encode_transition};
 use synod_proto::kv::typed::push_tagged;
 use synod_proto::kv::{Details, Expires, KeyChange};
 
@@ -41,13 +43,19 @@ impl<'a> PastChange<'a> {
 impl Step<'_> {
     /// About the memory of [`Step::into_change`].
     pub(crate) fn bytes(&self) -> usize {
-        let values = self.record.previous().into_iter().chain(self.current).map(|it| it.state.value.value.len());
+        let values = self.record.previous().into_iter().chain(self.current).map(|it| it.string.len());
         let head_bytes = size_of::<KeyChange>() + TRANSITION_HEAD_BYTES + self.details.len();
         head_bytes + self.record.position().1.len() + values.sum::<usize>()
     }
 
     pub(crate) fn into_change(self) -> KeyChange {
-        let [previous, current] = [self.record.previous(), self.current].map(|version| Some(version?.state));
+        let versions = [self.record.previous(), self.current];
+        let joined = versions.map(|version| version.map(|version| (version, version.string.contiguous())));
+        let [previous, current] = joined.each_ref().map(|joined| {
+            let (Version { created, version, collection, .. }, value) = joined.as_ref()?;
+            Some(KeyState { value: ValueRef { value, created: *created, version: *version }, collection: *collection })
+        });
+
         let value = match encode_transition(previous, current) {
             transition if self.details.is_empty() => transition,
             transition => [&self.details, &transition[..]].concat().into(),
@@ -123,13 +131,13 @@ impl State {
 
     /// The value of an entry in a page with details.
     pub(super) fn detailed_value(&self, version: Version<'_>) -> Bytes {
-        with_details(&self.details(version), Some((version.state.collection, version.state.value.value)))
+        with_details(&self.details(version), Some((version.collection, version.string)))
     }
 
     /// The value of a change in a watch with details, but without previous values.
     pub(crate) fn detailed_change(&self, change: &Recorded) -> Bytes {
         let details = Details::new(self.users().provenance(change.mark()), None);
-        with_details(&details, change.value().map(|value| (change.collection(), &value[..])))
+        with_details(&details, change.string().map(|string| (change.collection(), string)))
     }
 
     /// What would be left of a key's TTL at `unix_ms`, if the key had stayed.
@@ -158,14 +166,14 @@ impl State {
     }
 }
 
-fn with_details(details: &Details, value: Option<(Option<u8>, &[u8])>) -> Bytes {
+fn with_details(details: &Details, value: Option<(Option<u8>, StringRef<'_>)>) -> Bytes {
     // Most details fit into this, so that one allocation is enough.
     const USUAL_HEAD_BYTES: usize = 32;
     let mut out = Vec::with_capacity(USUAL_HEAD_BYTES + value.map_or(0, |(_, string)| string.len()));
     details.encode(&mut out);
     if let Some((collection, string)) = value {
         out.reserve_exact(2 + string.len());
-        push_tagged(collection, string, &mut out);
+        push_tagged(collection, &string.contiguous(), &mut out);
     }
     out.into()
 }

@@ -242,6 +242,7 @@ impl State {
         self.log_time = self.log_time.max(stamp.time);
         self.digest.stamp(stamp);
         self.store.calendar.begin_entry(self.log_time, unix_ms, self.has(Capability::Details));
+        self.store.sums_pages = self.has(Capability::PageDigests);
 
         let is_restore = self.timeline.advance(slot, stamp);
         if is_restore {

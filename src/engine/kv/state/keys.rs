@@ -45,7 +45,7 @@ impl State {
 
     /// Length of the value at `key`; 0 if there is none.
     pub fn value_bytes(&self, key: &[u8]) -> usize {
-        self.store.get(key).map_or(0, |stored| stored.value().len())
+        self.store.get(key).map_or(0, |stored| stored.string().len())
     }
 
     /// Whether a native write would remove a key or a lease if it were applied now.

@@ -145,7 +145,7 @@ impl Slice<'_> {
             let bytes = (self.give)(ItemRef::Mark(stored.mark()));
             self.count(bytes);
         }
-        let bytes = (self.give)(stored.item());
+        let bytes = stored.with_item(&mut *self.give);
         self.count(bytes);
         stored.collection().map(|collection| (collection.clone(), 0))
     }

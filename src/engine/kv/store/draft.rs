@@ -11,6 +11,7 @@ use crate::kv::collection::Collection;
 use crate::kv::collection::tree::{Element, Garbage};
 use crate::kv::data::expiry::Lifetime;
 use crate::kv::data::found::{Found, Value};
+use crate::kv::data::paged::{LARGE_STRING_BYTES_MIN, PagedString};
 use crate::kv::data::stored::Stored;
 use crate::kv::tables::ordered_map::Place;
 use bytes::Bytes;
@@ -30,6 +31,7 @@ pub(in crate::kv) struct Draft {
 pub(in crate::kv) enum Content {
     /// Never a slice of a larger buffer, because the store may keep it.
     String(Bytes),
+    Paged(PagedString),
     Collection(Collection),
 }
 
@@ -103,15 +105,18 @@ pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl
             keys.set(key, new(Content::String(value), resolve(deadline)));
         }
         (Effect::Write { offset, part, .. }, None) => {
-            keys.set(key, new(Content::String(written(Bytes::new(), offset, part)), None));
+            let mut content = Content::String(Bytes::new());
+            content.write(offset as usize, part);
+            keys.set(key, new(content, None));
         }
-        (Effect::Write { offset, part, .. }, Some(Value::String(_))) => {
-            if let Some(Content::String(value)) = keys.edit(key).map(|draft| &mut draft.content) {
-                *value = written(std::mem::take(value), offset, part);
+        (Effect::Write { offset, part, .. }, Some(Value::String(_) | Value::Paged(_))) => {
+            if let Some(draft) = keys.edit(key) {
+                draft.content.write(offset as usize, part);
             }
         }
         (Effect::SetDeadline { deadline, .. }, Some(_)) => {
             if let Some(draft) = keys.edit(key) {
+                draft.content.page_if_large(0);
                 draft.lifetime = resolve(deadline);
             }
         }
@@ -167,9 +172,8 @@ pub(in crate::kv) fn insert_all(key: &[u8], run: &[Element<'_>], keys: &mut impl
 }
 
 /// `value` with `part` at `offset`. Copies `value` only if it is shared.
-fn written(value: Bytes, offset: u32, part: &[u8]) -> Bytes {
-    let start = offset as usize;
-    let end = offset as usize + part.len();
+fn written(value: Bytes, offset: usize, part: &[u8]) -> Bytes {
+    let end = offset + part.len();
     let length = value.len().max(end);
     let mut value = value.try_into_mut().map(Vec::from).unwrap_or_else(|shared| {
         let mut copy = Vec::with_capacity(length);
@@ -183,17 +187,49 @@ fn written(value: Bytes, offset: u32, part: &[u8]) -> Bytes {
     }
 
     value.resize(length, 0);
-    value[start..end].copy_from_slice(part);
+    value[offset..end].copy_from_slice(part);
     value.into()
+}
+
+impl Content {
+    /// Writes `part` at `offset` of a string, which grows as needed.
+    fn write(&mut self, offset: usize, part: &[u8]) {
+        self.page_if_large(offset + part.len());
+        match self {
+            Content::String(value) => *value = written(std::mem::take(value), offset, part),
+            Content::Paged(string) => string.write(offset, part),
+            Content::Collection(_) => {}
+        }
+    }
+
+    /// Precedes an edit that reaches up to `end`. A string that is large by then becomes paged.
+    #[inline]
+    fn page_if_large(&mut self, end: usize) {
+        if let Content::String(value) = self
+            && value.len().max(end) >= LARGE_STRING_BYTES_MIN
+        {
+            *self = Content::Paged(PagedString::new(std::mem::take(value)));
+        }
+    }
+
+    /// The length of a string; 0 for a collection.
+    pub(super) fn string_bytes(&self) -> usize {
+        match self {
+            Content::String(value) => value.len(),
+            Content::Paged(string) => string.len(),
+            Content::Collection(_) => 0,
+        }
+    }
 }
 
 impl Draft {
     /// A copy of a stored key.
     pub(in crate::kv) fn of(stored: &Stored) -> Draft {
         Draft {
-            content: match stored.collection() {
-                Some(collection) => Content::Collection(collection.clone()),
-                None => Content::String(stored.to_versioned().value),
+            content: match (stored.collection(), stored.paged()) {
+                (Some(collection), _) => Content::Collection(collection.clone()),
+                (None, Some(string)) => Content::Paged(string.clone()),
+                (None, None) => Content::String(stored.to_versioned().value),
             },
             lifetime: stored.lifetime(),
         }
@@ -202,13 +238,14 @@ impl Draft {
     pub(in crate::kv) fn collection(&mut self) -> Option<&mut Collection> {
         match &mut self.content {
             Content::Collection(collection) => Some(collection),
-            Content::String(_) => None,
+            Content::String(_) | Content::Paged(_) => None,
         }
     }
 
     pub(in crate::kv) fn value(&self) -> Value<'_> {
         match &self.content {
             Content::String(value) => Value::String(value),
+            Content::Paged(string) => Value::Paged(string),
             Content::Collection(collection) => collection.into(),
         }
     }

@@ -94,7 +94,7 @@ impl Store {
 
 fn is_met(expect: &Expect<impl AsRef<[u8]>>, current: &Stored) -> bool {
     match expect {
-        Expect::Value(value) => *value.as_ref() == *current.value(),
+        Expect::Value(value) => current.string().equals(value.as_ref()),
         Expect::Version(version) => *version == current.version(),
     }
 }

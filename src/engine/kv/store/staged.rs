@@ -79,11 +79,7 @@ impl Store {
             self.prefetch_keys(keys.iter().take(PREFETCHED_KEYS.end).map(|(key, _)| &**key));
         }
         for (key, Staging { draft, succession, has_expired }) in keys.drain_sorted() {
-            let value_bytes = match draft.as_ref().map(|draft| &draft.content) {
-                Some(Content::String(value)) => value.len(),
-                Some(Content::Collection(_)) | None => 0,
-            };
-            let size = key.len() + value_bytes;
+            let size = key.len() + draft.as_ref().map_or(0, |draft| draft.content.string_bytes());
             if index == ACTIONS_MAX || bytes + size > REVISION_BYTES_MAX {
                 index = 0;
                 bytes = 0;
@@ -142,6 +138,7 @@ impl Store {
                 let shared = (value.len() > stored::SMALL_BYTES_MAX).then(|| stored::Content::String(value.clone()));
                 self.set(key, &value, shared, expiry, succession);
             }
+            Some((Content::Paged(string), expiry)) => self.set_paged(key, string, expiry, succession),
             Some((Content::Collection(collection), expiry)) => {
                 self.set(key, b"", Some(stored::Content::Collection(collection)), expiry, succession);
             }
@@ -234,8 +231,8 @@ impl Drafts for Staged<'_> {
             staging.succession = Succession::Replacement;
         }
         let old = std::mem::replace(&mut staging.draft, draft);
-        if let Some(Draft { content: Content::String(value), .. }) = &old {
-            self.store.work.bytes += value.len() as u64;
+        if let Some(old) = &old {
+            self.store.work.bytes += old.content.string_bytes() as u64;
         }
         draft::retire(old, &mut self.store.garbage);
     }

@@ -4,6 +4,7 @@ mod details;
 mod ended;
 mod entries;
 mod history;
+mod large_strings;
 mod leases;
 mod model;
 mod programs;

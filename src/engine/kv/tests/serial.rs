@@ -173,7 +173,7 @@ impl Program {
                             .insert_all(key, &Vec::from_iter(subkeys.iter().map(|subkey| (&subkey[..], &value[..]))));
                     }
                     Some(Value::Collection { .. }) => Effect::Insert { key, subkey: value, value: from },
-                    Some(Value::String(_)) | None => Effect::Create { key, kind: KIND },
+                    Some(Value::String(_) | Value::Paged(_)) | None => Effect::Create { key, kind: KIND },
                 };
                 view.emit(effect)?;
             }

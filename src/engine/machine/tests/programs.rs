@@ -56,6 +56,7 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
     let (text, length) = match view.get(key)?.map(|found| found.value) {
         None => (String::new(), None),
         Some(Value::String(value)) => (value.escape_ascii().to_string(), None),
+        Some(Value::Paged(string)) => (format!("{string:?}"), None),
         Some(Value::Collection { elements, .. }) => {
             let first = elements.first().map(|(subkey, _)| subkey.escape_ascii().to_string());
             (first.unwrap_or_default(), Some(elements.len()))

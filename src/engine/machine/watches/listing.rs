@@ -3,7 +3,7 @@
 //! A watch with previous values reads the history, so it reaches as far back as a read at an old revision
 //! (`history-lists-what-it-shows`). Any other reads the recent changes, which need no `--history-bytes`.
 
-use crate::kv::{KeyChange, PastChange, Range, RangeContent, Recorded, State, Step};
+use crate::kv::{KeyChange, PastChange, Range, RangeContent, Recorded, State, Step, StringRef};
 use bytes::Bytes;
 use synod_proto::kv::author::USER_NAME_BYTES_MAX;
 use synod_proto::kv::typed::tagged;
@@ -70,7 +70,7 @@ impl Listed<'_> {
             Listed::Recent(change, content) => (change, content),
             Listed::Past(step) => return step.bytes(),
         };
-        let value_bytes = match (content, change.value().map_or(0, Bytes::len)) {
+        let value_bytes = match (content, change.string().map_or(0, StringRef::len)) {
             (RangeContent::Keys | RangeContent::Count, _) => 0,
             (RangeContent::Details, bytes) => bytes + USER_NAME_BYTES_MAX,
             (_, bytes) => bytes,
@@ -85,9 +85,9 @@ impl Listed<'_> {
         };
 
         let value = match content {
-            RangeContent::Values => change.value().cloned(),
-            RangeContent::Tagged => change.value().map(|value| tagged(change.collection(), value)),
-            RangeContent::Keys | RangeContent::Count => change.value().map(|_| Bytes::new()),
+            RangeContent::Values => change.to_bytes(),
+            RangeContent::Tagged => change.string().map(|string| tagged(change.collection(), &string.contiguous())),
+            RangeContent::Keys | RangeContent::Count => change.string().map(|_| Bytes::new()),
             RangeContent::Details => Some(state.detailed_change(change)),
             RangeContent::Transitions | RangeContent::DetailedTransitions => {
                 unreachable!("these come from the history")

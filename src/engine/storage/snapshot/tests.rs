@@ -122,11 +122,16 @@ pub(in crate::storage) fn state_of_version_6(keys: u64, value_bytes: usize) -> S
     state
 }
 
-/// The same state after a change to version 7.
+/// The same state after a change to version 7, with a string whose digest is a sum over its pages.
 pub(in crate::storage) fn state_of_version_7(keys: u64, value_bytes: usize) -> State {
     let mut state = state_of_version_6(keys, value_bytes);
     let stamp = Stamp { time: LogTime(13), ballot: state.timeline().ballot, latest_unix_ms: 0 };
     state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(7), &mut Vec::new());
+    let edit = Action::set_range("bitmap", (16 << 10) - 1, "x");
+    let writer = Writer::Client { id: 12, valid_until: LogTime(5_000) };
+    let commands = vec![Command { writer, number: 1, low: 1, op: Op::Txn(Box::new(Txn::of(edit))) }];
+    let content = EntryContent::Commands { unix_ms: Some(crate::kv::testing::UNIX_MS), commands };
+    state.apply_entry(state.applied().next(), stamp, &content, &mut Vec::new());
     state
 }
 

@@ -139,17 +139,25 @@ pub(super) fn range(bytes: usize, part: Option<Part>) -> Range<usize> {
     }
 }
 
-/// Combines `result` with `value`. The shorter one continues with bits that are 0.
-pub(super) fn combine(operation: BitOperation, result: &mut Vec<u8>, value: &[u8]) {
-    result.resize(result.len().max(value.len()), 0);
-    let (common, rest) = result.split_at_mut(value.len());
-    let pairs = common.iter_mut().zip(value);
+/// Combines `result` with a value in pieces, which is not longer. A shorter one continues with bits that are 0.
+pub(super) fn combine<'p>(operation: BitOperation, mut result: &mut [u8], pieces: impl Iterator<Item = &'p [u8]>) {
+    for piece in pieces {
+        let (common, rest) = result.split_at_mut(piece.len());
+        combine_piece(operation, common, piece);
+        result = rest;
+    }
+    if operation == BitOperation::And {
+        result.fill(0);
+    }
+}
+
+fn combine_piece(operation: BitOperation, result: &mut [u8], piece: &[u8]) {
+    let pairs = result.iter_mut().zip(piece);
     match operation {
         BitOperation::And => {
             for (result, byte) in pairs {
                 *result &= byte;
             }
-            rest.fill(0);
         }
         BitOperation::Or => {
             for (result, byte) in pairs {

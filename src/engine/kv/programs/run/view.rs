@@ -3,7 +3,8 @@
 use super::{Access, Run};
 use crate::kv::cost::footprint::Footprint;
 use crate::kv::data::found::{Found, Value};
-use crate::kv::programs::interface::{Allowance, BYTES_PER_STEP, Element, Stop, View, Visitor};
+use crate::kv::data::paged::PAGE_BYTES;
+use crate::kv::programs::interface::{Allowance, BYTES_PER_STEP, Element, Stop, StringRef, View, Visitor};
 use crate::kv::programs::room::Progress;
 use crate::kv::programs::unit_keys::Relief;
 use crate::kv::store::databases;
@@ -102,21 +103,21 @@ impl Run<'_> {
     }
 
     /// The steps of `effect` that depend on the current value of `key`, which for a copy is its source. `is_first`:
-    /// this is the unit's first change of the key. Only that one pays for the whole string, and later ones for its
-    /// growth.
+    /// this is the unit's first change of the key.
     fn cost(&self, effect: Effect<'_>, key: Located<'_>, is_first: bool) -> u64 {
         let value_of = |key| self.keys.find(key).map(|found| found.value);
-        // The state copies and hashes a whole string, whichever part of it changes.
-        let string_steps = |key| match value_of(key) {
-            Some(Value::String(value)) => 2 * steps_for(value.len()),
-            _ => 0,
-        };
+        let string_of = |key| value_of(key).and_then(Value::string).unwrap_or_default();
 
+        // Each of these bytes is copied and hashed.
         match effect {
-            Effect::Copy { .. } => string_steps(key),
-            Effect::Write { offset, .. } if is_first => string_steps(key).max(2 * steps_for(offset as usize)),
-            Effect::Write { offset, .. } => (2 * steps_for(offset as usize)).saturating_sub(string_steps(key)),
-            Effect::SetDeadline { .. } if is_first => string_steps(key),
+            Effect::Copy { .. } => 2 * steps_for(string_of(key).len()),
+            Effect::Write { offset, .. } => {
+                2 * steps_for(self.written_bytes(string_of(key), offset as usize, is_first))
+            }
+            Effect::SetDeadline { .. } if is_first => match string_of(key) {
+                StringRef::Paged(_) if self.has(Capability::PageDigests) => 0,
+                string => 2 * steps_for(string.len()),
+            },
             Effect::Cut { rank, count, .. } => match value_of(key) {
                 Some(Value::Collection { elements, .. }) if !elements.is_empty() => {
                     let length = elements.len() as u64;
@@ -135,6 +136,19 @@ impl Run<'_> {
             | Effect::ShardPublish { .. }
             | Effect::Event { .. } => 0,
         }
+    }
+
+    /// The bytes that a write at `offset` copies beside its own. A unit pays once for each page that it changes, or for the
+    /// whole string if the state will split or hash all of it. It also pays for the gap before `offset`.
+    fn written_bytes(&self, string: StringRef<'_>, offset: usize, is_first: bool) -> usize {
+        let copied_bytes = match string {
+            StringRef::Paged(string) if string.whole().is_some() => string.len(),
+            StringRef::Paged(string) if !is_first && string.owns_page_at(offset) => 0,
+            StringRef::Paged(_) if self.has(Capability::PageDigests) => PAGE_BYTES,
+            _ if is_first => string.len(),
+            _ => 0,
+        };
+        copied_bytes + offset.saturating_sub(string.len())
     }
 
     /// Whether one of the absent keys was removed after its revision. They take one pass over the recent changes.

@@ -6,11 +6,13 @@
 //! `unread-values-stay`: A transaction is refused whole if a `get` fails because its value is too large, and a later action
 //! removes or overwrites that value. *Else* "get, then delete" would destroy a value that no client has seen.
 
-use super::changes::{Changes, NewValue};
+use super::changes::{Changes, NewContent, NewValue};
 use super::conditions::whole_number;
 use crate::kv::collection::Collection;
 use crate::kv::data::expiry::{Expiry, LeaseNumber};
+use crate::kv::data::paged::{LARGE_STRING_BYTES_MIN, PagedString};
 use crate::kv::data::stored::Stored;
+use crate::kv::data::string_ref::StringRef;
 use crate::kv::store::Store;
 use crate::kv::store::clock::{Clock, Past};
 use bytes::Bytes;
@@ -30,7 +32,7 @@ const PREFETCHED_ACTIONS: usize = 64;
 
 /// A key as an action finds it.
 struct Current<'r> {
-    value: &'r [u8],
+    value: StringRef<'r>,
     collection: Option<&'r Collection>,
     expiry: Option<Expiry>,
 }
@@ -47,7 +49,8 @@ struct Run<'s, 'a> {
     /// Whether all actions are `get`. Only then may one return a large value, because the map still holds it
     /// afterwards.
     only_reads: bool,
-    /// Bytes of large values that actions may still rebuild. A short transaction could otherwise copy gigabytes.
+    /// Bytes of large values that actions may still rebuild. A short transaction could otherwise copy gigabytes. An edit
+    /// counts its whole string even if that is paged, because no answer may depend on the form (`digest-ignores-form`).
     rewritable_bytes: usize,
     /// The keys whose values a `get` could not return.
     unread: BTreeSet<&'a [u8]>,
@@ -152,7 +155,7 @@ impl<'a> Run<'_, 'a> {
             Action::Get { .. } => self.get(key),
             Action::Put { value, ttl, .. } => {
                 match self.expiry(key, *ttl) {
-                    Ok(expiry) => self.set(key, Cow::Borrowed(value.as_ref()), None, expiry),
+                    Ok(expiry) => self.set(key, NewContent::String(Cow::Borrowed(value.as_ref())), expiry),
                     Err(Past) => self.remove(key),
                 }
                 Ok(ActionAnswer::Done)
@@ -167,15 +170,12 @@ impl<'a> Run<'_, 'a> {
             Action::Expire { ttl, .. } => self.expire(key, *ttl),
             Action::Add { by, .. } => self.add(key, *by),
             Action::AddDecimal { by, .. } => {
-                let sum = decimal::add(self.value_or(key, b"0"), by.as_ref())?;
+                let sum = decimal::add(self.number_text(key), by.as_ref())?;
                 let answer = ActionAnswer::Decimal(Bytes::copy_from_slice(sum.as_bytes()));
                 self.rewrite(key, sum.into_bytes());
                 Ok(answer)
             }
-            Action::Append { suffix, .. } => {
-                self.reserve(self.value_or(key, b"").len() + suffix.as_ref().len())?;
-                Ok(self.rewrite(key, [self.value_or(key, b""), suffix.as_ref()].concat()))
-            }
+            Action::Append { suffix, .. } => self.write(key, self.string(key).len(), suffix.as_ref()),
             Action::SetRange { offset, part, .. } => self.set_range(key, *offset as usize, part.as_ref()),
             Action::Grant { ttl_ms, .. } => {
                 self.changes.leases.grant(self.store.leases(), key, *ttl_ms, self.clock.log_time)?;
@@ -188,12 +188,12 @@ impl<'a> Run<'_, 'a> {
             Action::Revoke { .. } => self.revoke(key),
             Action::PutWithLease { value, lease, .. } => {
                 let expiry = self.attach(key, lease.as_ref())?;
-                self.set(key, Cow::Borrowed(value.as_ref()), None, Some(expiry));
+                self.set(key, NewContent::String(Cow::Borrowed(value.as_ref())), Some(expiry));
                 Ok(ActionAnswer::Done)
             }
             Action::Attach { .. } if self.current(key).is_none() => Ok(ActionAnswer::Absent),
             Action::Attach { lease, .. } => {
-                self.reserve(self.value_or(key, b"").len())?;
+                self.reserve(self.string(key).len())?;
                 let expiry = self.attach(key, lease.as_ref())?;
                 self.set_expiry(key, Some(expiry));
                 Ok(ActionAnswer::Done)
@@ -262,7 +262,7 @@ impl<'a> Run<'_, 'a> {
         let version = self.store.revision() + 1;
         let kept = if changed.is_new { None } else { stored };
         Some(Versioned {
-            value: Bytes::copy_from_slice(&changed.value),
+            value: changed.content.string().to_bytes(),
             created: kept.map_or(version, Stored::created),
             version,
         })
@@ -274,7 +274,7 @@ impl<'a> Run<'_, 'a> {
         }
         match self.expiry(key, ttl) {
             Ok(expiry) => {
-                self.reserve(self.value_or(key, b"").len())?;
+                self.reserve(self.string(key).len())?;
                 self.set_expiry(key, expiry);
             }
             Err(Past) => self.remove(key),
@@ -282,34 +282,62 @@ impl<'a> Run<'_, 'a> {
         Ok(ActionAnswer::Done)
     }
 
-    /// Changes only the expiry and the version of a key. This copies the value, so the caller must first call
+    /// Changes only the expiry and the version of a key. This may copy or hash the value, so the caller must first call
     /// [`Run::reserve`].
     fn set_expiry(&mut self, key: &'a [u8], expiry: Option<Expiry>) {
-        if let Some(current) = self.current(key) {
-            let value = current.value.to_vec();
-            let collection = current.collection.cloned();
-            self.set(key, Cow::Owned(value), collection, expiry);
-        }
+        let Some(current) = self.current(key) else { return };
+        let content = match current.collection {
+            Some(collection) => NewContent::Collection(collection.clone()),
+            None if current.value.len() >= LARGE_STRING_BYTES_MIN => NewContent::Paged(self.to_paged(key)),
+            None => NewContent::String(Cow::Owned(current.value.contiguous().into_owned())),
+        };
+        self.set(key, content, expiry);
     }
 
     fn add(&mut self, key: &'a [u8], by: i64) -> Result<ActionAnswer, ActionError> {
-        let number = whole_number(self.value_or(key, b"0")).ok_or(ActionError::NotANumber)?;
+        let number = whole_number(self.number_text(key)).ok_or(ActionError::NotANumber)?;
         let sum = number.checked_add(by).ok_or(ActionError::Overflow)?;
         self.rewrite(key, sum.to_string().into_bytes());
         Ok(ActionAnswer::Number(sum))
     }
 
     fn set_range(&mut self, key: &'a [u8], offset: usize, part: &[u8]) -> Result<ActionAnswer, ActionError> {
-        let before = self.value_or(key, b"");
         if part.is_empty() {
-            return Ok(ActionAnswer::Length(before.len() as u64));
+            return Ok(ActionAnswer::Length(self.string(key).len() as u64));
         }
+        self.write(key, offset, part)
+    }
+
+    /// Writes `part` at `offset` of a string, which grows as needed. Answers with the new length.
+    fn write(&mut self, key: &'a [u8], offset: usize, part: &[u8]) -> Result<ActionAnswer, ActionError> {
         let end = offset + part.len();
-        self.reserve(end.max(before.len()))?;
-        let mut value = self.value_or(key, b"").to_vec();
-        value.resize(value.len().max(end), 0);
-        value[offset..end].copy_from_slice(part);
-        Ok(self.rewrite(key, value))
+        let length = end.max(self.string(key).len());
+        self.reserve(length)?;
+
+        if length >= LARGE_STRING_BYTES_MIN {
+            let mut string = self.to_paged(key);
+            string.write(offset, part);
+            self.set(key, NewContent::Paged(string), self.kept(key));
+        } else {
+            let mut value = Vec::with_capacity(length);
+            value.extend_from_slice(&self.string(key).contiguous());
+            value.resize(length, 0);
+            value[offset..end].copy_from_slice(part);
+            self.rewrite(key, value);
+        }
+        Ok(ActionAnswer::Length(length as u64))
+    }
+
+    /// The string of `key` in the form that is cheap to edit. It shares the memory of a stored one.
+    fn to_paged(&self, key: &[u8]) -> PagedString {
+        let stored = self.store.get(key).and_then(Stored::shared_value);
+        match (self.string(key), stored) {
+            (StringRef::Paged(string), _) => string.clone(),
+            (StringRef::Flat(_), Some(stored)) if !self.changes.keys.contains_key(key) => {
+                PagedString::new(stored.clone())
+            }
+            (flat, _) => PagedString::new(flat.to_bytes()),
+        }
     }
 
     /// Checks that a value of this length may be built.
@@ -324,49 +352,58 @@ impl<'a> Run<'_, 'a> {
         Ok(())
     }
 
-    /// Sets the value of a key that may exist, whose time to live stays. Answers with the new length.
-    fn rewrite(&mut self, key: &'a [u8], value: Vec<u8>) -> ActionAnswer {
-        let length = value.len() as u64;
-        self.set(key, Cow::Owned(value), None, self.kept(key));
-        ActionAnswer::Length(length)
+    /// Sets the value of a key that may exist, whose time to live stays.
+    fn rewrite(&mut self, key: &'a [u8], value: Vec<u8>) {
+        self.set(key, NewContent::String(Cow::Owned(value)), self.kept(key));
     }
 
     /// The key as the actions so far have left it.
     fn current(&self, key: &[u8]) -> Option<Current<'_>> {
         match self.changes.keys.get(key) {
             Some(changed) => changed.as_ref().map(|new| Current {
-                value: &new.value,
-                collection: new.collection.as_ref(),
+                value: new.content.string(),
+                collection: new.content.collection(),
                 expiry: new.expiry,
             }),
             None => self.store.get(key).map(|stored| Current {
-                value: stored.value(),
+                value: stored.string(),
                 collection: stored.collection(),
                 expiry: stored.expiry(),
             }),
         }
     }
 
-    fn value_or<'r>(&'r self, key: &[u8], otherwise: &'r [u8]) -> &'r [u8] {
-        self.current(key).map_or(otherwise, |current| current.value)
+    /// The string of `key`, which is empty if the key is absent.
+    fn string(&self, key: &[u8]) -> StringRef<'_> {
+        self.current(key).map(|current| current.value).unwrap_or_default()
     }
 
-    fn set(&mut self, key: &'a [u8], value: Cow<'a, [u8]>, collection: Option<Collection>, expiry: Option<Expiry>) {
-        let new = |is_new| Some(NewValue { value, collection, expiry, is_new });
+    /// The text that an addition parses. An absent key counts as 0.
+    fn number_text(&self, key: &[u8]) -> &[u8] {
+        self.current(key).map_or(b"0", |current| current.value.number_text())
+    }
+
+    fn set(&mut self, key: &'a [u8], content: NewContent<'a>, expiry: Option<Expiry>) {
+        let is_paged = matches!(content, NewContent::Paged(_));
+        let new = |is_new| Some(NewValue { content, expiry, is_new });
         match self.changes.keys.entry(Cow::Borrowed(key)) {
             Entry::Vacant(unchanged) => {
                 unchanged.insert(new(false));
             }
             Entry::Occupied(mut changed) => {
                 let is_new = changed.get().as_ref().is_none_or(|before| before.is_new);
-                self.changes.replaced_bytes += changed.insert(new(is_new)).map_or(0, |old| old.value.len());
+                let old = changed.insert(new(is_new));
+                // The next version of a paged string goes on with its pages, which count when it is stored.
+                if !is_paged {
+                    self.changes.replaced_bytes += old.map_or(0, |old| old.content.string().len());
+                }
             }
         }
     }
 
     fn remove(&mut self, key: &'a [u8]) {
         let old = self.changes.keys.insert(Cow::Borrowed(key), None).flatten();
-        self.changes.replaced_bytes += old.map_or(0, |old| old.value.len());
+        self.changes.replaced_bytes += old.map_or(0, |old| old.content.string().len());
     }
 
     /// The expiry that `key` gets if this action sets `ttl`.

@@ -3,7 +3,9 @@
 use super::lease_actions::LeaseDrafts;
 use crate::kv::collection::Collection;
 use crate::kv::data::expiry::{Expiry, LeaseNumber};
+use crate::kv::data::paged::PagedString;
 use crate::kv::data::stored::Content;
+use crate::kv::data::string_ref::StringRef;
 use crate::kv::store::Store;
 use crate::kv::store::update::{Removal, Succession};
 use std::borrow::Cow;
@@ -23,19 +25,42 @@ pub(in crate::kv) struct Changes<'a> {
 /// A value that a transaction sets.
 #[derive(Debug)]
 pub(in crate::kv) struct NewValue<'a> {
-    pub(in crate::kv) value: Cow<'a, [u8]>,
-    /// The collection that the key keeps, in place of a value, when only its expiry changes.
-    pub(in crate::kv) collection: Option<Collection>,
+    pub(super) content: NewContent<'a>,
     pub(in crate::kv) expiry: Option<Expiry>,
     /// An earlier action removed the key, so it counts as created now, also if the store has it.
     pub(in crate::kv) is_new: bool,
+}
+
+/// What a key holds after an action.
+#[derive(Debug)]
+pub(super) enum NewContent<'a> {
+    String(Cow<'a, [u8]>),
+    Paged(PagedString),
+    /// The collection that the key keeps when only its expiry changes.
+    Collection(Collection),
+}
+
+impl NewContent<'_> {
+    /// The string, which is empty for a collection.
+    pub(super) fn string(&self) -> StringRef<'_> {
+        match self {
+            NewContent::String(value) => StringRef::Flat(value),
+            NewContent::Paged(string) => StringRef::Paged(string),
+            NewContent::Collection(_) => StringRef::default(),
+        }
+    }
+
+    pub(super) fn collection(&self) -> Option<&Collection> {
+        let NewContent::Collection(collection) = self else { return None };
+        Some(collection)
+    }
 }
 
 impl NewValue<'_> {
     fn succession(&self) -> Succession {
         if self.is_new {
             Succession::Recreation
-        } else if self.collection.is_some() {
+        } else if self.content.collection().is_some() {
             Succession::Edit
         } else {
             Succession::Replacement
@@ -56,10 +81,13 @@ impl Store {
         let revoked = BTreeSet::from_iter(changes.leases.revoked());
         for (key, change) in &changes.keys {
             match change {
-                Some(new) => {
-                    let content = new.collection.clone().map(Content::Collection);
-                    self.set(key, &new.value, content, new.expiry, new.succession());
-                }
+                Some(new) => match &new.content {
+                    NewContent::String(value) => self.set(key, value, None, new.expiry, new.succession()),
+                    NewContent::Paged(string) => self.set_paged(key, string.clone(), new.expiry, new.succession()),
+                    NewContent::Collection(collection) => {
+                        self.set(key, b"", Some(Content::Collection(collection.clone())), new.expiry, new.succession());
+                    }
+                },
                 None if !revoked.is_empty() && self.lease_of(key).is_some_and(|lease| revoked.contains(&lease)) => {
                     self.remove(key, Removal::Revocation);
                 }

@@ -1,6 +1,7 @@
 //! Whether the conditions of a transaction hold.
 
 use crate::kv::data::stored::Stored;
+use crate::kv::data::string_ref::StringRef;
 use crate::kv::store::Store;
 use synod_paxos::ids::LogTime;
 use synod_proto::kv::command::Refusal;
@@ -17,16 +18,17 @@ impl Store {
         let current = || self.get(key).filter(|stored| absent_by.is_none_or(|now| !self.is_due(stored, now)));
         let string = || match current() {
             Some(stored) if stored.collection().is_some() => Err(Refusal::WrongType),
-            stored => Ok(stored.map(Stored::value)),
+            stored => Ok(stored.map(Stored::string)),
         };
 
         Ok(match &condition.test {
             Test::Absent => current().is_none(),
             Test::Exists => current().is_some(),
-            Test::Value(value) => string()? == Some(value.as_ref()),
+            Test::Value(value) => string()?.is_some_and(|string| string.equals(value.as_ref())),
             Test::Version(version) => current().is_some_and(|current| current.version() == *version),
             Test::Number { comparison, value } => {
-                whole_number(string()?.unwrap_or(b"0")).is_some_and(|number| comparison.holds(number, *value))
+                let text = string()?.map_or(&b"0"[..], StringRef::number_text);
+                whole_number(text).is_some_and(|number| comparison.holds(number, *value))
             }
             Test::Lease => {
                 let lease = self.leases().find(key);
