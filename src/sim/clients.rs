@@ -6,6 +6,7 @@
 //! | `lanes`, `watchers`, `lockers` | clients that run operations, watch a range, or take turns at a lock |
 //! | `caller` | a client whose operations the service phase chooses |
 //! | `leases`, `loads` | operations on leases, and imports of lists |
+//! | `large_strings` | edits of a string in pages |
 //! | `redis_clients`, `http_clients` | clients of the Redis port, and of the HTTP API |
 //! | `users` | clients as users whose rights change |
 
@@ -13,6 +14,7 @@ mod caller;
 pub mod client;
 mod http_clients;
 pub(super) mod lanes;
+pub(super) mod large_strings;
 pub(super) mod leases;
 pub(super) mod library;
 mod loads;

@@ -45,6 +45,8 @@ pub enum Stream {
     Cache,
     /// The illnesses of nodes that are sick but not dead.
     Sickness,
+    /// The commands on a large string.
+    LargeStrings,
 }
 
 impl Prng {

@@ -6,6 +6,7 @@ mod expiry;
 mod fields;
 mod full_disks;
 mod jobs;
+mod large_strings;
 mod lessons;
 mod liveness;
 mod maintenance;
@@ -62,6 +63,10 @@ const EVENTS: &[&str] = &[
     "leases revoked with keys",
     "leases expired with keys",
     "programs on leased keys",
+    "summed pages",
+    "summed string from a snapshot",
+    "large string before version 7",
+    "large string across an upgrade",
     "loads continued",
     "loads overtaken",
     "settled: it ran",

@@ -48,6 +48,8 @@ const EVENTS: &[&str] = &[
     "files deleted",
     "repairs damage",
     "writes a vote again",
+    "summed pages",
+    "summed string from a snapshot",
     // Recovery.
     "acceptor is back",
     "log set aside",

@@ -1,6 +1,7 @@
 //! Ordinary clients: each lane runs one operation after another. After the faults, every new operation must be done.
 
 use super::client::{Leases, Newer};
+use super::large_strings::use_large_string;
 use super::leases;
 use super::library::{Library, Program, submit_later};
 use super::loads;
@@ -93,6 +94,10 @@ impl Program for Lanes {
         }
         if sends_redis_commands {
             cache::use_cache(cluster, id)?;
+        }
+        // Only in these runs does the history leave out the reads that may show a key of Redis clients.
+        if patience.is_none() && (library.has_other_writers || cluster.options.has_leases()) {
+            use_large_string(cluster, id)?;
         }
 
         library.input(cluster, client, input, self)

@@ -2,6 +2,7 @@
 
 use super::Cluster;
 use crate::checks::check_read_leases;
+use crate::clients::large_strings;
 use crate::clients::users::{self, ChangingUsers};
 use crate::faults::{Fault, FaultSet};
 use crate::network::Host;
@@ -105,6 +106,9 @@ impl Cluster {
             let checked = self.shared.checks.borrow_mut().check_node(self.nodes[node].id, machine);
             self.shared.checks.borrow().unless_ignored(checked)?;
             self.shared.log_check_events(self.now);
+            if let Some(event) = large_strings::event(machine.state()) {
+                self.shared.counts.borrow_mut().mark(event);
+            }
             if self.nodes[node].flipped_bit.is_some() {
                 self.nodes[node].forget_repaired_bit();
                 self.nodes[node].check_scrub()?;

@@ -1,0 +1,53 @@
+//! A large string through snapshots, restarts and the change to protocol version 7. The checker compares all digests.
+
+use crate::support::seeds::seed;
+use std::time::Duration;
+use synod_gateway::Port;
+use synod_paxos::NodeId;
+use synod_sim::Scenario;
+
+const MOMENT: Duration = Duration::from_secs(5);
+
+fn edit(scenario: &mut Scenario, offset: usize) {
+    let socket = scenario.connect(NodeId(1), Port::Redis);
+    scenario.send(socket, format!("SETRANGE zbitmap {offset} edit\r\n").as_bytes());
+    scenario.run_for(MOMENT);
+    assert_eq!(scenario.receive(socket), b":20004\r\n");
+}
+
+/// The node starts from a new snapshot, so it holds the string in one piece. It then applies a write of another key.
+fn restart(scenario: &mut Scenario, node: NodeId) {
+    scenario.command(node, "snapshot", MOMENT);
+    scenario.run_for(MOMENT);
+    scenario.kill(node);
+    scenario.start(node);
+    scenario.run_for(MOMENT);
+    scenario.command(node, "incr restarts", MOMENT);
+}
+
+#[test]
+fn large_string_keeps_nodes_equal_across_the_upgrade() {
+    let mut scenario = Scenario::new(3, seed());
+    scenario.change_settings(|settings| settings.version = 6);
+    scenario.run_for(MOMENT);
+    edit(&mut scenario, 20_000);
+
+    scenario.change_settings(|settings| settings.version = 7);
+    for node in scenario.ids() {
+        restart(&mut scenario, node);
+        edit(&mut scenario, 2_046);
+    }
+    assert!(scenario.count("large string before version 7") > 0 && scenario.count("summed pages") == 0);
+
+    assert!(scenario.command(NodeId(1), "finish-upgrade", MOMENT).starts_with("protocol 7"));
+    restart(&mut scenario, NodeId(2));
+    edit(&mut scenario, 4_094);
+    restart(&mut scenario, NodeId(3));
+    edit(&mut scenario, 6_142);
+
+    for event in ["large string across an upgrade", "summed pages", "summed string from a snapshot"] {
+        assert!(scenario.count(event) > 0, "{event}");
+    }
+    let applied = Vec::from_iter(scenario.ids().into_iter().map(|node| scenario.status(node).applied));
+    assert!(applied.iter().all(|slot| *slot == applied[0]), "{applied:?}");
+}
