@@ -28,8 +28,8 @@ use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Role};
 
-/// Length of a cut that a simulated client injects. It outlasts the node's retries.
-const CUT_TIME: Duration = Duration::from_secs(2);
+/// Length of a partition that a simulated client injects. It outlasts the node's retries.
+const PARTITION_TIME: Duration = Duration::from_secs(2);
 
 /// A cluster with its network and all future events.
 pub(super) struct Cluster {
@@ -183,17 +183,17 @@ impl Cluster {
         }
     }
 
-    pub(super) fn cut(&mut self, from: usize, to: usize, until: Time) {
+    pub(super) fn cut_link(&mut self, from: usize, to: usize, until: Time) {
         self.log(|| format!("{} does not reach {} any more", Host::Node(from), Host::Node(to)));
-        self.network.cut(from, to, self.now);
+        self.network.cut_link(from, to, self.now);
         self.queue.push(until, Event::FaultEnds(FaultEnd::Link(from, to)));
     }
 
     /// Cuts a node off from all others, in both directions.
     pub(super) fn cut_off(&mut self, node: usize, until: Time) {
         for other in (0..self.nodes.len()).filter(|other| *other != node) {
-            self.cut(node, other, until);
-            self.cut(other, node, until);
+            self.cut_link(node, other, until);
+            self.cut_link(other, node, until);
         }
     }
 
@@ -205,7 +205,7 @@ impl Cluster {
         }
         for peer in (0..self.nodes.len()).filter(|peer| *peer != node) {
             self.fault(kind);
-            self.cut(peer, node, self.now + CUT_TIME);
+            self.cut_link(peer, node, self.now + PARTITION_TIME);
         }
     }
 

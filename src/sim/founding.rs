@@ -124,7 +124,7 @@ impl Run {
             14 => self.world.cluster.nodes[node].disk.cut_power_after(self.rng.u64(1..=4)),
             15 if node != other => {
                 let until = now + Duration::from_millis(self.rng.u64(..1_500));
-                self.world.cluster.cut(node, other, until);
+                self.world.cluster.cut_link(node, other, until);
             }
             16 => self.lose_disk(node),
             17 => {
@@ -209,8 +209,8 @@ impl Run {
         if self.rng.u8(..3) == 0 {
             let until = self.world.cluster.now + Duration::from_millis(self.rng.u64(..3_000));
             for other in (0..self.stores.len()).filter(|other| *other != node) {
-                self.world.cluster.cut(node, other, until);
-                self.world.cluster.cut(other, node, until);
+                self.world.cluster.cut_link(node, other, until);
+                self.world.cluster.cut_link(other, node, until);
             }
         }
     }

@@ -100,7 +100,7 @@ pub(super) struct Network {
     pub sick_links: BTreeMap<Host, SickLink>,
     nodes: usize,
     /// By sender and receiver: since when this direction is cut.
-    cut: Vec<Option<Time>>,
+    cut_links: Vec<Option<Time>>,
     /// By client and node: whether they are cut off from each other.
     client_cut: Vec<bool>,
     /// Random stream of each direction, by sender and receiver.
@@ -186,7 +186,7 @@ impl Network {
             sites: BTreeMap::new(),
             sick_links: BTreeMap::new(),
             nodes,
-            cut: vec![None; nodes * nodes],
+            cut_links: vec![None; nodes * nodes],
             client_cut: vec![false; nodes * clients],
             links: ways
                 .map(|(from, to)| prng.stream(Stream::Link, from.name(), u64::from(luck) << 40 | to.name()))
@@ -215,7 +215,7 @@ impl Network {
     /// Whether frames from one host reach the other.
     pub(super) fn reaches(&self, from: Host, to: Host) -> bool {
         match (from, to) {
-            (Host::Node(from), Host::Node(to)) => self.cut[from * self.nodes + to].is_none(),
+            (Host::Node(from), Host::Node(to)) => self.cut_links[from * self.nodes + to].is_none(),
             (Host::Client(client), Host::Node(node)) | (Host::Node(node), Host::Client(client)) => {
                 !self.client_cut[client * self.nodes + node]
             }
@@ -224,13 +224,13 @@ impl Network {
     }
 
     /// Cuts one direction of a link.
-    pub(super) fn cut(&mut self, from: usize, to: usize, now: Time) {
-        self.cut[from * self.nodes + to].get_or_insert(now);
+    pub(super) fn cut_link(&mut self, from: usize, to: usize, now: Time) {
+        self.cut_links[from * self.nodes + to].get_or_insert(now);
     }
 
     /// Restores one direction of a link.
     pub(super) fn join(&mut self, from: usize, to: usize) {
-        self.cut[from * self.nodes + to] = None;
+        self.cut_links[from * self.nodes + to] = None;
     }
 
     /// Cuts or restores a link between a client and a node.
@@ -240,7 +240,7 @@ impl Network {
 
     /// Restores all links between nodes.
     pub(super) fn heal(&mut self) {
-        self.cut.fill(None);
+        self.cut_links.fill(None);
         self.loses_heartbeats = false;
     }
 

@@ -233,7 +233,7 @@ impl Scenario {
 
     /// Nothing that `from` sends arrives at `to` any more.
     pub fn cut(&mut self, from: NodeId, to: NodeId) {
-        self.world.cluster.network.cut(place(from), place(to), self.world.cluster.now);
+        self.world.cluster.network.cut_link(place(from), place(to), self.world.cluster.now);
     }
 
     /// Cuts a node off from all others, in both directions.

@@ -16,7 +16,7 @@ pub enum Adjustment {
     HistoryBytes(usize),
     /// `--evict`. It must be set before the node proposes writes.
     Evict(Vec<CachePrefix>),
-    /// Every batch above this size is cut into a chain, once the version in force allows that. For tests.
+    /// Every batch above this size is split into a chain, once the version in force allows that. For tests.
     EntryBytes(usize),
     /// Caps the space for cached replies, below what any quota would allow. For tests.
     ReplyRoomBytes(u64),

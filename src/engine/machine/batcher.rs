@@ -1,6 +1,6 @@
 //! When a leader proposes a batch for the writes that wait, or an eviction.
 //!
-//! Not here: which writes a batch takes (`clients`), how long a partial one waits (`batch_wait`), and how a large one is cut
+//! Not here: which writes a batch takes (`clients`), how long a partial one waits (`batch_wait`), and how a large one is split
 //! (`chains`).
 
 use super::admission::quota::QuotaCheck;
@@ -46,7 +46,7 @@ pub(super) struct BatchTerms {
     pub(super) data_reserve: u64,
     /// Limit for the bytes that the writes of the batch copy. A batch with a single write may exceed it.
     pub(super) rebuilt_bytes_max: usize,
-    /// A longer batch is cut into a chain.
+    /// A longer batch is split into a chain.
     pub(super) entry_bytes: usize,
 }
 

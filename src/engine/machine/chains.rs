@@ -27,7 +27,7 @@ const UNANNOUNCED_ENTRIES: usize = 2;
 const APPLIED_BYTES_PER_MS: usize = 20_000;
 
 /// Proposes `batch`, which was created at `ballot`, and returns the slot in which it takes effect. A batch above
-/// `entry_bytes` is cut into a chain, and `batch.entry` becomes the chain's last part.
+/// `entry_bytes` is split into a chain, and `batch.entry` becomes the chain's last part.
 pub(super) fn propose(
     now: Time,
     ballot: Ballot,
@@ -45,7 +45,7 @@ pub(super) fn propose(
 
     let whole = batch.entry.clone();
     let mut slot = consensus.replica.first_open();
-    for part in body::cut(&whole, ballot, slot, entry_bytes / PARTS_PER_ENTRY) {
+    for part in body::split(&whole, ballot, slot, entry_bytes / PARTS_PER_ENTRY) {
         batch.entry = part.clone();
         slot = propose_entry(now, consensus, part);
     }

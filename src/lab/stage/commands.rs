@@ -200,7 +200,7 @@ impl Stage {
                 self.cut_off(id);
             }
             ("cut", [from, "->", to]) => self.cut_link(self.known(from)?, self.known(to)?),
-            ("heal", []) => self.cut.clear(),
+            ("heal", []) => self.cut_links.clear(),
             ("heal", [id]) => {
                 let id = self.known(id)?;
                 self.journal_event(id, "is reachable again", Tone::Plain);

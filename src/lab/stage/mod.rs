@@ -121,7 +121,7 @@ pub struct Stage {
     /// New messages that match one of these are held back.
     holds: Vec<MessageFilter>,
     /// Directed pairs of nodes between which all messages are lost.
-    cut: BTreeSet<(NodeId, NodeId)>,
+    cut_links: BTreeSet<(NodeId, NodeId)>,
     /// Connections as pairs of nodes, with the dialling node first.
     links: BTreeSet<(NodeId, NodeId)>,
     /// Inputs for a node's next turn: results of disk reads, and closed connections.
@@ -146,7 +146,7 @@ pub struct Stage {
     saved: BTreeMap<NodeId, (Settings, Vec<Record>)>,
     /// The slots in which leaders began. Before version 3, only its slot distinguishes a barrier from a gap filler.
     barriers: BTreeSet<Slot>,
-    /// Leaders cut a longer batch into a chain; `None`: as real nodes do.
+    /// Leaders split a longer batch into a chain; `None`: as real nodes do.
     entry_bytes: Option<usize>,
     /// The nodes do no housekeeping.
     is_plain: bool,
@@ -347,7 +347,7 @@ impl Stage {
     fn meet(&mut self, a: NodeId, b: NodeId) {
         let mut refusals = Vec::new();
         for (from, to) in [(a, b), (b, a)] {
-            let is_cut = self.cut.contains(&(from, to)) || self.cut.contains(&(to, from));
+            let is_cut = self.cut_links.contains(&(from, to)) || self.cut_links.contains(&(to, from));
             if is_cut || self.links.contains(&(from, to)) {
                 continue;
             }

@@ -101,7 +101,7 @@ impl Stage {
             return; // no link is up: the loop of a node drops it, too
         }
         self.activity += 1;
-        let is_lost = self.cut.contains(&(from, to));
+        let is_lost = self.cut_links.contains(&(from, to));
         if self.is_shown(kind) && !self.is_quiet {
             self.show_sent(from, to, self.of_input(kind, &input), is_lost, first_line);
         }
@@ -173,21 +173,21 @@ impl Stage {
 
     /// Restores the links of a node, except those to other nodes that are cut off.
     pub(super) fn reconnect(&mut self, id: NodeId) {
-        self.cut.remove(&(id, id));
+        self.cut_links.remove(&(id, id));
         for peer in self.ids() {
             if !self.is_cut_off(peer) {
-                self.cut.remove(&(id, peer));
-                self.cut.remove(&(peer, id));
+                self.cut_links.remove(&(id, peer));
+                self.cut_links.remove(&(peer, id));
             }
         }
     }
 
     pub(super) fn is_cut_off(&self, id: NodeId) -> bool {
-        self.cut.contains(&(id, id))
+        self.cut_links.contains(&(id, id))
     }
 
     pub(super) fn cut_link(&mut self, from: NodeId, to: NodeId) {
-        self.cut.insert((from, to));
+        self.cut_links.insert((from, to));
         self.network.retain(|message| message.is_received || (message.from, message.to) != (from, to));
     }
 }

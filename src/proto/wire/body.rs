@@ -43,7 +43,7 @@ pub const COMMAND_BYTES_MAX: usize =
     command::COMMAND_BYTES_MIN + 2 + KEY_BYTES_MAX + 2 * (4 + SMALL_VALUE_BYTES_MAX) + 2;
 /// Longest body accepted from the network or the disk. Any legal command fits, and so does the largest batch.
 pub const BODY_BYTES_MAX: usize = 3 << 20;
-/// Longest body of a batch that is cut into a chain: the highest `--redis-bytes`, and the rest of its batch.
+/// Longest body of a batch that is split into a chain: the highest `--redis-bytes`, and the rest of its batch.
 pub const CHAIN_BYTES_MAX: usize = (1 << 30) + BODY_BYTES_MAX;
 /// Bytes before the content of a part.
 const PART_HEAD_BYTES: usize = BODY_HEAD_BYTES + ORIGIN_BYTES + 2 * 8;
@@ -229,8 +229,11 @@ pub fn part(ballot: Ballot, part: &Part<&[u8]>) -> Entry {
     seal(EntryKind::Part, stamp.time, body)
 }
 
-/// Cuts `batch`, which is longer than `part_bytes`, into the entries of the slots from `first` on.
-pub fn cut(batch: &Entry, ballot: Ballot, first: Slot, part_bytes: usize) -> impl Iterator<Item = Entry> {
+/// The released name of [`split`].
+pub use split as cut;
+
+/// Splits `batch`, which is longer than `part_bytes`, into the entries of the slots from `first` on.
+pub fn split(batch: &Entry, ballot: Ballot, first: Slot, part_bytes: usize) -> impl Iterator<Item = Entry> {
     let pieces = batch.body.chunks(part_bytes);
     let last = Slot(first.0 + pieces.len() as u64 - 1);
     assert!(first < last && batch.body.len() <= CHAIN_BYTES_MAX, "entries-decode: {batch} is cut at {part_bytes}");
@@ -511,7 +514,7 @@ mod tests {
         whole.push(&command(Op::Close));
         let whole = whole.seal();
         let mut joined = Vec::new();
-        for entry in cut(&whole, ballot, Slot(7), 30) {
+        for entry in split(&whole, ballot, Slot(7), 30) {
             let Ok((stamp, EntryContent::Part(part))) = decode::<&[u8]>(&entry) else { panic!("{entry}") };
             assert_eq!((stamp.ballot, part.first, part.last), (ballot, Slot(7), Slot(9)));
             assert!(join(entry.body.to_vec()).is_err(), "chains do not nest");

@@ -328,8 +328,8 @@ mod tests {
     fn a_watch_leaves_a_node_that_is_cut_off() {
         leaves_node_after(|world, node| {
             for other in (0..world.cluster.nodes.len()).filter(|other| *other != node) {
-                world.cluster.network.cut(node, other, world.cluster.now);
-                world.cluster.network.cut(other, node, world.cluster.now);
+                world.cluster.network.cut_link(node, other, world.cluster.now);
+                world.cluster.network.cut_link(other, node, world.cluster.now);
             }
         });
     }

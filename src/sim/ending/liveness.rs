@@ -103,10 +103,10 @@ fn leave_out(cluster: &mut Cluster, other: usize, majority: &[usize], rng: &mut 
     let (hears, is_heard) = [(true, false), (false, true), (false, false)][rng.usize(0..3)];
     for node in majority.iter().copied() {
         if !hears {
-            cluster.network.cut(node, other, cluster.now);
+            cluster.network.cut_link(node, other, cluster.now);
         }
         if !is_heard {
-            cluster.network.cut(other, node, cluster.now);
+            cluster.network.cut_link(other, node, cluster.now);
         }
     }
 

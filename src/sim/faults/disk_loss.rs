@@ -192,7 +192,7 @@ pub(crate) fn isolate_leader_with_one(cluster: &mut Cluster, beside: usize, rng:
     };
     for deaf in (0..cluster.nodes.len()).filter(|node| ![leader, beside].contains(node)) {
         let until = cluster.time_within(APART_US, rng);
-        cluster.cut(leader, deaf, until);
+        cluster.cut_link(leader, deaf, until);
     }
     let at = cluster.time_within(BESIDE_US, rng);
     let until = at + Duration::from_micros(rng.u64(0..=APART_US));
@@ -211,7 +211,7 @@ pub(crate) fn leave_stale_witness(cluster: &mut Cluster, node: usize, rng: &mut 
     let [node, third, ..] = followers[..] else { return };
     let at = cluster.time_within(REPLACED_WITHIN_US / 2, rng) + Duration::from_micros(REPLACED_WITHIN_US);
     for other in followers {
-        cluster.cut(other, leader, if other == node { at } else { at + STALE_FOR });
+        cluster.cut_link(other, leader, if other == node { at } else { at + STALE_FOR });
     }
     let until = at + Duration::from_micros(REPLACED_WITHIN_US);
     cluster.queue.push(at, Event::LosesDirectory { node, leader: third, until });
@@ -225,8 +225,8 @@ pub(crate) fn lose_vote(cluster: &mut Cluster, node: usize, leader: usize, until
     cluster.fault(Fault::LostVote);
     cluster.stop_process_for(node, StopCause::PowerLost, BACK_US);
     lose(cluster, node);
-    cluster.cut(leader, node, until);
-    cluster.cut(node, leader, until);
+    cluster.cut_link(leader, node, until);
+    cluster.cut_link(node, leader, until);
 }
 
 /// Empties the directory of a node that is down.

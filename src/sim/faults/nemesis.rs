@@ -131,12 +131,12 @@ impl Nemesis {
             Fault::CutOneWay | Fault::CutBothWays if node == other => {}
             Fault::CutOneWay => {
                 cluster.fault(kind);
-                cluster.cut(node, other, until);
+                cluster.cut_link(node, other, until);
             }
             Fault::CutBothWays => {
                 cluster.fault(kind);
-                cluster.cut(node, other, until);
-                cluster.cut(other, node, until);
+                cluster.cut_link(node, other, until);
+                cluster.cut_link(other, node, until);
             }
             Fault::Partition | Fault::Ring | Fault::Bridge => split(cluster, kind, node, until, rng),
             Fault::CutClient => {
@@ -391,7 +391,7 @@ fn split(cluster: &mut Cluster, kind: Fault, node: usize, until: Time, rng: &mut
     };
     for (from, to) in (0..size).flat_map(|from| (0..size).map(move |to| (from, to))) {
         if from != to && !hears(from, to) {
-            cluster.network.cut(from, to, cluster.now);
+            cluster.network.cut_link(from, to, cluster.now);
             lost.push(format!("{} to {}", Host::Node(from), Host::Node(to)));
         }
     }

@@ -251,7 +251,7 @@ impl Service<'_> {
             Cause::Cut { since } if is_on => {
                 for from in nodes.clone() {
                     for to in nodes.clone() {
-                        world.cluster.network.cut(from, to, world.cluster.now);
+                        world.cluster.network.cut_link(from, to, world.cluster.now);
                     }
                 }
                 delay = since;

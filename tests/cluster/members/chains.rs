@@ -22,7 +22,7 @@ fn log(switch: Slot) -> Vec<Entry> {
     let writer = Writer::Client { id: 1, valid_until: LogTime(100) };
     batch.push(&Command { writer, number: 1, low: 1, op: put("k", "v") });
     let mut log = vec![body::version(LogTime(1), 4), body::stamped_noop(stamp, UNIX_MS), body::config(ballot, &next)];
-    log.extend(body::cut(&batch.seal(), ballot, Slot(FIRST), 32));
+    log.extend(body::split(&batch.seal(), ballot, Slot(FIRST), 32));
     assert_eq!(log.len() as u64, LAST);
     log.truncate(switch.prev().0 as usize);
     log

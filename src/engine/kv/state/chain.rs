@@ -10,7 +10,7 @@
 //!
 //! Paxos chooses each slot on its own, so after a leader failure the log may hold any mix of parts and other entries.
 //! Each part names its ballot and the slots of its chain. A ballot proposes one entry per slot, so consecutive parts
-//! that agree in these are cuts of one batch (`one-entry-per-ballot`). A node collects only such parts, and the last
+//! that agree in these are parts of one batch (`one-entry-per-ballot`). A node collects only such parts, and the last
 //! one applies the batch as if it were the entry of that slot, under all rules for entries. No read sees it before
 //! that. All of this follows from the log, so every node decides alike.
 //!
@@ -26,7 +26,7 @@
 //! members change without an entry, so a chain is discarded at the end of a configuration
 //! (`chain_ends_with_its_configuration`).
 //!
-//! Not here: the layout of a part (`wire::body`), and when a leader cuts a batch (`machine::chains`).
+//! Not here: the layout of a part (`wire::body`), and when a leader splits a batch (`machine::chains`).
 
 use synod_paxos::{Ballot, Entry, Slot};
 use synod_proto::kv::command::Part;
@@ -121,7 +121,7 @@ mod tests {
         let writer = Writer::Client { id: round.into(), valid_until: LogTime(100) };
         let mut batch = Batch::new(stamp(round), Some(UNIX_MS), 0);
         batch.push(&Command { writer, number: 1, low: 1, op: put("k", value) });
-        let parts = Vec::from_iter(body::cut(&batch.seal(), stamp(round).ballot, Slot(first), 32));
+        let parts = Vec::from_iter(body::split(&batch.seal(), stamp(round).ballot, Slot(first), 32));
         parts.try_into().unwrap()
     }
 

@@ -60,7 +60,7 @@ pub(in crate::machine) struct Capacity {
     pub(in crate::machine) reply_room_limit: u64,
     /// `--history-bytes`. It takes effect with the next [`Capacity::fit_state`].
     pub(in crate::machine) history_limit: usize,
-    /// A longer batch is cut into a chain.
+    /// A longer batch is split into a chain.
     entry_bytes: usize,
 }
 
@@ -163,7 +163,7 @@ impl Capacity {
         }
     }
 
-    /// The size above which a batch is cut into a chain.
+    /// The size above which a batch is split into a chain.
     pub(in crate::machine) fn entry_bytes(&self) -> usize {
         self.entry_bytes
     }

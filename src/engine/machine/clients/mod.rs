@@ -154,7 +154,7 @@ impl Clients {
         limits.has_chains = has_chains;
     }
 
-    /// The last batch was cut into a chain, which ends in `last`.
+    /// The last batch was split into a chain, which ends in `last`.
     pub(super) fn on_chain_proposed(&mut self, last: Slot) {
         self.writes.programs.on_chain(last);
         self.runner.slow.on_chain(last);

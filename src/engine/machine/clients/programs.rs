@@ -159,7 +159,7 @@ impl Programs {
         }
     }
 
-    /// `programs-wait-for-chains`: that entry was cut into a chain, which ends in `last`.
+    /// `programs-wait-for-chains`: that entry was split into a chain, which ends in `last`.
     pub(super) fn on_chain(&mut self, last: Slot) {
         self.unmarked.clear();
         self.waits_for = Some(last);

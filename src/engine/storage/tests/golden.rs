@@ -131,7 +131,7 @@ fn unit_of_version_3() -> Vec<Record> {
 fn unit_of_version_4() -> Vec<Record> {
     let stamp = Stamp { time: LogTime(15), ballot: ballot(4), latest_unix_ms: 1_700_000_000_009 };
     let batch = body::Batch::new(stamp, Some(1_700_000_000_002), 0).seal();
-    let entries = [body::version(LogTime(14), 4)].into_iter().chain(body::cut(&batch, ballot(4), Slot(15), 24));
+    let entries = [body::version(LogTime(14), 4)].into_iter().chain(body::split(&batch, ballot(4), Slot(15), 24));
     let accepted = |(slot, entry)| Record::Accepted { slot: Slot(slot), ballot: ballot(4), entry };
     (14..).zip(entries).map(accepted).collect()
 }
