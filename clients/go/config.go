@@ -61,7 +61,6 @@ func New(config Config) (*Client, error) {
 	c.releases = make(turns, releasesMax)
 	c.renewals.queues = map[time.Duration]*renewalQueue{}
 	c.sentry.locks = map[heldLock]bool{}
-	c.sentry.watched = map[heldLock]bool{}
 	for _, text := range config.URLs {
 		address, err := parseURL(text)
 		if err != nil {

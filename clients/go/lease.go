@@ -65,6 +65,13 @@ func (l *Lease) Held() bool {
 	return l.check()
 }
 
+// untilRenewal returns the time until the next renewal, which is negative while that runs.
+func (l *Lease) untilRenewal() time.Duration {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	return time.Until(l.renewed.Add(l.ttl / 100 * renewAfter))
+}
+
 func (l *Lease) check() bool {
 	if time.Since(l.renewed) >= l.ttl/100*lostAfter {
 		l.end(fmt.Errorf("%w: it could not be renewed in time", ErrLost))
@@ -215,7 +222,7 @@ func (l *Lease) renew(next renewal) {
 	for l.Held() {
 		// The timer gives the signal, whatever the request is doing.
 		alarm := time.AfterFunc(time.Until(l.renewed.Add(l.ttl/100*lostAfter)), func() { l.Held() })
-		sleep(l.ctx, time.Until(l.renewed.Add(l.ttl/100*renewAfter)))
+		sleep(l.ctx, l.untilRenewal())
 		if l.ctx.Err() != nil {
 			alarm.Stop()
 			return

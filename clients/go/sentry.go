@@ -1,9 +1,7 @@
 package synod
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,13 +9,7 @@ import (
 )
 
 const (
-	// The time between two checks of the locks that have no watch.
-	checkPause = 250 * time.Millisecond
-	// One in so many checks includes all locks, and starts watches. A watch uses up a connection, so few brief locks
-	// should get one.
-	fullCheckEvery = 4
-	// Each watch takes a connection.
-	watchesMax  = 8
+	checkPause  = 250 * time.Millisecond // between two checks
 	locksPerTxn = 500
 )
 
@@ -29,50 +21,33 @@ type heldLock struct {
 	token int64
 }
 
-// sentry tells the holders of locks at once if someone has broken them. Renewals would notice that only later.
+// sentry tells the holders of locks if someone has broken them. Renewals would notice that only later.
 //
-// One goroutine checks all of a client's locks with shared reads, and gives the oldest ones a watch. A lock with a
-// watch is checked less often, but still is, because a watch at a paused node reports nothing. A failure here loses no
-// lock.
+// One goroutine checks all of a client's locks with shared reads. A failure here loses no lock. A watch would be
+// faster, but it would keep a connection that the renewals may need.
 type sentry struct {
 	mutex     sync.Mutex
 	locks     map[heldLock]bool
-	watched   map[heldLock]bool
 	hasPatrol bool
 }
 
-// due returns the locks to check, the oldest first. If no lock is held, the patrol must end.
-func (s *sentry) due(includesWatched bool) (due []heldLock, goesOn bool) {
+// due returns the locks to check. If no lock is held, the patrol must end.
+func (s *sentry) due() (due []heldLock, goesOn bool) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	for lock := range s.locks {
 		if lock.lease.ctx.Err() != nil {
 			delete(s.locks, lock)
-		} else if includesWatched || !s.watched[lock] {
+			continue
+		}
+		// A renewal that is near or running checks its lock too, and must find the connection free.
+		if lock.lease.untilRenewal() > checkPause {
 			due = append(due, lock)
 		}
 	}
-	slices.SortFunc(due, func(a, b heldLock) int { return cmp.Compare(a.token, b.token) })
 
 	s.hasPatrol = len(s.locks) > 0
 	return due, s.hasPatrol
-}
-
-// beginWatch reports whether the caller must start a watch, and call endWatch when that is over.
-func (s *sentry) beginWatch(lock heldLock) bool {
-	s.mutex.Lock()
-	defer s.mutex.Unlock()
-	if lock.lease.ctx.Err() != nil || s.watched[lock] || len(s.watched) == watchesMax {
-		return false
-	}
-	s.watched[lock] = true
-	return true
-}
-
-func (s *sentry) endWatch(lock heldLock) {
-	s.mutex.Lock()
-	defer s.mutex.Unlock()
-	delete(s.watched, lock)
 }
 
 // guard looks after a lock until it is released or lost.
@@ -88,45 +63,36 @@ func (c *Client) guard(lock heldLock) {
 }
 
 func (c *Client) patrol() {
-	for number := 1; ; number++ {
+	for {
 		time.Sleep(checkPause)
-		isFull := number%fullCheckEvery == 0
-		due, goesOn := c.sentry.due(isFull)
+		due, goesOn := c.sentry.due()
 		if !goesOn {
 			return
 		}
 
 		for locks := range slices.Chunk(due, locksPerTxn) {
-			if revision, err := c.checkLocks(locks); isFull && err == nil {
-				c.startWatches(locks, revision)
-			}
+			c.checkLocks(locks)
 		}
 	}
 }
 
-// checkLocks ends the locks that are lost. If none is, it returns a revision at which all were held.
-func (c *Client) checkLocks(locks []heldLock) (int64, error) {
+// checkLocks ends the locks that are lost. It ignores failures, because the next check follows soon.
+func (c *Client) checkLocks(locks []heldLock) {
 	var fences, gets Txn
 	for _, lock := range locks {
 		fences.If = append(fences.If, IfVersion(lock.key, lock.token))
 	}
 	result, err := c.send(context.Background(), request{path: "/v1/txn", body: fences.body()})
-	if err != nil {
-		return 0, err
-	}
-	if result.Held {
-		return result.Revision, nil
+	if err != nil || result.Held {
+		return
 	}
 
 	for _, lock := range locks {
 		gets.Then = append(gets.Then, OpGet(lock.key))
 	}
 	result, err = c.send(context.Background(), request{path: "/v1/txn", body: gets.body()})
-	if err != nil {
-		return 0, err
-	}
-	if len(result.Answers) != len(locks) {
-		return 0, errors.New("the response does not fit the request")
+	if err != nil || len(result.Answers) != len(locks) {
+		return
 	}
 
 	for i, answer := range result.Answers {
@@ -134,25 +100,4 @@ func (c *Client) checkLocks(locks []heldLock) (int64, error) {
 			locks[i].lease.end(errGone)
 		}
 	}
-	return 0, errGone
-}
-
-func (c *Client) startWatches(locks []heldLock, revision int64) {
-	for _, lock := range locks {
-		if c.sentry.beginWatch(lock) {
-			go c.watchLock(lock, revision)
-		}
-	}
-}
-
-// watchLock follows one stream. Any change of the key breaks the fence.
-func (c *Client) watchLock(lock heldLock, after int64) {
-	defer c.sentry.endWatch(lock)
-	w := watch{selector: "key", key: lock.key, isOptional: true, hasPosition: true, after: after}
-	_, _ = c.events(lock.lease.ctx, &w, func(name string, _ Event) bool { // the checks go on after a failure
-		if name == "change" {
-			lock.lease.end(errGone)
-		}
-		return name != "change"
-	})
 }

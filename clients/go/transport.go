@@ -15,7 +15,6 @@ type request struct {
 	body                    []byte // nil: the method is GET
 	once                    bool   // the request is a write that must not run twice
 	isStream                bool
-	isOptional              bool          // it has one attempt, whose failure neither makes the client leave the node nor reaches OnRetry
 	waits                   bool          // a healthy node may take long to answer
 	timeout, attemptTimeout time.Duration // 0: as in the Config
 
@@ -107,9 +106,6 @@ func (c *Client) send(ctx context.Context, r request) (*response, error) {
 			return reply, nil
 		}
 		next := nextStep(state, result)
-		if r.isOptional {
-			return nil, next.state.verdict()
-		}
 		if next.leaves {
 			c.leave(ctx, state.node, *err)
 		}

@@ -23,7 +23,6 @@ type WatchOption func(*watch)
 type watch struct {
 	selector, key string
 	isInitial     bool // without a position, the stream begins with the current values
-	isOptional    bool // as in a request
 	hasPosition   bool
 	after         int64
 	cluster       string // the one whose revision after is; empty if unknown
@@ -78,7 +77,7 @@ func (c *Client) Watch(ctx context.Context, key string, options ...WatchOption) 
 // events passes the events of one watch stream to handle, until that returns false. It reports whether the watch
 // should go on with a new stream. An outage is no error.
 func (c *Client) events(ctx context.Context, w *watch, handle func(name string, event Event) bool) (bool, error) {
-	result, err := c.send(ctx, request{path: w.path(), isStream: true, isOptional: w.isOptional})
+	result, err := c.send(ctx, request{path: w.path(), isStream: true})
 	if errors.Is(err, ErrUnavailable) {
 		return true, nil
 	} else if err != nil {
@@ -95,9 +94,6 @@ func (c *Client) events(ctx context.Context, w *watch, handle func(name string, 
 	}
 	if ctx.Err() != nil {
 		return false, canceled(ctx)
-	}
-	if w.isOptional {
-		return false, err
 	}
 	cause := fmt.Sprintf("%s: %v", c.pools[result.node].url, err)
 	c.leave(ctx, result.node, *newError(ErrUnavailable, "watch_ended", cause))

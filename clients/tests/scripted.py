@@ -31,7 +31,8 @@ def done(ticket=None):
 def scripted(*responses, host=None):
     """Yields the URL and the list of requests. The last response is repeated.
 
-    A response is bytes, or None for silence, or a dict that has the bytes for each path that gets an answer.
+    A response is bytes, or None for silence, or a dict that has the bytes for each path that gets an answer,
+    or a function that chooses the response for a request.
     """
     seen = []
     host = host or own_host()
@@ -39,10 +40,13 @@ def scripted(*responses, host=None):
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
             body = json.loads(self.rfile.read(int(self.headers["Content-Length"] or 0)) or "null")
+            request = Seen(self.path, self.headers["Idempotency-Key"], self.headers["Synod-Ticket"], body)
             data = responses[min(len(seen), len(responses) - 1)]
             if isinstance(data, dict):
                 data = data.get(self.path)
-            seen.append(Seen(self.path, self.headers["Idempotency-Key"], self.headers["Synod-Ticket"], body))
+            elif callable(data):
+                data = data(request)
+            seen.append(request)
             self.close_connection = data is not None and not data.startswith(b"HTTP/1.1")
             self.wfile.write(data or b"")
 

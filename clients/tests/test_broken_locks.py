@@ -1,33 +1,22 @@
 """A holder learns that its lock is gone without a renewal, and many locks need few connections."""
 
-import re
 import time
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from harness import PATIENCE, Cluster, Driver, FarLink, wait_for
-from scripted import done, refusal, response, scripted
+from scripted import Seen, done, response, scripted
 
-# No test lasts until the first renewal.
+# No test with this TTL lasts until the first renewal.
 LONG_TTL_MS = 3_600_000
-WATCHES_MAX = 8
-WATCH = "/v1/watch?key=lock%2Fk&after=1"
 GRANTED = {"/v1/leases": response({"id": "lock/k/1"}), "/v1/locks/k": response({"held": True, "token": 1})}
-STREAM = b"HTTP/1.1 200 OK\r\n\r\n"
-PROGRESS = b'event: progress\ndata: {"revision":1}\n\n'
 
 Start = Callable[..., Driver]
 
 
 def is_lost(call: Driver) -> bool:
     return call("hold", "", "", PATIENCE * 500) is False
-
-
-def answers(watch: bytes | None) -> dict[str, bytes | None]:
-    """The responses of a node whose checks always succeed."""
-    return GRANTED | {"/v1/txn": done(), WATCH: watch, WATCH.replace("%2F", "%2f"): watch}
 
 
 @pytest.mark.parametrize("how", ["delete", "put", "revoke"])
@@ -45,26 +34,35 @@ def test_holder_notices(start: Start, cluster: Cluster, key: str, how: str) -> N
     assert is_lost(call)
 
 
-def test_watch_alone_reports_the_loss(start: Start) -> None:
-    change = b'event: change\ndata: {"revision":2,"changes":[{"change":"delete","key":"lock/k"}]}\n\n'
-    with scripted(answers(STREAM + PROGRESS + change)) as (url, _):
-        call = start(url)
-        call("lock", "k", "", LONG_TTL_MS)
+def test_holder_needs_one_connection(start: Start, tmp_path: Path) -> None:
+    with Cluster(tmp_path, size=1) as cluster:
+        cluster.flags = ["--max-connections", "1"]
+        cluster.start_all()
+        call = start(cluster.urls())
+        call("lock", "k", "", 8000)
+        assert cluster.request(0, "/v1/keys?prefix=lock/") is None, "the node admits no further connection"
+        assert call("hold", "", "", 6500) is True
+
+        cluster.ask(0, "del lock/k")
         assert is_lost(call)
 
 
-@pytest.mark.parametrize(
-    "watch",
-    [refusal(403, "forbidden"), refusal(503, "busy"), b"HTTP/1.0 200 OK\r\n\r\n" + PROGRESS],
-    ids=["forbidden", "busy", "ended"],
-)
-def test_failed_watch_harms_nothing(start: Start, watch: bytes) -> None:
-    with scripted(answers(watch)) as (url, seen), scripted(done()) as (other, strayed):
-        call = start(f"{url},{other}")
-        call("lock", "k", "", LONG_TTL_MS)
-        wait_for("the watch is tried again", lambda: sum("watch" in it.path for it in seen) > 1)
-        assert call("hold", "", "", 1) is True
-    assert not strayed
+def is_renewal(request: Seen) -> bool:
+    return request.path == "/v1/txn" and bool(request.body.get("then"))
+
+
+def test_checks_pause_during_a_renewal(start: Start) -> None:
+    def answer(request: Seen) -> bytes | None:
+        return None if is_renewal(request) else GRANTED.get(request.path, done())
+
+    with scripted(answer) as (url, seen):
+        call = start(url)
+        call("lock", "k", "", 5000)
+        assert is_lost(call)
+
+    renewals = [is_renewal(request) for request in seen]
+    late_checks = renewals[renewals.index(True) :].count(False)
+    assert late_checks <= 1, seen  # one may have been on its way
 
 
 def test_holder_notices_after_a_change_of_leader(command: list[str], tmp_path: Path) -> None:
@@ -74,7 +72,7 @@ def test_holder_notices_after_a_change_of_leader(command: list[str], tmp_path: P
             leader = cluster.wait_until_whole()
             with Driver(command, cluster.urls(first=leader)) as call:
                 call("lock", name, "", LONG_TTL_MS)
-                assert call("hold", "", "", 1500) is True  # its watch is at the leader
+                assert call("hold", "", "", 500) is True  # its checks go to the leader
                 fail(leader)
 
                 other = (leader + 1) % 3
@@ -97,24 +95,14 @@ def test_user_who_may_write_only_its_locks(start: Start, tmp_path: Path) -> None
         wait_for("all are lost", lambda: len(call("lost")) == 12)
 
 
-def watches(cluster: Cluster) -> int:
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(f"http://{cluster.host}:{cluster.debug[0]}/metrics") as page:
-        return int(re.findall(r"^synod_watches\S* (\d+)", page.read().decode(), re.MULTILINE)[0])
-
-
-def test_only_some_locks_get_a_watch(start: Start, cluster: Cluster, key: str) -> None:
+def test_only_the_broken_locks_are_lost(start: Start, cluster: Cluster, key: str) -> None:
     call = start()
     call("lock_many", key, "30", LONG_TTL_MS)
-    wait_for("some have a watch", lambda: watches(cluster) >= WATCHES_MAX)
-    time.sleep(0.3)
-    assert (watches(cluster), call("lost")) == (WATCHES_MAX, [])
 
     broken = [0, 15, 29]
     cluster.write(*({"op": "delete", "key": f"lock/{key}/{number}"} for number in broken))
     wait_for("only those are lost", lambda: call("lost") == broken)
     call("release_many")
-    wait_for("the watches end", lambda: watches(cluster) == 0)
 
 
 def test_renewals_share_connections(start: Start, cluster: Cluster, key: str) -> None:

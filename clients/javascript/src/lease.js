@@ -93,7 +93,8 @@ export class Lease {
     this.#schedule(sent);
     if ('version' in fence) {
       const lose = () => this.#lose(GONE);
-      upkeep.sentry.guard({ key: String(fence.key), token: fence.version, signal: this.signal, lose });
+      const untilRenewalMs = () => this.#renewed + RENEW_AFTER * ttlMs - performance.now();
+      upkeep.sentry.guard({ key: String(fence.key), token: fence.version, signal: this.signal, lose, untilRenewalMs });
     }
   }
 

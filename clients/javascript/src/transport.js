@@ -35,7 +35,6 @@ import { SMALL_BYTES_MAX, THIN_LINK_BYTES, Window } from './window.js';
  * @property {string} [method] By default, POST with a body and GET without.
  * @property {boolean} [once] The request is a write that must not run twice.
  * @property {boolean} [retries] True by default.
- * @property {boolean} [isOptional] It has one attempt, whose failure neither leaves the node nor reaches `onRetry`.
  * @property {boolean} [waits] A healthy node may take long to answer.
  * @property {(response: IncomingMessage) => unknown} [read] Reads a successful response, as JSON by default.
  * @property {number} [timeoutMs]
@@ -183,7 +182,6 @@ export class Transport {
         return reply;
       }
       const step = nextStep(state, result);
-      if (request.isOptional) throw verdict(step.state, signal);
       if (step.leaves) this.leave(node, step.isFinal ? undefined : result.error);
       state = step.state;
       if (step.isFinal || request.retries === false) break;

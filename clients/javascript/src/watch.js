@@ -33,14 +33,13 @@ export async function* watch(transport, path, position, signal) {
  * @param {string} path
  * @param {Position} position This function sets its cluster.
  * @param {AbortSignal} [signal]
- * @param {boolean} [isOptional] As in a request.
  * @returns {AsyncGenerator<[string, Json], void, void>}
  */
-export async function* events(transport, path, position, signal, isOptional = false) {
+export async function* events(transport, path, position, signal) {
   const after = position.after === undefined ? '' : `&after=${escape(String(position.after))}`;
   let reply;
   try {
-    reply = await transport.send({ path: path + after, signal, isOptional, read: (response) => response });
+    reply = await transport.send({ path: path + after, signal, read: (response) => response });
   } catch (error) {
     if (error instanceof UnavailableError && !signal?.aborted) return;
     throw error;
@@ -72,7 +71,6 @@ export async function* events(transport, path, position, signal, isOptional = fa
     stream.destroy();
   }
   signal?.throwIfAborted();
-  if (isOptional) return;
   transport.leave(reply.node, new UnavailableError('watch_ended', `${transport.urls[reply.node].host}: ${cause}`));
   await pause(200, signal);
 }

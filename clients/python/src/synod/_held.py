@@ -1,4 +1,4 @@
-"""The locks that a client holds, and which of them have a watch. `_sentry.py` has the jobs that look after them."""
+"""The locks that a client holds. `_sentry.py` has the job that checks them."""
 
 from __future__ import annotations
 
@@ -9,9 +9,6 @@ from dataclasses import dataclass
 from ._data import If
 from ._runtime import Flag
 
-# Each watch takes a connection.
-WATCHES_MAX = 8
-
 
 @dataclass(eq=False)
 class HeldLock:
@@ -19,6 +16,8 @@ class HeldLock:
     token: int
     ended: Flag
     """Set when the lock is released or lost."""
+    until_renewal: Callable[[], float]
+    """The seconds until the next renewal. They are negative while it runs."""
 
     @property
     def fence(self) -> If:
@@ -29,14 +28,13 @@ class HeldLocks:
     def __init__(self, new_flag: Callable[[], Flag]) -> None:
         self._new_flag = new_flag
         self._mutex = threading.RLock()
-        self._locks: dict[HeldLock, None] = {}  # the oldest first
-        self._watched: set[HeldLock] = set()
+        self._locks: set[HeldLock] = set()
         self._emptied = new_flag()
 
     def add(self, lock: HeldLock) -> Flag | None:
         """If it returns a flag, the caller must start a job that checks the locks until that flag is set."""
         with self._mutex:
-            self._locks[lock] = None
+            self._locks.add(lock)
             if len(self._locks) > 1:
                 return None
             self._emptied = self._new_flag()
@@ -44,22 +42,10 @@ class HeldLocks:
 
     def remove(self, lock: HeldLock) -> None:
         with self._mutex:
-            self._locks.pop(lock, None)
+            self._locks.discard(lock)
             if not self._locks:
                 self._emptied.set()
 
-    def due(self, includes_watched: bool) -> list[HeldLock]:
+    def all(self) -> list[HeldLock]:
         with self._mutex:
-            return [lock for lock in self._locks if includes_watched or lock not in self._watched]
-
-    def begin_watch(self, lock: HeldLock) -> bool:
-        """Returns whether the caller must start a watch, and call `end_watch` when that is over."""
-        with self._mutex:
-            if lock.ended.is_set() or lock in self._watched or len(self._watched) == WATCHES_MAX:
-                return False
-            self._watched.add(lock)
-            return True
-
-    def end_watch(self, lock: HeldLock) -> None:
-        with self._mutex:
-            self._watched.discard(lock)
+            return list(self._locks)

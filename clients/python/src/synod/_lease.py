@@ -92,7 +92,8 @@ class Keeper:
         try:
             # Many locks are released before their first check, and then cost no further job.
             if is_lock and not await self.wait_lost(min(CHECK_PAUSE, self._until_renewal())):
-                lock = HeldLock(text_of(self.fence.json, "key"), self.fence.json["version"], self._ended)
+                key = text_of(self.fence.json, "key")
+                lock = HeldLock(key, self.fence.json["version"], self._ended, self._until_renewal)
                 guard(self._transport, lock)
             await self._renew()
         except SynodError:

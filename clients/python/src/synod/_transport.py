@@ -51,8 +51,6 @@ class Request:
     is_long_poll: bool = False
     """The node is expected to be silent for a while."""
     retries: bool = True
-    is_optional: bool = False
-    """It has one attempt, whose failure neither makes the client leave the node nor reaches `on_retry`."""
     bytes_max: float = math.inf
     """A larger response fails the request, and is not read."""
     replaces: Request | None = None
@@ -230,8 +228,6 @@ class Transport:
                     self._tickets.append(ticket)
                 return reply
             step = next_step(state, result)
-            if request.is_optional:
-                raise step.state.verdict()
             if step.leaves:
                 self.leave(state.node, None if step.is_final else result.error)
             state = step.state

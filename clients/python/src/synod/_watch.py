@@ -25,9 +25,8 @@ SKIPPING_MAX = 1.0
 class Stream:
     """The server-sent events of a watch, from one node at a time."""
 
-    def __init__(self, transport: Transport, query: str, is_optional: bool = False) -> None:
+    def __init__(self, transport: Transport, query: str) -> None:
         self._transport = transport
-        self._is_optional = is_optional  # as in `Request`
         self._path = "/v1/watch?" + query
         self._reply: Reply | None = None
         self._cluster: str | None = None
@@ -49,9 +48,8 @@ class Stream:
         if (pause := self._opens_at - time.monotonic()) > 0:
             await self._transport.closed.wait(pause)
         self._pid = os.getpid()
-        request = Request("GET", self._path + position, is_stream=True, is_optional=self._is_optional)
         try:
-            self._reply = await self._transport.send_now(request)
+            self._reply = await self._transport.send_now(Request("GET", self._path + position, is_stream=True))
         except NotDoneError as error:
             self._opens_at = time.monotonic() + jittered(PAUSE)
             if isinstance(error, UnavailableError) or self._transport.closed.is_set():
@@ -81,7 +79,7 @@ class Stream:
             cause = str(error)
         self.close()
         self._opens_at = time.monotonic() + jittered(PAUSE)
-        if not (self._is_optional or self._transport.closed.is_set()):
+        if not self._transport.closed.is_set():
             host = self._transport.settings.nodes[reply.node].authority
             self._transport.leave(reply.node, UnavailableError("watch_ended", f"{host}: {cause}"))
         return None
