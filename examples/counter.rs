@@ -15,6 +15,8 @@ use synod::client::{Options, options::ENDPOINTS_DEFAULT};
 use synod::kv::Expect;
 
 const KEY: &str = "counter";
+/// An increment gives up after this many failed writes, as in a cluster that is full.
+const FAILURES_MAX: u32 = 10;
 
 /// The numbers of all writers.
 type Counts = BTreeMap<String, u64>;
@@ -40,6 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// Increments this writer's number to `target`, which is one more than before.
 fn count_to(client: &mut Client, name: &str, target: u64) -> Result<(), Box<dyn Error>> {
+    let mut failures = 0;
     loop {
         let (version, mut counts) = read(client)?;
         if counts.get(name).copied().unwrap_or(0) >= target {
@@ -56,7 +59,10 @@ fn count_to(client: &mut Client, name: &str, target: u64) -> Result<(), Box<dyn 
             Ok(true) => return Ok(()),
             Ok(false) => {} // another writer was faster
             // If the outcome is unknown, the next read shows whether to continue.
-            Err(error) if error.is_retryable() || error.is_maybe_done() => eprintln!("{name} tries again: {error}"),
+            Err(error) if (error.is_retryable() || error.is_maybe_done()) && failures < FAILURES_MAX => {
+                failures += 1;
+                eprintln!("{name} tries again: {error}");
+            }
             Err(error) => return Err(error.into()),
         }
     }
