@@ -3,7 +3,7 @@
 //! The socket is the supervisor's standard input, so the command's standard input travels through it. So do the
 //! command's words: as arguments they would let `pkill -f` hit the supervisor together with the command.
 
-use super::Limit;
+use super::{Limit, Reach};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, FdFlags, fcntl_setfd, retry_on_intr};
 use rustix::net::{
@@ -108,6 +108,14 @@ impl Message for Report {
     }
 }
 
+/// What the supervisor needs to start the command.
+pub(super) struct Start {
+    pub(super) words: Vec<OsString>,
+    pub(super) stdin: OwnedFd,
+    pub(super) reach: Reach,
+    pub(super) limit: Limit,
+}
+
 /// One end of the socket pair.
 pub(super) struct Channel(UnixStream);
 
@@ -123,8 +131,14 @@ impl Channel {
         Ok(Channel(io::stdin().as_fd().try_clone_to_owned()?.into()))
     }
 
-    /// Sends what the supervisor needs to start the command.
-    pub(super) fn send_start(&mut self, command: &Command, stdin: impl AsFd, limit: Limit) -> io::Result<()> {
+    /// Sends the parts of a [`Start`].
+    pub(super) fn send_start(
+        &mut self,
+        command: &Command,
+        stdin: impl AsFd,
+        reach: Reach,
+        limit: Limit,
+    ) -> io::Result<()> {
         let descriptors = [stdin.as_fd()];
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
@@ -133,13 +147,13 @@ impl Channel {
 
         let words = [command.get_program()].into_iter().chain(command.get_args());
         let words = words.map(OsStr::as_bytes).collect::<Vec<_>>().join(&0);
-        self.write([0, words.len() as u64, 0])?;
+        self.write([0, words.len() as u64, (reach == Reach::Command).into()])?;
         self.0.write_all(&words)?;
         self.write(Order::Limit(limit).encode())
     }
 
-    /// Receives the words of the command, its standard input, and its first limit.
-    pub(super) fn receive_start(&mut self) -> io::Result<(Vec<OsString>, OwnedFd, Limit)> {
+    /// Receives what [`Channel::send_start`] has sent.
+    pub(super) fn receive_start(&mut self) -> io::Result<Start> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         retry_on_intr(|| recvmsg(&self.0, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::empty()))?;
@@ -150,16 +164,16 @@ impl Channel {
         let stdin = stdin.ok_or(io::ErrorKind::InvalidData)?;
         fcntl_setfd(&stdin, FdFlags::CLOEXEC)?;
 
-        // The length of the words is the middle one of three numbers, as `send_start` writes it.
-        let [0, length @ ..=WORDS_BYTES_MAX, 0] = self.read()? else {
+        let [0, length @ ..=WORDS_BYTES_MAX, is_single_child @ ..=1] = self.read()? else {
             return Err(io::ErrorKind::InvalidData.into());
         };
+        let reach = Reach::of_flag(is_single_child == 1);
         let mut words = vec![0; length as usize];
         self.0.read_exact(&mut words)?;
         let words = words.split(|byte| *byte == 0).map(|word| OsStr::from_bytes(word).into());
 
         match Order::decode(self.read()?) {
-            Some(Order::Limit(limit)) => Ok((words.collect(), stdin, limit)),
+            Some(Order::Limit(limit)) => Ok(Start { words: words.collect(), stdin, reach, limit }),
             _ => Err(io::ErrorKind::InvalidData.into()),
         }
     }
@@ -206,12 +220,13 @@ mod tests {
         let (stdin, mut input) = io::pipe().unwrap();
         let words = [&b"sh"[..], b"", b"a b", b"\xff\n", b""].map(OsStr::from_bytes);
         let limit = Limit { term_at: Duration::from_nanos(7), kill_at: Duration::from_secs(9) };
-        near.send_start(Command::new(words[0]).args(&words[1..]), stdin, limit).unwrap();
+        near.send_start(Command::new(words[0]).args(&words[1..]), stdin, Reach::Command, limit).unwrap();
         input.write_all(b"typed").unwrap();
         drop(input);
 
-        let (received, stdin, received_limit) = Channel(far.into()).receive_start().unwrap();
-        assert_eq!((received, received_limit), (words.map(OsString::from).to_vec(), limit));
-        assert_eq!(io::read_to_string(io::PipeReader::from(stdin)).unwrap(), "typed");
+        let start = Channel(far.into()).receive_start().unwrap();
+        assert_eq!(start.words, words);
+        assert_eq!((start.reach, start.limit), (Reach::Command, limit));
+        assert_eq!(io::read_to_string(io::PipeReader::from(start.stdin)).unwrap(), "typed");
     }
 }

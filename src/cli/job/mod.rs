@@ -54,9 +54,9 @@ pub(super) const SIGNALS: [i32; 6] = [
 
 /// The help of `--single-child`.
 pub(super) const SINGLE_CHILD_HELP: &str =
-    "Forward signals only to the command, which then stops its children by itself";
+    "Send signals only to the command, which then stops its children by itself. SIGKILL still reaches all of them";
 
-/// The processes that a forwarded signal reaches. A [`Limit`] always applies to the whole job.
+/// The processes that a forwarded signal and the SIGTERM of a [`Limit`] reach. SIGKILL always reaches the whole job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Reach {
     #[default]
@@ -114,7 +114,7 @@ pub(super) fn run(
 ) -> io::Result<ExitStatus> {
     let mut job =
         Job::new(command).map_err(|error| io::Error::other(format!("cannot start the supervisor: {error}")))?;
-    if job.channel.send_start(command, stdin, limit(&job.progress)).is_ok() {
+    if job.channel.send_start(command, stdin, reach, limit(&job.progress)).is_ok() {
         job.follow(signals, reach, limit);
     }
     job.finish()

@@ -1,9 +1,9 @@
 //! The supervisor of a job: the process between `synod` and the command. It starts the command, forwards signals,
 //! enforces the limit, and kills the job if `synod` dies.
 
-use super::channel::{Channel, Order, Report};
+use super::channel::{Channel, Order, Report, Start};
 use super::tree::Tree;
-use super::{GRACE, Limit, SIGNALS, TICK, launcher};
+use super::{GRACE, Limit, Reach, SIGNALS, TICK, launcher};
 use crate::cli::Exit;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getppid, kill_process};
@@ -41,6 +41,7 @@ struct Supervisor {
     /// The process of `synod`.
     parent: Option<Pid>,
     tree: Tree,
+    reach: Reach,
     limit: Limit,
     is_overdue: bool,
     /// When the processes that outlive the command are killed. `None` before [`Order::Drain`].
@@ -57,7 +58,7 @@ impl Supervisor {
         signals.catch(true);
 
         let mut channel = Channel::of_stdin()?;
-        let (words, stdin, limit) = channel.receive_start()?;
+        let Start { words, stdin, reach, limit } = channel.receive_start()?;
         let mut command = launcher::command(words)?;
         command.stdin(stdin);
 
@@ -75,7 +76,7 @@ impl Supervisor {
         };
 
         channel.send(Report::Started(pid));
-        Ok(Some(Supervisor { channel, signals, parent, tree, limit, is_overdue: false, drain_until: None }))
+        Ok(Some(Supervisor { channel, signals, parent, tree, reach, limit, is_overdue: false, drain_until: None }))
     }
 
     /// Returns when the job has ended, or its remaining processes may stay.
@@ -136,7 +137,10 @@ impl Supervisor {
         if self.limit.kill_at <= now || self.drain_until.is_some_and(|until| until <= now) {
             self.tree.kill();
         } else if becomes_overdue {
-            self.tree.forward(Signal::TERM.as_raw(), false);
+            match self.reach {
+                Reach::Job => self.tree.forward(Signal::TERM.as_raw(), false),
+                Reach::Command => self.tree.forward_to_command(Signal::TERM.as_raw(), false),
+            }
         } else if self.drain_until.is_some() {
             self.tree.terminate_rest();
         }

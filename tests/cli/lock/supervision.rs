@@ -198,12 +198,27 @@ fn single_child_leaves_no_descendant_behind() {
     assert_eq!(synod.status().code(), Some(143));
     assert!(have_ended(&family));
 
-    // After the loss of the lock, the child gets SIGTERM although the command does not pass it on.
+    // After the loss of the lock, SIGKILL ends the child although the command does not stop it.
     let mut synod = Process::spawn(&mut scene.job(words, WORKER));
     let child = scene.pid("child");
     scene.remove_lock();
     assert_eq!(synod.status().code(), Some(4));
-    assert!(have_ended(&[child]) && scene.read("signals").contains("child"), "{}", scene.read("signals"));
+    assert!(have_ended(&[child]));
+}
+
+#[test]
+fn loss_terminates_children_only_without_single_child() {
+    for (words, seen) in [("synod lock job --ttl 10m --single-child --", 0), ("synod lock job --ttl 10m --", 1)] {
+        let scene = Scene::new();
+        let mut synod = Process::spawn(&mut scene.job(words, WORKER));
+        scene.pid("child");
+        scene.remove_lock();
+        wait_for("the command gets SIGTERM", || scene.read("signals").contains("term"));
+
+        fs::write(scene.file("finish"), "").expect("written");
+        assert_eq!(synod.status().code(), Some(4), "{words}");
+        assert_eq!(scene.read("signals").matches("child").count(), seen, "{words}");
+    }
 }
 
 #[test]
