@@ -1,12 +1,14 @@
 //! `synod lock`: runs a command while it holds a lock.
 //!
-//! `owner`: who has a lock, for people.
+//! `owner`: who has a lock, for people. `reminder`: the message of a long wait.
 
 mod owner;
+mod reminder;
 
 use super::job::{Guarded, Reach, SINGLE_CHILD_HELP};
 use super::{CliResult, Exit, Global, data};
 use clap::Args;
+use reminder::Reminder;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::os::unix::ffi::OsStrExt;
@@ -33,8 +35,8 @@ const HOLDER_BYTES_MAX: usize = 4096;
 /// Waiters get the lock in the order of their arrival. With --holders, each command receives its seat, from 1 to N, in
 /// SYNOD_SEAT. `synod list lock/NAME, --values` then shows the holders, and `synod del lock/NAME,seat=2` breaks one.
 ///
-/// SIGTERM, SIGINT and SIGQUIT are forwarded to the command and all its descendants, unless you pass --single-child.
-/// The loss of the lock always terminates all of them.
+/// SIGTERM, SIGINT and SIGQUIT are forwarded to the command and all its descendants, and the loss of the lock sends them
+/// SIGTERM. With --single-child, only the command gets these signals. After a loss, SIGKILL always reaches all of them.
 #[derive(Args, Clone, Debug)]
 pub struct LockArgs {
     /// Lock name. `synod get lock/NAME` shows the holder
@@ -61,6 +63,14 @@ pub struct LockArgs {
     /// The command and its arguments
     #[arg(value_name = "COMMAND", last = true, required = true)]
     command: Vec<OsString>,
+}
+
+impl LockArgs {
+    /// How long to wait for the lock.
+    fn wait(&self) -> Duration {
+        let usual = LockOptions::default().wait.max(self.keep.unwrap_or_default());
+        self.wait.unwrap_or(usual)
+    }
 }
 
 fn parse_ttl(text: &str) -> Result<Duration, String> {
@@ -120,7 +130,7 @@ pub(super) fn execute(global: &Global, args: &LockArgs) -> CliResult {
     client.interrupt_by(guarded.signals.flag());
 
     // `Err` stands for every outcome in which the command did not run, including a lock that stayed busy.
-    let ran = match (obtain(&mut client, args, &guarded.notes), guarded.take_signal()) {
+    let ran = match (obtain(&mut client, global, args, &guarded.notes), guarded.take_signal()) {
         (_, Some(code)) => Ok(code),
         (Ok(Once::Held(lock)), None) => hold(*lock, global, args, &mut guarded).map_err(|error| Err(Error::Io(error))),
         (not_obtained, None) => Err(not_obtained),
@@ -130,29 +140,36 @@ pub(super) fn execute(global: &Global, args: &LockArgs) -> CliResult {
         (Ok(code), _) | (_, Some(code)) => code,
         (Err(Ok(once)), None) => {
             let owner = owner::of(&mut client, args.name.as_bytes(), args.holders);
-            print_error(&format!("{owner}; the command did not run"));
+            let has_waited = matches!(once, Once::Busy) && !args.wait().is_zero();
+            let advice = if has_waited { ". Raise --wait to wait longer" } else { "" };
+            print_error(&format!("{owner}; the command did not run{advice}"));
             if matches!(once, Once::Done) { Exit::Done } else { Exit::No }
         }
         (Err(Err(error)), None) => refuse(global, error),
     })
 }
 
-/// Waits for the lock. At a terminal, it says who holds it.
-fn obtain(client: &mut Client, args: &LockArgs, notes: &Notes) -> Result<Once, Error> {
+/// Waits for the lock. It says who holds it: at a terminal at once, and otherwise after a long wait.
+fn obtain(client: &mut Client, global: &Global, args: &LockArgs, notes: &Notes) -> Result<Once, Error> {
     let name = args.name.as_bytes();
-    let usual = LockOptions::default().wait.max(args.keep.unwrap_or_default());
-    let options = LockOptions {
-        ttl: args.ttl,
-        wait: args.wait.unwrap_or(usual),
-        holder: args.holder.clone().unwrap_or_else(owner::describe),
-    };
+    let options =
+        LockOptions { ttl: args.ttl, wait: args.wait(), holder: args.holder.clone().unwrap_or_else(owner::describe) };
 
+    let mut is_announced = false;
     if io::stderr().is_terminal()
         && !options.wait.is_zero()
         && let Some(owner) = owner::to_wait_for(client, name, args.holders, args.keep.is_some())?
     {
         notes.print_error(format!("{owner}; waiting"));
+        is_announced = true;
     }
+
+    // A shorter wait ends with a message of its own.
+    let _reminder = if !is_announced && options.wait > reminder::DELAY {
+        Some(Reminder::start(global, name, args.holders).map_err(Error::Io)?)
+    } else {
+        None
+    };
 
     match args.keep {
         Some(_) => client.lock_once(name, &options),

@@ -3,6 +3,7 @@
 mod broken;
 mod queue;
 mod seats;
+mod slow;
 #[cfg(target_os = "linux")]
 mod supervision;
 
@@ -90,7 +91,7 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     let (code, stdout, stderr) = end(start(&cluster, "lock signals --wait 100ms --", "echo never"));
     assert_eq!((code, stdout.as_str()), (Some(1), ""), "{stderr}");
     let is_named = stderr.contains("lock/signals is held by host=") && stderr.contains("the command did not run");
-    assert!(is_named, "{stderr}");
+    assert!(is_named && stderr.contains("--wait"), "{stderr}");
     fs::remove_file(file("pid")).expect("it was there");
     assert_eq!(end(holder).0, Some(5));
 
