@@ -62,6 +62,7 @@ const EVENTS: &[&str] = &[
     "leases revoked with keys",
     "leases expired with keys",
     "programs on leased keys",
+    "all seats held",
     "loads continued",
     "loads overtaken",
     "settled: it ran",
@@ -197,6 +198,28 @@ fn recovered_disks_hold_what_is_chosen() {
         let fault_duration = Duration::from_secs(10);
         run(&Options { faults, fault_duration, nodes: Some(3), service: Some(false), ..Options::new(seed) });
     }
+}
+
+/// `make soak` runs a tenth of its seeds.
+#[test]
+fn seats_stay_within_their_limit_under_all_faults() {
+    let seeds = std::env::var("SEEDS").map_or(0, |seeds| seeds.parse::<u64>().expect("SEEDS is a number") / 10);
+    let mut total = Counts::default();
+    for seed in 1..=seeds + 50 {
+        total += &run(&Options {
+            fault_duration: Duration::from_secs(10),
+            nodes: Some(3),
+            lockers: Some(5),
+            watchers: Some(0),
+            service: Some(false),
+            ..Options::new(seed)
+        })
+        .counts;
+        if seed >= seeds && total.marked("all seats held") > 0 {
+            return;
+        }
+    }
+    panic!("no lock had all its seats taken");
 }
 
 /// A node has just sent its snapshot to a peer when the TTL of a large value is renewed many times. This seed gets there with

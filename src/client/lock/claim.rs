@@ -136,7 +136,8 @@ impl Claim {
 
     /// As [`Claim::new`], for a lock that admits this many holders. Its caller watches [`Claim::watched_range`], and sends
     /// [`Hold::clean_up`] at the end.
-    pub(crate) fn with_holders(key: Bytes, holders: u32, holder: &str, id: u64, ttl: Duration) -> Claim {
+    #[doc(hidden)]
+    pub fn with_holders(key: Bytes, holders: u32, holder: &str, id: u64, ttl: Duration) -> Claim {
         if holders == 1 {
             return Claim::new(key, holder, id, ttl);
         }

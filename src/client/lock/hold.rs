@@ -63,7 +63,8 @@ impl Hold {
     }
 
     /// The holder's seat, from 1 to the number of holders that the lock admits.
-    pub(crate) fn seat(&self) -> u32 {
+    #[doc(hidden)]
+    pub fn seat(&self) -> u32 {
         self.seats.as_ref().map_or(1, |seats| seats.seat)
     }
 
@@ -140,7 +141,8 @@ impl Hold {
 
     /// The request that follows the release or the loss of a seat, so that other contenders need not wait for an expiry.
     /// `None`: the lock admits one holder.
-    pub(crate) fn clean_up(&self) -> Option<RequestOp> {
+    #[doc(hidden)]
+    pub fn clean_up(&self) -> Option<RequestOp> {
         Some(self.seats.as_ref()?.clean_up(&self.lock))
     }
 

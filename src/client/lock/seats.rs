@@ -4,6 +4,9 @@
 //! *gate*, with the value `holders=N`. To a contender with another number, or one that knows nothing of seats, the gate is
 //! a holder to wait for.
 //!
+//! `holders-within-limit`: All processes that count the lock as held at one moment have asked for the same number of holders,
+//! and are no more than that.
+//!
 //! `gate-outlives-seats`: The gate does not expire before any seat. Its lease has the longest TTL of all holders, and each
 //! renewal of a seat also renews the gate.
 //!

@@ -4,6 +4,10 @@
 //! all before. Those who wait in the queue get the lock in the order in which they joined it (`lock-in-order`). Some ignore
 //! the queue, as released clients do, and some give up. The processes of the clients stand still now and then, as on a busy machine.
 //!
+//! In some worlds, the lock has seats. Then all who count it as held must have asked for the same number of holders, and
+//! be no more than that (`holders-within-limit`). Each seat is a key, which is checked like a plain lock. The claims differ
+//! in their TTLs, and some ask for another number, or for a plain lock.
+//!
 //! Only locks that were requested under version 3 of the protocol are compared. Before it, log time may gain on real time.
 
 use super::client::{Mix, SimClient};
@@ -14,6 +18,7 @@ use crate::options::Options;
 use crate::prng::{Prng, Stream};
 use crate::queue::Event;
 use crate::report::Violation;
+use bytes::Bytes;
 use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -28,8 +33,14 @@ use synod_proto::wire::RequestOp;
 
 /// One world in this number has lockers.
 const WORLDS_WITH_LOCKERS: u8 = 4;
-/// Their number in such a world.
+/// Their number in such a world. Each further seat adds one.
 const LOCKERS: usize = 3;
+/// Of the worlds with lockers, one in this number has a lock with seats.
+const WORLDS_WITH_SEATS: u8 = 2;
+/// The most seats of a lock.
+const SEATS_MAX: u32 = 3;
+/// Where the lock has seats, one claim in this number draws its own number of holders.
+const DISAGREES: u8 = 5;
 /// The names of their random streams begin here.
 const FIRST_NAME: usize = 1 << 17;
 /// Longest time for which a client keeps the lock, microseconds.
@@ -60,7 +71,8 @@ pub(crate) struct Lockers {
     lockers: BTreeMap<usize, Locker>,
     /// What each client counts as held.
     holders: BTreeMap<usize, Holder>,
-    highest_token: u64,
+    /// For the key of the lock, and of each seat.
+    highest_tokens: BTreeMap<Bytes, u64>,
     /// For the token of each holder that came from the queue: the revision at which it had joined.
     tickets: BTreeMap<u64, u64>,
     requests: u64,
@@ -69,7 +81,11 @@ pub(crate) struct Lockers {
 #[derive(Debug)]
 struct Locker {
     claim: Option<Claim>,
+    /// The number of holders that the claim has asked for.
+    limit: u32,
     hold: Option<Hold>,
+    /// The request that is due after the release of a seat.
+    clean_up: Option<RequestOp>,
     /// The request that has no answer yet, and when it was sent.
     pending: Option<(Request, Time)>,
     /// An answer that has arrived, and when the client will see it.
@@ -88,21 +104,33 @@ enum Request {
     Claim,
     Renewal,
     Release,
+    CleanUp,
     Leave,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Holder {
+    /// The key of the lock, or of the seat.
+    key: Bytes,
     token: u64,
+    /// The number of holders that it has asked for.
+    limit: u32,
     /// From when on it counts the present time to live.
     since: Time,
     until: Time,
 }
 
+/// The number of holders that most claims of a seed ask for.
+fn usual_limit(prng: Prng) -> u32 {
+    let mut rng = prng.stream(Stream::Shape, 1, 4);
+    if rng.u8(0..WORLDS_WITH_SEATS) == 0 { rng.u32(2..=SEATS_MAX) } else { 1 }
+}
+
 /// The lockers of a seed. The other clients come before them.
 pub(crate) fn clients(options: &Options, prng: Prng) -> Vec<SimClient> {
     let has_some = prng.stream(Stream::Shape, 0, 4).u8(0..WORLDS_WITH_LOCKERS) == 0;
-    let count = options.lockers.unwrap_or(if has_some { LOCKERS } else { 0 });
+    let drawn = if has_some { LOCKERS + usual_limit(prng) as usize - 1 } else { 0 };
+    let count = options.lockers.unwrap_or(drawn);
     let mix = Mix::draw(1, &mut prng.stream(Stream::Shape, 0, 5)); // it is never used
     let names = FIRST_NAME..FIRST_NAME + count;
     let client = |name| {
@@ -154,6 +182,7 @@ impl Program for Lockers {
         if let Some(locker) = self.lockers.get_mut(&client) {
             locker.claim = None;
             locker.hold = None;
+            locker.clean_up = None;
             locker.pending = None;
             locker.unseen = None;
             self.holders.remove(&client);
@@ -171,7 +200,9 @@ impl Lockers {
         for (client, name) in clients.zip(FIRST_NAME as u64..) {
             let locker = Locker {
                 claim: None,
+                limit: 1,
                 hold: None,
+                clean_up: None,
                 pending: None,
                 unseen: None,
                 renews: true,
@@ -195,6 +226,9 @@ impl Lockers {
         if locker.pending.is_some() {
             return Ok(());
         }
+        if let Some(op) = locker.clean_up.take() {
+            return self.request_lock(library, cluster, client, Request::CleanUp, op);
+        }
         let Some(hold) = &mut locker.hold else {
             return self.step_claim(library, cluster, client);
         };
@@ -212,9 +246,10 @@ impl Lockers {
 
         if now >= locker.done_at {
             let op = match locker.rng.u8(0..KEEPS) {
-                0 => hold.keep_for(Duration::from_micros(locker.rng.u64(1..PAUSE_US))),
+                0 if locker.limit == 1 => hold.keep_for(Duration::from_micros(locker.rng.u64(1..PAUSE_US))),
                 _ => hold.release(),
             };
+            locker.clean_up = hold.clean_up();
             locker.hold = None;
             locker.claim = None;
             self.holders.remove(&client);
@@ -240,13 +275,18 @@ impl Lockers {
     fn step_claim(&mut self, library: &mut Library, cluster: &mut Cluster, client: usize) -> Result<(), Violation> {
         let now = cluster.now;
         let rules = cluster.options.rules;
-        let Some(Locker { claim: slot, rng, .. }) = self.lockers.get_mut(&client) else {
+        let Some(Locker { claim: slot, limit, rng, .. }) = self.lockers.get_mut(&client) else {
             return Ok(());
         };
 
         let claim = slot.get_or_insert_with(|| {
+            *limit = usual_limit(cluster.prng);
+            if *limit > 1 && rng.u8(0..DISAGREES) == 0 {
+                *limit = rng.u32(1..=SEATS_MAX);
+            }
+
             let ttl = Duration::from_millis(rng.u64(4_000..7_000));
-            let claim = Claim::new(key_of("job"), "", rng.u64(..), ttl).under(rules);
+            let claim = Claim::with_holders(key_of("job"), *limit, "", rng.u64(..), ttl).under(rules);
             if rng.u8(0..UNQUEUED) == 0 { claim } else { claim.queued() }
         });
 
@@ -333,15 +373,17 @@ impl Lockers {
             (Some((Request::Renewal, sent)), _, Some(hold)) => {
                 hold.on_renewal(sent, now, end);
                 let hold = hold.clone();
-                self.check_holder(cluster, client, &hold)?;
+                let limit = locker.limit;
+                self.check_holder(cluster, client, &hold, limit)?;
             }
+            (Some((Request::Release, _)), ..) if locker.clean_up.is_some() => {}
             _ => next = now + Duration::from_micros(locker.rng.u64(0..PAUSE_US)),
         }
         lock_later(cluster, client, next);
         Ok(())
     }
 
-    /// Begins the work of a client that has just got the lock, and checks that no other client holds it.
+    /// Begins the work of a client that has just got the lock, and checks who else holds it.
     fn begin_hold(
         &mut self,
         library: &mut Library,
@@ -362,15 +404,19 @@ impl Lockers {
 
         cluster.shared.counts.borrow_mut().mark("locks held");
         let token = hold.token();
-        cluster.log_at(Host::Client(client), || format!("has the lock with token {token}"));
+        let limit = locker.limit;
+        cluster.log_at(Host::Client(client), || match limit {
+            1 => format!("has the lock with token {token}"),
+            _ => format!("has seat {} of {limit} with token {token}", hold.seat()),
+        });
 
-        self.check_holder(cluster, client, &hold)?;
+        self.check_holder(cluster, client, &hold, limit)?;
         self.step_lock(library, cluster, client)
     }
 
-    /// Checks `one-lock-holder`: no other client may count the lock as held now, and a new holder must have a higher
-    /// token than all before it.
-    fn check_holder(&mut self, cluster: &Cluster, client: usize, hold: &Hold) -> Result<(), Violation> {
+    /// Notes for how long a client counts the lock as held, and compares that with the other holders. `limit`: the number of
+    /// holders that it has asked for.
+    fn check_holder(&mut self, cluster: &Cluster, client: usize, hold: &Hold, limit: u32) -> Result<(), Violation> {
         let now = cluster.now;
         if hold.time_left(now).is_zero() {
             self.holders.remove(&client);
@@ -383,36 +429,68 @@ impl Lockers {
         // `until` is a tenth of the TTL before `expires_at`, as a margin for clocks. So ten times that margin is the
         // TTL.
         let since = expires_at - 10 * expires_at.since(until);
-        let holder = Holder { token, since, until };
-        let before = self.holders.insert(client, holder);
+        let holder = Holder { key: hold.key().clone(), token, limit, since, until };
+        let is_new = self.holders.insert(client, holder.clone()).is_none();
 
         // Before version 3, log time may gain on real time, so locks from before then are not compared.
         let Some(promised_since) = cluster.shared.checks.borrow().keeps_time_since() else {
             return Ok(());
         };
-        let fail = |text| {
-            let checked = Err(Violation { rule: "one-lock-holder", text });
-            cluster.shared.checks.borrow().unless_ignored(checked)
-        };
+        let mut others = self.holders.clone();
+        others.retain(|other, held| *other != client && held.until > now && held.since > promised_since);
 
-        let mut others = self.holders.iter().filter(|(other, _)| **other != client);
-        if let Some((other, held)) = others.find(|(_, held)| held.until > now && held.since > promised_since) {
-            fail(format!(
-                "client {client} has the lock with token {token}, and client {other} counts it as its own until {}, with \
-                 token {}",
-                held.until, held.token
-            ))?;
+        if limit > 1 && others.len() + 1 == limit as usize {
+            cluster.shared.counts.borrow_mut().mark("all seats held");
         }
-        if before.is_none() && token <= self.highest_token {
-            fail(format!(
-                "client {client} has the lock with token {token}, after a holder with token {}",
-                self.highest_token
-            ))?;
+        let checks = cluster.shared.checks.borrow();
+        checks.unless_ignored(check_limit(client, &holder, &others))?;
+        checks.unless_ignored(check_exclusion(client, &holder, &others))?;
+        if is_new {
+            checks.unless_ignored(self.check_token(client, &holder))?;
         }
-
-        self.highest_token = token.max(self.highest_token);
         Ok(())
     }
+
+    /// Checks `one-lock-holder`: a new holder must have a higher token than all before it that had the same key.
+    fn check_token(&mut self, client: usize, holder: &Holder) -> Result<(), Violation> {
+        let token = holder.token;
+        let highest = self.highest_tokens.entry(holder.key.clone()).or_default();
+        if token <= *highest {
+            let text = format!("client {client} has the lock with token {token}, after a holder with token {highest}");
+            return Err(Violation { rule: "one-lock-holder", text });
+        }
+
+        *highest = token;
+        Ok(())
+    }
+}
+
+/// Checks `holders-within-limit`, if any of the holders has a seat.
+fn check_limit(client: usize, holder: &Holder, others: &BTreeMap<usize, Holder>) -> Result<(), Violation> {
+    let limit = holder.limit;
+    let text = if let Some((other, held)) = others.iter().find(|(_, held)| held.limit != limit) {
+        format!(
+            "client {client} has the lock as one of {limit}, and client {other} counts it as its own until {}, as one of {}",
+            held.until, held.limit
+        )
+    } else if limit > 1 && others.len() >= limit as usize {
+        format!("client {client} has one of {limit} seats, and so have the clients {:?}", others.keys())
+    } else {
+        return Ok(());
+    };
+    Err(Violation { rule: "holders-within-limit", text })
+}
+
+/// Checks `one-lock-holder`: no other client may count the same lock or seat as held.
+fn check_exclusion(client: usize, holder: &Holder, others: &BTreeMap<usize, Holder>) -> Result<(), Violation> {
+    let Some((other, held)) = others.iter().find(|(_, held)| held.key == holder.key) else {
+        return Ok(());
+    };
+    let text = format!(
+        "client {client} has the lock with token {}, and client {other} counts it as its own until {}, with token {}",
+        holder.token, held.until, held.token
+    );
+    Err(Violation { rule: "one-lock-holder", text })
 }
 
 fn lock_later(cluster: &mut Cluster, client: usize, at: Time) {

@@ -405,7 +405,7 @@ pub const LESSONS: &[Lesson] = &[
                TTL from then on. The key expires earlier, and another client gets the lock while the first one still \
                works under it.",
         shows: "one-lock-holder",
-        seed: 8,
+        seed: 7,
         seeds: 100,
         nodes: 1,
         lockers: 3,

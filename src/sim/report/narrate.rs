@@ -303,6 +303,7 @@ pub(crate) const RULES: &[(&str, &str)] = &[
         "a program that follows the changes has wrong data for ever if it misses one, or acts twice if one is repeated",
     ),
     ("one-lock-holder", "two programs do at the same time what only one of them may do"),
+    ("holders-within-limit", "more programs work at the same time than the lock admits"),
     ("lock-in-order", "a waiter that others can overtake may never get the lock"),
     ("run-writes-once", "a repeated write is answered with its first result, and changes nothing"),
     (
