@@ -19,6 +19,8 @@ pub(super) struct Operations {
     serial: u64,
     /// Number of operations of the caller. The others open and close the session.
     callers: usize,
+    /// Number of watches, which are among those of the caller.
+    watches: usize,
     /// Serials of operations in [`Wait::Queue`], in order.
     ready: VecDeque<u64>,
     /// Serials of operations in [`Wait::Session`], in order.
@@ -46,6 +48,7 @@ impl Operations {
     pub(super) fn insert(&mut self, serial: u64, operation: Operation) {
         assert_eq!(serial, self.serial, "serials ascend");
         self.callers += usize::from(operation.is_caller());
+        self.watches += usize::from(operation.is_watch());
         self.wake_at(operation.deadline);
         self.open.push_back((serial, Box::new(operation)));
     }
@@ -66,6 +69,7 @@ impl Operations {
         let place = self.place(serial)?;
         let (_, operation) = self.open.remove(place)?;
         self.callers -= usize::from(operation.is_caller());
+        self.watches -= usize::from(operation.is_watch());
         match operation.wait {
             Wait::Queue => self.ready.retain(|ready| *ready != serial),
             Wait::Session => self.waiting.retain(|waiting| *waiting != serial),
@@ -86,6 +90,16 @@ impl Operations {
     /// Number of operations of the caller.
     pub(super) fn callers(&self) -> usize {
         self.callers
+    }
+
+    /// Number of the caller's watches.
+    pub(super) fn watches(&self) -> usize {
+        self.watches
+    }
+
+    /// Number of the caller's operations that are no watches.
+    pub(super) fn calls(&self) -> usize {
+        self.callers - self.watches
     }
 
     /// The earliest deadline of an operation.

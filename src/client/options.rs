@@ -45,7 +45,7 @@ pub(super) const MEMBERS_EVERY: Duration = Duration::from_secs(30);
 pub(super) const MEMBERS_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum number of addresses learned from member lists and leader hints, in addition to the configured ones.
 pub const LEARNED_MAX: usize = MEMBERS_MAX;
-/// Most open operations of one machine. Further ones are refused as not done.
+/// Most open operations of one machine, and most watches beside them. Further ones are refused as not done.
 pub const OPERATIONS_MAX: usize = 4096;
 
 /// The node that serves linearizable reads. Each read shows every write that was acknowledged before.
@@ -75,7 +75,7 @@ pub struct Options {
     pub backoff_base: Duration,
     /// Longest backoff.
     pub backoff_max: Duration,
-    /// Retries that may follow each other without a pause.
+    /// Retries that may follow each other without a pause. Watches are counted separately, also for the rate.
     pub retry_burst: u32,
     /// Retries per second after the burst.
     pub retry_rate: u32,

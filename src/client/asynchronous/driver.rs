@@ -1,8 +1,8 @@
 //! The thread of an async client: one [`Pool`], which takes its work from the [`Mailbox`] and wakes the futures.
 //!
 //! Calls, watches and jobs have a client machine each, and so a connection each. A long list of changes then delays no
-//! call, and a flood of calls delays no renewal of a lock. The holders of locks watch through a fourth machine, so that they
-//! use up none of the program's watches.
+//! call, and a flood of calls delays no renewal of a lock. The holders of locks watch through the machine of the jobs. A
+//! further connection could take a node's last place, which the renewals need after a failover.
 
 use super::jobs::Jobs;
 use super::mailbox::{Command, Mailbox, Queued, Reply, Request, abandon, answer, closed, now};
@@ -21,7 +21,6 @@ use synod_proto::wire::{RequestOp, Served};
 const CALLS: usize = 0;
 const WATCHES: usize = 1;
 const JOBS: usize = 2;
-const HOLDERS: usize = 3;
 
 struct Driver {
     pool: Pool,
@@ -40,8 +39,8 @@ struct Driver {
 pub(super) fn spawn(endpoints: &[String], options: &Options, security: Security) -> io::Result<Arc<Mailbox>> {
     let mut pool = Pool::with_security(security)?;
     let machine = || with_own_ids(options.clone()).map(|options| ClientMachine::new(endpoints.to_vec(), options));
-    // The order is that of the indexes `CALLS`, `WATCHES`, `JOBS` and `HOLDERS`.
-    for machine in [machine()?, machine()?, machine()?.eager_for_members(), machine()?] {
+    // The order is that of the indexes `CALLS`, `WATCHES` and `JOBS`.
+    for machine in [machine()?, machine()?, machine()?.eager_for_members()] {
         pool.add(machine);
     }
 
@@ -129,10 +128,10 @@ impl Driver {
             Command::Watch { token, watcher, range, backlog } => {
                 let client = match watcher {
                     Watcher::Program => WATCHES,
-                    Watcher::Holder => HOLDERS,
+                    Watcher::Holder => JOBS,
                 };
-                self.pool.share_members(CALLS, client);
-                self.pool.share_members(JOBS, client);
+                self.pool.share_members(CALLS, WATCHES);
+                self.pool.share_members(JOBS, WATCHES);
 
                 let after = backlog.with(|backlog| backlog.received());
                 self.watches.insert(token, (client, backlog));

@@ -6,6 +6,7 @@ use super::watch::{Subscription, Watcher};
 use super::{Client, Error, LockOptions};
 use crate::lock::claim::{Claim, Step};
 use crate::lock::hold::{Hold, loss_of};
+use crate::lock::options::WaitLimit;
 use crate::options::LEAVE_TIMEOUT;
 use crate::{Failure, Options, calls};
 use bytes::Bytes;
@@ -89,8 +90,8 @@ impl Client {
     ) -> Result<Once, Error> {
         let id = Options::random().map_err(Error::Io)?.seed;
         let claim = options.claim(name.as_ref(), holders, id).map_err(Error::NotDone)?;
-        let until = now() + options.wait;
-        let (guard, contest) = Guard::acquire(self, |keeper| run(keeper, claim, until, is_done)).await?;
+        let limit = options.wait_limit(now(), self.mailbox().timeout);
+        let (guard, contest) = Guard::acquire(self, |keeper| run(keeper, claim, limit, is_done)).await?;
         Ok(match contest {
             Contest::Won(hold) => Once::Held(Lock { guard, hold }),
             Contest::Done => Once::Done,
@@ -100,8 +101,8 @@ impl Client {
 }
 
 /// The job of one lock, from the first claim to the release.
-async fn run(keeper: Keeper<Contest>, mut claim: Claim, until: Time, is_done: fn(&Claim) -> bool) {
-    match wait_for_lock(&keeper, &mut claim, until, is_done).await {
+async fn run(keeper: Keeper<Contest>, mut claim: Claim, limit: WaitLimit, is_done: fn(&Claim) -> bool) {
+    match wait_for_lock(&keeper, &mut claim, limit, is_done).await {
         Ok(Some(hold)) => {
             let renewal = hold.to_renewal();
             let release = hold.release();
@@ -125,17 +126,19 @@ async fn run(keeper: Keeper<Contest>, mut claim: Claim, until: Time, is_done: fn
     }
 }
 
-/// Drives the claim until it holds the lock. `None`: `is_done` is true, `until` has passed, or the keeper must stop.
+/// Drives the claim until it holds the lock. `None`: `is_done` is true, the limit is reached, or the keeper must stop.
 async fn wait_for_lock(
     keeper: &Keeper<Contest>,
     claim: &mut Claim,
-    until: Time,
+    limit: WaitLimit,
     is_done: fn(&Claim) -> bool,
 ) -> Result<Option<Hold>, Error> {
+    let until = limit.waits_until;
     let mut watch = None;
     let mut tried_at = Time::ZERO;
     while !is_done(claim) {
         match claim.next(now()) {
+            Step::Run(_) if tried_at >= limit.asks_until => break,
             Step::Run(op) => {
                 let sent = now();
                 let end = keeper.run(op, Duration::MAX).await;

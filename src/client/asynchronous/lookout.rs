@@ -1,4 +1,4 @@
-//! The watch by which the holder of a lock learns that somebody has broken it. All such watches share one connection.
+//! The watch by which the holder of a lock learns that somebody has broken it. It uses the connection of the renewals.
 
 use super::mailbox::{Mailbox, now};
 use super::watch::{Subscription, Watcher};

@@ -26,7 +26,7 @@ pub struct Watch {
     _client: Client,
 }
 
-/// Whom a watch serves. Each kind has a connection and a limit of its own.
+/// Whom a watch serves. The two kinds use different connections, so each has a limit of its own.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Watcher {
     /// The program, or one of its calls that waits for a lock.

@@ -6,7 +6,7 @@ use super::{Client, Error, Watch};
 use crate::Failure;
 use crate::lock::claim::{Claim, Step};
 use crate::lock::hold::{Hold, loss_of};
-use crate::lock::options::LockOptions;
+use crate::lock::options::{LockOptions, WaitLimit};
 use crate::options::LEAVE_TIMEOUT;
 use bytes::Bytes;
 use std::ops::Deref;
@@ -99,7 +99,8 @@ impl Client {
         let mut client = self.client_for_lock().map_err(Error::Io)?;
         // Each client has a random seed of its own, which therefore serves as the claim's id.
         let mut claim = options.claim(name, holders, client.options.seed).map_err(Error::NotDone)?;
-        let hold = client.wait_for_lock(&mut claim, now() + options.wait, is_done);
+        let limit = options.wait_limit(now(), client.options.timeout);
+        let hold = client.wait_for_lock(&mut claim, limit, is_done);
         // Only the wait can be interrupted. Leaving the queue, renewing and releasing cannot.
         client.interrupt = None;
 
@@ -114,17 +115,19 @@ impl Client {
         Ok(Once::Held(Box::new(Lock::new(client, hold))))
     }
 
-    /// Drives the claim until it holds the lock. `None`: `is_done` is true, or `until` has passed.
+    /// Drives the claim until it holds the lock. `None`: `is_done` is true, or the limit is reached.
     fn wait_for_lock(
         &mut self,
         claim: &mut Claim,
-        until: Time,
+        limit: WaitLimit,
         is_done: fn(&Claim) -> bool,
     ) -> Result<Option<Hold>, Error> {
+        let until = limit.waits_until;
         let mut watch = None;
         let mut tried_at = Time::ZERO;
         while !is_done(claim) {
             match claim.next(now()) {
+                Step::Run(_) if tried_at >= limit.asks_until => break,
                 Step::Run(op) => {
                     let sent = now();
                     let end = self.run(op).map_err(Error::Io)?;

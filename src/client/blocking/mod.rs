@@ -157,8 +157,13 @@ impl Client {
     /// As [`Client::run`], but a write that exceeds the memory quota or the disks is not retried.
     #[doc(hidden)]
     pub fn run_if_within_quota(&mut self, op: RequestOp) -> io::Result<End> {
+        self.within_quota(|client| client.run(op))
+    }
+
+    /// Calls `run`, whose write is not retried if it exceeds the memory quota or the disks.
+    fn within_quota(&mut self, run: impl FnOnce(&mut Client) -> io::Result<End>) -> io::Result<End> {
         self.pool.set_waits_for_quota(0, false);
-        let end = self.run(op);
+        let end = run(self);
         self.pool.set_waits_for_quota(0, true);
         end
     }

@@ -71,7 +71,8 @@ impl Renewed {
             left => left,
         };
 
-        let end = client.run_within(renewal.request(), timeout);
+        // `Renewal` has its own retries. If this call waited for space, the lock would be lost before the refusal is known.
+        let end = client.within_quota(|client| client.run_within(renewal.request(), timeout));
         let end = end.unwrap_or_else(|error| End::Unknown(Failure::new(Cause::ConnectionLost, error.to_string())));
         self.renewal().on_answer(sent, now(), end);
     }

@@ -6,12 +6,15 @@ use crate::lease::ID_DIGITS;
 use crate::outcome::{Cause, Failure};
 use std::process;
 use std::time::Duration;
+use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::wire::Code;
 
 /// The longest name of a lock with several holders, which leaves space for the keys and leases of its queue and seats.
 const SHARED_NAME_BYTES_MAX: usize = KEY_BYTES_MAX - QUEUE_PREFIX.len() - 1 - ID_DIGITS;
+/// After its wait, a claim has this many of the client's timeouts to take a free lock, which can need several requests.
+const LATE_TIMEOUTS: u32 = 4;
 
 /// How to get a lock, and for how long.
 #[derive(Clone, Debug)]
@@ -37,7 +40,23 @@ impl Default for LockOptions {
     }
 }
 
+/// When the wait of a claim ends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WaitLimit {
+    /// After this time, the claim waits for nobody. It still sends the requests that take a free lock.
+    pub(crate) waits_until: Time,
+    /// After this time, it sends no further request. A claim can begin again and again without a wait, as when its place in
+    /// the queue expires between any two requests.
+    pub(crate) asks_until: Time,
+}
+
 impl LockOptions {
+    /// The limit of a wait that begins `now`, in a client whose requests have this timeout.
+    pub(crate) fn wait_limit(&self, now: Time, timeout: Duration) -> WaitLimit {
+        let waits_until = now + self.wait;
+        WaitLimit { waits_until, asks_until: waits_until + timeout.saturating_mul(LATE_TIMEOUTS) }
+    }
+
     /// The claim to the lock `name` that these options describe. `id` is random.
     pub(crate) fn claim(&self, name: &[u8], holders: u32, id: u64) -> Result<Claim, Failure> {
         self.check(name)?;

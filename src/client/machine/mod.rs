@@ -63,6 +63,8 @@ pub struct ClientMachine {
     links: Links,
     discovery: Discovery,
     budget: RetryBudget,
+    /// Watches have a budget of their own, so that those of many locks cannot delay a renewal.
+    watch_budget: RetryBudget,
     writes: Writes,
     /// Operations by serial. A request id consists of the serial and, in its low bits, the number of the attempt.
     operations: Operations,
@@ -81,6 +83,7 @@ impl ClientMachine {
             links: Links::new(endpoints, options.seed),
             discovery: Discovery::default(),
             budget: RetryBudget::new(options.retry_burst, options.retry_rate),
+            watch_budget: RetryBudget::new(options.retry_burst, options.retry_rate),
             writes: Writes::new(options.session_id),
             operations: Operations::default(),
             closing: None,
@@ -152,7 +155,7 @@ impl ClientMachine {
                 None => self.begin(now, Operation::new(Purpose::Caller(token), op, now, deadline)),
                 Some(failure) => refuse(token, failure, effects),
             },
-            Input::Settle { token, write, deadline } => match self.refusal_now() {
+            Input::Settle { token, write, deadline } => match self.refusal_now(self.operations.calls()) {
                 None => {
                     self.writes.on_settle(write);
                     self.begin(now, Operation::settle(token, write, now, deadline));
@@ -189,7 +192,11 @@ impl ClientMachine {
 
     /// Why an operation is refused without an attempt.
     fn refusal(&self, op: &RequestOp) -> Option<Failure> {
-        if let Some(failure) = self.refusal_now() {
+        let open = match op {
+            RequestOp::Watch { .. } => self.operations.watches(),
+            _ => self.operations.calls(),
+        };
+        if let Some(failure) = self.refusal_now(open) {
             return Some(failure);
         }
 
@@ -205,12 +212,12 @@ impl ClientMachine {
         Some(Failure::new(Cause::Code(Code::BadRequest), reason))
     }
 
-    /// Why the client currently refuses all new operations: it is closing, or has too many open ones.
-    fn refusal_now(&self) -> Option<Failure> {
+    /// Why the client currently refuses a new operation: it is closing, or too many of that kind are `open`.
+    fn refusal_now(&self, open: usize) -> Option<Failure> {
         if self.closing.is_some() {
             return Some(Failure::new(Cause::Closed, ""));
         }
-        let is_full = self.operations.callers() >= OPERATIONS_MAX;
+        let is_full = open >= OPERATIONS_MAX;
         is_full.then(|| Failure::new(Cause::TooManyOperations, ""))
     }
 
@@ -274,7 +281,8 @@ impl ClientMachine {
         let base = self.options.backoff_base;
         let max = self.options.backoff_max;
         let jitter = full_jitter(self.links.rng(), base, max, operation.slow_tries().saturating_sub(1));
-        let until = now + jitter.max(at_least) + self.budget.spend(now);
+        let budget = if operation.is_watch() { &mut self.watch_budget } else { &mut self.budget };
+        let until = now + jitter.max(at_least) + budget.spend(now);
         self.operations.back_off(serial, until);
     }
 

@@ -2,6 +2,7 @@
 
 use super::store;
 use crate::dial::Stream;
+use crate::lock::QUEUE_PREFIX;
 use crate::tls::Credentials;
 use bytes::BytesMut;
 use std::io::{Read, Write};
@@ -10,11 +11,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use synod_engine::kv::testing::ClientLog;
+use synod_engine::kv::testing::{ClientLog, not_done};
 use synod_paxos::LogTime;
+use synod_proto::kv::{Op, Range};
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Frame, Outcome, Reply, RequestOp, Served};
+use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served};
 
 /// Log time stands still.
 const NOW: LogTime = LogTime(1);
@@ -35,11 +37,17 @@ pub(crate) struct Conduct {
     pub(crate) cluster_id: AtomicU64,
     /// Its HELLO has only the first protocol version, so tools ask for no member list and no debug session.
     pub(crate) is_of_first_release: AtomicBool,
+    /// The node refuses every write with `no_space`.
+    pub(crate) is_full: AtomicBool,
+    /// The node deletes the newest place in the queues of locks before each request.
+    pub(crate) empties_queues: AtomicBool,
     /// The node reads no request.
     pub(crate) is_deaf: AtomicBool,
     /// Numbers of requests so far: those that end a watch, and the others.
     pub(crate) unwatches: AtomicU64,
     pub(crate) requests: AtomicU64,
+    /// Number of those requests that begin a watch.
+    pub(crate) watches: AtomicU64,
     /// Number of connections that the node still reads.
     pub(crate) connections: AtomicU64,
     stop: AtomicBool,
@@ -145,6 +153,7 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<ClientLog>, conduct: &Cond
                 Frame::Request(request) => {
                     let number = conduct.requests.fetch_add(1, Ordering::SeqCst) + 1;
                     if let RequestOp::Watch { range, after } = &request.op {
+                        conduct.watches.fetch_add(1, Ordering::SeqCst);
                         let state = state.lock().expect("no thread panicked");
                         let forgotten = conduct.is_forgetful.load(Ordering::SeqCst);
                         let forgotten = forgotten.then_some(Outcome::Done(Served::Compacted { after: 7 }));
@@ -156,7 +165,7 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<ClientLog>, conduct: &Cond
                         }
                         continue;
                     }
-                    let outcome = store::answer(request, &mut state.lock().expect("no thread panicked"), NOW);
+                    let outcome = answer(request, &mut state.lock().expect("no thread panicked"), conduct);
                     if number == conduct.cut_at.load(Ordering::SeqCst) {
                         return;
                     }
@@ -173,4 +182,21 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<ClientLog>, conduct: &Cond
             return;
         }
     }
+}
+
+fn answer(request: Request, log: &mut ClientLog, conduct: &Conduct) -> Outcome {
+    if conduct.is_full.load(Ordering::SeqCst) && request.op.has_effect() {
+        return not_done(Code::NoSpace, "the disk is full");
+    }
+
+    if conduct.empties_queues.load(Ordering::SeqCst) {
+        let Outcome::Done(Served::Changes(list)) = store::changes(&log.state, &Range::of_prefix(QUEUE_PREFIX), 0)
+        else {
+            unreachable!("a small store forgets nothing");
+        };
+        if let Some(last) = list.changes.last() {
+            log.write(Op::Del { key: last.key.clone(), want_previous: false });
+        }
+    }
+    store::answer(request, log, NOW)
 }

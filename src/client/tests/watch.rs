@@ -2,6 +2,7 @@
 
 use super::script::*;
 use crate::machine::Input;
+use crate::options::OPERATIONS_MAX;
 use crate::outcome::{Cause, End};
 use bytes::Bytes;
 use synod_paxos::time::Time;
@@ -371,4 +372,44 @@ fn an_old_read_tries_every_node_and_reports_the_lowest_revision() {
         script.answer(name, compacted(oldest));
     }
     assert_eq!(script.ends, [(2, End::Done(Served::Compacted { after: 80 }))]);
+}
+
+/// A client with as many watches as it can have, which `a` serves.
+fn full_of_watches() -> Script {
+    let mut script = Script::new(&["a", "b"]);
+    script.submit(0, watch_of_key());
+    script.up("a", 1);
+    for token in 1..OPERATIONS_MAX as u64 {
+        script.submit(token, watch_of_key());
+    }
+    script.did();
+    script
+}
+
+fn watch_of_key() -> RequestOp {
+    RequestOp::Watch { range: Range::of_key("k"), after: 5 }
+}
+
+#[test]
+fn watches_have_their_own_limit() {
+    let mut script = full_of_watches();
+    script.submit(9_998, watch_of_key());
+    script.submit(9_999, get());
+    assert_eq!(script.did(), "9998: not_done too_many_operations; a< get");
+
+    script.step(Input::Unwatch { token: 0 });
+    script.submit(9_998, watch_of_key());
+    assert_eq!(script.did(), "a< unwatch; a< watch");
+}
+
+#[test]
+fn retries_of_watches_delay_no_other_operation() {
+    let mut script = full_of_watches();
+    script.submit(9_999, get());
+    script.did();
+
+    script.lost("a");
+    script.up("b", 2);
+    script.wait(20);
+    assert!(script.did().contains("b< get"));
 }

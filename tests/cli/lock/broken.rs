@@ -62,7 +62,7 @@ fn holders_of_an_async_client_share_a_connection() {
     let locks: Vec<_> = (0..100).map(|number| take(number).expect("it is free")).collect();
     wait_for("all holders watch", || total(&cluster, "watches") == 100);
     let connections = total(&cluster, "plain_clients");
-    assert!((2..=4).contains(&connections), "{connections}");
+    assert!((1..=3).contains(&connections), "{connections}");
 
     block_on(tasks.del("lock/job-7")).expect("deleted");
     block_on(locks[7].lost());
