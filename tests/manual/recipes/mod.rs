@@ -549,3 +549,16 @@ fn the_audit_file_resumes_where_a_snapshot_ends() {
     scene.wait_until("the next change is written", |scene| scene.read("log").contains(r#""key":"b""#));
     assert!(scene.read("log").contains("compacted"), "the nodes had forgotten the first revision");
 }
+
+#[test]
+fn state_address_has_no_double_slash() {
+    let mut scene = Scene::new(Language::Shell);
+    let script = files()["tofu.sh"].replace(r#"tofu "$@""#, "printenv TF_HTTP_ADDRESS");
+    fs::write(scene.directory.path().join("tofu.sh"), script).expect("written");
+
+    for urls in ["http://a:1", "http://a:1/", "http://a:1/,http://b:2/", " http://a:1// , http://b:2"] {
+        let program = scene.start_with("tofu", &[("SYNOD_URLS", urls)]);
+        assert_eq!(scene.wait_for_exit(program), Some(0), "{urls}");
+        assert_eq!(scene.output(program), "http://a:1/v1/keys/state/prod?raw\n", "{urls}");
+    }
+}
