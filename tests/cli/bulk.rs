@@ -165,7 +165,7 @@ mod slow {
         }
         let synod = |line: &str| cluster.synod(line.split(' ')).current_dir(&folder).run();
         let stall_and_settle = |line: &str| {
-            synod("debug 1 fault slow-sync 4s 1m").ok();
+            synod("debug 1 fault slow-sync 6s 1m").ok();
             let stalled = synod(line).shows(4, "2 transactions are unknown");
             synod("debug 1 fault clear").ok();
 

@@ -5,7 +5,7 @@
 //! * `list`: ranges of keys. `spool`: their text, until all of it is exact. `removal`: `del --prefix`. `settle`: writes
 //!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on. `stat`: facts of a key.
 //! * `history`: past changes and values. `changes`: how `history` and `watch` show a change. `undo`: takes changes back.
-//! * `stored_history`: the changes in an archive or in data directories.
+//! * `stored_history`: the changes in an archive or in data directories. `settling`: writes in flight that end decided.
 //! * `sync`: makes a prefix equal to a folder. `elements`: `get --elements`. `lost_collections`: the warning of `del`.
 
 mod changes;
@@ -20,6 +20,7 @@ mod lost_collections;
 mod removal;
 mod requests;
 mod settle;
+mod settling;
 pub(super) mod show;
 pub(super) mod spool;
 pub(super) mod stat;

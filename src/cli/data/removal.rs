@@ -2,14 +2,15 @@
 
 use super::hints::explain_no_key;
 use super::requests::run_all;
+use super::settling::SettlingPipeline;
 use super::show::{confirm, line, show_failure};
-use super::undo;
+use super::undo::Trail;
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use serde_json::json;
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
-use synod_client::blocking::{Client, Pipeline};
+use synod_client::blocking::Client;
 use synod_client::tasks::Task;
 use synod_client::tasks::count::Count;
 use synod_client::tasks::removal::KEYS_PER_TXN;
@@ -25,11 +26,12 @@ const SAMPLES_MAX: u32 = 5;
 /// Finding the type of a key takes its value or a request of its own. So the command warns without looking.
 const COLLECTIONS_WARNING: &str = "if any of these keys is a Redis collection, `synod undo` cannot restore it";
 
-/// What has certainly been removed.
-#[derive(Default)]
-struct Tally {
-    removed: u64,
-    revisions: Vec<u64>,
+/// How the removal has ended.
+enum Outcome {
+    Complete,
+    /// By a signal, before the last key.
+    Interrupted,
+    Failed(End),
 }
 
 /// Removes all keys that begin with `prefix`. `yes`: without a question.
@@ -59,11 +61,10 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
         }
     }
 
-    let mut tally = Tally::default();
-    let ended = remove(client, range, &mut tally);
-    let Tally { removed, revisions } = tally;
-    let code = match ended {
-        Ok(Ok(())) => {
+    let mut trail = Trail::new(global, &prefix);
+    let mut removed = 0;
+    let code = match remove(client, range, &mut trail, &mut removed) {
+        Ok(Outcome::Complete) => {
             let output = match global.output {
                 Output::Json => line(&json!({ "outcome": "done", "answer": "removed", "count": removed })),
                 Output::Text if io::stdout().is_terminal() => format!("removed {}\n", counted(removed, "key")).into(),
@@ -76,69 +77,77 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
             }
             Exit::Done
         }
-        Ok(Err(end)) => {
+        Ok(Outcome::Interrupted) => Exit::Interrupted,
+        Ok(Outcome::Failed(end)) => {
             report(&show_failure(global, &end));
             Exit::of(&end)
         }
         Err(error) => {
+            trail.mark_incomplete();
             print_error(&format!("unknown, more keys may be removed: {error}"));
             Exit::Unknown
         }
     };
 
-    if code != Exit::Done && removed > 0 {
+    if code == Exit::Interrupted || (code != Exit::Done && removed > 0) {
         print_error(&format!("{} removed so far; repeat the command to remove the rest", counted(removed, "key")));
     }
 
-    if let Some(before) = revisions.iter().min().map(|first| first - 1) {
+    if let Some(before) = trail.revisions().first().map(|first| first - 1) {
         print_note(format_args!(
             "{COLLECTIONS_WARNING}; `synod salvage good.snap --archive DIR --at {before}` recovers it from the log \
              (docs/archive.md)"
         ));
     }
-    undo::print_command(global, client, &prefix, revisions);
+    let code = if trail.is_interrupted() { Exit::Interrupted } else { code };
+    trail.report(client);
     Ok(code)
 }
 
-/// Reads the keys of a range page by page, and deletes them in transactions, several at a time.
-fn remove(client: &mut Client, range: Range, tally: &mut Tally) -> io::Result<Result<(), End>> {
+/// Reads the keys of a range page by page, and deletes them in transactions, several at a time. `removed` counts the keys
+/// that are certainly gone.
+fn remove(client: &mut Client, range: Range, trail: &mut Trail<'_>, removed: &mut u64) -> io::Result<Outcome> {
     // The tag of a read is its query. A transaction has none.
-    let mut pipeline = Pipeline::<Option<Query>>::new(client);
+    let mut pipeline = SettlingPipeline::<Option<Query>>::new(client);
     let mut next_page = Some(Query::Range(Range { content: RangeContent::Keys, ..range }));
     let mut keys = VecDeque::<Bytes>::new();
     let mut failure = None::<End>;
 
     loop {
-        while failure.is_none() && !keys.is_empty() && pipeline.has_space() {
-            let deletes = keys.drain(..KEYS_PER_TXN.min(keys.len())).map(Action::del);
-            pipeline.submit(client, RequestOp::Write(Op::Txn(Box::new(Txn::default().then(deletes)))), None);
-        }
-        if failure.is_none()
-            && keys.is_empty()
-            && let Some(query) = next_page.take()
-        {
-            pipeline.submit(client, RequestOp::Query(query.clone()), Some(query));
+        if failure.is_none() && !trail.is_interrupted() {
+            while !keys.is_empty() && pipeline.has_space() {
+                let deletes = keys.drain(..KEYS_PER_TXN.min(keys.len())).map(Action::del);
+                pipeline.submit(client, RequestOp::Write(Op::Txn(Box::new(Txn::default().then(deletes)))), None);
+            }
+            if keys.is_empty()
+                && let Some(query) = next_page.take()
+            {
+                pipeline.submit(client, RequestOp::Query(query.clone()), Some(query));
+            }
         }
 
-        let Some(ended) = pipeline.wait(client)? else {
-            return Ok(failure.map_or(Ok(()), Err));
-        };
+        let Some(ended) = pipeline.wait(client)? else { break };
+        trail.add_if_unknown(&ended);
         match (ended.tag, ended.end) {
-            (Some(query), End::Done(Served::Done(Done { answer: Answer::Page(page), .. }))) => {
+            (Some(query), End::Done(Served::Done(Done { revision, answer: Answer::Page(page), .. }))) => {
+                trail.begin_after(revision)?;
                 next_page = query.after(&page);
                 keys.extend(page.entries.into_iter().map(|entry| entry.key));
             }
             (None, End::Done(Served::Done(Done { revision, answer: Answer::Txn(txn), .. }))) => {
-                let removed = txn.answers.iter().filter(|answer| **answer == ActionAnswer::Done).count();
-                tally.removed += removed as u64;
+                let count = txn.answers.iter().filter(|answer| **answer == ActionAnswer::Done).count();
+                *removed += count as u64;
                 // A transaction that removes nothing is answered with the revision of another client's write.
-                tally.revisions.extend((removed > 0).then_some(revision));
+                if count > 0 {
+                    trail.add_revision(revision);
+                }
             }
             (query, End::Done(_)) => {
                 let unexpected = Failure { cause: Cause::Protocol, tries: 1, detail: "unexpected reply".into() };
                 failure = Some(if query.is_some() {
                     End::NotDone(unexpected)
                 } else {
+                    trail.mark_incomplete();
                     End::Unknown(unexpected)
                 });
             }
@@ -147,6 +156,12 @@ fn remove(client: &mut Client, range: Range, tally: &mut Tally) -> io::Result<Re
             _ => {}
         }
     }
+
+    Ok(match failure {
+        Some(end) => Outcome::Failed(end),
+        None if keys.is_empty() && next_page.is_none() => Outcome::Complete,
+        None => Outcome::Interrupted,
+    })
 }
 
 fn count(client: &mut Client, range: Range) -> io::Result<Result<u64, End>> {

@@ -16,7 +16,11 @@ use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::thread;
-use synod_platform::{is_signal_from_kernel, is_signal_ignored};
+use std::time::Duration;
+use synod_platform::{boottime, is_signal_from_kernel, is_signal_ignored};
+
+/// Signals within this time count as one: `timeout` sends its signal twice, and so does a person in a hurry.
+const ECHO: Duration = Duration::from_secs(1);
 
 /// The last signal received, of those that are handled; 0: none.
 static CAUGHT: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
@@ -36,6 +40,32 @@ pub fn interrupt_flag() -> io::Result<Arc<AtomicBool>> {
         flag::register_conditional_default(signal, interrupted.clone())?;
         flag::register(signal, interrupted.clone())?;
     }
+    Ok(interrupted)
+}
+
+/// Returns a flag that the first SIGINT or SIGTERM sets, after it has run `on_first`. A later one runs `on_last`, and ends the
+/// process. Signals that the process ignores since its start stay ignored.
+pub fn interrupt_gently(
+    on_first: impl Fn() + Send + 'static,
+    on_last: impl Fn() + Send + 'static,
+) -> io::Result<Arc<AtomicBool>> {
+    let interrupted = Arc::new(AtomicBool::new(false));
+    let flag = interrupted.clone();
+    let mut first_at = None;
+
+    on_each(&[SIGINT, SIGTERM], move |signal| match first_at {
+        None => {
+            first_at = Some(boottime());
+            CAUGHT.store(usize::try_from(signal).unwrap_or_default(), Ordering::SeqCst);
+            on_first();
+            flag.store(true, Ordering::SeqCst);
+        }
+        Some(first_at) if boottime() - first_at < ECHO => {}
+        Some(_) => {
+            on_last();
+            die_by(signal);
+        }
+    })?;
     Ok(interrupted)
 }
 

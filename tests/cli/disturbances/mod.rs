@@ -4,6 +4,7 @@
 //! `site`: the cluster, and halting a command. `gate`: the proxy that finds the moment. `import`: that command's own cases.
 //! `import_locks`, `lost_writes`: an import that meets held locks, or whose writes do not arrive.
 
+mod deletes;
 mod field_ttls;
 mod gate;
 mod import;

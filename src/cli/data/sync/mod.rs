@@ -9,8 +9,8 @@ mod moves;
 mod plan;
 mod writes;
 
-use super::show::{confirm, line, show_error, show_unknown_writes};
-use super::undo;
+use super::show::{confirm, line, show_error};
+use super::undo::{self, Trail};
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
 use folder::EmptyFolder;
@@ -20,11 +20,10 @@ use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
-use synod_client::blocking::Error;
 use synod_command::console::{counted, print_error, print_note, print_with, report};
 use synod_command::render::{field, quote};
 use synod_proto::kv::Range;
-use writes::Written;
+use writes::{Stop, Written};
 
 /// Make a prefix equal to a folder, with one key for each file
 ///
@@ -87,45 +86,45 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
     let mut folder = folder::read(&args.folder, prefix)?;
     let empty_folders = std::mem::take(&mut folder.empty);
     let mut client = global.client()?;
-    let steps = match client.scan(Range::of_prefix(prefix.to_vec()).with_details()) {
-        Ok(stored) => plan::steps(folder, &stored.entries, prefix, args.delete),
+    let stored = match client.scan(Range::of_prefix(prefix.to_vec()).with_details()) {
+        Ok(stored) => stored,
         Err(error) => return show_error(global, error),
     };
+    let steps = plan::steps(folder, &stored.entries, prefix, args.delete);
 
     print_with(|out| steps.iter().try_for_each(|step| write_step(out, global, step, args.diff)))?;
     let writes = Vec::from_iter(steps.iter().filter(|step| step.is_write()));
     check(args, &empty_folders, &writes).map_err(|why| CliError::usage(format!("nothing was changed: {why}")))?;
 
     let planned = writes.len();
-    let mut written = Written::default();
-    let outcome = match reason_to_stop(args, &steps, planned)? {
-        Some(outcome) => Ok(outcome),
-        None => writes::write(&mut client, &writes, &mut written).map(|is_complete| {
-            if is_complete {
-                Outcome::Written
-            } else {
-                Outcome::Differs("one of these keys has changed meanwhile; repeat the command to compare again")
-            }
-        }),
-    };
+    if let Some(outcome) = reason_to_stop(args, &steps, planned)? {
+        return Ok(summarize(global, args, &steps, outcome, &[]));
+    }
 
-    let code = match outcome {
-        Ok(outcome) => {
-            summarize(global, args, &steps, outcome, &written.revisions);
-            if matches!(outcome, Outcome::Differs(_)) { Exit::No } else { Exit::Done }
+    let mut written = Written { keys: 0, trail: Trail::new(global, prefix) };
+    written.trail.begin_after(stored.revision)?;
+    let stop = writes::write(&mut client, &writes, &mut written);
+    let Written { keys, mut trail } = written;
+    let code = match stop {
+        Ok(None) => summarize(global, args, &steps, Outcome::Written, trail.revisions()),
+        Ok(Some(Stop::Changed)) => {
+            let why = "one of these keys has changed meanwhile; repeat the command to compare again";
+            summarize(global, args, &steps, Outcome::Differs(why), trail.revisions())
         }
-        Err(Error::Io(error)) => {
+        Ok(Some(Stop::Interrupted)) => Exit::Interrupted,
+        Ok(Some(Stop::Failed(error))) => show_error(global, error).unwrap_or_else(CliError::report),
+        Err(error) => {
+            trail.mark_incomplete();
             print_error(&format!("unknown, the sync may or may not take effect, and is safe to repeat: {error}"));
             Exit::Unknown
         }
-        Err(error) => show_error(global, error)?,
     };
 
-    show_unknown_writes(&written.unknown);
-    if (1..planned).contains(&written.keys) {
-        print_error(&format!("{} of {planned} keys were already written; another sync writes the rest", written.keys));
+    if code == Exit::Interrupted || (1..planned).contains(&keys) {
+        print_error(&format!("{keys} of {planned} keys were already written; another sync writes the rest"));
     }
-    undo::print_command(global, &mut client, prefix, written.revisions);
+    let code = if trail.is_interrupted() { Exit::Interrupted } else { code };
+    trail.report(&mut client);
     Ok(code)
 }
 
@@ -177,7 +176,9 @@ fn reason_to_stop(args: &SyncArgs, steps: &[Step], planned: usize) -> io::Result
     })
 }
 
-fn summarize(global: &Global, args: &SyncArgs, steps: &[Step], outcome: Outcome, revisions: &[u64]) {
+/// Prints the outcome, and returns its exit code.
+fn summarize(global: &Global, args: &SyncArgs, steps: &[Step], outcome: Outcome, revisions: &[u64]) -> Exit {
+    let code = if matches!(outcome, Outcome::Differs(_)) { Exit::No } else { Exit::Done };
     let count = |verdict| steps.iter().filter(|step| step.verdict == verdict).count();
     let [add, change, delete] = [Verdict::Add, Verdict::Change, Verdict::Delete].map(count);
 
@@ -192,7 +193,8 @@ fn summarize(global: &Global, args: &SyncArgs, steps: &[Step], outcome: Outcome,
         if let Outcome::Differs(why) = outcome {
             object["reason"] = why.into();
         }
-        return report(&line(&object));
+        report(&line(&object));
+        return code;
     }
 
     match outcome {
@@ -207,4 +209,5 @@ fn summarize(global: &Global, args: &SyncArgs, steps: &[Step], outcome: Outcome,
         Outcome::Differs(why) if revisions.is_empty() => print_error(&format!("nothing was changed: {why}")),
         Outcome::Differs(why) => print_error(why),
     }
+    code
 }

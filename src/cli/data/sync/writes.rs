@@ -2,11 +2,14 @@
 
 use super::moves;
 use super::plan::{Step, Verdict};
+use crate::cli::data::settling::SettlingPipeline;
+use crate::cli::data::undo::Trail;
 use crate::cli::{CliError, CliResult};
 use bytes::Bytes;
 use std::collections::{BTreeSet, VecDeque};
-use synod_client::blocking::{Client, Error, Pipeline};
-use synod_client::{Cause, WriteId};
+use std::io;
+use synod_client::Cause;
+use synod_client::blocking::{Client, Error};
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::txn::ACTIONS_MAX;
 use synod_proto::kv::{Action, Condition, Op, Test, Txn};
@@ -16,12 +19,9 @@ use synod_proto::wire::{Code, RequestOp};
 const SPLIT_BYTES_MIN: usize = 96 << 10;
 
 /// What has been written.
-#[derive(Default)]
-pub(super) struct Written {
+pub(super) struct Written<'a> {
     pub(super) keys: usize,
-    pub(super) revisions: Vec<u64>,
-    /// Further transactions, which may or may not take effect.
-    pub(super) unknown: Vec<WriteId>,
+    pub(super) trail: Trail<'a>,
 }
 
 /// Which transactions may be in flight together.
@@ -34,7 +34,9 @@ enum Order {
 }
 
 /// Why a transaction is not known to be written.
-enum Stop {
+pub(super) enum Stop {
+    /// A signal has arrived before it began.
+    Interrupted,
     /// One of its keys has changed since it was read.
     Changed,
     Failed(Error),
@@ -44,6 +46,7 @@ impl Stop {
     /// Of several reasons, the most severe one is reported.
     fn severity(&self) -> u8 {
         match self {
+            Stop::Interrupted => 0,
             Stop::Failed(error) if is_no_space(error) => 0,
             Stop::Changed | Stop::Failed(Error::NotDone(_)) => 1,
             Stop::Failed(_) => 2,
@@ -65,8 +68,8 @@ pub(super) fn check_size(writes: &[&Step]) -> CliResult<()> {
     )))
 }
 
-/// Writes all steps. Returns false if it has stopped because a key has changed since it was read.
-pub(super) fn write(client: &mut Client, writes: &[&Step], written: &mut Written) -> Result<bool, Error> {
+/// Writes all steps. Returns the reason if it has stopped before the last one.
+pub(super) fn write(client: &mut Client, writes: &[&Step], written: &mut Written<'_>) -> io::Result<Option<Stop>> {
     let mut groups = VecDeque::from_iter(writes.iter().map(|step| vec![*step]));
     let is_split = check_size(writes).is_err();
     let mut order = Order::OneByOne;
@@ -78,19 +81,12 @@ pub(super) fn write(client: &mut Client, writes: &[&Step], written: &mut Written
 
     let stop = write_groups(client, &mut groups, order, written)?;
     let is_full = matches!(&stop, Some(Stop::Failed(error)) if is_no_space(error));
-    let stop = if is_full && is_split && growth_bytes(writes) < 0 {
+    if is_full && is_split && growth_bytes(writes) < 0 {
         // The sync shrinks the data overall, so it may fit if the writes that free space come first.
         let left = groups.iter().flatten().map(|step| &step.key).collect();
-        write_groups(client, &mut freeing_first(writes, &left), Order::OneByOne, written)?
-    } else {
-        stop
-    };
-
-    match stop {
-        None => Ok(true),
-        Some(Stop::Changed) => Ok(false),
-        Some(Stop::Failed(error)) => Err(error),
+        return write_groups(client, &mut freeing_first(writes, &left), Order::OneByOne, written);
     }
+    Ok(stop)
 }
 
 /// Writes groups until a transaction fails, and leaves those that are not written in `groups`.
@@ -98,14 +94,14 @@ fn write_groups(
     client: &mut Client,
     groups: &mut VecDeque<Vec<&Step>>,
     order: Order,
-    written: &mut Written,
-) -> Result<Option<Stop>, Error> {
+    written: &mut Written<'_>,
+) -> io::Result<Option<Stop>> {
     let is_delete = |step: &&Step| step.verdict == Verdict::Delete;
-    let mut pipeline = Pipeline::<Vec<&Step>>::new(client);
+    let mut pipeline = SettlingPipeline::<Vec<&Step>>::new(client);
     let mut stop = None::<Stop>;
 
     loop {
-        while stop.is_none() && !groups.is_empty() && pipeline.has_space() {
+        while stop.is_none() && !written.trail.is_interrupted() && !groups.is_empty() && pipeline.has_space() {
             let bytes_max = match order {
                 Order::PutsFirst => pipeline.write_bytes_max().max(SPLIT_BYTES_MIN),
                 Order::OneByOne => VALUE_BYTES_MAX,
@@ -123,16 +119,18 @@ fn write_groups(
             pipeline.submit(client, RequestOp::Write(Op::Txn(Box::new(transaction(&batch)))), batch);
         }
 
-        let Some(ended) = pipeline.wait(client).map_err(Error::Io)? else {
-            written.revisions.sort_unstable();
+        let Some(ended) = pipeline.wait(client)? else {
+            if stop.is_none() && !groups.is_empty() {
+                stop = Some(Stop::Interrupted);
+            }
             return Ok(stop);
         };
-        written.unknown.extend(ended.write);
+        written.trail.add_if_unknown(&ended);
         let (batch, result) = ended.into_txn();
         let reason = match result {
             Ok(done) if done.held => {
                 written.keys += batch.len();
-                written.revisions.push(done.revision);
+                written.trail.add_revision(done.revision);
                 continue;
             }
             Ok(_) => Stop::Changed,

@@ -1,16 +1,18 @@
 //! `synod undo`: takes changes back, with the history and conditional transactions.
 //!
 //! * `plan`: what happens to each key. `revisions`: the argument that names the changes.
-//! * `writes`: the transactions. `offer`: the undo command that other commands print.
+//! * `writes`: the transactions. `offer`: the undo command that other commands print. `trail`: the revisions for it.
 //!
 //! `docs/reference/cli.md` has the rules that users see.
 
 mod offer;
 mod plan;
 mod revisions;
+mod trail;
 mod writes;
 
-pub(in crate::cli) use offer::{offer, print_command};
+pub(in crate::cli) use offer::offer;
+pub(in crate::cli) use trail::Trail;
 
 use super::history::{each_change, next_start, revision_of};
 use crate::cli::data::show::{confirm, line, show_error, show_unknown_writes};

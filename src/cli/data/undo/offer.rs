@@ -25,12 +25,7 @@ pub(in crate::cli) fn offer(global: &Global, client: &mut Client, prefix: &[u8],
 
 /// Prints the command that takes back these revisions, as far as the history still has them. All their keys begin with
 /// `prefix`, so the command needs no right to other keys. Returns whether it has printed one.
-pub(in crate::cli) fn print_command(
-    global: &Global,
-    client: &mut Client,
-    prefix: &[u8],
-    mut revisions: Vec<u64>,
-) -> bool {
+pub(super) fn print_command(global: &Global, client: &mut Client, prefix: &[u8], mut revisions: Vec<u64>) -> bool {
     if revisions.is_empty() {
         return false;
     }
@@ -52,11 +47,17 @@ pub(in crate::cli) fn print_command(
         }
     }
 
-    let mut words = vec!["synod undo".into(), Revisions::list(&revisions)];
+    let command = with_scope(&format!("synod undo {}", Revisions::list(&revisions)), global, prefix);
+    print_note(format_args!("to take it back: {command}"));
+    true
+}
+
+/// A command with the flags that name this prefix and this cluster.
+pub(super) fn with_scope(command: &str, global: &Global, prefix: &[u8]) -> String {
+    let mut words = vec![command.to_owned()];
     words.extend(shlex::try_quote(printable_start(prefix)).map(|prefix| format!("--prefix {prefix}")));
     words.extend(cluster_flags(global));
-    print_note(format_args!("to take it back: {}", words.join(" ")));
-    true
+    words.join(" ")
 }
 
 /// The part of a prefix before its first byte that a terminal would not show as it is.
