@@ -13,7 +13,8 @@
 //! * [`inspect`]: the contents of a node's files. [`backup`] and [`restore`]: a cluster's state in one file, and back.
 //!   [`salvage`]: a backup from data directories. `data_file`, `backup_file`: their input and output, also through pipes.
 //! * `archive`: a continuous copy of the log, from which `salvage` restores any moment.
-//! * [`export`] and [`import`]: keys and values as JSON Lines, and back.
+//! * [`export`] and [`import`]: keys and values as JSON Lines, and back. `collection_writes`: how `import` and `undo`
+//!   write a collection.
 //! * [`load`]: `run` and `bench`. `cluster`: a local cluster, with a script or a shell command.
 //! * [`members`]: lists and changes the members.
 //! * [`certs`]: the certificates of a cluster. [`ready`]: the health check of one node.
@@ -25,7 +26,7 @@
 //!   [`playground`]: a simulated cluster in the browser.
 //! * [`shell`]: a prompt for all commands. [`pages`]: completion scripts of shells, and manual pages.
 //! * [`user`]: the users file of nodes. `secret`: the secret of this program's user.
-//! * `table`: aligned columns.
+//! * `table`: aligned columns. `shell_words`: the words of a suggested command.
 //! * Elsewhere: [`synod_lab::cluster`] and [`synod_workload`] bring their own subcommands.
 
 #[macro_use]
@@ -41,6 +42,7 @@ pub mod certs;
 pub mod check;
 mod cluster;
 mod collection_lines;
+mod collection_writes;
 pub mod data;
 mod data_file;
 pub mod debug;
@@ -74,6 +76,7 @@ mod restore_owner;
 pub mod salvage;
 mod secret;
 pub mod shell;
+mod shell_words;
 mod sick_nodes;
 pub mod sim;
 pub mod status;

@@ -3,10 +3,8 @@
 use super::ImportArgs;
 use crate::cli::Global;
 use crate::cli::global::cluster_flags;
+use crate::cli::shell_words::{flag, saved_key, shell_word};
 use std::os::unix::ffi::OsStrExt;
-use synod_proto::kv::command::KEY_BYTES_MAX;
-
-const NEW_KEY_SUFFIX: &[u8] = b":saved";
 
 /// The words of the running command, quoted for a shell.
 pub(super) struct Advice {
@@ -59,26 +57,12 @@ impl Advice {
         if key.contains(&0) {
             return "an argument cannot hold its zero byte; to import it under another key, edit the export".into();
         }
-        let stem = &key[..key.len().min(KEY_BYTES_MAX - NEW_KEY_SUFFIX.len())];
         let key_flag = self.key_flag.clone().unwrap_or_else(|| flag("--key", key));
-        let flags = ["--if-absent".into(), key_flag, flag("--as", &[stem, NEW_KEY_SUFFIX].concat())];
+        let flags = ["--if-absent".into(), key_flag, flag("--as", &saved_key(key))];
         format!("to import it under another key: {}", self.command(&flags))
     }
 
     fn command(&self, flags: &[String]) -> String {
         format!("synod import {} {}", [&self.common_flags, flags].concat().join(" "), self.file)
-    }
-}
-
-fn flag(name: &str, value: &[u8]) -> String {
-    let separator = if value.starts_with(b"-") { '=' } else { ' ' };
-    format!("{name}{separator}{}", shell_word(value))
-}
-
-/// Control characters and binary bytes are escaped, so that they cannot act on the terminal.
-fn shell_word(bytes: &[u8]) -> String {
-    match str::from_utf8(bytes) {
-        Ok(text) if !text.contains(char::is_control) => shlex::try_quote(text).unwrap_or_default().into(),
-        _ => format!("$'{}'", bytes.escape_ascii()),
     }
 }

@@ -1,11 +1,11 @@
 //! Counts the imported keys that lie in a cache, where the leader may evict them even before the import ends.
 
-use super::requests::Requests;
 use crate::cli::Global;
+use crate::cli::collection_writes::requests::Requests;
+use crate::cli::collection_writes::space::cache_prefixes;
 use bytes::Bytes;
 use std::io;
 use std::thread::{self, JoinHandle};
-use synod_client::status::StatusView;
 use synod_command::console::{counted, print_error};
 use synod_command::render::quote;
 use synod_engine::machine::CachePrefix;
@@ -22,7 +22,7 @@ pub(super) struct Cache {
 impl Cache {
     pub(super) fn new(global: &Global) -> io::Result<Cache> {
         let mut requests = Requests::new(global)?;
-        let question = thread::Builder::new().name("cache".into()).spawn(move || prefixes(&requests.status()))?;
+        let question = thread::Builder::new().name("cache".into()).spawn(move || cache_prefixes(&requests.status()))?;
         Ok(Cache { question: Some(question), uncounted: Vec::new(), prefixes: Vec::new() })
     }
 
@@ -58,14 +58,4 @@ impl Cache {
             }
         }
     }
-}
-
-/// Whether the node with this status evicts the key. `None`: the user may not know.
-pub(super) fn is_cached(status: &StatusView, key: &[u8]) -> Option<bool> {
-    status.keys?;
-    Some(prefixes(status).iter().any(|prefix| prefix.mistake().is_none() && key.starts_with(prefix.as_bytes())))
-}
-
-fn prefixes(status: &StatusView) -> Vec<CachePrefix> {
-    status.evict.iter().filter_map(|prefix| prefix.parse().ok()).collect()
 }

@@ -2,9 +2,9 @@
 
 use super::foreign::{self, Foreign, base64};
 use crate::cli::collection_lines;
+use crate::cli::collection_writes::entry::{Entry, unix_ms};
 use bytes::Bytes;
 use serde_json::{Map, Value};
-use std::time::{SystemTime, UNIX_EPOCH};
 use synod_proto::kv::Ttl;
 use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use synod_proto::kv::txn::TTL_MS_MAX;
@@ -17,14 +17,6 @@ const EXPORTED_TTL_MS_MAX: u64 = 1 << 53;
 const NAME_TWICE: &str = "a name appears twice in the object";
 /// Names that `list --output json` adds. A key gets new revisions.
 const IGNORED: [&str; 2] = ["version", "created"];
-
-/// A key to write.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Entry {
-    pub(super) key: Bytes,
-    pub(super) content: Content,
-    pub(super) ttl: Ttl,
-}
 
 /// A collection of which further lines must follow.
 #[derive(Debug)]
@@ -153,19 +145,6 @@ impl Entry {
         Ok(entry)
     }
 
-    pub(super) fn has_field_ttls(&self) -> bool {
-        matches!(self.content, Content::ExpiringHash(_))
-    }
-
-    /// The length of the value, or of all elements.
-    pub(super) fn value_bytes(&self) -> usize {
-        match &self.content {
-            Content::String(value) => value.len(),
-            Content::Collection(_, elements) => elements.bytes() as usize,
-            Content::ExpiringHash(hash) => hash.fields.bytes() as usize,
-        }
-    }
-
     /// Checks the limits of the store. The builder of a collection has checked its elements.
     pub(super) fn check(&self) -> Result<(), String> {
         match (self.key.len(), self.value_bytes()) {
@@ -237,12 +216,6 @@ fn take_bytes(object: &mut Map<String, Value>, name: &str) -> Result<Bytes, Stri
 fn take_flag(object: &mut Map<String, Value>, name: &str) -> Result<bool, String> {
     let flag = object.swap_remove(name).map_or(Some(false), |flag| flag.as_bool());
     flag.ok_or_else(|| format!("`{name}` is neither true nor false"))
-}
-
-#[expect(clippy::disallowed_methods, reason = "keys expire at dates")]
-pub(super) fn unix_ms() -> u64 {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-    since_epoch.map_or(0, |time| time.as_millis() as u64)
 }
 
 fn take_ttl(object: &mut Map<String, Value>) -> Result<Ttl, String> {

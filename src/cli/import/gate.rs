@@ -1,8 +1,8 @@
 //! Refuses hashes with field TTLs while the input is read, if the cluster's protocol version is too old for them.
 
-use super::entry::Entry;
-use super::requests::{Requests, needs_upgrade};
 use crate::cli::Global;
+use crate::cli::collection_writes::entry::Entry;
+use crate::cli::collection_writes::requests::{Requests, needs_upgrade};
 use synod_proto::kv::Query;
 use synod_proto::versions::Capability;
 use synod_proto::wire::RequestOp;

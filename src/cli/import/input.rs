@@ -3,10 +3,11 @@
 //! Accepts the encodings and line ends of [`synod_command::text`].
 
 use super::document::Document;
-use super::entry::{Entry, Unfinished, unix_ms};
+use super::entry::Unfinished;
 use super::foreign::{self, Foreign};
 use super::gate::Gate;
 use super::rdb::{self, Dump};
+use crate::cli::collection_writes::entry::{Entry, unix_ms};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::collections::VecDeque;
 use std::fs::File;

@@ -6,12 +6,12 @@
 
 use super::ImportArgs;
 use super::advice::Advice;
-use super::entry::Entry;
-use super::large::{self, Replacer};
-use super::loads::Loads;
-use super::requests::{Requests, Stop, refusal, write};
 use super::writer::Writer;
 use crate::cli::Global;
+use crate::cli::collection_writes::entry::Entry;
+use crate::cli::collection_writes::large::{self, Replacer};
+use crate::cli::collection_writes::loads::Loads;
+use crate::cli::collection_writes::requests::{Requests, Stop, refusal, write};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;

@@ -8,10 +8,11 @@
 //!
 //! * `input`: the entries of a file or stream. `document`: those of a JSON document. `entry`: one of them.
 //! * `foreign`: the formats of other programs. `rdb`: Redis dumps. `writer`: writes in flight.
-//! * `loads`: the parts of a collection. `large`: writing one of several parts. `merge`: adding to collections that exist.
-//! * `requests`: the requests of the last two. `advice`: the commands that the import suggests. `cache`: keys that may be evicted.
-//! * `space`: whether a large collection fits the quota. `gate`: whether the cluster knows field TTLs.
+//! * `merge`: adding to collections that exist. `advice`: the commands that the import suggests.
+//! * `cache`: keys that may be evicted. `gate`: whether the cluster knows field TTLs.
 //! * `libraries`: the key that holds the libraries of Redis functions. `locks`: the keys of held locks, which are left out.
+//!
+//! Not here: writing a whole collection (`collection_writes`).
 
 mod advice;
 mod cache;
@@ -20,24 +21,20 @@ mod entry;
 mod foreign;
 mod gate;
 mod input;
-mod large;
 mod libraries;
-mod loads;
 mod locks;
 mod merge;
 mod rdb;
-mod requests;
-mod space;
 mod writer;
 
 use super::data::hints::other_database;
 use super::{CliError, CliResult, Exit, Global, Output};
+use crate::cli::collection_writes::entry::Entry;
 use crate::cli::data::show::show_failure;
 use crate::cli::data::undo;
 use advice::Advice;
 use bytes::Bytes;
 use clap::Args;
-use entry::Entry;
 use gate::Gate;
 use input::Input;
 use libraries::LibraryImporter;

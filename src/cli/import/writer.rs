@@ -12,12 +12,12 @@
 //! Collections overtake the strings that wait for their transaction to fill, because the types alternate in a Redis dump.
 
 use super::cache::Cache;
-use super::entry::{Entry, unix_ms};
-use super::large::{self, Replacer};
-use super::loads::{BATCH_BYTES, Loads, has_indexed_load};
 use super::locks::{LockKey, is_lock_key, look_at};
-use super::requests::{LostSends, as_plain_load, refusal, write};
 use crate::cli::Global;
+use crate::cli::collection_writes::entry::{Entry, unix_ms};
+use crate::cli::collection_writes::large::{self, Replacer};
+use crate::cli::collection_writes::loads::{BATCH_BYTES, Loads, has_indexed_load};
+use crate::cli::collection_writes::requests::{LostSends, as_plain_load, refusal, write};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

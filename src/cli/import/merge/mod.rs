@@ -18,12 +18,12 @@ pub(super) use part::ListEnd;
 
 use super::ImportArgs;
 use super::advice::Advice;
-use super::entry::Entry;
-use super::loads::EXPIRING_FIELDS_MAX;
 use super::locks::{LockKey, is_lock_key, look_at};
-use super::requests::{LeaderAnswer, Requests, Stop, number, write};
 use super::writer::Writer;
 use crate::cli::Global;
+use crate::cli::collection_writes::entry::Entry;
+use crate::cli::collection_writes::loads::EXPIRING_FIELDS_MAX;
+use crate::cli::collection_writes::requests::{LeaderAnswer, Requests, Stop, number, write};
 use bytes::Bytes;
 use part::{Part, Saved};
 use std::num::NonZeroU64;

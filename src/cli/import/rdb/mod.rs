@@ -8,8 +8,8 @@ mod tests;
 
 pub(super) use append_only::whole_base;
 
-use super::entry::Entry;
 use super::gate::Gate;
+use crate::cli::collection_writes::entry::Entry;
 use std::io::BufRead;
 use synod_command::console::counted;
 use synod_command::render::quote;

@@ -1,8 +1,8 @@
 //! A dump that Redis 7.0.15 wrote, and synthetic ones in the encodings of other versions.
 
-use super::super::entry::Entry;
 use super::Dump;
 use crate::cli::collection_lines::Lines;
+use crate::cli::collection_writes::entry::Entry;
 use std::collections::BTreeMap;
 use synod_proto::kv::Ttl;
 use synod_redis::dump::Content;

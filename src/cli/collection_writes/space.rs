@@ -2,12 +2,13 @@
 
 use serde_json::Value;
 use synod_client::status::StatusView;
+use synod_engine::machine::CachePrefix;
 
 /// A staging key leaves this fraction of the quota or the disks to other clients.
 const QUOTA_PER_HEADROOM: u64 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fit {
+pub(in crate::cli) enum Fit {
     BesideOld,
     InsteadOfOld,
     /// It exceeds this limit, unless keys are evicted.
@@ -18,7 +19,7 @@ pub(super) enum Fit {
 
 impl Fit {
     /// The sizes are those that the quota counts.
-    pub(super) fn of(status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
+    pub(in crate::cli) fn of(status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
         match status.quota_bytes {
             Some(quota) if status.quota_enforced && !status.is_learner() => {
                 Fit::within(quota, status, old_bytes, new_bytes)
@@ -28,7 +29,7 @@ impl Fit {
     }
 
     /// As [`Fit::of`], for any limit of the usage.
-    pub(super) fn within(limit: u64, status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
+    pub(in crate::cli) fn within(limit: u64, status: &StatusView, old_bytes: u64, new_bytes: u64) -> Fit {
         // The status gives only bounds for what the quota counts. The usage is too high, because it includes cached
         // replies, which the quota usually does not count. The data is too low, because it lacks the overhead of keys.
         let (Some(used_max), Some(used_min)) = (status.quota_used_bytes, status.data_bytes) else {
@@ -52,7 +53,7 @@ impl Fit {
 }
 
 /// The usage that the disks of a majority can hold, by the statuses of the members that answer.
-pub(super) fn disk_capacity<'a>(statuses: impl Iterator<Item = &'a Value>) -> Option<u64> {
+pub(in crate::cli) fn disk_capacity<'a>(statuses: impl Iterator<Item = &'a Value>) -> Option<u64> {
     let mut capacities = Vec::new();
     let mut voters = 0;
     for json in statuses {
@@ -67,6 +68,16 @@ pub(super) fn disk_capacity<'a>(statuses: impl Iterator<Item = &'a Value>) -> Op
 
     capacities.sort_unstable();
     capacities.into_iter().nth_back(voters / 2)
+}
+
+/// Whether the node with this status evicts the key. `None`: the user may not know.
+pub(in crate::cli) fn is_cached(status: &StatusView, key: &[u8]) -> Option<bool> {
+    status.keys?;
+    Some(cache_prefixes(status).iter().any(|prefix| prefix.mistake().is_none() && key.starts_with(prefix.as_bytes())))
+}
+
+pub(in crate::cli) fn cache_prefixes(status: &StatusView) -> Vec<CachePrefix> {
+    status.evict.iter().filter_map(|prefix| prefix.parse().ok()).collect()
 }
 
 #[cfg(test)]

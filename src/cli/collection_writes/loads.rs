@@ -11,21 +11,21 @@ use synod_redis::layout::Kind;
 use synod_redis::leader_load::with_ttl;
 
 /// Bytes of keys and values in one write. A single string or element may be larger.
-pub(super) const BATCH_BYTES: usize = 256 << 10;
+pub(in crate::cli) const BATCH_BYTES: usize = 256 << 10;
 /// Fields in one load of a hash with TTLs. The leader runs it within the limits of a Redis command.
-pub(super) const EXPIRING_FIELDS_MAX: usize = 500;
+pub(in crate::cli) const EXPIRING_FIELDS_MAX: usize = 500;
 
 /// The loads of an entry; none for a string. The first one has the TTL. The caller sets their conditions.
-pub(super) struct Loads<'a> {
+pub(in crate::cli) struct Loads<'a> {
     entry: &'a Entry,
     /// The number of elements in earlier loads, counted [`in_write_order`].
     done: usize,
     /// Bytes of the next load. A hash with TTLs ignores this, because the limits of a Redis command apply to it.
-    pub(super) bytes_max: usize,
+    pub(in crate::cli) bytes_max: usize,
 }
 
 impl Loads<'_> {
-    pub(super) fn of(entry: &Entry) -> Loads<'_> {
+    pub(in crate::cli) fn of(entry: &Entry) -> Loads<'_> {
         Loads { entry, done: 0, bytes_max: BATCH_BYTES }
     }
 
@@ -92,14 +92,14 @@ impl Iterator for Loads<'_> {
 }
 
 /// Whether an element and its index together need [`IndexedLoads`](synod_proto::versions::Capability::IndexedLoads).
-pub(super) fn has_indexed_load(entry: &Entry) -> bool {
+pub(in crate::cli) fn has_indexed_load(entry: &Entry) -> bool {
     let Content::Collection(kind, tree) = &entry.content else { return false };
     entry.value_bytes() > ELEMENTS_BYTES_MAX
         && in_write_order(*kind, tree, 0).any(|element| element_bytes(&element) > ELEMENTS_BYTES_MAX)
 }
 
 /// Whether a single element exceeds the usual size of a load.
-pub(super) fn has_large_element(entry: &Entry) -> bool {
+pub(in crate::cli) fn has_large_element(entry: &Entry) -> bool {
     let elements = match &entry.content {
         Content::String(_) => return false,
         Content::Collection(_, elements) => elements,
@@ -115,7 +115,7 @@ fn element_bytes((subkey, value, index): &Indexed<'_>) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::import::requests::write;
+    use crate::cli::collection_writes::requests::write;
     use synod_proto::kv::command::VALUE_BYTES_MAX;
     use synod_proto::kv::effect::ELEMENT_BYTES_MAX;
     use synod_redis::dump::{Builder, Element};

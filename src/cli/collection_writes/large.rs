@@ -11,11 +11,10 @@
 //!
 //! `docs/reference/cli.md` has the rules that users see.
 
-use super::cache::is_cached;
 use super::entry::{Entry, unix_ms};
 use super::loads::{Loads, has_large_element};
 use super::requests::{LeaderAnswer, Requests, Stop, number, refusal, write};
-use super::space::{Fit, disk_capacity};
+use super::space::{Fit, disk_capacity, is_cached};
 use crate::cli::Global;
 use crate::cli::diagnosis::STATUS_TIMEOUT;
 use bytes::Bytes;
@@ -52,7 +51,7 @@ const NO_DISK_SPACE: &str = "the disks have no space for both the old and the ne
 static RUN: LazyLock<String> = LazyLock::new(|| format!("-{:08x}", fastrand::u32(..)));
 
 /// How the write of a collection has ended.
-pub(super) enum Outcome {
+pub(in crate::cli) enum Outcome {
     /// The key may have been evicted since.
     Written,
     /// The key exists, and must not be overwritten.
@@ -76,7 +75,7 @@ enum Staged {
 }
 
 /// Writes large collections, one at a time.
-pub(super) struct Replacer {
+pub(in crate::cli) struct Replacer {
     global: Global,
     /// The usage that the disks can hold; `None`: the nodes were not asked yet. A silent node makes asking slow.
     disk_capacity: Option<u64>,
@@ -91,7 +90,7 @@ pub(super) struct Replacer {
 }
 
 impl Replacer {
-    pub(super) fn new(global: &Global) -> io::Result<Replacer> {
+    pub(in crate::cli) fn new(global: &Global) -> io::Result<Replacer> {
         Ok(Replacer {
             global: global.clone(),
             disk_capacity: None,
@@ -104,7 +103,7 @@ impl Replacer {
     }
 
     /// Writes a collection. `is_if_absent`: a key that exists is kept.
-    pub(super) fn write(&mut self, entry: &Entry, is_if_absent: bool) -> io::Result<Outcome> {
+    pub(in crate::cli) fn write(&mut self, entry: &Entry, is_if_absent: bool) -> io::Result<Outcome> {
         let mut is_incomplete = false;
         self.is_if_absent = is_if_absent;
         self.suspects_cache = false;

@@ -1,4 +1,4 @@
-//! The requests that an import sends one at a time, because each depends on the answer before it.
+//! The requests that an import or undo sends one at a time, because each depends on the answer before it.
 
 use super::loads::BATCH_BYTES;
 use crate::cli::Global;
@@ -29,13 +29,13 @@ const QUOTA_PER_LOAD: u64 = 16;
 const SENDS_MAX: u32 = 3;
 
 /// Why a request has no answer.
-pub(super) enum Stop {
+pub(in crate::cli) enum Stop {
     Request(End),
     Io(io::Error),
 }
 
 /// How a [`leader_load`] has ended. Only with `Replies` can it have changed anything.
-pub(super) enum LeaderAnswer {
+pub(in crate::cli) enum LeaderAnswer {
     /// The reply of each of its commands, in RESP.
     Replies(Vec<Bytes>),
     /// The key to move no longer has its version.
@@ -48,7 +48,7 @@ pub(super) enum LeaderAnswer {
 
 /// Counts the times that one write has timed out, and was then settled as never run.
 #[derive(Debug, Default)]
-pub(super) struct LostSends {
+pub(in crate::cli) struct LostSends {
     count: u32,
     /// The attempts of all those sends.
     tries: u32,
@@ -56,7 +56,7 @@ pub(super) struct LostSends {
 
 impl LostSends {
     /// Notes a send that has ended with `failure`. Returns the outcome of the write if it must not be sent again.
-    pub(super) fn add(&mut self, failure: Failure) -> Option<End> {
+    pub(in crate::cli) fn add(&mut self, failure: Failure) -> Option<End> {
         self.count += 1;
         self.tries += failure.tries;
         if self.count < SENDS_MAX {
@@ -74,7 +74,7 @@ impl LostSends {
 }
 
 /// A client that connects at its first request.
-pub(super) struct Requests {
+pub(in crate::cli) struct Requests {
     client: Client,
     window: Window,
     /// The quota in the last status, bytes; 0: it is unknown.
@@ -82,30 +82,30 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub(super) fn new(global: &Global) -> io::Result<Requests> {
+    pub(in crate::cli) fn new(global: &Global) -> io::Result<Requests> {
         let window = Window::new(LOAD_BYTES, global.timeout).with_slack(LOAD_SLACK);
         Ok(Requests { client: global.client()?, window, quota_bytes: 0 })
     }
 
     /// The size of a load that suits the link. Each load waits for the one before it, so a long link needs large ones.
-    pub(super) fn load_bytes(&self) -> usize {
+    pub(in crate::cli) fn load_bytes(&self) -> usize {
         let of_quota = usize::try_from(self.quota_bytes / QUOTA_PER_LOAD).unwrap_or(usize::MAX);
         self.window.size().min(of_quota.max(BATCH_BYTES))
     }
 
     /// Runs a request. A write whose outcome is unknown is settled, and sent again if it has not run, up to
     /// [`SENDS_MAX`] times in all.
-    pub(super) fn run(&mut self, op: RequestOp) -> Result<Done, Stop> {
+    pub(in crate::cli) fn run(&mut self, op: RequestOp) -> Result<Done, Stop> {
         self.run_with(op, Client::run)
     }
 
     /// As [`Requests::run`], but the first refusal at the quota or the limit of the disks is final.
-    pub(super) fn run_if_within_quota(&mut self, op: RequestOp) -> Result<Done, Stop> {
+    pub(in crate::cli) fn run_if_within_quota(&mut self, op: RequestOp) -> Result<Done, Stop> {
         self.run_with(op, Client::run_if_within_quota)
     }
 
     /// The status of a node. It is empty if none answers, and lacks the sizes unless the user may read all keys.
-    pub(super) fn status(&mut self) -> StatusView {
+    pub(in crate::cli) fn status(&mut self) -> StatusView {
         let Ok(Served::Status(text)) = self.client.call(RequestOp::Status) else { return StatusView::default() };
         let status = StatusView::from_json(&serde_json::from_str(&text).unwrap_or_default());
         self.quota_bytes = status.quota_bytes.unwrap_or(0);
@@ -148,12 +148,12 @@ impl Requests {
     }
 
     /// Deletes the keys with this prefix. They must have TTLs, so that a failure does not matter.
-    pub(super) fn discard(&mut self, prefix: Bytes) {
+    pub(in crate::cli) fn discard(&mut self, prefix: Bytes) {
         let _ = self.client.del_range(Range::of_prefix(prefix));
     }
 
     /// Sends `load` as a leader load.
-    pub(super) fn ask_leader(&mut self, load: Load) -> Result<LeaderAnswer, Stop> {
+    pub(in crate::cli) fn ask_leader(&mut self, load: Load) -> Result<LeaderAnswer, Stop> {
         let done = self.run(write(Load { continues: Some(leader_load::VERSION), ..load }))?;
         LeaderAnswer::of(&done.answer).map_err(Stop::Request)
     }
@@ -179,7 +179,7 @@ impl LeaderAnswer {
     }
 
     /// The reply to a load of fields with TTLs. An error becomes the refusal that a plain load would get.
-    pub(super) fn of_fields(self) -> Result<Bytes, End> {
+    pub(in crate::cli) fn of_fields(self) -> Result<Bytes, End> {
         let before_upgrade = || refusal(Code::NotSupported, needs_upgrade());
         let error = match self {
             LeaderAnswer::Replies(replies) => match replies.concat() {
@@ -202,7 +202,7 @@ impl LeaderAnswer {
     }
 }
 
-pub(super) fn needs_upgrade() -> String {
+pub(in crate::cli) fn needs_upgrade() -> String {
     RefusalCause::UpgradeUnfinished.explain("fields of the hash have TTLs, which need protocol version 6")
 }
 
@@ -211,7 +211,7 @@ fn error_text(reply: &[u8]) -> String {
 }
 
 /// The request for a load. A part of a hash with TTLs becomes a leader load, whose answer needs [`as_plain_load`].
-pub(super) fn write(mut load: Load) -> RequestOp {
+pub(in crate::cli) fn write(mut load: Load) -> RequestOp {
     if load.kind == EXPIRING_HASH {
         load.kind = if load.continues.is_some() { CONTINUE_HASH } else { BEGIN_HASH };
         load.continues = Some(leader_load::VERSION);
@@ -220,7 +220,7 @@ pub(super) fn write(mut load: Load) -> RequestOp {
 }
 
 /// Turns the answer to a part of a hash with TTLs into that of a plain load.
-pub(super) fn as_plain_load(done: Done) -> Result<Done, End> {
+pub(in crate::cli) fn as_plain_load(done: Done) -> Result<Done, End> {
     let answer = match &LeaderAnswer::of(&done.answer)?.of_fields()?[..] {
         b"+EXISTS\r\n" => Answer::Exists { current: Versioned { value: Bytes::new(), created: 0, version: 0 } },
         b"+ABSENT\r\n" => Answer::NotFound,
@@ -230,11 +230,11 @@ pub(super) fn as_plain_load(done: Done) -> Result<Done, End> {
 }
 
 /// The number in a reply. `None`: it is an error, a status or null.
-pub(super) fn number(reply: &Bytes) -> Option<u64> {
+pub(in crate::cli) fn number(reply: &Bytes) -> Option<u64> {
     str::from_utf8(reply).ok()?.strip_prefix(':')?.trim_end().parse().ok()
 }
 
 /// A failure that the import has found itself.
-pub(super) fn refusal(code: Code, detail: impl Into<String>) -> End {
+pub(in crate::cli) fn refusal(code: Code, detail: impl Into<String>) -> End {
     End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: detail.into() })
 }

@@ -1,0 +1,35 @@
+//! A key with its value and its TTL, as `import` and `undo` write it.
+
+use bytes::Bytes;
+use std::time::{SystemTime, UNIX_EPOCH};
+use synod_proto::kv::Ttl;
+use synod_redis::dump::Content;
+
+/// A key to write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::cli) struct Entry {
+    pub(in crate::cli) key: Bytes,
+    pub(in crate::cli) content: Content,
+    pub(in crate::cli) ttl: Ttl,
+}
+
+impl Entry {
+    pub(in crate::cli) fn has_field_ttls(&self) -> bool {
+        matches!(self.content, Content::ExpiringHash(_))
+    }
+
+    /// The length of the value, or of all elements.
+    pub(in crate::cli) fn value_bytes(&self) -> usize {
+        match &self.content {
+            Content::String(value) => value.len(),
+            Content::Collection(_, elements) => elements.bytes() as usize,
+            Content::ExpiringHash(hash) => hash.fields.bytes() as usize,
+        }
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "keys expire at dates")]
+pub(in crate::cli) fn unix_ms() -> u64 {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+    since_epoch.map_or(0, |time| time.as_millis() as u64)
+}
