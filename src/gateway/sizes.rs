@@ -7,17 +7,19 @@
 
 use crate::access::Right;
 use crate::context::Context;
-use crate::views::sizes::{KeySize, PrefixSize, SizesView, Sum, group_prefix_bytes};
+use crate::views::sizes::{CollectionSum, KeySize, PrefixSize, SizesView, Sum, group_prefix_bytes};
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use std::cmp::Reverse;
 use synod_engine::kv::field_ttls::FieldTtls;
-use synod_engine::kv::{State, Stored, key_usage};
+use synod_engine::kv::{Lifetime, State, Stored, ended_usage, key_usage};
 use synod_engine::machine::Machine;
 use synod_proto::kv::Range;
 use synod_proto::kv::command::KEY_BYTES_MAX;
+use synod_proto::kv::elements::is_staging_key;
 use synod_proto::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
 use synod_proto::wire::{Code, Outcome};
+use synod_redis::database::LIBRARIES;
 use synod_redis::layout::{Kind, type_name};
 
 /// A page names this many of its largest folders, and of its largest keys. The clients and the manual rely on the number.
@@ -104,6 +106,7 @@ impl SizesQuery {
             next: next.map(Vec::from),
             groups,
             example,
+            collections: Some(collections(&keys, state)),
             ..SizesView::default()
         }
     }
@@ -137,6 +140,18 @@ impl SizesQuery {
         }
         (keys, None)
     }
+}
+
+/// What the history would keep of the collections among `keys`.
+fn collections(keys: &[Key<'_>], state: &State) -> CollectionSum {
+    let history_limit_bytes = state.ended_collections().budget_bytes();
+    let mut sum = CollectionSum { history_limit_bytes, ..CollectionSum::default() };
+    for key in keys.iter().filter(|key| key.stored.collection().is_some() && !is_staging_key(key.name)) {
+        let has_lease = matches!(key.stored.lifetime(), Some(Lifetime::Leased(_)));
+        sum.history_bytes += ended_usage(key.bytes);
+        sum.unrestorable += u64::from(has_lease || key.name == LIBRARIES);
+    }
+    sum
 }
 
 /// The folder of a key below a prefix of this length. A separator right after the prefix ends no folder, so that Django's

@@ -36,6 +36,21 @@ pub struct SizesView {
     /// One of the `direct` keys, if their names have little in common.
     #[serde(flatten, with = "names::example")]
     pub example: Option<Vec<u8>>,
+    /// Whether `synod undo` could restore the collections of this page after a delete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub collections: Option<CollectionSum>,
+}
+
+/// What the history would keep of several collections.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CollectionSum {
+    /// The memory that they would take in the history.
+    pub history_bytes: u64,
+    /// The most that the node keeps of deleted collections.
+    pub history_limit_bytes: u64,
+    /// The number of those that have a lease, or hold the libraries of Redis functions.
+    pub unrestorable: u64,
 }
 
 /// The size of several keys.
@@ -82,6 +97,17 @@ pub struct KeySize {
     /// The number of a hash's fields that have a TTL of their own. `None` if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiring_fields: Option<u64>,
+}
+
+impl CollectionSum {
+    /// The sum with the `next` page.
+    pub fn and(self, next: CollectionSum) -> CollectionSum {
+        CollectionSum {
+            history_bytes: self.history_bytes.saturating_add(next.history_bytes),
+            history_limit_bytes: next.history_limit_bytes,
+            unrestorable: self.unrestorable.saturating_add(next.unrestorable),
+        }
+    }
 }
 
 impl Sum {
