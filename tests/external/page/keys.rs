@@ -3,6 +3,7 @@
 use super::browser::Browser;
 use super::{KEY, ask};
 use crate::support::redis::Redis;
+use crate::support::run::Run;
 use crate::support::{TestCluster, client, start_default_cluster};
 use serde_json::json;
 use std::process::{Command, Stdio};
@@ -274,14 +275,25 @@ fn a_link_opens_a_key_with_its_elements_its_json_and_its_ttl() {
     redis.ask("HPEXPIRE hash 1 FIELDS 1 token");
     wait_for_text(&mut browser, "elements-note", "1 element");
 
-    click(&mut browser, "delete");
-    wait_for_text(&mut browser, "confirm-text", "cannot restore this hash");
-    click(&mut browser, "confirm-no");
+    // Only a collection that no undo could restore gets a warning.
+    let delete_warns = |browser: &mut Browser, button: &str, question: &str| {
+        click(browser, button);
+        wait_for_text(browser, "confirm-text", question);
+        let warns = browser.eval("document.getElementById('confirm-text').textContent.includes('undo')");
+        click(browser, "confirm-no");
+        warns == true
+    };
+    let synod = |line: &str| cluster.synod(line.split(' ')).run().ok();
+    synod("lease grant 1h --id web");
+    assert!(!delete_warns(&mut browser, "delete", "is removed from every node"));
+    synod("lease attach web hash");
+    assert!(delete_warns(&mut browser, "delete", "cannot restore this hash"));
+
     browser.type_into("prefix", "jo");
     browser.wait_for(&rows_are(&["jobs"]));
-    click(&mut browser, "delete-prefix");
-    wait_for_text(&mut browser, "confirm-text", "cannot restore the 1 Redis collection");
-    click(&mut browser, "confirm-no");
+    assert!(!delete_warns(&mut browser, "delete-prefix", "All keys that begin"));
+    synod("lease attach web jobs");
+    assert!(delete_warns(&mut browser, "delete-prefix", "cannot restore all Redis collections"));
 
     browser.resize(360, 740);
     let page = browser.eval("[document.title, document.images.length, document.documentElement.scrollWidth]");

@@ -40,7 +40,7 @@ async function restoreVersion(key, at, version) {
 }
 
 /**
- * The button that brings back what a change has replaced. The history keeps no elements, so a collection has none.
+ * The button that brings back what a change has replaced. A collection has none, because only `synod undo` restores it.
  * @param {string} key
  * @param {number} revision of the change
  * @param {{ type: string, version: number } | undefined} previous
@@ -60,7 +60,7 @@ function restoreButton(key, revision, previous) {
 }
 
 /**
- * What a change did, in a few words and as a difference. The history keeps no elements, so a collection has only its type.
+ * What a change did, in a few words and as a difference. A change lists no elements, so a collection has only its type.
  * @param {{ change: string, type?: string, previous?: object }} change
  * @returns {{ words: string, difference: HTMLElement | null }}
  */

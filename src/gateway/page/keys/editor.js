@@ -20,7 +20,7 @@ function showInspector(part) {
 
 async function inspectKey(key) {
   Object.assign(editor, { key, isNew: key === null, entry: key === null ? null : undefined });
-  Object.assign(collection, { starts: [0], page: null });
+  Object.assign(collection, { starts: [0], page: null, loss: "" });
   byId("ttl").value = "";
   report("outcome", "");
   showInspector("editor");
@@ -40,10 +40,12 @@ async function loadKey() {
     const now = await peekKey(key);
     const isSame = known !== undefined && now?.version === known?.version;
     const entry = now && (isSame ? { ...known, expiresAt: now.expiresAt } : await getKey(key));
+    const loss = entry && drafts.has(key) ? await lossOfKey(entry) : "";
     // A later read that is still under way does not void this one: the next change needs the version that it has found.
     if (editor.key !== key || load < editor.loadShown) return;
     const isShown = editor.entry !== undefined && editor.entry?.version === entry?.version;
     Object.assign(editor, { entry, loadShown: load });
+    collection.loss = loss;
     if (isShown || drafts.has(key)) showEditor();
     else showValue();
     await loadElements();
@@ -113,7 +115,7 @@ function showEditor() {
   byId("conflict").hidden = !hasConflict;
   if (!hasConflict) return;
   say(byId("conflict-text"), entry ? `The key was changed while you edited it. Version ${entry.version} is:` : "The key was deleted while you edited it.");
-  say(byId("conflict-value"), entry?.value === undefined ? `a ${entry?.type}.${lossText("it after you overwrite it")}` : excerpt(entry.value));
+  say(byId("conflict-value"), entry?.value === undefined ? `a ${entry?.type}.${collection.loss}` : excerpt(entry.value));
   byId("conflict-value").hidden = !entry;
   say(byId("overwrite"), entry ? `Overwrite version ${entry.version} with my value` : "Create it with my value");
 }
@@ -207,9 +209,11 @@ const increment = () =>
   attempt("outcome", "incremented", async () => `Incremented in version ${await changeKey(editor.key, { exists: true }, { op: "incr" })}.`);
 
 /** Deletes only the version that the dialog names. */
-function confirmDeletion() {
-  const { key, version, type } = editor.entry;
-  const effect = `Version ${version} is removed from every node.${type === "string" ? "" : lossText(`this ${type}`)}${key.startsWith(LOCKS) ? BREAKS_LOCK : ""}`;
+async function confirmDeletion() {
+  const { key, version } = editor.entry;
+  const loss = await lossOfKey(editor.entry);
+  if (session.tab !== keysTab || editor.key !== key) return;
+  const effect = `Version ${version} is removed from every node.${loss}${key.startsWith(LOCKS) ? BREAKS_LOCK : ""}`;
   const remove = async () => {
     await changeKey(key, { version }, { op: "delete" }, "the key has changed since you were asked.");
     drafts.delete(key);

@@ -1,7 +1,5 @@
 // The tree of keys: draws the listing as rows, and moves in it by mouse and keyboard.
 
-/** The keys whose types are read before a prefix is deleted. */
-const CHECKED_KEYS = 10_000;
 
 /** `cursor`: the id of the row that the keyboard is at. `elements`: by id, so that an update moves nothing under a click. */
 const tree = { rows: [], cursor: null, elements: new Map() };
@@ -135,23 +133,11 @@ async function countPrefix() {
   }
 }
 
-/**
- * The warning about the collections with this prefix, judged by one page of keys. Empty if there are none.
- * @param {string} prefix
- * @returns {Promise<string>}
- */
-async function lossIn(prefix) {
-  const page = await listKeys({ prefix, keys_only: true, limit: CHECKED_KEYS }).catch(() => null);
-  const count = page?.entries.filter((entry) => entry.type !== "string").length ?? 0;
-  if (page !== null && page.next === undefined) return count === 0 ? "" : lossText(`the ${counted(count, "Redis collection")} among them`);
-  return lossText(count === 0 ? "any Redis collections that may be among them" : "the Redis collections among them");
-}
-
 async function confirmPrefixDeletion() {
   const { prefix } = listing;
   const count = await countPrefix();
   if (!count) return;
-  const loss = await lossIn(prefix);
+  const loss = await lossOf("all Redis collections among them", { prefix });
   if (session.tab !== keysTab || listing.prefix !== prefix) return;
   const hasLocks = prefix.startsWith(LOCKS) || (LOCKS.startsWith(prefix) && holders.locks?.entries.length > 0);
   const effect = `All keys that begin with this are deleted, also those that are written meanwhile.${loss}${hasLocks ? BREAKS_LOCK : ""}`;
