@@ -36,8 +36,8 @@
 //!
 //! A call that reads or compares a value, such as `get`, `scan` or `cas`, fails with `wrong_type` if it meets a hash, list,
 //! set, sorted set or stream. `details`, and a scan or watch of a range `with_types`, report the type instead. In any
-//! other watch, a collection looks like an empty string. `put`, `del` and `del_range` destroy a collection, and the history
-//! cannot restore it.
+//! other watch, a collection looks like an empty string. `put` replaces a whole collection, and `del` and `del_range` delete
+//! it.
 //!
 //! # Layers
 //!

@@ -27,7 +27,7 @@ fn keep_ttl() -> Arg {
 pub enum DataCommand {
     /// Set KEY to VALUE
     ///
-    /// This also replaces a Redis collection, which `synod undo` cannot restore.
+    /// This also replaces a Redis collection.
     #[command(arg = keep_ttl())]
     Put {
         /// 1 to 1024 bytes
@@ -99,7 +99,7 @@ pub enum DataCommand {
     /// Delete keys
     ///
     /// Exits with 1 if a key is absent, or if you do not confirm --prefix. Deleting a prefix is not atomic: if it is
-    /// interrupted, run it again. `synod undo` cannot restore a Redis collection.
+    /// interrupted, run it again, or run the `synod undo` that it prints.
     #[command(group(ArgGroup::new("removed").required(true).args(["key", "prefix"])))]
     Del {
         /// 1 to 1024 bytes

@@ -1,15 +1,13 @@
 //! What `synod` and the Rust library say about Redis collections.
 
 use crate::support::redis::{REDIS_FLAGS, Redis};
-use crate::support::run::{Ran, Run, at_terminal, read_to, with_path};
+use crate::support::run::{Ran, Run, read_to, with_path};
 use crate::support::{PATIENCE, TestCluster, client, directory, start_cluster, wait_for};
 use serde_json::{Value, json};
 use std::time::Duration;
 use synod::kv::Ttl;
 
 const TYPES: [&str; 5] = ["hash", "list", "set", "zset", "stream"];
-const WARNING: &str = "`synod undo` cannot restore";
-const OFFER: &str = "to take it back";
 
 /// A cluster with one key of each type below `c/`, named after its type.
 fn start() -> (TestCluster, Redis) {
@@ -35,11 +33,6 @@ fn fill(redis: &mut Redis) {
 
 fn synod(cluster: &TestCluster, line: &str) -> Ran {
     cluster.synod(line.split(' ')).run()
-}
-
-/// Runs a line at a terminal, types `input`, and returns all that the terminal shows.
-fn on_terminal(cluster: &TestCluster, line: &str, input: &str) -> String {
-    at_terminal(line).envs(cluster.variables()).run_with(input).stdout
 }
 
 #[test]
@@ -109,40 +102,13 @@ fn lost_version_fails_the_output() {
 }
 
 #[test]
-fn prefix_delete_warns_of_collections() {
-    let (cluster, _) = start();
-    let asked = on_terminal(&cluster, "synod del --prefix c/", "n\n");
-    assert!(asked.contains(WARNING), "{asked}");
-    synod(&cluster, "del --prefix c/ --yes").reports(0, WARNING).reports(0, OFFER);
-
-    let said = synod(&cluster, "del --prefix c/ --yes").ok().stderr;
-    assert!(!said.contains(WARNING), "{said}");
-}
-
-#[test]
-fn delete_warns_only_of_collections() {
-    let (cluster, mut redis) = start();
-    redis.ask("MSET a 1 b 2 c 3");
-
-    for (keys, warning) in [
-        ("c/hash", Some("collection \"c/hash\";")),
-        ("a absent c/list", Some("collection \"c/list\";")),
-        ("c/set c/zset", Some(" and 1 more;")),
-        ("b", None),
-        ("c c/hash", None),
-        ("c/stream --prev", None),
-    ] {
-        let said = on_terminal(&cluster, &format!("synod del {keys}"), "");
-        assert_eq!(said.contains(WARNING), warning.is_some(), "{keys}: {said}");
-        assert!(said.contains(warning.unwrap_or_default()), "{keys}: {said}");
-    }
-    assert_eq!(synod(&cluster, "list").ok().stdout, "c/stream\n");
-}
-
-#[test]
 fn printed_revision_restores_collections() {
     let (cluster, mut redis) = start();
     let saved = synod(&cluster, "export").ok().stdout;
+    // Its lease makes the delete warn.
+    redis.must("SADD c/leased a");
+    synod(&cluster, "lease grant 1h --id web").ok();
+    synod(&cluster, "lease attach web c/leased").ok();
     let said = synod(&cluster, "del --prefix c/ --yes").ok().stderr;
     let salvage = said.split('`').find(|part| part.starts_with("synod salvage")).expect("a command");
     redis.ask("SET later 1");
@@ -153,14 +119,8 @@ fn printed_revision_restores_collections() {
     let salvage = salvage.replace("--archive DIR", &format!("--force --data-dir {data}"));
     let line = format!("{salvage} && synod export --backup good.snap c/ | synod import --if-absent -");
     with_path("sh").args(["-c", &line]).envs(cluster.variables()).current_dir(&folder).run().ok();
+    synod(&cluster, "del c/leased").ok();
     assert_eq!(synod(&cluster, "export c/").ok().stdout, saved);
-}
-
-#[test]
-fn import_warns_of_an_overwritten_collection() {
-    let (cluster, _) = start();
-    let said = on_terminal(&cluster, r#"echo '{"key":"c/hash","value":"1"}' | synod import -"#, "");
-    assert!(said.contains(OFFER) && said.contains("undo cannot restore"), "{said}");
 }
 
 #[test]

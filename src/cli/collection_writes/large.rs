@@ -7,7 +7,7 @@
 //!
 //! Where that is impossible, the loads go to the key itself, with a warning. Other clients then see a valid collection
 //! after each load. If one of them changes it, the next load fails: it could contradict that change, and leave a sorted set
-//! with two scores for one member.
+//! with two scores for one member. An undo never does that ([`Replacer::write_whole`]).
 //!
 //! `docs/reference/cli.md` has the rules that users see.
 
@@ -30,7 +30,7 @@ use synod_engine::kv::{Tree, key_usage};
 use synod_engine::program::Value;
 use synod_paxos::LogTime;
 use synod_proto::kv::command::{KEY_BYTES_MAX, VALID_MS_MAX};
-use synod_proto::kv::elements::elements_bytes;
+use synod_proto::kv::elements::{STAGING_MARK, elements_bytes};
 use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::kv::typed::EXPIRING_HASH;
 use synod_proto::kv::{Answer, Done, Load, Op, Ttl};
@@ -44,6 +44,7 @@ const SPARE_TTL_MS: u64 = 10_000;
 /// The cluster's clock may be this far ahead.
 const CLOCK_MARGIN_MS: u64 = 1_000;
 const OLDER_NODE: &str = "a node runs a release before 0.9.0";
+const STAGING_LOST: &str = "its temporary key was evicted or deleted";
 const NO_SPACE: &str = "the quota has no space for both the old and the new content";
 const NO_DISK_SPACE: &str = "the disks have no space for both the old and the new content";
 
@@ -52,9 +53,11 @@ static RUN: LazyLock<String> = LazyLock::new(|| format!("-{:08x}", fastrand::u32
 
 /// How the write of a collection has ended.
 pub(in crate::cli) enum Outcome {
-    /// The key may have been evicted since.
+    /// The key has got all its content in this revision.
+    Moved(u64),
+    /// It was written in place, or has expired or been evicted on the way.
     Written,
-    /// The key exists, and must not be overwritten.
+    /// The key exists, and must not be overwritten, or does not have the required version.
     Exists,
     /// Another client has changed the key between two loads in place.
     Interrupted,
@@ -83,6 +86,8 @@ pub(in crate::cli) struct Replacer {
     progress: Progress,
     /// Whether the key of the current collection must be absent.
     is_if_absent: bool,
+    /// For [`Replacer::write_whole`]: the version that the key must have; 0: it must be absent.
+    required_version: Option<u64>,
     /// Whether the current staging key has vanished. To a user who may not see `--evict`, only that shows a cache.
     suspects_cache: bool,
     /// When the write of the current collection began, as a Unix time.
@@ -97,6 +102,7 @@ impl Replacer {
             requests: Requests::new(global)?,
             progress: global.progress(),
             is_if_absent: false,
+            required_version: None,
             suspects_cache: false,
             began_ms: 0,
         })
@@ -105,9 +111,7 @@ impl Replacer {
     /// Writes a collection. `is_if_absent`: a key that exists is kept.
     pub(in crate::cli) fn write(&mut self, entry: &Entry, is_if_absent: bool) -> io::Result<Outcome> {
         let mut is_incomplete = false;
-        self.is_if_absent = is_if_absent;
-        self.suspects_cache = false;
-        self.began_ms = unix_ms();
+        self.begin(is_if_absent, None);
 
         let ended = self.stage_and_move(entry).and_then(|staged| match staged {
             Staged::Ended(outcome) => Ok(outcome),
@@ -119,6 +123,27 @@ impl Replacer {
             Err(Stop::Request(end)) => Ok(Outcome::Failed { end, is_incomplete }),
             Err(Stop::Io(error)) => Err(error),
         }
+    }
+
+    /// Writes a collection in one revision or not at all, on condition that its key has `version`; 0: it is absent. Any other
+    /// version needs protocol version 7.
+    pub(in crate::cli) fn write_whole(&mut self, entry: &Entry, version: u64) -> io::Result<Outcome> {
+        self.begin(version == 0, Some(version));
+        let end = match self.stage_and_move(entry) {
+            Ok(Staged::Ended(outcome)) => return Ok(outcome),
+            Ok(Staged::Impossible(why)) => refusal(Code::Refused, why),
+            Ok(Staged::NoSpaceForBoth) => refusal(Code::NoSpace, NO_SPACE),
+            Err(Stop::Request(end)) => end,
+            Err(Stop::Io(error)) => return Err(error),
+        };
+        Ok(Outcome::Failed { end, is_incomplete: false })
+    }
+
+    fn begin(&mut self, is_if_absent: bool, required_version: Option<u64>) {
+        self.is_if_absent = is_if_absent;
+        self.required_version = required_version;
+        self.suspects_cache = false;
+        self.began_ms = unix_ms();
     }
 
     /// Writes the collection through its staging key, if the user's rights, the quota and the disks allow that.
@@ -269,6 +294,11 @@ impl Replacer {
     /// Decides what follows when the staging key is gone. If it was evicted, failing would not help, because a repeated
     /// import would stop here again.
     fn on_lost(&mut self, entry: &Entry) -> Result<Staged, Stop> {
+        // The steps below can delete the key, whatever its version.
+        if self.required_version.is_some() {
+            return Ok(Staged::Impossible(STAGING_LOST.into()));
+        }
+
         // All fields have expired meanwhile, so the correct result is an absent key.
         if self.has_expired(entry) {
             if !self.is_if_absent {
@@ -285,7 +315,7 @@ impl Replacer {
         self.suspects_cache = true;
         // The key itself may fare better: a cache evicts keys without a TTL last.
         if entry.ttl == Ttl::Never || is_cached(&status, &entry.key) != Some(true) {
-            return Ok(Staged::Impossible("its temporary key was evicted or deleted".into()));
+            return Ok(Staged::Impossible(STAGING_LOST.into()));
         }
 
         if !self.is_if_absent {
@@ -302,13 +332,17 @@ impl Replacer {
     /// Has the leader rename the staging key to the real one, if it still has `version`.
     fn move_staged(&mut self, entry: &Entry, staging_key: Bytes, version: u64) -> Result<Staged, Stop> {
         let elements = vec![(staging_key.clone(), Bytes::copy_from_slice(&version.to_be_bytes()))];
-        let load = Load { if_absent: self.is_if_absent, elements, ..leader_load_of(entry, leader_load::MOVE) };
+        let mut load = Load { if_absent: self.is_if_absent, elements, ..leader_load_of(entry, leader_load::MOVE) };
+        let watched_version = self.required_version.filter(|version| *version != 0);
+        if let Some(version) = watched_version {
+            leader_load::watch_target(&mut load, version);
+        }
 
         let why = match self.requests.ask_leader(load)? {
             LeaderAnswer::Replies(replies) => {
                 // The first reply is that of setting the TTL, and the second that of `RENAME` or `RENAMENX`.
                 match replies.get(1).map(|renamed| &renamed[..]) {
-                    Some(b"+OK\r\n" | b":1\r\n") => return Ok(Staged::Ended(Outcome::Written)),
+                    Some(b"+OK\r\n" | b":1\r\n") => return Ok(Staged::Ended(Outcome::Moved(self.requests.revision()))),
                     Some(b":0\r\n") => return Ok(Staged::Ended(Outcome::Exists)),
                     _ => {}
                 }
@@ -319,6 +353,10 @@ impl Replacer {
                     return Ok(Staged::Ended(Outcome::Written)); // the key has expired
                 }
                 return Err(lost(entry));
+            }
+            LeaderAnswer::Changed if watched_version.is_some() => {
+                self.remove(staging_key)?;
+                return Ok(Staged::Ended(Outcome::Exists));
             }
             LeaderAnswer::Changed => return self.on_lost(entry),
             LeaderAnswer::Refused(error) => format!("the leader refuses to rename a key ({error})"),
@@ -403,7 +441,7 @@ fn leader_load_of(entry: &Entry, kind: u8) -> Load {
 fn staging_key(entry: &Entry) -> Bytes {
     let key = &entry.key;
     let run = if entry.has_field_ttls() { RUN.as_str() } else { "" };
-    let suffix = format!(".synod-import-{:08x}{run}", crc32fast::hash(key));
+    let suffix = format!("{STAGING_MARK}{:08x}{run}", crc32fast::hash(key));
     [&key[..key.len().min(KEY_BYTES_MAX - suffix.len())], suffix.as_bytes()].concat().into()
 }
 

@@ -79,12 +79,19 @@ pub(in crate::cli) struct Requests {
     window: Window,
     /// The quota in the last status, bytes; 0: it is unknown.
     quota_bytes: u64,
+    /// The revision of the last answer.
+    revision: u64,
 }
 
 impl Requests {
     pub(in crate::cli) fn new(global: &Global) -> io::Result<Requests> {
         let window = Window::new(LOAD_BYTES, global.timeout).with_slack(LOAD_SLACK);
-        Ok(Requests { client: global.client()?, window, quota_bytes: 0 })
+        Ok(Requests { client: global.client()?, window, quota_bytes: 0, revision: 0 })
+    }
+
+    /// The revision of the last request, if that has changed a key.
+    pub(in crate::cli) fn revision(&self) -> u64 {
+        self.revision
     }
 
     /// The size of a load that suits the link. Each load waits for the one before it, so a long link needs large ones.
@@ -106,8 +113,7 @@ impl Requests {
 
     /// The status of a node. It is empty if none answers, and lacks the sizes unless the user may read all keys.
     pub(in crate::cli) fn status(&mut self) -> StatusView {
-        let Ok(Served::Status(text)) = self.client.call(RequestOp::Status) else { return StatusView::default() };
-        let status = StatusView::from_json(&serde_json::from_str(&text).unwrap_or_default());
+        let status = node_status(&mut self.client).unwrap_or_default();
         self.quota_bytes = status.quota_bytes.unwrap_or(0);
         status
     }
@@ -132,6 +138,8 @@ impl Requests {
                 return Err(Stop::Request(end));
             }
         };
+
+        self.revision = done.revision;
 
         // A status or a read would suggest a shorter round trip than any write has.
         if op.write().is_some() {
@@ -200,6 +208,12 @@ impl LeaderAnswer {
             _ => refusal(Code::Refused, error),
         })
     }
+}
+
+/// The status of the node that the client uses. `None`: it does not answer.
+pub(in crate::cli) fn node_status(client: &mut Client) -> Option<StatusView> {
+    let Ok(Served::Status(text)) = client.call(RequestOp::Status) else { return None };
+    Some(StatusView::from_json(&serde_json::from_str(&text).unwrap_or_default()))
 }
 
 pub(in crate::cli) fn needs_upgrade() -> String {

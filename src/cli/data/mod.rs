@@ -6,7 +6,7 @@
 //!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on. `stat`: facts of a key.
 //! * `history`: past changes and values. `changes`: how `history` and `watch` show a change. `undo`: takes changes back.
 //! * `stored_history`: the changes in an archive or in data directories. `settling`: writes in flight that end decided.
-//! * `sync`: makes a prefix equal to a folder. `elements`: `get --elements`. `lost_collections`: the warning of `del`.
+//! * `sync`: makes a prefix equal to a folder. `elements`: `get --elements`.
 
 mod changes;
 pub(super) mod elements;
@@ -16,7 +16,6 @@ pub(super) mod hints;
 pub(super) mod history;
 mod lease;
 mod list;
-mod lost_collections;
 mod removal;
 mod requests;
 mod settle;
@@ -33,17 +32,18 @@ mod watch;
 pub(super) use flags::MoreFlags;
 
 use super::{CliError, CliResult, Exit, Global};
+use bytes::Bytes;
 use hints::prefix_hint;
 use requests::run_pages;
-use show::{show_error, show_failure, show_reply, show_undone};
-use std::io;
+use show::{show_error, show_reply, show_undone};
+use std::io::{self, IsTerminal};
 use synod_client::blocking::Client;
 use synod_client::{End, Options};
-use synod_command::console::{print, print_error, print_note, report};
+use synod_command::console::{print, print_error, report};
 use synod_command::{DataCommand, Form, LeaseCommand, Part, Verb};
-use synod_proto::kv::Point;
+use synod_proto::kv::{ActionAnswer, Answer, Point};
 use synod_proto::units::months_warning;
-use synod_proto::wire::RequestOp;
+use synod_proto::wire::{RequestOp, Served};
 
 /// Runs one command on the data and returns the exit code. For a write, the exit code always reports the outcome of the
 /// write, even if printing fails. The caller closes the client afterwards, so that closing does not delay the output.
@@ -139,31 +139,30 @@ fn run_prepared(
 /// Runs a command that is one operation, and adds the advice that its result calls for.
 fn run_single(global: &Global, client: &mut Client, command: DataCommand, at: Option<u64>) -> CliResult {
     let hint = if global.literal { None } else { prefix_hint(&command) };
-    let warning = match lost_collections::warning(client, &command)? {
-        Ok(warning) => warning,
-        Err(end) => {
-            report(&show_failure(global, &end));
-            return Ok(Exit::of(&end));
-        }
-    };
+    // Only a terminal gets the warning of a delete, because the check takes a round trip.
+    let deleted = if io::stderr().is_terminal() { deleted_prefix(&command) } else { None };
 
     let (op, form) = command.into_request()?;
     let code = match at {
         Some(revision) => history::get(global, client, op, &form, revision)?,
-        None => run_request(global, client, op, &form)?,
+        None => run_request(global, client, op, &form, deleted)?,
     };
 
     if let (Exit::No, Some(hint)) = (code, hint) {
         print_error(&hint);
     }
-    if let (Exit::Done | Exit::No | Exit::Unknown, Some(warning)) = (code, warning) {
-        print_note(warning);
-    }
     Ok(code)
 }
 
-/// Sends one operation, and prints its outcome.
-fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form) -> CliResult {
+/// The common prefix of the keys of a `del`. `None`: it is another command.
+fn deleted_prefix(command: &DataCommand) -> Option<Bytes> {
+    let DataCommand::Del { key: Some(key), more, .. } = command else { return None };
+    let common = |other: &Bytes| key.iter().zip(other).take_while(|(one, other)| one == other).count();
+    Some(key.slice(..more.iter().map(common).min().unwrap_or(key.len())))
+}
+
+/// Sends one operation, and prints its outcome. `deleted`: it deletes keys with this prefix, and warns if that is for good.
+fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form, deleted: Option<Bytes>) -> CliResult {
     let is_write = matches!(op, RequestOp::Write(_) | RequestOp::FinishUpgrade);
     if op == RequestOp::FinishUpgrade {
         super::quota::warn_before_upgrade(global);
@@ -177,6 +176,10 @@ fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form)
         Err(error) => return Err(error.into()),
     };
 
+    let revision = match &end {
+        End::Done(Served::Done(done)) if has_deleted(&done.answer) => Some(done.revision),
+        _ => None,
+    };
     let (output, code) = match end {
         End::Done(served) => show_reply(global, &form.read(served)),
         end => {
@@ -190,5 +193,17 @@ fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form)
     } else {
         print(&output)?;
     }
+
+    if let (Some(prefix), Some(revision)) = (deleted, revision) {
+        undo::losses::warn(global, client, &prefix, &[revision]);
+    }
     Ok(code)
+}
+
+/// Whether a `del` with this answer has made a revision of its own.
+fn has_deleted(answer: &Answer) -> bool {
+    match answer {
+        Answer::Txn(txn) => txn.answers.contains(&ActionAnswer::Done),
+        other => *other != Answer::NotFound,
+    }
 }

@@ -4,7 +4,7 @@ use super::hints::explain_no_key;
 use super::requests::run_all;
 use super::settling::SettlingPipeline;
 use super::show::{confirm, line, show_failure};
-use super::undo::Trail;
+use super::undo::{Affected, Trail, losses};
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use serde_json::json;
@@ -15,16 +15,13 @@ use synod_client::tasks::Task;
 use synod_client::tasks::count::Count;
 use synod_client::tasks::removal::KEYS_PER_TXN;
 use synod_client::{Cause, End, Failure};
-use synod_command::console::{counted, print_error, print_note, report};
+use synod_command::console::{counted, print_error, report};
 use synod_command::render::quote;
 use synod_proto::kv::{Action, ActionAnswer, Answer, Done, Op, Query, Range, RangeContent, Txn};
 use synod_proto::wire::{RequestOp, Served};
 
 /// Number of keys that the confirmation prompt lists.
 const SAMPLES_MAX: u32 = 5;
-
-/// Finding the type of a key takes its value or a request of its own. So the command warns without looking.
-const COLLECTIONS_WARNING: &str = "if any of these keys is a Redis collection, `synod undo` cannot restore it";
 
 /// How the removal has ended.
 enum Outcome {
@@ -50,7 +47,7 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
         match count(client, range.clone())? {
             // There is no key to remove, so there is nothing to ask.
             Ok(0) => {}
-            Ok(keys) if is_wanted(client, keys, &prefix)? => {}
+            Ok(keys) if is_wanted(global, client, keys, &prefix)? => {}
             Ok(_) => {
                 return Err(CliError::new(Exit::No, "nothing was removed"));
             }
@@ -93,14 +90,8 @@ pub(super) fn run(global: &Global, client: &mut Client, prefix: Bytes, yes: bool
         print_error(&format!("{} removed so far; repeat the command to remove the rest", counted(removed, "key")));
     }
 
-    if let Some(before) = trail.revisions().first().map(|first| first - 1) {
-        print_note(format_args!(
-            "{COLLECTIONS_WARNING}; `synod salvage good.snap --archive DIR --at {before}` recovers it from the log \
-             (docs/archive.md)"
-        ));
-    }
     let code = if trail.is_interrupted() { Exit::Interrupted } else { code };
-    trail.report(client);
+    trail.report(client, Affected::AnyKeys);
     Ok(code)
 }
 
@@ -185,8 +176,9 @@ fn samples(client: &mut Client, range: &Range) -> io::Result<Vec<Bytes>> {
 }
 
 /// Asks at the terminal.
-fn is_wanted(client: &mut Client, keys: u64, prefix: &Bytes) -> io::Result<bool> {
+fn is_wanted(global: &Global, client: &mut Client, keys: u64, prefix: &Bytes) -> io::Result<bool> {
     let samples = samples(client, &Range::of_prefix(prefix.clone()))?;
+    let warning = losses::forecast(global, prefix);
 
     let mut stderr = io::stderr().lock();
     for key in &samples {
@@ -195,6 +187,8 @@ fn is_wanted(client: &mut Client, keys: u64, prefix: &Bytes) -> io::Result<bool>
     if !samples.is_empty() && keys > samples.len() as u64 {
         writeln!(stderr, "  and {} more", keys - samples.len() as u64)?;
     }
-    writeln!(stderr, "{COLLECTIONS_WARNING}; to keep a copy, run `synod export` first")?;
+    if let Some(warning) = warning {
+        writeln!(stderr, "{warning}")?;
+    }
     confirm(&format!("Remove {} that begin with {}?", counted(keys, "key"), quote(prefix)))
 }

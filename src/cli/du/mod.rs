@@ -16,22 +16,15 @@ use clap::Args;
 use serde_json::json;
 use source::Source;
 use std::ffi::OsString;
-use std::ops::RangeInclusive;
 use std::os::unix::ffi::OsStrExt;
 use summary::{Summary, remainder};
-use synod_client::blocking::Window;
 use synod_command::console::{Progress, print};
 use synod_command::render::field;
 use synod_command::text::escape;
 use synod_gateway::views::sizes::{KeySize, SizesView, Sum};
-use synod_platform::boottime;
 use synod_proto::kv::command::KEY_BYTES_MAX;
-use synod_proto::kv::query::PAGE_KEYS_MAX;
 use synod_proto::units::{counted, round_size};
 
-/// The keys of a page. The replies are short, so a node nearby gets no rest between two pages, and they must be small. Far
-/// away, each page costs a round trip.
-const PAGE_KEYS: RangeInclusive<usize> = PAGE_KEYS_MAX / 10..=PAGE_KEYS_MAX;
 /// The text leaves out groups below this share of the total, because random names form small groups by chance.
 const GROUP_PERCENT_MIN: u64 = 2;
 
@@ -64,6 +57,11 @@ pub(super) fn of_key(global: &Global, key: &[u8]) -> CliResult<KeySize> {
     page.keys.into_iter().find(|found| found.key == key).ok_or_else(|| CliError::not_done("the key has just changed"))
 }
 
+/// Measures all keys with the prefix, and passes each page to `visit`.
+pub(super) fn each_page(global: &Global, prefix: &[u8], visit: impl FnMut(SizesView)) -> CliResult<()> {
+    Source::open(global)?.each_page(global, prefix, visit)
+}
+
 /// Measures all keys with the prefix, page by page, and returns the report as text or JSON.
 fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> CliResult<String> {
     let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();
@@ -83,20 +81,14 @@ fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> CliResult<
     };
 
     let mut summary = Summary::default();
-    summary.sizes.next = Some(Vec::new());
-    let mut window = Window::new(PAGE_KEYS, global.timeout);
-    while let Some(start) = &summary.sizes.next {
-        let began = boottime();
-        let page = source.page(prefix, start, window.size())?;
-        window.on_answer(window.size(), boottime() - began);
-
+    source.each_page(global, prefix, |page| {
         summary.add(page, prefix.len(), args.limit.into());
         let total = summary.sizes.total;
         progress.show(|| {
             let of_all = all_keys.map(|all| format!(" of {}", all.max(total.keys))).unwrap_or_default();
             format!("measured {}{of_all} keys, {}", total.keys, round_size(total.bytes))
         });
-    }
+    })?;
 
     let summary = summary.sizes;
     if summary.total.keys == 0 {

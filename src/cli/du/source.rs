@@ -1,11 +1,19 @@
 //! The nodes that can measure the keys. If one fails, or runs a version without `du`, the next one continues.
 
 use crate::cli::{CliError, CliResult, Exit, Global, exit};
+use std::ops::RangeInclusive;
+use synod_client::blocking::Window;
 use synod_client::probe::{DebugError, DebugPort, PROBE_TIMEOUT};
 use synod_client::status::StatusView;
 use synod_command::console::print_note;
 use synod_command::render::quote;
 use synod_gateway::views::sizes::SizesView;
+use synod_platform::boottime;
+use synod_proto::kv::query::PAGE_KEYS_MAX;
+
+/// The keys of a page. The replies are short, so a node nearby gets no rest between two pages, and they must be small. Far
+/// away, each page costs a round trip.
+const PAGE_KEYS: RangeInclusive<usize> = PAGE_KEYS_MAX / 10..=PAGE_KEYS_MAX;
 
 pub(super) struct Source {
     /// The nodes at the endpoints that have not failed. The last one is asked.
@@ -45,6 +53,26 @@ impl Source {
 
     pub(super) fn statuses(&self) -> impl Iterator<Item = &StatusView> {
         self.nodes.iter().map(|(_, status)| status)
+    }
+
+    /// Measures all keys with the prefix, in pages whose size suits the link.
+    pub(super) fn each_page(
+        &mut self,
+        global: &Global,
+        prefix: &[u8],
+        mut visit: impl FnMut(SizesView),
+    ) -> CliResult<()> {
+        let mut window = Window::new(PAGE_KEYS, global.timeout);
+        let mut next = Some(Vec::new());
+        while let Some(start) = next {
+            let began = boottime();
+            let page = self.page(prefix, &start, window.size())?;
+            window.on_answer(window.size(), boottime() - began);
+
+            next = page.next.clone();
+            visit(page);
+        }
+        Ok(())
     }
 
     /// Measures up to `keys` keys with this prefix, from `start` on.

@@ -172,7 +172,10 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
         && undo::offer(global, &mut client, &prefix, revisions)
         && collections > 0
     {
-        print_error(&format!("that takes back only the strings, and not the {}", counted(collections, "collection")));
+        let collections = counted(collections, "collection");
+        print_error(&format!(
+            "that does not take back the {collections} that the import has merged or written in parts"
+        ));
     }
     Ok(code)
 }

@@ -51,10 +51,11 @@ pub(super) struct Skipped {
 /// What an import has changed, for its undo command.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    /// The revisions that have written strings.
+    /// The revisions that have written whole keys.
     pub(super) revisions: Vec<u64>,
     /// The common prefix of their keys; `None`: there are none.
     pub(super) prefix: Option<Bytes>,
+    /// The number of collections that have no such revision, because they took several, or are libraries of functions.
     pub(super) collections: u64,
 }
 
@@ -110,16 +111,21 @@ pub(super) struct Writer {
 }
 
 impl Changes {
-    /// Notes a batch that is written completely, and the store's revision after it.
-    fn add(&mut self, batch: &Batch, revision: u64) {
-        if batch.is_collection() {
+    /// Notes a batch that is written completely, and the store's revision after it. `None`: it has taken several.
+    fn add(&mut self, batch: &Batch, revision: Option<u64>) {
+        let Some(revision) = revision else {
             self.collections += 1;
             return;
-        }
+        };
 
         // If all keys had expired, nothing may have changed, and the revision is that of another client's write.
         let soon_ms = unix_ms() + EXPIRES_SOON_MS;
-        if batch.entries.iter().all(|entry| matches!(entry.ttl, Ttl::At(date) if date < soon_ms)) {
+        let is_soon = |ttl| matches!(ttl, Ttl::At(date) if date < soon_ms);
+        let expires_soon = |entry: &Entry| match &entry.content {
+            Content::ExpiringHash(hash) => is_soon(entry.ttl) || is_soon(hash.longest.1),
+            Content::String(_) | Content::Collection(..) => is_soon(entry.ttl),
+        };
+        if batch.entries.iter().all(expires_soon) {
             return;
         }
 
@@ -357,7 +363,8 @@ impl Writer {
         let entry = &batch.entries[0];
         let can_merge = self.existing.is_some() && !matches!(entry.content, Content::Collection(Kind::Stream, _));
         match self.replacer.write(entry, batch.required_version(self.is_if_absent) == Some(0))? {
-            large::Outcome::Written => self.on_written(&batch, 0),
+            large::Outcome::Moved(revision) => self.on_written(&batch, Some(revision)),
+            large::Outcome::Written => self.on_written(&batch, None),
             large::Outcome::Exists => self.on_failed_condition(batch),
             large::Outcome::Interrupted if can_merge => self.on_existing(&batch),
             large::Outcome::Interrupted => {
@@ -456,7 +463,7 @@ impl Writer {
         match done.answer {
             Answer::Txn(answer) if !answer.held => self.on_failed_condition(batch),
             Answer::Exists { .. } => self.on_failed_condition(batch),
-            _ => self.on_written(&batch, done.revision),
+            _ => self.on_written(&batch, Some(done.revision)),
         }
     }
 
@@ -471,8 +478,7 @@ impl Writer {
         }
     }
 
-    /// `revision` counts only for strings.
-    fn on_written(&mut self, batch: &Batch, revision: u64) {
+    fn on_written(&mut self, batch: &Batch, revision: Option<u64>) {
         self.written += batch.entries.len() as u64;
         self.changes.add(batch, revision);
         for entry in &batch.entries {

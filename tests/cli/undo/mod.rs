@@ -1,5 +1,6 @@
 //! `synod undo`.
 
+mod collections;
 mod model;
 
 use crate::support::redis::Redis;
@@ -100,15 +101,15 @@ fn an_undo_keeps_expiries_and_later_changes_and_names_what_it_cannot_restore() {
         "leave lock/job",
         "leave orphan",
         "restore plain",
-        "skip set",
+        "restore set",
         "restore ttl",
     ];
     let undo = |more: &str| run(&format!("synod undo {brief}..{mistake} {more}"));
-    assert_eq!(actions(&undo("--dry-run").reports(1, "would change 3 keys").stdout), planned);
+    assert_eq!(actions(&undo("--dry-run").reports(1, "would change 4 keys").stdout), planned);
     undo("--dry-run").reports(1, &format!("only a part of revision {mistake},"));
     assert_eq!(run("synod list").stdout, "again\n");
-    assert_eq!(actions(&undo("").reports(1, "2 keys cannot be restored").stdout), planned);
-    assert_eq!(run("synod list --values").stdout, "again\t2\nleased\t1\nplain\t1\nttl\t1\n");
+    assert_eq!(actions(&undo("").reports(1, "1 key cannot be restored").stdout), planned);
+    assert_eq!(run("synod list --values").stdout, "again\t2\nleased\t1\nplain\t1\nset\t\t(set)\nttl\t1\n");
     assert_eq!(expiry(&mut client, "leased"), Some(Expires::WithLease("live".into())));
     assert!(matches!(expiry(&mut client, "ttl"), Some(Expires::At(date)) if date.abs_diff(original) < 2_000));
 
@@ -161,36 +162,25 @@ fn a_revision_that_exceeds_one_reply_of_a_watch_is_read_in_parts() {
 }
 
 #[test]
-fn an_undo_destroys_a_collection_only_if_it_is_forced() {
-    let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
-    let synod = |line: &str| cluster.synod(line.split(' ')).run();
-    let mut redis = Redis::connect(cluster.redis_address(1));
-    redis.must("HSET h a 1 b 2");
-    let before = client(&cluster.addresses(), PATIENCE).revision().expect("read");
-    redis.must("RENAME h h2");
-    let to = format!("undo --key h2 --to {before} --yes");
-    for line in [&format!("undo {}", before + 1), &to] {
-        assert!(synod(line).reports(1, "cannot be restored").stdout.contains("skip\th2\tit is now a hash"));
-    }
-    synod(&format!("{to} --force")).reports(0, "changed 1 key");
-}
-
-#[test]
 fn the_printed_commands_undo_a_delete_and_then_the_import_before_it() {
     let cluster = start_cluster(1, &[]);
     let folder = directory();
     let file = folder.path().join("bad.jsonl");
     let lines = ["a", "b", "new"].map(|name| format!(r#"{{"key":"my app/{name}","value":"bad"}}"#));
-    std::fs::write(&file, lines.join("\n") + "\n" + r#"{"key":"set","type":"set","elements":["a"]}"#).expect("written");
+    std::fs::write(&file, lines.join("\n") + "\n" + r#"{"key":"my app/set","type":"set","elements":["a"]}"#)
+        .expect("written");
     shell(&cluster, "synod put 'my app/a' good; synod put 'my app/b' good").ok();
     let (said, import) = on_terminal(&cluster, &format!("synod import {}", file.display()));
-    assert!(said.contains("--prefix 'my app/'") && said.contains("not the 1 collection"), "{said}");
+    assert!(said.contains("--prefix 'my app/'") && !said.contains("collection"), "{said}");
     shell(&cluster, "synod put 'my app/b' repaired").ok();
     let (_, delete) = on_terminal(&cluster, "synod del --prefix my --yes");
 
-    shell(&cluster, &delete.expect("a command")).reports(0, "changed 3 keys");
-    let undone = shell(&cluster, &import.expect("a command")).reports(1, "changed 2 keys");
-    assert_eq!(actions(&undone.stdout), ["restore my app/a", "skip my app/b", "delete my app/new"]);
+    shell(&cluster, &delete.expect("a command")).reports(0, "changed 4 keys");
+    let undone = shell(&cluster, &import.expect("a command")).reports(1, "changed 3 keys");
+    assert_eq!(
+        actions(&undone.stdout),
+        ["restore my app/a", "skip my app/b", "delete my app/new", "delete my app/set"]
+    );
     assert_eq!(shell(&cluster, "synod list my --values").stdout, "my app/a\tgood\nmy app/b\trepaired\n");
 }
 

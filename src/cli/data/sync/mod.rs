@@ -10,7 +10,7 @@ mod plan;
 mod writes;
 
 use super::show::{confirm, line, show_error};
-use super::undo::{self, Trail};
+use super::undo::{self, Affected, Trail};
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
 use folder::EmptyFolder;
@@ -124,7 +124,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
         print_error(&format!("{keys} of {planned} keys were already written; another sync writes the rest"));
     }
     let code = if trail.is_interrupted() { Exit::Interrupted } else { code };
-    trail.report(&mut client);
+    trail.report(&mut client, Affected::Strings);
     Ok(code)
 }
 

@@ -1,25 +1,36 @@
 //! `synod undo`: takes changes back, with the history and conditional transactions.
 //!
-//! * `plan`: what happens to each key. `revisions`: the argument that names the changes.
-//! * `writes`: the transactions. `offer`: the undo command that other commands print. `trail`: the revisions for it.
+//! * `plan`: what happens to each key. `state`: a key at one point. `versions`: the elements of collections.
+//! * `writes`: the transactions. `loads`: the writes of collections. `merge`: the advice for one that is skipped.
+//! * `revisions`: the argument that names the changes.
+//! * For other commands: `offer`, the undo command that they print; `trail`, its revisions; `losses`, their warnings.
 //!
 //! `docs/reference/cli.md` has the rules that users see.
 
+mod loads;
+pub(super) mod losses;
+mod merge;
 mod offer;
 mod plan;
 mod revisions;
+mod state;
 mod trail;
+mod versions;
 mod writes;
 
-pub(in crate::cli) use offer::offer;
+pub(in crate::cli) use offer::{Affected, offer};
 pub(in crate::cli) use trail::Trail;
 
 use super::history::{each_change, next_start, revision_of};
+use crate::cli::collection_writes::entry::unix_ms;
+use crate::cli::collection_writes::requests::node_status;
 use crate::cli::data::show::{confirm, line, show_error, show_unknown_writes};
+use crate::cli::global::cluster_flags;
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
-use plan::{Plan, Step, Verdict};
+use loads::Collection;
+use plan::{Plan, Rules, Step, Verdict};
 use revisions::Revisions;
 use serde_json::{Map, Value, json};
 use std::ffi::OsString;
@@ -32,18 +43,21 @@ use synod_command::request::watched;
 use synod_command::{DataCommand, render};
 use synod_proto::kv::{Moment, Point, Range};
 use synod_proto::wire::Code;
+use versions::{Clock, Versions};
 use writes::{Tally, Write, Writer, batches};
 
+/// From this protocol version on, a collection can replace a key on condition of that key's version.
+const REPLACING_PROTOCOL: u16 = 7;
 /// The next step for what the history cannot take back.
 pub(super) const SALVAGE: &str = "`synod salvage --at` recovers the old data from the log (docs/archive.md)";
 
 /// Take back revisions, or return a key or prefix to an earlier point
 ///
 /// It prints a line for each key, with tabs, and then writes. Keys get their original expiry. Locks of `synod lock`,
-/// and keys whose TTL or lease has ended, stay gone. A key is skipped if it no longer holds what the revision left, and
-/// so is a collection: then the exit code is 1. Only the current state counts, so undoing a delete also restores a key
-/// that was put and deleted again since. Undo several mistakes newest first. After an interruption, repeat the command
-/// with the same revisions or date. `synod history` shows the revisions.
+/// and keys whose TTL or lease has ended, stay gone. A deleted or replaced collection comes back whole, but edits within
+/// one cannot be undone. A key is skipped if it no longer holds what the revision left, as when a producer has created
+/// its queue again: then the exit code is 1. Undo several mistakes newest first. After an interruption, repeat the
+/// command with the same revisions or date. `synod history` shows the revisions.
 #[derive(Args, Clone, Debug)]
 #[command(group(ArgGroup::new("keys").args(["key", "prefix"])))]
 pub(in crate::cli) struct UndoArgs {
@@ -65,7 +79,7 @@ pub(in crate::cli) struct UndoArgs {
     /// Show what would be done, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Also overwrite keys that were changed again after REV, and destroy collections that are in the way
+    /// Also overwrite keys that were changed again after REV, and replace collections that are in the way
     #[arg(long)]
     force: bool,
     /// With --to and a revision or date, do not ask for confirmation
@@ -114,11 +128,13 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     let skipped = steps.iter().filter(|step| matches!(step.verdict, Verdict::Skip)).count() as u64;
     let writes = Vec::from_iter(steps.iter().filter_map(Write::of));
     let batches = batches(&writes);
+    let collections = Vec::from_iter(steps.iter().filter_map(Collection::of));
 
-    let keys = counted(writes.len() as u64, "key");
-    let transactions = batches.len();
+    let planned = (writes.len() + collections.len()) as u64;
+    let keys = counted(planned, "key");
+    let transactions = batches.len() + collections.len();
     announce(&steps, to, lost_up_to, transactions);
-    if asks && !writes.is_empty() && !confirm(&format!("Change {keys}?"))? {
+    if asks && planned > 0 && !confirm(&format!("Change {keys}?"))? {
         return Err(CliError::new(Exit::No, "nothing was changed"));
     }
 
@@ -126,8 +142,8 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     let on_skip = |key: &[u8], why: &str| report(&step_line(global, "skip", key, why));
     let mut writer = Writer { client: &mut client, tally: &mut tally, on_skip: &on_skip };
     if args.dry_run {
-        tally.written = writes.len() as u64;
-    } else if let Err(error) = writer.write_all(batches) {
+        tally.written = planned;
+    } else if let Err(error) = write(global, &mut writer, &collections, batches) {
         let written = tally.written;
         let with = to.map(|to| format!(" with --to {to}")).unwrap_or_default();
         print_error(&format!("the undo has stopped after {written} of {keys}; repeat the command{with} for the rest"));
@@ -146,6 +162,17 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
         Output::Text => summarize(&tally, args.dry_run),
     }
     Ok(if tally.skipped > 0 || lost_up_to.is_some() { Exit::No } else { Exit::Done })
+}
+
+/// The collections go first. Otherwise the undo of a `RENAME` could stop while neither key has the elements.
+fn write(
+    global: &Global,
+    writer: &mut Writer<'_>,
+    collections: &[Collection<'_>],
+    batches: Vec<Vec<Write<'_>>>,
+) -> Result<(), Error> {
+    loads::write_all(global, writer, collections)?;
+    writer.write_all(batches)
 }
 
 /// Shows why the history cannot be read, and the next step if it is too short.
@@ -225,7 +252,31 @@ fn plan_steps(
         let entry = client.scan_at(Range::of_key(key).with_details(), revision)?.entries.pop();
         now_ms = unix_ms.saturating_sub(entry.and_then(|entry| entry.ttl_ms).unwrap_or(0));
     }
-    Ok(plan.steps(now_ms, args.force, args.to.is_none()))
+
+    let versions = read_versions(client, &plan)?;
+    Ok(plan.steps(&Rules {
+        now_ms,
+        is_forced: args.force,
+        names_revisions: args.to.is_none(),
+        can_replace: client.protocol_version() >= REPLACING_PROTOCOL,
+        versions: &versions,
+        cluster_flags: &cluster_flags(global),
+    }))
+}
+
+/// Reads the collections that the plan may restore, and those that it must compare with them.
+fn read_versions(client: &mut Client, plan: &Plan) -> Result<Versions, Error> {
+    let mut versions = Versions::default();
+    let past = plan.past_versions();
+    if past.is_empty() {
+        return Ok(versions);
+    }
+
+    // A node that does not tell its time keeps no collections either.
+    let clock = Clock::at(node_status(client).and_then(|status| status.clock_unix_ms).unwrap_or_else(unix_ms));
+    versions.read(client, past, clock)?;
+    versions.read(client, plan.present_versions(&versions), clock)?;
+    Ok(versions)
 }
 
 /// Prints what the user must know before the writes, and still needs if they are interrupted.

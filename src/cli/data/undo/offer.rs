@@ -1,7 +1,7 @@
 //! The `synod undo` command that `del --prefix`, `import` and `sync` print.
 
-use super::SALVAGE;
 use super::revisions::Revisions;
+use super::{SALVAGE, losses};
 use crate::cli::Global;
 use crate::cli::global::cluster_flags;
 use std::io::{self, IsTerminal};
@@ -11,21 +11,28 @@ use synod_command::render::field;
 use synod_proto::kv::Query;
 use synod_proto::wire::{RequestOp, Served};
 
-/// As [`print_command`], but only on a terminal, and for writes that may have replaced collections.
-pub(in crate::cli) fn offer(global: &Global, client: &mut Client, prefix: &[u8], revisions: Vec<u64>) -> bool {
-    if !io::stdout().is_terminal() {
-        return false;
-    }
+/// The keys that a command may have replaced or deleted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::cli) enum Affected {
+    Strings,
+    AnyKeys,
+}
 
-    if !revisions.is_empty() {
-        print_note(format_args!("if this has overwritten a Redis collection, undo cannot restore it; {SALVAGE}"));
-    }
-    print_command(global, client, prefix, revisions)
+/// As [`print_command`], but only on a terminal.
+pub(in crate::cli) fn offer(global: &Global, client: &mut Client, prefix: &[u8], revisions: Vec<u64>) -> bool {
+    io::stdout().is_terminal() && print_command(global, client, prefix, revisions, Affected::AnyKeys)
 }
 
 /// Prints the command that takes back these revisions, as far as the history still has them. All their keys begin with
-/// `prefix`, so the command needs no right to other keys. Returns whether it has printed one.
-pub(super) fn print_command(global: &Global, client: &mut Client, prefix: &[u8], mut revisions: Vec<u64>) -> bool {
+/// `prefix`, so the command needs no right to other keys. A warning names the collections that it would skip.
+/// Returns whether it has printed one.
+pub(super) fn print_command(
+    global: &Global,
+    client: &mut Client,
+    prefix: &[u8],
+    mut revisions: Vec<u64>,
+    affected: Affected,
+) -> bool {
     if revisions.is_empty() {
         return false;
     }
@@ -34,7 +41,8 @@ pub(super) fn print_command(global: &Global, client: &mut Client, prefix: &[u8],
     // An empty read just before the first revision shows whether the history still reaches it. If the cluster does not
     // answer, the command is printed anyway, because the user needs the revisions all the more.
     let read_before_first = RequestOp::Query(Query::Keys(Vec::new()).at(revisions[0] - 1));
-    if let Ok(Served::Compacted { after }) = client.call(read_before_first) {
+    let answer = client.call(read_before_first);
+    if let Ok(Served::Compacted { after }) = answer {
         revisions.retain(|revision| *revision > after);
         let lost = if revisions.is_empty() {
             "it cannot be undone"
@@ -45,6 +53,10 @@ pub(super) fn print_command(global: &Global, client: &mut Client, prefix: &[u8],
         if revisions.is_empty() {
             return false;
         }
+    }
+
+    if answer.is_ok() && affected == Affected::AnyKeys {
+        losses::warn(global, client, prefix, &revisions);
     }
 
     let command = with_scope(&format!("synod undo {}", Revisions::list(&revisions)), global, prefix);

@@ -2,7 +2,7 @@
 //!
 //! It never suggests `undo --to`, which would also take back the writes of other clients.
 
-use super::offer::{print_command, with_scope};
+use super::offer::{Affected, print_command, with_scope};
 use super::revisions::Revisions;
 use crate::cli::Global;
 use crate::cli::data::show::show_unknown_writes;
@@ -79,10 +79,10 @@ impl<'a> Trail<'a> {
     }
 
     /// Prints the command that takes back all writes, or else how to find them.
-    pub(in crate::cli) fn report(self, client: &mut Client) {
+    pub(in crate::cli) fn report(self, client: &mut Client, affected: Affected) {
         let Some(Begun { after, .. }) = self.begun else { return };
         if !self.is_incomplete {
-            print_command(self.global, client, self.prefix, self.revisions);
+            print_command(self.global, client, self.prefix, self.revisions, affected);
             return;
         }
 

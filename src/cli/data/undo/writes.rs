@@ -1,7 +1,10 @@
 //! The transactions of an undo. A key that has changed since the plan, or that the user may not write, is skipped, and
 //! the other keys of its transaction are still written.
+//!
+//! Not here: the writes that restore collections (`loads`).
 
 use super::plan::{Step, Verdict};
+use super::state::Operation;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use synod_client::blocking::{Client, Error, Pipeline, TxnDone};
@@ -14,13 +17,14 @@ use synod_proto::wire::{Code, RequestOp};
 /// Attempts of one transaction, each without the keys that have changed. Other clients may change its keys faster than
 /// that, so it is then split.
 const ATTEMPTS_MAX: usize = 3;
-const CHANGED: &str = "the key or its lease has changed meanwhile";
+pub(super) const CHANGED: &str = "the key or its lease has changed meanwhile";
 
 /// The write of one key.
 #[derive(Clone, Copy)]
 pub(super) struct Write<'a> {
-    conditions: &'a [Condition],
     action: &'a Action,
+    /// The version that the key must still have; 0: it must be absent.
+    version: u64,
 }
 
 /// How far the writes have come.
@@ -43,8 +47,15 @@ pub(super) struct Writer<'a> {
 
 impl Write<'_> {
     pub(super) fn of(step: &Step) -> Option<Write<'_>> {
-        let Verdict::Write(conditions, action) = &step.verdict else { return None };
-        Some(Write { conditions, action })
+        let Verdict::Write { operation: Operation::Action(action), version } = &step.verdict else { return None };
+        Some(Write { action, version: *version })
+    }
+
+    /// The write must fail if its key changes, or its lease ends, between the plan and the transaction.
+    fn conditions(self) -> impl Iterator<Item = Condition> {
+        let of_key = Condition { key: self.action.key().clone(), test: Test::of_version(self.version) };
+        let of_lease = self.action.lease().map(|lease| Condition { key: lease.clone(), test: Test::Lease });
+        [of_key].into_iter().chain(of_lease)
     }
 }
 
@@ -55,7 +66,7 @@ pub(super) fn batches<'a>(mut writes: &[Write<'a>]) -> Vec<Vec<Write<'a>>> {
         let mut conditions = 0;
         let mut bytes = 0;
         let fitting = writes.iter().take_while(|write| {
-            conditions += write.conditions.len();
+            conditions += write.conditions().count();
             bytes += write.action.value().map_or(0, Bytes::len);
             conditions <= ACTIONS_MAX && bytes <= VALUE_BYTES_MAX
         });
@@ -68,7 +79,7 @@ pub(super) fn batches<'a>(mut writes: &[Write<'a>]) -> Vec<Vec<Write<'a>>> {
 }
 
 fn transaction(batch: &[Write<'_>]) -> Txn {
-    let conditions = batch.iter().flat_map(|write| write.conditions).cloned();
+    let conditions = batch.iter().flat_map(|write| write.conditions());
     Txn::when(conditions).then(batch.iter().map(|write| write.action.clone()))
 }
 
@@ -141,7 +152,7 @@ impl Writer<'_> {
         }
 
         if let [write] = batch[..] {
-            self.skip(write, &why);
+            self.skip(write.action.key(), &why);
             return Ok(());
         }
 
@@ -169,7 +180,7 @@ impl Writer<'_> {
         }
         for (write, answer) in batch.iter().zip(done.answers) {
             match answer {
-                ActionAnswer::Failed(error) => self.skip(*write, &error.to_string()),
+                ActionAnswer::Failed(error) => self.skip(write.action.key(), &error.to_string()),
                 _ => self.tally.written += 1,
             }
         }
@@ -191,21 +202,23 @@ impl Writer<'_> {
 
         let before = batch.len();
         for (write, value) in std::mem::take(batch).into_iter().zip(values) {
-            let holds = |condition: &Condition| match &condition.test {
-                Test::Lease => !ended.contains(&condition.key),
-                test => *test == Test::of_version(value.as_ref().map_or(0, |value| value.version)),
-            };
-            if write.conditions.iter().all(holds) {
+            let has_lease_ended = write.action.lease().is_some_and(|id| ended.contains(id));
+            if write.version == value.map_or(0, |value| value.version) && !has_lease_ended {
                 batch.push(write);
             } else {
-                self.skip(write, CHANGED);
+                self.skip(write.action.key(), CHANGED);
             }
         }
         Ok(batch.len() < before)
     }
 
-    fn skip(&mut self, write: Write<'_>, why: &str) {
+    pub(super) fn count_collection(&mut self, revision: u64) {
+        self.tally.written += 1;
+        self.tally.revisions.push(revision);
+    }
+
+    pub(super) fn skip(&mut self, key: &[u8], why: &str) {
         self.tally.skipped += 1;
-        (self.on_skip)(write.action.key(), why);
+        (self.on_skip)(key, why);
     }
 }

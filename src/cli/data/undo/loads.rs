@@ -1,0 +1,123 @@
+//! Writes the collections of an undo. Each key gets all of its elements in one revision, or none.
+//!
+//! A small collection whose key is absent takes one request, and several of those are in flight. Any other one is staged under
+//! a temporary key, and then moved.
+
+use super::plan::{Step, Verdict};
+use super::state::Operation;
+use super::writes::{CHANGED, Writer};
+use crate::cli::Global;
+use crate::cli::collection_writes::entry::Entry;
+use crate::cli::collection_writes::large::{Outcome, Replacer};
+use crate::cli::collection_writes::loads::Loads;
+use crate::cli::collection_writes::requests::{as_plain_load, write};
+use synod_client::blocking::{Error, Pipeline};
+use synod_client::{Cause, End};
+use synod_proto::kv::{Answer, Load};
+use synod_proto::wire::{Code, Served};
+
+/// The write of one collection.
+#[derive(Clone, Copy)]
+pub(super) struct Collection<'a> {
+    entry: &'a Entry,
+    /// The version that the key must still have; 0: it must be absent.
+    version: u64,
+}
+
+impl Collection<'_> {
+    pub(super) fn of(step: &Step) -> Option<Collection<'_>> {
+        let Verdict::Write { operation: Operation::Load(entry), version } = &step.verdict else { return None };
+        Some(Collection { entry, version: *version })
+    }
+
+    /// The only load that it needs. `None`: it must be staged.
+    fn single_load(self) -> Option<Load> {
+        let mut loads = Loads::of(self.entry);
+        let first = loads.next()?;
+        (self.version == 0 && loads.next().is_none()).then_some(Load { if_absent: true, ..first })
+    }
+}
+
+/// Writes the collections until a request fails. A key that has changed since the plan, or that is refused for a reason of its
+/// own, is skipped.
+pub(super) fn write_all(global: &Global, writer: &mut Writer<'_>, collections: &[Collection<'_>]) -> Result<(), Error> {
+    let staged = write_small(writer, collections)?;
+    if staged.is_empty() {
+        return Ok(());
+    }
+
+    let mut replacer = Replacer::new(global).map_err(Error::Io)?;
+    for Collection { entry, version } in staged {
+        match replacer.write_whole(entry, version).map_err(Error::Io)? {
+            Outcome::Moved(revision) => writer.count_collection(revision),
+            Outcome::Written => writer.skip(&entry.key, "its TTL has ended meanwhile"),
+            Outcome::Exists | Outcome::Interrupted => writer.skip(&entry.key, CHANGED),
+            // Smaller keys may still fit.
+            Outcome::Failed { end: End::NotDone(failure), .. } if failure.cause == Cause::Code(Code::NoSpace) => {
+                writer.skip(&entry.key, &failure.detail);
+            }
+            Outcome::Failed { end, .. } => skip_or_stop(writer, entry, end)?,
+        }
+    }
+    Ok(())
+}
+
+/// Writes the collections that take one request, and returns the others.
+fn write_small<'a>(writer: &mut Writer<'_>, collections: &[Collection<'a>]) -> Result<Vec<Collection<'a>>, Error> {
+    let mut pipeline = Pipeline::<&Entry>::new(writer.client);
+    let mut collections = collections.iter();
+    let mut staged = Vec::new();
+    let mut failure = None;
+
+    loop {
+        while failure.is_none()
+            && pipeline.has_space()
+            && let Some(collection) = collections.next()
+        {
+            match collection.single_load() {
+                Some(load) => pipeline.submit(writer.client, write(load), collection.entry),
+                None => staged.push(*collection),
+            }
+        }
+
+        let Some(ended) = pipeline.wait(writer.client).map_err(Error::Io)? else {
+            return failure.map_or(Ok(staged), Err);
+        };
+        writer.tally.unknown.extend(ended.write);
+        if let Err(error) = on_end(writer, ended.tag, ended.end)
+            // An unknown outcome matters more than a refusal.
+            && (failure.is_none() || error.is_maybe_done())
+        {
+            failure = Some(error);
+        }
+    }
+}
+
+fn on_end(writer: &mut Writer<'_>, entry: &Entry, end: End) -> Result<(), Error> {
+    let done = match end {
+        End::Done(Served::Done(done)) if entry.has_field_ttls() => as_plain_load(done),
+        End::Done(Served::Done(done)) => Ok(done),
+        end => Err(end),
+    };
+
+    match done {
+        Ok(done) if matches!(done.answer, Answer::Exists { .. }) => writer.skip(&entry.key, CHANGED),
+        Ok(done) => writer.count_collection(done.revision),
+        Err(end) => return skip_or_stop(writer, entry, end),
+    }
+    Ok(())
+}
+
+fn skip_or_stop(writer: &mut Writer<'_>, entry: &Entry, end: End) -> Result<(), Error> {
+    match end {
+        End::NotDone(failure)
+            if matches!(failure.cause, Cause::Code(Code::Forbidden | Code::Refused | Code::NotSupported)) =>
+        {
+            writer.skip(&entry.key, &failure.detail);
+            Ok(())
+        }
+        End::NotDone(failure) => Err(Error::NotDone(failure)),
+        End::Unknown(failure) => Err(Error::Unknown(failure)),
+        End::Done(_) => Err(Error::Io(std::io::Error::other("unexpected reply to a load"))),
+    }
+}

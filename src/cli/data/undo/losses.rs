@@ -1,0 +1,146 @@
+//! The warnings of commands that end collections which no undo can restore. They appear only if there is such a collection.
+
+use super::state::State;
+use super::versions::page_of;
+use crate::cli::collection_writes::requests::node_status;
+use crate::cli::data::history::each_change;
+use crate::cli::{Global, du};
+use bytes::Bytes;
+use synod_client::Cause;
+use synod_client::blocking::{Client, Error, Pipeline};
+use synod_command::console::{counted, print_note};
+use synod_command::render::quote;
+use synod_gateway::views::sizes::{CollectionSum, SizesView};
+use synod_proto::kv::elements::is_staging_key;
+use synod_proto::kv::{Expires, Range};
+use synod_proto::units::round_size;
+use synod_proto::wire::bytes::COUNT_MAX;
+use synod_proto::wire::{Code, RequestOp};
+use synod_redis::database::LIBRARIES;
+
+const OLDER_NODE: &str = "the node runs a release before 0.13.0";
+
+/// A collection that cannot be restored.
+struct Loss {
+    key: Bytes,
+    why: &'static str,
+}
+
+/// The warning before all keys with this prefix are deleted. `None`: an undo could restore all their collections.
+pub(in crate::cli) fn forecast(global: &Global, prefix: &[u8]) -> Option<String> {
+    let mut sum = CollectionSum::default();
+    // An older node names only the largest keys of each page.
+    let mut has_named_one = false;
+    let mut has_unnamed_keys = false;
+    let measured = du::each_page(global, prefix, |page: SizesView| match page.collections {
+        Some(collections) => sum = sum.and(collections),
+        None => {
+            has_named_one |= page.keys.iter().any(|key| key.length.is_some());
+            has_unnamed_keys |= page.total.keys > page.keys.len() as u64;
+        }
+    });
+
+    let why = if let Err(error) = measured {
+        return Some(format!("it is not known whether `synod undo` could restore all these keys: {error}"));
+    } else if has_named_one {
+        format!("the collections among them, because {OLDER_NODE}")
+    } else if has_unnamed_keys {
+        format!("any collection that may be among them, because {OLDER_NODE}")
+    } else if sum.history_bytes > sum.history_limit_bytes {
+        let [bytes, limit] = [sum.history_bytes, sum.history_limit_bytes].map(round_size);
+        format!("all collections among them, because they take {bytes}, and the history keeps {limit}")
+    } else if sum.unrestorable > 0 {
+        let collections = counted(sum.unrestorable, "collection");
+        format!("{collections} among them, because of a lease or Redis functions")
+    } else {
+        return None;
+    };
+    Some(format!("`synod undo` cannot restore {why}; to keep a copy, run `synod export` first"))
+}
+
+/// Names the collections that these revisions, which ascend, have ended for good. Their keys begin with `prefix`.
+pub(in crate::cli) fn warn(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) {
+    let Some(first) = revisions.first() else { return };
+    let losses = match find(global, client, prefix, revisions) {
+        Ok(losses) => losses,
+        // Then this user can undo nothing of it, whatever its type.
+        Err(Error::NotDone(it)) if matches!(it.cause, Cause::Compacted | Cause::Code(Code::Forbidden)) => return,
+        Err(error) => return print_note(format_args!("it is not known whether undo can restore all keys: {error}")),
+    };
+
+    let Some(Loss { key, why }) = losses.first() else { return };
+    let others = match losses.len() - 1 {
+        0 => String::new(),
+        count => format!(", nor {count} more"),
+    };
+    let key = quote(key);
+    let before = first - 1;
+    print_note(format_args!(
+        "`synod undo` cannot restore the Redis collection {key} ({why}){others}; \
+         `synod salvage good.snap --archive DIR --at {before}` recovers the old data from the log (docs/archive.md)"
+    ));
+}
+
+fn find(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) -> Result<Vec<Loss>, Error> {
+    let (Some(first), Some(last), Some(status)) = (revisions.first(), revisions.last(), node_status(client)) else {
+        return Ok(Vec::new());
+    };
+
+    // Reading the history downloads the old values, so the status decides first whether anything can be lost.
+    let dropped = status.ended_collections_dropped_revision;
+    let is_all_kept = status.revision >= *last && dropped.is_some_and(|dropped| dropped < *first);
+    let range = if !is_all_kept {
+        Range::of_prefix(prefix.to_vec())
+    } else if LIBRARIES.starts_with(prefix) {
+        Range::of_key(LIBRARIES)
+    } else {
+        return Ok(Vec::new());
+    };
+
+    let mut ended = Vec::new();
+    each_change(global, client, &range, first - 1, *last, &mut |change| {
+        let is_own = revisions.binary_search(&change.change.revision).is_ok();
+        if let Some((details, entry)) = change.before.and_then(|before| before.previous) {
+            let state = State::of(&details, &entry);
+            // A collection whose lease has ended would be gone anyway.
+            let is_wanted = state.is_collection() && !matches!(state.expires, Some(Expires::WithEndedLease(_)));
+            if is_own && is_wanted && !is_staging_key(&entry.key) {
+                ended.push((entry.key, state));
+            }
+        }
+        Ok(())
+    })?;
+
+    let why_not_kept = if dropped.is_some() {
+        "it does not fit into --history-bytes"
+    } else {
+        OLDER_NODE
+    };
+    probe(client, ended, why_not_kept)
+}
+
+/// Asks the node for each of these versions, without their elements.
+fn probe(client: &mut Client, ended: Vec<(Bytes, State)>, why_not_kept: &'static str) -> Result<Vec<Loss>, Error> {
+    let mut ended = ended.into_iter();
+    let mut pipeline = Pipeline::new(client);
+    let mut losses = Vec::new();
+    loop {
+        while pipeline.has_space()
+            && let Some((key, state)) = ended.next()
+        {
+            match state.obstacle(&key) {
+                Some(why) => losses.push(Loss { key, why }),
+                None => {
+                    let beyond_the_end =
+                        RequestOp::Elements { key: key.clone(), version: state.version, rank: COUNT_MAX };
+                    pipeline.submit(client, beyond_the_end, key);
+                }
+            }
+        }
+
+        let Some(probed) = pipeline.wait(client).map_err(Error::Io)? else { return Ok(losses) };
+        if page_of(probed.end)?.is_none() {
+            losses.push(Loss { key: probed.tag, why: why_not_kept });
+        }
+    }
+}

@@ -1,0 +1,353 @@
+//! `synod undo` of Redis collections, and the warnings about those that it cannot restore.
+
+use super::{actions, on_terminal, shell, undo_beside};
+use crate::support::redis::{REDIS_FLAGS, Redis};
+use crate::support::run::{Ran, Run, at_terminal};
+use crate::support::secured::Secured;
+use crate::support::{PATIENCE, TestCluster, client, start_cluster, wait_for};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use synod::kv::{Action, Range, Txn};
+
+const WARNING: &str = "`synod undo` cannot restore";
+/// A Unix time in the year 2100.
+const DATE: u64 = 4_102_444_800;
+
+struct Site {
+    cluster: TestCluster,
+    redis: Redis,
+}
+
+impl Site {
+    fn start(flags: &[&str]) -> Site {
+        let cluster = start_cluster(1, &[&REDIS_FLAGS[..], flags].concat());
+        Site { redis: Redis::connect(cluster.redis_address(1)), cluster }
+    }
+
+    fn run(&self, line: &str) -> Ran {
+        shell(&self.cluster, line)
+    }
+
+    fn revision(&self) -> u64 {
+        client(&self.cluster.addresses(), PATIENCE).revision().expect("read")
+    }
+
+    /// Runs Redis commands, and returns the revision of the last one.
+    fn write(&mut self, commands: &[&str]) -> u64 {
+        for command in commands {
+            self.redis.must(command);
+        }
+        self.revision()
+    }
+
+    /// Pushes items of 100 KB. More than two need a staging key.
+    fn push_large(&mut self, key: &str, items: usize) {
+        for number in 0..items {
+            self.redis.must_call(&["RPUSH", key, &format!("{number}{}", "x".repeat(100_000))]);
+        }
+    }
+
+    fn items(&self, key: &str) -> String {
+        self.run(&format!("synod get {key} --elements | xargs")).ok().stdout.trim().into()
+    }
+
+    /// Runs the command at the end of the only line of an undo.
+    fn follow_advice(&self, undo: &Ran) {
+        let (_, command) = undo.stdout.split_once(": synod export").unwrap_or_else(|| panic!("no command: {undo:?}"));
+        self.run(&format!("synod export{command}")).ok();
+    }
+
+    /// What `del --prefix` says before its question, and after the delete.
+    fn delete(&self, prefix: &str) -> (String, String) {
+        let line = format!("synod del --prefix {prefix}");
+        let said = at_terminal(&line).envs(self.cluster.variables()).run_with("y\n").ok().stdout;
+        let (before, after) = said.split_once("[y/N]").expect("it asks");
+        (before.into(), after.into())
+    }
+}
+
+#[test]
+fn flush_is_taken_back_with_groups_and_dates() {
+    let mut site = Site::start(&[]);
+    site.push_large("large", 4);
+    site.write(&[
+        "HSET hash a 1",
+        "RPUSH list b a b",
+        "SADD set a b",
+        "ZADD zset 2.5 a -inf b",
+        "XADD stream 1-1 f v",
+        "XADD stream 2-1 f w",
+        "XGROUP CREATE stream group 0",
+        "XDEL stream 2-1",
+        "RPUSH __db2__:list other",
+    ]);
+    site.redis.whole_reply(&["XREADGROUP", "GROUP", "group", "ann", "STREAMS", "stream", ">"]);
+    let saved = site.run("synod export").ok().stdout;
+
+    site.write(&["HSET timed/key a 1", &format!("EXPIREAT timed/key {DATE}"), "HSET timed/field kept 1"]);
+    site.write(&[&format!("HSETEX timed/field EXAT {DATE} FIELDS 1 dated 2")]);
+    let flush = site.write(&["FLUSHALL"]);
+    site.run(&format!("synod undo {flush}")).reports(0, "changed 9 keys");
+    for read in ["EXPIRETIME timed/key", "HEXPIRETIME timed/field FIELDS 1 dated"] {
+        let reply = site.redis.whole_reply(&Vec::from_iter(read.split(' ')));
+        let date: u64 = reply.trim_end().rsplit(':').next().and_then(|date| date.parse().ok()).expect("a date");
+        assert!(date.abs_diff(DATE) <= 5, "{read}: {date}");
+    }
+
+    let restored = site.revision();
+    site.run(&format!("synod undo {flush}")).reports(0, "nothing to undo");
+    assert_eq!(site.revision(), restored);
+    site.write(&["DEL timed/key timed/field"]);
+    assert!(site.run("synod export").ok().stdout == saved);
+}
+
+#[test]
+fn expired_fields_stay_gone() {
+    let mut site = Site::start(&[]);
+    site.write(&["HSET part kept 1"]);
+    let deleted = site.write(&[
+        "HSETEX part PX 2000 FIELDS 1 brief 2",
+        "HSETEX whole PX 2000 FIELDS 1 brief 2",
+        "DEL part whole",
+    ]);
+    site.write(&["SET clock 1 PX 2000"]);
+    wait_for("the TTLs end", || site.redis.ask("EXISTS clock") == ":0");
+
+    assert_eq!(actions(&site.run(&format!("synod undo {deleted}")).ok().stdout)[0], "restore part");
+    assert_eq!(site.run("synod list").ok().stdout, "part\n");
+    assert_eq!(site.items("part"), "kept 1");
+}
+
+#[test]
+fn repeat_leaves_an_emptied_queue_empty() {
+    // A queue with one job ends as a whole, and a longer one is edited first.
+    for jobs in ["a", "a b"] {
+        let mut site = Site::start(&[]);
+        let deleted = site.write(&[&format!("RPUSH queue {jobs}"), "DEL queue"]);
+        site.run(&format!("synod undo {deleted}")).ok();
+        let emptied = site.write(&["LPOP queue", "LPOP queue"]);
+
+        for words in [deleted.to_string(), format!("--to {} --key queue --yes", deleted - 1)] {
+            site.run(&format!("synod undo {words}")).shows(1, "unless an undo has restored it before");
+            assert_eq!(site.revision(), emptied);
+        }
+    }
+}
+
+#[test]
+fn queue_returns_after_another_job_has_passed() {
+    let mut site = Site::start(&[]);
+    let deleted = site.write(&["RPUSH queue a b", "DEL queue"]);
+    site.write(&["RPUSH queue new", "LPOP queue"]);
+    site.run(&format!("synod undo {deleted}")).ok();
+    assert_eq!(site.items("queue"), "a b");
+}
+
+#[test]
+fn restored_queue_wakes_a_blocked_worker() {
+    let mut site = Site::start(&[]);
+    let deleted = site.write(&["RPUSH queue job", "DEL queue"]);
+    let mut worker = Redis::connect(site.cluster.redis_address(1));
+    let popped = std::thread::spawn(move || worker.whole_reply(&["BLPOP", "queue", "0"]));
+    wait_for("it blocks", || site.redis.whole_reply(&["INFO", "clients"]).contains("blocked_clients:1"));
+    site.run(&format!("synod undo {deleted}")).ok();
+    assert!(popped.join().expect("it gets a reply").contains("job"));
+}
+
+#[test]
+fn live_queue_is_spared_and_merged() {
+    for (push, merged) in [("RPUSH", "a b new"), ("LPUSH", "new b a")] {
+        let mut site = Site::start(&[]);
+        let before = site.write(&["SADD queue:other x", &format!("{push} queue a")]);
+        let deleted = site.write(&[&format!("{push} queue b"), "DEL queue"]);
+        let created = site.write(&[&format!("{push} queue new")]);
+
+        let spans = [format!("{deleted}..{created}"), format!("{}..{deleted}", before + 1), deleted.to_string()];
+        let mut advice = None;
+        for words in spans.into_iter().chain([format!("--to {before} --key queue --yes")]) {
+            let undo = site.run(&format!("synod undo {words}")).shows(1, &format!("--at {} ", deleted - 1));
+            assert_eq!(site.items("queue"), "new", "{words}");
+            advice = Some(undo);
+        }
+        site.follow_advice(&advice.expect("it has run"));
+        assert_eq!(site.items("queue"), merged);
+    }
+}
+
+#[test]
+fn live_stream_gets_another_key() {
+    let mut site = Site::start(&[]);
+    let deleted = site.write(&["XADD -log 1-1 f old", "DEL -log"]);
+    site.write(&["XADD -log 2-1 f new"]);
+    site.follow_advice(&site.run(&format!("synod undo {deleted}")));
+    assert_eq!(["XLEN -log", "XLEN -log:saved"].map(|line| site.redis.ask(line)), [":1", ":1"]);
+}
+
+#[test]
+fn only_a_whole_write_of_a_named_revision_is_replaced() {
+    let mut site = Site::start(&[]);
+    let before = site.write(&["SADD from new", "SADD to old"]);
+    let renamed = site.write(&["RENAME from to"]);
+    let to_before = format!("synod undo --to {before} --key to --yes");
+    site.run(&to_before).shows(1, "skip\tto\tit is now a set");
+    site.run(&format!("synod undo {renamed}")).ok();
+    assert_eq!([site.items("from"), site.items("to")], ["new", "old"]);
+
+    let edited = site.write(&["SADD to more"]);
+    site.run(&format!("synod undo {edited} --force")).shows(1, "keeps no single edits");
+    let replaced = site.write(&["SUNIONSTORE to from"]);
+    site.write(&["SADD to later"]);
+    site.run(&format!("synod undo {replaced}")).shows(1, "changed again");
+    assert_eq!(site.items("to"), "later new");
+    site.run(&format!("synod undo {replaced} --force")).ok();
+    assert_eq!(site.items("to"), "more old");
+}
+
+#[test]
+fn mistakes_are_undone_newest_first() {
+    let mut site = Site::start(&[]);
+    site.push_large("list", 3);
+    let saved = site.run("synod export").ok().stdout;
+    let overwritten = site.write(&["SET list text"]);
+    let line = r#"echo '{"key":"list","type":"set","elements":["a"]}' | synod import -"#;
+    let (said, import) = on_terminal(&site.cluster, line);
+    assert!(!said.contains("collection"), "{said}");
+    let deleted = site.write(&["DEL list"]);
+
+    site.run(&format!("synod undo {deleted}; {}; synod undo {overwritten}", import.expect("a command"))).ok();
+    assert!(site.run("synod export").ok().stdout == saved);
+
+    // The undo itself can be undone, and its staging key does not come back.
+    site.run(&format!("synod undo {}", site.revision())).reports(0, "changed 1 key");
+    assert_eq!(site.run("synod list --values").ok().stdout, "list\ttext\n");
+}
+
+#[test]
+fn renamed_collection_stays_if_its_old_key_cannot_return() {
+    let mut site = Site::start(&["--history-bytes", "1MiB"]);
+    site.push_large("from", 12);
+    let renamed = site.write(&["RENAME from to"]);
+    let undo = site.run(&format!("synod undo {renamed}")).shows(1, "has not kept this list");
+    assert_eq!(actions(&undo.stdout), ["skip from", "skip to"]);
+}
+
+#[test]
+fn key_that_changes_after_the_plan_is_not_overwritten() {
+    let mut site = Site::start(&[]);
+    site.push_large("large", 3);
+    let first = site.write(&["SADD small x", "SADD replaced x", "DEL small large"]);
+    let last = site.write(&["SET replaced text"]);
+
+    let mut other = Redis::connect(site.cluster.redis_address(1));
+    let take_locks = move || other.must("MSET small lock large lock replaced lock");
+    let undo = undo_beside(&site.cluster, &[format!("{first}..{last}"), "--force".into()], take_locks);
+    undo.reports(1, "3 keys cannot be restored");
+    assert_eq!(site.run("synod list --values").ok().stdout, "large\tlock\nreplaced\tlock\nsmall\tlock\n");
+}
+
+#[test]
+fn forced_undo_leaves_a_held_lock() {
+    let mut site = Site::start(&[]);
+    let deleted = site.write(&["SADD lock/job x", "DEL lock/job"]);
+    let undo = site.run(&format!("synod lock job -- synod undo {deleted} --force")).ok();
+    assert_eq!(actions(&undo.stdout), ["leave lock/job"]);
+}
+
+#[test]
+fn user_restores_within_their_prefix() {
+    let secured = Secured::start(1, &["shop write=shop/"], &[]);
+    let shop = |line: &str| secured.synod("shop", &format!("--timeout 30s {line}"));
+    let list = serde_json::json!({ "key": "shop/list", "type": "list", "elements": vec!["x".repeat(200_000); 2] });
+    shop("import -").run_with(list.to_string()).ok();
+    let saved = shop("export shop/").run().ok().stdout;
+
+    let said = shop("del --prefix shop/ --yes").run().ok().stderr;
+    let revision = said.strip_prefix("to take it back: synod undo ").and_then(|rest| rest.split(' ').next());
+    shop(&format!("undo {} --prefix shop/", revision.expect("it warns of nothing"))).run().ok();
+    assert!(shop("export shop/").run().ok().stdout == saved);
+}
+
+#[test]
+fn delete_of_kept_collections_warns_of_nothing() {
+    let mut site = Site::start(&[]);
+    site.write(&["HSET a/hash f 1", "SET a/string 1", "SADD single x"]);
+    let (before, after) = site.delete("a/");
+    let (single, _) = on_terminal(&site.cluster, "synod del single");
+    for said in [before, after, single] {
+        assert!(!said.contains("collection") && !said.contains("not known"), "{said}");
+    }
+}
+
+#[test]
+fn delete_warns_of_each_kind_of_loss() {
+    let mut site = Site::start(&["--history-bytes", "1MiB"]);
+    site.push_large("huge/list", 12);
+    site.push_large("many/1", 6);
+    site.push_large("many/2", 6);
+    site.write(&["SADD leased/set x"]);
+    site.run("synod lease attach $(synod lease grant 1h) leased/set").ok();
+    site.redis.must_call(&["FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() end)"]);
+
+    for (prefix, key, why) in [
+        ("huge/", "huge/list", "--history-bytes"),
+        ("many/", "many/1", "--history-bytes"),
+        ("leased/", "leased/set", "lease"),
+        ("__db__:", "__db__:functions", "functions"),
+    ] {
+        let (before, after) = site.delete(prefix);
+        assert!(before.contains(WARNING), "{prefix}: {before}");
+        assert!(after.contains(&format!("{WARNING} the Redis collection \"{key}\"")) && after.contains(why), "{after}");
+        site.run(&format!("synod undo {}", site.revision())).shows(1, &format!("skip\t{key}\t"));
+    }
+
+    for line in ["synod del huge", r#"echo '{"key":"huge","value":"1"}' | synod import -"#] {
+        site.push_large("huge", 12);
+        let (said, _) = on_terminal(&site.cluster, line);
+        assert!(said.contains(WARNING), "{line}: {said}");
+    }
+}
+
+#[test]
+fn manual_finds_a_flush_beside_live_writers() {
+    const JOBS: u64 = 2_500;
+    let mut site = Site::start(&[]);
+    let mut native = client(&site.cluster.addresses(), PATIENCE);
+    for part in 0..5 {
+        let puts = (0..JOBS / 5).map(|number| Action::put(format!("job:{part}:{number}"), "data"));
+        native.txn(Txn::default().then(puts)).expect("written");
+    }
+    site.write(&["RPUSH saved a b"]);
+
+    // The writer counts, and handles a job, which creates and deletes keys.
+    let is_stopped = AtomicBool::new(false);
+    let rounds = AtomicU64::new(0);
+    let mut writer = Redis::connect(site.cluster.redis_address(1));
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_stopped.load(Ordering::SeqCst) && rounds.load(Ordering::SeqCst) < 20_000 {
+                let round = rounds.fetch_add(1, Ordering::SeqCst);
+                writer.must(&format!("MSET live:{round} 1 temp:a 1 temp:b 1"));
+                writer.must("DEL temp:a temp:b");
+            }
+        });
+        wait_for("it writes", || rounds.load(Ordering::SeqCst) > 2);
+        site.redis.must("FLUSHALL");
+        let flushed_in = rounds.load(Ordering::SeqCst);
+        wait_for("it writes again", || rounds.load(Ordering::SeqCst) > flushed_in + 2);
+        is_stopped.store(true, Ordering::SeqCst);
+    });
+
+    let page = include_str!("../../../docs/history.md");
+    let search = page.lines().find_map(|line| line.strip_prefix("$ ")).expect("the page begins with the search");
+    let found = site.run(search).ok().stdout;
+
+    // The writer deletes two keys at a time, and the flush has a rest of over 500.
+    let rows = found.lines().map(|line| Vec::from_iter(line.split_whitespace()));
+    let revisions = Vec::from_iter(rows.filter(|row| row[0] != "2" && row[0] != "1").map(|row| row[1]));
+    assert!(revisions.len() >= 3, "{found}");
+    let undo = site.run(&format!("synod undo {}", revisions.join(" ")));
+    assert!(undo.stdout.lines().all(|line| line.starts_with("restore") || line.contains("temp:")), "{undo:?}");
+
+    assert_eq!(native.count(Range::of_prefix("job:")).expect("read"), JOBS);
+    assert_eq!(native.count(Range::of_prefix("live:")).expect("read"), rounds.into_inner());
+    assert_eq!(site.items("saved"), "a b");
+}
