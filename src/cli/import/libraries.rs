@@ -6,12 +6,12 @@
 
 use super::ImportArgs;
 use super::advice::Advice;
-use super::entry::Entry;
-use super::large::{self, Replacer};
-use super::loads::Loads;
-use super::requests::{Requests, Stop, refusal, write};
 use super::writer::Writer;
 use crate::cli::Global;
+use crate::cli::collection_writes::entry::Entry;
+use crate::cli::collection_writes::large::{self, Replacer};
+use crate::cli::collection_writes::loads::Loads;
+use crate::cli::collection_writes::requests::{Requests, Stop, refusal, write};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;
@@ -174,7 +174,7 @@ impl<'a> LibraryImporter<'a> {
 
         let mut replacer = Replacer::new(self.global).map_err(Stop::Io)?;
         match replacer.write(&whole, version.is_none()).map_err(Stop::Io)? {
-            large::Outcome::Written => Ok(()),
+            large::Outcome::Moved(_) | large::Outcome::Written => Ok(()),
             large::Outcome::Exists | large::Outcome::Interrupted => Err(changed_meanwhile()),
             large::Outcome::Failed { end, .. } => Err(Stop::Request(end)),
         }
