@@ -105,6 +105,19 @@ impl End {
         }
     }
 
+    /// Adds [`MAY_BE_IN_TRANSIT`] if this is the end of a large request that was sent and got no answer.
+    pub(crate) fn with_transit_note(mut self, payload_bytes: usize) -> End {
+        let (End::NotDone(failure) | End::Unknown(failure)) = &mut self else { return self };
+        let is_unanswered = matches!(failure.cause, Cause::NoEndpoint | Cause::ConnectionLost | Cause::Deadline);
+        let was_sent = failure.tries > 0;
+
+        if payload_bytes >= LARGE_WRITE_BYTES && was_sent && is_unanswered && failure.detail != STILL_TRANSFERRING {
+            let separator = if failure.detail.is_empty() { "" } else { "; " };
+            failure.detail += &format!("{separator}{MAY_BE_IN_TRANSIT}");
+        }
+        self
+    }
+
     /// The failure, if the operation is not done.
     pub fn failure(&self) -> Option<&Failure> {
         match self {
@@ -117,6 +130,13 @@ impl End {
 /// The detail of [`Cause::Deadline`] if the link was too slow for the timeout.
 #[doc(hidden)]
 pub const STILL_TRANSFERRING: &str = "data was still being transferred";
+
+/// Ends the detail of a large write that got no answer. A tunnel or proxy accepts megabytes at once, and so hides how
+/// slowly they travel on.
+#[doc(hidden)]
+pub const MAY_BE_IN_TRANSIT: &str = "this large write may have been stuck on its way";
+/// The size from which a write needs seconds on a thin link.
+const LARGE_WRITE_BYTES: usize = 512 << 10;
 
 /// Precedes the revision in the detail of [`Cause::Compacted`].
 const OLDEST_LABEL: &str = "they remember all changes after revision ";
@@ -273,6 +293,21 @@ mod tests {
             End::NotDone(failure).to_string(),
             "not done: no_leader: the cluster has no leader (n2 at 127.0.0.1:7002); 3 attempts"
         );
+    }
+
+    #[test]
+    fn only_a_large_unanswered_write_may_be_in_transit() {
+        let is_noted = |bytes, cause, tries, detail: &str| {
+            let end = End::Unknown(Failure { cause, tries, detail: detail.into() }).with_transit_note(bytes);
+            end.failure().is_some_and(|failure| failure.detail.ends_with(MAY_BE_IN_TRANSIT))
+        };
+        assert!(is_noted(1 << 20, Cause::NoEndpoint, 1, "a:1: the connection attempt timed out"));
+        assert!(is_noted(1 << 20, Cause::Deadline, 1, ""));
+
+        assert!(!is_noted(1 << 10, Cause::NoEndpoint, 1, ""), "it is small");
+        assert!(!is_noted(1 << 20, Cause::NoEndpoint, 0, ""), "it was never sent");
+        assert!(!is_noted(1 << 20, Cause::Code(Code::NoLeader), 1, ""), "a node has answered");
+        assert!(!is_noted(1 << 20, Cause::Deadline, 1, STILL_TRANSFERRING), "the cause is known");
     }
 
     #[test]

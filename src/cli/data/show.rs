@@ -8,7 +8,7 @@ use crate::cli::{CliResult, Exit, Global, Output, exit};
 use serde_json::{Value, json};
 use std::io::{self, BufRead, Write};
 use synod_client::blocking::Error;
-use synod_client::outcome::STILL_TRANSFERRING;
+use synod_client::outcome::{MAY_BE_IN_TRANSIT, STILL_TRANSFERRING};
 use synod_client::{Cause, End, WriteId};
 use synod_command::console::{print, print_error};
 use synod_command::text::escape;
@@ -90,6 +90,12 @@ pub(super) fn show_undone(global: &Global, end: &End, write: Option<WriteId>) ->
     }
 
     match failure.cause {
+        _ if failure.detail.ends_with(MAY_BE_IN_TRANSIT) => {
+            let seconds = global.timeout.as_secs().saturating_mul(2).max(60);
+            print_error(&format!(
+                "if the nodes are up, a tunnel or proxy may hide a slow upload: try --timeout {seconds}s"
+            ));
+        }
         Cause::NoEndpoint => print_error(exit::CHECK_ENDPOINTS),
         Cause::Deadline if failure.detail == STILL_TRANSFERRING => {
             print_error("the link is too slow to carry this request or its reply in time: raise --timeout");

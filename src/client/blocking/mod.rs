@@ -151,7 +151,9 @@ impl Client {
 
     /// Runs any operation to its end.
     pub fn run(&mut self, op: RequestOp) -> io::Result<End> {
-        self.run_to_end(|pool, now, token, timeout| pool.submit(now, 0, token, op, timeout))
+        let payload_bytes = op.payload_bytes();
+        let end = self.run_to_end(|pool, now, token, timeout| pool.submit(now, 0, token, op, timeout))?;
+        Ok(end.with_transit_note(payload_bytes))
     }
 
     /// As [`Client::run`], but a write that exceeds the memory quota or the disks is not retried.

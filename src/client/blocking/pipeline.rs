@@ -236,6 +236,7 @@ impl<T> Pipeline<T> {
         } else {
             None
         };
+        let end = end.with_transit_note(request.write_bytes.unwrap_or(0));
         Some(Ended { tag: request.tag, end, write })
     }
 }

@@ -1,4 +1,4 @@
-//! `synod import` of a large value, through a proxy that loses the request.
+//! `synod import` and `synod put` of a large value, through a proxy that loses the request.
 
 use super::gate;
 use super::site::Site;
@@ -64,4 +64,22 @@ fn string_survives_two_losses() {
 #[test]
 fn element_survives_two_losses() {
     goes_on(&list());
+}
+
+#[test]
+fn large_put_through_a_stuck_tunnel_names_the_timeout() {
+    let site = Site::start(1, &[]);
+    // An attempt of this size gets two seconds, so the command ends before it tries the node's own address.
+    site.write("value", &"x".repeat(5 << 20));
+    wait_for("the value has entered the tunnel", || {
+        let mut is_stuck = false;
+        let tunnel = gate::filter(site.cluster.address(1), move |frame| {
+            is_stuck |= frame.len() > VALUE_BYTES;
+            !is_stuck
+        });
+
+        let ran = site.run(&format!("synod --endpoints {tunnel} --timeout 1900ms put k @value"));
+        println!("{ran:?}");
+        ran.code == Some(4) && ran.stderr.contains("a tunnel or proxy may hide a slow upload: try --timeout 60s")
+    });
 }
