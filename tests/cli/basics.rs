@@ -3,7 +3,7 @@
 use crate::support::ports::Ports;
 use crate::support::process::Process;
 use crate::support::run::{self, Ran, Run};
-use crate::support::{PATIENCE, wait_for};
+use crate::support::{PATIENCE, start_cluster, wait_for};
 use bytes::BytesMut;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -664,4 +664,12 @@ fn hello(debug: &str) -> Hello {
         cluster_name: "synod".into(),
         cluster_id: 1,
     }
+}
+
+#[test]
+fn get_of_a_collection_gives_one_piece_of_advice() {
+    let cluster = start_cluster(1, &[]);
+    cluster.synod(["import", "-"]).run_with(r#"{"key":"h","type":"hash","elements":[["a","1"]]}"#).ok();
+    let words = "such as a list or a hash; `synod get KEY --elements` shows a collection\n";
+    cluster.synod(["get", "h"]).run().reports(3, words);
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::io::{self, BufRead, Write};
 use synod_client::blocking::Error;
 use synod_client::outcome::{MAY_BE_IN_TRANSIT, STILL_TRANSFERRING};
-use synod_client::{Cause, End, WriteId};
+use synod_client::{Cause, End, Failure, WriteId};
 use synod_command::console::{print, print_error};
 use synod_command::text::escape;
 use synod_command::{Reply, render};
@@ -17,6 +17,8 @@ use synod_proto::wire::{Code, RefusalCause};
 
 /// The end of the message about a key that holds a collection.
 const WRONG_TYPE_ADVICE: &str = "; `synod get KEY --elements` shows a collection";
+/// The advice with which a node ends that message. It is meant for the clients of other ports.
+const WRONG_TYPE_NODE_ADVICE: &str = ": read it through the Redis port";
 
 /// The reply for standard output, and the exit code. Everything else goes to standard error.
 pub(super) fn show_reply(global: &Global, reply: &Reply) -> (Vec<u8>, Exit) {
@@ -62,16 +64,12 @@ pub(super) fn show_undone(global: &Global, end: &End, write: Option<WriteId>) ->
         return Vec::new();
     };
 
-    let advice = if failure.cause == Cause::Code(Code::WrongType) {
-        WRONG_TYPE_ADVICE
-    } else {
-        ""
-    };
+    let wrong_type = wrong_type_reason(end);
     if global.output == Output::Json {
         let mut object = json!({
             "outcome": end.class(),
             "code": failure.cause.name(),
-            "reason": format!("{failure}{advice}"),
+            "reason": wrong_type.unwrap_or_else(|| failure.to_string()),
             "attempts": failure.tries,
             "retryable": end.is_retryable(),
         });
@@ -81,7 +79,10 @@ pub(super) fn show_undone(global: &Global, end: &End, write: Option<WriteId>) ->
         return line(&object);
     }
 
-    print_error(&format!("{end}{advice}"));
+    match wrong_type {
+        Some(reason) => print_error(&format!("not done: {reason}")),
+        None => print_error(&end.to_string()),
+    }
     if let Some(write) = write {
         // Scripts take the token from the end of the line, so the flags come before the command.
         let flags = cluster_flags(global).join(" ");
@@ -107,6 +108,16 @@ pub(super) fn show_undone(global: &Global, end: &End, write: Option<WriteId>) ->
         _ => {}
     }
     Vec::new()
+}
+
+/// Why a request was refused for a key that holds a collection, with one piece of advice. `None`: it has ended otherwise.
+fn wrong_type_reason(end: &End) -> Option<String> {
+    let End::NotDone(Failure { cause: cause @ Cause::Code(Code::WrongType), detail, .. }) = end else { return None };
+    let finding = match detail.trim_end_matches(WRONG_TYPE_NODE_ADVICE) {
+        "" => cause.words(),
+        finding => finding,
+    };
+    Some(format!("{}: {finding}{WRONG_TYPE_ADVICE}", cause.name()))
 }
 
 pub(super) fn line(value: &Value) -> Vec<u8> {
