@@ -259,8 +259,9 @@ fn words(output: Output, header: &Header, directories: &[PathBuf]) -> String {
             let mut words: String = names.iter().map(|name| format!("restored {name}\n")).collect();
             let summary = as_words(&header.summary);
             let taken = taken_words(header);
+            let place = if directories.len() == 1 { "it" } else { "each" };
             words.push_str(&format!(
-                "{summary}{taken}; start a node on each; with --join, then run `synod init --restored`\n"
+                "{summary}{taken}; start a node on {place}; with --join, then run `synod init --restored`\n"
             ));
             words
         }

@@ -114,7 +114,9 @@ fn a_backup_comes_from_a_pipe_as_from_a_file() {
     for (number, source) in [text(&file), "-", "/dev/stdin"].into_iter().enumerate() {
         let directories = ["a", "b"].map(|name| place.path().join(format!("{name}{number}")));
         let [a, b] = [text(&directories[0]), text(&directories[1])];
-        synod_reading(&bytes, &["restore", source, "--data-dir", a, "--data-dir", b]).reports(0, "--min-revision");
+        synod_reading(&bytes, &["restore", source, "--data-dir", a, "--data-dir", b])
+            .reports(0, "--min-revision")
+            .shows(0, "start a node on each;");
         for directory in directories {
             let mut files = std::fs::read_dir(directory).expect("it was created");
             let snapshot = files.next().expect("it has a file").expect("it can be listed");
@@ -206,7 +208,7 @@ fn a_cluster_restored_with_a_minimum_revision_continues_above_it() {
         synod_reading(&golden_backup(), &words)
     };
     assert_eq!(restore(1 << 53).code, Some(2), "JSON numbers would lose precision");
-    assert_eq!(restore(MIN_REVISION).ok().stderr, "");
+    assert_eq!(restore(MIN_REVISION).shows(0, "start a node on it;").stderr, "");
     let mut cluster = support::launch_in(place, 1, &[]);
     cluster.wait_for_leader();
     let revision = client(&cluster.addresses(), PATIENCE).put("new", "value");
