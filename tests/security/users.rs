@@ -182,7 +182,10 @@ fn refused_changes_leave_the_file() {
     refuses(&["set-rights", "shop"], "RIGHT");
     refuses(&["set-rights", "shop", "admin", "read"], "includes all other rights");
     refuses(&["set-rights", "shop", "read=a\nb"], "nodes would refuse");
-    user(&file, &["add-secret", "shop"]);
+    synod(&["user", "add-secret", "shop", "--users"])
+        .arg(&file)
+        .run()
+        .reports(0, "the old one works until `synod user drop-secret`\n");
     assert_eq!(user(&file, &["list"]), "shop  two-secrets  read");
     refuses(&["add-secret", "shop"], "already has two");
     user(&file, &["drop-secret", "shop", "--newer"]);

@@ -244,9 +244,7 @@ fn add_secret(path: &Path, name: &str, secret: &Secret, output: Output) -> CliRe
 
     print_note(format_args!("added a secret for {name}"));
     if line.new_secret.is_some() {
-        print_note(
-            "the old one works until `synod user drop-secret`; until then, nodes older than 0.7.0 refuse this file",
-        );
+        print_note("the old one works until `synod user drop-secret`");
     }
     Ok(())
 }
