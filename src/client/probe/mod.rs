@@ -50,10 +50,10 @@ pub enum NoStatus {
 impl NoStatus {
     /// The reason, if something runs at the address. A timeout does not show that: a machine that is off times out, too.
     pub fn refusal(&self) -> Option<&str> {
-        match self {
-            NoStatus::NoAnswer(why) if !why.starts_with(TIMED_OUT) => Some(why),
-            _ => None,
-        }
+        let NoStatus::NoAnswer(why) = self else { return None };
+        // A survey reports a timeout with the first words, and `node_statuses` with the second.
+        let is_timeout = why.starts_with(TIMED_OUT) || why.starts_with(Cause::Deadline.name());
+        if is_timeout { None } else { Some(why) }
     }
 
     /// Whether this client uses TLS, and the node does not.

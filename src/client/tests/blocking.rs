@@ -3,7 +3,8 @@
 use super::node::FakeNode;
 use super::{script, store};
 use crate::blocking::{Cas, Client, Error, Pipeline, Settled};
-use crate::{Cause, ClientMachine, Completion, End, Options, Pool};
+use crate::probe::NoStatus;
+use crate::{Cause, ClientMachine, Completion, End, Options, Pool, Security};
 use bytes::Bytes;
 use std::io::{self, Write};
 use std::net::TcpListener;
@@ -387,4 +388,17 @@ fn a_write_of_a_client_that_is_turned_away_is_not_done() {
         let put = client.put("k", "v");
         assert!(matches!(put, Err(Error::NotDone(_))), "{code}: {put:?}");
     }
+}
+
+#[test]
+fn status_timeout_is_no_refusal() {
+    // The system accepts connections to this port, but nobody reads them, as with a paused node.
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let endpoints = [listener.local_addr().expect("it is bound").to_string()];
+
+    let answers = Security::default().node_statuses(&endpoints, &options(), Duration::from_millis(50));
+    let why = answers.expect("a poll").remove(0).expect_err("nobody answers");
+    assert!(matches!(why, NoStatus::NoAnswer(_)) && why.refusal().is_none(), "{why:?}");
+
+    assert_eq!(NoStatus::NoAnswer("forbidden: no such user".into()).refusal(), Some("forbidden: no such user"));
 }
