@@ -42,8 +42,7 @@ impl Client {
     /// All entries of a range as of one revision, whatever its size. They are in memory together; [`Client::updates`]
     /// needs memory for one page only.
     ///
-    /// If the store changes faster than the scan can read it, the scan starts again, and fails with `busy` after ten
-    /// attempts.
+    /// If the store changes faster than the scan can read it, the scan fails with `busy`.
     ///
     /// # Errors
     /// Only [`Error::NotDone`], because a read has no effect that could be in doubt.
