@@ -442,7 +442,8 @@ impl PartialFile {
         if self.length > 0 {
             self.restarts += 1;
             if self.restarts > RESTARTS_MAX {
-                let why = "its snapshots are replaced faster than they can be copied";
+                let why = "its snapshots are replaced faster than they can be copied: run the backup nearer to the nodes, \
+                           or raise their --snapshot-bytes";
                 return Err(CopyError::Source(why.into()));
             }
         }
