@@ -26,10 +26,11 @@ use node::{Node, State};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 use synod_client::Options;
 use synod_client::options::ENDPOINTS_DEFAULT;
-use synod_client::probe::{NoStatus, NodeStatus, Survey};
+use synod_client::probe::{NoStatus, NodeStatus, Survey, look_up};
 use synod_client::status::StatusView;
 use synod_command::console::print_note;
 use synod_paxos::NodeId;
@@ -152,7 +153,8 @@ pub(super) fn ask(global: &Global) -> io::Result<Option<Diagnosis>> {
 pub(super) fn of(global: &Global, rows: &[NodeStatus]) -> io::Result<Option<Diagnosis>> {
     let timeout = STATUS_TIMEOUT.min(global.timeout);
     // The answers may name further addresses. If so, the survey is repeated with them.
-    let further = further_endpoints(rows);
+    let mut further = further_endpoints(rows);
+    drop_named_addresses(&mut further, rows, |name| look_up(name, timeout).unwrap_or_default());
     let mut rows = if further.is_empty() {
         rows.to_vec()
     } else {
@@ -206,6 +208,26 @@ fn further_endpoints(rows: &[NodeStatus]) -> Vec<String> {
     let addresses = BTreeSet::from_iter(leads(rows).into_iter().map(|(_, address)| address));
     let is_new = |address: &String| rows.iter().all(|row| row.address != *address);
     addresses.into_iter().filter(is_new).take(MEMBERS_MAX).collect()
+}
+
+/// Drops the `further` addresses for which a row stands under its host name, because nodes report their `--join` names as
+/// IP addresses. `resolve` looks up a name.
+fn drop_named_addresses(further: &mut Vec<String>, rows: &[NodeStatus], resolve: impl Fn(&str) -> Vec<SocketAddr>) {
+    for row in rows {
+        if further.is_empty() {
+            return;
+        }
+
+        let addresses = resolve(&row.address);
+        for address in &addresses {
+            // A name that answers may lead to several nodes, and only its address then names a missing one. But one address
+            // each for IPv4 and IPv6 is one machine.
+            let of_its_family = addresses.iter().filter(|other| other.is_ipv4() == address.is_ipv4());
+            if row.answer.is_err() || of_its_family.count() == 1 {
+                further.retain(|other| other.parse() != Ok(*address));
+            }
+        }
+    }
 }
 
 /// Drops the `further` addresses that fail here although their nodes answer elsewhere, for example through a tunnel.

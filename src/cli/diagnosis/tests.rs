@@ -164,6 +164,7 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
         (&[Down, Intact], "no_majority", "gone for good, start with an empty directory"),
         (&[Closed, Closed, Intact], "unreachable", "n1"),
         (&[Down, Intact, Intact], "node_down", "start n1"),
+        (&[Down, Intact, Intact], "node_down", "If the machine is gone, use `synod members replace`"),
         (&[Restored, Restored, Intact], "lost_majority", "n1 and n2 hold, restore it on the other nodes too"),
         (&[Restored, Intact, Intact], "stray_backup", "stop n1, move"),
         (&[Restored, Down, Intact], "no_majority", "start n2"),
@@ -338,6 +339,29 @@ fn every_node_at_the_join_addresses_is_asked_and_counted() {
 
     let beside_cluster = changed(&[Restored, Intact], &[1], &json!({ "join_addresses": found }));
     assert_eq!(further_endpoints(&beside_cluster), ["a:1"]);
+}
+
+#[test]
+fn address_of_a_named_node_is_not_asked_again() {
+    let resolve = |name: &str| {
+        let addresses: &[&str] = match name {
+            "up:1" => &["10.0.0.1:1", "[fd00::1]:1"],
+            "down:1" => &["10.0.0.3:1", "[fd00::3]:1"],
+            "all:1" => &["10.0.0.1:1", "10.0.0.3:1"],
+            _ => &[],
+        };
+        Vec::from_iter(addresses.iter().map(|address| address.parse().unwrap()))
+    };
+    let further = |rows: &[NodeStatus]| {
+        let mut further = ["[fd00::1]:1", "10.0.0.3:1", "[fd00::3]:1", "10.0.0.4:1"].map(String::from).to_vec();
+        drop_named_addresses(&mut further, rows, resolve);
+        further
+    };
+    let up = |name: &str| NodeStatus { address: name.into(), ..row(1, Ok(status(1, &[Empty]))) };
+    let down = |name: &str| NodeStatus { address: name.into(), ..row(3, Err(NoStatus::Down(String::new()))) };
+
+    assert_eq!(further(&[up("up:1"), down("down:1")]), ["10.0.0.4:1"]);
+    assert_eq!(further(&[up("all:1")]).len(), 4, "only its address names the missing node");
 }
 
 #[test]

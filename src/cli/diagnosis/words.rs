@@ -320,7 +320,8 @@ impl Diagnosis {
                 "check that {name} is not paused, its address, the network to it, and this command's flags for TLS and users"
             ),
             Diagnosis::NodeDown { nodes } => format!(
-                "start {}, or repair the network. If the data is gone for good, start the node empty under the same id {}",
+                "start {}, or repair the network. If the data is gone for good, start the node empty under the same id {}. \
+                 If the machine is gone, use `synod members replace` {REPLACING}",
                 and(nodes),
                 see("Losing a disk")
             ),
@@ -386,6 +387,7 @@ impl Copies {
 }
 
 const RESTORING: &str = "(docs/backup.md, \"Restoring\")";
+const REPLACING: &str = "(docs/members.md, \"Replacing a machine\")";
 const CHANGING_MEMBERS: &str = "(docs/members.md, \"Changing members\")";
 
 fn see(section: &str) -> String {
