@@ -8,7 +8,7 @@ use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::Usage;
 use crate::cli::sick_nodes::{self, SickNode};
 use crate::cli::{status, verify};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use synod_client::probe::NoStatus;
 use synod_client::status::{GuessedLink, StatusView, VoterCode};
 use synod_proto::units::round_size;
@@ -347,13 +347,7 @@ fn queues(members: &[&Facts]) -> Option<Finding> {
 
 /// Finds differences in what should be equal on all nodes: the build, the protocol version, TLS and the users.
 fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
-    let builds: BTreeSet<&str> = facts.iter().filter_map(|node| node.build.as_deref()).collect();
-    let mut findings = Vec::new();
-    if builds.len() > 1 {
-        let builds: Vec<&str> = builds.into_iter().collect();
-        let text = format!("the nodes run different versions: {}", builds.join(", "));
-        findings.push(Finding::hint("versions", text, "continue the upgrade, one node at a time"));
-    }
+    let mut findings = Vec::from_iter(releases(facts));
 
     let answers: Vec<status::Answer> = nodes
         .iter()
@@ -376,6 +370,26 @@ fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
         findings.push(Finding::change("users", line.trim_end(), advice));
     }
     findings
+}
+
+/// Names the nodes that run each release, if there are several.
+fn releases(facts: &[&Facts]) -> Option<Finding> {
+    let mut ids_by_build = BTreeMap::<&str, BTreeSet<u16>>::new();
+    for node in facts {
+        if let Some(build) = &node.build {
+            ids_by_build.entry(build).or_default().insert(node.status.id);
+        }
+    }
+    if ids_by_build.len() < 2 {
+        return None;
+    }
+
+    let each = ids_by_build.iter().map(|(build, ids)| {
+        let nodes = Vec::from_iter(ids.iter().map(|id| format!("n{id}")));
+        format!("{build} on {}", nodes.join(", "))
+    });
+    let text = format!("the nodes run different versions: {}", Vec::from_iter(each).join("; "));
+    Some(Finding::hint("versions", text, "continue the upgrade, one node at a time"))
 }
 
 fn at(node: &Facts, findings: Vec<Finding>) -> Vec<Finding> {
@@ -472,6 +486,18 @@ mod tests {
     #[test]
     fn requests_that_waited_for_other_nodes_are_no_load() {
         assert_eq!(findings(|all| all[0].counters = json!({ "requests_busy": 9, "reads_writes_busy": 0 })), []);
+    }
+
+    #[test]
+    fn nodes_of_each_release_are_named() {
+        let text = |builds: [&str; 3]| {
+            let all = (1..).zip(builds).map(|(id, build)| Ok(Facts { build: Some(build.into()), ..node(id) }));
+            let mut found = examined(all).into_iter().filter(|finding| finding.level == Level::Hint);
+            found.find(|finding| finding.subject == "versions").map(|finding| finding.text)
+        };
+        let expected = "the nodes run different versions: 0.12.0 on n2; 0.13.0 on n1, n3";
+        assert_eq!(text(["0.13.0", "0.12.0", "0.13.0"]).as_deref(), Some(expected));
+        assert_eq!(text(["0.13.0"; 3]), None);
     }
 
     #[test]
