@@ -4,6 +4,9 @@
 //! answers only queue up, and heartbeats wait behind them. So the window counts the answers that arrive within one
 //! round trip, and keeps twice as many requests open. It doubles until the link is full, and then stays there.
 //!
+//! An answer's time does not show whether the link is long or thin. One request nearly fills a thin link, and a second
+//! would double the wait of every other message. So the caller reports an answer that was slow in transmission.
+//!
 //! Requests are spread over the round trip, because a peer queues only a few of them and drops the rest.
 //!
 //! Not here: what to request, and when to give up on a peer (`replica::catch_up`, and the engine's snapshot transfer).
@@ -14,6 +17,10 @@ use std::time::Duration;
 
 /// With a shorter round trip the smallest window is enough, because it moves 200 MB a second.
 const NEARBY: Duration = Duration::from_millis(5);
+
+/// After a sign of a thin link, the window stays small for this many further answers. One delay at either node makes a
+/// link look long, and the queue of a window that has grown would hide that mistake.
+const THIN_ANSWERS: u64 = 2;
 
 /// The open requests to one peer. `R` says what a request asks for.
 #[derive(Clone, Debug)]
@@ -29,6 +36,8 @@ pub struct Window<R> {
     /// The numbers of requests and of answers so far.
     requests: u64,
     answers: u64,
+    /// The window stays at its smallest size up to the answer with this number.
+    thin_upto: u64,
     /// The end of the pause that spreads the requests.
     paused_until: Option<Time>,
 }
@@ -51,6 +60,7 @@ impl<R> Window<R> {
             round_trip: Duration::ZERO,
             requests: 0,
             answers: 0,
+            thin_upto: 0,
             paused_until: None,
         }
     }
@@ -102,11 +112,20 @@ impl<R> Window<R> {
         }
 
         self.size = self.size_min;
-        if dropped == 0 && self.round_trip >= NEARBY {
+        if dropped == 0 && self.round_trip >= NEARBY && self.answers > self.thin_upto {
             let per_round_trip = arrived as f64 * self.round_trip.div_duration_f64(took);
             self.size = ((2.0 * per_round_trip).round() as u32).clamp(self.size_min, self.size_max);
         }
         Some(took)
+    }
+
+    /// The last answer has occupied the link for `transmission`. If that is at least four fifths of the round trip, the
+    /// link is thin and not long, and the window does not grow. The first answer alone is not enough to rule that out.
+    pub(crate) fn on_slow_transmission(&mut self, transmission: Duration) {
+        if 5 * transmission >= 4 * self.round_trip || self.answers == 1 {
+            self.thin_upto = self.answers + THIN_ANSWERS;
+            self.size = self.size_min;
+        }
     }
 }
 
@@ -164,6 +183,28 @@ mod tests {
     #[test]
     fn window_grows_only_on_a_long_link() {
         assert_eq!([4, 5].map(|round_trip_ms| answered_after(round_trip_ms).size), [2, 4]);
+    }
+
+    /// The window's size after each of these answers. Each takes 1,000 ms, and this much of it is transmission.
+    fn sizes_after(transmissions_ms: &[u64]) -> Vec<u32> {
+        let mut window = Window::new(1, 16);
+        let mut now = Time::ZERO;
+        let mut sizes = Vec::new();
+        for transmission_ms in transmissions_ms {
+            window.on_request(now, ());
+            now = now + Duration::from_secs(1);
+            window.on_answer(now, |()| true);
+            window.on_slow_transmission(Duration::from_millis(*transmission_ms));
+            sizes.push(window.size);
+        }
+        sizes
+    }
+
+    #[test]
+    fn slow_link_must_be_long_for_several_answers() {
+        assert_eq!(sizes_after(&[800; 5]), [1; 5]);
+        assert_eq!(sizes_after(&[799; 5]), [1, 1, 1, 2, 2]);
+        assert_eq!(sizes_after(&[990, 990, 990, 500, 500, 990]), [1; 6], "a node was held up twice");
     }
 
     #[test]

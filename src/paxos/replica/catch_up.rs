@@ -57,6 +57,15 @@ struct FetchRequest {
     leader_heard_at: Option<Time>,
 }
 
+impl FetchRequest {
+    /// For how long the answer has held up the leader's heartbeats, which queue behind it. `None`: no heartbeat is
+    /// overdue, or the peer is not the leader.
+    fn leader_silence(&self, now: Time, heartbeat: Duration) -> Option<Duration> {
+        let silence = now.since(self.leader_heard_at?);
+        (silence >= 2 * heartbeat).then_some(silence)
+    }
+}
+
 impl CatchUp {
     pub(super) fn deadline(&self) -> Option<Time> {
         let next_request = self.fetches.as_ref().and_then(|fetches| fetches.window.deadline());
@@ -320,8 +329,7 @@ impl Replica {
         let heartbeat = self.config.timing.heartbeat;
         let silence_max = SILENT_TIMEOUTS_MAX * self.config.timing.election_timeout;
         if let Some(asked) = self.catch_up.request.as_mut().filter(|asked| now >= asked.until)
-            && let Some(heard_at) = asked.leader_heard_at
-            && (2 * heartbeat..silence_max).contains(&now.since(heard_at))
+            && asked.leader_silence(now, heartbeat).is_some_and(|silence| silence < silence_max)
         {
             asked.until = now + heartbeat;
         }
@@ -471,6 +479,11 @@ impl Replica {
             && let Some(fetches) = &mut self.catch_up.fetches
             && let Some(took) = fetches.on_answer(now, first, &entries, self.config.part_bytes)
         {
+            // Heartbeats keep arriving on a long link, but not while an answer occupies a thin one.
+            if let Some(silence) = asked.leader_silence(now, self.config.timing.heartbeat) {
+                fetches.window.on_slow_transmission(silence);
+            }
+
             self.catch_up.answer_time = took.max(now.since(asked.since));
             self.catch_up.request = None;
 

@@ -293,8 +293,13 @@ fn snapshot_closes_a_gap() {
 }
 
 /// A cluster in which n3 has missed 40 entries, of which four fit one answer. It has received the first answer, after
-/// 100 ms.
+/// a round trip of 100 ms.
 fn n3_fetching_from_afar(ahead_bytes: usize) -> Cluster {
+    n3_fetching_over(ms(100), Duration::ZERO, ahead_bytes)
+}
+
+/// As [`n3_fetching_from_afar`], over any link. Heartbeats arrive until the answer's `transmission` begins.
+fn n3_fetching_over(round_trip: Duration, transmission: Duration, ahead_bytes: usize) -> Cluster {
     let mut cluster = Cluster::led(Config { part_bytes: 4_000, ..config(3) });
     cluster[3].set_thresholds(Thresholds { ahead_bytes, ..Thresholds::REAL });
     cluster.cut_off = vec![3];
@@ -304,7 +309,11 @@ fn n3_fetching_from_afar(ahead_bytes: usize) -> Cluster {
     cluster.cut_off.clear();
     cluster.step(1, Replica::begin_round);
     cluster.deliver(&[1, 3]);
-    cluster.skip(ms(100));
+
+    cluster.skip(round_trip);
+    cluster.step(1, Replica::begin_round);
+    cluster.deliver(&[1, 3]);
+    cluster.skip(transmission);
     cluster.deliver(&[3, 1, 3]);
     cluster
 }
@@ -324,6 +333,15 @@ fn long_link_gets_several_requests() {
     assert_eq!(take_fetches(&mut cluster), [(5, 7)]);
     cluster.run_alone(3, ms(50));
     assert_eq!(take_fetches(&mut cluster), [(8, 10)], "the second one follows after half a round trip");
+}
+
+#[test]
+fn thin_link_gets_one_request() {
+    for (transmission_ms, requests) in [(99, 2), (100, 1)] {
+        let mut cluster = n3_fetching_over(Duration::ZERO, ms(transmission_ms), 1 << 20);
+        cluster.run_alone(3, ms(150));
+        assert_eq!(take_fetches(&mut cluster).len(), requests, "heartbeats were held up for {transmission_ms} ms");
+    }
 }
 
 #[test]
