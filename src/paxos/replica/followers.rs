@@ -1,7 +1,7 @@
 //! What a leader knows about its followers from their heartbeat answers: progress, disk space and clocks. Their
 //! FETCH requests also show which of them are far behind. Invariant:
-//! * `far-behind-member-is-spared`: A member that is far behind gets no new entries, unless a slot waits for its vote. It
-//!   could not keep them until its gap is closed, so they would cross its link twice.
+//! * `far-behind-member-is-spared`: A member that is far behind gets no new entries, unless a slot waits for its vote or
+//!   no quorum is heard without it. It could not keep them until its gap is closed, so they would cross its link twice.
 //!
 //! Not here: their votes (`proposer`), and which rounds they have confirmed (`rounds`).
 
@@ -34,7 +34,7 @@ pub(super) struct Followers {
 enum FarBehind {
     /// The member gets no new entries.
     Spared,
-    /// The member gets them all the same, because a slot has waited for its vote.
+    /// The member gets them all the same, because a quorum has needed its vote.
     Needed,
 }
 
@@ -157,7 +157,7 @@ impl Followers {
         }
     }
 
-    /// A slot has found no quorum without `node`.
+    /// There is no quorum without `node`.
     pub(super) fn on_vote_needed(&mut self, node: NodeId) {
         if let Some(treatment) = self.far_behind.get_mut(&node) {
             *treatment = FarBehind::Needed;

@@ -70,6 +70,36 @@ impl Replica {
         }
     }
 
+    /// Stops sparing the voters that are far behind if no quorum is heard without them (`far-behind-member-is-spared`).
+    /// They get the open slots at once. The timer would first await their answer to a later round, which on a thin link
+    /// doubles the time of a write.
+    pub(super) fn resend_to_needed_voters(&mut self, now: Time, out: &mut Outbox) {
+        let Proposer::Leader(leader) = &mut self.proposer else {
+            return;
+        };
+        let members = &self.config.membership;
+        let voters = members.voters().iter().copied();
+        let spared: Vec<NodeId> = voters.filter(|node| leader.followers.is_spared(*node)).collect();
+        if spared.is_empty() {
+            return;
+        }
+
+        let mut heard = leader.heard.after(members, now - resend_after(&self.config));
+        for node in &spared {
+            members.remove(&mut heard, *node);
+        }
+        if members.is_quorum(heard) {
+            return;
+        }
+
+        for node in &spared {
+            leader.followers.on_vote_needed(*node);
+        }
+        for node in spared {
+            self.resend_open_to(now, node, out);
+        }
+    }
+
     /// Sends open slots without progress again: the same entry at the same ballot.
     pub(super) fn resend_overdue(&mut self, now: Time, out: &mut Outbox) {
         let after = resend_after(&self.config);

@@ -439,10 +439,30 @@ fn far_behind_voter_gets_no_new_entries() {
     }
 }
 
+/// n3 answers nothing meanwhile, because the leader's heartbeats wait behind the entries that it has requested.
+#[test]
+fn far_behind_voter_gets_new_entries_once_no_other_quorum_is_heard() {
+    for (cut_off, copies) in [(vec![3], 0), (vec![2, 3], 1)] {
+        let mut cluster = n1_asked(8);
+        let accepts_for_n3 = |cluster: &mut Cluster| cluster.receivers("ACCEPT").iter().filter(|id| **id == 3).count();
+        cluster.cut_off = cut_off;
+        cluster.run(ms(90));
+
+        cluster.cut_off.clear();
+        cluster.propose(1, entry(b"a"));
+        assert_eq!(accepts_for_n3(&mut cluster), 0, "n2 has not been silent for two heartbeats");
+        cluster.run_alone(1, ms(10));
+        assert_eq!(accepts_for_n3(&mut cluster), copies, "the open slot");
+        cluster.propose(1, entry(b"b"));
+        assert_eq!(accepts_for_n3(&mut cluster), copies, "a new slot");
+    }
+}
+
+/// n2 answers heartbeats, but its disk hangs.
 #[test]
 fn far_behind_voter_gets_new_entries_once_a_slot_waits_for_it() {
     let mut cluster = n1_asked(8);
-    cluster.cut_off = vec![2];
+    cluster.node(2).holds_syncs = true;
     cluster.propose(1, entry(b"jkl")); // as large as the others, so that the FETCH below shows n3 as far behind again
     cluster.run(ms(110));
     assert_eq!(cluster.applied(1), 4);
