@@ -293,8 +293,13 @@ fn snapshot_closes_a_gap() {
 }
 
 /// A cluster in which n3 has missed 40 entries, of which four fit one answer. It has received the first answer, after
-/// 100 ms.
+/// a round trip of 100 ms.
 fn n3_fetching_from_afar(ahead_bytes: usize) -> Cluster {
+    n3_fetching_over(ms(100), Duration::ZERO, ahead_bytes)
+}
+
+/// As [`n3_fetching_from_afar`], over any link. Heartbeats arrive until the answer's `transmission` begins.
+fn n3_fetching_over(round_trip: Duration, transmission: Duration, ahead_bytes: usize) -> Cluster {
     let mut cluster = Cluster::led(Config { part_bytes: 4_000, ..config(3) });
     cluster[3].set_thresholds(Thresholds { ahead_bytes, ..Thresholds::REAL });
     cluster.cut_off = vec![3];
@@ -304,7 +309,11 @@ fn n3_fetching_from_afar(ahead_bytes: usize) -> Cluster {
     cluster.cut_off.clear();
     cluster.step(1, Replica::begin_round);
     cluster.deliver(&[1, 3]);
-    cluster.skip(ms(100));
+
+    cluster.skip(round_trip);
+    cluster.step(1, Replica::begin_round);
+    cluster.deliver(&[1, 3]);
+    cluster.skip(transmission);
     cluster.deliver(&[3, 1, 3]);
     cluster
 }
@@ -324,6 +333,15 @@ fn long_link_gets_several_requests() {
     assert_eq!(take_fetches(&mut cluster), [(5, 7)]);
     cluster.run_alone(3, ms(50));
     assert_eq!(take_fetches(&mut cluster), [(8, 10)], "the second one follows after half a round trip");
+}
+
+#[test]
+fn thin_link_gets_one_request() {
+    for (transmission_ms, requests) in [(99, 2), (100, 1)] {
+        let mut cluster = n3_fetching_over(Duration::ZERO, ms(transmission_ms), 1 << 20);
+        cluster.run_alone(3, ms(150));
+        assert_eq!(take_fetches(&mut cluster).len(), requests, "heartbeats were held up for {transmission_ms} ms");
+    }
 }
 
 #[test]
@@ -421,10 +439,30 @@ fn far_behind_voter_gets_no_new_entries() {
     }
 }
 
+/// n3 answers nothing meanwhile, because the leader's heartbeats wait behind the entries that it has requested.
+#[test]
+fn far_behind_voter_gets_new_entries_once_no_other_quorum_is_heard() {
+    for (cut_off, copies) in [(vec![3], 0), (vec![2, 3], 1)] {
+        let mut cluster = n1_asked(8);
+        let accepts_for_n3 = |cluster: &mut Cluster| cluster.receivers("ACCEPT").iter().filter(|id| **id == 3).count();
+        cluster.cut_off = cut_off;
+        cluster.run(ms(90));
+
+        cluster.cut_off.clear();
+        cluster.propose(1, entry(b"a"));
+        assert_eq!(accepts_for_n3(&mut cluster), 0, "n2 has not been silent for two heartbeats");
+        cluster.run_alone(1, ms(10));
+        assert_eq!(accepts_for_n3(&mut cluster), copies, "the open slot");
+        cluster.propose(1, entry(b"b"));
+        assert_eq!(accepts_for_n3(&mut cluster), copies, "a new slot");
+    }
+}
+
+/// n2 answers heartbeats, but its disk hangs.
 #[test]
 fn far_behind_voter_gets_new_entries_once_a_slot_waits_for_it() {
     let mut cluster = n1_asked(8);
-    cluster.cut_off = vec![2];
+    cluster.node(2).holds_syncs = true;
     cluster.propose(1, entry(b"jkl")); // as large as the others, so that the FETCH below shows n3 as far behind again
     cluster.run(ms(110));
     assert_eq!(cluster.applied(1), 4);
