@@ -6,7 +6,7 @@
 use crate::access::right::shown;
 use crate::access::{Denied, Right, User};
 use crate::client::{Client, State};
-use crate::cluster::collector::Purpose;
+use crate::cluster::collector::{NoAnswer, Purpose};
 use crate::front::Front;
 use crate::host::{Action, Node};
 use crate::kept_replies::RELEASE_ID;
@@ -400,7 +400,7 @@ impl Context<'_> {
                     let frame = synod_proto::wire::Frame::Debug { line: line.clone() };
                     actions.push(Action::Send(link, question, Box::new(frame)));
                 }
-                Err(reason) => queries.collector.answer(question, id, Err(reason.into())),
+                Err(reason) => queries.collector.answer(question, id, Err(NoAnswer::Unreachable(reason))),
             }
         }
         true

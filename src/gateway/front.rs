@@ -7,7 +7,7 @@
 pub use crate::audit::deletion as audit_deletion;
 pub use crate::budget::Pressure;
 pub use crate::client::{Client, Limits};
-pub use crate::cluster::collector::{Answer, CONNECTION_LOST, NO_ANSWER, Purpose};
+pub use crate::cluster::collector::{Answer, NoAnswer, Purpose};
 pub use crate::context::{Context, Cost};
 pub use crate::kept_replies::Occasion;
 pub use crate::local_client::{ClusterView, LocalClient, LocalStep, Now, Task};

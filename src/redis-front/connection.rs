@@ -17,8 +17,8 @@ use synod_gateway::Node;
 use synod_gateway::access::Users;
 use synod_gateway::config::REDIS_TIMEOUT;
 use synod_gateway::front::{
-    Answer, CONNECTION_LOST, Client, Connection, Context, Cost, DropCause, DropReason, LocalClient, LocalStep,
-    NO_ANSWER, Occasion, Pressure, ProtocolSession, Purpose, Shared, Step, Table, Task, audit_deletion,
+    Answer, Client, Connection, Context, Cost, DropCause, DropReason, LocalClient, LocalStep, NoAnswer, Occasion,
+    Pressure, ProtocolSession, Purpose, Shared, Step, Table, Task, audit_deletion,
 };
 use synod_gateway::limits::{FRAME_TIMEOUT, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX};
 use synod_paxos::NodeId;
@@ -463,18 +463,18 @@ fn complete(
     let is_voter = |id: NodeId| node.machine.replica().membership().contains(id);
 
     // Whether the reply needs the answer of a peer that gave none. `reason` says why there is no answer.
-    let is_missed = |id: NodeId, reason: &str| match question {
+    let is_missed = |id: NodeId, reason: NoAnswer| match question {
         // A silent read replica is left out like one without a connection, so that it cannot fail everybody's commands.
         Question::SlowLog(_) if !is_voter(id) => false,
         Question::Clients(question) if !is_voter(id) && !question.names(id.0) => false,
-        _ if reason.starts_with(NO_ANSWER) => true,
-        Question::Clients(question) => reason == CONNECTION_LOST || question.names(id.0) && is_cut_off(id),
+        _ if matches!(reason, NoAnswer::TimedOut(_)) => true,
+        Question::Clients(question) => reason == NoAnswer::LinkLost || question.names(id.0) && is_cut_off(id),
         _ => question.counts_subscribers() && exchange.is_partial(id),
     };
 
     completed.extend(answers.into_iter().filter_map(|(id, answer)| match answer {
         Ok(answer) => Some(answer),
-        Err(reason) => is_missed(id, &reason).then(|| questions::silence(id)),
+        Err(reason) => is_missed(id, reason).then(|| questions::silence(id)),
     }));
     completed
 }

@@ -17,13 +17,21 @@ use synod_paxos::time::Time;
 use synod_proto::units::format_duration;
 
 /// The reply of a node's debug port to the command of a question, or the reason why there is none.
-pub type Answer = Result<Bytes, String>;
+pub type Answer = Result<Bytes, NoAnswer>;
 
-/// The reason if the link with a node closed while a question was open.
-pub const CONNECTION_LOST: &str = "the connection closed before it answered";
-
-/// The beginning of the reason if a connected node has not answered in time.
-pub const NO_ANSWER: &str = "no answer within";
+/// Why a node has not answered a question.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoAnswer {
+    /// The question was not sent, for this reason.
+    #[error("{0}")]
+    Unreachable(&'static str),
+    /// The link with the node closed while the question was open.
+    #[error("the connection closed before it answered")]
+    LinkLost,
+    /// The node is connected, and has not answered within this time.
+    #[error("no answer within {}", format_duration(*.0))]
+    TimedOut(Duration),
+}
 
 /// What a question is for. Each purpose has its own limit, so that Redis clients cannot crowd out an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +112,7 @@ impl Collector {
     pub(crate) fn lose(&mut self, node: NodeId) {
         for question in self.questions.values_mut() {
             if let Some(place @ None) = question.answers.get_mut(&node) {
-                *place = Some(Err(CONNECTION_LOST.into()));
+                *place = Some(Err(NoAnswer::LinkLost));
             }
         }
     }
@@ -130,12 +138,11 @@ impl Collector {
         let (number, _) = self.questions.iter().find(|(_, question)| is_over(question))?;
         let number = *number;
         let question = self.questions.remove(&number)?;
-        let patience = format_duration(question.until.since(question.began));
-        let silent = || Err(format!("{NO_ANSWER} {patience}"));
+        let timed_out = NoAnswer::TimedOut(question.until.since(question.began));
         let answers = question.answers.into_iter();
         Some(Answered {
             connection: question.connection,
-            answers: answers.map(|(node, answer)| (node, answer.unwrap_or_else(silent))).collect(),
+            answers: answers.map(|(node, answer)| (node, answer.unwrap_or(Err(timed_out)))).collect(),
         })
     }
 }
@@ -178,8 +185,9 @@ mod tests {
         assert_eq!(collector.deadline(), Some(ms(1000)));
         assert!(collector.take(ms(999)).is_none());
         let late = collector.take(ms(1000)).expect("its time is over");
-        let reasons: Vec<Option<&str>> =
-            late.answers.values().map(|answer| answer.as_ref().err().map(|why| &**why)).collect();
+        let reasons =
+            Vec::from_iter(late.answers.values().map(|answer| answer.as_ref().err().map(NoAnswer::to_string)));
+        let reasons = Vec::from_iter(reasons.iter().map(Option::as_deref));
         assert_eq!(reasons, [None, Some("the connection closed before it answered"), Some("no answer within 1s")]);
         assert_eq!(collector.deadline(), None);
     }

@@ -34,11 +34,11 @@ pub(crate) fn split_reply(text: &[u8]) -> (&str, &str) {
 }
 
 /// The JSON in a node's answer, or why there is none.
-pub(crate) fn view_of(answer: &Answer) -> Result<&str, &str> {
+pub(crate) fn view_of(answer: &Answer) -> Result<&str, String> {
     match answer.as_ref().map(|text| split_reply(text)) {
         Ok((view, "OK")) => Ok(view),
-        Ok((_, end)) => Err(end),
-        Err(reason) => Err(reason),
+        Ok((_, end)) => Err(end.to_string()),
+        Err(reason) => Err(reason.to_string()),
     }
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn view_of(answer: &Answer) -> Result<&str, &str> {
 pub(crate) fn reports_json(answers: &BTreeMap<NodeId, Answer>) -> String {
     let reports = answers.iter().map(|(node, answer)| match view_of(answer) {
         Ok(view) => view.to_string(),
-        Err(reason) => Report::missing(*node, reason.into()).to_json().to_string(),
+        Err(reason) => Report::missing(*node, reason).to_json().to_string(),
     });
     reports_object(reports)
 }
@@ -163,6 +163,7 @@ fn message_line(message: &Message) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::collector::NoAnswer;
     use bytes::Bytes;
 
     #[test]
@@ -176,10 +177,10 @@ mod tests {
             (4, Ok("[\nOK\n".into())),
             (5, Ok("\u{fffd}".into())),
             (6, Ok(good)),
-            (7, Err("no connection".to_string())),
+            (7, Err(NoAnswer::Unreachable("no connection"))),
         ]
         .into_iter()
-        .map(|(id, answer): (u16, Result<String, String>)| (NodeId(id), answer.map(Bytes::from)))
+        .map(|(id, answer): (u16, Result<String, NoAnswer>)| (NodeId(id), answer.map(Bytes::from)))
         .collect();
         let form = TraceForm::Page { pages: BTreeMap::from([(NodeId(7), "127.0.0.1:7107".to_string())]), more: vec![] };
         let reports: Vec<Report> = answers.iter().map(|(node, answer)| read_report(*node, answer)).collect();

@@ -7,7 +7,7 @@ use crate::dump::Content;
 use crate::error::{self, Error};
 use crate::event::Event;
 use crate::number::integer;
-use crate::rdb;
+use crate::rdb::{self, ValueError};
 use crate::reply::{OK, Reply};
 use crate::spec::{DENY_OOM, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
@@ -131,13 +131,12 @@ fn read(cx: &mut CommandContext<'_>, payload: &[u8]) -> Result<Content, Error> {
     cx.spend(2 * payload.len() as u64 / BYTES_PER_STEP)?;
     let source = rdb::verified(payload, cx.steps_left());
     let mut source = source.ok_or(error::fixed("ERR DUMP payload version or checksum are wrong"))?;
-    let content = source.byte().and_then(|tag| rdb::read_value(&mut source, tag));
+    let content = source.byte().map_err(ValueError::Unreadable).and_then(|tag| rdb::read_value(&mut source, tag));
     cx.spend(source.steps())?;
-    let content = match content {
-        Err(why) if why == rdb::INLINE_TEMPLATE => Err(why),
-        content => content.map_err(|_| error::fixed("ERR Bad data format"))?,
-    };
-    content.map_err(|why| Error::new(format!("ERR nothing was done: {why}")))
+    content.map_err(|why| match why {
+        ValueError::Unreadable(_) => error::fixed("ERR Bad data format"),
+        ValueError::Unsupported(_) | ValueError::InlineTemplate => Error::new(format!("ERR nothing was done: {why}")),
+    })
 }
 
 fn write(cx: &mut CommandContext<'_>, name: &Bytes, content: &Content, deadline: Deadline) -> Result<(), Error> {

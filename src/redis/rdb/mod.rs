@@ -14,10 +14,10 @@ mod values;
 mod write;
 
 pub use source::{Source, damaged};
-pub use values::{read_template, read_value, skip_module_data};
+pub use values::{ValueError, read_template, read_value, skip_module_data};
 pub use write::LIBRARY;
 pub(crate) use write::payload_of_libraries;
-pub(crate) use {values::INLINE_TEMPLATE, write::expiring_hash_payload, write::payload};
+pub(crate) use write::{expiring_hash_payload, payload};
 
 use crc::{CRC_64_REDIS, Crc, Table};
 

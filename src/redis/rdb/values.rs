@@ -6,6 +6,7 @@ use crate::dump::{Builder, Content, Element};
 use crate::layout::Kind;
 use crate::layout::stream::{Activity, Counters, Group, Id, Pending};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::io::BufRead;
 use std::str::FromStr;
 use synod_proto::kv::Ttl;
@@ -45,37 +46,58 @@ enum Encoding {
     Stream { version: u8 },
 }
 
-/// The error for a hash that includes its template of field names, as DUMP writes it, instead of referring to it by id.
-pub(crate) const INLINE_TEMPLATE: &str = "the hash carries its own template of Redis 8.10, which Synod cannot read; \
-    copy it with HGETALL and HSET, or import a file that SAVE has written";
+/// Why [`read_value`] has returned no value.
+#[derive(Debug)]
+pub enum ValueError {
+    /// Synod cannot store this one value, for this reason. The source is after it, so the next key can be read.
+    Unsupported(String),
+    /// A hash includes its template of field names, as DUMP writes it, instead of referring to it by id. The dump
+    /// cannot be read any further.
+    InlineTemplate,
+    /// The dump cannot be read any further, for this reason.
+    Unreadable(String),
+}
 
-/// Reads a value with this type tag. After the outer error, the dump cannot be read any further. The inner error says
-/// why Synod cannot store this one value; the source is then after it, so that the next key can be read.
-pub fn read_value<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Result<Content, String>, String> {
+impl fmt::Display for ValueError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            ValueError::Unsupported(why) | ValueError::Unreadable(why) => why,
+            ValueError::InlineTemplate => {
+                "the hash carries its own template of Redis 8.10, which Synod cannot read; copy it with HGETALL and \
+                 HSET, or import a file that SAVE has written"
+            }
+        })
+    }
+}
+
+/// Reads a value with this type tag.
+pub fn read_value<R: BufRead>(source: &mut Source<R>, tag: u8) -> Result<Content, ValueError> {
+    use ValueError::{InlineTemplate, Unreadable, Unsupported};
+
     let content = match tag {
         // Valkey and Redis use these tags for different things.
-        23.. if source.is_valkey() => return Err(unknown_type(tag)),
-        0 => Ok(Content::String(source.string()?.into())),
-        6 => return Err(MODULE.into()), // only the module knows where it ends
+        23.. if source.is_valkey() => return Err(Unreadable(unknown_type(tag))),
+        0 => Ok(Content::String(source.string().map_err(Unreadable)?.into())),
+        6 => return Err(Unreadable(MODULE.into())), // only the module knows where it ends
         7 => {
-            skip_module_data(source)?;
+            skip_module_data(source).map_err(Unreadable)?;
             Err(MODULE.into())
         }
         28 => {
-            skip_array(source)?;
+            skip_array(source).map_err(Unreadable)?;
             Err("the value is an array, a type that Synod does not have".into())
         }
-        29 | 31 => return Err(INLINE_TEMPLATE.into()),
-        _ => read_collection(source, tag)?,
+        29 | 31 => return Err(InlineTemplate),
+        _ => read_collection(source, tag).map_err(Unreadable)?,
     };
 
-    Ok(match (source.take_unsupported(), content) {
-        (Some(why), _) => Err(why),
-        (_, Ok(Content::String(value))) if value.len() > VALUE_BYTES_MAX => {
-            Err(format!("the value has {} bytes, at most {VALUE_BYTES_MAX}", value.len()))
+    match (source.take_unsupported(), content) {
+        (Some(why), _) | (None, Err(why)) => Err(Unsupported(why)),
+        (None, Ok(Content::String(value))) if value.len() > VALUE_BYTES_MAX => {
+            Err(Unsupported(format!("the value has {} bytes, at most {VALUE_BYTES_MAX}", value.len())))
         }
-        (_, content) => content,
-    })
+        (None, Ok(content)) => Ok(content),
+    }
 }
 
 fn unknown_type(tag: u8) -> String {

@@ -16,7 +16,7 @@ use synod_command::render::quote;
 use synod_proto::kv::Ttl;
 use synod_redis::dump::{Content, ExpiringHash};
 use synod_redis::lua::functions::parse_header;
-use synod_redis::rdb::{self, Source};
+use synod_redis::rdb::{self, Source, ValueError};
 use synod_redis::{DATE_MS_MAX, database};
 
 /// Maximum number of unsupported keys, and of libraries, that the warnings name.
@@ -139,7 +139,11 @@ impl<R: BufRead> Dump<R> {
             self.number += 1;
             let name = self.source.string().map_err(|why| format!("key {}: {why}", self.number))?;
             let failed = |why: String| format!("key {} ({}): {why}", self.number, quote(&name[..name.len().min(100)]));
-            let content = rdb::read_value(&mut self.source, tag).map_err(failed)?;
+            let content = match rdb::read_value(&mut self.source, tag) {
+                Ok(content) => Ok(content),
+                Err(ValueError::Unsupported(why)) => Err(why),
+                Err(fatal) => return Err(failed(fatal.to_string())),
+            };
 
             let last_field_ms = match content {
                 Ok(Content::ExpiringHash(ExpiringHash { longest: (_, Ttl::At(time)), .. })) => Some(time),

@@ -6,7 +6,7 @@
 use super::command::{self, Command, Diagnostic, Line};
 use super::reply;
 use crate::cluster::TOO_MANY_QUESTIONS;
-use crate::cluster::collector::{Answer, CONNECTION_LOST, Purpose};
+use crate::cluster::collector::{Answer, NoAnswer, Purpose};
 use crate::cluster::trace::view_of;
 use crate::context::Context;
 use crate::host::Node;
@@ -89,8 +89,8 @@ pub(super) fn show(out: &mut Vec<u8>, relay: &Relay, answer: &Answer) {
 
     match answer {
         Ok(text) => out.extend_from_slice(text),
-        Err(reason) if reason == CONNECTION_LOST => reply::err(out, "peer_lost", reason),
-        Err(reason) => reply::err(out, "no_answer", reason),
+        Err(reason @ NoAnswer::LinkLost) => reply::err(out, "peer_lost", &reason.to_string()),
+        Err(reason) => reply::err(out, "no_answer", &reason.to_string()),
     }
 }
 
