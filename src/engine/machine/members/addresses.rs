@@ -6,6 +6,7 @@
 //!
 //! Not here: which addresses a node dials (`identity::members`).
 
+use super::checks;
 use super::fitness::Fitness;
 use crate::machine::identity::Identity;
 use crate::machine::io::Settings;
@@ -141,7 +142,7 @@ impl Addresses<'_> {
             None => None,
         };
 
-        next.filter(|next| fitness.check_change(next, next).is_ok())
+        next.filter(|next| checks::check_change(fitness, next, next).is_ok())
     }
 
     /// Refuses a request that gives a running member an address at which it is not running. The operator probably meant

@@ -1,15 +1,11 @@
 //! Whether nodes are fit to vote or to lead, by their health records. A node is *current* if it is connected and
 //! healthy, keeps up with the log, and reaches a majority of the voters.
 //!
-//! These checks keep a change from stopping the cluster. Safety depends only on `list-has-majority`. Invariants:
+//! Invariant:
 //! * `change-needs-current-majority`: A configuration is proposed only while a majority of its voters is current.
-//! * `list-has-majority`: The voters change only if the `--cluster` of each connected future voter lists a majority of
-//!   them. Otherwise the nodes of that list could lose their disks and found a second, empty store, although the first
-//!   one still has its majority.
-//! * `voter-is-reached-at-its-address`: A learner becomes a voter only while the leader's link to it is no guess. Voters
-//!   whose addresses lead nowhere would not find each other after a restart.
+//!
+//! Not here: which of these checks a change of members must pass (`members::checks`).
 
-use super::plan;
 use crate::machine::health::Evidence;
 use crate::machine::refusals::names;
 use std::time::Duration;
@@ -28,7 +24,8 @@ pub(super) struct Fitness<'a> {
 }
 
 impl Fitness<'_> {
-    fn report(&self, node: NodeId) -> Option<&Progress> {
+    /// The last report of `node`, if it is recent and the node is still connected.
+    pub(super) fn report(&self, node: NodeId) -> Option<&Progress> {
         self.evidence.health(node).current_report()
     }
 
@@ -113,38 +110,9 @@ impl Fitness<'_> {
         Some(format!("is reached only by a guess, at {at}: its address {} does not lead to it", member.address))
     }
 
-    /// What prevents the leader from giving all `members` their target roles; empty if nothing does.
-    pub(super) fn obstacles_to_targets(&self, members: &[Member]) -> Vec<String> {
-        let next = plan::finish(members);
-        let voters = plan::voters(&next);
-        let span = self.evidence.settings.promote_after;
-
-        let joining = members.iter().filter(|member| plan::is_joining(member));
-        let unready = joining.filter_map(|member| match self.guess_problem(member) {
-            Some(problem) => Some(format!("{} {problem}", member.node)),
-            None => self.check_ready(member.node, &voters, span).err(),
-        });
-        let mut obstacles: Vec<String> = unready.collect();
-
-        if obstacles.is_empty() {
-            obstacles.extend(self.check_majority(&voters).err());
-        }
-        if voters != plan::voters(members) {
-            obstacles.extend(self.check_lists(&next).err());
-        }
-        obstacles
-    }
-
-    /// Checks that `next` may follow `members` now.
-    pub(super) fn check_change(&self, members: &[Member], next: &[Member]) -> Result<(), String> {
-        let voters = plan::voters(next);
-        self.check_majority(&voters)?;
-        if voters == plan::voters(members) { Ok(()) } else { self.check_lists(next) }
-    }
-
     /// Checks that a majority of the future `voters` is current (`change-needs-current-majority`). A voter that lags
     /// cannot vote before it has applied the old configuration's slots.
-    fn check_majority(&self, voters: &[NodeId]) -> Result<(), String> {
+    pub(super) fn check_majority(&self, voters: &[NodeId]) -> Result<(), String> {
         let problem = |node: &NodeId| Some((*node, self.current_for(*node, voters).err()?));
         let mut problems: Vec<(NodeId, String)> = voters.iter().filter_map(problem).collect();
         let needed = voters.len() / 2 + 1;
@@ -174,32 +142,6 @@ impl Fitness<'_> {
             names(voters),
             verb(fit),
             verb(needed),
-        ))
-    }
-
-    /// `list-has-majority`: checks that the `--cluster` list of each future voter names a majority of the future
-    /// voters.
-    fn check_lists(&self, next: &[Member]) -> Result<(), String> {
-        let voters = plan::voters(next);
-        let is_short = |node: &NodeId| {
-            let listed = self.report(*node).and(self.evidence.identity.listed_by(*node));
-            listed
-                .is_some_and(|listed| voters.iter().filter(|voter| listed.contains(voter)).count() <= voters.len() / 2)
-        };
-        let short: Vec<NodeId> = voters.iter().copied().filter(is_short).collect();
-        if short.is_empty() {
-            return Ok(());
-        }
-
-        let list = next.iter().map(|member| match &member.address[..] {
-            "" => format!("{}=HOST:PORT", member.node.0),
-            address => format!("{}={address}", member.node.0),
-        });
-        Err(format!(
-            "{} could start a second cluster after a disk loss: restart {} with --join, or with --cluster {}",
-            names(&short),
-            if short.len() == 1 { "it" } else { "them, one at a time," },
-            Vec::from_iter(list).join(",")
         ))
     }
 }

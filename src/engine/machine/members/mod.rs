@@ -6,12 +6,13 @@
 //!   has lost its disk, recovered and met the leader. For that, each configuration names the newest incarnation of each
 //!   voter that the leader knows. Any newer one must recover again after the switch.
 //!
-//! * `plan`: the members after a request. `fitness`: whether the nodes are ready for it.
+//! * `plan`: the members after a request. `checks`: whether the nodes are ready for it.
 //! * `addresses`: where the members are.
 //!
 //! Not here: what every node does when the configuration changes (`consensus`), and hand-overs (`leadership`).
 
 mod addresses;
+mod checks;
 mod fitness;
 mod plan;
 
@@ -82,7 +83,7 @@ impl Planner<'_> {
             is_complete: has_begun && !is_changing,
             leader: self.consensus.replica.role().keeps_clients().then_some(self.consensus.node),
             waits_for: if is_changing {
-                fitness.obstacles_to_targets(&members).join("; ")
+                checks::obstacles_to_targets(&fitness, &members).join("; ")
             } else {
                 String::new()
             },
@@ -208,7 +209,7 @@ impl Planner<'_> {
             Ok(next) => next,
             Err(Refusal::Invalid(reason)) => return Err(refused(reason)),
             Err(Refusal::InProgress) => {
-                let obstacles = self.fitness().obstacles_to_targets(&members);
+                let obstacles = checks::obstacles_to_targets(&self.fitness(), &members);
                 let state = obstacles.first().map_or("it is about to finish", String::as_str);
                 return Err(refused(format!("a change is in progress ({state}): wait, or run `synod members cancel`")));
             }
@@ -219,7 +220,7 @@ impl Planner<'_> {
                 self.addresses().check_place(new, &members).map_err(refused)?;
             }
         }
-        self.fitness().check_change(&members, &next).map_err(refused)?;
+        checks::check_change(&self.fitness(), &members, &next).map_err(refused)?;
         self.proposal(number, next)
     }
 
@@ -257,7 +258,7 @@ impl Planner<'_> {
             return self.addresses().update(&self.fitness());
         }
         let (_, members) = self.addresses().newest_members();
-        let is_ready = self.fitness().obstacles_to_targets(&members).is_empty();
+        let is_ready = checks::obstacles_to_targets(&self.fitness(), &members).is_empty();
         let next = plan::keep_leaving(&members, plan::finish(&members), |node| self.must_drain(node));
         (is_ready && next != members).then_some(next)
     }

@@ -7,7 +7,7 @@
 //! A removed member that serves Redis clients stays for one more configuration, as a learner without a target. It is then
 //! *leaving*: it drains its clients while it can still forward their writes.
 //!
-//! Not here: whether the nodes are fit for the change (`fitness`).
+//! Not here: whether the nodes are fit for the change (`checks`).
 
 use crate::machine::refusals::names;
 use synod_paxos::membership::MEMBERS_MAX;
