@@ -10,8 +10,8 @@
 //! Not here: files (`snapshots`), the content of a snapshot (`kv::snapshot`).
 
 use super::consensus::Consensus;
+use super::health::reports::Reports;
 use super::io::{Directive, Note};
-use super::reports::Reports;
 use super::translate;
 use crate::kv::State;
 use crate::kv::item::{ItemRef, Mismatch, Summary};

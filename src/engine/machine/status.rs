@@ -3,9 +3,9 @@
 use super::admission::quota::QuotaView;
 use super::clients::{Clients, ReadIndexCounts};
 use super::consensus::Consensus;
+use super::health::standing::{Standing, is_confirmed_voter, voter_reason};
 use super::identity::ReadLeaseView;
 use super::io::Settings;
-use super::standing::{Standing, is_confirmed_voter, voter_reason};
 use super::upgrade::Upgrade;
 use crate::kv::State;
 use std::time::Duration;

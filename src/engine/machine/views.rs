@@ -5,7 +5,7 @@
 use super::admission::availability::Availability;
 use super::clients::Clients;
 use super::consensus::Consensus;
-use super::reports::Reports;
+use super::health::reports::Reports;
 use crate::kv::session::SessionView;
 use crate::kv::{Command, State};
 use synod_paxos::time::Time;

@@ -28,9 +28,9 @@ use super::quota::{Quota, QuotaView};
 use super::reply_room::ReplyRoom;
 use crate::kv::{HISTORY_BYTES, State, UnitMemory};
 use crate::machine::consensus::Consensus;
+use crate::machine::health::reports::Reports;
 use crate::machine::identity::Identity;
 use crate::machine::io::{Note, Settings};
-use crate::machine::reports::Reports;
 use synod_paxos::{Membership, NodeId, Replica};
 use synod_proto::versions::Capability;
 use synod_proto::wire::QuotaLimit;
@@ -314,7 +314,7 @@ impl Limits<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::reports::own_progress;
+    use crate::machine::health::reports::own_progress;
     use crate::machine::testing::{OWN, Parts};
     use synod_paxos::{Configuration, Member, MemberRole};
 

@@ -3,10 +3,10 @@
 //!   complaint makes a leader hand over, as a *trial*. It does not count while the leader's own data explains the delay, or
 //!   while the critic is itself the slow node.
 //!
-//! Not here: which peers are slow (`peer_delays`).
+//! Not here: which peers are slow (`health::peer_delays`).
 
 use super::successor::{Cause, Voter, Voters};
-use crate::machine::health::Evidence;
+use crate::machine::health::evidence::Evidence;
 use crate::machine::io::Settings;
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -5,7 +5,7 @@
 //! Not here: a new leader that lacks chosen entries, which the replica replaces by a follower that has them.
 
 use crate::machine::clients::Requester;
-use crate::machine::health::Evidence;
+use crate::machine::health::evidence::Evidence;
 use crate::machine::members::Planner;
 use std::cmp::Reverse;
 use std::time::Duration;

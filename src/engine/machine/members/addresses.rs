@@ -7,7 +7,7 @@
 //! Not here: which addresses a node dials (`identity::members`).
 
 use super::checks;
-use super::fitness::Fitness;
+use crate::machine::health::fitness::Fitness;
 use crate::machine::identity::Identity;
 use crate::machine::io::Settings;
 use std::net::SocketAddr;

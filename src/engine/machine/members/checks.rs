@@ -7,10 +7,10 @@
 //! * `voter-is-reached-at-its-address`: A learner becomes a voter only while the leader's link to it is no guess. Voters
 //!   whose addresses lead nowhere would not find each other after a restart.
 //!
-//! Not here: whether a node is current or ready (`fitness`).
+//! Not here: whether a node is current or ready (`health::fitness`).
 
-use super::fitness::Fitness;
 use super::plan;
+use crate::machine::health::fitness::Fitness;
 use crate::machine::refusals::names;
 use synod_paxos::{Member, NodeId};
 

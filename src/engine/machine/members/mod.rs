@@ -13,19 +13,18 @@
 
 mod addresses;
 mod checks;
-mod fitness;
 mod plan;
 
 use super::admission::availability::not_yet;
 use super::agreement::Agreement;
 use super::clients::Writes;
 use super::consensus::Consensus;
-use super::health::Evidence;
+use super::health::evidence::Evidence;
+use super::health::fitness::Fitness;
 use super::refusals::{refuse, refuse_for};
 use super::upgrade::Upgrade;
 use crate::kv::State;
 use addresses::Addresses;
-use fitness::Fitness;
 use plan::Refusal;
 use std::time::Duration;
 use synod_paxos::ballot::CONFIG_MAX;
@@ -301,7 +300,7 @@ fn refused(reason: String) -> Outcome {
 mod tests {
     use super::*;
     use crate::machine::admission::capacity::Capacity;
-    use crate::machine::reports::{Reports, own_progress};
+    use crate::machine::health::reports::{Reports, own_progress};
     use crate::machine::testing::{OWN, Parts};
     use synod_paxos::MemberRole;
     use synod_proto::wire::members::NewMember;

@@ -11,12 +11,12 @@
 //!
 //! Not here: how long that data needs (`own_load`), and what follows for a slow leader (`leadership`).
 
-use super::applying::Applier;
-use super::clients::Clients;
-use super::consensus::Consensus;
-use super::io::{Directive, Note, Settings};
 use super::own_load::OwnLoad;
-use super::pauses::ServiceClock;
+use crate::machine::applying::Applier;
+use crate::machine::clients::Clients;
+use crate::machine::consensus::Consensus;
+use crate::machine::io::{Directive, Note, Settings};
+use crate::machine::pauses::ServiceClock;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::NodeId;
@@ -80,7 +80,7 @@ struct Ping {
 }
 
 impl PeerDelays {
-    pub(super) fn new(settings: &Settings) -> PeerDelays {
+    pub(in crate::machine) fn new(settings: &Settings) -> PeerDelays {
         PeerDelays {
             threshold: settings.delay_scale() / 15,
             quorum: 1,
@@ -107,7 +107,7 @@ impl PeerDelays {
     /// Whether `node` is slow, and has been late in both halves of the samples. A brief stall fills only one of them.
     ///
     /// If this node's other links stall too, the `leader` stands out only because its link carries the most packets.
-    pub(super) fn complains_about(&self, now: Time, node: NodeId, leader: Option<NodeId>) -> bool {
+    pub(in crate::machine) fn complains_about(&self, now: Time, node: NodeId, leader: Option<NodeId>) -> bool {
         let is_late = |half: &[Duration]| half.iter().sum::<Duration>() >= self.threshold * SAMPLES as u32 / 4;
         self.is_slow(node)
             && self.peers[&node].samples.chunks(SAMPLES / 2).all(is_late)
@@ -115,28 +115,28 @@ impl PeerDelays {
     }
 
     /// Whether `node` is connected, and the last PING to it has not had to wait.
-    pub(super) fn is_prompt_now(&self, node: NodeId) -> bool {
+    pub(in crate::machine) fn is_prompt_now(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.shortest_trip.is_some() && peer.last_delay < self.threshold)
     }
 
     /// Whether the PINGs to `node` wait, and mostly for this node's own data.
-    pub(super) fn is_loaded(&self, node: NodeId) -> bool {
+    pub(in crate::machine) fn is_loaded(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.explained > peer.sum.max(self.threshold * SAMPLES as u32 / 2))
     }
 
     /// Whether `node` has answered about as promptly as the others for the last `span`.
-    pub(super) fn is_prompt_for(&self, now: Time, node: NodeId, span: Duration) -> bool {
+    pub(in crate::machine) fn is_prompt_for(&self, now: Time, node: NodeId, span: Duration) -> bool {
         self.peers.get(&node).and_then(|peer| peer.doubted_at).is_none_or(|at| now.since(at) >= span)
     }
 
     /// Whether a quorum has had no delay worth mentioning within [`MEMORY`]. This node's own link is then sound.
-    pub(super) fn has_prompt_quorum(&self, now: Time) -> bool {
+    pub(in crate::machine) fn has_prompt_quorum(&self, now: Time) -> bool {
         let connected = self.peers.values().filter(|peer| peer.shortest_trip.is_some());
         1 + connected.filter(|peer| peer.late_at.is_none_or(|at| now.since(at) >= MEMORY)).count() >= self.quorum
     }
 
     /// The shortest round trip to `node` on the current connection.
-    pub(super) fn distance(&self, node: NodeId) -> Option<Duration> {
+    pub(in crate::machine) fn distance(&self, node: NodeId) -> Option<Duration> {
         self.peers.get(&node)?.shortest_trip
     }
 
@@ -154,7 +154,7 @@ impl PeerDelays {
     }
 
     /// Nonces rise, so a PING that was dropped is settled by the next one that keeps the connection alive.
-    pub(super) fn on_pong(&mut self, now: Time, clock: ServiceClock, from: NodeId, nonce: u64) {
+    pub(in crate::machine) fn on_pong(&mut self, now: Time, clock: ServiceClock, from: NodeId, nonce: u64) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let Some(ping) = peer.ping.take_if(|ping| ping.at.0 <= nonce) else { return };
         peer.last_trip = clock.read(now).since(ping.service_at);
@@ -162,7 +162,7 @@ impl PeerDelays {
         peer.shortest_trip = Some(now.since(ping.at).min(peer.shortest_trip.unwrap_or(Duration::MAX)));
     }
 
-    pub(super) fn on_link_down(&mut self, node: NodeId) {
+    pub(in crate::machine) fn on_link_down(&mut self, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(&node) {
             peer.ping = None;
             peer.shortest_trip = None;
@@ -171,7 +171,7 @@ impl PeerDelays {
     }
 
     /// A connection with `node` has closed or was replaced. Losing both at once, as in a restart, counts once.
-    pub(super) fn on_connection_lost(&mut self, node: NodeId) {
+    pub(in crate::machine) fn on_connection_lost(&mut self, node: NodeId) {
         if let Some(peer) = self.peers.get_mut(&node) {
             peer.samples[SAMPLES - LOST_CONNECTION_SAMPLES..].fill(SAMPLE_THRESHOLDS_MAX * self.threshold);
             peer.sum = peer.samples.iter().sum();
@@ -179,7 +179,7 @@ impl PeerDelays {
     }
 
     /// Takes a sample of each connected voter, and sends the next PINGs. An unanswered PING counts with its age.
-    pub(super) fn sample(
+    pub(in crate::machine) fn sample(
         &mut self,
         now: Time,
         consensus: &Consensus,
@@ -232,7 +232,7 @@ impl PeerDelays {
     }
 
     /// The mean delays, for the log.
-    pub(super) fn describe(&self) -> String {
+    pub(in crate::machine) fn describe(&self) -> String {
         Vec::from_iter(self.means().map(|(node, delay)| format!("{node}={}ms", delay.as_millis()))).join(" ")
     }
 }

@@ -5,11 +5,11 @@
 //!
 //! Not here: what follows from the reports (`capacity`, `views`, `members`).
 
-use super::consensus::Consensus;
-use super::identity::{Identity, Weakness};
-use super::io::{Directive, Settings};
 use crate::kv::State;
 use crate::limits::DIAL_BACKOFF_MAX;
+use crate::machine::consensus::Consensus;
+use crate::machine::identity::{Identity, Weakness};
+use crate::machine::io::{Directive, Settings};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::Time;
@@ -23,13 +23,13 @@ const LOWERED_QUOTA_LASTS: Duration = Duration::from_secs(10);
 
 /// What this node has heard, and what it needs for its own next report.
 #[derive(Debug)]
-pub(super) struct Reports {
+pub(in crate::machine) struct Reports {
     /// See [`Settings`].
     node: NodeId,
     progress_every: Duration,
     election_timeout: Duration,
     /// How long a report counts as recent.
-    pub(super) age_max: Duration,
+    pub(in crate::machine) age_max: Duration,
     /// At most one for each member.
     last: BTreeMap<NodeId, Report>,
     /// The free memory of each member that measures it, and that member's usage at the time; bytes.
@@ -55,7 +55,7 @@ struct Report {
 }
 
 impl Reports {
-    pub(super) fn new(settings: &Settings) -> Reports {
+    pub(in crate::machine) fn new(settings: &Settings) -> Reports {
         Reports {
             node: settings.node,
             progress_every: settings.progress_every,
@@ -70,7 +70,7 @@ impl Reports {
     }
 
     /// Reports to all peers that read reports, and schedules the next report.
-    pub(super) fn send(
+    pub(in crate::machine) fn send(
         &mut self,
         now: Time,
         progress: &Progress,
@@ -100,7 +100,13 @@ impl Reports {
     }
 
     /// Takes the report of a peer, and passes on what concerns the replica. A report of a non-member is ignored.
-    pub(super) fn on_progress(&mut self, now: Time, from: NodeId, progress: Progress, consensus: &mut Consensus) {
+    pub(in crate::machine) fn on_progress(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        progress: Progress,
+        consensus: &mut Consensus,
+    ) {
         let Consensus { replica, identity, .. } = consensus;
         let members = replica.membership();
         if !members.is_member(from) {
@@ -127,7 +133,7 @@ impl Reports {
 
     /// Whether a quorum has `bytes` free on disk, by the last reports. A peer that has not reported is no reason to
     /// refuse writes.
-    pub(super) fn has_room_at_quorum(&self, bytes: u64, replica: &Replica) -> bool {
+    pub(in crate::machine) fn has_room_at_quorum(&self, bytes: u64, replica: &Replica) -> bool {
         let has_room = |node: &&NodeId| {
             if **node == self.node {
                 replica.free_bytes() >= bytes
@@ -141,18 +147,18 @@ impl Reports {
     }
 
     /// The last report of a peer.
-    pub(super) fn of(&self, peer: NodeId) -> Option<&Progress> {
+    pub(in crate::machine) fn of(&self, peer: NodeId) -> Option<&Progress> {
         self.last.get(&peer).map(|report| &report.progress)
     }
 
     /// The same, unless it is older than `age_max`.
-    pub(super) fn recent(&self, peer: NodeId, now: Time, age_max: Duration) -> Option<&Progress> {
+    pub(in crate::machine) fn recent(&self, peer: NodeId, now: Time, age_max: Duration) -> Option<&Progress> {
         let report = self.last.get(&peer)?;
         (now.since(report.at) < age_max).then_some(&report.progress)
     }
 
     /// How much more than this node a peer counts for `state`, bytes.
-    pub(super) fn surplus(&self, peer: NodeId, state: &State) -> u64 {
+    pub(in crate::machine) fn surplus(&self, peer: NodeId, state: &State) -> u64 {
         if self.last.get(&peer).is_some_and(|report| !report.is_compact) {
             state.surplus()
         } else {
@@ -162,11 +168,11 @@ impl Reports {
 
     /// Since when all reports of a peer show it healthy, with everything applied that was chosen an election timeout
     /// before.
-    pub(super) fn keeps_up_since(&self, peer: NodeId) -> Option<Time> {
+    pub(in crate::machine) fn keeps_up_since(&self, peer: NodeId) -> Option<Time> {
         self.last.get(&peer)?.keeps_up_since
     }
 
-    pub(super) fn note_free_memory(&mut self, member: NodeId, bytes: u64, usage: u64) {
+    pub(in crate::machine) fn note_free_memory(&mut self, member: NodeId, bytes: u64, usage: u64) {
         self.free_memory.insert(member, (bytes, usage));
     }
 
@@ -176,33 +182,39 @@ impl Reports {
     }
 
     /// The free memory of a member at this `usage`. Data that it did not have yet will take memory there too.
-    pub(super) fn free_memory(&self, member: NodeId, usage: u64) -> Option<u64> {
+    pub(in crate::machine) fn free_memory(&self, member: NodeId, usage: u64) -> Option<u64> {
         let (bytes, usage_then) = self.measured_memory(member)?;
         Some(bytes.saturating_sub(usage.saturating_sub(usage_then)))
     }
 
     /// Keeps the reason why a member is not connected, for `synod members`.
-    pub(super) fn on_weakness(&mut self, now: Time, peer: NodeId, weakness: Weakness, members: &Membership) {
+    pub(in crate::machine) fn on_weakness(
+        &mut self,
+        now: Time,
+        peer: NodeId,
+        weakness: Weakness,
+        members: &Membership,
+    ) {
         if members.is_member(peer) {
             self.weaknesses.insert(peer, (now, weakness));
         }
     }
 
     /// The security that a peer lacks, if a recent dial has found it lacking.
-    pub(super) fn weakness(&self, peer: NodeId, now: Time) -> Option<Weakness> {
+    pub(in crate::machine) fn weakness(&self, peer: NodeId, now: Time) -> Option<Weakness> {
         let (at, weakness) = *self.weaknesses.get(&peer)?;
         (now.since(at) < 2 * DIAL_BACKOFF_MAX).then_some(weakness)
     }
 
     /// The peer no longer counts as keeping up: by the next connection it may have restarted, or lost its disk.
-    pub(super) fn on_link_down(&mut self, peer: NodeId) {
+    pub(in crate::machine) fn on_link_down(&mut self, peer: NodeId) {
         if let Some(report) = self.last.get_mut(&peer) {
             report.keeps_up_since = None;
         }
     }
 
     /// See [`LOWERED_QUOTA_LASTS`].
-    pub(super) fn forget_lowered_quotas(&mut self, now: Time) {
+    pub(in crate::machine) fn forget_lowered_quotas(&mut self, now: Time) {
         for report in self.last.values_mut() {
             if now.since(report.at) >= LOWERED_QUOTA_LASTS {
                 report.progress.quota_bytes = report.configured_quota_bytes;
@@ -211,7 +223,7 @@ impl Reports {
     }
 
     /// Drops the reports of nodes that are no longer members.
-    pub(super) fn keep_only(&mut self, is_member: impl Fn(NodeId) -> bool) {
+    pub(in crate::machine) fn keep_only(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.last.retain(|node, _| is_member(*node));
         self.free_memory.retain(|node, _| is_member(*node));
         self.weaknesses.retain(|node, _| is_member(*node));
@@ -227,7 +239,7 @@ impl Reports {
         }
     }
 
-    pub(super) fn deadline(&self) -> Option<Time> {
+    pub(in crate::machine) fn deadline(&self) -> Option<Time> {
         self.due
     }
 
@@ -254,7 +266,7 @@ impl Reports {
 }
 
 /// The report of this node. `is_stopping`: whether a shutdown has begun.
-pub(super) fn own_progress(
+pub(in crate::machine) fn own_progress(
     now: Time,
     consensus: &Consensus,
     applied: Slot,

@@ -2,12 +2,12 @@
 //!
 //! Not here: what follows from it for a change of members (`members`) or for a hand-over (`leadership`).
 
-use super::admission::quota::QuotaView;
-use super::identity::Identity;
-use super::io::Settings;
 use super::peer_delays::{MEMORY, PeerDelays};
 use super::reports::Reports;
 use crate::kv::State;
+use crate::machine::admission::quota::QuotaView;
+use crate::machine::identity::Identity;
+use crate::machine::io::Settings;
 use std::time::Duration;
 use synod_paxos::replica::PeerProgress;
 use synod_paxos::time::Time;
@@ -16,50 +16,50 @@ use synod_proto::wire::Progress;
 
 /// What this node knows about the members now.
 #[derive(Debug)]
-pub(super) struct Evidence<'a> {
-    pub(super) now: Time,
-    pub(super) settings: &'a Settings,
-    pub(super) identity: &'a Identity,
-    pub(super) replica: &'a Replica,
-    pub(super) reports: &'a Reports,
-    pub(super) delays: &'a PeerDelays,
+pub(in crate::machine) struct Evidence<'a> {
+    pub(in crate::machine) now: Time,
+    pub(in crate::machine) settings: &'a Settings,
+    pub(in crate::machine) identity: &'a Identity,
+    pub(in crate::machine) replica: &'a Replica,
+    pub(in crate::machine) reports: &'a Reports,
+    pub(in crate::machine) delays: &'a PeerDelays,
     /// The report of this node, and when it started.
-    pub(super) own: Progress,
-    pub(super) started: Time,
-    pub(super) quota: QuotaView,
-    pub(super) state: &'a State,
+    pub(in crate::machine) own: Progress,
+    pub(in crate::machine) started: Time,
+    pub(in crate::machine) quota: QuotaView,
+    pub(in crate::machine) state: &'a State,
     /// The free disk space below which this node takes no new data.
-    pub(super) reserve_bytes: u64,
+    pub(in crate::machine) reserve_bytes: u64,
 }
 
 /// The health of a voter, of a learner or of this node.
 #[derive(Debug)]
-pub(super) struct Health<'a> {
-    pub(super) is_connected: bool,
+pub(in crate::machine) struct Health<'a> {
+    pub(in crate::machine) is_connected: bool,
     /// The last report of the member, and whether it is recent.
-    pub(super) report: Option<&'a Progress>,
-    pub(super) has_reported_recently: bool,
+    pub(in crate::machine) report: Option<&'a Progress>,
+    pub(in crate::machine) has_reported_recently: bool,
     /// The time since the member has answered a heartbeat of this node; `None`: it has answered none.
-    pub(super) silence: Option<Duration>,
+    pub(in crate::machine) silence: Option<Duration>,
     /// The end of the prefix that the member knew as chosen in that answer.
-    pub(super) chosen_upto: Slot,
+    pub(in crate::machine) chosen_upto: Slot,
     /// `None`: the member does not keep up with the log.
-    pub(super) keeps_up_since: Option<Time>,
+    pub(in crate::machine) keeps_up_since: Option<Time>,
     /// The free space on its disk; `None`: unknown.
-    pub(super) free_bytes: Option<u64>,
+    pub(in crate::machine) free_bytes: Option<u64>,
     /// The data exceeds the quota of the member.
-    pub(super) lacks_memory: bool,
+    pub(in crate::machine) lacks_memory: bool,
     /// The syncs of the member take longer than a heartbeat.
-    pub(super) has_slow_disk: bool,
+    pub(in crate::machine) has_slow_disk: bool,
     /// Whether the member answers this node later than the others do, and whether it has in the last seconds.
-    pub(super) is_slow: bool,
-    pub(super) was_slow: bool,
+    pub(in crate::machine) is_slow: bool,
+    pub(in crate::machine) was_slow: bool,
     /// The shortest round trip to the member; `None`: not measured on the current connection.
-    pub(super) distance: Option<Duration>,
+    pub(in crate::machine) distance: Option<Duration>,
 }
 
 impl Evidence<'_> {
-    pub(super) fn health(&self, node: NodeId) -> Health<'_> {
+    pub(in crate::machine) fn health(&self, node: NodeId) -> Health<'_> {
         let Evidence { now, settings, reports, delays, .. } = *self;
         let is_own = node == settings.node;
         let report = if is_own { Some(&self.own) } else { reports.of(node) };

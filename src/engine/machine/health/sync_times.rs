@@ -6,7 +6,7 @@ const SYNCS_KEPT: usize = 9;
 
 /// The last syncs, and their median.
 #[derive(Debug, Default)]
-pub(super) struct SyncTimes {
+pub(in crate::machine) struct SyncTimes {
     /// A ring.
     recent: [Duration; SYNCS_KEPT],
     count: usize,
@@ -15,7 +15,7 @@ pub(super) struct SyncTimes {
 }
 
 impl SyncTimes {
-    pub(super) fn push(&mut self, took: Duration) {
+    pub(in crate::machine) fn push(&mut self, took: Duration) {
         self.recent[self.count % SYNCS_KEPT] = took;
         self.count += 1;
         let mut sorted = self.recent;
@@ -26,12 +26,12 @@ impl SyncTimes {
     }
 
     /// Zero before the first sync.
-    pub(super) fn median(&self) -> Duration {
+    pub(in crate::machine) fn median(&self) -> Duration {
         self.median
     }
 
     /// Whether the event loop may wait for the next sync: the median is short, and no sync has delayed a heartbeat.
-    pub(super) fn are_fast(&self, fast_sync: Duration, heartbeat: Duration) -> bool {
+    pub(in crate::machine) fn are_fast(&self, fast_sync: Duration, heartbeat: Duration) -> bool {
         self.median < fast_sync && self.longest < heartbeat
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! Not here: which of these checks a change of members must pass (`members::checks`).
 
-use crate::machine::health::Evidence;
+use super::evidence::Evidence;
 use crate::machine::refusals::names;
 use std::time::Duration;
 use synod_paxos::{Member, NodeId};
@@ -19,18 +19,18 @@ const NOT_CONNECTED: &str = "is not connected";
 
 /// The checks of the members' health.
 #[derive(Debug)]
-pub(super) struct Fitness<'a> {
-    pub(super) evidence: &'a Evidence<'a>,
+pub(in crate::machine) struct Fitness<'a> {
+    pub(in crate::machine) evidence: &'a Evidence<'a>,
 }
 
 impl Fitness<'_> {
     /// The last report of `node`, if it is recent and the node is still connected.
-    pub(super) fn report(&self, node: NodeId) -> Option<&Progress> {
+    pub(in crate::machine) fn report(&self, node: NodeId) -> Option<&Progress> {
         self.evidence.health(node).current_report()
     }
 
     /// Chosen slots that `node` had not applied at its last report.
-    pub(super) fn lag(&self, node: NodeId) -> Option<u64> {
+    pub(in crate::machine) fn lag(&self, node: NodeId) -> Option<u64> {
         let chosen_upto = self.evidence.replica.learner().chosen_upto();
         self.report(node).map(|report| chosen_upto.0.saturating_sub(report.applied.0))
     }
@@ -39,7 +39,7 @@ impl Fitness<'_> {
     ///
     /// # Errors
     /// Why it is not current among these `voters`, as the rest of a sentence that begins with its name.
-    pub(super) fn current_for(&self, node: NodeId, voters: &[NodeId]) -> Result<Duration, String> {
+    pub(in crate::machine) fn current_for(&self, node: NodeId, voters: &[NodeId]) -> Result<Duration, String> {
         let Evidence { now, settings, identity, reports, delays, .. } = *self.evidence;
         let health = self.evidence.health(node);
         let is_older = identity.links.version_of(node).is_some_and(|known| !Capability::Members.is_in(known));
@@ -78,7 +78,12 @@ impl Fitness<'_> {
 
     /// Checks that `node` can take on more work: it has space, and has been current for `span`. A node that has started
     /// within the last lease would not answer PREPARE yet (`wait-for-leases`).
-    pub(super) fn check_ready(&self, node: NodeId, voters: &[NodeId], span: Duration) -> Result<(), String> {
+    pub(in crate::machine) fn check_ready(
+        &self,
+        node: NodeId,
+        voters: &[NodeId],
+        span: Duration,
+    ) -> Result<(), String> {
         let current_for = self.current_for(node, voters).map_err(|problem| format!("{node} {problem}"))?;
 
         let health = self.evidence.health(node);
@@ -105,14 +110,14 @@ impl Fitness<'_> {
     }
 
     /// The problem of a member that this node reaches only by a guess, as the rest of a sentence that begins with its name.
-    pub(super) fn guess_problem(&self, member: &Member) -> Option<String> {
+    pub(in crate::machine) fn guess_problem(&self, member: &Member) -> Option<String> {
         let at = self.evidence.identity.guessed_link(member.node).filter(|at| *at != member.address)?;
         Some(format!("is reached only by a guess, at {at}: its address {} does not lead to it", member.address))
     }
 
     /// Checks that a majority of the future `voters` is current (`change-needs-current-majority`). A voter that lags
     /// cannot vote before it has applied the old configuration's slots.
-    pub(super) fn check_majority(&self, voters: &[NodeId]) -> Result<(), String> {
+    pub(in crate::machine) fn check_majority(&self, voters: &[NodeId]) -> Result<(), String> {
         let problem = |node: &NodeId| Some((*node, self.current_for(*node, voters).err()?));
         let mut problems: Vec<(NodeId, String)> = voters.iter().filter_map(problem).collect();
         let needed = voters.len() / 2 + 1;

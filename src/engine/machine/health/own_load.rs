@@ -4,9 +4,9 @@
 //! The bytes in flight alone prove nothing, because any illness piles them up. A link that is merely full carries as much as it
 //! ever did, whereas a sick one is late although it has carried more.
 
-use super::applying::Applier;
-use super::clients::Clients;
-use super::consensus::Consensus;
+use crate::machine::applying::Applier;
+use crate::machine::clients::Clients;
+use crate::machine::consensus::Consensus;
 use std::time::Duration;
 use synod_paxos::time::Time;
 

@@ -2,11 +2,11 @@
 //!
 //! Not here: how lag is timed (`lag`), and what a leader thinks of other nodes (`members`).
 
-use super::consensus::Consensus;
 use super::lag::Lag;
-use super::notices;
-use super::refusals::names;
 use crate::kv::State;
+use crate::machine::consensus::Consensus;
+use crate::machine::notices;
+use crate::machine::refusals::names;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::voter_code::VoterCode;
@@ -14,25 +14,25 @@ use synod_proto::voter_code::VoterCode;
 /// How well this node has followed the log since its start.
 #[derive(Debug)]
 pub struct Standing {
-    pub(super) started: Time,
+    pub(in crate::machine) started: Time,
     /// It has applied all that a leader reported as chosen, at some time since it started.
     has_caught_up: bool,
     lag: Lag,
 }
 
 impl Standing {
-    pub(super) fn new(election_timeout: Duration) -> Standing {
+    pub(in crate::machine) fn new(election_timeout: Duration) -> Standing {
         Standing { started: Time::ZERO, has_caught_up: false, lag: Lag::new(election_timeout) }
     }
 
     /// A turn begins.
-    pub(super) fn on_turn(&mut self, now: Time, consensus: &Consensus, state: &State) {
+    pub(in crate::machine) fn on_turn(&mut self, now: Time, consensus: &Consensus, state: &State) {
         let chosen = consensus.replica.learner().observed_upto();
         self.lag.on_turn(now, state.applied(), chosen, consensus.has_quorum(now));
     }
 
     /// Notes when this node has first applied everything that a leader has reported as chosen.
-    pub(super) fn note_caught_up(&mut self, consensus: &Consensus, state: &State) {
+    pub(in crate::machine) fn note_caught_up(&mut self, consensus: &Consensus, state: &State) {
         if !self.has_caught_up && consensus.replica.leader().is_some() {
             let is_newest = consensus.replica.membership().number == consensus.identity.members.newest().number;
             self.has_caught_up = is_newest && state.applied() >= consensus.replica.learner().observed_upto();
@@ -68,13 +68,13 @@ impl Standing {
 }
 
 /// Whether this node votes, and a majority has shown that it knows this data directory.
-pub(super) fn is_confirmed_voter(consensus: &Consensus) -> bool {
+pub(in crate::machine) fn is_confirmed_voter(consensus: &Consensus) -> bool {
     consensus.replica.votes() && consensus.identity.unconfirmed_by() == 0 && consensus.identity.check_belongs().is_ok()
 }
 
 /// Why this node votes or not, for tools and for people. The command lines up to 0.5.0 know no codes, and look for the
 /// words in `synod_client::status::older`.
-pub(super) fn voter_reason(consensus: &Consensus) -> (VoterCode, String) {
+pub(in crate::machine) fn voter_reason(consensus: &Consensus) -> (VoterCode, String) {
     let own = consensus.replica.membership();
     let newest = consensus.identity.members.newest().number;
 
