@@ -62,6 +62,7 @@ impl Machine {
     pub fn new(settings: Settings) -> Machine {
         let mut state = settings.empty_state();
         state.set_history_budget(HISTORY_BYTES);
+        state.set_ended_budget(HISTORY_BYTES);
         Machine {
             consensus: Consensus::new(&settings),
             state,
@@ -92,6 +93,12 @@ impl Machine {
     /// The replicated state.
     pub fn state(&self) -> &State {
         &self.state
+    }
+
+    /// The date of this turn in Unix milliseconds: by a majority of the wall clocks at a leader, and otherwise by this
+    /// node's.
+    pub fn unix_ms(&self) -> u64 {
+        self.clients.reads.unix_ms()
     }
 
     /// This node as a party to the agreement.
@@ -292,6 +299,7 @@ impl Machine {
             self.consensus.replica.deadline(),
             self.clients.deadline(),
             self.batcher.next_batch_at(&self.clients),
+            self.consensus.time.next_expiry_entries_at(),
             self.watches.deadline(),
             self.reports.deadline(),
             self.consensus.identity.members.deadline(),
@@ -304,6 +312,7 @@ impl Machine {
     pub fn timers(&self) -> Vec<(&'static str, Time)> {
         let mut timers = self.replica().timers();
         timers.extend(self.consensus.time.idle_entry_at(&self.state).map(|due| ("idle_entry", due)));
+        timers.extend(self.consensus.time.next_expiry_entries_at().map(|due| ("expiry_entries", due)));
         timers.extend(self.batcher.next_batch_at(&self.clients).map(|due| ("next_batch", due)));
         timers.extend(self.clients.deadline().map(|due| ("request_deadlines", due)));
         timers.extend(self.reports.deadline().map(|due| ("progress", due)));

@@ -63,7 +63,7 @@ impl Replica {
         self.named = next.member(self.config.node).and_then(|member| member.incarnation);
         self.incarnations.set_voters(membership.voters());
         self.config.membership = membership;
-        self.observe(Ballot::floor(next.number)); // this node's next ballot belongs to the new configuration
+        self.observe_ballot(Ballot::floor(next.number)); // this node's next ballot belongs to the new configuration
 
         // Recoveries, comparisons of digests and read leases hold only among the old voters.
         self.recovery = None;
@@ -163,23 +163,18 @@ impl Replica {
         opened <= self.window_end() && Some(opened) != self.last_slot
     }
 
-    /// Sends the open slots that are now within the α window. If the configuration is about to end, the leader also
-    /// fills its remaining slots with no-ops.
-    pub(super) fn use_window(&mut self, now: Time, out: &mut Outbox) {
-        let limit = self.window_end();
-        // Limit the parts of a large batch that are in flight to half the backlog limit, so that no follower has to
-        // drop one.
-        let window_bytes = if self.is_backlogged() { 0 } else { self.config.backlog_bytes / 2 };
-
-        while let Proposer::Leader(leader) = &mut self.proposer {
-            if let Some((slot, entry)) = leader.phase2.next_to_send(limit, window_bytes, now) {
-                self.send_accept(now, slot, entry, out);
-            } else if self.last_slot.is_some_and(|last| leader.phase2.next_slot <= last) {
-                let slot = leader.phase2.next_slot;
-                leader.phase2.open(slot, (self.config.noop)(), now);
-            } else {
-                return;
-            }
+    /// If this configuration is about to end, the leader opens its next free slot with a no-op, so that the switch needs
+    /// no client writes. Returns whether it has opened one.
+    pub(super) fn hasten_change_of_members(&mut self, now: Time) -> bool {
+        let Proposer::Leader(leader) = &mut self.proposer else {
+            return false;
+        };
+        let slot = leader.phase2.next_slot;
+        if self.last_slot.is_none_or(|last| slot > last) {
+            return false;
         }
+
+        leader.phase2.open(slot, (self.config.noop)(), now);
+        true
     }
 }

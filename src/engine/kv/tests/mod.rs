@@ -1,8 +1,10 @@
 //! Tests of the whole state: entries are applied, and answers are checked.
 
 mod details;
+mod ended;
 mod entries;
 mod history;
+mod large_strings;
 mod leases;
 mod model;
 mod programs;
