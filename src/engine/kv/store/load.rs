@@ -35,7 +35,8 @@ impl Store {
         let kept = self.get(key).and_then(Stored::lifetime);
         let Ok(lifetime) = clock.lifetime(load.ttl, kept) else {
             // The TTL is a date that has passed, so the load removes the key.
-            return self.commit_draft(key, None, Succession::Replacement, true);
+            self.revision += 1;
+            return self.commit_draft(key, None, Succession::Replacement);
         };
 
         let existing = if load.continues.is_some() { self.lend(key) } else { None };
@@ -50,6 +51,7 @@ impl Store {
         }
 
         let expiry = lifetime.map(|lifetime| Expiry::of(lifetime, 0));
-        self.commit_draft(key, Some((Content::Collection(collection), expiry)), succession, true);
+        self.revision += 1;
+        self.commit_draft(key, Some((Content::Collection(collection), expiry)), succession);
     }
 }

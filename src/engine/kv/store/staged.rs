@@ -93,12 +93,12 @@ impl Store {
                 (content, lifetime.map(|lifetime| Expiry::of(lifetime, index)))
             });
 
+            self.revision += u64::from(index == 0);
             if has_expired {
                 // Only the history keeps the mark of a removal, so nodes need not agree on its cause.
-                self.revision += u64::from(index == 0);
                 self.remove(&key, Removal::Timeout(ChangeCause::Expiry));
             } else {
-                self.commit_draft(&key, changed, succession, index == 0);
+                self.commit_draft(&key, changed, succession);
             }
             self.recent.note_program();
             index += 1;
@@ -124,15 +124,13 @@ impl Store {
         Some(Draft { content, lifetime })
     }
 
-    /// Makes one change of a program or a load. `None` removes the key.
+    /// Makes one change of a program or a load, in the current revision. `None` removes the key.
     pub(super) fn commit_draft(
         &mut self,
         key: &[u8],
         changed: Option<(Content, Option<Expiry>)>,
         succession: Succession,
-        takes_revision: bool,
     ) {
-        self.revision += u64::from(takes_revision);
         match changed {
             Some((Content::String(value), expiry)) => {
                 let shared = (value.len() > stored::SMALL_BYTES_MAX).then(|| stored::Content::String(value.clone()));
