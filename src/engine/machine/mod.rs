@@ -2,10 +2,10 @@
 //!
 //! [`Machine`] routes inputs to components that own their state: `consensus` agrees on entries, `applying` applies them
 //! to the [`crate::kv::State`], `clients` queues, forwards and answers requests, `batcher` and `read_path` serve them
-//! at a leader, `admission` decides which writes are proposed, `watches` reports changes, and `members` and `upgrade`
-//! decide about the cluster. Imports go one way: only `machine`, `routing` and `released` know [`Machine`], so a
-//! component can be tested without it. Some, such as `shutdown`, `chains` and `consensus::peers`, are tested only
-//! through a whole machine.
+//! at a leader, `admission` decides which writes are proposed, `watches` reports changes, `health` observes the
+//! members, and `members` and `upgrade` decide about the cluster. Imports go one way: only `machine`, `routing` and
+//! `released` know [`Machine`], so a component can be tested without it. Some, such as `shutdown`, `chains` and
+//! `consensus::peers`, are tested only through a whole machine.
 //!
 //! One loop calls the machine, [`crate::turn`], in a real node and in the simulator. How to drive it:
 //!
@@ -33,7 +33,6 @@ mod health;
 mod identity;
 mod init;
 pub mod io;
-mod lag;
 mod leadership;
 mod log_time;
 #[expect(clippy::module_inception, reason = "the machine itself, beside what it is made of")]
@@ -41,21 +40,16 @@ mod machine;
 mod members;
 mod node_list;
 mod notices;
-mod own_load;
 mod pauses;
-mod peer_delays;
 mod read_path;
 mod refusals;
 mod released;
-mod reports;
 mod requests;
 mod routing;
 mod shutdown;
 mod snapshot;
-mod standing;
 mod status;
 mod survey;
-mod sync_times;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -78,14 +72,14 @@ pub use bounds::Bounded;
 pub use clients::{Clients, ReadIndexCounts};
 pub use consensus::Consensus;
 pub use eviction::{CachePrefix, Evictor};
+pub use health::peer_delays::PeerDelays;
+pub use health::standing::Standing;
 pub use identity::{DialList, Identity, Origin, ReadLeaseView};
 pub use io::{DamageFinding, Directive, Input, Note, RequestId, Settings};
 pub use machine::Machine;
 pub use members::Planner;
 pub use pauses::ServiceClock;
-pub use peer_delays::PeerDelays;
 pub use snapshot::SnapshotAccess;
-pub use standing::Standing;
 pub use status::Status;
 pub use survey::{Answer, Probe, Survey};
 pub(crate) use translate::{completed_batch, content as decode_entry};
