@@ -60,37 +60,6 @@ pub enum Change {
 }
 
 impl Acceptor {
-    /// The highest ballot promised.
-    pub fn promised(&self) -> Ballot {
-        self.promised
-    }
-
-    /// The highest log time among the entries accepted.
-    pub fn log_time(&self) -> LogTime {
-        self.log_time
-    }
-
-    /// The number of slots with a vote.
-    pub fn len(&self) -> usize {
-        self.accepted.len()
-    }
-
-    /// Whether no slot has a vote.
-    pub fn is_empty(&self) -> bool {
-        self.accepted.is_empty()
-    }
-
-    /// Whether a vote for `slot` fits. At the limit, only slots below the highest one fit. A node that misses slots
-    /// fetches the later ones when it catches up, and a gap that needs this node's vote can always be filled.
-    pub fn has_room_for(&self, slot: Slot) -> bool {
-        self.has_room_within(slot, AHEAD_SLOTS_MAX, AHEAD_BYTES_MAX)
-    }
-
-    pub(crate) fn has_room_within(&self, slot: Slot, slots_max: usize, bytes_max: usize) -> bool {
-        let is_full = self.bytes >= bytes_max || self.accepted.len() >= slots_max;
-        !is_full || self.accepted.last_key_value().is_none_or(|(last, _)| slot <= *last)
-    }
-
     /// Phase 1b: promises `ballot`, unless a higher one is promised already.
     ///
     /// # Errors
@@ -141,6 +110,37 @@ impl Acceptor {
         self.log_time = self.log_time.max(entry.stamp);
         self.hold(slot, Vote { ballot, entry: entry.clone(), is_copy: false });
         Ok(Change::New)
+    }
+
+    /// The highest ballot promised.
+    pub fn promised(&self) -> Ballot {
+        self.promised
+    }
+
+    /// The highest log time among the entries accepted.
+    pub fn log_time(&self) -> LogTime {
+        self.log_time
+    }
+
+    /// The number of slots with a vote.
+    pub fn len(&self) -> usize {
+        self.accepted.len()
+    }
+
+    /// Whether no slot has a vote.
+    pub fn is_empty(&self) -> bool {
+        self.accepted.is_empty()
+    }
+
+    /// Whether a vote for `slot` fits. At the limit, only slots below the highest one fit. A node that misses slots
+    /// fetches the later ones when it catches up, and a gap that needs this node's vote can always be filled.
+    pub fn has_room_for(&self, slot: Slot) -> bool {
+        self.has_room_within(slot, AHEAD_SLOTS_MAX, AHEAD_BYTES_MAX)
+    }
+
+    pub(crate) fn has_room_within(&self, slot: Slot, slots_max: usize, bytes_max: usize) -> bool {
+        let is_full = self.bytes >= bytes_max || self.accepted.len() >= slots_max;
+        !is_full || self.accepted.last_key_value().is_none_or(|(last, _)| slot <= *last)
     }
 
     /// The vote for `slot`.
