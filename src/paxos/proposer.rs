@@ -147,7 +147,7 @@ impl Phase2 {
 
     /// Counts votes according to `rules`.
     #[must_use]
-    pub(crate) fn under(self, rules: Rules) -> Phase2 {
+    pub(crate) fn with_rules(self, rules: Rules) -> Phase2 {
         Phase2 { rules, ..self }
     }
 
@@ -457,7 +457,7 @@ mod tests {
     #[test]
     fn broken_rule_counts_a_vote_twice() {
         let rules = Rules { count_votes_once: false, ..Rules::KEPT };
-        let mut phase2 = Phase2::new(ballot(5, 1), &QuorumReport::default(), Slot::ZERO, Time::ZERO).under(rules);
+        let mut phase2 = Phase2::new(ballot(5, 1), &QuorumReport::default(), Slot::ZERO, Time::ZERO).with_rules(rules);
         phase2.open(Slot(1), entry(b"a"), Time::ZERO);
         assert_eq!(phase2.add_vote(&members(), Slot(1), NodeId(2)), 1);
         assert_eq!(phase2.add_vote(&members(), Slot(1), NodeId(2)), 2);

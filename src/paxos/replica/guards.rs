@@ -27,7 +27,7 @@ impl Replica {
 
     /// Drops a complete promise that lacks a vote of its node (`missing-vote-is-state-loss`), and informs the node.
     /// True if it was dropped.
-    pub(super) fn reject_forgetful(&mut self, from: NodeId, out: &mut Outbox) -> bool {
+    pub(super) fn drop_promise_if_forgetful(&mut self, from: NodeId, out: &mut Outbox) -> bool {
         let Proposer::Candidate { phase1, .. } = &mut self.proposer else {
             return false;
         };

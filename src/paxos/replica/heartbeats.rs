@@ -58,7 +58,7 @@ impl Replica {
         if votes {
             leader.heard.hear(self.config.node, now);
             leader.rounds.answer(&self.config.membership, self.config.node, round);
-            self.grant(ballot, out);
+            self.grant_lease(ballot, out);
             self.renew_lease(); // in a cluster of one, this answer is a quorum
         }
 
@@ -101,7 +101,7 @@ impl Replica {
 
     /// Handles a follower's answer to a heartbeat, which confirms that the follower has promised no higher ballot.
     pub(super) fn on_heartbeat_ack(&mut self, now: Time, from: NodeId, ack: HeartbeatAck, out: &mut Outbox) {
-        if !self.counts(from, &ack.voter) || self.role() != Role::Leader(ack.ballot) {
+        if !self.counts_as_voter(from, &ack.voter) || self.role() != Role::Leader(ack.ballot) {
             return;
         }
         let Proposer::Leader(leader) = &mut self.proposer else {
@@ -155,7 +155,7 @@ impl Replica {
 
         let members = &self.config.membership;
         let are_quorum = members.contains(from) && members.suffice(2);
-        are_quorum && self.may_confirm_reads() && self.counts(from, &confirmation.voter)
+        are_quorum && self.may_confirm_reads() && self.counts_as_voter(from, &confirmation.voter)
     }
 
     /// A new link to `peer` may lead to a new process with another clock. Its clock is echoed again after its next

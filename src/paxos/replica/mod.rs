@@ -675,7 +675,7 @@ impl Replica {
 
     /// Whether a vote of `from` counts. If the vote names newer incarnations of other nodes, their old votes are
     /// dropped.
-    fn counts(&mut self, from: NodeId, voter: &Voter) -> bool {
+    fn counts_as_voter(&mut self, from: NodeId, voter: &Voter) -> bool {
         if !self.config.rules.drop_forgotten_votes {
             return true;
         }

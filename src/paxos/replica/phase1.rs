@@ -223,7 +223,7 @@ impl Replica {
         }
 
         // A promise does not count if its sender has lost its disk since.
-        if self.counts(from, &promise.voter) {
+        if self.counts_as_voter(from, &promise.voter) {
             self.add_promise(now, from, promise, out);
         }
     }
@@ -257,7 +257,7 @@ impl Replica {
         let is_added = phase1.add(members, from, part);
         let has_quorum = is_added && members.is_quorum(phase1.promised_by());
 
-        if self.reject_forgetful(from, out) {
+        if self.drop_promise_if_forgetful(from, out) {
             return; // the promise lacks a vote that this node has seen from its sender, so it must not count
         }
         if has_quorum {
@@ -286,7 +286,7 @@ impl Replica {
         }
 
         // New entries go after the last slot that a promise reports, or that this node knows as chosen.
-        let phase2 = Phase2::new(ballot, &report, self.learner.highest(), now).under(self.config.rules);
+        let phase2 = Phase2::new(ballot, &report, self.learner.highest(), now).with_rules(self.config.rules);
         let first_free = phase2.next_slot;
         self.proposer = Proposer::Leader(self.new_leader(now, phase2));
         self.election.lead(ballot, now);

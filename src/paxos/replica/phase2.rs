@@ -119,7 +119,7 @@ impl Replica {
         }
 
         if self.votes() && self.accept(ballot, slot, entry, out) {
-            self.grant(ballot, out); // a vote confirms the leader, so it grants a read lease (`lease-binds-quorum`)
+            self.grant_lease(ballot, out); // a vote confirms the leader, so it grants a read lease (`lease-binds-quorum`)
             self.send_accepted(from, ballot, slot, out);
         }
 
@@ -206,7 +206,7 @@ impl Replica {
         out: &mut Outbox,
     ) {
         // A vote does not count if its sender has lost its disk since.
-        let counts = self.counts(from, voter);
+        let counts = self.counts_as_voter(from, voter);
         let Some(leader) = self.proposer.leader_of(ballot) else {
             return; // a vote at another ballot may be for another entry
         };

@@ -105,7 +105,7 @@ impl Replica {
         out: &mut Outbox,
     ) {
         self.observe_ballot(highest);
-        if !self.counts(from, voter) {
+        if !self.counts_as_voter(from, voter) {
             return;
         }
 

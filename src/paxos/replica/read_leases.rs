@@ -98,7 +98,7 @@ impl Replica {
     }
 
     /// This node's acceptor confirms the leader of `ballot`, and so grants it a lease.
-    pub(super) fn grant(&mut self, ballot: Ballot, out: &mut Outbox) {
+    pub(super) fn grant_lease(&mut self, ballot: Ballot, out: &mut Outbox) {
         if self.grants.grant(ballot) {
             let length = self.grants.length();
             out.note(Note::Grants { ballot, length });

@@ -149,7 +149,7 @@ impl Replica {
     /// Handles one part of a peer's answer to RECOVER.
     pub(super) fn on_recover_answer(&mut self, now: Time, from: NodeId, answer: RecoverAnswer, out: &mut Outbox) {
         self.observe_ballot(answer.highest.max(answer.promise.ballot));
-        if !self.counts(from, &answer.promise.voter) {
+        if !self.counts_as_voter(from, &answer.promise.voter) {
             return;
         }
 
