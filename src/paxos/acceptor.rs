@@ -117,7 +117,7 @@ impl Acceptor {
         self.promised
     }
 
-    /// The highest log time among the entries accepted.
+    /// The latest timestamp that a leader has put on an accepted entry. It plays no part in the agreement.
     pub fn log_time(&self) -> LogTime {
         self.log_time
     }

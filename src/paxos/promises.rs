@@ -4,7 +4,7 @@
 //! answer in the form of a promise. A promise that is too large for one message travels in *parts*. Each repetition of
 //! PREPARE is a new *attempt*, and is answered with all parts again. Invariants:
 //! * `promise-is-one-moment`: A promise describes an acceptor's state at a single moment. It counts when the parts of
-//!   one attempt cover all slots from `from_slot` on, without a gap. A mix of parts from two attempts could miss a vote
+//!   one attempt cover all slots from `from_slot` on, with none missing. A mix of parts from two attempts could miss a vote
 //!   that changed in between.
 //! * `highest-ballot-wins`: A slot takes the entry of the highest ballot. An entry that a node knows as chosen wins
 //!   over all.
@@ -31,9 +31,10 @@ pub struct QuorumReport {
     pub chosen_upto: Slot,
     /// A node that has all slots up to `chosen_upto`.
     pub chosen_upto_at: Option<NodeId>,
-    /// Slots that a node knows as chosen after a gap.
+    /// Slots above its chosen prefix that a node knows as chosen.
     pub chosen: BTreeMap<Slot, Entry>,
-    /// The vote at the highest ballot, for each other slot that is reported.
+    /// The vote at the highest ballot, for each slot with a reported vote. If the slot is in `chosen` too, the caller
+    /// must prefer that entry.
     pub accepted: BTreeMap<Slot, (Ballot, Entry)>,
 }
 

@@ -128,10 +128,8 @@ impl Open {
 }
 
 impl Phase2 {
-    /// Begins phase 2 of `ballot` after the report of phase 1. `highest_chosen` is the highest slot that this node
-    /// knows as chosen.
-    pub(crate) fn new(ballot: Ballot, report: &QuorumReport, highest_chosen: Slot, now: Time) -> Phase2 {
-        let recovery_upto = report.highest().max(highest_chosen);
+    /// Begins phase 2 of `ballot` after the report of phase 1. New entries go after `recovery_upto`.
+    pub(crate) fn new(ballot: Ballot, report: &QuorumReport, recovery_upto: Slot, now: Time) -> Phase2 {
         Phase2 {
             ballot,
             next_slot: recovery_upto.next(),

@@ -6,17 +6,23 @@
 //! | step | who | what | function |
 //! |---|---|---|---|
 //! | 1a | candidate | picks a new ballot, and sends PREPARE | `campaign`, `on_ballot_synced` |
-//! | 1b | acceptor | refuses a lower ballot, or promises and reports its votes | `on_prepare` |
+//! | 1b | acceptor | refuses a lower ballot, or promises and reports its votes | `on_prepare`, `Acceptor::prepare` |
 //! | | candidate | waits for the promises of a quorum | `on_promise`, `add_promise` |
-//! | | new leader | adopts the reported entries, and fills the gaps | `become_leader`, `propose_reported` |
+//! | | new leader | adopts the reported entries, and fills the gaps | `become_leader`, `QuorumReport::add`, `propose_reported` |
 //!
 //! Nothing here does I/O or blocks. `out.send` and `out.write` ask the caller to send a message and to write a record,
-//! and `out.note` asks for a log line. `run_after_sync` holds an action back until all records so far are on disk.
+//! and `out.note` asks for a log line. `run_after_sync` holds an action, a `DiskClaim`, back until all records so far
+//! are on disk. Both phases also use these terms, which the paper lacks:
 //!
-//! Each `rules.…` and `switches.…` is true on a real node. Lessons switch one off to show what it prevents. Words such
-//! as `use-ballots-once` name invariants in `docs/internals/invariants.md`.
+//! * A node's *chosen prefix* ends at `chosen_upto`. The node knows all slots up to there as chosen.
+//! * `votes()` says whether this node may vote. It may not while its acceptor is down, or after it has lost its disk
+//!   and not yet recovered. A `Voter` in an answer identifies the sender's disk, so answers from a lost one are dropped.
+//! * A *read lease* lets a leader answer reads alone for a while. It only delays promises: agreement does not need it.
+//! * Each `rules.…` and `switches.…` is true on a real node. `synod lesson` turns one off to show what it prevents.
+//!   Words such as `use-ballots-once` name invariants in `docs/internals/invariants.md`.
 //!
-//! Not here: when to campaign (`pre_vote`), a NACK's arrival (`step_down`), and lost messages (`resend`).
+//! Not here: the size of a quorum (`membership`), when to campaign (`pre_vote`), a NACK's arrival (`step_down`), lost
+//! messages (`resend`), and dropping the messages of another set of voters (`reconfiguration`).
 
 use super::{DiskClaim, Proposer, Replica};
 use crate::acceptor::{Acceptor, Change, Refused};
@@ -43,8 +49,9 @@ impl Replica {
         self.observe_ballot(ballot);
         out.write(Write::Used(ballot));
 
-        // This node's acceptor gets no PREPARE. It promises now, so that one sync covers both records. Like any other
-        // acceptor, it does not promise while another node may hold a read lease.
+        // This node's acceptor gets no PREPARE. It promises now, so that one sync covers the records `Used` and
+        // `Promised`, and `on_ballot_synced` then counts the promise. While another node may hold a read lease, it does
+        // not promise, and this ballot needs a quorum of other nodes.
         if self.votes() && self.own_lease_left().is_none() {
             let has_promised = self.promise(ballot, out);
             assert!(
@@ -121,7 +128,7 @@ impl Replica {
     ) {
         self.observe_ballot(ballot);
         if !self.votes() {
-            return; // this node is no voter, or its acceptor is down or has lost its state
+            return;
         }
         if ballot.node != from {
             return; // only its owner may prepare a ballot
@@ -180,6 +187,7 @@ impl Replica {
         let chosen_upto = self.learner.chosen_upto();
         let accepted = self.reported_from(from_slot.max(chosen_upto.next()));
 
+        // `log_time` is the latest timestamp on any entry here. It plays no part in the agreement.
         let promise = Promise {
             ballot,
             attempt,
@@ -194,8 +202,8 @@ impl Replica {
         split_promise(promise, self.config.part_bytes)
     }
 
-    /// The entries that a promise lists, in slot order (`promise-lists-votes`): votes, and chosen entries after a gap,
-    /// marked as chosen.
+    /// The entries that a promise lists, in slot order (`promise-lists-votes`): votes, and the entries above the
+    /// chosen prefix that this node knows as chosen, marked as such.
     pub fn reported_from(&self, from: Slot) -> Vec<AcceptedEntry> {
         let mut reported = BTreeMap::new();
         if let Some(acceptor) = self.acceptor() {
@@ -251,16 +259,18 @@ impl Replica {
             return; // no PREPARE has been sent for this ballot yet, so this cannot be an answer
         }
 
-        // `add` ignores a promise of another ballot, and otherwise calls `Promises::add`. A quorum is any majority of
-        // the voters, so it shares a node with every quorum that has chosen an entry.
-        let members = &self.config.membership;
-        let is_added = phase1.add(members, from, part);
-        let has_quorum = is_added && members.is_quorum(phase1.promised_by());
-
+        // `add` ignores a promise of another ballot, and otherwise calls `Promises::add`.
+        let is_added = phase1.add(&self.config.membership, from, part);
         if self.drop_promise_if_forgetful(from, out) {
-            return; // the promise lacks a vote that this node has seen from its sender, so it must not count
+            return; // the promise lacked a vote that this node has seen from its sender
         }
-        if has_quorum {
+
+        // A quorum is any majority of the voters, so it shares a node with every quorum that has chosen an entry.
+        let Proposer::Candidate { phase1, .. } = &self.proposer else {
+            return;
+        };
+        let has_quorum = self.config.membership.is_quorum(phase1.promised_by());
+        if is_added && has_quorum {
             self.become_leader(now, out);
         }
     }
@@ -285,16 +295,17 @@ impl Replica {
             return self.lose_election(now, "its disk has no room for what is chosen".into(), out);
         }
 
-        // New entries go after the last slot that a promise reports, or that this node knows as chosen.
-        let phase2 = Phase2::new(ballot, &report, self.learner.highest(), now).with_rules(self.config.rules);
-        let first_free = phase2.next_slot;
+        // The slots up to the last one that a promise reports, or that this node knows as chosen, must be completed.
+        // All later slots are free for new entries.
+        let last_used = report.highest().max(self.learner.highest());
+        let phase2 = Phase2::new(ballot, &report, last_used, now).with_rules(self.config.rules);
         self.proposer = Proposer::Leader(self.new_leader(now, phase2));
         self.election.lead(ballot, now);
 
-        let proposed = self.propose_reported(now, &report, first_free, out);
-        out.note(Note::Leads { ballot, recovered: proposed, first_open: first_free });
+        let proposed = self.propose_reported(now, &report, last_used, out);
+        out.note(Note::Leads { ballot, recovered: proposed, first_open: last_used.next() });
 
-        // The first heartbeat announces the new leader. It then fetches the entries up to `report.chosen_upto`.
+        // The leader announces itself with a first round of heartbeats, and fetches the chosen prefix of the report.
         self.note_chosen_prefix(&report);
         self.begin_round(now, out);
         self.tick_catch_up(now, out);
@@ -317,15 +328,16 @@ impl Replica {
         true
     }
 
-    /// Begins phase 2 for each slot before `first_free` that is not known as chosen. Returns the number of these slots.
-    fn propose_reported(&mut self, now: Time, report: &QuorumReport, first_free: Slot, out: &mut Outbox) -> u64 {
-        // The slots of a chosen prefix look empty in the report, and are not (`never-propose-over-chosen`).
+    /// Begins phase 2 for each slot up to `last_used` that is not known as chosen. Returns the number of these slots.
+    fn propose_reported(&mut self, now: Time, report: &QuorumReport, last_used: Slot, out: &mut Outbox) -> u64 {
+        // Promises list no votes for a chosen prefix, so its slots must not be taken for gaps
+        // (`never-propose-over-chosen`).
         let chosen_upto = report.chosen_upto.max(self.learner.chosen_upto());
 
         let mut proposed = 0;
-        for slot in (chosen_upto.next().0..first_free.0).map(Slot) {
+        for slot in (chosen_upto.next().0..=last_used.0).map(Slot) {
             if self.learner.knows(slot) {
-                continue;
+                continue; // a chosen entry wins over any vote, and `learn_reported` has learned those of the report
             }
 
             let entry = match report.accepted.get(&slot) {

@@ -6,13 +6,14 @@
 //! | step | who | what | function |
 //! |---|---|---|---|
 //! | 2a | leader | gives the entry a slot, and sends ACCEPT | `propose`, `send_accept` |
-//! | 2b | acceptor | refuses a lower ballot, or votes and answers ACCEPTED | `on_accept`, `accept` |
+//! | 2b | acceptor | refuses a lower ballot, or votes and answers ACCEPTED | `on_accept`, `Acceptor::accept` |
 //! | | leader | waits for the votes of a quorum, and learns the entry | `on_accepted`, `add_votes` |
 //!
-//! The header of `phase1` explains `out`, `run_after_sync` and `rules`. Functions named `track_…` are bookkeeping for
+//! The header of `phase1` explains the terms that both phases use. Functions named `track_…` are bookkeeping for
 //! timers, leases and monitoring. You can skip them.
 //!
-//! Not here: lost messages (`resend`), a NACK's arrival (`step_down`), and how followers learn (`catch_up`).
+//! Not here: the size of a quorum (`membership`), lost messages (`resend`), a NACK's arrival (`step_down`), and how
+//! followers learn (`catch_up`).
 
 use super::{DiskClaim, Proposer, Replica};
 use crate::acceptor::{Change, Refused};
@@ -46,14 +47,20 @@ impl Replica {
 
     /// Sends ACCEPT for the open slots that have had none yet. A slot that must wait is sent by a later call.
     pub(super) fn send_proposals(&mut self, now: Time, out: &mut Outbox) {
-        // The log itself can change the voters, so the leader knows them only for a window of slots (`alpha-window`).
+        // The log itself can change the voters, so the leader knows them only for the next α slots, as in section 3 of
+        // the paper. It sends no ACCEPT beyond them, so the current voters decide every slot that it sends
+        // (`alpha-window`).
         let window_end = self.window_end();
         let bytes_max = self.bytes_in_flight_max();
 
         while let Proposer::Leader(leader) = &mut self.proposer {
             if let Some((slot, entry)) = leader.phase2.next_to_send(window_end, bytes_max, now) {
                 self.send_accept(now, slot, entry, out);
-            } else if !self.hasten_change_of_members(now) {
+                continue;
+            }
+
+            // Nothing more can be sent. Only if the voters are about to change, no-ops use up their last slots.
+            if !self.hasten_change_of_members(now) {
                 return;
             }
         }
@@ -83,7 +90,7 @@ impl Replica {
         self.accept_own(ballot, slot, &entry, out);
     }
 
-    /// Every ACCEPT also carries the leader's *watermark*, `chosen_upto`: all slots up to there are chosen.
+    /// Every ACCEPT also carries the end of the leader's chosen prefix, which is called its *watermark*.
     pub(super) fn accept_message(&self, ballot: Ballot, slot: Slot, entry: Entry) -> Message {
         let config = self.config.membership.number;
         Message::Accept { ballot, config, slot, chosen_upto: self.learner.chosen_upto(), entry }
@@ -110,12 +117,15 @@ impl Replica {
         }
 
         // Refuse a ballot below the promised one. The leader of the higher ballot relies on the votes that this node
-        // has reported to it, so none may be added at a lower ballot.
+        // has reported to it, so none may be added at a lower ballot. `Acceptor::accept` enforces the same rule, also
+        // for the leader's own vote. This test is the one that answers.
         if ballot < self.promised() {
             return self.send_nack(ballot, out);
         }
+
+        // A node that follows or campaigns for a higher ballot ignores the message. Safety does not need that.
         if !self.follow_leader(now, ballot, out) {
-            return; // this node follows or campaigns for a higher ballot, which its acceptor has not promised
+            return;
         }
 
         if self.votes() && self.accept(ballot, slot, entry, out) {
@@ -123,12 +133,13 @@ impl Replica {
             self.send_accepted(from, ballot, slot, out);
         }
 
-        // Learn which earlier slots are chosen. The watermark is true whether or not this node has voted.
+        // The watermark says which slots are chosen, but names no entries. So this node takes its vote there as chosen
+        // only if it is at the sender's ballot, and fetches the other entries (`compare-ballots`).
         self.on_watermark(now, from, ballot, chosen_upto, out);
     }
 
-    /// Asks the acceptor to accept `entry`, and writes the vote if it is new. False if this node does not vote for it.
-    /// That is always safe, because it has the effect of a lost message.
+    /// Asks the acceptor to accept `entry`, and writes the vote if it is new. Returns whether this node may answer
+    /// ACCEPTED. Not answering is always safe, because it has the effect of a lost message.
     pub(super) fn accept(&mut self, ballot: Ballot, slot: Slot, entry: &Entry, out: &mut Outbox) -> bool {
         self.assert_may_vote(slot);
 
@@ -137,14 +148,9 @@ impl Replica {
         if self.learner.knows(slot) && self.learner.entry(slot).is_some_and(|chosen| chosen != entry) {
             return false;
         }
-
-        // In the chosen prefix, the acceptor stores no vote. Every later promise reports the slot as chosen, which
-        // stops other proposals as the vote would. So only the end of the prefix and the ballot must be durable.
         if slot <= self.learner.chosen_upto() {
-            self.record_chosen_upto(out);
-            return self.promise(ballot, out);
+            return self.accept_in_chosen_prefix(ballot, out);
         }
-
         if !self.admit_vote(ballot, slot, entry) {
             return false; // this node is too far behind, or has no space for the entry
         }
@@ -160,8 +166,23 @@ impl Replica {
         true
     }
 
+    /// Accepts a proposal for a slot that this node already knows as chosen. A new leader may not know that, and may
+    /// need this answer for its quorum.
+    ///
+    /// No vote is stored. Every later promise reports the slot as chosen, which stops other proposals as the vote would.
+    /// So only the end of the prefix and the ballot must be durable.
+    ///
+    /// The chosen entry may have left memory, so that the proposal was not compared with it. That is safe. A different
+    /// entry can only be proposed at a ballot below the one that chose, and it cannot get a quorum there. If it could,
+    /// phase 1 of the higher ballot would have found and adopted it.
+    fn accept_in_chosen_prefix(&mut self, ballot: Ballot, out: &mut Outbox) -> bool {
+        self.record_chosen_upto(out);
+        self.promise(ballot, out)
+    }
+
     /// ACCEPTED waits for the sync. If it left earlier, this node could crash and forget a vote that has helped to
-    /// choose the entry, and the next leader might not find that entry (`sync-before-promise`).
+    /// choose the entry, and the next leader might not find that entry. The invariant `sync-before-promise`
+    /// covers every message that claims something about the disk.
     fn send_accepted(&mut self, to: NodeId, ballot: Ballot, slot: Slot, out: &mut Outbox) {
         let promised = self.promised();
         assert!(
@@ -240,7 +261,8 @@ impl Replica {
         let members = &self.config.membership;
 
         // An entry is chosen once a quorum, which is any majority of the voters, has accepted it at this ballot
-        // (`chosen-needs-quorum`). A slot keeps the set of its voters, so a duplicated message counts once.
+        // (`chosen-needs-quorum`). A slot keeps the set of its voters, so a duplicated message counts once. `suffice`
+        // is the test behind the `is_quorum` of phase 1.
         let slots = leader.phase2.open_in(first, last);
         let mut chosen = Vec::new();
         for &slot in &slots {
