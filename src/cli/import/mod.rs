@@ -8,10 +8,11 @@
 //!
 //! * `input`: the entries of a file or stream. `document`: those of a JSON document. `entry`: one of them.
 //! * `foreign`: the formats of other programs. `rdb`: Redis dumps. `writer`: writes in flight.
-//! * `loads`: the parts of a collection. `large`: writing one of several parts. `merge`: adding to collections that exist.
-//! * `requests`: the requests of the last two. `advice`: the commands that the import suggests. `cache`: keys that may be evicted.
-//! * `space`: whether a large collection fits the quota. `gate`: whether the cluster knows field TTLs.
-//! * `libraries`: the key that holds the libraries of Redis functions.
+//! * `merge`: adding to collections that exist. `advice`: the commands that the import suggests.
+//! * `cache`: keys that may be evicted. `gate`: whether the cluster knows field TTLs.
+//! * `libraries`: the key that holds the libraries of Redis functions. `locks`: the keys of held locks, which are left out.
+//!
+//! Not here: writing a whole collection (`collection_writes`).
 
 mod advice;
 mod cache;
@@ -20,23 +21,20 @@ mod entry;
 mod foreign;
 mod gate;
 mod input;
-mod large;
 mod libraries;
-mod loads;
+mod locks;
 mod merge;
 mod rdb;
-mod requests;
-mod space;
 mod writer;
 
 use super::data::hints::other_database;
 use super::{CliError, CliResult, Exit, Global, Output};
+use crate::cli::collection_writes::entry::Entry;
 use crate::cli::data::show::show_failure;
 use crate::cli::data::undo;
 use advice::Advice;
 use bytes::Bytes;
 use clap::Args;
-use entry::Entry;
 use gate::Gate;
 use input::Input;
 use libraries::LibraryImporter;
@@ -174,7 +172,10 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
         && undo::offer(global, &mut client, &prefix, revisions)
         && collections > 0
     {
-        print_error(&format!("that takes back only the strings, and not the {}", counted(collections, "collection")));
+        let collections = counted(collections, "collection");
+        print_error(&format!(
+            "that does not take back the {collections} that the import has merged or written in parts"
+        ));
     }
     Ok(code)
 }
@@ -285,12 +286,12 @@ fn add(
     merger: &mut Option<Merger>,
     libraries: &mut LibraryImporter<'_>,
     line: u64,
-    entry: Entry,
+    mut entry: Entry,
 ) -> io::Result<()> {
     if entry.key == LIBRARIES {
         // An earlier line may have the same key, and requests in flight would time out meanwhile.
         finish(writer, merger)?;
-        if writer.failure().is_none() && libraries.import(writer, line, &entry)? {
+        if writer.failure().is_none() && libraries.import(writer, line, &mut entry)? {
             return Ok(());
         }
     }
@@ -327,6 +328,11 @@ fn conclude(
     }
 
     warn_of(writer.skipped());
+    if writer.held_locks() > 0 {
+        let keys = counted(writer.held_locks(), "key");
+        print_error(&format!("left out {keys} of held locks or their waiters, which an import would break"));
+    }
+
     let Some(Stopped { line, why }) = stopped else {
         let output = match global.output {
             Output::Json => {
@@ -335,6 +341,9 @@ fn conclude(
                     object["merged_elements"] = merged.elements.into();
                     object["not_merged"] = merged.conflict_count.into();
                     object["partly_merged"] = merged.differing_count.into();
+                }
+                if writer.held_locks() > 0 {
+                    object["lock_keys_left_out"] = writer.held_locks().into();
                 }
                 if libraries_left_out > 0 {
                     object["libraries_left_out"] = libraries_left_out.into();

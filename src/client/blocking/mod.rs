@@ -151,14 +151,21 @@ impl Client {
 
     /// Runs any operation to its end.
     pub fn run(&mut self, op: RequestOp) -> io::Result<End> {
-        self.run_to_end(|pool, now, token, timeout| pool.submit(now, 0, token, op, timeout))
+        let payload_bytes = op.payload_bytes();
+        let end = self.run_to_end(|pool, now, token, timeout| pool.submit(now, 0, token, op, timeout))?;
+        Ok(end.with_transit_note(payload_bytes))
     }
 
     /// As [`Client::run`], but a write that exceeds the memory quota or the disks is not retried.
     #[doc(hidden)]
     pub fn run_if_within_quota(&mut self, op: RequestOp) -> io::Result<End> {
+        self.within_quota(|client| client.run(op))
+    }
+
+    /// Calls `run`, whose write is not retried if it exceeds the memory quota or the disks.
+    fn within_quota(&mut self, run: impl FnOnce(&mut Client) -> io::Result<End>) -> io::Result<End> {
         self.pool.set_waits_for_quota(0, false);
-        let end = self.run(op);
+        let end = run(self);
         self.pool.set_waits_for_quota(0, true);
         end
     }

@@ -1,6 +1,6 @@
 //! When a leader proposes a batch for the writes that wait, or an eviction.
 //!
-//! Not here: which writes a batch takes (`clients`), how long a partial one waits (`batch_wait`), and how a large one is cut
+//! Not here: which writes a batch takes (`clients`), how long a partial one waits (`batch_wait`), and how a large one is split
 //! (`chains`).
 
 use super::admission::quota::QuotaCheck;
@@ -10,10 +10,10 @@ use super::batch_wait::{BatchWait, Disk, WRITES_MIN};
 use super::chains;
 use super::clients::{Clients, NextEntry};
 use super::consensus::Consensus;
+use super::health::sync_times::SyncTimes;
 use super::io::{Directive, Settings};
 use super::leadership::Leadership;
 use super::log_time::Stamps;
-use super::sync_times::SyncTimes;
 use crate::kv::State;
 use std::cell::Cell;
 use std::time::Duration;
@@ -46,7 +46,7 @@ pub(super) struct BatchTerms {
     pub(super) data_reserve: u64,
     /// Limit for the bytes that the writes of the batch copy. A batch with a single write may exceed it.
     pub(super) rebuilt_bytes_max: usize,
-    /// A longer batch is cut into a chain.
+    /// A longer batch is split into a chain.
     pub(super) entry_bytes: usize,
 }
 

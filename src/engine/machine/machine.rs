@@ -10,7 +10,10 @@ use super::bounds::Bounded;
 use super::clients::Clients;
 use super::consensus::Consensus;
 use super::eviction::Evictor;
-use super::health::Evidence;
+use super::health::evidence::Evidence;
+use super::health::peer_delays::PeerDelays;
+use super::health::reports::{Reports, own_progress};
+use super::health::standing::{Standing, voter_reason};
 use super::identity::Identity;
 use super::init::Init;
 use super::io::{RequestId, Settings};
@@ -18,12 +21,9 @@ use super::leadership::Leadership;
 use super::members::Planner;
 use super::node_list::node_list;
 use super::notices::Notices;
-use super::peer_delays::PeerDelays;
 use super::read_path::ReadPath;
-use super::reports::{Reports, own_progress};
 use super::shutdown::Shutdown;
 use super::snapshot::SnapshotAccess;
-use super::standing::{Standing, voter_reason};
 use super::status::{Status, StatusSources};
 use super::upgrade::Upgrade;
 use super::views::SlotView;
@@ -299,6 +299,7 @@ impl Machine {
             self.consensus.replica.deadline(),
             self.clients.deadline(),
             self.batcher.next_batch_at(&self.clients),
+            self.consensus.time.next_expiry_entries_at(),
             self.watches.deadline(),
             self.reports.deadline(),
             self.consensus.identity.members.deadline(),
@@ -311,6 +312,7 @@ impl Machine {
     pub fn timers(&self) -> Vec<(&'static str, Time)> {
         let mut timers = self.replica().timers();
         timers.extend(self.consensus.time.idle_entry_at(&self.state).map(|due| ("idle_entry", due)));
+        timers.extend(self.consensus.time.next_expiry_entries_at().map(|due| ("expiry_entries", due)));
         timers.extend(self.batcher.next_batch_at(&self.clients).map(|due| ("next_batch", due)));
         timers.extend(self.clients.deadline().map(|due| ("request_deadlines", due)));
         timers.extend(self.reports.deadline().map(|due| ("progress", due)));

@@ -45,7 +45,7 @@ impl State {
 
     /// Length of the value at `key`; 0 if there is none.
     pub fn value_bytes(&self, key: &[u8]) -> usize {
-        self.store.get(key).map_or(0, |stored| stored.value().len())
+        self.store.get(key).map_or(0, |stored| stored.string().len())
     }
 
     /// Whether a native write would remove a key or a lease if it were applied now.
@@ -107,6 +107,11 @@ impl State {
     #[inline]
     pub fn next_field_expiry(&self) -> Option<LogTime> {
         self.store.expiring_hashes().first().map(|(deadline, _)| *deadline)
+    }
+
+    /// The number of stored hash fields with a TTL, including due ones.
+    pub fn expiring_fields(&self) -> usize {
+        self.store.expiring_fields()
     }
 
     /// The hashes that have a due field at `now`, in the order of their earliest deadlines.

@@ -79,11 +79,7 @@ impl Store {
             self.prefetch_keys(keys.iter().take(PREFETCHED_KEYS.end).map(|(key, _)| &**key));
         }
         for (key, Staging { draft, succession, has_expired }) in keys.drain_sorted() {
-            let value_bytes = match draft.as_ref().map(|draft| &draft.content) {
-                Some(Content::String(value)) => value.len(),
-                Some(Content::Collection(_)) | None => 0,
-            };
-            let size = key.len() + value_bytes;
+            let size = key.len() + draft.as_ref().map_or(0, |draft| draft.content.string_bytes());
             if index == ACTIONS_MAX || bytes + size > REVISION_BYTES_MAX {
                 index = 0;
                 bytes = 0;
@@ -97,12 +93,12 @@ impl Store {
                 (content, lifetime.map(|lifetime| Expiry::of(lifetime, index)))
             });
 
+            self.revision += u64::from(index == 0);
             if has_expired {
                 // Only the history keeps the mark of a removal, so nodes need not agree on its cause.
-                self.revision += u64::from(index == 0);
                 self.remove(&key, Removal::Timeout(ChangeCause::Expiry));
             } else {
-                self.commit_draft(&key, changed, succession, index == 0);
+                self.commit_draft(&key, changed, succession);
             }
             self.recent.note_program();
             index += 1;
@@ -128,20 +124,19 @@ impl Store {
         Some(Draft { content, lifetime })
     }
 
-    /// Makes one change of a program or a load. `None` removes the key.
+    /// Makes one change of a program or a load, in the current revision. `None` removes the key.
     pub(super) fn commit_draft(
         &mut self,
         key: &[u8],
         changed: Option<(Content, Option<Expiry>)>,
         succession: Succession,
-        takes_revision: bool,
     ) {
-        self.revision += u64::from(takes_revision);
         match changed {
             Some((Content::String(value), expiry)) => {
                 let shared = (value.len() > stored::SMALL_BYTES_MAX).then(|| stored::Content::String(value.clone()));
                 self.set(key, &value, shared, expiry, succession);
             }
+            Some((Content::Paged(string), expiry)) => self.set_paged(key, string, expiry, succession),
             Some((Content::Collection(collection), expiry)) => {
                 self.set(key, b"", Some(stored::Content::Collection(collection)), expiry, succession);
             }
@@ -234,8 +229,8 @@ impl Drafts for Staged<'_> {
             staging.succession = Succession::Replacement;
         }
         let old = std::mem::replace(&mut staging.draft, draft);
-        if let Some(Draft { content: Content::String(value), .. }) = &old {
-            self.store.work.bytes += value.len() as u64;
+        if let Some(old) = &old {
+            self.store.work.bytes += old.content.string_bytes() as u64;
         }
         draft::retire(old, &mut self.store.garbage);
     }

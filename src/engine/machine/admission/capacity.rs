@@ -28,9 +28,9 @@ use super::quota::{Quota, QuotaView};
 use super::reply_room::ReplyRoom;
 use crate::kv::{HISTORY_BYTES, State, UnitMemory};
 use crate::machine::consensus::Consensus;
+use crate::machine::health::reports::Reports;
 use crate::machine::identity::Identity;
 use crate::machine::io::{Note, Settings};
-use crate::machine::reports::Reports;
 use synod_paxos::{Membership, NodeId, Replica};
 use synod_proto::versions::Capability;
 use synod_proto::wire::QuotaLimit;
@@ -60,7 +60,7 @@ pub(in crate::machine) struct Capacity {
     pub(in crate::machine) reply_room_limit: u64,
     /// `--history-bytes`. It takes effect with the next [`Capacity::fit_state`].
     pub(in crate::machine) history_limit: usize,
-    /// A longer batch is cut into a chain.
+    /// A longer batch is split into a chain.
     entry_bytes: usize,
 }
 
@@ -163,7 +163,7 @@ impl Capacity {
         }
     }
 
-    /// The size above which a batch is cut into a chain.
+    /// The size above which a batch is split into a chain.
     pub(in crate::machine) fn entry_bytes(&self) -> usize {
         self.entry_bytes
     }
@@ -318,7 +318,7 @@ impl Limits<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::reports::own_progress;
+    use crate::machine::health::reports::own_progress;
     use crate::machine::testing::{OWN, Parts};
     use synod_paxos::{Configuration, Member, MemberRole};
 
