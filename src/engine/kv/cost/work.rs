@@ -26,13 +26,8 @@ impl State {
     /// About the bytes of values that `op` copies although it does not carry them.
     pub(crate) fn rebuilt_bytes<B: AsRef<[u8]>>(&self, op: &Op<B>, open: impl Fn(&[u8]) -> OpenLength) -> usize {
         let estimate = || Estimate { state: self, open: &open, lengths: BTreeMap::new() };
-        let of_branch = |actions| {
-            let mut estimate = estimate();
-            <[Action<B>]>::iter(actions).map(|action| estimate.of_action(action)).sum::<usize>()
-        };
-
         match op {
-            Op::Txn(txn) => usize::max(of_branch(&txn.then), of_branch(&txn.otherwise)),
+            Op::Txn(txn) => usize::max(estimate().of_branch(&txn.then), estimate().of_branch(&txn.otherwise)),
             Op::Effects(effects) => {
                 let mut estimate = estimate();
                 effects.iter().map(|effect| estimate.of_effect(effect)).sum()
@@ -50,6 +45,10 @@ impl State {
 }
 
 impl<'a, F: Fn(&[u8]) -> OpenLength> Estimate<'a, F> {
+    fn of_branch(mut self, actions: &'a [Action<impl AsRef<[u8]>>]) -> usize {
+        actions.iter().map(|action| self.of_action(action)).sum()
+    }
+
     #[inline]
     fn of_action(&mut self, action: &'a Action<impl AsRef<[u8]>>) -> usize {
         match action {
