@@ -83,7 +83,8 @@ impl Clients {
 
     /// Starts the other kinds.
     pub(super) fn begin(&mut self, cluster: &mut Cluster, [watchers, lockers, redis, http]: Kinds) {
-        self.library.has_other_writers = !redis.is_empty() || !http.is_empty();
+        self.library.has_other_writers =
+            !redis.is_empty() || !http.is_empty() || large_strings::is_drawn(&cluster.options);
         self.watchers.begin(cluster, watchers);
         self.lockers.begin(cluster, lockers);
         self.redis.begin(cluster, redis);

@@ -95,8 +95,7 @@ impl Program for Lanes {
         if sends_redis_commands {
             cache::use_cache(cluster, id)?;
         }
-        // Only in these runs does the history leave out the reads that may show a key of Redis clients.
-        if patience.is_none() && (library.has_other_writers || cluster.options.has_leases()) {
+        if patience.is_none() {
             use_large_string(cluster, id)?;
         }
 

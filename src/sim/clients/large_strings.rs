@@ -6,8 +6,8 @@
 use crate::cache;
 use crate::cluster::Cluster;
 use crate::faults::FaultSet;
-use crate::options::OpId;
-use crate::prng::Stream;
+use crate::options::{OpId, Options};
+use crate::prng::{Prng, Stream};
 use crate::report::Violation;
 use fastrand::Rng;
 use synod_engine::kv::State;
@@ -16,16 +16,22 @@ use synod_proto::versions::Capability;
 
 /// It is among the keys of the Redis clients, which the history leaves out.
 const KEY: &str = "zbitmap";
+/// One run in this number has no large string, so that its history can include reads of all keys.
+const RUNS_WITHOUT: u8 = 16;
 /// One operation in this number has a command beside it.
 const OPERATIONS_PER_COMMAND: u8 = 6;
 /// A string of eight such pages is paged.
 const PAGE_BYTES: usize = 2048;
 
-/// Sends a command beside operation `id`, if the seed draws one. The small quota of a cache has no space for the string.
+/// Whether this run has the string. The small quota of a cache has no space for it.
+pub(super) fn is_drawn(options: &Options) -> bool {
+    let drawn = Prng::new(options.seed).stream(Stream::LargeStrings, u64::MAX, 0).u8(..RUNS_WITHOUT) > 0;
+    drawn && options.faults == FaultSet::ALL && options.keeps_all_rules() && !cache::is_drawn(options)
+}
+
+/// Sends a command beside operation `id`, if the seed draws one.
 pub(super) fn use_large_string(cluster: &mut Cluster, id: OpId) -> Result<(), Violation> {
-    let options = &cluster.options;
-    let is_ordinary_run = options.faults == FaultSet::ALL && options.keeps_all_rules() && !cache::is_drawn(options);
-    if !is_ordinary_run || !Capability::Programs.is_in(cluster.shared.checks.borrow().version()) {
+    if !is_drawn(&cluster.options) || !Capability::Programs.is_in(cluster.shared.checks.borrow().version()) {
         return Ok(());
     }
 
@@ -38,6 +44,14 @@ pub(super) fn use_large_string(cluster: &mut Cluster, id: OpId) -> Result<(), Vi
     cluster.send_redis_command(node, format!("{}\r\nQUIT\r\n", command(id, &mut rng)).into())
 }
 
+/// Edits the string at `node` if it is still there. After an upgrade, that write changes its digest to the sum.
+pub(crate) fn edit_in_place(cluster: &mut Cluster, node: usize) -> Result<(), Violation> {
+    if cluster.nodes[node].machine().is_none_or(|machine| event(machine.state()).is_none()) {
+        return Ok(());
+    }
+    cluster.send_redis_command(node, format!("SETRANGE {KEY} {} edit\r\nQUIT\r\n", PAGE_BYTES - 2).into())
+}
+
 /// Draws a command near the edge of a page. None sets a whole value, so a large string in one piece is from a snapshot.
 fn command(id: OpId, rng: &mut Rng) -> String {
     let page = if rng.bool() { rng.usize(8..10) } else { rng.usize(1..8) };
@@ -46,8 +60,9 @@ fn command(id: OpId, rng: &mut Rng) -> String {
         0..=5 => format!("SETRANGE {KEY} {offset} {id}"),
         6..=8 => format!("SETBIT {KEY} {} 1", 8 * offset),
         9 | 10 => format!("APPEND {KEY} {id}"),
-        11 => format!("PEXPIRE {KEY} {}", rng.u32(500..20_000)),
-        12 => format!("PERSIST {KEY}"),
+        11 if rng.u8(..4) == 0 => format!("PEXPIRE {KEY} {}", rng.u32(500..20_000)),
+        // Most TTLs are removed again, so that the string lives to see an upgrade.
+        11 | 12 => format!("PEXPIRE {KEY} 5000\r\nPERSIST {KEY}"),
         _ => format!(
             "MULTI\r\nBITFIELD {KEY} INCRBY u32 {} 7\r\nGETRANGE {KEY} {offset} {}\r\nBITCOUNT {KEY}\r\nEXEC",
             8 * offset,

@@ -47,6 +47,7 @@ mod workers;
 
 use super::checks::data_bytes;
 use super::clients::client::{Mix, SimClient};
+use super::clients::large_strings;
 use super::network::Host;
 use super::node::StopCause;
 use super::node::env::Arrival;
@@ -144,6 +145,8 @@ impl Service<'_> {
 
     fn run(&mut self) -> Result<(), Violation> {
         self.meet_refusals()?;
+        let member = self.world.cluster.majority()[0];
+        large_strings::edit_in_place(&mut self.world.cluster, member)?;
         self.check_calls()?;
         self.step("a repeat after an outage", Self::repeat_after_outage)?;
         self.step("kept replies", Self::fill_reply_room)?;
