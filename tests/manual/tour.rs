@@ -4,7 +4,7 @@ use crate::support::ports::Ports;
 use crate::support::process::Process;
 use crate::support::run::{self, Run, lines_of};
 use crate::support::{self, PATIENCE};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
@@ -144,7 +144,11 @@ fn check_write_and_read(output: &str) {
 fn check_trace(output: &str) {
     let (before, _) = output.split_once("done after").unwrap_or_else(|| panic!("no reply is drawn:\n{output}"));
     assert_in_order(before, &["OK ", "put \"color\"", "ACCEPT ", "synced in", "ACCEPTED "]);
-    assert_eq!(output.matches("ACCEPT ").count(), 4, "the leader asks all other nodes:\n{output}");
+
+    // A slow disk makes the leader send ACCEPT again, so count the lanes at which these arrows end.
+    let accepts = output.lines().filter(|line| line.contains("ACCEPT "));
+    let receivers = BTreeSet::from_iter(accepts.map(|line| line.chars().position(|it| "▶◀".contains(it))));
+    assert_eq!(receivers.len(), 4, "the leader asks all other nodes:\n{output}");
     assert!(before.matches("ACCEPTED ").count() >= 2, "the reply waits for three of five nodes:\n{output}");
 }
 

@@ -32,7 +32,7 @@ use synod_proto::units::parse_positive_duration;
 
 /// Most events of a picture. No reader of Mermaid or SVG is helped by more.
 const PICTURE_EVENTS_MAX: usize = 400;
-const LOST_MESSAGES: &str = "Incomplete: the nodes no longer remember all messages of this request.";
+const LOST_MESSAGES: &str = "Incomplete: the nodes no longer remember all messages and syncs of this request.";
 
 /// Draw the messages between nodes: for the last write of KEY, the last election, or the last few seconds
 ///

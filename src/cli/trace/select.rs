@@ -121,7 +121,8 @@ pub(super) fn lacks_messages(part: &Trace) -> bool {
     if part.nodes.len() == 1 || request.at_us >= part.from_us {
         return false;
     }
-    if !is_write(part, request) {
+    // A read's heartbeats are gone by now. Without the steps of a write, its syncs cannot be told from others.
+    if !has_proposal(request) {
         return true;
     }
 

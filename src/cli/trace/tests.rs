@@ -98,16 +98,16 @@ fn a_write_whose_syncs_are_forgotten_gets_none_of_a_later_write() {
 }
 
 #[test]
-fn old_write_is_complete_while_its_messages_are_kept() {
+fn old_write_is_complete_until_its_steps_are_forgotten() {
     let mut trace = trace();
     trace.from_us = 8_000;
     assert!(!select::lacks_messages(&select::of_key(&trace, KEY).unwrap()));
 
-    // After 1,000 slots, the nodes have forgotten the steps too.
+    // After 1,000 no-ops, the nodes have forgotten the steps. The votes are still drawn, but the syncs are not.
     trace.requests[0].steps.clear();
     let part = select::of_key(&trace, KEY).unwrap();
     assert_eq!(Vec::from_iter(part.messages.iter().map(|message| &*message.kind)), ["ACCEPT", "ACCEPT", "ACCEPTED"]);
-    assert!(!select::lacks_messages(&part));
+    assert!(select::lacks_messages(&part));
 }
 
 #[test]

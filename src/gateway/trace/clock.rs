@@ -72,11 +72,25 @@ impl Clocks {
                     clocks.aligned.insert((period, node), clock);
                 }
             }
+            if period > 0 {
+                clocks.align_silent_receivers(period, &bounds);
+            }
             if period == 0 {
                 clocks.bounds = bounds;
             }
         }
         clocks
+    }
+
+    /// Aligns the nodes that have only received messages in an earlier period, such as a failed acceptor. Their fastest
+    /// message counts as taking no time, which is off by less than the drift since then may be.
+    fn align_silent_receivers(&mut self, period: Micros, bounds: &Bounds) {
+        for ((from, to), bound) in &bounds.0 {
+            if let Some(sender) = self.aligned.get(&(period, *from)) {
+                let clock = Clock { offset_us: sender.offset_us + bound, error_us: None };
+                self.aligned.entry((period, *to)).or_insert(clock);
+            }
+        }
     }
 
     /// The clock of a node in the newest period.

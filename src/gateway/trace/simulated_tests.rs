@@ -208,6 +208,18 @@ fn old_write_is_aligned_by_its_own_messages() {
 }
 
 #[test]
+fn old_accept_without_a_vote_arrives_when_it_is_sent() {
+    for drift in [-100, 100] {
+        let mut reports = writes_an_hour_apart(drift);
+        for report in &mut reports {
+            report.events.remove(1); // the first ACCEPTED
+        }
+        let accept = &Trace::join(&reports, NodeId(1)).messages[0];
+        assert_eq!((accept.sent_us, accept.received_us), (Some(1_000), Some(1_000)), "a drift of {drift}");
+    }
+}
+
+#[test]
 fn nodes_that_no_message_connects_are_aligned_by_the_time_of_day() {
     let mut reports = run(1, 0, 3000).reports;
     for report in &mut reports {

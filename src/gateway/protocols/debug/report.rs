@@ -73,10 +73,12 @@ fn choose_slots(mut slots: Vec<SlotTimes>, earlier_writes: &[Event], count: usiz
     });
     let written: BTreeSet<_> = frames.filter_map(|frame| frame.slot).collect();
 
-    let recent = slots.split_off(slots.len().saturating_sub(count));
-    slots.retain(|times| written.contains(&times.slot));
-    let mut chosen = newest(slots, count / 4);
-    chosen.extend(newest(recent, count - chosen.len()));
+    let newest_slots = slots.split_off(slots.len().saturating_sub(count - count / 4));
+    let (written, others): (Vec<_>, Vec<_>) = slots.into_iter().partition(|times| written.contains(&times.slot));
+    let mut chosen = newest(written, count / 4);
+    chosen.extend(newest(others, count / 4 - chosen.len()));
+    chosen.extend(newest_slots);
+    chosen.sort_by_key(|times| times.slot);
     chosen
 }
 
@@ -84,4 +86,40 @@ fn choose_slots(mut slots: Vec<SlotTimes>, earlier_writes: &[Event], count: usiz
 fn newest<T>(mut all: Vec<T>, count: usize) -> Vec<T> {
     all.drain(..all.len().saturating_sub(count));
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::trace::event::Frame;
+    use synod_paxos::{NodeId, Slot};
+
+    /// The slots that are chosen from those up to `last`, if the first `writes` of them were writes.
+    fn chosen(last: u64, writes: u64, count: usize) -> Vec<u64> {
+        let slots = (1..=last).map(|slot| SlotTimes { slot: Slot(slot), ..SlotTimes::default() });
+        let accept = |slot| {
+            let frame = Frame {
+                peer: NodeId(2),
+                kind: "ACCEPT".into(),
+                ballot: None,
+                slot: Some(Slot(slot)),
+                last_slot: None,
+                request: 0,
+                place: None,
+                delayed_us: 0,
+                says: None,
+            };
+            Event { at_us: 0, what: ProtocolEvent::Sent(frame) }
+        };
+        let events = Vec::from_iter((1..=writes).map(accept));
+        choose_slots(slots.collect(), &events, count).iter().map(|times| times.slot.0).collect()
+    }
+
+    #[test]
+    fn slots_of_the_last_writes_outlast_noops() {
+        assert_eq!(chosen(100, 0, 8), [93, 94, 95, 96, 97, 98, 99, 100]);
+        assert_eq!(chosen(100, 1, 8), [1, 94, 95, 96, 97, 98, 99, 100]);
+        assert_eq!(chosen(10, 4, 8), [3, 4, 5, 6, 7, 8, 9, 10]);
+        assert_eq!(chosen(3, 1, 8), [1, 2, 3]);
+    }
 }
