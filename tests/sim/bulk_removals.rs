@@ -6,6 +6,7 @@ use std::time::Duration;
 use synod::paxos::NodeId;
 use synod_engine::kv::State;
 use synod_gateway::Port;
+use synod_redis::sweep::PART_FIELDS_MAX;
 use synod_sim::Scenario;
 
 const MS: Duration = Duration::from_millis(1);
@@ -20,6 +21,13 @@ struct Store {
     leader: NodeId,
     /// When items with a TTL expire.
     deadline_unix_ms: u64,
+}
+
+/// For how long a write has waited, and how many items were removed meanwhile.
+#[derive(Default)]
+struct Wait {
+    time: Duration,
+    removals: usize,
 }
 
 impl Store {
@@ -62,19 +70,21 @@ impl Store {
         self.cluster.run_until(PATIENCE, has_begun).expect("the removal begins");
     }
 
-    /// A client writes until `count` is zero. Returns the longest time for which one of its writes has waited.
-    fn longest_wait(&mut self, count: fn(&State) -> usize) -> Duration {
+    /// A client writes until `count` is zero. Returns the most that one of its writes has waited.
+    fn longest_wait(&mut self, count: fn(&State) -> usize) -> Wait {
         let socket = self.cluster.connect(self.leader, Port::Redis);
         let began = self.cluster.unix_ms();
-        let mut longest_ms = 0;
-        while count(self.state()) > 0 {
+        let mut longest = Wait::default();
+        while let before @ 1.. = count(self.state()) {
             let sent = self.cluster.unix_ms();
             assert!(sent - began < PATIENCE.as_millis() as u64, "the removal does not end");
             let reply = talk(&mut self.cluster, socket, "INCR __db1__:other").expect("the node answers");
             assert!(reply.starts_with(':'), "{reply}");
-            longest_ms = longest_ms.max(self.cluster.unix_ms() - sent);
+
+            longest.time = longest.time.max(Duration::from_millis(self.cluster.unix_ms() - sent));
+            longest.removals = longest.removals.max(before - count(self.state()));
         }
-        Duration::from_millis(longest_ms)
+        longest
     }
 }
 
@@ -84,7 +94,7 @@ fn mass_expiry_leaves_time_for_writes() {
         let mut store = Store::with_keys(nodes, 16_000);
         store.await_removal(State::expiring_keys);
         // All these keys fit into the widest window, and take 41 ms to remove.
-        let waited = store.longest_wait(State::expiring_keys);
+        let waited = store.longest_wait(State::expiring_keys).time;
         assert!(waited <= 25 * MS, "{nodes} nodes: a write waits for {waited:?}");
     }
 }
@@ -118,15 +128,10 @@ fn copy_of_a_set_does_not_hurry_the_sweep() {
     let copies = "COPY members first\nCOPY members second\nCOPY members third\n";
     store.cluster.send(socket, copies.as_bytes());
 
-    // One entry frees one part of a sweep, unless writers outrun it.
-    let progress = |store: &Store| (store.state().applied().0, store.state().expiring_fields() as u64);
-    let (first_slot, fields) = progress(&store);
-    let leader = store.leader;
-    let is_swept = |cluster: &Scenario| cluster.machine(leader).expect("it runs").state().expiring_fields() == 0;
-    store.cluster.run_until(PATIENCE, is_swept).expect("the fields are freed");
-    let entries = progress(&store).0 - first_slot;
+    let freed = store.longest_wait(State::expiring_fields).removals;
     assert_eq!(store.cluster.receive(socket), b":1\r\n:1\r\n:1\r\n");
-    assert!(entries >= fields / 4_096, "{entries} entries free {fields} fields");
+    // A write may meet the open sweep and the next one.
+    assert!(freed <= 2 * PART_FIELDS_MAX, "a write waits for {freed} fields");
 }
 
 /// The keys that a flush of database 0 has yet to delete.
@@ -150,7 +155,7 @@ fn flush_leaves_time_for_writes() {
         let flusher = store.cluster.connect(store.leader, Port::Redis);
         store.cluster.send(flusher, b"FLUSHDB\r\n");
         // The largest round takes 26 ms to apply.
-        let waited = store.longest_wait(unflushed);
+        let waited = store.longest_wait(unflushed).time;
         assert!(waited <= 15 * MS, "{nodes} nodes: a write waits for {waited:?}");
     }
 }
