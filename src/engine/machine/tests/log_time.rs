@@ -54,7 +54,12 @@ fn a_key_that_is_due_after_many_others_is_absent_at_once() {
     ));
     cluster.run(ms(1));
     let machine = cluster.machine(leader);
+    assert_eq!((machine.state().keys(), machine.replica().open_size().0), (19_502, 4));
+    // The leader has nothing to apply, so it opens more entries, and then stops waking up for that.
+    cluster.run(ms(40));
+    let machine = cluster.machine(leader);
     assert_eq!((machine.state().keys(), machine.replica().open_size().0), (19_502, 32));
+    assert!(machine.timers().iter().all(|(name, _)| *name != "expiry_entries"));
 
     let read = cluster.request(leader, RequestOp::Get { key: "lock".into() });
     cluster.deliver();
