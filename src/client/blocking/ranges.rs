@@ -42,7 +42,8 @@ impl Client {
     /// All entries of a range as of one revision, whatever its size. They are in memory together; [`Client::updates`]
     /// needs memory for one page only.
     ///
-    /// If the store changes faster than the scan can read it, the scan fails with `busy`.
+    /// While more than a page of the range changes in each round trip, the scan keeps reading those changes. If the nodes
+    /// forget them first, it starts again, and fails with `busy` after ten attempts.
     ///
     /// # Errors
     /// Only [`Error::NotDone`], because a read has no effect that could be in doubt.

@@ -20,9 +20,6 @@ const REVISIONS_BEHIND_MAX: u64 = 7_500;
 const PAGES_BEHIND_MAX: u32 = 16;
 /// A scan gives up when it would begin again more often than this.
 const RESTARTS_MAX: u32 = 10;
-/// A scan also gives up after this many consecutive rounds of changes that were each overtaken by further writes. That
-/// happens only while more than a page changes during every round.
-const OVERTAKEN_ROUNDS_MAX: u32 = 100;
 
 /// What an answer adds to the result of a scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,8 +51,6 @@ pub struct Scan {
     pages_behind: u32,
     state: State,
     restarts: u32,
-    /// Rounds of changes since the last page was read, none of which came from one revision.
-    overtaken_rounds: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -84,7 +79,6 @@ impl Scan {
             pages_behind: 0,
             state: State::Reading,
             restarts: 0,
-            overtaken_rounds: 0,
         }
     }
 
@@ -133,7 +127,7 @@ impl Scan {
                 let begun_at = *begun_at.get_or_insert(revision);
                 match query.after(&page) {
                     Some(next) => *query = next,
-                    None => self.on_round(begun_at, revision)?,
+                    None => self.on_round(begun_at, revision),
                 }
                 Ok(Update::Changed(page))
             }
@@ -144,7 +138,8 @@ impl Scan {
     fn restart(&mut self) -> Result<Update, Failure> {
         let restarts = self.restarts + 1;
         if restarts > RESTARTS_MAX {
-            return Err(too_many_changes());
+            let words = "the store changes faster than the range can be read";
+            return Err(Failure::new(Cause::Code(Code::Busy), words));
         }
         *self = Scan { restarts, ..Scan::new(self.range.clone()) };
         Ok(Update::Restart)
@@ -160,7 +155,6 @@ impl Scan {
             *wanted = wanted.saturating_sub(u32::try_from(page.count).unwrap_or(u32::MAX));
         }
 
-        self.overtaken_rounds = 0;
         self.pages_behind += 1;
         let is_far_behind = revision - known_to > REVISIONS_BEHIND_MAX || self.pages_behind >= PAGES_BEHIND_MAX;
         // If the store has not changed since `known_to`, all pages are of one revision already.
@@ -174,19 +168,15 @@ impl Scan {
     }
 
     /// A round of changes has ended. Its pages were read at revisions from `begun_at` to `ended_at`.
-    fn on_round(&mut self, begun_at: u64, ended_at: u64) -> Result<(), Failure> {
+    fn on_round(&mut self, begun_at: u64, ended_at: u64) {
         self.known_to = Some(begun_at);
         if !self.is_read() {
             self.state = State::Reading;
         } else if begun_at == ended_at {
             self.state = State::Exact;
-        } else if self.overtaken_rounds < OVERTAKEN_ROUNDS_MAX {
-            self.overtaken_rounds += 1;
-            self.correct(begun_at);
         } else {
-            return Err(too_many_changes());
+            self.correct(begun_at);
         }
-        Ok(())
     }
 
     /// Whether no further page is needed.
@@ -208,11 +198,6 @@ impl Scan {
         }
         self.state = State::Correcting { query: Query::Changes { range, after }, begun_at: None };
     }
-}
-
-fn too_many_changes() -> Failure {
-    let words = "the store changes faster than the range can be read: read a narrower range, or pause its writers";
-    Failure::new(Cause::Code(Code::Busy), words)
 }
 
 /// What is left of a range after a page of it. `limit`: the limit of the page, at which it ends without a next key.

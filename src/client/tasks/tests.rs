@@ -12,7 +12,7 @@ use fastrand::Rng;
 use std::collections::BTreeMap;
 use synod_engine::kv::testing::{ClientLog, put_of};
 use synod_paxos::ids::{LogTime, Slot};
-use synod_proto::kv::query::{Entry, PAGE_BYTES};
+use synod_proto::kv::query::Entry;
 use synod_proto::kv::{Action, Answer, Done, Op, Page, Query, Range, RangeContent, Ttl, Txn};
 use synod_proto::wire::{Code, RequestOp, Served};
 
@@ -241,29 +241,6 @@ fn a_scan_that_the_nodes_always_forget_gives_up() {
     cluster.forgotten = 100;
     let failure = cluster.run(&mut SortedScan::new(Range::default())).expect_err("no end");
     assert_eq!(failure.cause, Cause::Code(Code::Busy));
-}
-
-#[test]
-fn scan_gives_up_only_if_writes_keep_overtaking_it() {
-    for (busy_reads, is_done) in [(100, true), (usize::MAX, false)] {
-        let mut cluster = Cluster::new(1, 0);
-        let mut scan = SortedScan::new(Range::default());
-        let mut result = Ok(());
-        while let (Some(op), Ok(())) = (scan.next_op(), &result) {
-            // Each of these values fills a page, so no round of changes comes from one revision.
-            if cluster.operations < busy_reads {
-                for number in 0..3 {
-                    cluster.log.write(put_of(key(number), Bytes::from_static(&[b'v'; PAGE_BYTES])));
-                }
-            }
-            assert!(cluster.operations < 1_000, "the scan never ends");
-            result = scan.receive(cluster.serve(op));
-        }
-        assert_eq!(
-            result.map_err(|failure| failure.cause),
-            if is_done { Ok(()) } else { Err(Cause::Code(Code::Busy)) }
-        );
-    }
 }
 
 #[test]
