@@ -126,7 +126,7 @@ async fn run(keeper: Keeper<Contest>, mut claim: Claim, limit: WaitLimit, is_don
     }
 }
 
-/// Drives the claim until it holds the lock. `None`: `is_done` is true, the limit is reached, or the keeper must stop.
+/// Drives the claim until it holds the lock. `None`: `is_done` is true, the wait is over, or the keeper must stop.
 async fn wait_for_lock(
     keeper: &Keeper<Contest>,
     claim: &mut Claim,
@@ -138,7 +138,7 @@ async fn wait_for_lock(
     let mut tried_at = Time::ZERO;
     while !is_done(claim) {
         match claim.next(now()) {
-            Step::Run(_) if tried_at >= limit.asks_until => break,
+            Step::Run(_) if tried_at >= limit.asks_until => return Err(Error::NotDone(WaitLimit::failure())),
             Step::Run(op) => {
                 let sent = now();
                 let end = keeper.run(op, Duration::MAX).await;

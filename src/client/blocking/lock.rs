@@ -115,7 +115,7 @@ impl Client {
         Ok(Once::Held(Box::new(Lock::new(client, hold))))
     }
 
-    /// Drives the claim until it holds the lock. `None`: `is_done` is true, or the limit is reached.
+    /// Drives the claim until it holds the lock. `None`: `is_done` is true, or the wait is over.
     fn wait_for_lock(
         &mut self,
         claim: &mut Claim,
@@ -127,7 +127,7 @@ impl Client {
         let mut tried_at = Time::ZERO;
         while !is_done(claim) {
             match claim.next(now()) {
-                Step::Run(_) if tried_at >= limit.asks_until => break,
+                Step::Run(_) if tried_at >= limit.asks_until => return Err(Error::NotDone(WaitLimit::failure())),
                 Step::Run(op) => {
                     let sent = now();
                     let end = self.run(op).map_err(Error::Io)?;

@@ -50,6 +50,15 @@ pub(crate) struct WaitLimit {
     pub(crate) asks_until: Time,
 }
 
+impl WaitLimit {
+    /// How a claim ends at `asks_until`. The lock may well be free, so a longer wait would not help.
+    pub(crate) fn failure() -> Failure {
+        let detail = "the place in the lock's queue kept expiring, or requests kept failing; raise the TTL (--ttl) or the \
+                      timeout (--timeout)";
+        Failure::new(Cause::Deadline, detail)
+    }
+}
+
 impl LockOptions {
     /// The limit of a wait that begins `now`, in a client whose requests have this timeout.
     pub(crate) fn wait_limit(&self, now: Time, timeout: Duration) -> WaitLimit {

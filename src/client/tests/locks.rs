@@ -60,10 +60,10 @@ fn claim_that_keeps_losing_its_place_gives_up() {
     // On a busy machine, the first request can fail, which ends the claim at once.
     wait_until("the async claim gives up", || {
         let tasks = asynchronous::Client::connect(&addresses, hasty()).unwrap();
-        matches!(block_on(tasks.lock("first", &brief)), Ok(None))
+        block_on(tasks.lock("first", &brief)).is_err_and(|error| error.to_string().contains("--ttl"))
     });
     wait_until("the blocking claim gives up", || {
         let client = blocking::Client::connect(&addresses, hasty()).unwrap();
-        matches!(client.lock("second", &brief), Ok(None))
+        client.lock("second", &brief).is_err_and(|error| error.to_string().contains("--ttl"))
     });
 }
