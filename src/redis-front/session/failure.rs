@@ -31,6 +31,8 @@ pub(super) struct Pipeline {
     has_met_outage: bool,
     /// The error for those behind a failed one, and when the connection is closed unless the pipeline has ended.
     refusal: Option<(Error, Time)>,
+    /// One of them was a transaction that would have changed the database, and has failed.
+    has_lost_select: bool,
     /// The refused commands arrive in pieces, so a gap between two of them is no sign of the pipeline's end.
     is_split: bool,
 }
@@ -53,13 +55,22 @@ impl Pipeline {
         self.has_changed_keys |= has_changed_keys;
     }
 
+    /// Whether the next command may be meant for a database that the connection is not in.
+    pub(super) fn has_lost_select(&self) -> bool {
+        self.has_lost_select
+    }
+
+    pub(super) fn note_lost_select(&mut self) {
+        self.has_lost_select = true;
+    }
+
     pub(super) fn set_outage(&mut self, has_met_outage: bool) {
         self.has_met_outage = has_met_outage;
     }
 
     /// The input has ended within a command.
     pub(super) fn on_split(&mut self) {
-        self.is_split = self.refusal.is_some();
+        self.is_split = self.refusal.is_some() || self.has_lost_select;
     }
 
     /// The input has ended between two commands, so the client may be reading its replies.

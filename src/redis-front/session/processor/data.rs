@@ -189,19 +189,29 @@ impl CommandProcessor {
                 *slot = Slot::Data;
             }
         }
-        self.replies.push(Pending::Selecting { slots, previous_db });
+        self.replies.push(if self.db == previous_db {
+            Pending::Transaction(slots)
+        } else {
+            Pending::Selecting { slots, previous_db }
+        });
     }
 
-    /// Such a transaction has failed, and `later_replies` are due after its own. The commands that the client has sent
-    /// behind it were meant for the selected database, but those that it sends after the error are meant for the previous
-    /// one. The node cannot tell the two apart, so it ends a connection that has sent any.
+    /// Such a transaction has failed, and `later_replies` are due after its own.
     #[cold]
     fn take_back_select(&mut self, previous_db: u8, later_replies: usize) {
         self.db = previous_db;
-        if later_replies > 0 || self.ahead.is_some() {
-            self.replies
-                .drop_client(DropReason::Unavailable, "a transaction with a SELECT has failed within a pipeline");
+        self.pipeline.note_lost_select();
+        if later_replies > 0 {
+            self.close_behind_select();
         }
+    }
+
+    /// The commands that a client has sent behind a failed transaction were meant for the database that it selects, but
+    /// those that it sends after the error are meant for the previous one. The node cannot tell where the former end, so
+    /// it closes a connection that has sent any.
+    #[cold]
+    pub(super) fn close_behind_select(&mut self) {
+        self.replies.drop_client(DropReason::Unavailable, "a transaction with a SELECT has failed within a pipeline");
     }
 }
 
@@ -361,6 +371,15 @@ impl CommandProcessor {
                 }
                 let reply = self.committed(slots.unwrap_or_default(), replies.iter().copied(), context);
                 self.replies.write(&reply, context);
+            }
+            // A SELECT that the connection has not followed yet. If a watched key has aborted it, the pipeline goes on, as
+            // in Redis.
+            (Pending::Transaction(slots) | Pending::Observed { slots: Some(slots), .. }, ended) => {
+                let selects_other = slots.iter().rev().find_map(Slot::selected_db).is_some_and(|db| db != self.db);
+                if selects_other && !matches!(ended, EndedRef::Program(OutcomeRef::Aborted)) {
+                    self.pipeline.note_lost_select();
+                }
+                self.replies.write_ended(ended, context);
             }
             (Pending::Publish(channel), EndedRef::Program(OutcomeRef::Reply(reply))) => {
                 match receivers(&channel, reply, context) {

@@ -32,6 +32,11 @@ impl CommandProcessor {
     /// Runs a request, or keeps it for later if the batch or its own preparation must end first.
     #[inline]
     pub(super) fn take(&mut self, item: Item<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
+        if self.pipeline.has_lost_select() {
+            self.close_behind_select();
+            return None;
+        }
+
         let preparation = self.preparation(&item, context);
         if !self.batch.is_empty() && (preparation.is_some() || !self.joins_batch(&item)) {
             self.ahead = Some(item.keep());

@@ -146,3 +146,86 @@ fn write_behind_a_refused_select_never_reaches_the_previous_database() {
         }
     }
 }
+
+/// A client whose transaction selects database 2 and is refused, after it has sent `rest` behind the EXEC. The node has
+/// not yet seen a gap in its input.
+fn refuse_select(store: &mut Store, setup: &str, queued: &[u8], rest: &[u8]) -> Client {
+    let mut client = Client::new();
+    client.talk(store, setup);
+    // A refused batch of two units is tried again with the first one alone.
+    store.plan.extend(vec![Some(not_done(Code::NoSpace, "")); 2]);
+    client.input.extend_from_slice(&[b"MULTI\nSELECT 2\nINCR n\n", queued, b"EXEC\n", rest].concat());
+    while let ask @ Some(_) = client.step(store, |session, input, context| session.receive(input, context)) {
+        client.serve(store, ask);
+        store.plan.clear();
+    }
+    let replies = String::from_utf8(std::mem::take(&mut client.out)).unwrap();
+    assert!(replies.contains("-MISCONF "), "{setup}: {replies}");
+    client
+}
+
+/// What precedes a transaction, and what it contains: nothing special, and each thing that ends its batch.
+fn kinds_of_transactions() -> [(&'static str, Vec<u8>); 5] {
+    let value = "x".repeat(1_100_000);
+    [
+        ("", Vec::new()),
+        ("", format!("*3\r\n$3\r\nSET\r\n$3\r\nbig\r\n${}\r\n{value}\r\n", value.len()).into()),
+        ("", "CLIENT ID\n".into()),
+        ("WATCH w", Vec::new()),
+        ("HELLO 3 | CLIENT TRACKING ON", "GET n\n".into()),
+    ]
+}
+
+#[test]
+fn write_that_is_read_after_a_refused_select_never_reaches_the_previous_database() {
+    let write = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\n2\r\n";
+    let mut wrong = Vec::new();
+    for (kind, (setup, queued)) in kinds_of_transactions().into_iter().enumerate() {
+        // The read that has the EXEC ends before the write, within it, or after it.
+        for cut in [0, 1, 10, write.len()] {
+            let mut store = Store::new();
+            let mut client = refuse_select(&mut store, setup, &queued, &write[..cut]);
+            if cut > 0 {
+                client.session.on_pause();
+            }
+            client.send(&mut store, &write[cut..]);
+            if Client::numbered(2).talk(&mut store, "EXISTS k n") != ":0" || !client.session.has_ended() {
+                wrong.push(format!("kind {kind}, cut {cut}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:?}");
+}
+
+#[test]
+fn client_that_waits_for_the_refusal_of_its_select_keeps_its_connection() {
+    for (setup, queued) in kinds_of_transactions() {
+        let mut store = Store::new();
+        let mut client = refuse_select(&mut store, setup, &queued, b"");
+        client.session.on_pause();
+        assert_eq!(client.talk(&mut store, "SET k 0"), "+OK", "{setup}");
+        assert_eq!(Client::numbered(2).talk(&mut store, "GET k"), "$1 0", "{setup}");
+    }
+}
+
+#[test]
+fn pipeline_goes_on_behind_a_refused_transaction_that_would_have_returned_to_its_database() {
+    for (setup, queued) in kinds_of_transactions() {
+        let mut store = Store::new();
+        let mut client = refuse_select(&mut store, setup, &[&queued[..], b"SELECT 0\n"].concat(), b"PING\n");
+        assert_eq!(client.talk(&mut store, "SET k 0"), "+OK", "{setup}");
+        assert_eq!(Client::numbered(2).talk(&mut store, "GET k"), "$1 0", "{setup}");
+    }
+}
+
+#[test]
+fn pipeline_goes_on_in_its_database_if_redis_would_drop_the_select_too() {
+    for (setup, queued, reply) in [("", "INCR", "previous errors."), ("WATCH w | SET w 1", "INCR n", "*-1")] {
+        let mut store = Store::new();
+        let mut client = Client::new();
+        client.talk(&mut store, setup);
+        let replies =
+            client.talk(&mut store, &format!("MULTI | SELECT 2 | {queued} | EXEC | SET k 0 | SELECT 0 | GET k"));
+        assert!(replies.ends_with(&format!("{reply} +OK +OK $1 0")), "{replies}");
+    }
+}
