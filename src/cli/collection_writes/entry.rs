@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use std::time::{SystemTime, UNIX_EPOCH};
 use synod_proto::kv::Ttl;
+use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use synod_redis::dump::Content;
 
 /// A key to write.
@@ -24,6 +25,18 @@ impl Entry {
             Content::String(value) => value.len(),
             Content::Collection(_, elements) => elements.bytes() as usize,
             Content::ExpiringHash(hash) => hash.fields.bytes() as usize,
+        }
+    }
+
+    /// Checks the limits of the store. The builder of a collection has checked its elements.
+    pub(in crate::cli) fn check(&self) -> Result<(), String> {
+        match (self.key.len(), self.value_bytes()) {
+            (0, _) => Err("the key is empty".into()),
+            (bytes, _) if bytes > KEY_BYTES_MAX => Err(format!("the key has {bytes} bytes, at most {KEY_BYTES_MAX}")),
+            (_, bytes) if bytes > VALUE_BYTES_MAX && matches!(self.content, Content::String(_)) => {
+                Err(format!("the value has {bytes} bytes, at most {VALUE_BYTES_MAX}"))
+            }
+            _ => Ok(()),
         }
     }
 }

@@ -6,7 +6,6 @@ use crate::cli::collection_writes::entry::{Entry, unix_ms};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 use synod_proto::kv::Ttl;
-use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_redis::dump::{Builder, Content};
 use synod_redis::layout::Kind;
@@ -144,18 +143,6 @@ impl Entry {
         }
         Ok(entry)
     }
-
-    /// Checks the limits of the store. The builder of a collection has checked its elements.
-    pub(super) fn check(&self) -> Result<(), String> {
-        match (self.key.len(), self.value_bytes()) {
-            (0, _) => Err("the key is empty".into()),
-            (bytes, _) if bytes > KEY_BYTES_MAX => Err(format!("the key has {bytes} bytes, at most {KEY_BYTES_MAX}")),
-            (_, bytes) if bytes > VALUE_BYTES_MAX && matches!(self.content, Content::String(_)) => {
-                Err(format!("the value has {bytes} bytes, at most {VALUE_BYTES_MAX}"))
-            }
-            _ => Ok(()),
-        }
-    }
 }
 
 fn no_object(line: &str) -> String {
@@ -233,6 +220,7 @@ fn take_ttl(object: &mut Map<String, Value>) -> Result<Ttl, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use synod_proto::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 
     #[test]
     fn a_line_is_a_key_with_its_value_and_time() {
