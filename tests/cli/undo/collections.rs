@@ -231,6 +231,65 @@ fn renamed_collection_stays_if_its_old_key_cannot_return() {
 }
 
 #[test]
+fn renamed_collection_stays_if_its_old_key_is_taken_meanwhile() {
+    let mut site = Site::start(&[]);
+    // The undo would delete `live`, or replace it. A large `tmp` is staged, as a replacement is, and follows it in key order.
+    for before in ["DEL live", "SET live text", "SADD live old"] {
+        for items in [1, 3] {
+            site.write(&["DEL tmp live", before]);
+            site.push_large("tmp", items);
+            let renamed = site.write(&["RENAME tmp live"]);
+
+            let mut producer = Redis::connect(site.cluster.redis_address(1));
+            let undo = undo_beside(&site.cluster, &[renamed.to_string()], move || producer.must("RPUSH tmp new"));
+            assert_eq!(site.redis.ask("LLEN live"), format!(":{items}"), "{before}: {undo:?}");
+            undo.shows(1, "skip\tlive\t").reports(1, "2 keys cannot be restored");
+        }
+    }
+}
+
+#[test]
+fn moved_job_stays_if_its_queue_cannot_get_it_back() {
+    let mut site = Site::start(&[]);
+    let moved = site.write(&["RPUSH queue a b", "LMOVE queue processing LEFT RIGHT"]);
+    let undo = site.run(&format!("synod undo {moved}")).shows(1, "was edited");
+    assert_eq!(actions(&undo.stdout), ["skip processing", "skip queue"]);
+
+    // The job moves on, and `other` has nothing to do with it.
+    let last = site.write(&["LMOVE processing done LEFT RIGHT", "RPUSH other x"]);
+    let undo = site.run(&format!("synod undo {moved}..{last}"));
+    assert_eq!(actions(&undo.stdout), ["skip done", "delete other", "skip queue"]);
+    assert_eq!(site.items("done"), "a");
+}
+
+#[test]
+fn expired_collection_gets_no_merge_advice() {
+    // The TTL is set before the undone revisions, or by the first of them.
+    for undone in [0, 1] {
+        let mut site = Site::start(&[]);
+        site.write(&["SADD session old"]);
+        site.write(&["PEXPIRE session 2000"]);
+        let deleted = site.write(&["DEL session"]);
+        site.write(&["SADD session new", "SET clock 1 PX 2000"]);
+        wait_for("the TTLs end", || site.redis.ask("EXISTS clock") == ":0");
+
+        let undo = site.run(&format!("synod undo {}..{deleted}", deleted - undone)).shows(1, "skip\tsession\t");
+        assert!(!undo.stdout.contains("synod export"), "{undo:?}");
+    }
+}
+
+#[test]
+fn edit_after_an_export_is_no_whole_write() {
+    let mut site = Site::start(&[]);
+    // The node pins a version of several pages for its reader.
+    site.push_large("list", 12);
+    site.run("synod export").ok();
+    let edited = site.write(&["RPUSH list new"]);
+    site.run(&format!("synod undo {edited}")).shows(1, "keeps no single edits");
+    assert_eq!(site.redis.ask("LLEN list"), ":13");
+}
+
+#[test]
 fn key_that_changes_after_the_plan_is_not_overwritten() {
     let mut site = Site::start(&[]);
     site.push_large("large", 3);
@@ -264,6 +323,40 @@ fn user_restores_within_their_prefix() {
     let revision = said.strip_prefix("to take it back: synod undo ").and_then(|rest| rest.split(' ').next());
     shop(&format!("undo {} --prefix shop/", revision.expect("it warns of nothing"))).run().ok();
     assert!(shop("export shop/").run().ok().stdout == saved);
+}
+
+#[test]
+fn rights_bound_old_elements_and_their_undo() {
+    let secured =
+        Secured::start(1, &["owner write=shop/ write=bank/", "shop write=shop/", "audit read=bank/ write=shop/"], &[]);
+    let run = |user: &str, line: &str| secured.synod(user, &format!("--timeout 30s {line}")).run();
+    let revision = || {
+        let stat = run("owner", "--output json put shop/mark 1").ok().json();
+        stat["revision"].as_u64().expect("a revision")
+    };
+    let mut owner = secured.redis("owner", 1);
+    owner.must("RPUSH shop/list pear");
+    owner.must("RPUSH bank/list gold");
+    let before = revision();
+    owner.must("DEL shop/list bank/list");
+    let deleted = before + 1;
+
+    run("shop", &format!("get shop/list --elements --at {before}")).shows(0, "pear");
+    run("shop", &format!("export shop/ --at {before}")).shows(0, "pear");
+    run("audit", &format!("get bank/list --elements --at {before}")).shows(0, "gold");
+    for line in [
+        format!("get bank/list --elements --at {before}"),
+        format!("export bank/ --at {before}"),
+        format!("undo {deleted} --prefix bank/"),
+        format!("undo {deleted}"),
+    ] {
+        let refused = run("shop", &line);
+        assert!(refused.code != Some(0) && refused.stderr.contains("forbidden"), "{line}: {refused:?}");
+        assert!(!refused.text().contains("gold"), "{line}: {refused:?}");
+    }
+    run("audit", &format!("undo {deleted} --prefix bank/")).shows(1, "skip\tbank/list\t");
+    run("shop", &format!("undo {deleted} --prefix shop/")).reports(0, "changed 1 key");
+    assert_eq!(["LLEN shop/list", "LLEN bank/list"].map(|line| owner.ask(line)), [":1", ":0"]);
 }
 
 #[test]

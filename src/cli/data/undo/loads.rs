@@ -19,6 +19,7 @@ use synod_proto::wire::{Code, Served};
 /// The write of one collection.
 #[derive(Clone, Copy)]
 pub(super) struct Collection<'a> {
+    step: &'a Step,
     entry: &'a Entry,
     /// The version that the key must still have; 0: it must be absent.
     version: u64,
@@ -27,7 +28,7 @@ pub(super) struct Collection<'a> {
 impl Collection<'_> {
     pub(super) fn of(step: &Step) -> Option<Collection<'_>> {
         let Verdict::Write { operation: Operation::Load(entry), version } = &step.verdict else { return None };
-        Some(Collection { entry, version: *version })
+        Some(Collection { step, entry, version: *version })
     }
 
     /// The only load that it needs. `None`: it must be staged.
@@ -41,22 +42,27 @@ impl Collection<'_> {
 /// Writes the collections until a request fails. A key that has changed since the plan, or that is refused for a reason of its
 /// own, is skipped.
 pub(super) fn write_all(global: &Global, writer: &mut Writer<'_>, collections: &[Collection<'_>]) -> Result<(), Error> {
-    let staged = write_small(writer, collections)?;
+    let mut staged = write_small(writer, collections)?;
     if staged.is_empty() {
         return Ok(());
     }
 
+    // The source of a `RENAME` gets its elements back before the target loses them.
+    staged.sort_by_key(|collection| collection.step.holds_collection);
     let mut replacer = Replacer::new(global).map_err(Error::Io)?;
-    for Collection { entry, version } in staged {
+    for Collection { step, entry, version } in staged {
+        if writer.skip_if_stranded(step) {
+            continue;
+        }
         match replacer.write_whole(entry, version).map_err(Error::Io)? {
             Outcome::Moved(revision) => writer.count_collection(revision),
-            Outcome::Written => writer.skip(&entry.key, "its TTL has ended meanwhile"),
-            Outcome::Exists | Outcome::Interrupted => writer.skip(&entry.key, CHANGED),
+            Outcome::Written => writer.skip_collection(step, "its TTL has ended meanwhile"),
+            Outcome::Exists | Outcome::Interrupted => writer.skip_collection(step, CHANGED),
             // Smaller keys may still fit.
             Outcome::Failed { end: End::NotDone(failure), .. } if failure.cause == Cause::Code(Code::NoSpace) => {
-                writer.skip(&entry.key, &failure.detail);
+                writer.skip_collection(step, &failure.detail);
             }
-            Outcome::Failed { end, .. } => skip_or_stop(writer, entry, end)?,
+            Outcome::Failed { end, .. } => skip_or_stop(writer, step, end)?,
         }
     }
     Ok(())
@@ -64,7 +70,7 @@ pub(super) fn write_all(global: &Global, writer: &mut Writer<'_>, collections: &
 
 /// Writes the collections that take one request, and returns the others.
 fn write_small<'a>(writer: &mut Writer<'_>, collections: &[Collection<'a>]) -> Result<Vec<Collection<'a>>, Error> {
-    let mut pipeline = Pipeline::<&Entry>::new(writer.client);
+    let mut pipeline = Pipeline::<Collection<'_>>::new(writer.client);
     let mut collections = collections.iter();
     let mut staged = Vec::new();
     let mut failure = None;
@@ -75,7 +81,7 @@ fn write_small<'a>(writer: &mut Writer<'_>, collections: &[Collection<'a>]) -> R
             && let Some(collection) = collections.next()
         {
             match collection.single_load() {
-                Some(load) => pipeline.submit(writer.client, write(load), collection.entry),
+                Some(load) => pipeline.submit(writer.client, write(load), *collection),
                 None => staged.push(*collection),
             }
         }
@@ -93,7 +99,8 @@ fn write_small<'a>(writer: &mut Writer<'_>, collections: &[Collection<'a>]) -> R
     }
 }
 
-fn on_end(writer: &mut Writer<'_>, entry: &Entry, end: End) -> Result<(), Error> {
+fn on_end(writer: &mut Writer<'_>, collection: Collection<'_>, end: End) -> Result<(), Error> {
+    let Collection { step, entry, .. } = collection;
     let done = match end {
         End::Done(Served::Done(done)) if entry.has_field_ttls() => as_plain_load(done),
         End::Done(Served::Done(done)) => Ok(done),
@@ -101,19 +108,19 @@ fn on_end(writer: &mut Writer<'_>, entry: &Entry, end: End) -> Result<(), Error>
     };
 
     match done {
-        Ok(done) if matches!(done.answer, Answer::Exists { .. }) => writer.skip(&entry.key, CHANGED),
+        Ok(done) if matches!(done.answer, Answer::Exists { .. }) => writer.skip_collection(step, CHANGED),
         Ok(done) => writer.count_collection(done.revision),
-        Err(end) => return skip_or_stop(writer, entry, end),
+        Err(end) => return skip_or_stop(writer, step, end),
     }
     Ok(())
 }
 
-fn skip_or_stop(writer: &mut Writer<'_>, entry: &Entry, end: End) -> Result<(), Error> {
+fn skip_or_stop(writer: &mut Writer<'_>, step: &Step, end: End) -> Result<(), Error> {
     match end {
         End::NotDone(failure)
             if matches!(failure.cause, Cause::Code(Code::Forbidden | Code::Refused | Code::NotSupported)) =>
         {
-            writer.skip(&entry.key, &failure.detail);
+            writer.skip_collection(step, &failure.detail);
             Ok(())
         }
         End::NotDone(failure) => Err(Error::NotDone(failure)),

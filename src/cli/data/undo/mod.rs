@@ -1,6 +1,7 @@
 //! `synod undo`: takes changes back, with the history and conditional transactions.
 //!
 //! * `plan`: what happens to each key. `state`: a key at one point. `versions`: the elements of collections.
+//! * `stranded`: the collections that stay, because the key from which their elements came is skipped.
 //! * `writes`: the transactions. `loads`: the writes of collections. `merge`: the advice for one that is skipped.
 //! * `revisions`: the argument that names the changes.
 //! * For other commands: `offer`, the undo command that they print; `trail`, its revisions; `losses`, their warnings.
@@ -14,6 +15,7 @@ mod offer;
 mod plan;
 mod revisions;
 mod state;
+mod stranded;
 mod trail;
 mod versions;
 mod writes;
@@ -30,7 +32,7 @@ use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use clap::{ArgGroup, Args};
 use loads::Collection;
-use plan::{Plan, Rules, Step, Verdict};
+use plan::{Decisions, Plan, Rules, Step, Verdict};
 use revisions::Revisions;
 use serde_json::{Map, Value, json};
 use std::ffi::OsString;
@@ -111,7 +113,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
         Ok(to) => to,
         Err(error) => return show_read_error(global, error),
     };
-    let (steps, lost_up_to) = match read_steps(global, &mut client, args, to, &range) {
+    let (Decisions { steps, stranded }, lost_up_to) = match read_steps(global, &mut client, args, to, &range) {
         Ok(read) => read?,
         Err(error) => {
             let is_forbidden =
@@ -127,12 +129,11 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     steps.iter().try_for_each(|step| print(&step_line(global, step.name(), &step.key, &step.words)))?;
     let skipped = steps.iter().filter(|step| matches!(step.verdict, Verdict::Skip)).count() as u64;
     let writes = Vec::from_iter(steps.iter().filter_map(Write::of));
-    let batches = batches(&writes);
     let collections = Vec::from_iter(steps.iter().filter_map(Collection::of));
 
     let planned = (writes.len() + collections.len()) as u64;
     let keys = counted(planned, "key");
-    let transactions = batches.len() + collections.len();
+    let transactions = batches(&writes).len() + collections.len();
     announce(&steps, to, lost_up_to, transactions);
     if asks && planned > 0 && !confirm(&format!("Change {keys}?"))? {
         return Err(CliError::new(Exit::No, "nothing was changed"));
@@ -140,10 +141,11 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
 
     let mut tally = Tally { skipped, ..Tally::default() };
     let on_skip = |key: &[u8], why: &str| report(&step_line(global, "skip", key, why));
-    let mut writer = Writer { client: &mut client, tally: &mut tally, on_skip: &on_skip };
+    let mut writer =
+        Writer { client: &mut client, tally: &mut tally, on_skip: &on_skip, stranded, is_forced: args.force };
     if args.dry_run {
         tally.written = planned;
-    } else if let Err(error) = write(global, &mut writer, &collections, batches) {
+    } else if let Err(error) = write(global, &mut writer, &collections, &steps) {
         let written = tally.written;
         let with = to.map(|to| format!(" with --to {to}")).unwrap_or_default();
         print_error(&format!("the undo has stopped after {written} of {keys}; repeat the command{with} for the rest"));
@@ -169,10 +171,12 @@ fn write(
     global: &Global,
     writer: &mut Writer<'_>,
     collections: &[Collection<'_>],
-    batches: Vec<Vec<Write<'_>>>,
+    steps: &[Step],
 ) -> Result<(), Error> {
     loads::write_all(global, writer, collections)?;
-    writer.write_all(batches)
+    let writes = steps.iter().filter_map(|step| Write::of(step).filter(|_| !writer.skip_if_stranded(step)));
+    let writes = Vec::from_iter(writes);
+    writer.write_all(batches(&writes))
 }
 
 /// Shows why the history cannot be read, and the next step if it is too short.
@@ -186,7 +190,7 @@ fn show_read_error(global: &Global, error: Error) -> CliResult {
 }
 
 /// The steps, and the revision up to which the history has lost changes that the user has named.
-type Steps = (Vec<Step>, Option<u64>);
+type Steps = (Decisions, Option<u64>);
 
 /// Reads the history, and decides about each key. The inner error is a mistake in the arguments.
 fn read_steps(
@@ -226,7 +230,7 @@ fn plan_steps(
     args: &UndoArgs,
     range: &Range,
     [after, last, end]: [u64; 3],
-) -> Result<Vec<Step>, Error> {
+) -> Result<Decisions, Error> {
     let mut plan = Plan::default();
     each_change(global, client, range, after, last, &mut |change| {
         let is_named = args.to.is_some() || args.revisions.iter().any(|span| span.contains(change.change.revision));
@@ -254,7 +258,7 @@ fn plan_steps(
     }
 
     let versions = read_versions(client, &plan)?;
-    Ok(plan.steps(&Rules {
+    Ok(plan.decide(&Rules {
         now_ms,
         is_forced: args.force,
         names_revisions: args.to.is_none(),

@@ -10,6 +10,7 @@
 
 use super::merge::merge_advice;
 use super::state::{Operation, State, is_same};
+use super::stranded::Stranded;
 use super::versions::{Versions, Wanted};
 use crate::cli::data::changes::Change;
 use bytes::Bytes;
@@ -23,7 +24,10 @@ const REFILLS_MAX: usize = 8;
 
 /// The keys that the undone revisions have changed.
 #[derive(Default)]
-pub(super) struct Plan(BTreeMap<Bytes, Track>);
+pub(super) struct Plan {
+    tracks: BTreeMap<Bytes, Track>,
+    stranded: Stranded,
+}
 
 #[derive(Default)]
 struct Track {
@@ -74,7 +78,16 @@ pub(super) struct Step {
     /// For people.
     pub(super) words: String,
     /// The undone revisions that have changed the key.
-    revisions: Vec<u64>,
+    pub(super) revisions: Vec<u64>,
+    /// Whether the key holds a collection now, which a write would end.
+    pub(super) holds_collection: bool,
+}
+
+/// The result of a plan.
+pub(super) struct Decisions {
+    /// Keys that need nothing have no step.
+    pub(super) steps: Vec<Step>,
+    pub(super) stranded: Stranded,
 }
 
 pub(super) enum Verdict {
@@ -120,15 +133,16 @@ impl Plan {
 
         let is_write = details.provenance.as_ref().is_none_or(|it| it.cause == ChangeCause::Write);
         let previous = before.and_then(|before| before.previous).map(|(details, entry)| State::of(&details, &entry));
-        if is_undone && !self.0.contains_key(&change.key) {
-            self.0
+        if is_undone && !self.tracks.contains_key(&change.key) {
+            self.tracks
                 .insert(change.key.clone(), Track { old: previous.clone(), has_ended: !is_write, ..Track::default() });
         }
-        let Some(track) = self.0.get_mut(&change.key) else { return };
+        let Some(track) = self.tracks.get_mut(&change.key) else { return };
         let state = |value| State { value, version: change.revision, expires: details.expires.clone() };
         track.current = change.typed_value().map(state);
 
         let is_collection = track.current.as_ref().is_some_and(State::is_collection);
+        let was_collection = previous.as_ref().is_some_and(State::is_collection);
         let is_after_first = track.revisions.first().is_some_and(|first| *first < change.revision);
         if is_collection && is_after_first && track.refills.len() <= REFILLS_MAX {
             track.refills.extend(track.current.clone());
@@ -139,6 +153,9 @@ impl Plan {
         }
 
         if is_undone {
+            if was_collection && let Some(last) = track.revisions.last() {
+                self.stranded.link(*last, change.revision);
+            }
             track.revisions.push(change.revision);
             track.between = track.later.take().or(track.between.take());
             track.left.clone_from(&track.current);
@@ -154,15 +171,17 @@ impl Plan {
 
     /// The smallest range with all keys; `None`: there are none.
     pub(super) fn range(&self) -> Option<Range> {
-        let (first, last) = self.0.keys().next().zip(self.0.keys().next_back())?;
+        let (first, last) = self.tracks.keys().next().zip(self.tracks.keys().next_back())?;
         Some(Range { start: first.clone(), end: query::next_key(last), ..Range::default() })
     }
 
     /// The old value that expires last by a TTL of its own: its key, a revision that has it, and its date.
     pub(super) fn last_expiry(&self) -> Option<(Bytes, u64, u64)> {
-        let dates = self.0.iter().filter_map(|(key, track)| match track.old.as_ref()?.expires {
-            Some(Expires::At(unix_ms)) => Some((key.clone(), track.revisions[0] - 1, unix_ms)),
-            _ => None,
+        let dates = self.tracks.iter().flat_map(|(key, track)| {
+            track.saved().filter_map(move |(state, at)| match state.expires {
+                Some(Expires::At(unix_ms)) => Some((key.clone(), at, unix_ms)),
+                _ => None,
+            })
         });
         dates.max_by_key(|(.., unix_ms)| *unix_ms)
     }
@@ -170,7 +189,7 @@ impl Plan {
     /// The past versions of collections that the decisions need.
     pub(super) fn past_versions(&self) -> Vec<Wanted> {
         let mut wanted = Vec::new();
-        for (key, track) in &self.0 {
+        for (key, track) in &self.tracks {
             let deleted = track.deleted.as_ref().map(|deleted| &deleted.collection);
             let left = track.left.as_ref().filter(|_| track.later.is_some() && track.holds_collection());
             let refills = if track.has_lost_collection() { &track.refills[..] } else { &[] };
@@ -180,6 +199,7 @@ impl Plan {
                 key: key.clone(),
                 version,
                 total_max: u64::MAX,
+                must_be_kept: track.edited_or_replaced().is_some_and(|old| old.version == version),
             }));
         }
         wanted
@@ -187,34 +207,39 @@ impl Plan {
 
     /// The collections that exist now, and may equal one of the `past` versions.
     pub(super) fn present_versions(&self, past: &Versions) -> Vec<Wanted> {
-        let wanted = self.0.iter().filter_map(|(key, track)| {
+        let wanted = self.tracks.iter().filter_map(|(key, track)| {
             let current = track.current.as_ref().filter(|current| current.is_collection())?;
             let totals = track.old.iter().chain(&track.left).filter_map(|state| past.total(key, state.version));
-            Some(Wanted { key: key.clone(), version: current.version, total_max: totals.max()? })
+            Some(Wanted { key: key.clone(), version: current.version, total_max: totals.max()?, must_be_kept: false })
         });
         wanted.collect()
     }
 
-    /// Keys that need nothing have no step.
-    pub(super) fn steps(self, rules: &Rules<'_>) -> Vec<Step> {
-        // A `RENAME` has moved the elements of one key to another. If the first key cannot get them back, the second keeps
-        // them.
-        let mut stranded = BTreeSet::new();
-        for (key, track) in self.0.iter().filter(|(_, track)| track.deleted.is_some()) {
-            if let Some((Verdict::Skip, _)) = track.decide(key, rules, &BTreeSet::new()) {
-                stranded.extend(track.deleted.as_ref().map(|deleted| deleted.revision));
+    pub(super) fn decide(self, rules: &Rules<'_>) -> Decisions {
+        let Plan { tracks, mut stranded } = self;
+        for (key, track) in tracks.iter().filter(|(_, track)| track.saved().any(|(state, _)| state.is_collection())) {
+            if let Some((Verdict::Skip, _)) = track.decide(key, rules, &Stranded::default()) {
+                stranded.add(&track.revisions);
             }
         }
 
         let step = |(key, track): (Bytes, Track)| {
             let (verdict, words) = track.decide(&key, rules, &stranded)?;
-            Some(Step { key, verdict, words, revisions: track.revisions })
+            Some(Step { key, verdict, words, holds_collection: track.holds_collection(), revisions: track.revisions })
         };
-        self.0.into_iter().filter_map(step).collect()
+        let steps = tracks.into_iter().filter_map(step).collect();
+        Decisions { steps, stranded }
     }
 }
 
 impl Track {
+    /// The states that the user may want back, each with a revision at which the key had it.
+    fn saved(&self) -> impl Iterator<Item = (&State, u64)> {
+        let old = self.old.as_ref().map(|old| (old, self.revisions[0] - 1));
+        let deleted = self.deleted.as_ref().map(|deleted| (&deleted.collection, deleted.revision - 1));
+        old.into_iter().chain(deleted)
+    }
+
     fn holds_collection(&self) -> bool {
         self.current.as_ref().is_some_and(State::is_collection)
     }
@@ -235,8 +260,7 @@ impl Track {
     }
 
     /// Decides whether to restore, delete, skip or leave the key, and says why. `None`: the key is already as it was.
-    /// `stranded`: the revisions that have deleted a collection which does not come back.
-    fn decide(&self, key: &Bytes, rules: &Rules<'_>, stranded: &BTreeSet<u64>) -> Option<(Verdict, String)> {
+    fn decide(&self, key: &Bytes, rules: &Rules<'_>, stranded: &Stranded) -> Option<(Verdict, String)> {
         let Track { old, current, .. } = self;
         if is_same(key, old.as_ref(), current.as_ref(), rules.versions) {
             return None;
@@ -290,13 +314,17 @@ impl Track {
     /// Whether the old collection has not ended as a whole, so that no node keeps it. A replacement by another collection looks
     /// the same, if the node has not kept the old one.
     fn was_edited(&self, key: &Bytes, versions: &Versions) -> bool {
-        let Some(old) = self.old.as_ref().filter(|old| old.is_collection()) else { return false };
-        let was_deleted = self.deleted.as_ref().is_some_and(|deleted| deleted.collection.version == old.version);
-        !was_deleted && versions.total(key, old.version).is_none()
+        self.edited_or_replaced().is_some_and(|old| versions.total(key, old.version).is_none())
+    }
+
+    /// The old collection, if the next version of its key was a collection too.
+    fn edited_or_replaced(&self) -> Option<&State> {
+        let deleted = self.deleted.as_ref().map(|deleted| deleted.collection.version);
+        self.old.as_ref().filter(|old| old.is_collection() && deleted != Some(old.version))
     }
 
     /// What a write of the old state would destroy or duplicate.
-    fn risks(&self, key: &Bytes, rules: &Rules<'_>, stranded: &BTreeSet<u64>) -> Vec<String> {
+    fn risks(&self, key: &Bytes, rules: &Rules<'_>, stranded: &Stranded) -> Vec<String> {
         let is_unchanged = is_same(key, self.left.as_ref(), self.current.as_ref(), rules.versions);
         let later = if is_unchanged { None } else { self.later.clone() };
         let mut risks = Vec::from_iter(later.or_else(|| self.between.clone()));
@@ -304,7 +332,7 @@ impl Track {
         if let Some(current) = self.current.as_ref().filter(|current| current.is_collection()) {
             let is_expendable = self.is_written_whole(key, rules)
                 && current.obstacle(key).is_none()
-                && !stranded.contains(&self.revisions[0]);
+                && !stranded.contains(self.revisions[0]);
             if !risks.is_empty() || !is_expendable {
                 risks.push(format!("it is now a {}", current.value.type_name()));
             }
@@ -324,12 +352,12 @@ impl Track {
         rules.names_revisions && is_one_revision && self.old.as_ref().is_none_or(is_replaced)
     }
 
-    /// Skips the key. If the node has a version of its collection, the words end with the command that merges it.
+    /// Skips the key. If the node has a version of its collection that has not expired, the words end with the command that merges it.
     fn skip(&self, key: &Bytes, why: String, rules: &Rules<'_>) -> (Verdict, String) {
-        let old = self.old.as_ref().map(|old| (old, self.revisions[0]));
-        let deleted = self.deleted.as_ref().map(|deleted| (&deleted.collection, deleted.revision));
-        let advice = old.into_iter().chain(deleted).find_map(|(saved, ended_in)| {
-            merge_advice(key, saved, ended_in - 1, self.current.as_ref(), rules.versions, rules.cluster_flags)
+        let mut unexpired =
+            self.saved().filter(|(saved, _)| saved.why_gone(key, rules.now_ms, rules.versions).is_none());
+        let advice = unexpired.find_map(|(saved, at)| {
+            merge_advice(key, saved, at, self.current.as_ref(), rules.versions, rules.cluster_flags)
         });
 
         let words = match advice {

@@ -12,6 +12,7 @@ use synod_client::{Cause, End};
 use synod_platform::boottime;
 use synod_proto::kv::elements::ElementPage;
 use synod_proto::kv::{Answer, Done, Ttl};
+use synod_proto::wire::bytes::COUNT_MAX;
 use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::dump::{Builder, Content, Element, visible_kind};
 use synod_redis::layout::{Kind, list};
@@ -35,6 +36,8 @@ pub(super) struct Wanted {
     pub(super) version: u64,
     /// It is left out if it has more stored elements.
     pub(super) total_max: u64,
+    /// It is left out if the node has only pinned it for another reader, because then it may have been edited since.
+    pub(super) must_be_kept: bool,
 }
 
 /// The cluster's time. This machine's clock may be wrong.
@@ -81,7 +84,9 @@ impl Versions {
             let Some(ended) = pipeline.wait(client).map_err(Error::Io)? else { return Ok(()) };
             let mut reading = ended.tag;
             let Some(page) = page_of(ended.end)? else { continue };
-            if reading.add(&page, clock.unix_ms()).is_none() {
+            // The first answer may be that of the probe, which has no elements.
+            let was_probe = std::mem::take(&mut reading.wanted.must_be_kept);
+            if !was_probe && reading.add(&page, clock.unix_ms()).is_none() {
                 continue;
             }
 
@@ -120,7 +125,8 @@ impl Versions {
 
 impl Reading {
     fn request(&self) -> RequestOp {
-        RequestOp::Elements { key: self.wanted.key.clone(), version: self.wanted.version, rank: self.rank }
+        let rank = if self.wanted.must_be_kept { COUNT_MAX } else { self.rank };
+        RequestOp::Elements { key: self.wanted.key.clone(), version: self.wanted.version, rank }
     }
 
     /// Adds the next page, whose remaining TTLs count from `now_ms`. `None`: the version must be left out.

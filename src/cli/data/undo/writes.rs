@@ -5,6 +5,7 @@
 
 use super::plan::{Step, Verdict};
 use super::state::Operation;
+use super::stranded::Stranded;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use synod_client::blocking::{Client, Error, Pipeline, TxnDone};
@@ -18,6 +19,7 @@ use synod_proto::wire::{Code, RequestOp};
 /// that, so it is then split.
 const ATTEMPTS_MAX: usize = 3;
 pub(super) const CHANGED: &str = "the key or its lease has changed meanwhile";
+const STRANDED: &str = "it may have the elements of a key that was skipped; --force overwrites that";
 
 /// The write of one key.
 #[derive(Clone, Copy)]
@@ -43,6 +45,8 @@ pub(super) struct Writer<'a> {
     pub(super) tally: &'a mut Tally,
     /// Receives each skipped key, and the reason.
     pub(super) on_skip: &'a dyn Fn(&[u8], &str),
+    pub(super) stranded: Stranded,
+    pub(super) is_forced: bool,
 }
 
 impl Write<'_> {
@@ -212,12 +216,27 @@ impl Writer<'_> {
         Ok(batch.len() < before)
     }
 
+    /// Skips the step if it would end the only copy of some elements. Returns whether it has.
+    pub(super) fn skip_if_stranded(&mut self, step: &Step) -> bool {
+        let is_stranded = step.holds_collection && !self.is_forced && self.stranded.contains(step.revisions[0]);
+        if is_stranded {
+            self.skip(&step.key, STRANDED);
+        }
+        is_stranded
+    }
+
+    /// Skips the restoration of a collection.
+    pub(super) fn skip_collection(&mut self, step: &Step, why: &str) {
+        self.stranded.add(&step.revisions);
+        self.skip(&step.key, why);
+    }
+
     pub(super) fn count_collection(&mut self, revision: u64) {
         self.tally.written += 1;
         self.tally.revisions.push(revision);
     }
 
-    pub(super) fn skip(&mut self, key: &[u8], why: &str) {
+    fn skip(&mut self, key: &[u8], why: &str) {
         self.tally.skipped += 1;
         (self.on_skip)(key, why);
     }

@@ -12,6 +12,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
+use synod_proto::wire::bytes::COUNT_MAX;
 
 /// Maximum number of clones. A further one replaces the one that was unused for longest.
 const CLONES_MAX: usize = 16;
@@ -76,7 +77,9 @@ impl Exports {
     ) -> Option<Answer> {
         let found = state.collection_version(key, version);
         let wanted = found.map_or(version, |found| found.version);
-        let place = self.clones.iter().position(|clone| clone.version == wanted && clone.key == *key);
+        // A probe asks whether the version is current or has ended as a whole. A clone may be of one that was edited.
+        let is_probe = rank >= COUNT_MAX;
+        let place = self.clones.iter().position(|clone| !is_probe && clone.version == wanted && clone.key == *key);
         let mut export = match (place.and_then(|place| self.clones.remove(place)), found) {
             (Some(export), _) => export,
             (None, None) => {
@@ -101,7 +104,6 @@ impl Exports {
             None => export.page(first, state.log_time(), log_time, bytes_max),
         };
 
-        // A request beyond the last element only asks whether the node has this version.
         let has_more_pages = rank < page.total && (page.elements.len() as u64) < page.total;
         // Keep the clone for the requests for further pages, so that all pages show one version. A clone that existed
         // before was taken out above, and is put back.
