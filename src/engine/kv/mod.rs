@@ -47,6 +47,7 @@ pub use collection::{Collection, HoldsCollection, field_ttls};
 pub use cost::WriteCost;
 pub(crate) use cost::footprint::native_footprint;
 pub(crate) use cost::open_values::{OpenLength, OpenValues};
+pub(crate) use cost::replaced::ReplacedKeys;
 pub use cost::usage::key_usage;
 pub(crate) use cost::{COMMAND_HEAD_BYTES, UNIT_BYTES_MAX};
 pub use data::expiry::{Expiry, LeaseNumber, Lifetime};

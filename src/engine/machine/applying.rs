@@ -11,7 +11,8 @@ use super::io::Directive;
 use super::work::WorkMeter;
 use super::{apply_guard, chains, translate};
 use crate::kv::txn::ANSWER_BYTES_MAX;
-use crate::kv::{Applied, Command, EntryContent, OpenLength, Stamp, State};
+use crate::kv::{Applied, Command, EntryContent, OpenLength, ReplacedKeys, Stamp, State};
+use std::cell::LazyCell;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Entry, EntryKind, Replica, Slot};
@@ -216,7 +217,10 @@ impl Applier {
 
     /// The pause that `commands` need because they copy so much; `None`: they need none.
     fn pause_for_copying(&self, commands: &[Command<&[u8]>], state: &State) -> Option<Duration> {
-        let bytes = commands.iter().map(|command| state.rebuilt_bytes(&command.op, |_| OpenLength::default()));
+        let replaced = LazyCell::new(|| ReplacedKeys::of(commands, state));
+        let bytes = commands.iter().map(|command| {
+            state.rebuilt_bytes(&command.op, |_| OpenLength::default(), |stored| replaced.includes(stored))
+        });
         self.work.pause_for(bytes.sum())
     }
 

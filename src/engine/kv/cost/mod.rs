@@ -2,12 +2,14 @@
 //!
 //! * `usage`: the memory that the quota counts, and the most that a write can add to it.
 //! * `open_values`: how long values may become through writes that are not applied yet.
+//! * `replaced`: the keys that such writes may remove or replace.
 //! * `footprint`: the memory that a write needs until it is applied. `work`: the bytes that applying it will copy.
 //!
 //! Not here: whether the cluster has that much (`machine::admission`).
 
 pub(super) mod footprint;
 pub(super) mod open_values;
+pub(super) mod replaced;
 pub(super) mod usage;
 mod work;
 

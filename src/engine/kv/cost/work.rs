@@ -6,9 +6,11 @@
 //! Not here: how much of it a turn does (`machine::work`).
 
 use super::open_values::OpenLength;
+use super::replaced::{ReplacedKeys, is_soon};
 use crate::kv::data::paged::{PAGE_BYTES, PagedString};
 use crate::kv::data::stored::Stored;
 use crate::kv::state::State;
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use synod_proto::kv::command::Op;
 use synod_proto::kv::effect::Effect;
@@ -18,14 +20,32 @@ use synod_proto::kv::txn::Action;
 struct Estimate<'a, F> {
     state: &'a State,
     open: F,
+    /// Whether a stored key may be gone or have another value when an edit runs.
+    is_replaced: &'a dyn Fn(&Stored) -> bool,
     /// The lengths that earlier edits of this write have given to paged strings.
     lengths: BTreeMap<&'a [u8], usize>,
 }
 
 impl State {
-    /// About the bytes of values that `op` copies although it does not carry them.
-    pub(crate) fn rebuilt_bytes<B: AsRef<[u8]>>(&self, op: &Op<B>, open: impl Fn(&[u8]) -> OpenLength) -> usize {
-        let estimate = || Estimate { state: self, open: &open, lengths: BTreeMap::new() };
+    /// About the bytes of values that `op` copies although it does not carry them. `open` and `is_replaced` say what
+    /// the writes before it may do to a key. `is_replaced` is asked only about paged strings that `op` edits.
+    pub(crate) fn rebuilt_bytes<B: AsRef<[u8]>>(
+        &self,
+        op: &Op<B>,
+        open: impl Fn(&[u8]) -> OpenLength,
+        is_replaced: impl Fn(&Stored) -> bool,
+    ) -> usize {
+        let own = LazyCell::new(|| {
+            let mut replaced = ReplacedKeys::default();
+            replaced.note(op, self);
+            replaced
+        });
+        let is_replaced = |stored: &Stored| {
+            let expires_soon = self.deadline(stored).is_some_and(|deadline| is_soon(deadline, self));
+            expires_soon || own.includes(stored) || is_replaced(stored)
+        };
+        let estimate = || Estimate { state: self, open: &open, is_replaced: &is_replaced, lengths: BTreeMap::new() };
+
         match op {
             Op::Txn(txn) => usize::max(estimate().of_branch(&txn.then), estimate().of_branch(&txn.otherwise)),
             Op::Effects(effects) => {
@@ -87,10 +107,12 @@ impl<'a, F: Fn(&[u8]) -> OpenLength> Estimate<'a, F> {
         }
     }
 
-    /// A write into pages copies one of them, and fills the gap before `offset`.
+    /// A write into pages copies one of them, and fills the gap before `offset`. If the pages may be gone by then, it
+    /// may build the whole string again.
     fn of_write(&mut self, key: &'a [u8], offset: usize, part_bytes: usize) -> usize {
         let (length, summed) = self.look_up(key);
-        if summed.is_none_or(|string| string.whole().is_some()) {
+        let is_split = |stored: &Stored| stored.paged().is_some_and(|string| string.whole().is_none());
+        if !summed.is_some_and(|stored| is_split(stored) && !(self.is_replaced)(stored)) {
             return length.max(offset);
         }
 
@@ -105,10 +127,10 @@ impl<'a, F: Fn(&[u8]) -> OpenLength> Estimate<'a, F> {
         if summed.is_some() { 0 } else { length }
     }
 
-    /// The length that the string of `key` may reach, and the stored string if it has the sum over its pages.
-    fn look_up(&self, key: &[u8]) -> (usize, Option<&'a PagedString>) {
+    /// The length that the string of `key` may reach, and the stored key if it has the sum over its pages.
+    fn look_up(&self, key: &[u8]) -> (usize, Option<&'a Stored>) {
         let stored = self.state.store().get(key);
         let length = (self.open)(key).estimate(stored.map_or(0, |stored| stored.string().len()));
-        (length, stored.and_then(Stored::paged).filter(|string| string.sum().is_some()))
+        (length, stored.filter(|stored| stored.paged().and_then(PagedString::sum).is_some()))
     }
 }

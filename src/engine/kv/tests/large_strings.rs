@@ -2,6 +2,7 @@
 
 use super::loader_of;
 use crate::kv::data::paged::{LARGE_STRING_BYTES_MIN, PAGE_BYTES};
+use crate::kv::programs::interface::View;
 use crate::kv::testing::{LargeString, Programs, large_string, put, put_of, wrong_index};
 use crate::kv::*;
 use bytes::Bytes;
@@ -185,6 +186,44 @@ fn small_edits_cost_little() {
         assert!(log.state.take_work().bytes <= 100 * PAGE_BYTES as u64, "edit {kind}");
         assert!(log.state.history_bytes() - history_bytes <= 200 * PAGE_BYTES, "edit {kind}");
         assert!(log.state.changes_after(revision - 1).is_some(), "edit {kind}");
+    }
+}
+
+#[test]
+fn estimate_notices_effects_that_end_the_pages() {
+    let deadline = |time| Effect::SetDeadline { key: b"k", deadline: Deadline::At(LogTime(time)) };
+    let cases = [
+        (Effect::Remove { key: b"k" }, true),
+        (Effect::Put { key: b"k", value: b"short", deadline: Deadline::Never }, true),
+        (Effect::Copy { from: b"other", to: b"k" }, true),
+        (deadline(1), true),
+        (deadline(9_000_000), false),
+        (Effect::Remove { key: b"other" }, false),
+    ];
+    let mut log = log_of(SUMS);
+    log.write(put("other", "v"));
+    transact(&mut log, [Action::set_range("k", MIB as u32, "x")]);
+
+    for (before, is_rebuilt) in cases {
+        let mut run = log.view();
+        run.emit(before).unwrap();
+        run.emit(Effect::Write { key: b"k", offset: MIB as u32, part: b"y" }).unwrap();
+        run.end_unit().unwrap();
+        let op: Op = Op::Effects(run.finish().effects(log.state.applied(), Some(Bytes::new())));
+        let bytes = log.state.rebuilt_bytes(&op, |_| OpenLength::default(), |_| false);
+        assert_eq!(bytes >= MIB, is_rebuilt, "{before:?}: {bytes} bytes");
+    }
+}
+
+#[test]
+fn estimate_notices_a_string_that_is_about_to_expire() {
+    for (ttl, is_rebuilt) in [(Duration::from_millis(5), true), (HOUR, false)] {
+        let mut log = log_of(SUMS);
+        let edit = || Action::set_range("k", MIB as u32, "x");
+        transact(&mut log, [edit(), Action::expire("k", ttl)]);
+        let op = Op::Txn(Box::new(Txn::default().then([edit()])));
+        let bytes = log.state.rebuilt_bytes(&op, |_| OpenLength::default(), |_| false);
+        assert_eq!(bytes >= MIB, is_rebuilt, "{ttl:?}: {bytes} bytes");
     }
 }
 

@@ -14,7 +14,9 @@ use super::reply::{Requester, reply};
 use super::runner::{Call, Runner};
 use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
-use crate::kv::{Answer, Applied, Author, Command, Done, Held, Op, OpenLength, OpenValues, State, WriteCost};
+use crate::kv::{
+    Answer, Applied, Author, Command, Done, Held, Op, OpenLength, OpenValues, ReplacedKeys, State, Stored, WriteCost,
+};
 use crate::machine::admission::availability::not_yet;
 use crate::machine::admission::{Admission, Shortage, check_valid_until, delays, memory, places, refused};
 use crate::machine::agreement::Agreement;
@@ -25,12 +27,13 @@ use crate::machine::refusals::refuse;
 use crate::memory_shares::Share;
 use crate::program::Allowance;
 use bytes::Bytes;
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Entry, EntryKind, Role, Slot};
 use synod_proto::versions::Capability;
-use synod_proto::wire::body::{Batch, command_bytes};
+use synod_proto::wire::body::{self, Batch, command_bytes};
 use synod_proto::wire::{Code, DecodeError, Outcome, Served};
 
 /// `quick-work-goes-first`: other writes pass one that takes more than this fraction of a batch, 64 KiB.
@@ -67,6 +70,8 @@ pub(in crate::machine) struct ProposedBatch {
     /// The size of the values that its programs have copied.
     copied_bytes: usize,
     values: OpenValues,
+    /// Filled when a later write edits a paged string.
+    replaced: OnceCell<ReplacedKeys>,
     /// The replies that are too large for the entry, by the index of their command.
     pub(super) large_replies: BTreeMap<usize, Bytes>,
 }
@@ -88,6 +93,9 @@ struct Forming<'a> {
     /// The number of writes in the open entries.
     open_writes: usize,
     values: OpenValues,
+    /// What the first `scanned_bytes` of the batch may replace. Only an edit of a paged string brings the two up to date.
+    replaced: RefCell<ReplacedKeys>,
+    scanned_bytes: Cell<usize>,
     large_replies: BTreeMap<usize, Bytes>,
 }
 
@@ -220,6 +228,8 @@ impl Writes {
             cost: WriteCost::default(),
             open_writes: self.proposed.values().map(ProposedBatch::writes).sum(),
             values: OpenValues::default(),
+            replaced: RefCell::default(),
+            scanned_bytes: Cell::new(0),
             large_replies: BTreeMap::new(),
         };
         forming.next.admission.free_large_reply_bytes = self.large_replies.held_bytes_max().saturating_sub(held_bytes);
@@ -238,6 +248,7 @@ impl Writes {
             cost: forming.cost,
             copied_bytes: forming.copied_bytes,
             values: forming.values,
+            replaced: OnceCell::new(),
             large_replies: forming.large_replies,
         })
     }
@@ -267,6 +278,7 @@ impl Writes {
             cost,
             copied_bytes: 0,
             values: OpenValues::default(),
+            replaced: OnceCell::new(),
             large_replies: BTreeMap::new(),
         })
     }
@@ -362,7 +374,9 @@ impl Writes {
         let cost = WriteCost::default();
         let large_replies = BTreeMap::new();
         let values = OpenValues::default();
-        self.proposed.insert(slot, ProposedBatch { entry, waiters, cost, copied_bytes: 0, values, large_replies });
+        let replaced = OnceCell::new();
+        let batch = ProposedBatch { entry, waiters, cost, copied_bytes: 0, values, replaced, large_replies };
+        self.proposed.insert(slot, batch);
     }
 
     /// Adds a requester that waits for the proposed change of this kind.
@@ -511,7 +525,7 @@ impl Forming<'_> {
 
         // `copying-counts-as-work`: the batch ends when its writes copy too much. What a program copies is known only
         // once it has run, so a program may exceed the limit, and is then the last write of the batch.
-        let rebuilt_bytes = self.next.state.rebuilt_bytes(&command.op, |key| self.open_length(key, proposed));
+        let rebuilt_bytes = self.rebuilt_by(&command.op, proposed);
         if !self.waiters.is_empty() && self.rebuilt_bytes + rebuilt_bytes > self.next.rebuilt_bytes_max {
             return Ok(Offered::Later);
         }
@@ -612,7 +626,7 @@ impl Forming<'_> {
             Prepared::Refuse(refusal) => return Err(refusal),
         };
 
-        let copied_bytes = self.next.state.rebuilt_bytes(&op, |key| self.open_length(key, proposed));
+        let copied_bytes = self.rebuilt_by(&op, proposed);
         self.rebuilt_bytes += copied_bytes;
         self.copied_bytes += copied_bytes;
         self.values.note(&op);
@@ -641,6 +655,25 @@ impl Forming<'_> {
         let cost = WriteCost::of(command, self.next.state, |key| self.open_length(key, proposed));
         self.next.admission.check(command, cost, Allowance::Quota, before)?;
         Ok(cost)
+    }
+
+    /// About the bytes that `op` copies if it follows the open entries and this batch.
+    #[inline]
+    fn rebuilt_by(&self, op: &Op, proposed: &BTreeMap<Slot, ProposedBatch>) -> usize {
+        let open = |key: &[u8]| self.open_length(key, proposed);
+        self.next.state.rebuilt_bytes(op, open, |stored| self.may_replace(stored, proposed))
+    }
+
+    /// Whether the open entries or this batch may remove or replace `stored`.
+    fn may_replace(&self, stored: &Stored, proposed: &BTreeMap<Slot, ProposedBatch>) -> bool {
+        let state = self.next.state;
+        let mut replaced = self.replaced.borrow_mut();
+        for command in self.batch.commands_since(self.scanned_bytes.get()) {
+            replaced.note(&command.op, state);
+        }
+        self.scanned_bytes.set(self.batch.bytes());
+
+        replaced.includes(stored) || proposed.values().any(|open| open.may_replace(stored, state))
     }
 
     /// How long the value of `key` can become by the open entries and this batch.
@@ -676,6 +709,18 @@ fn undecodable(error: DecodeError) -> Outcome {
 }
 
 impl ProposedBatch {
+    /// Whether its writes may remove or replace `stored`.
+    fn may_replace(&self, stored: &Stored, state: &State) -> bool {
+        if self.entry.kind == EntryKind::Part {
+            return true; // only the last part of a chain is kept here, so its writes are unknown
+        }
+        let replaced = self.replaced.get_or_init(|| {
+            let content = body::content(&self.entry).expect("entries-decode: this node has checked its entry");
+            ReplacedKeys::of(content.commands(), state)
+        });
+        replaced.includes(stored)
+    }
+
     /// Number of its writes.
     pub(in crate::machine) fn writes(&self) -> usize {
         self.waiters.len()

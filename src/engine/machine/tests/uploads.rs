@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, others};
 use super::programs::{answer, program, reply};
 use crate::kv::command::SMALL_VALUE_BYTES_MAX;
-use crate::kv::testing::put;
+use crate::kv::testing::{del, put};
 use crate::kv::{Action, ActionAnswer, Answer, Condition, Expect, Op, SessionRef, Test, Txn};
 use crate::machine::{Adjustment, Input};
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{LogTime, Message, NodeId, Slot};
 use synod_proto::kv::Ttl;
+use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Request, RequestOp};
 
 const PART_BYTES: usize = 100;
@@ -253,6 +254,71 @@ fn a_turn_applies_ten_milliseconds_of_copying_and_announces_a_longer_entry() {
     cluster.run(3 * SOON);
     let paused = cluster.machine(leader).clients().service_clock().paused(Time(u64::MAX));
     assert!(answer(&cluster, long).is_ok() && paused >= Duration::from_millis(150), "{paused:?}");
+}
+
+/// A leader whose key `k` is in pages. A batch has time to build that string once, and a turn twice.
+fn with_paged_string() -> (Cluster, NodeId) {
+    let mut cluster = Cluster::start(&[Capability::PageDigests.version()]);
+    let leader = cluster.leader();
+    cluster.run(SOON);
+    cluster.machine_mut(leader).adjust(Adjustment::ByteScale(100));
+    cluster.write(leader, txn([far_edit()]));
+    cluster.run(SOON);
+    (cluster, leader)
+}
+
+fn far_edit() -> Action {
+    Action::set_range("k", 100_000, "x")
+}
+
+/// Sends ten times `before` and then `edit`, and returns how many of the edits the first turn answers.
+fn edits_in_a_turn(before: &Op, edit: &Op) -> usize {
+    let (mut cluster, leader) = with_paged_string();
+    let edits: [_; 10] = std::array::from_fn(|_| {
+        cluster.write(leader, before.clone());
+        cluster.write(leader, edit.clone())
+    });
+    cluster.round(Duration::ZERO);
+    edits.iter().filter(|edit| cluster.reply(**edit).is_some()).count()
+}
+
+#[test]
+fn edit_of_a_replaced_string_counts_in_full() {
+    let lease = || Bytes::from("lease");
+    let revoke = [
+        Action::Grant { lease: lease(), ttl_ms: 60_000 },
+        Action::Attach { key: "k".into(), lease: lease() },
+        Action::Revoke { lease: lease() },
+    ];
+    let replacements = [
+        del("k"),
+        put("k", "short"),
+        txn([Action::del("k")]),
+        txn([Action::Expire { key: "k".into(), ttl: Ttl::At(1) }]),
+        txn(revoke),
+    ];
+    let in_one_write = edits_in_a_turn(&txn([Action::get("other")]), &txn([Action::del("k"), far_edit()]));
+    let in_two_writes = replacements.map(|replacement| edits_in_a_turn(&replacement, &txn([far_edit()])));
+    assert_eq!((in_one_write, in_two_writes), (2, [2; 5]));
+}
+
+#[test]
+fn edits_of_kept_pages_share_a_turn() {
+    let harmless =
+        [put("other", "short"), del("other"), txn([Action::Expire { key: "k".into(), ttl: Ttl::After(60_000) }])];
+    assert_eq!(harmless.map(|before| edits_in_a_turn(&before, &txn([far_edit()]))), [10; 3]);
+}
+
+#[test]
+fn rebuilding_a_paged_string_announces_a_pause() {
+    for (before, needs_pause) in [(Action::del("k"), true), (Action::del("other"), false)] {
+        let (mut cluster, leader) = with_paged_string();
+        let write = cluster.write(leader, txn(vec![[before, far_edit()]; 15].concat()));
+        cluster.round(Duration::ZERO);
+        assert_eq!(cluster.reply(write).is_none(), needs_pause);
+        cluster.run(3 * SOON);
+        assert!(answer(&cluster, write).is_ok());
+    }
 }
 
 #[test]
