@@ -228,6 +228,34 @@ fn estimate_notices_a_string_that_is_about_to_expire() {
 }
 
 #[test]
+fn unit_pays_for_the_first_sum() {
+    let edits = [
+        Effect::Write { key: b"k", offset: 0, part: b"x" },
+        Effect::SetDeadline { key: b"k", deadline: Deadline::At(LogTime(9_000_000)) },
+    ];
+    for edit in edits {
+        let mut log = log_of(SUMS - 1);
+        transact(&mut log, [Action::set_range("k", MIB as u32, "x")]);
+        log.upgrade(SUMS);
+
+        // Two units in each of two entries. Only the first of the four makes the state hash the string.
+        let steps = [(); 2].map(|()| {
+            log.run(|view| {
+                [(); 2].map(|()| {
+                    view.begin_unit().unwrap();
+                    let budget = view.steps_left();
+                    view.emit(edit).unwrap();
+                    let steps = budget - view.steps_left();
+                    view.end_unit().unwrap();
+                    steps
+                })
+            })
+        });
+        assert_eq!(steps.map(|units| units.map(|steps| steps > 10_000)), [[true, false], [false; 2]], "{steps:?}");
+    }
+}
+
+#[test]
 fn new_ttl_copies_no_string() {
     let mut log = log_of(SUMS);
     log.write(put_of("k", vec![1; MIB]));

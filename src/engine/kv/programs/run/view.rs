@@ -3,7 +3,7 @@
 use super::{Access, Run};
 use crate::kv::cost::footprint::Footprint;
 use crate::kv::data::found::{Found, Value};
-use crate::kv::data::paged::PAGE_BYTES;
+use crate::kv::data::paged::{PAGE_BYTES, PagedString};
 use crate::kv::programs::interface::{Allowance, BYTES_PER_STEP, Element, Stop, StringRef, View, Visitor};
 use crate::kv::programs::room::Progress;
 use crate::kv::programs::unit_keys::Relief;
@@ -112,10 +112,10 @@ impl Run<'_> {
         match effect {
             Effect::Copy { .. } => 2 * steps_for(string_of(key).len()),
             Effect::Write { offset, .. } => {
-                2 * steps_for(self.written_bytes(string_of(key), offset as usize, is_first))
+                2 * steps_for(self.written_bytes(key, string_of(key), offset as usize, is_first))
             }
             Effect::SetDeadline { .. } if is_first => match string_of(key) {
-                StringRef::Paged(_) if self.has(Capability::PageDigests) => 0,
+                StringRef::Paged(string) if self.has_sum(key, string) => 0,
                 string => 2 * steps_for(string.len()),
             },
             Effect::Cut { rank, count, .. } => match value_of(key) {
@@ -140,15 +140,21 @@ impl Run<'_> {
 
     /// The bytes that a write at `offset` copies beside its own. A unit pays once for each page that it changes, or for the
     /// whole string if the state will split or hash all of it. It also pays for the gap before `offset`.
-    fn written_bytes(&self, string: StringRef<'_>, offset: usize, is_first: bool) -> usize {
+    fn written_bytes(&self, key: Located<'_>, string: StringRef<'_>, offset: usize, is_first: bool) -> usize {
         let copied_bytes = match string {
             StringRef::Paged(string) if string.whole().is_some() => string.len(),
             StringRef::Paged(string) if !is_first && string.owns_page_at(offset) => 0,
-            StringRef::Paged(_) if self.has(Capability::PageDigests) => PAGE_BYTES,
+            StringRef::Paged(string) if self.has_sum(key, string) => PAGE_BYTES,
             _ if is_first => string.len(),
             _ => 0,
         };
         copied_bytes + offset.saturating_sub(string.len())
+    }
+
+    /// Whether the state will hash only the changed pages of `string`, the value of `key`. A string that was paged under an
+    /// earlier version gets its sum at its next change. If the key is in the overlay, that change has been charged.
+    fn has_sum(&self, key: Located<'_>, string: &PagedString) -> bool {
+        self.has(Capability::PageDigests) && (string.sum().is_some() || key.place.is_some())
     }
 
     /// Whether one of the absent keys was removed after its revision. They take one pass over the recent changes.
