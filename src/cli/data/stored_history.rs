@@ -15,6 +15,9 @@ use synod_engine::salvage::{
 use synod_engine::storage::Disk;
 use synod_proto::kv::{Point, Range};
 
+/// Lines are printed once they take this many bytes. Each holds a whole value, so those of one entry can take gigabytes.
+const PRINT_AT_BYTES: usize = 1 << 20;
+
 /// The changes to print, and how far that has come.
 pub(super) struct Listing<'a> {
     global: &'a Global,
@@ -169,6 +172,11 @@ impl<'a> Listing<'a> {
             if is_wanted && change.is_by(self.user.as_deref()) {
                 self.printed += 1;
                 lines.extend(change.lines(self.global.output, self.is_long));
+            }
+            if lines.len() >= PRINT_AT_BYTES {
+                progress.end();
+                print_all(&lines)?;
+                lines.clear();
             }
         }
 
