@@ -58,7 +58,6 @@ fn the_moment_before_a_mistake_is_restored_from_either_source() {
     let good = put(&cluster, "string", "good");
     let expected = export(&cluster);
     redis.must("DEL list hash set zset stream string");
-    cluster.synod(["undo", "7", "--dry-run"]).run().shows(1, "docs/archive.md");
     cluster.synod(["backup"]).arg(place.path().join("later.snap")).run().ok();
     archiver.stop();
     assert!(has_confirmed(&cluster));

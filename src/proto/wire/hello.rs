@@ -499,10 +499,11 @@ mod tests {
         let table = [
             (1, 1, Ok(1)),
             (1, 2, Ok(2)),
-            (1, 9, Ok(6)),
-            (2, 9, Ok(6)),
+            (1, 9, Ok(7)),
+            (1, 6, Ok(6)),
+            (2, 9, Ok(7)),
             (0, 1, Ok(1)),
-            (7, 9, Err(ErrorCode::BadVersion)),
+            (8, 9, Err(ErrorCode::BadVersion)),
             (0, 0, Err(ErrorCode::BadVersion)),
             (2, 1, Err(ErrorCode::BadVersion)),
         ];
@@ -522,8 +523,8 @@ mod tests {
             frame::decode(header, body.into())
         };
         assert!(matches!(hello_with(1, 2), Ok(Frame::Hello(_))));
-        assert!(matches!(hello_with(6, 7), Ok(Frame::Hello(_))));
-        assert_eq!(hello_with(7, 8), Err(DecodeError::Version { min: 7, max: 8 }));
+        assert!(matches!(hello_with(7, 8), Ok(Frame::Hello(_))));
+        assert_eq!(hello_with(8, 9), Err(DecodeError::Version { min: 8, max: 9 }));
         assert_eq!(hello_with(1, 1), Err(DecodeError::TrailingBytes { count: 26 }));
         assert_eq!(frame::decode(header, vec![0; 30].into()), Err(DecodeError::BadMagic));
     }

@@ -126,10 +126,23 @@ fn pfcount_is_remembered_until_the_value_changes() {
 #[test]
 fn change_of_the_longest_string_is_no_slow_unit() {
     let mut store = Store::default();
-    store.log.upgrade(PROTOCOL_VERSION_MAX);
+    store.log.upgrade(6); // each change still hashes the whole string
     for line in ["SETBIT b 134217727 1", "SETBIT b 7 1", "EXPIRE b 100"] {
         let charged = store.steps_of(vec![words(line)]);
         assert!((500_000..1_000_000).contains(&charged), "{line}: {charged} steps");
+    }
+}
+
+#[test]
+fn summed_string_is_charged_for_the_changed_page() {
+    let mut store = Store::default();
+    store.log.upgrade(PROTOCOL_VERSION_MAX);
+    let created = store.steps_of(vec![words("SETBIT b 134217727 1")]);
+    assert!((500_000..1_000_000).contains(&created), "{created} steps");
+
+    for line in ["SETBIT b 7 1", "EXPIRE b 100"] {
+        let charged = store.steps_of(vec![words(line)]);
+        assert!(charged < 1_000, "{line}: {charged} steps");
     }
 }
 

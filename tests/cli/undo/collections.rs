@@ -226,7 +226,8 @@ fn renamed_collection_stays_if_its_old_key_cannot_return() {
     let mut site = Site::start(&["--history-bytes", "1MiB"]);
     site.push_large("from", 12);
     let renamed = site.write(&["RENAME from to"]);
-    let undo = site.run(&format!("synod undo {renamed}")).shows(1, "has not kept this list");
+    let undo =
+        site.run(&format!("synod undo {renamed}")).shows(1, "has not kept this list").shows(1, "docs/archive.md");
     assert_eq!(actions(&undo.stdout), ["skip from", "skip to"]);
 }
 

@@ -467,11 +467,9 @@ fn the_audit_file_resumes_within_a_revision_and_reports_a_gap() {
     let keys = lines.filter(|line| line["time"].is_string()).map(|line| line["key"].clone());
     assert_eq!(Vec::from_iter(keys), ["a", "b", "c", "a"], "{log}");
 
-    // Each append counts with the whole value, so this exceeds what the nodes remember.
-    client.put("large", vec![0; 1_000_000]).expect("the cluster answers");
-    for _ in 0..40 {
-        let append = synod::kv::Action::Append { key: "large".into(), suffix: "x".into() };
-        client.txn(synod::kv::Txn::of(append)).expect("the cluster answers");
+    // These values exceed what the nodes remember.
+    for number in 0..40 {
+        client.put("large", vec![number; 1_000_000]).expect("the cluster answers");
     }
     let third = scene.start("audit log");
     assert_eq!(scene.wait_for_exit(third), Some(1));

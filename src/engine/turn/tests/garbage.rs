@@ -4,6 +4,7 @@ use super::*;
 use crate::kv::elements::Load;
 use crate::kv::testing::del;
 use crate::kv::{TIMELINE_VERSION, Ttl};
+use crate::machine::Adjustment;
 use std::num::NonZeroU64;
 
 const PART_ELEMENTS: u32 = 4_000;
@@ -41,6 +42,9 @@ fn each_turn_frees_for_a_limited_time_and_an_idle_node_pauses_in_between() {
         };
         write(&mut turn, &mut env, u64::from(part) + 1, Op::Load(load.into()));
     }
+
+    // Without a budget for ended collections, the node does not keep this one.
+    turn.adjust(Adjustment::HistoryBytes(0));
     write(&mut turn, &mut env, 51, del("k"));
 
     let mut turns = 0;
