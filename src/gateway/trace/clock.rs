@@ -17,7 +17,7 @@ use super::joined::Micros;
 use std::collections::BTreeMap;
 use synod_paxos::NodeId;
 
-/// The length of a period that is aligned by its own messages.
+/// The longest time between two messages of one period.
 const PERIOD_US: Micros = 60_000_000;
 
 /// A message with both ends, each on the clock of its node.
@@ -38,16 +38,17 @@ pub(super) struct Clock {
     pub(super) error_us: Option<u64>,
 }
 
-/// The clocks of all nodes, for each period of a trace. Period 0 ends with the newest message, period 1 is the one before
-/// it, and so on.
+/// The clocks of all nodes, for each period of a trace. Period 0 has the newest message and those of the minute before it.
+/// Period 1 ends with the newest of the other messages, and so on.
 #[derive(Debug, Default)]
 pub(super) struct Clocks {
     /// The alignment by all messages. It finds the period of a moment, and stands in where a period has no messages.
     rough: BTreeMap<NodeId, Clock>,
-    /// When the newest message was sent, on the clock of the viewpoint.
-    newest_us: Micros,
+    /// When each period but the oldest begins, on the clock of the viewpoint. That is halfway to the next older message, so
+    /// that the rough clocks find the right period despite their errors.
+    starts_us: Vec<Micros>,
     /// The nodes that the messages of each period connect with the viewpoint.
-    aligned: BTreeMap<(Micros, NodeId), Clock>,
+    aligned: BTreeMap<(usize, NodeId), Clock>,
     /// The bounds of period 0.
     pub(super) bounds: Bounds,
 }
@@ -57,10 +58,10 @@ impl Clocks {
     pub(super) fn align(viewpoint: NodeId, rough: BTreeMap<NodeId, Clock>, pairs: &[Pair]) -> Clocks {
         let nodes: Vec<NodeId> = rough.keys().copied().collect();
         let mut clocks = Clocks { rough, ..Clocks::default() };
-        clocks.newest_us =
-            pairs.iter().map(|pair| clocks.rough_time(pair.from, pair.sent_us)).max().unwrap_or_default();
+        let times_us = pairs.iter().map(|pair| clocks.rough_time(pair.from, pair.sent_us));
+        clocks.starts_us = starts_of_periods(times_us.collect());
 
-        let mut periods: BTreeMap<Micros, Vec<Pair>> = BTreeMap::new();
+        let mut periods: BTreeMap<usize, Vec<Pair>> = BTreeMap::new();
         for pair in pairs {
             periods.entry(clocks.period(pair.from, pair.sent_us)).or_default().push(*pair);
         }
@@ -84,7 +85,7 @@ impl Clocks {
 
     /// Aligns the nodes that have only received messages in an earlier period, such as a failed acceptor. Their fastest
     /// message counts as taking no time, which is off by less than the drift since then may be.
-    fn align_silent_receivers(&mut self, period: Micros, bounds: &Bounds) {
+    fn align_silent_receivers(&mut self, period: usize, bounds: &Bounds) {
         for ((from, to), bound) in &bounds.0 {
             if let Some(sender) = self.aligned.get(&(period, *from)) {
                 let clock = Clock { offset_us: sender.offset_us + bound, error_us: None };
@@ -103,17 +104,34 @@ impl Clocks {
         at_us - self.of(self.period(node, at_us), node).map_or(0, |clock| clock.offset_us)
     }
 
-    fn of(&self, period: Micros, node: NodeId) -> Option<&Clock> {
+    fn of(&self, period: usize, node: NodeId) -> Option<&Clock> {
         self.aligned.get(&(period, node)).or_else(|| self.rough.get(&node))
     }
 
-    fn period(&self, node: NodeId, at_us: Micros) -> Micros {
-        (self.newest_us - self.rough_time(node, at_us)).max(0) / PERIOD_US
+    fn period(&self, node: NodeId, at_us: Micros) -> usize {
+        let at_us = self.rough_time(node, at_us);
+        self.starts_us.partition_point(|start_us| *start_us > at_us)
     }
 
     fn rough_time(&self, node: NodeId, at_us: Micros) -> Micros {
         at_us - self.rough.get(&node).map_or(0, |clock| clock.offset_us)
     }
+}
+
+/// Divides the times of messages into periods. Returns when each but the oldest begins, the newest first.
+fn starts_of_periods(mut times_us: Vec<Micros>) -> Vec<Micros> {
+    times_us.sort_unstable();
+    let mut end_us = times_us.last().copied().unwrap_or_default();
+
+    let mut starts_us = Vec::new();
+    for neighbours in times_us.windows(2).rev() {
+        let earlier_us = neighbours[0];
+        if end_us - earlier_us > PERIOD_US {
+            starts_us.push(earlier_us.midpoint(neighbours[1]));
+            end_us = earlier_us;
+        }
+    }
+    starts_us
 }
 
 /// Upper bounds of offsets: `(a, b)` has the lowest `received at b − sent at a`.
