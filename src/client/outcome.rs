@@ -127,6 +127,9 @@ impl End {
     }
 }
 
+/// The detail of [`Cause::Deadline`] if a claim to a lock has kept sending requests long after its wait.
+pub(crate) const CLAIM_UNFINISHED: &str = "the place in the lock's queue kept expiring, or requests kept failing; raise the TTL (--ttl) or the timeout (--timeout)";
+
 /// The detail of [`Cause::Deadline`] if the link was too slow for the timeout.
 #[doc(hidden)]
 pub const STILL_TRANSFERRING: &str = "data was still being transferred";
@@ -229,7 +232,9 @@ fn write_cause(f: &mut fmt::Formatter<'_>, cause: Cause, detail: &str) -> fmt::R
     match (cause, detail) {
         (_, "") => f.write_str(cause.words()),
         // The detail says the same, more precisely.
-        (Cause::Protocol | Cause::Code(Code::WrongType | Code::ShuttingDown), _) => f.write_str(detail),
+        (Cause::Protocol | Cause::Code(Code::WrongType | Code::ShuttingDown), _) | (_, CLAIM_UNFINISHED) => {
+            f.write_str(detail)
+        }
         _ => write!(f, "{} ({detail})", cause.words()),
     }
 }
@@ -245,6 +250,7 @@ impl fmt::Display for Failure {
         write_cause(f, self.cause, &self.detail)?;
         match self.tries {
             0 if matches!(self.cause, Cause::LockLost | Cause::LeaseLost | Cause::ClusterReplaced) => Ok(()),
+            0 if self.detail == CLAIM_UNFINISHED => Ok(()),
             0 => write!(f, "; never sent"),
             1 => write!(f, "; 1 attempt"),
             tries => write!(f, "; {tries} attempts"),

@@ -109,9 +109,7 @@ async fn run(keeper: Keeper<Contest>, mut claim: Claim, limit: WaitLimit, is_don
             keeper.keep(Contest::Won(hold.clone().into()), renewal, release, loss_of, Some(&hold)).await;
         }
         Ok(None) => {
-            if let Some(leave) = claim.leave() {
-                keeper.run(leave, LEAVE_TIMEOUT).await;
-            }
+            leave_queue(&keeper, &claim).await;
 
             let outcome = if is_done(&claim) {
                 Ok(Contest::Done)
@@ -123,6 +121,13 @@ async fn run(keeper: Keeper<Contest>, mut claim: Claim, limit: WaitLimit, is_don
             keeper.report(outcome);
         }
         Err(error) => keeper.report(Err(error)),
+    }
+}
+
+/// Deletes the claim's place, so that the waiters behind it need not wait until that expires.
+async fn leave_queue(keeper: &Keeper<Contest>, claim: &Claim) {
+    if let Some(leave) = claim.leave() {
+        keeper.run(leave, LEAVE_TIMEOUT).await;
     }
 }
 
@@ -138,7 +143,10 @@ async fn wait_for_lock(
     let mut tried_at = Time::ZERO;
     while !is_done(claim) {
         match claim.next(now()) {
-            Step::Run(_) if tried_at >= limit.asks_until => return Err(Error::NotDone(WaitLimit::failure())),
+            Step::Run(_) if tried_at >= limit.asks_until => {
+                leave_queue(keeper, claim).await;
+                return Err(Error::NotDone(WaitLimit::failure()));
+            }
             Step::Run(op) => {
                 let sent = now();
                 let end = keeper.run(op, Duration::MAX).await;

@@ -3,6 +3,7 @@
 use super::asynchronous::block_on;
 use super::blocking::{PATIENCE, cluster_of_version, options, wait_until};
 use crate::blocking::LockOptions;
+use crate::outcome::CLAIM_UNFINISHED;
 use crate::{Options, asynchronous, blocking};
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -57,13 +58,14 @@ fn claim_that_keeps_losing_its_place_gives_up() {
 
     nodes[0].conduct.empties_queues.store(true, SeqCst);
     let hasty = || Options { timeout: Duration::from_millis(200), ..options() };
+    let message = format!("not done: deadline_passed: {CLAIM_UNFINISHED}");
     // On a busy machine, the first request can fail, which ends the claim at once.
     wait_until("the async claim gives up", || {
         let tasks = asynchronous::Client::connect(&addresses, hasty()).unwrap();
-        block_on(tasks.lock("first", &brief)).is_err_and(|error| error.to_string().contains("--ttl"))
+        block_on(tasks.lock("first", &brief)).is_err_and(|error| error.to_string() == message)
     });
     wait_until("the blocking claim gives up", || {
         let client = blocking::Client::connect(&addresses, hasty()).unwrap();
-        client.lock("second", &brief).is_err_and(|error| error.to_string().contains("--ttl"))
+        client.lock("second", &brief).is_err_and(|error| error.to_string() == message)
     });
 }
