@@ -4,6 +4,8 @@ use std::ops::Range;
 
 /// A search skips this many equal bytes at once.
 const BLOCK_BYTES: usize = 512;
+/// One comparison rules out a value up to this length, which is that of a large string's page.
+const SHORT_BYTES: usize = 2 << 10;
 
 /// A part of a value. Negative positions count from its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,28 +90,47 @@ pub(super) fn count(value: &[u8], bits: Range<usize>) -> usize {
     count_ones(&value[bytes]) - outside.count()
 }
 
-/// Adds three words at a time with a carry-save adder, so that only two words need counting.
+/// Adds seven words at a time with carry-save adders, so that only three words need counting.
 fn count_ones(bytes: &[u8]) -> usize {
-    let words = bytes.as_chunks::<8>().0;
-    let third = words.len() / 3;
-    let triples = words[..third].iter().zip(&words[third..]).zip(&words[2 * third..]);
-    let rest: usize = bytes[3 * 8 * third..].iter().map(|byte| byte.count_ones() as usize).sum();
-    triples.fold(rest, |count, ((a, b), c)| {
-        let [a, b, c] = [*a, *b, *c].map(u64::from_le_bytes);
-        let carries = a & b | (a ^ b) & c;
+    let (words, tail) = bytes.as_chunks::<8>();
+    let length = words.len() / 7;
+    let parts: [&[[u8; 8]]; 7] = std::array::from_fn(|part| &words[part * length..][..length]);
+
+    let mut count = 0_usize;
+    for index in 0..length {
+        let [a, b, c, d, e, f, g] = parts.map(|part| u64::from_le_bytes(part[index]));
+        let (first_ones, first_twos) = add_bitwise(a, b, c);
+        let (second_ones, second_twos) = add_bitwise(d, e, f);
+        let (ones, third_twos) = add_bitwise(first_ones, second_ones, g);
+        let (twos, fours) = add_bitwise(first_twos, second_twos, third_twos);
+
         // Without overflow checks, the loop is vectorized.
-        count.wrapping_add((a ^ b ^ c).count_ones() as usize + 2 * carries.count_ones() as usize)
-    })
+        let sum = ones.count_ones() as usize + 2 * twos.count_ones() as usize + 4 * fours.count_ones() as usize;
+        count = count.wrapping_add(sum);
+    }
+
+    let rest = words[7 * length..].iter().map(|word| u64::from_le_bytes(*word).count_ones());
+    count + rest.chain(tail.iter().map(|byte| byte.count_ones())).sum::<u32>() as usize
+}
+
+/// Adds the three bits at each position. Returns the low bits of these sums, and their carries.
+fn add_bitwise(a: u64, b: u64, c: u64) -> (u64, u64) {
+    (a ^ b ^ c, a & b | (a ^ b) & c)
 }
 
 /// The position of the first bit among `bits` that equals `is_set`; `None`: there is none.
 pub(super) fn position(value: &[u8], is_set: bool, bits: Range<usize>) -> Option<usize> {
-    let skipped = if is_set { &[0; BLOCK_BYTES] } else { &[0xff; BLOCK_BYTES] };
+    let without_bit = if is_set { &[0; SHORT_BYTES] } else { &[0xff; SHORT_BYTES] };
+    if without_bit.starts_with(value) {
+        return None;
+    }
+
+    let skipped = &without_bit[..BLOCK_BYTES];
     let mut offset = bits.start;
     while offset < bits.end {
         // Skip whole blocks, and then whole bytes, that cannot contain the bit.
         let rest = &value[offset / 8..bits.end.div_ceil(8)];
-        let blocks = BLOCK_BYTES * rest.as_chunks().0.iter().take_while(|block| *block == skipped).count();
+        let blocks = BLOCK_BYTES * rest.chunks_exact(BLOCK_BYTES).take_while(|block| *block == skipped).count();
         match blocks + rest[blocks..].iter().take_while(|byte| **byte == skipped[0]).count() {
             0 if get(value, offset) == is_set => return Some(offset),
             0 => offset += 1,
