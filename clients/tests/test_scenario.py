@@ -302,9 +302,8 @@ def compact_unseen(scene):
         role.link.cut()
     increments = ({"op": "incr", "key": key} for key in ("data/a", "data/b"))
     scene.cluster.write({"op": "delete", "key": "data/x"}, *increments)
-    scene.cluster.write({"op": "put", "key": "large", "value": "x" * 1_000_000})
-    for _ in range(40):  # each counts with the whole value
-        revision = scene.cluster.write({"op": "append", "key": "large", "value": "x"})
+    for _ in range(40):
+        revision = scene.cluster.write({"op": "put", "key": "large", "value": "x" * 1_000_000})
     for node in scene.cluster.nodes:
         wait_for(
             "a node has applied it", lambda node=node: scene.cluster.request(node, f"/v1/keys/data/a?at={revision}")
