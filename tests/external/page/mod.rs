@@ -105,8 +105,10 @@ fn page_draws_a_write_that_heartbeats_have_long_followed() {
 
     let mut browser = Browser::start(&[]);
     open(&mut browser, &cluster, 1);
-    browser.wait_for(&format!("{VALUES}.some((text) => text.endsWith('put color'))"));
-    browser.wait_for("[...document.querySelectorAll('#drawing .pill-text')].some((label) => label.textContent.startsWith('ACCEPTED'))");
+    let labels = "[...document.querySelectorAll('#drawing .pill-text')].map((label) => label.textContent)";
+    browser.wait_for(&format!("{labels}.some((text) => text.endsWith(': put color'))"));
+    let votes = "seen.messages.filter(({ kind, slot }) => kind === 'ACCEPTED' && slot === seen.requests.findLast(({ op }) => op === 'put').slot)";
+    assert_eq!(browser.eval(&format!("{votes}.length >= 1")), true);
     assert_eq!(browser.complaints(), [""; 0]);
 }
 
