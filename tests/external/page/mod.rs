@@ -107,8 +107,10 @@ fn page_draws_a_write_that_heartbeats_have_long_followed() {
     open(&mut browser, &cluster, 1);
     let labels = "[...document.querySelectorAll('#drawing .pill-text')].map((label) => label.textContent)";
     browser.wait_for(&format!("{labels}.some((text) => text.endsWith(': put color'))"));
-    let votes = "seen.messages.filter(({ kind, slot }) => kind === 'ACCEPTED' && slot === seen.requests.findLast(({ op }) => op === 'put').slot)";
-    assert_eq!(browser.eval(&format!("{votes}.length >= 1")), true);
+    let drawn: Vec<String> = serde_json::from_value(browser.eval(labels)).expect("texts");
+    let slot = drawn.iter().find_map(|label| label.strip_suffix(": put color")?.rsplit(' ').next()).expect("a slot");
+    let is_vote = |label: &String| label.starts_with("ACCEPTED") && label.ends_with(&format!("slot {slot}"));
+    assert!(drawn.iter().any(is_vote) && drawn.contains(&"put color".into()), "{drawn:?}");
     assert_eq!(browser.complaints(), [""; 0]);
 }
 
