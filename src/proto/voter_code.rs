@@ -17,34 +17,34 @@ macro_rules! codes {
 }
 
 codes! {
-    /// It votes, and a majority knows its data directory.
+    /// The node votes, and a majority has confirmed its data directory.
     Confirmed = "confirmed",
-    /// It votes, but its data directory may be an old copy.
+    /// The node votes, but its data directory may be an old copy.
     Unconfirmed = "unconfirmed",
-    /// It has no cluster yet.
+    /// The node belongs to no cluster yet.
     NoCluster = "no_cluster",
-    /// It is empty, and stays away because a running member has its id.
+    /// The node is empty, and does not join because a running member has its id.
     IdInUse = "id_in_use",
-    /// Its data directory is not the one that promised and voted.
+    /// The node has voted before, but with another data directory.
     LostState = "lost_state",
-    /// It has lost its state because its log was damaged. The directory still has that log.
+    /// The node has lost its state because its log was damaged. The damaged log is still in the directory.
     LogSetAside = "log_set_aside",
-    /// Another process runs under its id.
+    /// Another process runs under the node's id.
     Superseded = "superseded",
-    /// It has taken a new incarnation after a loss of state, and learns from its peers.
+    /// The node has lost its state, and is recovering it from its peers.
     Recovering = "recovering",
-    /// Its files are incomplete and cannot be repaired.
+    /// The node's files are incomplete and cannot be repaired.
     Stranded = "stranded",
-    /// Its data directory belongs to another cluster than those of its peers.
+    /// The node's data directory belongs to a different cluster than its peers do.
     OtherCluster = "other_cluster",
-    /// The newest configuration does not list it.
+    /// The newest configuration does not list the node.
     NotAMember = "not_a_member",
-    /// It has not applied the newest configuration yet.
+    /// The node has not applied the newest configuration yet.
     CatchingUp = "catching_up",
-    /// It is a non-voting member.
+    /// The node is a non-voting member.
     Learner = "learner",
-    /// Its state differs from that of a quorum.
+    /// The node's state differs from that of a quorum.
     Diverged = "diverged",
-    /// An injected fault has stopped its acceptor.
+    /// An injected fault has stopped the node's acceptor.
     AcceptorDown = "acceptor_down",
 }

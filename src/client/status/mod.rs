@@ -27,20 +27,20 @@ pub struct StatusView {
     pub id: u16,
     /// `leader`, `candidate`, `follower`, `learner` or `removed`.
     pub role: String,
-    /// The leader that it knows.
+    /// The leader that the node knows of.
     pub leader: Option<u16>,
-    /// The ballot at which it leads or follows: `2.3` is round 2 of node 3, and `4:2.3` is that ballot in configuration
-    /// 4.
+    /// The ballot at which the node leads or follows. `2.3` is round 2 of node 3, and `4:2.3` is that ballot in
+    /// configuration 4.
     pub ballot: Option<String>,
-    /// The highest ballot that it has promised. `None` while its acceptor is down.
+    /// The highest ballot that the node has promised. `None` while its acceptor is down.
     pub promised: Option<String>,
-    /// The highest ballot that it has used itself.
+    /// The highest ballot with which the node has campaigned.
     pub used: Option<String>,
-    /// The first slot for a new entry.
+    /// The first free slot of the log, as far as the node knows.
     pub first_open: u64,
-    /// The slot up to which it knows that all slots are chosen.
+    /// The node knows that all slots up to this one are chosen.
     pub chosen: u64,
-    /// The last slot that it has applied.
+    /// The last slot that the node has applied.
     pub applied: u64,
     /// The store's revision.
     pub revision: u64,
@@ -56,37 +56,37 @@ pub struct StatusView {
     pub data_bytes: Option<u64>,
     /// Open sessions of protocol version 1. Needs the monitor right.
     pub sessions: Option<u64>,
-    /// The peers that it can send to.
+    /// The peers that the node can send to.
     pub peers_up: Vec<u16>,
-    /// Whether it knows its cluster as initialized.
+    /// Whether the node knows that its cluster is initialized.
     pub founded: bool,
-    /// The cluster's id, as 16 hexadecimal digits. All are zero until its initialization begins.
+    /// The cluster's id, as 16 hexadecimal digits. It is all zeros until initialization begins.
     pub cluster_id: String,
     /// The nodes that are still needed to initialize the cluster.
     pub waits_for: Vec<u16>,
-    /// Whether it votes, and a majority has confirmed its data directory.
+    /// Whether the node votes, and a majority has confirmed its data directory.
     pub voter: bool,
-    /// Why it votes or does not, in words. After a disk loss, this shows the progress of the recovery.
+    /// Why the node votes or does not, in words. After a disk loss, this shows the progress of the recovery.
     pub voter_reason: String,
-    /// Why it votes or does not, as a code for scripts. `None`: the code is not known.
+    /// Why the node votes or does not, as a code for scripts. `None`: unknown.
     #[serde(with = "code_name")]
     pub voter_code: Option<VoterCode>,
-    /// 1, and one more after each loss of durable state.
+    /// Starts at 1, and grows each time the node loses its durable state.
     pub generation: u32,
-    /// The first slot at which its data was found to differ.
+    /// The first slot at which the node's data was found to differ from a peer's.
     pub diverged: Option<u64>,
-    /// From which nodes its data differs.
+    /// From which peers the node's data differs, in words.
     pub diverged_reason: String,
     /// Unrepaired damage. Needs the monitor right.
     pub damage: Option<Vec<Damage>>,
-    /// Whether its acceptor runs. Only an injected fault stops it.
+    /// Whether the node's acceptor runs. Only an injected fault stops it.
     pub acceptor_up: bool,
-    /// Whether a sync of its log has run for an election timeout. It cannot vote until that ends.
+    /// Whether a log sync has been running for an election timeout. The node cannot vote until it finishes.
     pub disk_stalled: bool,
     /// On the leader: whether a quorum has answered within the election timeout. On other nodes: whether they hear the
     /// leader.
     pub has_quorum: bool,
-    /// Slots that it has proposed, and that are not chosen yet.
+    /// Slots that the node has proposed, and that are not chosen yet.
     pub open_slots: u64,
     /// The size of the entries in the open slots.
     pub open_bytes: u64,
@@ -96,90 +96,91 @@ pub struct StatusView {
     pub queued_bytes: u64,
     /// Reads that wait for confirmation.
     pub waiting_reads: u64,
-    /// Forwarded requests without a reply.
+    /// Requests that were forwarded to the leader, and await its reply.
     pub relays: u64,
-    /// Ranges that its clients watch. Needs the monitor right.
+    /// The key ranges that the node's clients watch. Needs the monitor right.
     pub watches: Option<u64>,
-    /// Free space on its disk.
+    /// Free disk space.
     pub free_bytes: u64,
     /// Injected faults, each with its remaining time.
     pub faults: Vec<String>,
-    /// The age of its process.
+    /// The age of the process.
     pub uptime_ms: u64,
-    /// The CPU time of its process.
+    /// The CPU time of the process.
     pub cpu_us: Option<u64>,
-    /// Its resident memory, if the system reports it.
+    /// Resident memory, if the system reports it.
     pub resident_bytes: Option<u64>,
     /// On the leader: what it knows of each peer.
     pub followers: Vec<Follower>,
-    /// The number of the configuration that it has applied.
+    /// The number of the configuration (the set of members) that the node has applied.
     pub config: Option<u64>,
     /// The voters of that configuration.
     pub voters: Option<Vec<u16>>,
     /// The non-voting members of that configuration.
     pub learners: Vec<u16>,
-    /// Whether its `--cluster` lacks a voter.
+    /// Whether the node's `--cluster` lacks a voter.
     pub outdated_list: bool,
-    /// Its `--cluster-name`.
+    /// The value of `--cluster-name`.
     pub cluster_name: Option<String>,
-    /// Its `--election-timeout`.
+    /// The value of `--election-timeout`.
     pub election_timeout_ms: Option<u64>,
-    /// Whether it uses `--join`.
+    /// Whether the node uses `--join`.
     pub joins: bool,
-    /// How often it has promised a higher ballot in the last 30 minutes, up to 1,000. Changes of members do not count.
+    /// How often the node has promised a higher ballot in the last 30 minutes, up to 1,000. Membership changes are not
+    /// counted.
     pub recent_elections: Option<u64>,
-    /// The nodes that answered its last probe of the `--join` addresses or remember its lost state, and the silent
-    /// addresses. It probes only while it lacks a cluster or a peer.
+    /// The result of the last probe of the `--join` addresses, which the node probes only while it lacks a cluster or a
+    /// peer. After a loss of state, the list includes the peers that remember the node.
     pub join_addresses: Vec<JoinAddress>,
-    /// The nodes that it dials. After a loss of state, these include the read replicas and former members that it has
-    /// heard of.
+    /// The peers that the node dials. After a loss of state, these include the read replicas and former members that it
+    /// has heard of.
     pub known_peers: Vec<KnownPeer>,
-    /// The members whose listed address fails, and that it reaches at an address that it has guessed.
+    /// The members that the node cannot reach at their listed address, but reaches at a guessed one.
     pub guessed_links: Vec<GuessedLink>,
-    /// On a voter: how late the other voters answer it.
+    /// On a voter: the delays of the other voters' replies.
     pub peer_delays: Vec<PeerDelay>,
-    /// Its `--disk-reserve`.
+    /// The value of `--disk-reserve`.
     pub disk_reserve_bytes: Option<u64>,
-    /// The highest `quota_used_bytes` whose snapshots and log fit its disk.
+    /// The highest `quota_used_bytes` at which the snapshots and the log fit on the node's disk.
     pub disk_capacity_bytes: Option<u64>,
-    /// If its disk is nearly full, the `quota_used_bytes` below which a snapshot frees it. 0 otherwise, or if deleting
-    /// data cannot help.
+    /// On a nearly full disk, `quota_used_bytes` must fall below this for the next snapshot to fit. 0: it fits now, or
+    /// deleting data cannot help.
     pub disk_relief_bytes: u64,
-    /// The part of `free_bytes` that it keeps for its next snapshot.
+    /// The part of `free_bytes` that is reserved for the next snapshot.
     pub disk_withheld_bytes: u64,
-    /// Whether it has not applied a chosen entry for seconds, and counts as stalled.
+    /// Whether the node is stalled: a chosen entry has waited three seconds to be applied.
     pub lagging: bool,
-    /// The lowest revision that it can show.
+    /// The oldest revision in the node's history.
     pub oldest_revision: Option<u64>,
-    /// The memory of old values. Needs the monitor right.
+    /// The memory that old values take in the history. Needs the monitor right.
     pub history_used_bytes: Option<u64>,
-    /// The memory of the deleted and replaced collections that it keeps. Needs the monitor right.
+    /// The memory that deleted and replaced collections take in the history. Needs the monitor right.
     pub ended_collections_used_bytes: Option<u64>,
-    /// The most that those collections may take now: `--history-bytes`, or less while memory is short.
+    /// The current limit for that memory: `--history-bytes`, or less while memory is short.
     pub ended_collections_limit_bytes: Option<u64>,
-    /// The last revision that ended a collection which did not fit that limit, has been displaced, or had a lease. It is
-    /// at least the revision of the last snapshot that the node has loaded.
+    /// The last revision that deleted or replaced a collection which `undo` cannot restore, for lack of space or
+    /// because it had a lease. Never lower than the revision of the last loaded snapshot.
     pub ended_collections_dropped_revision: Option<u64>,
-    /// The date from which it counts the remaining TTLs of the past, in Unix milliseconds.
+    /// The node's current Unix time, from which reads of past revisions compute remaining TTLs.
     pub clock_unix_ms: Option<u64>,
-    /// The length of read leases; 0: they are off.
+    /// The duration of read leases. 0: they are off.
     pub lease_ms: u64,
-    /// What is left of the leader's read lease. `None`: it has to ask a quorum.
+    /// The remaining time of the leader's read lease. `None`: reads must be confirmed by a quorum.
     pub lease_left_ms: Option<u64>,
-    /// The other node that holds a read lease on its acceptor.
+    /// The peer to which this node has granted a read lease.
     pub lease_holder: Option<u16>,
-    /// How much longer its acceptor ignores PREPARE because of a read lease. After a restart, it waits without a
-    /// holder.
+    /// How much longer the node ignores PREPARE because it has granted a read lease. After a restart, it waits although
+    /// `lease_holder` is `null`.
     pub lease_bound_ms: Option<u64>,
-    /// Reads that a read lease has confirmed. Like the next three fields, this counts from its start.
+    /// Reads that a read lease has confirmed. This and the next three counters begin when the node starts.
     pub lease_reads: u64,
-    /// Read indexes that it has requested.
+    /// Read indexes that the node has requested from the leader.
     pub positions_asked: u64,
-    /// Read indexes that it has sent.
+    /// Read indexes that the node has sent to peers.
     pub positions_told: u64,
-    /// Reads that it has served at a read index.
+    /// Reads that the node has served at a read index.
     pub position_reads: u64,
-    /// The slot of its newest snapshot.
+    /// The slot of the node's newest snapshot.
     pub snapshot_slot: Option<u64>,
     /// The size of that snapshot.
     pub snapshot_bytes: Option<u64>,
@@ -187,13 +188,13 @@ pub struct StatusView {
     pub snapshot_age_ms: Option<u64>,
     /// The growth of the log since that snapshot.
     pub snapshot_log_bytes: u64,
-    /// The slot of the snapshot that it is writing.
+    /// The slot of the snapshot that the node is writing.
     pub snapshot_taking: Option<u64>,
     /// The bytes of that snapshot that are written.
     pub snapshot_written: Option<u64>,
     /// The expected size of that snapshot, in bytes.
     pub snapshot_expected: Option<u64>,
-    /// The slot of the snapshot that it is fetching.
+    /// The slot of the snapshot that the node is fetching.
     pub installing_slot: Option<u64>,
     /// The bytes of that snapshot that have arrived.
     pub installing_received: Option<u64>,
@@ -203,46 +204,47 @@ pub struct StatusView {
     pub expiring_keys: Option<u64>,
     /// Leases of clients. Needs the monitor right.
     pub leases: Option<u64>,
-    /// Clients whose recent writes are remembered. Needs the monitor right.
+    /// Clients whose recent writes are remembered for retries. Needs the monitor right.
     pub client_records: Option<u64>,
-    /// The version of the protocol in force.
+    /// The protocol version that the cluster uses.
     pub protocol_version: Option<u16>,
-    /// The highest version that its build knows.
+    /// The highest protocol version that the node supports.
     pub protocol_version_max: Option<u16>,
     /// What prevents the upgrade to that version.
     pub upgrade_obstacle: Option<String>,
-    /// Whether it has accepted a change of the version, and does not know the outcome yet.
+    /// Whether the node has voted for a new protocol version, and does not know the outcome yet.
     pub upgrade_proposed: bool,
-    /// What counts towards the memory quota. Only for users who may read all keys.
+    /// The memory that counts towards the quota. Only for users who may read all keys.
     pub quota_used_bytes: Option<u64>,
-    /// The lowest quota of a voter.
+    /// The lowest quota among the voters.
     pub quota_bytes: Option<u64>,
     /// The voter with the lowest quota.
     pub quota_node: Option<u16>,
     /// Whether that voter has lowered its quota for lack of real memory.
     pub quota_lowered: bool,
-    /// Whether the version in force enforces that quota. If not, only an explicit quota on the leader applies.
+    /// Whether the cluster's protocol version enforces that quota. If not, only a quota that is explicitly set on the
+    /// leader limits writes.
     pub quota_enforced: bool,
     /// This node's configured quota.
     pub own_quota_bytes: Option<u64>,
-    /// The values of its `--evict`. Only for users who may read all keys.
+    /// The values of `--evict`. Only for users who may read all keys.
     pub evict: Vec<String>,
-    /// Keys that it has evicted as the leader since its start. Only for users who may read all keys.
+    /// Keys that the node has evicted as the leader since it started. Only for users who may read all keys.
     pub evicted_keys: Option<u64>,
-    /// What counts against the memory limit, if the system reports it. Above half of the limit, large free blocks of
-    /// the heap are subtracted.
+    /// The memory use that counts against `memory_limit_bytes`, if the system reports it. Above half of the limit,
+    /// large free blocks of the heap are subtracted.
     pub memory_used_bytes: Option<u64>,
-    /// The memory limit that its process is closest to. `None`: the system does not report its use.
+    /// The system's memory limit that the process is closest to. `None`: the system reports no memory use.
     pub memory_limit_bytes: Option<u64>,
-    /// `require`, `allow`, or `off` if it has no certificate.
+    /// `require`, `allow`, or `off` if the node has no certificate.
     pub tls_mode: Option<String>,
-    /// The peers with which TLS has failed, until it succeeds.
+    /// The peers with which TLS has failed, and has not succeeded since.
     pub tls_failures: Vec<TlsFailure>,
-    /// When the first certificate of its chain expires, in UTC.
+    /// The earliest expiry date in the node's certificate chain, in UTC.
     pub certificate_expires: Option<String>,
     /// Why changed TLS files were not loaded, or a warning that a certificate expires soon.
     pub certificate_problem: Option<String>,
-    /// Connections with peers that do without TLS.
+    /// Peer connections without TLS.
     pub plain_links: u64,
     /// Clients without TLS.
     pub plain_clients: u64,
@@ -250,15 +252,15 @@ pub struct StatusView {
     pub plain_seen_ms: Option<u64>,
     /// The ports that `--redis-plaintext` exempts from TLS, such as `0.0.0.0:7201 (Redis)`.
     pub plain_ports: Vec<String>,
-    /// A warning if the Redis password is short, or has no user.
-    /// Only admins see the text. The monitor right shows that there is a problem.
+    /// A warning if the Redis password is short, or the users file lacks its user. Only admins see the text. The
+    /// monitor right shows that there is a problem.
     pub redis_password_problem: Option<String>,
-    /// The values of its `--redis-redeliver`. Only for users who may read all keys.
+    /// The values of `--redis-redeliver`. Only for users who may read all keys.
     pub redis_redeliver: Vec<String>,
-    /// The last Redis command or script that it refused at a limit, with its user.
-    /// Needs the monitor right, and the right to read all keys.
+    /// The last Redis command or script that was refused at a limit, with its user. Needs the monitor right, and the
+    /// right to read all keys.
     pub redis_refusal: Option<String>,
-    /// The beginning of the SHA-256 of the users file in force, or `off`.
+    /// The first digits of the loaded users file's SHA-256, or `off`.
     pub users: Option<String>,
     /// Why the users file on disk was refused.
     /// Only admins see the text. The monitor right shows that there is a problem.

@@ -14,7 +14,7 @@ pub struct Damage {
     /// The damaged part: `identity`, `segment_header`, `unit_header`, `record_head`, `record_body`, `snapshot_header`,
     /// `snapshot_block` or `snapshot_trailer`. It can also be `unreadable`, `missing` or `unwritable`.
     pub kind: String,
-    /// What is wrong, for people.
+    /// What is wrong, in words.
     pub what: String,
 }
 
@@ -32,7 +32,7 @@ impl Damage {
 pub struct Follower {
     /// The peer.
     pub id: u16,
-    /// The slot up to which the peer knows that all slots are chosen.
+    /// The peer knows that all slots up to this one are chosen.
     pub chosen: u64,
     /// The time since its last message.
     pub heard_ms: u64,
@@ -52,7 +52,7 @@ impl Follower {
 pub struct JoinAddress {
     /// The node at this address. `None`: no node has answered.
     pub id: Option<u16>,
-    /// The address that this node advertises, or the silent one.
+    /// The address that this peer advertises, or the `--join` address that did not answer.
     pub address: String,
 }
 
@@ -128,7 +128,7 @@ pub struct PeerDelay {
     pub id: u16,
     /// By how much its recent round trips exceed the shortest one, on average.
     pub delay_us: u64,
-    /// Whether it answers much later than the rest of a majority.
+    /// Whether that voter answers much later than others, who form a majority with this node.
     pub slow: bool,
 }
 

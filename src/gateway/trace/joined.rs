@@ -20,24 +20,24 @@ pub type Micros = i64;
 /// What several nodes did.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Trace {
-    /// The node on whose clock all times are.
+    /// The node whose clock is used for all times.
     #[serde(with = "Form")]
     pub viewpoint: NodeId,
-    /// When its report was made.
+    /// When that node made its report.
     pub now_us: Micros,
-    /// From here on the events of all nodes are complete.
+    /// From this time on, the events of all nodes are complete.
     pub from_us: Micros,
-    /// All nodes, also those without a report, by id.
+    /// All nodes, including those without a report, ordered by id.
     pub nodes: Vec<Node>,
     /// Messages between nodes, in the order of their first known time.
     pub messages: Vec<Message>,
-    /// Appends to logs with their syncs, in order of time.
+    /// Log appends with their syncs, oldest first.
     pub syncs: Vec<Sync>,
-    /// Requests of clients that were answered, in the order of their arrival.
+    /// Answered client requests, in the order of their arrival.
     pub requests: Vec<Request>,
     /// The newest slots.
     pub slots: Vec<SlotView>,
-    /// Elections, links, faults and other notes, in order of time.
+    /// Elections, links, faults and other notes, oldest first.
     pub notes: Vec<Note>,
 }
 
@@ -50,7 +50,7 @@ pub struct Node {
     /// Why there is no report.
     #[serde(flatten, serialize_with = "up_and_problem")]
     pub problem: Option<String>,
-    /// Its times may be off by this much. `None`: its clock could only be aligned by the time of day.
+    /// The node's times may be off by this much. `None`: its times could be aligned only by its wall clock.
     pub clock_error_us: Option<u64>,
     /// The object that `json status` shows.
     pub status: Value,
@@ -58,7 +58,7 @@ pub struct Node {
     pub events_from_us: Micros,
     /// Events since its start that are not in the trace.
     pub events_missed: u64,
-    /// The duration of an append to its log, with the sync.
+    /// Duration of a log append, including its sync.
     pub sync_us: Times,
     /// The object that `json metrics` shows.
     pub rates: Map<String, Value>,
@@ -68,9 +68,9 @@ pub struct Node {
     pub read_us: Times,
     /// The latency of writes that were done.
     pub write_us: Times,
-    /// What it knows of its connections.
+    /// The node's connections to its peers.
     pub links: Vec<Link>,
-    /// The address of its debug port, if the reader is to get it.
+    /// The address of the node's web UI. `None` if unknown, or if it is a local address on another host.
     pub page: Option<String>,
 }
 
@@ -82,7 +82,7 @@ pub struct Link {
     pub to: NodeId,
     /// Whether the node can send to it.
     pub up: bool,
-    /// The shortest way there and back among the messages of the trace.
+    /// The shortest round trip among the messages of the trace.
     pub round_trip_us: Option<u64>,
 }
 
@@ -95,7 +95,7 @@ pub struct Message {
     /// The receiver.
     #[serde(with = "Form")]
     pub to: NodeId,
-    /// Its name in `protocol.md`, such as `ACCEPT`.
+    /// The message type in `protocol.md`, such as `ACCEPT`.
     pub kind: Name,
     /// The ballot, if it has one.
     #[serde(with = "Form")]
@@ -103,7 +103,7 @@ pub struct Message {
     /// The first slot, if it has one.
     #[serde(with = "Form")]
     pub slot: Option<Slot>,
-    /// The last slot of a message about several.
+    /// The last slot, if the message covers several.
     #[serde(with = "Form")]
     pub last_slot: Option<Slot>,
     /// Number of a forwarded request.
@@ -112,11 +112,11 @@ pub struct Message {
     pub sent_us: Option<Micros>,
     /// When it arrived. `None`: it is not in the receiver's report.
     pub received_us: Option<Micros>,
-    /// `ok`, `lost`, or `unmatched` if its other end is not in the trace.
+    /// `ok`, `lost`, or `unmatched` if the trace has only its sending or only its arrival.
     pub state: Delivery,
     /// Why it was lost.
     pub reason: Option<Name>,
-    /// What it says beyond its ballot and slots, as in `tail`.
+    /// Further contents of the message, as in `tail`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub says: Option<Says>,
 }
@@ -152,7 +152,7 @@ pub struct Request {
     /// The node that the client asked.
     #[serde(with = "Form")]
     pub node: NodeId,
-    /// The name of the operation. A Redis command has its name in upper case, which JSON shows as `command`.
+    /// The operation. A Redis command is named in upper case, and JSON has that name in the field `command`.
     #[serde(flatten, with = "super::report::op")]
     pub op: Name,
     /// The first key that it names.
@@ -160,9 +160,9 @@ pub struct Request {
     pub key: Option<Vec<u8>>,
     /// How many keys it names.
     pub keys: u64,
-    /// `done`, or the code of the outcome.
+    /// `done`, or the error code.
     pub outcome: Name,
-    /// When it arrived there.
+    /// When the request arrived at that node.
     pub at_us: Micros,
     /// Time until the reply.
     pub took_us: u64,
@@ -174,9 +174,9 @@ pub struct Request {
     pub forwarded_to: Option<NodeId>,
     /// Number of the connection.
     pub connection: u64,
-    /// Its id on the connection.
+    /// The request's id on that connection.
     pub request: u64,
-    /// What happened to it, in order of time. Other nodes may store and apply it after the reply.
+    /// The request's steps, oldest first. Other nodes may store and apply it after the reply.
     pub steps: Vec<Step>,
 }
 
@@ -231,7 +231,7 @@ pub struct SlotView {
     pub slot: Slot,
     /// `data`, `noop`, `config`, `version` or `unknown`.
     pub entry: Name,
-    /// A new leader has proposed again what an older one began.
+    /// Whether a new leader has proposed an earlier leader's entry again.
     pub taken_over: bool,
     /// The highest ballot at which a node accepted it.
     #[serde(with = "Form")]

@@ -32,30 +32,30 @@ pub struct Report {
     /// Unix time of the report.
     #[serde(deserialize_with = "json::time")]
     pub unix_us: u64,
-    /// The same moment on the clock of all other times.
+    /// The time of the report, counted from the node's start.
     #[serde(deserialize_with = "json::time")]
     pub now_us: u64,
-    /// The number and token of this start of the process. Times of two starts cannot be compared.
+    /// Identifies this run of the process, by a number and a token. Times of two runs cannot be compared.
     pub start: String,
     /// Version of the program.
     pub build: String,
     /// The object that `json status` shows.
     pub status: Value,
-    /// From this time on, the report has every event. Before it, it has only messages and syncs of writes.
+    /// From this time on, the report has every event. Of earlier events, it has only the messages and syncs of writes.
     #[serde(deserialize_with = "json::time")]
     pub events_from_us: u64,
     /// Events since the start of the node that are not in the report.
     pub events_missed: u64,
-    /// The newest events and those of the last writes, in their order.
+    /// The newest events, and the events of the last writes, oldest first.
     #[serde(skip_deserializing)]
     pub events: Vec<Event>,
     /// The last 1,000 answered requests on any port, in the order of their replies. Those without keys are omitted.
     pub requests: Vec<Request>,
     /// The 100 slowest requests of the last hour, the slowest first.
     pub slowest: Vec<Request>,
-    /// The newest 1,000 slots, in their order.
+    /// The newest 1,000 slots, in order.
     pub slots: Vec<SlotTimes>,
-    /// Duration of an append with its sync.
+    /// Duration of a log append, including its sync.
     pub sync_us: Times,
     /// The object that `json metrics` shows.
     #[serde(deserialize_with = "object_or_empty")]
@@ -74,17 +74,17 @@ pub struct Request {
     pub took_us: u64,
     /// Number of the connection.
     pub connection: u64,
-    /// Its id on the connection.
+    /// The request's id on that connection.
     pub request: u64,
-    /// The name of the operation. A Redis command has its name in upper case, which JSON shows as `command`.
+    /// The operation. A Redis command is named in upper case, and JSON has that name in the field `command`.
     #[serde(flatten, with = "op")]
     pub op: Name,
-    /// The first key that it names, or any one of a transaction that only reads.
+    /// The request's first key. For a read-only transaction, any one of its keys.
     #[serde(flatten, with = "json::key")]
     pub key: Option<Vec<u8>>,
     /// How many keys it names.
     pub keys: u64,
-    /// `done`, or the code of the outcome.
+    /// `done`, or the error code.
     pub outcome: Name,
     /// The slot that the reply names.
     #[serde(with = "Form")]
@@ -92,10 +92,10 @@ pub struct Request {
     /// The leader to which this node forwarded it.
     #[serde(with = "Form")]
     pub forwarded_to: Option<NodeId>,
-    /// Its number in FORWARD and FORWARD_REPLY.
+    /// The request's number in FORWARD and FORWARD_REPLY messages.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relay: Option<u64>,
-    /// The times of its slot. Only the slowest requests have them.
+    /// The timing of the request's slot. Only rows of `slowest` have it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slot_times: Option<SlotTimes>,
 }
@@ -141,7 +141,7 @@ pub struct SlotTimes {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Times {
-    /// The median. `None`: it has not happened yet.
+    /// The median. `None`: nothing was measured yet.
     pub p50: Option<u64>,
     /// The 99th percentile.
     pub p99: Option<u64>,

@@ -14,7 +14,7 @@ pub struct SizesView {
     pub total: Sum,
     /// The keys that are in no folder.
     pub direct: Sum,
-    /// The largest folders. If there is a `next` page, the last row may continue there.
+    /// The largest folders. If there is a `next` page, the last row's folder may continue there.
     pub folders: Vec<PrefixSize>,
     /// The largest keys.
     pub keys: Vec<KeySize>,
@@ -24,19 +24,19 @@ pub struct SizesView {
     /// The usage of the whole store. The quota's fields are only for users who may read all keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota_used_bytes: Option<u64>,
-    /// The lowest quota of a voter.
+    /// The lowest quota among the voters.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota_bytes: Option<u64>,
     /// The voter with that quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota_node: Option<u16>,
-    /// The largest groups among the `direct` keys, in the same order as `folders`.
+    /// The largest groups of `direct` keys with a common prefix, in the same order as `folders`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<PrefixSize>,
     /// One of the `direct` keys, if their names have little in common.
     #[serde(flatten, with = "names::example")]
     pub example: Option<Vec<u8>>,
-    /// Whether `synod undo` could restore the collections of this page after a delete.
+    /// Figures that show whether `synod undo` could restore this page's collections after a delete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collections: Option<CollectionSum>,
 }
@@ -47,9 +47,9 @@ pub struct SizesView {
 pub struct CollectionSum {
     /// The memory that they would take in the history.
     pub history_bytes: u64,
-    /// The most that the node keeps of deleted collections.
+    /// The node's memory limit for deleted collections.
     pub history_limit_bytes: u64,
-    /// The number of those that have a lease, or hold the libraries of Redis functions.
+    /// How many cannot be restored, because they have a lease or hold Redis function libraries.
     pub unrestorable: u64,
 }
 
@@ -61,7 +61,7 @@ pub struct Sum {
     pub keys: u64,
     /// The memory that the quota counts.
     pub bytes: u64,
-    /// The part of `bytes` that never expires. A hash counts with the share of its fields that have no TTL.
+    /// The part of `bytes` that never expires. For a hash, that is the share of its fields without a TTL.
     pub bytes_without_ttl: u64,
 }
 

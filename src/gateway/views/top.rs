@@ -11,8 +11,8 @@ pub struct TopView {
     pub window_us: u64,
     /// The connections with the most requests, and then those with the most bytes.
     pub clients: Vec<ClientLoad>,
-    /// The sums for each host, port, user and name, with the address and last request of the busiest connection. Those
-    /// with the most requests come first, then those with the most bytes, and then those with the most connections.
+    /// One sum for each combination of host, port, user and name, with the address and last request of its busiest
+    /// connection. First come those with the most requests, then the most bytes, then the most connections.
     #[serde(default)]
     pub client_sums: Vec<ClientLoad>,
     /// The time that `keys` covers.
@@ -36,7 +36,7 @@ pub struct TopView {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ClientLoad {
-    /// The host, and the port of an open connection.
+    /// The client's host, with the TCP port if the connection is open.
     pub address: String,
     /// The number of open connections.
     #[serde(default)]
@@ -79,9 +79,9 @@ pub struct KeyLoad {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SlowCommand {
-    /// The client's address. `None`: it is connected to a node of an older build.
+    /// The client's address. `None`: the client is connected to a node of an older release.
     pub address: Option<String>,
-    /// The client's user. `None`: that is an admin, or the node has no users.
+    /// The client's user. `None`: the client is an admin, or the node has no users.
     pub user: Option<String>,
     /// The command's name, in upper case.
     pub command: String,
@@ -122,7 +122,7 @@ pub struct FailedSignIn {
     pub port: String,
     /// The number of denials.
     pub attempts: u64,
-    /// The last denial, as the log has it. It contains no secret and no key.
+    /// The last denial, as it was logged. It contains no secret and no key.
     pub reason: String,
     /// The age of the last denial.
     pub last_ms_ago: u64,
