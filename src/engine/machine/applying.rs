@@ -5,7 +5,7 @@
 //!
 //! Not here: how much one turn applies (`work`).
 
-use super::clients::{Clients, ProposedBatch, Writes};
+use super::clients::{Clients, ProposedBatch, Results, Writes};
 use super::consensus::Consensus;
 use super::io::Directive;
 use super::work::WorkMeter;
@@ -199,7 +199,7 @@ impl Applier {
                     return Ok(Step::ChangedMembers(Box::new(batch)));
                 }
                 Some(applied) => {
-                    let results = ((&entry, content.commands()), applied);
+                    let results = Results { chosen: &entry, commands: content.commands(), applied };
                     clients.writes.answer(batch, results, state, &agreement, directives);
                 }
                 // The entry was void or only a part of a chain, so it has no results for these clients.

@@ -16,11 +16,13 @@
 mod attempt;
 mod elements;
 mod endings;
+mod forming;
 mod forward_window;
 mod forwarding;
 mod large_replies;
 mod old_reads;
 mod programs;
+mod proposed_batch;
 mod queries;
 mod read_index;
 mod read_queue;
@@ -38,11 +40,12 @@ mod write_queue;
 mod writes;
 
 pub(super) use programs::NextEntry;
+pub(super) use proposed_batch::ProposedBatch;
 pub use read_index::ReadIndexCounts;
 pub(super) use reads::Reads;
 pub(super) use reply::{Caller, Requester, reply};
 
-pub(super) use writes::{ProposedBatch, Writes};
+pub(super) use writes::{Results, Writes};
 
 use super::admission::capacity::UnitMemories;
 use super::admission::{QueueLimits, places};

@@ -1,6 +1,6 @@
 //! Clients alone, without a machine: the tests play the agreement.
 
-use super::writes::ProposedBatch;
+use super::proposed_batch::ProposedBatch;
 use super::*;
 use crate::kv::SessionRef;
 use crate::kv::{Applied, EntryContent};
@@ -278,7 +278,8 @@ fn a_batch_is_unknown_if_another_entry_was_chosen_in_its_slot() {
         let applied = vec![Applied::Refused(crate::kv::Refusal::SessionExpired)];
         let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
         node.with(|clients, agreement, directives| {
-            clients.writes.answer(batch, ((&chosen, &commands), applied), &state, agreement, directives);
+            let results = Results { chosen: &chosen, commands: &commands, applied };
+            clients.writes.answer(batch, results, &state, agreement, directives);
         });
         let unknown = node.outcomes().into_iter().find_map(|outcome| match outcome {
             Outcome::Unknown { code } => Some(code),

@@ -6,41 +6,37 @@
 //!
 //! An entry is encoded once, and peers, the log and later leaders all use those bytes. If another entry is chosen in
 //! its slot, the outcome of its writes is *unknown*, and each client's retry settles it.
+//!
+//! Not here: the checks of a write that joins a batch (`forming`), and a batch that waits for its slot (`proposed_batch`).
 
 use super::attempt::Attempt;
+use super::forming::{Forming, Offered};
 use super::large_replies::LargeReplies;
-use super::programs::{NextEntry, Prepared, Programs};
+use super::programs::{NextEntry, Programs};
+use super::proposed_batch::{ProposedBatch, Waiter};
 use super::reply::{Requester, reply};
-use super::runner::{Call, Runner};
+use super::runner::Runner;
 use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
-use crate::kv::{
-    Answer, Applied, Author, Command, Done, Held, Op, OpenLength, OpenValues, ReplacedKeys, State, Stored, WriteCost,
-};
+use crate::kv::{Answer, Applied, Command, Done, Op, State, WriteCost};
 use crate::machine::admission::availability::not_yet;
-use crate::machine::admission::{Admission, Shortage, check_valid_until, delays, memory, places, refused};
+use crate::machine::admission::{Admission, delays, places, refused};
 use crate::machine::agreement::Agreement;
 use crate::machine::eviction::{Backlog, Evictor};
 use crate::machine::io::{Directive, Settings};
 use crate::machine::log_time::Stamps;
 use crate::machine::refusals::refuse;
 use crate::memory_shares::Share;
-use crate::program::Allowance;
 use bytes::Bytes;
-use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Entry, EntryKind, Role, Slot};
-use synod_proto::versions::Capability;
-use synod_proto::wire::body::{self, Batch, command_bytes};
-use synod_proto::wire::{Code, DecodeError, Outcome, Served};
+use synod_proto::wire::body::Batch;
+use synod_proto::wire::{Code, Outcome, Served};
 
 /// `quick-work-goes-first`: other writes pass one that takes more than this fraction of a batch, 64 KiB.
 const LONG_WRITES_PER_BATCH: usize = 16;
-
-/// A batch may take only a few of the queued writes, so it reserves memory for at most this many.
-const WAITERS_RESERVED_MAX: usize = 256;
 
 const LARGE_VALUE_LOST: &str = "the condition failed on a value above 1 MiB, which was not kept: read the key";
 
@@ -61,64 +57,11 @@ pub(in crate::machine) struct Writes {
     queued_max: Duration,
 }
 
-/// A batch that this node proposed, with the requester of each command.
-#[derive(Debug)]
-pub(in crate::machine) struct ProposedBatch {
-    pub(in crate::machine) entry: Entry,
-    pub(super) waiters: Vec<Waiter>,
-    cost: WriteCost,
-    /// The size of the values that its programs have copied.
-    copied_bytes: usize,
-    values: OpenValues,
-    /// Filled when a later write edits a paged string.
-    replaced: OnceCell<ReplacedKeys>,
-    /// The replies that are too large for the entry, by the index of their command.
-    pub(super) large_replies: BTreeMap<usize, Bytes>,
-}
-
-/// A batch that is being formed.
-struct Forming<'a> {
-    next: NextEntry<'a>,
-    batch: Batch,
-    waiters: Vec<Waiter>,
-    /// The size of its commands, as the queue counts it.
-    bytes: usize,
-    /// The size of the values that its writes rebuild.
-    rebuilt_bytes: usize,
-    /// The part of them that the overlay holds.
-    copied_bytes: usize,
-    /// The cost of the open entries without their log bytes, which the replica counts, and that of this one.
-    open_cost: WriteCost,
-    cost: WriteCost,
-    /// The number of writes in the open entries.
-    open_writes: usize,
-    values: OpenValues,
-    /// What the first `scanned_bytes` of the batch may replace. Only an edit of a paged string brings the two up to date.
-    replaced: RefCell<ReplacedKeys>,
-    scanned_bytes: Cell<usize>,
-    large_replies: BTreeMap<usize, Bytes>,
-}
-
-/// What has become of a write that was offered to a batch.
-enum Offered {
-    Added,
-    /// It must wait for a later batch.
-    Later,
-    /// It must wait until evictions have made space for this many bytes.
-    NeedsSpace(u64),
-    /// It is a program that needs this larger attempt.
-    Slow(Attempt),
-}
-
-/// An entry that was applied with its commands, and their results.
-type Results<'a> = ((&'a Entry, &'a [Command<&'a [u8]>]), Vec<Applied>);
-
-/// The requester of one command of a batch.
-#[derive(Debug)]
-pub(super) struct Waiter {
-    /// `None` once its deadline has passed, and it was told that the outcome is unknown. An eviction has none.
-    pub(super) requester: Option<Requester>,
-    pub(super) deadline: Time,
+/// An entry that was applied, with its commands and their results.
+pub(in crate::machine) struct Results<'a> {
+    pub(in crate::machine) chosen: &'a Entry,
+    pub(in crate::machine) commands: &'a [Command<&'a [u8]>],
+    pub(in crate::machine) applied: Vec<Applied>,
 }
 
 impl Writes {
@@ -213,44 +156,24 @@ impl Writes {
         agreement: &Agreement<'_>,
         directives: &mut Vec<Directive>,
     ) -> Option<ProposedBatch> {
-        let (stamp, unix_ms) = next.stamps;
         // Replies that are too large to be cached stay in this leader's memory, which limits how many more it admits.
         let open_replies = self.proposed.values().flat_map(|open| open.large_replies.values());
         let held_bytes = open_replies.map(Bytes::len).sum::<usize>() + self.large_replies.bytes();
-        let mut forming = Forming {
-            next: *next,
-            batch: Batch::new(stamp, unix_ms, self.queue.bytes().min(self.batch_bytes)),
-            waiters: Vec::with_capacity(self.queue.len().min(WAITERS_RESERVED_MAX)),
-            bytes: 0,
-            rebuilt_bytes: 0,
-            copied_bytes: 0,
-            open_cost: self.open_cost(),
-            cost: WriteCost::default(),
-            open_writes: self.proposed.values().map(ProposedBatch::writes).sum(),
-            values: OpenValues::default(),
-            replaced: RefCell::default(),
-            scanned_bytes: Cell::new(0),
-            large_replies: BTreeMap::new(),
-        };
-        forming.next.admission.free_large_reply_bytes = self.large_replies.held_bytes_max().saturating_sub(held_bytes);
+        let mut next = *next;
+        next.admission.free_large_reply_bytes = self.large_replies.held_bytes_max().saturating_sub(held_bytes);
 
-        self.programs.begin_batch(stamp.ballot);
+        let open_writes = self.proposed.values().map(ProposedBatch::writes).sum();
+        let expected_bytes = self.queue.bytes().min(self.batch_bytes);
+        let mut forming = Forming::new(next, self.open_cost(), open_writes, self.queue.len(), expected_bytes);
+        self.programs.begin_batch(next.stamps.0.ballot);
         self.fill(now, &mut forming, runner, agreement, directives);
-        if forming.waiters.is_empty() {
+        if forming.is_empty() {
             return None;
         }
 
-        let entry = forming.batch.seal();
-        self.programs.end_batch(next.slot, &entry);
-        Some(ProposedBatch {
-            entry,
-            waiters: forming.waiters,
-            cost: forming.cost,
-            copied_bytes: forming.copied_bytes,
-            values: forming.values,
-            replaced: OnceCell::new(),
-            large_replies: forming.large_replies,
-        })
+        let batch = forming.seal();
+        self.programs.end_batch(next.slot, &batch.entry);
+        Some(batch)
     }
 
     /// The batch of the next eviction, if one is needed.
@@ -271,16 +194,8 @@ impl Writes {
         let entry = batch.seal();
         self.programs.end_batch(slot, &entry);
 
-        Some(ProposedBatch {
-            entry,
-            // Each command needs a waiter. No client waits for an eviction, so its result goes to the evictor.
-            waiters: vec![Waiter { requester: None, deadline: now }],
-            cost,
-            copied_bytes: 0,
-            values: OpenValues::default(),
-            replaced: OnceCell::new(),
-            large_replies: BTreeMap::new(),
-        })
+        // Each command needs a waiter. No client waits for an eviction, so its result goes to the evictor.
+        Some(ProposedBatch::new(entry, vec![Waiter { requester: None, deadline: now }], cost))
     }
 
     /// The cost of the open entries without their log bytes, which the replica counts.
@@ -359,8 +274,8 @@ impl Writes {
         {
             self.queue.push_front(write);
         }
-        let free_bytes = self.batch_bytes.saturating_sub(forming.bytes);
-        self.queue.pop_fitting(free_bytes, forming.waiters.is_empty())
+        let free_bytes = self.batch_bytes.saturating_sub(forming.bytes());
+        self.queue.pop_fitting(free_bytes, forming.is_empty())
     }
 
     /// Whether a change of version or members is proposed and not applied.
@@ -370,13 +285,7 @@ impl Writes {
 
     /// A change of version or members was proposed in `slot`.
     pub(in crate::machine) fn on_change_proposed(&mut self, slot: Slot, entry: Entry) {
-        let waiters = Vec::new();
-        let cost = WriteCost::default();
-        let large_replies = BTreeMap::new();
-        let values = OpenValues::default();
-        let replaced = OnceCell::new();
-        let batch = ProposedBatch { entry, waiters, cost, copied_bytes: 0, values, replaced, large_replies };
-        self.proposed.insert(slot, batch);
+        self.proposed.insert(slot, ProposedBatch::new(entry, Vec::new(), WriteCost::default()));
     }
 
     /// Adds a requester that waits for the proposed change of this kind.
@@ -414,7 +323,7 @@ impl Writes {
     pub(in crate::machine) fn answer(
         &mut self,
         mut batch: ProposedBatch,
-        ((chosen, commands), applied): Results<'_>,
+        Results { chosen, commands, applied }: Results<'_>,
         state: &State,
         agreement: &Agreement<'_>,
         directives: &mut Vec<Directive>,
@@ -499,253 +408,5 @@ impl Writes {
         self.large_replies.drop_expired(now);
         let batches = self.proposed.values_mut();
         batches.flat_map(|batch| batch.take_expired(now)).collect()
-    }
-}
-
-impl Forming<'_> {
-    /// Adds a write to the batch. A program is run first, and its effects are added in its place. `behind` is the
-    /// number of programs that wait behind it. Every check comes before the push, because a command in the batch must
-    /// have a waiter.
-    fn add(
-        &mut self,
-        write: &QueuedWrite,
-        behind: usize,
-        proposed: &BTreeMap<Slot, ProposedBatch>,
-        programs: &mut Programs,
-        runner: &mut Runner,
-    ) -> Result<Offered, Outcome> {
-        let command = &write.command;
-        check_valid_until(command, self.next.stamps.0.time)?;
-
-        let author = self.named_author(&write.author);
-        // If one write of a batch names its user, every write has an author in the log.
-        let author_bytes = author.as_ref().unwrap_or(&Author::NOBODY).encoded_bytes() as u64;
-        let before = self.open_cost + self.cost + WriteCost { log_bytes: author_bytes, ..WriteCost::default() };
-        self.next.admission.held = author.as_ref().map(|author| self.held_by(author, before));
-
-        // `copying-counts-as-work`: the batch ends when its writes copy too much. What a program copies is known only
-        // once it has run, so a program may exceed the limit, and is then the last write of the batch.
-        let rebuilt_bytes = self.rebuilt_by(&command.op, proposed);
-        if !self.waiters.is_empty() && self.rebuilt_bytes + rebuilt_bytes > self.next.rebuilt_bytes_max {
-            return Ok(Offered::Later);
-        }
-
-        let offered = if let Op::Program(program) = &command.op {
-            let call = self.call_of(program, write, behind, runner);
-            let prepared = programs.prepare(command, call, &self.batch, &self.next, before, runner);
-            self.push_program(command, prepared, before, proposed)?
-        } else {
-            self.check_memory(command, rebuilt_bytes)?;
-            self.push_native(write, rebuilt_bytes, before, proposed, programs)?
-        };
-        let Offered::Added = offered else { return Ok(offered) };
-
-        if let Some(author) = author {
-            self.batch.set_author(&author);
-        }
-        self.cost.log_bytes += author_bytes;
-        self.waiters.push(Waiter { requester: Some(write.requester), deadline: write.deadline });
-        Ok(Offered::Added)
-    }
-
-    /// Checks that the members have the memory for a write that is no program.
-    #[inline]
-    fn check_memory(&self, command: &Command, rebuilt_bytes: usize) -> Result<(), Outcome> {
-        let spare = self.next.admission.spare_memory;
-        let bytes = command_bytes(command) as u64;
-        let Err(refusal) = memory::check_write(spare, bytes, rebuilt_bytes) else { return Ok(()) };
-
-        // A repeat rebuilds nothing, but its own bytes still go through the log.
-        let is_repeat = self.next.state.keeps_no_reply_for(command);
-        if is_repeat && memory::check_write(spare, bytes, 0).is_ok() {
-            return Ok(());
-        }
-        Err(memory::refusal_unless(is_repeat && command.is_keyed(), refusal))
-    }
-
-    /// Admits a write that is no program, and pushes its command. `before` is the cost of all that precedes it.
-    #[inline]
-    fn push_native(
-        &mut self,
-        write: &QueuedWrite,
-        rebuilt_bytes: usize,
-        before: WriteCost,
-        proposed: &BTreeMap<Slot, ProposedBatch>,
-        programs: &mut Programs,
-    ) -> Result<Offered, Outcome> {
-        let command = &write.command;
-        let cost = match self.admit(command, before, proposed) {
-            Err(Shortage::Eviction(bytes)) => return Ok(Offered::NeedsSpace(bytes)),
-            cost => cost?,
-        };
-
-        let batch_bytes = self.batch.bytes();
-        self.batch.try_push(command).map_err(undecodable)?;
-        self.values.note(&command.op);
-        programs.on_native_write(batch_bytes, self.next.slot);
-        self.cost = self.cost + cost;
-        self.bytes += write.bytes;
-        self.rebuilt_bytes += rebuilt_bytes;
-        Ok(Offered::Added)
-    }
-
-    /// The terms on which the `program` of `write` runs, with `behind` programs waiting behind it.
-    #[inline]
-    fn call_of<'a>(&'a self, program: &'a Bytes, write: &QueuedWrite, behind: usize, runner: &Runner) -> Call<'a> {
-        // This node's own programs, such as a sweep, clean up after all clients. With the share of a single client
-        // they would fall behind, so the programs behind them are not counted.
-        let behind = if write.is_own() { 0 } else { behind };
-        Call {
-            program,
-            attempt: write.attempt,
-            share: runner.slow.share(behind),
-            times: Some(self.next.times),
-            room: None, // set when it runs
-        }
-    }
-
-    /// Pushes the command that takes the place of the program in `command`, if the program has come that far.
-    #[inline]
-    fn push_program(
-        &mut self,
-        command: &Command,
-        prepared: Prepared,
-        before: WriteCost,
-        proposed: &BTreeMap<Slot, ProposedBatch>,
-    ) -> Result<Offered, Outcome> {
-        let (op, cost, large_reply) = match prepared {
-            Prepared::Propose { op, cost, large_reply } => (op, cost, large_reply),
-            // This number has run already, or never will. Applying a `Settle` in its place shows which.
-            Prepared::Decided => {
-                let cost = self.admit(&Command { op: Op::Settle, ..*command }, before, proposed)?;
-                (Op::Settle, cost, None)
-            }
-            Prepared::Wait => return Ok(Offered::Later),
-            Prepared::NeedsSpace(bytes) => return Ok(Offered::NeedsSpace(bytes)),
-            Prepared::Slow(attempt) => return Ok(Offered::Slow(attempt)),
-            Prepared::Refuse(refusal) => return Err(refusal),
-        };
-
-        let copied_bytes = self.rebuilt_by(&op, proposed);
-        self.rebuilt_bytes += copied_bytes;
-        self.copied_bytes += copied_bytes;
-        self.values.note(&op);
-        self.cost = self.cost + cost;
-
-        let command = Command { op, ..*command };
-        self.batch.try_push(&command).expect("entries-decode: the request and its effects were checked");
-        self.bytes += command_bytes(&command);
-
-        if let Some(reply) = large_reply {
-            let free_bytes = &mut self.next.admission.free_large_reply_bytes;
-            *free_bytes = free_bytes.saturating_sub(reply.len());
-            self.large_replies.insert(self.waiters.len(), reply);
-        }
-        Ok(Offered::Added)
-    }
-
-    /// Returns the cost of `command`, if it fits into the limits on top of `before`.
-    #[inline]
-    fn admit(
-        &self,
-        command: &Command,
-        before: WriteCost,
-        proposed: &BTreeMap<Slot, ProposedBatch>,
-    ) -> Result<WriteCost, Shortage> {
-        let cost = WriteCost::of(command, self.next.state, |key| self.open_length(key, proposed));
-        self.next.admission.check(command, cost, Allowance::Quota, before)?;
-        Ok(cost)
-    }
-
-    /// About the bytes that `op` copies if it follows the open entries and this batch.
-    #[inline]
-    fn rebuilt_by(&self, op: &Op, proposed: &BTreeMap<Slot, ProposedBatch>) -> usize {
-        let open = |key: &[u8]| self.open_length(key, proposed);
-        self.next.state.rebuilt_bytes(op, open, |stored| self.may_replace(stored, proposed))
-    }
-
-    /// Whether the open entries or this batch may remove or replace `stored`.
-    fn may_replace(&self, stored: &Stored, proposed: &BTreeMap<Slot, ProposedBatch>) -> bool {
-        let state = self.next.state;
-        let mut replaced = self.replaced.borrow_mut();
-        for command in self.batch.commands_since(self.scanned_bytes.get()) {
-            replaced.note(&command.op, state);
-        }
-        self.scanned_bytes.set(self.batch.bytes());
-
-        replaced.includes(stored) || proposed.values().any(|open| open.may_replace(stored, state))
-    }
-
-    /// How long the value of `key` can become by the open entries and this batch.
-    #[inline]
-    fn open_length(&self, key: &[u8], proposed: &BTreeMap<Slot, ProposedBatch>) -> OpenLength {
-        OpenLength::of(key, proposed.values().map(|open| &open.values).chain([&self.values]))
-    }
-
-    /// The replies and client records that count towards the share of `author`.
-    #[inline]
-    fn held_by(&self, author: &Author, before: WriteCost) -> Held {
-        // `one-user-leaves-room`: until writes are applied, they count towards the share of every user.
-        let unapplied = Held { bytes: before.reply_bytes, records: (self.open_writes + self.waiters.len()) as u64 };
-        match author {
-            Author::Number(number) => self.next.state.held_by(*number) + unapplied,
-            Author::Name(_) => unapplied,
-        }
-    }
-
-    /// The author that the batch will name for the next write, if any. Its share then applies.
-    #[inline]
-    fn named_author(&self, author: &Author) -> Option<Author> {
-        let state = self.next.state;
-        if author.is_nobody() || !state.has(Capability::Authors) {
-            return None;
-        }
-        Some(state.users().shortened(author)).filter(|author| !author.is_nobody())
-    }
-}
-
-fn undecodable(error: DecodeError) -> Outcome {
-    refuse(Code::BadRequest, format!("the command cannot be stored in the log: {error}"))
-}
-
-impl ProposedBatch {
-    /// Whether its writes may remove or replace `stored`.
-    fn may_replace(&self, stored: &Stored, state: &State) -> bool {
-        if self.entry.kind == EntryKind::Part {
-            return true; // only the last part of a chain is kept here, so its writes are unknown
-        }
-        let replaced = self.replaced.get_or_init(|| {
-            let content = body::content(&self.entry).expect("entries-decode: this node has checked its entry");
-            ReplacedKeys::of(content.commands(), state)
-        });
-        replaced.includes(stored)
-    }
-
-    /// Number of its writes.
-    pub(in crate::machine) fn writes(&self) -> usize {
-        self.waiters.len()
-    }
-
-    /// Gives all its requesters the same answer.
-    pub(in crate::machine) fn answer_all(
-        self,
-        outcome: &Outcome,
-        agreement: &Agreement<'_>,
-        directives: &mut Vec<Directive>,
-    ) {
-        for requester in self.waiters.into_iter().filter_map(|waiter| waiter.requester) {
-            reply(requester, outcome.clone(), agreement, directives);
-        }
-    }
-
-    /// The leader lost its ballot before the batch was seen to take effect. Its clients retry.
-    pub(in crate::machine) fn give_up(self, agreement: &Agreement<'_>, directives: &mut Vec<Directive>) {
-        self.answer_all(&Outcome::Unknown { code: Code::LeaderLost }, agreement, directives);
-    }
-
-    /// Takes the requesters whose deadline has passed. Their writes stay proposed.
-    pub(super) fn take_expired(&mut self, now: Time) -> impl Iterator<Item = Requester> + '_ {
-        let due = self.waiters.iter_mut().filter(move |waiter| now >= waiter.deadline);
-        due.filter_map(|waiter| waiter.requester.take())
     }
 }
