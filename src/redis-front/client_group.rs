@@ -38,7 +38,7 @@ impl ClientGroup {
         self.clients.iter().any(LocalClient::is_busy)
     }
 
-    #[inline]
+    #[inline(never)] // every Redis connection asks for its deadline in each turn, and few have a group
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.clients.iter().filter_map(LocalClient::deadline).min()
     }

@@ -22,14 +22,37 @@ struct Estimate<'a, F> {
     open: F,
     /// Whether a stored key may be gone or have another value when an edit runs.
     is_replaced: &'a dyn Fn(&Stored) -> bool,
-    /// The lengths that earlier edits of this write have given to paged strings.
-    lengths: BTreeMap<&'a [u8], usize>,
+    /// The lengths that earlier edits of this write have given to paged strings. `None` until the first such edit,
+    /// because dropping even an empty map would cost every write.
+    lengths: Option<BTreeMap<&'a [u8], usize>>,
 }
 
 impl State {
     /// About the bytes of values that `op` copies although it does not carry them. `open` and `is_replaced` say what
     /// the writes before it may do to a key. `is_replaced` is asked only about paged strings that `op` edits.
+    #[inline(always)]
     pub(crate) fn rebuilt_bytes<B: AsRef<[u8]>>(
+        &self,
+        op: &Op<B>,
+        open: impl Fn(&[u8]) -> OpenLength,
+        is_replaced: impl Fn(&Stored) -> bool,
+    ) -> usize {
+        match op {
+            Op::Txn(_) | Op::Effects(_) => self.rebuilt_by_edits(op, open, is_replaced),
+            Op::Open
+            | Op::Close
+            | Op::Settle
+            | Op::Put { .. }
+            | Op::Del { .. }
+            | Op::Cas { .. }
+            | Op::Load(_)
+            | Op::Program(_) => 0,
+        }
+    }
+
+    /// [`State::rebuilt_bytes`] for a write that can edit strings. It stands apart so that other writes skip its set-up.
+    #[inline(never)]
+    fn rebuilt_by_edits<B: AsRef<[u8]>>(
         &self,
         op: &Op<B>,
         open: impl Fn(&[u8]) -> OpenLength,
@@ -44,7 +67,7 @@ impl State {
             let expires_soon = self.deadline(stored).is_some_and(|deadline| is_soon(deadline, self));
             expires_soon || own.includes(stored) || is_replaced(stored)
         };
-        let estimate = || Estimate { state: self, open: &open, is_replaced: &is_replaced, lengths: BTreeMap::new() };
+        let estimate = || Estimate { state: self, open: &open, is_replaced: &is_replaced, lengths: None };
 
         match op {
             Op::Txn(txn) => usize::max(estimate().of_branch(&txn.then), estimate().of_branch(&txn.otherwise)),
@@ -52,14 +75,7 @@ impl State {
                 let mut estimate = estimate();
                 effects.iter().map(|effect| estimate.of_effect(effect)).sum()
             }
-            Op::Open
-            | Op::Close
-            | Op::Settle
-            | Op::Put { .. }
-            | Op::Del { .. }
-            | Op::Cas { .. }
-            | Op::Load(_)
-            | Op::Program(_) => 0,
+            _ => 0,
         }
     }
 }
@@ -116,7 +132,7 @@ impl<'a, F: Fn(&[u8]) -> OpenLength> Estimate<'a, F> {
             return length.max(offset);
         }
 
-        let length = self.lengths.entry(key).or_insert(length);
+        let length = self.lengths.get_or_insert_default().entry(key).or_insert(length);
         let gap_bytes = offset.saturating_sub(*length);
         *length = usize::max(*length, offset + part_bytes);
         PAGE_BYTES + gap_bytes

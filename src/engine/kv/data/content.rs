@@ -21,6 +21,7 @@ use synod_proto::kv::txn::ActionAnswer;
 use synod_proto::versions::Capability;
 
 /// The part of a key and its value in the digest of the content.
+#[inline(always)]
 pub(in crate::kv) fn of_key(key: &[u8], found: ValueRef<'_>, expiry: Option<Expiry>, mark: Mark) -> u64 {
     if mark.sums_pages() {
         return of_summed_key(key, found, expiry, mark);
