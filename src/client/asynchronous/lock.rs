@@ -102,15 +102,22 @@ impl Client {
 
 /// The job of one lock, from the first claim to the release.
 async fn run(keeper: Keeper<Contest>, mut claim: Claim, limit: WaitLimit, is_done: fn(&Claim) -> bool) {
-    match wait_for_lock(&keeper, &mut claim, limit, is_done).await {
+    let hold = wait_for_lock(&keeper, &mut claim, limit, is_done).await;
+
+    // A claim that gives up leaves the queue, so that the waiters behind it need not wait until its place expires.
+    if claim.may_keep_place(&hold)
+        && let Some(leave) = claim.leave()
+    {
+        keeper.run(leave, LEAVE_TIMEOUT).await;
+    }
+
+    match hold {
         Ok(Some(hold)) => {
             let renewal = hold.to_renewal();
             let release = hold.release();
             keeper.keep(Contest::Won(hold.clone().into()), renewal, release, loss_of, Some(&hold)).await;
         }
         Ok(None) => {
-            leave_queue(&keeper, &claim).await;
-
             let outcome = if is_done(&claim) {
                 Ok(Contest::Done)
             } else if keeper.must_stop() {
@@ -121,13 +128,6 @@ async fn run(keeper: Keeper<Contest>, mut claim: Claim, limit: WaitLimit, is_don
             keeper.report(outcome);
         }
         Err(error) => keeper.report(Err(error)),
-    }
-}
-
-/// Deletes the claim's place, so that the waiters behind it need not wait until that expires.
-async fn leave_queue(keeper: &Keeper<Contest>, claim: &Claim) {
-    if let Some(leave) = claim.leave() {
-        keeper.run(leave, LEAVE_TIMEOUT).await;
     }
 }
 
@@ -143,10 +143,7 @@ async fn wait_for_lock(
     let mut tried_at = Time::ZERO;
     while !is_done(claim) {
         match claim.next(now()) {
-            Step::Run(_) if tried_at >= limit.asks_until => {
-                leave_queue(keeper, claim).await;
-                return Err(Error::NotDone(WaitLimit::failure()));
-            }
+            Step::Run(_) if tried_at >= limit.asks_until => return Err(Error::NotDone(WaitLimit::failure())),
             Step::Run(op) => {
                 let sent = now();
                 let end = keeper.run(op, Duration::MAX).await;

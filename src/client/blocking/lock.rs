@@ -105,12 +105,9 @@ impl Client {
         client.interrupt = None;
 
         // A claim that gives up leaves the queue, so that the waiters behind it need not wait until its place expires.
-        let gives_up = match &hold {
-            Ok(None) | Err(Error::Io(_)) => true,
-            Err(Error::NotDone(failure)) => *failure == WaitLimit::failure(),
-            Ok(Some(_)) | Err(Error::Unknown(_)) => false,
-        };
-        if gives_up && let Some(leave) = claim.leave() {
+        if claim.may_keep_place(&hold)
+            && let Some(leave) = claim.leave()
+        {
             let _ = client.run_within(leave, LEAVE_TIMEOUT);
         }
 

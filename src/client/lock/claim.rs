@@ -18,6 +18,7 @@ use super::queue::{self, Search, Shortlist};
 use super::seats::{self, Found, Seats, Standing};
 use crate::lease::{self, write};
 use crate::outcome::{Cause, End, Failure};
+use crate::results::Error;
 use crate::tasks::page_of;
 use bytes::Bytes;
 use std::time::Duration;
@@ -212,6 +213,16 @@ impl Claim {
     /// Whether the claim has found the lock kept after its holder's work was done: [`Hold::keep_for`].
     pub fn is_kept(&self) -> bool {
         self.is_kept
+    }
+
+    /// Whether the claim may still have a place in the queue, after its wait has ended with `hold`.
+    pub(crate) fn may_keep_place(&self, hold: &Result<Option<Hold>, Error>) -> bool {
+        match hold {
+            Ok(hold) => hold.is_none(),
+            // A claim whose first request was not done has never joined.
+            Err(Error::NotDone(_)) => self.is_answered,
+            Err(Error::Io(_) | Error::Unknown(_)) => true,
+        }
     }
 
     /// The request that gives up the place in the queue, so that those behind need not wait until it expires. `None`:

@@ -2,11 +2,15 @@
 
 use super::asynchronous::block_on;
 use super::blocking::{PATIENCE, cluster_of_version, options, wait_until};
-use crate::blocking::LockOptions;
+use super::node::Conduct;
+use crate::blocking::{Error, LockOptions};
+use crate::lock::QUEUE_PREFIX;
 use crate::outcome::CLAIM_UNFINISHED;
 use crate::{Options, asynchronous, blocking};
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
+use synod_proto::kv::Range;
 
 #[test]
 fn holder_watches_on_the_connection_of_its_renewals() {
@@ -68,4 +72,39 @@ fn claim_that_keeps_losing_its_place_gives_up() {
         let client = blocking::Client::connect(&addresses, hasty()).unwrap();
         client.lock("second", &brief).is_err_and(|error| error.to_string() == message)
     });
+}
+
+/// Requires that a claim which meets `fault` ends with the expected error, and leaves no place behind. The node's log time
+/// stands still, so no place expires. A busy machine can spoil an attempt, so each is repeated.
+fn require_empty_queue(fault: fn(&Conduct) -> &AtomicBool, is_expected: fn(&Error) -> bool) {
+    let brief = LockOptions { wait: Duration::from_millis(1), ..LockOptions::default() };
+    for is_async in [true, false] {
+        wait_until("the claim leaves the queue", || {
+            let (nodes, addresses) = cluster_of_version(2, 1);
+            let hasty = Options { timeout: Duration::from_millis(200), ..options() };
+            fault(&nodes[0].conduct).store(true, SeqCst);
+            let error = if is_async {
+                let tasks = asynchronous::Client::connect(&addresses, hasty).unwrap();
+                block_on(tasks.lock("job", &brief)).err()
+            } else {
+                blocking::Client::connect(&addresses, hasty).unwrap().lock("job", &brief).err()
+            };
+            fault(&nodes[0].conduct).store(false, SeqCst);
+
+            let mut reader = blocking::Client::connect(&addresses, options()).unwrap();
+            let queue = reader.scan(Range::of_prefix(QUEUE_PREFIX)).unwrap();
+            let has_joined = queue.revision > 0;
+            error.is_some_and(|error| is_expected(&error)) && has_joined && queue.entries.is_empty()
+        });
+    }
+}
+
+#[test]
+fn unfinished_claim_leaves_the_queue() {
+    require_empty_queue(|conduct| &conduct.replaces_places, |error| error.to_string().contains(CLAIM_UNFINISHED));
+}
+
+#[test]
+fn unanswered_claim_leaves_the_queue() {
+    require_empty_queue(|conduct| &conduct.hides_results, |error| matches!(error, Error::Unknown(_)));
 }

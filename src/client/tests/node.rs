@@ -41,6 +41,10 @@ pub(crate) struct Conduct {
     pub(crate) is_full: AtomicBool,
     /// The node deletes the newest place in the queues of locks before each request.
     pub(crate) empties_queues: AtomicBool,
+    /// The node deletes that place too, but creates it again as a key of a later revision.
+    pub(crate) replaces_places: AtomicBool,
+    /// The node answers only the requests that it refuses.
+    pub(crate) hides_results: AtomicBool,
     /// The node reads no request.
     pub(crate) is_deaf: AtomicBool,
     /// Numbers of requests so far: those that end a watch, and the others.
@@ -169,7 +173,8 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<ClientLog>, conduct: &Cond
                     if number == conduct.cut_at.load(Ordering::SeqCst) {
                         return;
                     }
-                    if conduct.is_silent.load(Ordering::SeqCst) {
+                    let is_hidden = conduct.hides_results.load(Ordering::SeqCst) && matches!(outcome, Outcome::Done(_));
+                    if is_hidden || conduct.is_silent.load(Ordering::SeqCst) {
                         continue;
                     }
                     let reply = Reply { outcome, leader: None };
@@ -189,13 +194,18 @@ fn answer(request: Request, log: &mut ClientLog, conduct: &Conduct) -> Outcome {
         return not_done(Code::NoSpace, "the disk is full");
     }
 
-    if conduct.empties_queues.load(Ordering::SeqCst) {
+    let replaces_places = conduct.replaces_places.load(Ordering::SeqCst);
+    if replaces_places || conduct.empties_queues.load(Ordering::SeqCst) {
         let Outcome::Done(Served::Changes(list)) = store::changes(&log.state, &Range::of_prefix(QUEUE_PREFIX), 0)
         else {
             unreachable!("a small store forgets nothing");
         };
         if let Some(last) = list.changes.last() {
             log.write(Op::Del { key: last.key.clone(), want_previous: false });
+            if replaces_places && last.value.is_some() {
+                let value = last.revision.to_string().into();
+                log.write(Op::Put { key: last.key.clone(), value, if_absent: false, want_previous: false });
+            }
         }
     }
     store::answer(request, log, NOW)
