@@ -82,7 +82,13 @@ fn bitcount(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error>
     let key = cx.key(&args[0])?;
     let bytes = length(cx, &key)?;
     let part = if args.len() == 2 { Err(error::SYNTAX) } else { part(&args[1..], false) };
-    let bits = operations::range(bytes, part?);
+    let part = part?;
+    // Two indexes before the string's start both mean its first byte. As in Redis, only BITCOUNT compares them first.
+    if part.is_some_and(|part| part.start < 0 && part.end.is_some_and(|end| end < part.start)) {
+        return Ok(Reply::count(0));
+    }
+
+    let bits = operations::range(bytes, part);
     cx.spend((bits.len() / 8 / BYTES_PER_STEP) as u64)?;
     let pieces = pieces_of(cx.string(&key)?.unwrap_or_default(), bits);
     Ok(Reply::count(pieces.map(|(_, piece, bits)| operations::count(piece, bits)).sum()))

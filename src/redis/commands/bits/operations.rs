@@ -146,9 +146,6 @@ pub(super) fn range(bytes: usize, part: Option<Part>) -> Range<usize> {
     let unit = if is_bits { 1 } else { 8 };
     let length = i64::try_from(bytes * 8 / unit).unwrap_or(i64::MAX);
     let end = end.unwrap_or(-1);
-    if start < 0 && end < 0 && start > end {
-        return 0..0;
-    }
 
     let place = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
     let start = place(start);
