@@ -148,7 +148,7 @@ pub struct StatusView {
     pub disk_relief_bytes: u64,
     /// The part of `free_bytes` that is reserved for the next snapshot.
     pub disk_withheld_bytes: u64,
-    /// Whether the node is stalled: a chosen entry has waited three seconds to be applied.
+    /// Whether the node is stalled: a chosen entry has waited at least three seconds to be applied.
     pub lagging: bool,
     /// The oldest revision in the node's history.
     pub oldest_revision: Option<u64>,
