@@ -27,6 +27,7 @@
 ##   make test-slow                                     the slowest tests of units, boundaries and refusals, and the examples in rustdoc
 ##   make lessons                                       test the shrinker, and that the simulator notices the rule of every lesson
 ##   make soak [SEEDS=2000]                             the simulator with seeds 1 to SEEDS, and a fresh one
+##   make test-sickness [FROM=n]                        400 fresh seeds with a sick node; fails if one is unsafe, or over 20% serve too poorly
 ##   make model                                         the model checker with over 20 million states, and the explorer with 300,000 seeds
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-cost [RECORD=1]                          fail if a command's instructions differ by 5% from the record; needs valgrind
@@ -236,6 +237,7 @@ test:
 test-all: test
 	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-libraries test-generated test-hosts test-opentofu test-promtool test-prometheus test-page test-async test-clients test-dist
 	$(MAKE) -j2 soak SEEDS=100 model test-slow lessons fuzz
+	$(MAKE) test-sickness
 	$(MAKE) test-release
 	$(MAKE) test-cost BUILT=target/portable/bin
 	@if [ "$$(git rev-parse --is-shallow-repository)" = false ]; then $(MAKE) test-upgrade; \
@@ -438,7 +440,11 @@ fuzz:
 	FUZZ=$(or $(DURATION),60s) TARGET=$(TARGET) INPUT=$(INPUT) $(TEST) --test all fuzz:: -- --nocapture --test-threads=1
 
 soak:
-	SEEDS=$(SEEDS) $(TEST) --test all -- sim::under_all_faults sim::no_store sick_minority safeguards_do_no_harm field_ttls_keep
+	SEEDS=$(SEEDS) $(TEST) --test all -- sim::under_all_faults sim::no_store safeguards_do_no_harm field_ttls_keep
+
+.PHONY: test-sickness
+test-sickness: build
+	$(SYNOD) sim --search sickness --seeds 400 $(if $(FROM),--from $(FROM))
 
 # Runs the target $(1) if all programs in $(2) are installed. CI skips nothing.
 if_installed = @missing=$$(for it in $(2); do command -v $$it >/dev/null || printf ' %s' $$it; done); \

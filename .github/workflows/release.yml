@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: [run, release core, release long, release seeds, release interfaces, release upgrades, release dist, release optimized, release builds]
+        script: [run, release core, release long, release seeds, release sickness, release interfaces, release upgrades, release libraries, release dist, release optimized, release builds]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     # The scripts need root on Debian, and make namespaces. benches/instructions.txt names this compiler.

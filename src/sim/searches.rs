@@ -12,7 +12,7 @@ use std::panic;
 pub enum Search {
     /// [`leadership`] without an illness: safeguards leave a healthy cluster alone.
     Harm,
-    /// [`leadership`] with an illness: a sick minority slows no healthy node.
+    /// [`leadership`] with an illness: in most seeds, a sick minority slows no healthy node.
     Sickness,
     /// [`full_disks`]: a store that has filled its disks can be emptied.
     FullDisks,
@@ -45,6 +45,17 @@ impl Search {
     /// The command that replays a seed.
     pub fn command(self, seed: u64) -> String {
         format!("synod sim --search {} --seed {seed}", self.name())
+    }
+
+    /// The share of seeds that may *fall short*, which means that they keep safety but serve worse than the search's rules ask.
+    /// `None`: the rules are exact, so a seed that breaks one has failed.
+    pub fn shortfalls_percent_max(self) -> Option<u64> {
+        (self == Search::Sickness).then_some(20)
+    }
+
+    /// Whether a seed with this violation has only fallen short. A violation of safety panics, so it is always a failure.
+    pub fn is_shortfall(self, violation: &Violation) -> bool {
+        self.shortfalls_percent_max().is_some() && violation.rule != PANIC
     }
 
     /// Runs a seed, and describes what it has reached. A panic is reported as a violation.

@@ -123,12 +123,6 @@ impl SickLink {
         crossed_at.min(self.until)
     }
 
-    /// How long the fullest connection to the node still needs for the frames that it holds.
-    pub(crate) fn inbound_backlog(&self, now: Time) -> Duration {
-        let [_, inbound] = &self.busy_until;
-        inbound.values().map(|until| until.since(now)).max().unwrap_or_default()
-    }
-
     /// The time that the unluckiest packet of a frame loses.
     fn retransmit(&mut self, bytes: usize, loss_percent: u8) -> Duration {
         let mut losses = || (0..5).take_while(|_| self.rng.u8(..100) < loss_percent).count();

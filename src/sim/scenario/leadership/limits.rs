@@ -1,4 +1,7 @@
-//! The limits of `docs/guarantees.md` and its reference, which can excuse a seed that is worse than its control.
+//! The limits under which a seed passes although it is worse than its control.
+//!
+//! Every limit bounds the harm: it compares the seed with a second control, or requires a share of the control's bytes. A seed
+//! that only has a plausible reason to be worse, such as heavy load, falls short.
 //!
 //! Each function returns the first limit that applies, in the words that the seed's line shows. Some checks make further runs.
 
@@ -7,8 +10,6 @@ use super::run::{self, Outcome, Variant};
 use super::shape::{FIRST_LEADER, Shape};
 use synod_paxos::NodeId;
 
-const ELECTIONS: &str = "writes that hold up the heartbeats cause elections";
-
 /// The sums of a seed's runs so far.
 #[derive(Default)]
 pub(super) struct Sums {
@@ -16,6 +17,8 @@ pub(super) struct Sums {
     pub(super) control: Experience,
     /// The runs without the illness. They are made only when a limit needs them.
     pub(super) cured: Experience,
+    /// The runs under the best leader that each run as drawn could choose. They too are made only when a limit needs them.
+    pub(super) attainable: Experience,
 }
 
 /// A limit for a cluster without an illness.
@@ -37,55 +40,33 @@ pub(super) fn of_healthy_cluster(shape: &Shape, Sums { seen, control, .. }: &Sum
     }
 }
 
-/// A limit for a sick leader, which `best` should have succeeded. `last` is the last run as drawn.
-pub(super) fn of_sick_leader(
-    shape: &Shape,
-    sums: &mut Sums,
-    last: &Outcome,
-    best: NodeId,
-    is_load_to_blame: impl Fn() -> bool,
-) -> Option<&'static str> {
-    if is_overloaded(shape, &sums.control) {
-        return Some("the links are overloaded under any leader");
+/// A limit for a sick leader. `outcomes` are the runs as drawn.
+pub(super) fn of_sick_leader(shape: &Shape, sums: &mut Sums, outcomes: &[Outcome]) -> Option<&'static str> {
+    if outcomes.last()?.leader == Some(FIRST_LEADER) {
+        while sums.cured.runs < sums.seen.runs {
+            sums.cured += run::run(shape, sums.cured.runs, Variant::WithoutIllness).seen;
+        }
+        let is_mild = sums.seen.worse_than(&sums.cured, Tolerance::of_mild_illness(shape)).is_none();
+        return is_mild.then_some("a leader stays if its illness adds little delay");
     }
 
-    let limit = if last.leader == Some(FIRST_LEADER) {
-        of_leader_that_stays(shape, sums, last, &is_load_to_blame)
-    } else {
-        had_no_choice(shape, last, best).then_some("an election or a lone critic has decided the successor")
-    };
-    limit.or_else(|| (has_elections_from_load(shape, &sums.seen) && is_load_to_blame()).then_some(ELECTIONS))
+    if outcomes.iter().all(|outcome| forced_successor(shape, outcome).is_none()) {
+        return None;
+    }
+    for outcome in &outcomes[sums.attainable.runs as usize..] {
+        let leader = forced_successor(shape, outcome).unwrap_or_else(|| shape.best_leader(outcome.leader));
+        sums.attainable += run::run(shape, sums.attainable.runs, Variant::LedBy(leader)).seen;
+    }
+    let is_as_good = sums.seen.worse_than(&sums.attainable, Tolerance::of_hand_over(shape)).is_none();
+    is_as_good.then_some("an election or a lone critic has decided the successor")
 }
 
-fn of_leader_that_stays(
-    shape: &Shape,
-    sums: &mut Sums,
-    last: &Outcome,
-    is_load_to_blame: impl Fn() -> bool,
-) -> Option<&'static str> {
-    if shape.distance_hides_slow_disk() {
-        return Some("the other voters' votes are no earlier than those of the slow disk");
+/// The successor of a sick leader that could not choose the best one.
+fn forced_successor(shape: &Shape, outcome: &Outcome) -> Option<NodeId> {
+    if outcome.has_handed_over && !shape.may_have_lone_critic() {
+        return None;
     }
-
-    sums.cured += run::run(shape, sums.cured.runs, Variant::WithoutIllness).seen;
-    if sums.seen.worse_than(&sums.cured, Tolerance::of_mild_illness(shape)).is_none() {
-        Some("a leader stays if its illness adds little delay")
-    } else if shape.has_queue_for_each_connection() && !last.has_piled_up_writes {
-        Some("a link with a queue for each connection hides the leader's backlog")
-    } else {
-        is_load_to_blame().then_some("heavy load hides the illness")
-    }
-}
-
-/// Whether the sick leader could not choose `best`, and the clients are as well off as the actual successor allows.
-fn had_no_choice(shape: &Shape, last: &Outcome, best: NodeId) -> bool {
-    let Some(successor) = last.leader.filter(|leader| *leader != best) else { return false };
-    if last.has_handed_over && !shape.may_have_lone_critic() {
-        return false;
-    }
-
-    let control = run::run(shape, 0, Variant::LedBy(successor)).seen;
-    last.seen.worse_than(&control, Tolerance::of_hand_over(shape)).is_none()
+    outcome.leader.filter(|leader| *leader != FIRST_LEADER && *leader != shape.best_leader(outcome.leader))
 }
 
 /// A limit for a sick follower.
@@ -95,17 +76,15 @@ pub(super) fn of_sick_follower(
     is_load_to_blame: impl Fn() -> bool,
 ) -> Option<&'static str> {
     sums.cured += run::run(shape, sums.cured.runs, Variant::WithoutIllness).seen;
-    let Sums { seen, control, cured } = &*sums;
+    let Sums { seen, control, cured, .. } = &*sums;
     let is_near = |other| seen.worse_than(other, Tolerance::of_shared_link(shape)).is_none();
 
     if seen.worse_than(cured, Tolerance::of_chance(shape)).is_none() {
         Some("any follower takes its share of the leader's link")
-    } else if is_overloaded(shape, cured) {
-        Some("the links are overloaded without the illness too")
     } else if (is_near(control) || is_near(cured)) && is_load_to_blame() {
         Some("under heavy load, the sick follower's share of the link is wasted")
     } else {
-        (has_elections_from_load(shape, seen) && is_load_to_blame()).then_some(ELECTIONS)
+        None
     }
 }
 
@@ -117,8 +96,4 @@ fn is_overloaded(shape: &Shape, control: &Experience) -> bool {
 /// Whether the mean request waits longer than any distance explains.
 fn has_standing_queue(shape: &Shape, control: &Experience) -> bool {
     control.latency() > 2 * shape.election_timeout
-}
-
-fn has_elections_from_load(shape: &Shape, seen: &Experience) -> bool {
-    shape.can_overload_links() && seen.ballots > 0
 }

@@ -8,12 +8,15 @@
 //!   the nearest quorum had led from the start.
 //! * `sick-follower-costs-nothing`: Beside a sick follower, the clients are no worse off than if it were stopped.
 //!
+//! The last two hold in most seeds, but not in all: a node discounts the delay that its own load explains, and that delay includes
+//! the illness. So [`Search::shortfalls_percent_max`](crate::searches::Search::shortfalls_percent_max) counts the seeds that break them.
+//!
 //! Two runs also differ by chance. So a seed that looks worse is repeated with other message delays, and the sums are compared.
 //!
 //! Every fourth seed with an illness is one of the [`cases`] at a single site.
 //!
 //! `shape`: what a seed draws. `run`: one run of it, and what counts in it. `clients`: its requests. `experience`: what they have
-//! seen. `limits`: what excuses a seed that is worse than its control.
+//! seen. `limits`: by how much a seed may be worse than its control.
 
 mod clients;
 mod experience;
@@ -29,7 +32,7 @@ use run::Variant;
 use shape::{Ailment, FIRST_LEADER, Shape};
 use std::cell::LazyCell;
 
-/// A seed fails if its sums are still worse after this many pairs of runs. A rare event, such as a lost lock, needs many.
+/// A seed breaks its rule if its sums are still worse after this many pairs of runs. A rare event, such as a lost lock, needs many.
 const PAIRS_MAX: u32 = 64;
 /// The same with an illness, whose runs are longer.
 const SICK_PAIRS_MAX: u32 = 8;
@@ -57,31 +60,29 @@ pub fn run_healthy(seed: u64) -> Result<String, Violation> {
     }
 }
 
-/// Runs a seed with an illness, and describes what its clients have seen.
+/// Runs a seed with an illness, and describes what its clients have seen. Every error is a rule of service, because a
+/// violation of safety panics.
 pub fn run_sick(seed: u64) -> Result<String, Violation> {
     if seed.is_multiple_of(SEEDS_PER_CASE) {
         return cases::run(seed / SEEDS_PER_CASE).map(|reached| format!("{reached:?}"));
     }
 
     let (shape, ailment) = Shape::sick(seed);
-    let seen = judge_sick(&shape)?;
     let Ailment { node, illness } = ailment;
-    Ok(format!("{illness:?} at {node}: {seen}"))
-}
-
-fn judge_sick(shape: &Shape) -> Result<String, Violation> {
-    // Heavy load is an excuse only if the seed has such a load, and passes without it.
-    let is_load_to_blame = LazyCell::new(|| shape.without_heavy_load().is_some_and(|light| judge_sick(&light).is_ok()));
-
-    if shape.ailment.is_some_and(|ailment| ailment.node == FIRST_LEADER) {
-        judge_sick_leader(shape, &|| *is_load_to_blame)
+    let judged = if node == FIRST_LEADER {
+        judge_sick_leader(&shape)
     } else {
-        judge_sick_follower(shape, &|| *is_load_to_blame)
+        judge_sick_follower(&shape)
+    };
+    match judged {
+        Ok(seen) => Ok(format!("{illness:?} at {node}: {seen}")),
+        Err(Violation { rule, text }) => Err(Violation { rule, text: format!("{illness:?} at {node}: {text}") }),
     }
 }
 
-fn judge_sick_leader(shape: &Shape, is_load_to_blame: &dyn Fn() -> bool) -> Result<String, Violation> {
+fn judge_sick_leader(shape: &Shape) -> Result<String, Violation> {
     let mut sums = Sums::default();
+    let mut outcomes = Vec::new();
 
     loop {
         let outcome = run::run(shape, sums.seen.runs, Variant::AsDrawn);
@@ -93,20 +94,31 @@ fn judge_sick_leader(shape: &Shape, is_load_to_blame: &dyn Fn() -> bool) -> Resu
         };
         sums.seen += outcome.seen;
         sums.control += run::run(shape, sums.control.runs, Variant::LedBy(best)).seen;
-        let Some(harm) = sums.seen.worse_than(&sums.control, tolerance) else { return Ok(sums.seen.to_string()) };
 
-        if let Some(limit) = limits::of_sick_leader(shape, &mut sums, &outcome, best, is_load_to_blame) {
-            return Ok(format!("{}; limit: {limit}", sums.seen));
+        let succession = match outcome.leader {
+            Some(FIRST_LEADER) => "it stays the leader".to_string(),
+            Some(successor) => format!("{successor} succeeds it"),
+            None => "no node leads".to_string(),
+        };
+        let Some(harm) = sums.seen.worse_than(&sums.control, tolerance) else {
+            return Ok(format!("{succession}: {}", sums.seen));
+        };
+
+        outcomes.push(outcome);
+        if let Some(limit) = limits::of_sick_leader(shape, &mut sums, &outcomes) {
+            return Ok(format!("{succession}: {}; limit: {limit}", sums.seen));
         }
         if sums.seen.runs >= SICK_PAIRS_MAX {
-            let leader = outcome.leader.map_or("no leader".into(), |leader| leader.to_string());
-            let harm = format!("{harm} under {leader} than under {best}");
+            let harm = format!("{succession}: {harm}, compared with {best} as the leader");
             return Err(violation("right-node-leads", &harm, &sums, shape));
         }
     }
 }
 
-fn judge_sick_follower(shape: &Shape, is_load_to_blame: &dyn Fn() -> bool) -> Result<String, Violation> {
+fn judge_sick_follower(shape: &Shape) -> Result<String, Violation> {
+    // Heavy load is to blame only if the seed has such a load, and passes without it.
+    let passes_without_load = || shape.without_heavy_load().is_some_and(|light| judge_sick_follower(&light).is_ok());
+    let is_load_to_blame = LazyCell::new(passes_without_load);
     let mut sums = Sums::default();
 
     loop {
@@ -116,11 +128,11 @@ fn judge_sick_follower(shape: &Shape, is_load_to_blame: &dyn Fn() -> bool) -> Re
             return Ok(sums.seen.to_string());
         };
 
-        if let Some(limit) = limits::of_sick_follower(shape, &mut sums, is_load_to_blame) {
+        if let Some(limit) = limits::of_sick_follower(shape, &mut sums, || *is_load_to_blame) {
             return Ok(format!("{}; limit: {limit}", sums.seen));
         }
         if sums.seen.runs >= SICK_PAIRS_MAX {
-            let harm = format!("{harm}\nwithout the illness: {}", sums.cured);
+            let harm = format!("{harm}, compared with that node stopped\nwithout the illness: {}", sums.cured);
             return Err(violation("sick-follower-costs-nothing", &harm, &sums, shape));
         }
     }

@@ -53,8 +53,6 @@ pub(super) struct Outcome {
     pub(super) leader: Option<NodeId>,
     /// Whether the sick leader had handed over by then. If not, any other leader has won an election.
     pub(super) has_handed_over: bool,
-    /// Whether forwarded writes were queued on the first leader's sick link for most of its time to react.
-    pub(super) has_piled_up_writes: bool,
 }
 
 struct Run<'a> {
@@ -68,8 +66,6 @@ struct Run<'a> {
     /// The lock has expired before a sick leader was replaced. Like the requests of that time, it does not count.
     is_lock_excused: bool,
     has_handed_over: bool,
-    /// For how long forwarded writes have been piled up on the first leader's sick link.
-    piled_up_for: Duration,
     has_been_overloaded: bool,
     /// The healthy leaders that have stepped aside before any overload.
     deposed: BTreeSet<NodeId>,
@@ -89,7 +85,6 @@ pub(super) fn run(shape: &Shape, luck: u32, variant: Variant) -> Outcome {
     }
 
     let leader = run.cluster.scenario.leader();
-    let has_piled_up_writes = run.piled_up_for > REACTION_TIMEOUTS * shape.election_timeout / 2;
     run.measure();
     if shape.has_failover {
         run.fail_over();
@@ -97,7 +92,7 @@ pub(super) fn run(shape: &Shape, luck: u32, variant: Variant) -> Outcome {
 
     let lost_locks = (run.holder.has_lost && !run.is_lock_excused).into();
     let seen = Experience { lost_locks, deposed: run.deposed.len() as u32, ..run.seen };
-    Outcome { seen, leader, has_handed_over: run.has_handed_over, has_piled_up_writes }
+    Outcome { seen, leader, has_handed_over: run.has_handed_over }
 }
 
 /// A cluster with real timers, and with the real sizes and rates divided by the scale.
@@ -189,7 +184,6 @@ impl Run<'_> {
             sends_until: NO_END,
             clients: Vec::new(),
             has_handed_over: false,
-            piled_up_for: Duration::ZERO,
             has_been_overloaded: false,
             deposed: BTreeSet::new(),
             seen: Experience::default(),
@@ -293,9 +287,6 @@ impl Run<'_> {
             self.cluster.run_for(TICK);
             self.now += TICK;
 
-            if self.are_writes_piled_up() {
-                self.piled_up_for += TICK;
-            }
             if self.shape.ailment.is_none() && !self.has_been_overloaded {
                 let is_overloaded = self.has_raised_timeout() && self.shape.can_hold_up_heartbeats();
                 self.has_been_overloaded = is_overloaded || self.has_jammed_link();
@@ -304,14 +295,6 @@ impl Run<'_> {
                 self.deposed.extend(healthy.filter(|node| self.cluster.scenario.has_stepped_aside(*node)));
             }
         }
-    }
-
-    /// Whether a voter's PING would now wait for at least twice the delay of a slow peer. This asks the link, because the nodes'
-    /// own verdict is what the search checks.
-    fn are_writes_piled_up(&self) -> bool {
-        let cluster = &self.cluster.scenario.world.cluster;
-        let link = cluster.network.sick_links.get(&Host::of(FIRST_LEADER));
-        link.is_some_and(|link| link.inbound_backlog(cluster.now) > self.shape.election_timeout / 7)
     }
 
     fn has_raised_timeout(&self) -> bool {

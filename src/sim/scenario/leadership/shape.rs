@@ -13,7 +13,6 @@ use synod_paxos::NodeId;
 pub(super) const FIRST_LEADER: NodeId = NodeId(1);
 /// For how long the requests of the clients count.
 pub(super) const SPAN: Duration = Duration::from_secs(10);
-const HEARTBEAT: Duration = Duration::from_millis(50);
 /// 4 Mbit/s to 10 Gbit/s.
 const LINK_BYTES_PER_SECOND: [u64; 7] =
     [500_000, 1_250_000, 2_500_000, 6_250_000, 12_500_000, 125_000_000, 1_250_000_000];
@@ -24,7 +23,7 @@ const WINDOW_BYTES: u64 = 4 << 20;
 const LOAD_BYTES_MAX: u64 = 3 * VALUE_BYTES_MAX;
 /// The scale of a shape with a crowd of writers. At [`SCALE`], their values would be too short to use any bandwidth.
 const CROWD_SCALE: usize = 4;
-/// Writes of this size can hide an illness, as the reference states.
+/// Writes of this size count as heavy load.
 const LARGE_WRITE_BYTES: u64 = 20_000;
 
 /// A cluster, its clients, and what happens to it.
@@ -190,17 +189,9 @@ impl Shape {
         self.sites[..self.voters].iter().map(|site| site.latency).max().unwrap_or_default()
     }
 
-    /// How late a leader may answer without counting as sick, as the reference states it.
+    /// How late a leader may answer without counting as sick.
     pub(super) fn tolerated_delay(&self) -> Duration {
         self.election_timeout / 15 + self.longest_latency()
-    }
-
-    /// Whether the first leader's slow disk is at most a heartbeat later than the votes of a majority without it.
-    pub(super) fn distance_hides_slow_disk(&self) -> bool {
-        let Some(Ailment { illness: Illness::SlowDisk(sync_time), .. }) = self.ailment else { return false };
-        let trip = |site: &Site| 2 * site.latency.max(self.sites[0].latency) + self.sync_time.unwrap_or_default();
-        let early = self.sites[1..self.voters].iter().filter(|site| trip(site) + HEARTBEAT < sync_time);
-        early.count() <= self.voters / 2
     }
 
     pub(super) fn healthy_nodes(&self) -> Vec<NodeId> {
@@ -261,11 +252,6 @@ impl Shape {
         self.incidents.windows(2).any(|pair| pair[1].at - (pair[0].at + pair[0].length) < 3 * self.election_timeout)
     }
 
-    /// Whether the sick link queues each connection separately, so that the followers' PINGs do not wait behind entries.
-    pub(super) fn has_queue_for_each_connection(&self) -> bool {
-        matches!(self.ailment, Some(Ailment { illness: Illness::Link(LinkIllness::Thin(_)), .. }))
-    }
-
     /// Whether the illness may slow only the voters that forward writes. A lone critic does not succeed the leader.
     pub(super) fn may_have_lone_critic(&self) -> bool {
         use LinkIllness::{LosesLargePackets, PolicedInbound, Thin};
@@ -289,17 +275,11 @@ impl Shape {
         self.loads.iter().filter(|load| load.is_steady()).map(rate).sum()
     }
 
-    /// The same shape without what can hide an illness: bursts, large writes, and small ones that fill half of the first leader's
-    /// link. `None`: it has no such load.
+    /// The same shape without bursts, large writes, and small ones that fill half of the first leader's link. `None`: it has no
+    /// such load.
     pub(super) fn without_heavy_load(&self) -> Option<Shape> {
         let mut light = self.clone();
-        light.loads.retain(Load::is_steady);
-
-        // No load hides that a connection of the leader stands still, and only large writes cause that.
-        let illness = self.ailment.filter(|ailment| ailment.node == FIRST_LEADER).map(|ailment| ailment.illness);
-        if illness != Some(Illness::Link(LinkIllness::LosesLargePackets)) {
-            light.loads.retain(|load| load.value_bytes() < LARGE_WRITE_BYTES);
-        }
+        light.loads.retain(|load| load.is_steady() && load.value_bytes() < LARGE_WRITE_BYTES);
         if light.steady_share_of_link() >= 0.5 {
             light.loads.retain(|load| load.value_bytes() <= 1);
         }
