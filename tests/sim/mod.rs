@@ -238,6 +238,14 @@ fn a_node_that_sends_a_snapshot_still_bounds_its_replay() {
     assert!(is_reached, "the seed no longer reaches its case");
 }
 
+/// A slow sync of a voter is still running when the renewals begin, so the voter must fetch them all.
+#[test]
+fn voter_that_fetches_renewals_keeps_its_clients() {
+    let counts = run(&Options::new(3_159_120_713)).counts;
+    let is_reached = counts.marked("uploads to slow disks") > 0 && counts.marked("fetches renewals") > 0;
+    assert!(is_reached, "the seed no longer reaches its case");
+}
+
 #[test]
 fn only_the_loss_of_a_leader_excuses_a_null_exec() {
     const SECOND: Duration = Duration::from_secs(1);

@@ -158,8 +158,10 @@ impl Load<'_> {
             }
         }
 
-        self.renew(nodes[nodes.len() - 1])?;
+        // The links were slowed down in proportion to the large values, but a renewal's entry has its real size. A node
+        // that fetched the renewals over such a link would lag for seconds, where a real one needs milliseconds.
         self.world.cluster.network.bytes_per_second = None;
+        self.renew(nodes[nodes.len() - 1])?;
         // Let all members catch up now. What a node fetched after the coming restart would be counted as part of its
         // replay.
         self.await_members()
@@ -232,7 +234,10 @@ impl Load<'_> {
         };
 
         let begun = self.world.cluster.now;
+        let catch_ups = self.marked("catches up");
         self.beside_small_writes(dialect, vec![(node, command); RENEWALS])?;
+        let catch_ups = self.marked("catches up") - catch_ups;
+        self.world.cluster.shared.counts.borrow_mut().marks("fetches renewals", catch_ups);
 
         // Count the case in which a node has just sent its snapshot, because such a node puts off its next one.
         let cluster = &self.world.cluster;
@@ -272,7 +277,7 @@ impl Load<'_> {
 
     /// Sends each command to its node. Until all are answered, a client of each member makes small writes.
     fn beside_small_writes(&mut self, dialect: Dialect, commands: Vec<(usize, String)>) -> Result<(), Violation> {
-        let elections = self.elections();
+        let elections = self.marked("leads");
         let mut large = Vec::from_iter(commands.iter().map(|(node, _)| self.connect(self.host + 1, *node, dialect)));
         let mut small = Vec::from_iter(
             self.world.cluster.majority().iter().map(|node| self.connect(self.host, *node, Dialect::Redis)),
@@ -285,7 +290,7 @@ impl Load<'_> {
 
         while large.iter().chain(&small).any(Writer::is_waiting) {
             self.world.run_for(MOMENT)?;
-            require(self.elections() == elections, "progress-is-no-timeout", || {
+            require(self.marked("leads") == elections, "progress-is-no-timeout", || {
                 format!("large writes have cost {} its leadership", Host::Node(self.leader))
             })?;
             self.note_replaced_connections();
@@ -296,9 +301,12 @@ impl Load<'_> {
             for writer in &mut small {
                 self.receive(writer, ORDINARY)?;
                 let is_behind = self.behind.contains(&writer.node);
-                // A node that is behind may close its Redis connections. A command that was on its way then has not
-                // been taken.
-                if is_behind && self.world.cluster.clients[self.host].endpoint_of(writer.connection).is_none() {
+                // Only a node that is behind may close its Redis connections. A command that was on its way then has
+                // not been taken.
+                if self.world.cluster.clients[self.host].endpoint_of(writer.connection).is_none() {
+                    require(is_behind, ORDINARY, || {
+                        format!("{} has closed the connection of a small writer", Host::Node(writer.node))
+                    })?;
                     writer.sent_at = None;
                     continue;
                 }
@@ -330,8 +338,8 @@ impl Load<'_> {
         Ok(())
     }
 
-    fn elections(&self) -> u64 {
-        self.world.cluster.shared.counts.borrow().marked("leads")
+    fn marked(&self, event: &str) -> u64 {
+        self.world.cluster.shared.counts.borrow().marked(event)
     }
 
     fn connect(&mut self, host: usize, node: usize, dialect: Dialect) -> Writer {
