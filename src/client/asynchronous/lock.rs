@@ -105,7 +105,7 @@ async fn run(keeper: Keeper<Contest>, mut claim: Claim, limit: WaitLimit, is_don
     let hold = wait_for_lock(&keeper, &mut claim, limit, is_done).await;
 
     // A claim that gives up leaves the queue, so that the waiters behind it need not wait until its place expires.
-    if claim.may_keep_place(&hold)
+    if claim.must_leave(&hold)
         && let Some(leave) = claim.leave()
     {
         keeper.run(leave, LEAVE_TIMEOUT).await;
@@ -154,7 +154,7 @@ async fn wait_for_lock(
                 }
             }
             Step::Done(hold) => return Ok(Some(hold)),
-            Step::Wait { .. } if tried_at >= until || keeper.must_stop() => break,
+            Step::Wait { .. } if tried_at >= until || keeper.must_stop() => return claim.give_up(),
             // The time is up, but the last attempt was earlier, so try once more. A silent watch does not prove that
             // the lock is still held: its node may be cut off.
             Step::Wait { .. } if now() >= until => claim.retry(),

@@ -105,7 +105,7 @@ impl Client {
         client.interrupt = None;
 
         // A claim that gives up leaves the queue, so that the waiters behind it need not wait until its place expires.
-        if claim.may_keep_place(&hold)
+        if claim.must_leave(&hold)
             && let Some(leave) = claim.leave()
         {
             let _ = client.run_within(leave, LEAVE_TIMEOUT);
@@ -141,7 +141,7 @@ impl Client {
                 }
                 Step::Done(hold) => return Ok(Some(hold)),
                 Step::Wait { .. } if self.is_interrupted() => return Err(Error::Io(io::ErrorKind::Interrupted.into())),
-                Step::Wait { .. } if tried_at >= until => break,
+                Step::Wait { .. } if tried_at >= until => return claim.give_up(),
                 // The time is up, but the last attempt was earlier, so try once more. A silent watch does not prove
                 // that the lock is still held: its node may be cut off.
                 Step::Wait { .. } if now() >= until => claim.retry(),

@@ -60,6 +60,8 @@ pub struct Claim {
     attempts: u32,
     /// Whether the cluster has answered.
     is_answered: bool,
+    /// How the last request has failed. `None`: it was answered.
+    failure: Option<End>,
     is_kept: bool,
     rules: Rules,
     state: State,
@@ -128,6 +130,7 @@ impl Claim {
             owner: format!("{holder}{separator}id={id:016x}-"),
             attempts: 0,
             is_answered: false,
+            failure: None,
             is_kept: false,
             rules: Rules::KEPT,
             state: State::Creating,
@@ -215,8 +218,23 @@ impl Claim {
         self.is_kept
     }
 
-    /// Whether the claim may still have a place in the queue, after its wait has ended with `hold`.
-    pub(crate) fn may_keep_place(&self, hold: &Result<Option<Hold>, Error>) -> bool {
+    /// The result of a wait that ends now, without the lock. After a failed request, nothing shows that another holds the
+    /// lock, so the wait ends with that failure.
+    pub(crate) fn give_up(&self) -> Result<Option<Hold>, Error> {
+        match self.failure.clone() {
+            Some(End::NotDone(failure)) => Err(Error::NotDone(failure)),
+            Some(End::Unknown(failure)) => Err(Error::Unknown(failure)),
+            Some(End::Done(_)) | None => Ok(None),
+        }
+    }
+
+    /// Whether a request may have created the lock's key, although the lock is not known to be held.
+    fn may_have_lock(&self) -> bool {
+        matches!(self.state, State::Confirming(_)) || matches!(self.failure, Some(End::Unknown(_)))
+    }
+
+    /// Whether [`Claim::leave`] may have something to remove, after the wait has ended with `hold`.
+    pub(crate) fn must_leave(&self, hold: &Result<Option<Hold>, Error>) -> bool {
         match hold {
             Ok(hold) => hold.is_none(),
             // A claim whose first request was not done has never joined.
@@ -225,14 +243,17 @@ impl Claim {
         }
     }
 
-    /// The request that gives up the place in the queue, so that those behind need not wait until it expires. `None`:
-    /// there is none.
+    /// The request that gives up the place in the queue, so that those behind need not wait until it expires. It also
+    /// frees a lock that this claim has created without learning of it, unless the lease is the caller's. `None`: there
+    /// is nothing to give up.
     pub fn leave(&self) -> Option<RequestOp> {
-        if matches!(self.state, State::Held(_)) {
+        if matches!(self.state, State::Held(_)) || (self.place.is_none() && !self.may_have_lock()) {
             return None;
         }
-        let place = self.place.as_ref()?;
-        Some(write(Txn::default().then(place.remove())))
+
+        // No other claim has the lock's lease, so revoking it cannot free another's lock.
+        let actions = Vec::from_iter(self.place.iter().flat_map(Expiring::remove).chain(self.lock.revoke()));
+        (!actions.is_empty()).then(|| write(Txn::default().then(actions)))
     }
 
     /// Returns what the caller must do now. The step stays the same until an input, or until a wait has ended.
@@ -304,6 +325,13 @@ impl Claim {
     /// The claim cannot go on: the cluster has never answered, or refuses for good. After an unknown outcome the key may
     /// still be created, and expires then.
     pub fn receive(&mut self, sent: Time, now: Time, end: End) -> Result<(), End> {
+        self.failure = match &end {
+            End::Done(_) => None,
+            // A refusal does not undo an earlier request that may have created the key.
+            End::NotDone(failure) if self.may_have_lock() => Some(End::Unknown(failure.clone())),
+            failed => Some(failed.clone()),
+        };
+
         let received = match end {
             End::Done(_) => {
                 self.is_answered = true;

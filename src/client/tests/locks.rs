@@ -9,6 +9,7 @@ use crate::outcome::CLAIM_UNFINISHED;
 use crate::{Options, asynchronous, blocking};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
+use std::thread;
 use std::time::Duration;
 use synod_proto::kv::Range;
 
@@ -107,4 +108,37 @@ fn unfinished_claim_leaves_the_queue() {
 #[test]
 fn unanswered_claim_leaves_the_queue() {
     require_empty_queue(|conduct| &conduct.hides_results, |error| matches!(error, Error::Unknown(_)));
+}
+
+/// Asks for a free lock with this wait, at a node that falls silent when it has created the lock. Requires that the
+/// claim ends as unknown, and leaves no lock behind. The node's log time stands still, so no lock expires.
+fn require_freed_lock(is_async: bool, wait: Duration) {
+    let (nodes, addresses) = cluster_of_version(3, 1);
+    let conduct = &nodes[0].conduct;
+    conduct.falls_silent_at_lock.store(true, SeqCst);
+    let wanted = LockOptions { wait, ..LockOptions::default() };
+    let hasty = Options { timeout: Duration::from_secs(2), ..options() };
+
+    let is_held = if is_async {
+        let tasks = asynchronous::Client::connect(&addresses, hasty).unwrap();
+        block_on(tasks.lock("job", &wanted)).map(|lock| lock.is_some())
+    } else {
+        blocking::Client::connect(&addresses, hasty).unwrap().lock("job", &wanted).map(|lock| lock.is_some())
+    };
+    assert!(matches!(is_held, Err(Error::Unknown(_))), "{is_held:?}");
+    assert!(conduct.is_silent.swap(false, SeqCst), "the lock was never created");
+
+    let mut reader = blocking::Client::connect(&addresses, options()).unwrap();
+    wait_until("the lock is free", || reader.scan(Range::of_prefix("lock/")).unwrap().entries.is_empty());
+}
+
+#[test]
+fn unanswered_creation_leaves_no_lock() {
+    thread::scope(|scope| {
+        for is_async in [true, false] {
+            for wait in [Duration::ZERO, Duration::from_millis(1)] {
+                scope.spawn(move || require_freed_lock(is_async, wait));
+            }
+        }
+    });
 }

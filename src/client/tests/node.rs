@@ -13,7 +13,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use synod_engine::kv::testing::{ClientLog, not_done};
 use synod_paxos::LogTime;
-use synod_proto::kv::{Op, Range};
+use synod_proto::kv::{KeyChange, Op, Range};
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served};
@@ -29,6 +29,8 @@ pub(crate) struct Conduct {
     pub(crate) cut_at: AtomicU64,
     /// The node applies requests and answers nothing.
     pub(crate) is_silent: AtomicBool,
+    /// The node falls silent as soon as it has applied the creation of a lock, and then clears this flag.
+    pub(crate) falls_silent_at_lock: AtomicBool,
     /// The node ends each watch as compacted after its first changes.
     pub(crate) is_forgetful: AtomicBool,
     /// The node answers each HELLO with its own, and this error.
@@ -195,18 +197,27 @@ fn answer(request: Request, log: &mut ClientLog, conduct: &Conduct) -> Outcome {
     }
 
     let replaces_places = conduct.replaces_places.load(Ordering::SeqCst);
-    if replaces_places || conduct.empties_queues.load(Ordering::SeqCst) {
-        let Outcome::Done(Served::Changes(list)) = store::changes(&log.state, &Range::of_prefix(QUEUE_PREFIX), 0)
-        else {
-            unreachable!("a small store forgets nothing");
-        };
-        if let Some(last) = list.changes.last() {
-            log.write(Op::Del { key: last.key.clone(), want_previous: false });
-            if replaces_places && last.value.is_some() {
-                let value = last.revision.to_string().into();
-                log.write(Op::Put { key: last.key.clone(), value, if_absent: false, want_previous: false });
-            }
+    if (replaces_places || conduct.empties_queues.load(Ordering::SeqCst))
+        && let Some(last) = last_change(log, QUEUE_PREFIX)
+    {
+        log.write(Op::Del { key: last.key.clone(), want_previous: false });
+        if replaces_places && last.value.is_some() {
+            let value = last.revision.to_string().into();
+            log.write(Op::Put { key: last.key, value, if_absent: false, want_previous: false });
         }
     }
-    store::answer(request, log, NOW)
+
+    let outcome = store::answer(request, log, NOW);
+    if conduct.falls_silent_at_lock.load(Ordering::SeqCst) && last_change(log, "lock/").is_some() {
+        conduct.falls_silent_at_lock.store(false, Ordering::SeqCst);
+        conduct.is_silent.store(true, Ordering::SeqCst);
+    }
+    outcome
+}
+
+fn last_change(log: &ClientLog, prefix: &'static str) -> Option<KeyChange> {
+    let Outcome::Done(Served::Changes(list)) = store::changes(&log.state, &Range::of_prefix(prefix), 0) else {
+        unreachable!("a small store forgets nothing");
+    };
+    list.changes.last().cloned()
 }

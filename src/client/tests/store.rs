@@ -13,7 +13,7 @@ pub(crate) fn state(version: u16) -> ClientLog {
     let mut log = ClientLog::new();
     log.now = LogTime(1);
     if version > 1 {
-        log.upgrade(2);
+        log.upgrade(version);
     }
     log
 }

@@ -171,8 +171,8 @@ impl Case {
     }
 
     fn remove_place(&mut self) {
-        if let Some(leave) = self.claim.leave() {
-            serve(&mut self.log, 3, leave);
+        if let Some(place) = &self.claim.place {
+            serve(&mut self.log, 3, write(Txn::default().then(place.remove())));
         }
     }
 
