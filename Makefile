@@ -27,7 +27,7 @@
 ##   make test-slow                                     the slowest tests of units, boundaries and refusals, and the examples in rustdoc
 ##   make lessons                                       test the shrinker, and that the simulator notices the rule of every lesson
 ##   make soak [SEEDS=2000]                             the simulator with seeds 1 to SEEDS, and a fresh one
-##   make test-sickness [FROM=n]                        400 fresh seeds with a sick node; fails if one is unsafe, or over 20% serve too poorly
+##   make test-sickness [FROM=n]                        400 fresh seeds with a sick node; fails if one breaks an exact rule, or over 20% serve too poorly
 ##   make model                                         the model checker with over 20 million states, and the explorer with 300,000 seeds
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-cost [RECORD=1]                          fail if a command's instructions differ by 5% from the record; needs valgrind

@@ -6,6 +6,10 @@ use crate::scenario::{fields, full_disks, leadership};
 use crate::{PANIC, text_of};
 use std::panic;
 
+/// The rules of service that depend on the judgement of a node's health, which cannot be exact.
+const INEXACT_RULES: [&str; 4] =
+    ["right-node-leads", "sick-follower-costs-nothing", "service-despite-sickness", "ballots-are-few"];
+
 /// A search that a seed replays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -53,9 +57,10 @@ impl Search {
         (self == Search::Sickness).then_some(20)
     }
 
-    /// Whether a seed with this violation has only fallen short. A violation of safety panics, so it is always a failure.
+    /// Whether a seed with this violation has only fallen short. Every other violation fails the search, above all one of
+    /// safety.
     pub fn is_shortfall(self, violation: &Violation) -> bool {
-        self.shortfalls_percent_max().is_some() && violation.rule != PANIC
+        self.shortfalls_percent_max().is_some() && INEXACT_RULES.contains(&violation.rule)
     }
 
     /// Runs a seed, and describes what it has reached. A panic is reported as a violation.

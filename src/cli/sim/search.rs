@@ -118,6 +118,11 @@ mod tests {
     }
 
     #[test]
+    fn exact_rule_allows_no_shortfall() {
+        assert!(!passes(Search::Sickness, "catch-up-without-copies", 1));
+    }
+
+    #[test]
     fn exact_search_allows_no_shortfall() {
         assert!(passes(Search::Harm, "safeguards-do-no-harm", 0));
         assert!(!passes(Search::Harm, "safeguards-do-no-harm", 1));

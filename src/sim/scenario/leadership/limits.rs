@@ -1,7 +1,8 @@
 //! The limits under which a seed passes although it is worse than its control.
 //!
-//! Every limit bounds the harm: it compares the seed with a second control, or requires a share of the control's bytes. A seed
-//! that only has a plausible reason to be worse, such as heavy load, falls short.
+//! With an illness, every limit bounds the harm, because it compares the seed with a second control. A seed that only has a
+//! plausible reason to be worse, such as heavy load, falls short. Without an illness, the limits apply only to overloaded
+//! links. They require a share of the control's written bytes, and do not bound latency or failures.
 //!
 //! Each function returns the first limit that applies, in the words that the seed's line shows. Some checks make further runs.
 

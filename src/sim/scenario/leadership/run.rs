@@ -5,7 +5,8 @@
 //! timeouts have shrunk again, also if outages in close succession have raised them. Latency, failed requests and lost locks
 //! still count.
 //!
-//! Nothing counts until a sick leader has had its time to hand over, not even a lost lock.
+//! No request counts until a sick leader has had its time to hand over. A lock that is lost in that time counts only if the
+//! leader stays. Otherwise the rest of the run has no lock.
 
 use super::clients::{Client, LockHolder, TICK, watch};
 use super::experience::Experience;
@@ -242,7 +243,7 @@ impl Run<'_> {
                 break;
             }
         }
-        self.is_lock_excused = self.holder.has_lost;
+        self.is_lock_excused = self.holder.has_lost && successor(self).is_some();
     }
 
     /// Adds the bursts and incidents, and counts the requests of one [`SPAN`].

@@ -143,12 +143,14 @@ impl Run {
         let before = ballots(self);
         self.sicken_minority();
         self.cluster.serve(&[self.client], WINDOW);
-        self.check_service()?;
+        // Poor service only falls short, so it must not hide a violation of the exact rule.
+        let service = self.check_service();
         let hand_overs = self.cluster.scenario.count("hands over");
         let after = ballots(self);
         self.require("sick-follower-stays-follower", hand_overs <= 1 && after == before, || {
             format!("{hand_overs} hand-overs, and the sick nodes' ballots went from {before:?} to {after:?}")
-        })
+        })?;
+        service
     }
 
     /// Fills the disks of the sick nodes, makes one of them the leader, and checks the service. In most runs, the other
@@ -188,7 +190,7 @@ impl Run {
         // In this time, the link carries the new writes and twice what the node has missed.
         let spare_bytes_per_second = bytes_per_second - LOAD_BYTES_PER_SECOND;
         let until = self.cluster.now() + Duration::from_secs(2 * MISSED_BYTES as u64 / spare_bytes_per_second);
-        self.check_service()?;
+        let service = self.check_service();
         while self.lag_of(node) > LAG_MAX && self.cluster.now() < until {
             self.cluster.serve(&[self.client], WINDOW / 10);
         }
@@ -198,7 +200,8 @@ impl Run {
         let written = self.cluster.sent_bytes;
         self.require("catch-up-without-copies", lag <= LAG_MAX && received <= written + MISSED_BYTES, || {
             format!("{node} is {lag} slots behind, and was sent {received} bytes for {written} that were written")
-        })
+        })?;
+        service
     }
 
     fn lag_of(&self, node: NodeId) -> u64 {
