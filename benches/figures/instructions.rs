@@ -32,9 +32,10 @@
 //!
 //! # Method
 //!
-//! Under callgrind, the nodes get clocks in which work takes no time, so other load on the machine matters little. The
-//! counts depend on the compiler, which the record names. A node's background work can add to a count, so a count that
-//! differs is taken up to three times, and the lowest decides.
+//! Under callgrind, the nodes get clocks in which work takes no time, so other load on the machine matters little. They
+//! also run without glibc's fast bins, whose cost depends on the layout of the heap. The counts depend on the compiler,
+//! which the record names. A node's background work can add to a count, so a count that differs is taken up to three
+//! times, and the lowest decides.
 //!
 //! `make bench-instructions` also counts system calls, and the requests of a lone native client, whose counts vary by
 //! 15%. It leaves profiles in `target/figures/profiles`, for `callgrind_annotate --threshold=100`. The first rows there
@@ -63,6 +64,9 @@ const HEADING: &str = "# Instructions per operation, on all nodes together. See 
 const CHANGE_MAX: f64 = 0.05;
 /// The tools make every sync look slow. Older builds ignore this variable.
 const FAST_DISK: &str = "SYNOD_FAST_SYNC=10s";
+/// glibc empties its fast bins whenever a freed block joins a large free one. Depending on the layout of the heap, that
+/// happens in every batch or hardly ever, which changes a count by up to 6%.
+const NO_FAST_BINS: &str = "GLIBC_TUNABLES=glibc.malloc.mxfast=0";
 const TRIES: usize = 3;
 const IDLE: Duration = Duration::from_secs(2);
 
@@ -92,7 +96,7 @@ impl Counter {
         let directory = self.directory.path().display().to_string();
         let words: Vec<String> = words.split(' ').map(|word| word.replace("DIR", &directory)).collect();
         let clock = (self.tool == Tool::Callgrind).then(|| format!("LD_PRELOAD={}", self.compile_clock().display()));
-        let variables = Vec::from_iter([FAST_DISK].into_iter().chain(clock.as_deref()));
+        let variables = Vec::from_iter([FAST_DISK, NO_FAST_BINS].into_iter().chain(clock.as_deref()));
         Wrapper::new(&words.iter().map(String::as_str).collect::<Vec<_>>(), &variables, synodd)
     }
 
