@@ -154,7 +154,8 @@ async fn wait_for_lock(
                 }
             }
             Step::Done(hold) => return Ok(Some(hold)),
-            Step::Wait { .. } if tried_at >= until || keeper.must_stop() => return claim.give_up(),
+            Step::Wait { .. } if keeper.must_stop() => break,
+            Step::Wait { .. } if tried_at >= until => return claim.give_up(),
             // The time is up, but the last attempt was earlier, so try once more. A silent watch does not prove that
             // the lock is still held: its node may be cut off.
             Step::Wait { .. } if now() >= until => claim.retry(),

@@ -3,11 +3,11 @@
 use super::lookout::Lookout;
 use super::renewed::{Renewed, now};
 use super::{Client, Error, Watch};
-use crate::Failure;
 use crate::lock::claim::{Claim, Step};
 use crate::lock::hold::{Hold, loss_of};
 use crate::lock::options::{LockOptions, WaitLimit};
 use crate::options::LEAVE_TIMEOUT;
+use crate::{Cause, End, Failure};
 use bytes::Bytes;
 use std::ops::Deref;
 use std::time::Duration;
@@ -132,7 +132,14 @@ impl Client {
                 Step::Run(_) if tried_at >= limit.asks_until => return Err(Error::NotDone(WaitLimit::failure())),
                 Step::Run(op) => {
                     let sent = now();
-                    let end = self.run(op).map_err(Error::Io)?;
+                    let end = match self.run(op) {
+                        Ok(end) => end,
+                        Err(error) => {
+                            // An interrupted request may still have created the lock, which the claim must then free.
+                            let _ = claim.receive(sent, now(), End::Unknown(Failure::new(Cause::Closed, "")));
+                            return Err(Error::Io(error));
+                        }
+                    };
                     tried_at = now();
                     if let Err(end) = claim.receive(sent, tried_at, end) {
                         // The claim cannot go on. `result` converts the failed outcome into the error that is returned.

@@ -114,7 +114,7 @@ pub enum Step {
 
 impl Claim {
     /// A claim to the lock with this key, which ignores the queue. `holder` describes the process for people, and `id` is
-    /// random.
+    /// random. Each claim needs a new id, or a late [`Claim::leave`] of an earlier one could free its lock.
     pub fn new(key: Bytes, holder: &str, id: u64, ttl: Duration) -> Claim {
         let separator = if holder.is_empty() { "" } else { "," };
         // The lease's id begins with the key. Rights are granted for prefixes, so a right to the key covers the lease.
@@ -230,7 +230,7 @@ impl Claim {
 
     /// Whether a request may have created the lock's key, although the lock is not known to be held.
     fn may_have_lock(&self) -> bool {
-        matches!(self.state, State::Confirming(_)) || matches!(self.failure, Some(End::Unknown(_)))
+        matches!((&self.state, &self.failure), (State::Confirming(_), _) | (State::Creating, Some(End::Unknown(_))))
     }
 
     /// Whether [`Claim::leave`] may have something to remove, after the wait has ended with `hold`.
@@ -243,16 +243,21 @@ impl Claim {
         }
     }
 
-    /// The request that gives up the place in the queue, so that those behind need not wait until it expires. It also
-    /// frees a lock that this claim has created without learning of it, unless the lease is the caller's. `None`: there
-    /// is nothing to give up.
+    /// The request that gives up the place in the queue, so that those behind need not wait until it expires. The claim
+    /// must not be used afterwards. `None`: there is nothing to give up.
+    ///
+    /// If the claim may have created the lock or a seat, the request also revokes its own lease, which frees that key.
+    /// A key without such a lease stays until it expires, and so does the key that all holders of seats share.
     pub fn leave(&self) -> Option<RequestOp> {
-        if matches!(self.state, State::Held(_)) || (self.place.is_none() && !self.may_have_lock()) {
+        if matches!(self.state, State::Held(_)) {
             return None;
         }
 
-        // No other claim has the lock's lease, so revoking it cannot free another's lock.
-        let actions = Vec::from_iter(self.place.iter().flat_map(Expiring::remove).chain(self.lock.revoke()));
+        let mut actions = Vec::from_iter(self.place.iter().flat_map(Expiring::remove));
+        if self.may_have_lock() {
+            // No other claim has this lease, so revoking it cannot free another's lock.
+            actions.extend(self.lock.revoke());
+        }
         (!actions.is_empty()).then(|| write(Txn::default().then(actions)))
     }
 

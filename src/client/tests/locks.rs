@@ -7,6 +7,7 @@ use crate::blocking::{Error, LockOptions};
 use crate::lock::QUEUE_PREFIX;
 use crate::outcome::CLAIM_UNFINISHED;
 use crate::{Options, asynchronous, blocking};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
@@ -126,9 +127,13 @@ fn require_freed_lock(is_async: bool, wait: Duration) {
         blocking::Client::connect(&addresses, hasty).unwrap().lock("job", &wanted).map(|lock| lock.is_some())
     };
     assert!(matches!(is_held, Err(Error::Unknown(_))), "{is_held:?}");
-    assert!(conduct.is_silent.swap(false, SeqCst), "the lock was never created");
+    await_no_lock(conduct, &addresses);
+}
 
-    let mut reader = blocking::Client::connect(&addresses, options()).unwrap();
+/// Ends the silence that the creation of a lock has begun, and waits until no lock exists.
+fn await_no_lock(conduct: &Conduct, addresses: &[String]) {
+    assert!(conduct.is_silent.swap(false, SeqCst), "the lock was never created");
+    let mut reader = blocking::Client::connect(addresses, options()).unwrap();
     wait_until("the lock is free", || reader.scan(Range::of_prefix("lock/")).unwrap().entries.is_empty());
 }
 
@@ -141,4 +146,25 @@ fn unanswered_creation_leaves_no_lock() {
             }
         }
     });
+}
+
+#[test]
+fn interrupted_creation_leaves_no_lock() {
+    let (nodes, addresses) = cluster_of_version(3, 1);
+    let conduct = &nodes[0].conduct;
+    conduct.falls_silent_at_lock.store(true, SeqCst);
+    let interrupt = Arc::new(AtomicBool::new(false));
+    let mut client = blocking::Client::connect(&addresses, options()).unwrap();
+    client.interrupt_by(interrupt.clone());
+
+    let at_once = LockOptions { wait: Duration::ZERO, ..LockOptions::default() };
+    let is_held = thread::scope(|scope| {
+        scope.spawn(|| {
+            wait_until("the lock is created", || conduct.is_silent.load(SeqCst));
+            interrupt.store(true, SeqCst);
+        });
+        client.lock("job", &at_once).map(|lock| lock.is_some())
+    });
+    assert!(matches!(is_held, Err(Error::Io(_))), "{is_held:?}");
+    await_no_lock(conduct, &addresses);
 }
