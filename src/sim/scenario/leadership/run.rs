@@ -5,8 +5,8 @@
 //! timeouts have shrunk again, also if outages in close succession have raised them. Latency, failed requests and lost locks
 //! still count.
 //!
-//! No request counts until a sick leader has had its time to hand over. A lock that is lost in that time counts only if the
-//! leader stays. Otherwise the rest of the run has no lock.
+//! No request counts until a sick leader has had its time to hand over. A lock that is lost in that time is excused only
+//! if another node then leads. After a loss, the rest of the run has no lock.
 
 use super::clients::{Client, LockHolder, TICK, watch};
 use super::experience::Experience;
