@@ -270,9 +270,7 @@ impl SimEnvironment {
     /// Removes the last arrivals from the inbox, as if the poll of the turn had just missed them. They arrive while the
     /// turn sends replies, or with the next turn. The first arrival stays, because it has ended the poll.
     fn split_off_late(&mut self) -> Vec<(Time, Arrival)> {
-        let is_late = |(at, _): &(Time, Arrival)| *at + POLL_MISSES >= self.now;
-        let first = self.inbox.iter().skip(1).position(is_late).map(|place| place + 1);
-        match first {
+        match first_late(&self.inbox, self.now) {
             Some(first) if self.rng.bool() => self.inbox.split_off(first),
             _ => Vec::new(),
         }
@@ -780,5 +778,36 @@ impl Environment<SimFile> for SimEnvironment {
             }
             _ => {}
         }
+    }
+}
+
+/// The position from which a poll at `now` may miss all arrivals. `None`: it misses none.
+///
+/// The inbox is not sorted by time: what a node causes at the end of a long turn precedes what was sent to it during that
+/// turn. If a poll missed such old input, the gateway would take it for new.
+fn first_late<T>(inbox: &[(Time, T)], now: Time) -> Option<usize> {
+    let last_early = inbox.iter().rposition(|(at, _)| *at + POLL_MISSES < now);
+    let first = last_early.unwrap_or(0) + 1;
+    (first < inbox.len()).then_some(first)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn first_late_of<const N: usize>(arrivals_ms: [u64; N]) -> Option<usize> {
+        first_late(&arrivals_ms.map(|ms| (Time::from_millis(ms), ())), Time::from_millis(1_000))
+    }
+
+    #[test]
+    fn poll_may_miss_new_input() {
+        assert_eq!(first_late_of([10, 20, 1_000, 1_000]), Some(2));
+        assert_eq!(first_late_of([1_000, 1_000]), Some(1));
+    }
+
+    #[test]
+    fn poll_misses_no_old_input() {
+        assert_eq!(first_late_of([1_000, 1_000, 10]), None);
+        assert_eq!(first_late_of([1_000, 1_000, 10, 1_000]), Some(3));
     }
 }
