@@ -36,8 +36,6 @@ pub(crate) const READ_CHUNK_BYTES: usize = 64 * 1024;
 pub(crate) const BUSY_POLL_TIME: Duration = Duration::from_micros(200);
 /// Readiness events of one poll. If all are used, another poll without waiting follows.
 pub(crate) const EVENTS_PER_POLL: usize = 1024;
-/// Maximum number of polls while a turn collects input, so that a flood of events cannot delay its sync.
-pub(crate) const POLLS_PER_GATHER: usize = 8;
 /// Maximum number of connections accepted at a time from one listener.
 pub(crate) const ACCEPTS_PER_TURN: usize = 128;
 

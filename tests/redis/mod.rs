@@ -18,6 +18,7 @@ mod replication_stream;
 mod ring;
 mod sharding;
 mod slow_subscribers;
+mod stalled_node;
 mod way_back;
 
 use crate::support::redis::{REDIS_FLAGS, resp};

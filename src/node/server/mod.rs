@@ -46,8 +46,7 @@ use super::address::Address;
 use super::certificates::Certificates;
 use super::election_log::ElectionLog;
 use super::limits::{
-    BUSY_POLL_TIME, DRAIN_CHECK_EVERY, EVENTS_PER_POLL, LAST_COMMANDS_TIMEOUT, POLLS_PER_GATHER, POSTPONED_CLIENTS_MIN,
-    READ_CHUNK_BYTES,
+    BUSY_POLL_TIME, DRAIN_CHECK_EVERY, EVENTS_PER_POLL, LAST_COMMANDS_TIMEOUT, POSTPONED_CLIENTS_MIN, READ_CHUNK_BYTES,
 };
 use super::link::{Link, Overdue};
 use super::memory_meter::MemoryMeter;
@@ -428,7 +427,11 @@ impl Server {
     fn poll_all(&mut self, wait: Option<Duration>, stays_awake: bool) -> io::Result<Time> {
         let mut began = self.time();
         let mut wait = self.wait(wait);
-        for _ in 0..POLLS_PER_GATHER {
+
+        // Sockets are reported in the order in which they became ready, so this many polls report every old event. The
+        // bound keeps a flood of new ones from delaying the turn's sync.
+        let polls_max = self.links.len() / EVENTS_PER_POLL + 2;
+        for _ in 0..polls_max {
             // A process that was stopped wakes with this error. Its deadlines are due, but their answers may have arrived.
             while let Err(error) = self.next_events(wait, stays_awake) {
                 if error.kind() != ErrorKind::Interrupted {
