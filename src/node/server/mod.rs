@@ -428,9 +428,9 @@ impl Server {
         let mut began = self.time();
         let mut wait = self.wait(wait);
 
-        // Sockets are reported in the order in which they became ready, so this many polls report every old event. The
-        // bound keeps a flood of new ones from delaying the turn's sync.
-        let polls_max = self.links.len() / EVENTS_PER_POLL + 2;
+        // Sockets are reported in the order in which they became ready, so this many polls report every old event. On
+        // macOS, a socket can have two. The bound keeps a flood of new events from delaying the turn's sync.
+        let polls_max = 2 * self.links.len() / EVENTS_PER_POLL + 2;
         for _ in 0..polls_max {
             // A process that was stopped wakes with this error. Its deadlines are due, but their answers may have arrived.
             while let Err(error) = self.next_events(wait, stays_awake) {
