@@ -299,8 +299,7 @@ pub struct Flags {
     pub segment_bytes: u64,
 
     /// Take a snapshot when the log has grown by this size, or by a quarter of the last snapshot if that is larger; the
-    /// older log is kept for a while. A small change of a long string counts as a quarter of the string. Higher values
-    /// mean fewer snapshots and slower starts
+    /// older log is kept for a while. Higher values mean fewer snapshots and slower starts
     #[arg(long, env = "SYNOD_SNAPSHOT_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = units::parse_size)]
     pub snapshot_bytes: u64,
 
