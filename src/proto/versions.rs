@@ -82,6 +82,9 @@ capabilities! {
     6 Redis8 "TTLs of hash fields, functions, geospatial indexes and the other additions of Redis 8.0",
 
     7 PageDigests "a digest of large strings that is a sum over their pages",
+
+    8 WholeTransactions "transactions that change nothing if a write of a key fails",
+    8 Flushes "atomic flushes of any size",
 }
 
 impl Capability {

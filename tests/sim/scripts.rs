@@ -7,7 +7,7 @@
 //! After `show answers`, a script records only outcomes, which suits long schedules. `make scripts` also records the
 //! playground's scripts in `src/lab/playground/scripts`.
 //!
-//! A scenario runs the current protocol, so it begins with a line such as `> cluster 3 led by n1 version=7`. The test
+//! A scenario runs the current protocol, so it begins with a line such as `> cluster 3 led by n1 version=8`. The test
 //! fails if one of its nodes has an older version. Scenarios about upgrades and older builds belong in
 //! `tests/scripts/old_versions`. A script that names no version gets an old one, so that scripts which users have saved
 //! keep their output.

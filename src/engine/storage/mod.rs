@@ -195,7 +195,8 @@ impl<Fs: Files> Storage<Fs> {
             4 => format::DISK_FORMAT_OF_VERSION_4,
             5 => format::DISK_FORMAT_OF_VERSION_5,
             6 => format::DISK_FORMAT_OF_VERSION_6,
-            7.. => DISK_FORMAT,
+            7 => format::DISK_FORMAT_OF_VERSION_7,
+            8.. => DISK_FORMAT,
         };
 
         if self.identity.format >= format {

@@ -1,7 +1,7 @@
 //! The commands of a script, separated by line ends or `;`.
 //!
 //! ```text
-//! cluster 3 [apart] [led by n1] [RULE=off] [cache_bytes=0] [read_lease=500ms] [version=7]
+//! cluster 3 [apart] [led by n1] [RULE=off] [cache_bytes=0] [read_lease=500ms] [version=8]
 //!                              creates a founded cluster without a leader; apart: without starting its nodes;
 //!                              RULE: a field of `Rules` that its nodes break, such as pre_vote or majority;
 //!                              version: the highest version of the protocol that its nodes know, 1 if not given
@@ -11,7 +11,7 @@
 //! cluster 3 [quota=100000] [default_quota=100000] [count_downtime=off] [window_slots=2] [reports=on]
 //!                              settings of the nodes; reports: they send PROGRESS, which has their quotas
 //! cluster 3 confirmation=off   READ_POSITION confirms no leader, as in older builds
-//! cluster 3 version=7 entry_bytes=96    a longer batch becomes a chain, whose parts have a third of this size
+//! cluster 3 version=8 entry_bytes=96    a longer batch becomes a chain, whose parts have a third of this size
 //! cluster 3 alpha=2 [machines=5]    members can change: this α, PROGRESS every 100 ms, promotion after a second,
 //!                              and version 3 unless a `version` follows;
 //!                              machines: spare nodes run too, and every --cluster lists all

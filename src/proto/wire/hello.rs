@@ -17,7 +17,7 @@ pub const ADDRESS_BYTES_MAX: usize = 255;
 /// Lowest protocol version that this build supports.
 pub const PROTOCOL_VERSION_MIN: u16 = 1;
 /// Highest protocol version that this build supports.
-pub const PROTOCOL_VERSION_MAX: u16 = 7;
+pub const PROTOCOL_VERSION_MAX: u16 = 8;
 /// From this version on, the members can change.
 pub const VERSION_WITH_CONFIG: u16 = Capability::Members.version();
 /// From this version on, a change may exceed one entry.

@@ -24,7 +24,7 @@ const FEATURES_OF_VERSION_3: u64 = hello::FEATURES & (2 * hello::FEATURE_PROGRES
 const FEATURES_OF_VERSION_4: u64 = FEATURES_OF_VERSION_3 | hello::FEATURE_PAUSE;
 
 /// Index 0 is the newest build. Index N is the release whose highest protocol version is N.
-pub(super) const BUILDS: [Build; 7] = [
+pub(super) const BUILDS: [Build; 8] = [
     Build { version: PROTOCOL_VERSION_MAX, features: hello::FEATURES },
     Build { version: 1, features: FEATURES_OF_VERSION_2 & !(hello::FEATURE_LOG_TIME | hello::FEATURE_DEBUG) },
     Build { version: 2, features: FEATURES_OF_VERSION_2 },
@@ -32,6 +32,7 @@ pub(super) const BUILDS: [Build; 7] = [
     Build { version: 4, features: FEATURES_OF_VERSION_4 },
     Build { version: 5, features: hello::FEATURES },
     Build { version: 6, features: hello::FEATURES },
+    Build { version: 7, features: hello::FEATURES },
 ];
 
 impl SimNode {
