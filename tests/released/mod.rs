@@ -3,3 +3,4 @@
 mod archive;
 mod config;
 mod names;
+mod stored;

@@ -6,7 +6,7 @@ use super::{TestCluster, now, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// An archiver that is killed when this is dropped.
@@ -15,9 +15,13 @@ pub struct Archiver(Process);
 impl Archiver {
     /// Starts an archiver, and waits until it has stored a file, and its folder has a backup.
     pub fn start(cluster: &mut TestCluster, root: &Path, flags: &[&str]) -> Archiver {
+        Archiver::start_with(cluster.synod(["--timeout=20s"]), cluster, root, flags)
+    }
+
+    /// Like [`Archiver::start`], with this `synod` and its global flags.
+    pub fn start_with(mut command: Command, cluster: &mut TestCluster, root: &Path, flags: &[&str]) -> Archiver {
         let before = files(root, "log").pop();
-        let mut command = cluster.synod(["archive", "--timeout=20s"]);
-        command.arg(root).args(flags).stdout(Stdio::null()).stderr(Stdio::piped());
+        command.arg("archive").arg(root).args(flags).stdout(Stdio::null()).stderr(Stdio::piped());
         let archiver = Archiver(Process::spawn(&mut command));
         cluster.wait_for("the archiver is up to date", |_| {
             let newest = files(root, "log").pop();

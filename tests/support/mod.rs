@@ -45,6 +45,7 @@ pub(crate) mod secured;
 pub(crate) mod seeds;
 pub(crate) mod sick_hosts;
 pub(crate) mod signals;
+pub(crate) mod stored;
 
 use ports::Ports;
 use serde_json::Value;
@@ -161,6 +162,19 @@ pub fn read_hex(path: &str) -> Vec<u8> {
         bytes.extend((0..hex.len()).step_by(2).map(byte));
     }
     bytes
+}
+
+/// Writes a file that [`read_hex`] reads.
+pub fn write_hex(path: &Path, bytes: &[u8]) {
+    const LINE_BYTES: usize = 32;
+    let mut text = String::new();
+    for (index, line) in bytes.chunks(LINE_BYTES).enumerate() {
+        if line.iter().any(|byte| *byte != 0) {
+            let hex: String = line.iter().map(|byte| format!("{byte:02x}")).collect();
+            text.push_str(&format!("{:08x} {hex}\n", index * LINE_BYTES));
+        }
+    }
+    std::fs::write(path, format!("{text}{:08x}\n", bytes.len())).expect("the file is written");
 }
 
 /// Starts a cluster without waiting for a leader.

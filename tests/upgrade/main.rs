@@ -7,6 +7,7 @@ mod import;
 mod queue;
 mod quota;
 mod redis_8;
+mod stored;
 #[path = "../support/mod.rs"]
 mod support;
 
