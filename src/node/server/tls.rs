@@ -29,7 +29,6 @@ use synod_gateway::front::DropReason;
 use synod_gateway::limits::SMALL_READ_BYTES;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_proto::wire::message::ErrorCode;
 
 /// The TLS of one node.
 #[derive(Debug, Default)]
@@ -389,18 +388,20 @@ impl Server {
 
         match session.check_again(certificates.credentials(), date) {
             Ok(()) => self.tls.expiries.extend(session.next_expiry(date).map(|at| (number, at))),
-            // No refusal is sent: the client may have a renewed certificate, and should connect again at once.
-            Err(why) if has_expired => {
-                let line = format!("{}: disconnected: {why}", link.connection.remote());
+            // No refusal is sent: the other side may have a new certificate, and should connect again at once. Also, an
+            // HTTP client would take a refusal as the answer to its next request.
+            Err(why) => {
+                let reason = if has_expired {
+                    "its certificate has expired"
+                } else {
+                    "the TLS files have changed"
+                };
+                let line = format!("{}: disconnected, because {reason}: {why}", link.connection.remote());
                 if link.peer().is_none() {
                     self.gateway.monitor().count_drop(DropReason::Forbidden);
                 }
-                self.gateway.monitor().warn("tls_expired", now, &line);
-                self.close(number, "its certificate has expired", now);
-            }
-            Err(why) => {
-                let detail = format!("the TLS files have changed: {why}");
-                self.refuse_link(number, ErrorCode::NotAllowed, &detail, None, now);
+                self.gateway.monitor().warn("tls_rejected", now, &line);
+                self.close(number, reason, now);
             }
         }
     }

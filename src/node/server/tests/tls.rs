@@ -156,7 +156,7 @@ fn clients_need_tls_and_the_certificate_of_a_user() {
         fs::copy(stranger.path(file), played.authority.path(file)).unwrap();
     }
     played.node.ask(|node| node.server_mut().tls.must_reload = true);
-    assert_eq!(client.error(), Some(ErrorCode::NotAllowed));
+    assert_eq!(client.error(), None, "a client would take a refusal as final");
 }
 
 #[test]
