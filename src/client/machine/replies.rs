@@ -144,6 +144,15 @@ impl ClientMachine {
                 }
                 operation.refuse_attempt(Failure::new(Cause::Code(code), detail));
 
+                // This node may have an outdated users file, so the refusal is final only after all nodes were tried.
+                if matches!(cause, Some(RefusalCause::UnknownSecret | RefusalCause::UnknownCertificate)) {
+                    operation.passed_over += 1;
+                    if operation.passed_over < self.links.all().count() {
+                        self.links.cannot_serve(endpoint);
+                        return self.retry(now, serial, Duration::ZERO);
+                    }
+                }
+
                 // `NoSpace` is normally retried, because keys may be deleted meanwhile. This client does not wait for
                 // that.
                 if code == Code::NoSpace && !self.waits_for_quota {

@@ -368,3 +368,41 @@ fn the_async_client_obeys_a_pin() {
     block_on(client.expect("a client").put("k", "v")).expect("done");
     assert_eq!(nodes.map(|node| node.conduct.requests.load(SeqCst)), [0, 0, 1]);
 }
+
+/// A read whose first node refuses it with `forbidden` and this detail.
+fn forbidden_read(detail: &str) -> (Script, Outcome) {
+    let refusal = Outcome::NotDone { code: Code::Forbidden, retry_after_ms: 0, detail: detail.into() };
+    let mut script = Script::new(&["a", "b"]);
+    script.submit(1, get());
+    script.up("a", 1);
+    script.did();
+    script.answer("a", refusal.clone());
+    (script, refusal)
+}
+
+#[test]
+fn unknown_user_tries_every_node() {
+    let unknown_certificate = "the client's certificate names \"shop\", who is not in the users file of this node";
+    for detail in ["no user of this node has the client's secret", unknown_certificate] {
+        for is_known_elsewhere in [true, false] {
+            let (mut script, refusal) = forbidden_read(detail);
+            assert_eq!(script.did(), "connect b");
+            script.up("b", 2);
+            script.wait(100);
+
+            if is_known_elsewhere {
+                script.answer("b", done(1, Answer::NotFound));
+                assert!(script.did().ends_with("1: done"));
+            } else {
+                script.answer("b", refusal);
+                assert!(script.did().ends_with("1: not_done forbidden"));
+            }
+        }
+    }
+}
+
+#[test]
+fn missing_right_is_final_at_once() {
+    let (mut script, _) = forbidden_read("shop may not read \"k\"");
+    assert_eq!(script.did(), "1: not_done forbidden");
+}

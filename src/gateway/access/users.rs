@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::str::FromStr;
 use synod_command::lexer::{self, Word};
-use synod_proto::wire::Secret;
+use synod_proto::wire::{RefusalCause, Secret};
 
 /// Longest name of a user, bytes.
 const NAME_BYTES_MAX: usize = synod_proto::kv::author::USER_NAME_BYTES_MAX;
@@ -140,10 +140,9 @@ impl Users {
             Some(user) => Err(Denied(format!("{} may not {needed}", user.name))),
             None => Err(Denied(match identity {
                 Identity::Nobody => "this needs a user: the client has shown no secret and no certificate".into(),
-                Identity::Secret(_) => "no user of this node has the client's secret".into(),
-                Identity::Certificate(name) => {
-                    format!("the client's certificate names {name:?}, who is not in the users file of this node")
-                }
+                Identity::Secret(_) => RefusalCause::UnknownSecret.explain("the client's secret"),
+                Identity::Certificate(name) => RefusalCause::UnknownCertificate
+                    .explain(format!("{name:?}, who is not in the users file of this node")),
             })),
         }
     }

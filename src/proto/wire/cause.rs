@@ -16,6 +16,8 @@ pub const LARGE_DETAIL: &str =
 /// The detail of [`RefusalCause::OwnReplies`] begins with this.
 pub const REPLIES_DETAIL: &str = "too many replies are kept for this client";
 const OTHER_REPLIES_DETAIL: &str = "too many replies are kept for clients";
+const UNKNOWN_SECRET_DETAIL: &str = "no user of this node has";
+const UNKNOWN_CERTIFICATE_DETAIL: &str = "the client's certificate names";
 
 /// A cause that a program may need to tell from others with the same code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +33,10 @@ pub enum RefusalCause {
     UpgradeUnfinished,
     /// The same, for a request that exceeds the sizes of that version.
     LargeBeforeUpgrade,
+    /// The node's users file lacks the client's secret. Other nodes may have a newer file.
+    UnknownSecret,
+    /// The node's users file lacks the user of the client's certificate. Other nodes may have a newer file.
+    UnknownCertificate,
 }
 
 impl RefusalCause {
@@ -42,6 +48,8 @@ impl RefusalCause {
             Code::Busy if detail.starts_with(OTHER_REPLIES_DETAIL) => RefusalCause::OtherReplies,
             Code::NotSupported if detail.starts_with(LARGE_DETAIL) => RefusalCause::LargeBeforeUpgrade,
             Code::NotSupported if detail.contains(UPGRADE_DETAIL) => RefusalCause::UpgradeUnfinished,
+            Code::Forbidden if detail.starts_with(UNKNOWN_SECRET_DETAIL) => RefusalCause::UnknownSecret,
+            Code::Forbidden if detail.starts_with(UNKNOWN_CERTIFICATE_DETAIL) => RefusalCause::UnknownCertificate,
             _ => return None,
         })
     }
@@ -52,6 +60,7 @@ impl RefusalCause {
             RefusalCause::OverQuota => Code::NoSpace,
             RefusalCause::OwnReplies | RefusalCause::OtherReplies => Code::Busy,
             RefusalCause::UpgradeUnfinished | RefusalCause::LargeBeforeUpgrade => Code::NotSupported,
+            RefusalCause::UnknownSecret | RefusalCause::UnknownCertificate => Code::Forbidden,
         }
     }
 
@@ -62,6 +71,8 @@ impl RefusalCause {
             RefusalCause::OverQuota => format!("{QUOTA_DETAIL} {words}"),
             RefusalCause::OwnReplies => format!("{REPLIES_DETAIL}: {words}"),
             RefusalCause::OtherReplies => format!("{OTHER_REPLIES_DETAIL}: {words}"),
+            RefusalCause::UnknownSecret => format!("{UNKNOWN_SECRET_DETAIL} {words}"),
+            RefusalCause::UnknownCertificate => format!("{UNKNOWN_CERTIFICATE_DETAIL} {words}"),
             RefusalCause::UpgradeUnfinished if words.contains(UPGRADE_DETAIL) => words,
             RefusalCause::UpgradeUnfinished => {
                 format!("{words}: run `{UPGRADE_DETAIL}` once all nodes run the new build")
@@ -93,7 +104,7 @@ impl Detail {
             Some(RefusalCause::OverQuota) => Detail::OverQuota,
             Some(RefusalCause::UpgradeUnfinished | RefusalCause::LargeBeforeUpgrade) => Detail::UpgradeUnfinished,
             Some(RefusalCause::OwnReplies) => Detail::RepliesFull,
-            Some(RefusalCause::OtherReplies) | None => Detail::Other,
+            _ => Detail::Other,
         }
     }
 }
@@ -110,6 +121,8 @@ mod tests {
             (RefusalCause::OtherReplies, "too many replies are kept for clients"),
             (RefusalCause::UpgradeUnfinished, ": run `synod finish-upgrade`"),
             (RefusalCause::LargeBeforeUpgrade, "before version 4 of the protocol, a value has at most 1 MiB"),
+            (RefusalCause::UnknownSecret, "no user of this node has "),
+            (RefusalCause::UnknownCertificate, "the client's certificate names "),
         ] {
             assert!(cause.explain("").starts_with(released), "{cause:?}");
             for words in ["", "why", QUOTA_DETAIL, REPLIES_DETAIL, UPGRADE_DETAIL] {
