@@ -67,6 +67,7 @@ func (c *Client) roundTrip(
 	answer, err := conn.exchange()
 	if err == nil {
 		pool.silentSince.Store(nil)
+		pool.streams.onHeard()
 	}
 	if err == nil && r.isStream && answer.status == http.StatusOK {
 		detach()

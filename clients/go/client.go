@@ -26,6 +26,7 @@ type Client struct {
 	withdrawals withdrawals
 	renewals    renewals
 	releases    turns
+	openings    turns // of watch streams
 	sentry      sentry
 	created     time.Time
 	answered    atomic.Int64 // when an ordinary call last got an answer, in nanoseconds since created

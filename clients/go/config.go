@@ -59,6 +59,7 @@ func New(config Config) (*Client, error) {
 	c.lockTurns.byName = map[string]*line{}
 	c.lockTurns.parked = map[*waiter]parkedLease{}
 	c.releases = make(turns, releasesMax)
+	c.openings = make(turns, openingsMax)
 	c.renewals.queues = map[time.Duration]*renewalQueue{}
 	c.sentry.locks = map[heldLock]bool{}
 	for _, text := range config.URLs {

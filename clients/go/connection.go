@@ -122,11 +122,14 @@ type pool struct {
 	idleMax int
 
 	silentSince atomic.Pointer[time.Time] // when the node's first unanswered attempt began; nil if there is none
+	streams     streams
 }
 
 func newPool(address *url.URL, callsMax int) *pool {
 	p := &pool{url: address, idleMax: min(callsMax, math.MaxInt-spareConnections) + spareConnections}
 	p.silentSince.Store(new(time.Time)) // a node that has never answered counts as silent
+	p.streams.created = time.Now()
+	p.streams.open = map[*connection]bool{}
 	return p
 }
 

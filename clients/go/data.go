@@ -157,6 +157,8 @@ type Change struct {
 type Event struct {
 	Revision int64
 	Changes  []Change
+	// IsInitial marks the first event of a watch with [WithInitial], which has one change for each key that exists.
+	IsInitial bool
 }
 
 // Snapshot has the keys with a prefix and their values, as they were at one revision.

@@ -15,6 +15,8 @@ const lagMax = 100 * time.Millisecond
 // Follow yields a copy of the keys with a prefix, now and after each change, through any outage. Each copy shows one
 // revision. A loop that falls behind by 100 ms skips to the newest copy. If no node has the next change any more,
 // Follow reads the keys again. An error ends the sequence: that of the context, or a refusal.
+//
+// For many keys that change often, [Client.Watch] with [WithInitial] saves the copies.
 func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[Snapshot, error] {
 	return func(yield func(Snapshot, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
@@ -38,36 +40,15 @@ func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[Snapshot, 
 
 // feed passes the changes to the mirror, also while the consumer is busy. It returns the error that ends the sequence.
 func (c *Client) feed(ctx context.Context, prefix string, m *mirror) error {
-	w := watch{selector: "prefix", key: prefix, isInitial: true}
 	for {
-		var initial []Change
-		_, err := c.events(ctx, &w, func(name string, event Event) bool {
-			switch name {
-			case "initial":
-				initial = append(initial, event.Changes...)
-			case "change":
-				m.push(update{Event: event})
-				w.moveTo(event.Revision)
-			case "progress":
-				if !w.hasPosition { // the initial values are complete
-					m.push(update{Event: Event{event.Revision, initial}, isReload: true})
-					initial = nil
-				}
-				w.moveTo(event.Revision)
+		for event, err := range c.Watch(ctx, prefix, WithPrefix(), WithInitial()) {
+			if err == nil {
+				m.push(event)
+			} else if !errors.Is(err, ErrCompacted) {
+				return err
 			}
-			return true
-		})
-		if errors.Is(err, ErrCompacted) {
-			w.hasPosition = false
-		} else if err != nil {
-			return err
 		}
 	}
-}
-
-type update struct {
-	Event
-	isReload bool // the changes replace all keys
 }
 
 // mirror has the followed keys, and the updates that arrived in at most lagMax or during one copy.
@@ -77,13 +58,13 @@ type mirror struct {
 	state     Snapshot
 	isNew     bool      // the consumer has not seen state
 	isCopying bool      // state must not change
-	pending   []update  // not yet in state
+	pending   []Event   // not yet in state
 	isAwaited bool      // the consumer has seen everything, and waits
 	current   time.Time // when the consumer was last up to date
 	err       error
 }
 
-func (m *mirror) push(next update) {
+func (m *mirror) push(next Event) {
 	m.mutex.Lock()
 	defer m.mutex.Unlock()
 	if m.isAwaited {
@@ -146,7 +127,7 @@ func (m *mirror) skipIfBehind() {
 // apply moves the oldest pending updates into the state.
 func (m *mirror) apply(count int) {
 	for _, next := range m.pending[:count] {
-		if next.isReload {
+		if next.IsInitial {
 			clear(m.state.Values)
 			clear(m.state.Collections)
 		}

@@ -12,6 +12,12 @@ import (
 // from a dead node, but a program also cancels calls that a healthy node is about to answer.
 const silenceMin = 250 * time.Millisecond
 
+// isMisconfigured reports whether a refusal can come from one node's own files. Such a refusal is final only when every
+// node has refused.
+func isMisconfigured(err *Error) bool {
+	return err.Code == "tls" || err.Code == "unauthorized"
+}
+
 // form is what an attempt sends.
 type form string
 
@@ -31,7 +37,7 @@ type retryState struct {
 	mayHaveRun bool
 	failures   int
 	timeouts   int
-	refused    []int  // the nodes that lack the revision, or a trusted certificate
+	refused    []int  // the nodes that lack the revision, or are misconfigured
 	err        *Error // the failure that best explains why the call has no result
 }
 
@@ -89,24 +95,22 @@ func nextStep(s retryState, result attemptResult) step {
 		if !slices.Contains(s.refused, s.node) {
 			s.refused = append(slices.Clip(s.refused), s.node)
 		}
-		if (err.Code != "compacted" && err.Code != "tls") || len(s.refused) == s.nodes {
+		if (err.Code != "compacted" && !isMisconfigured(err)) || len(s.refused) == s.nodes {
 			s.err = err
 			return step{state: s, isFinal: true}
 		}
 	}
-	if err.Code == "tls" {
+	if isMisconfigured(err) {
 		err = err.withKind(ErrUnavailable)
 	}
 	return moveOn(s, err, result.isLate)
 }
 
 func moveOn(s retryState, err *Error, isLate bool) step {
-	isTimeout := err.Code == "timeout"
-	if isTimeout {
+	if err.Code == "timeout" {
 		s.timeouts++
 	}
-	// An attempt that the deadline has cut short says less about the cause than the one before it.
-	if s.err == nil || !(s.err.kind == ErrCompacted || (isTimeout && isLate)) {
+	if s.err == nil || !explainsBetter(s.err, err, isLate) {
 		s.err = err
 	}
 	s.node = (s.node + 1) % s.nodes
@@ -116,6 +120,17 @@ func moveOn(s retryState, err *Error, isLate bool) step {
 		next.pause = min(50*time.Millisecond*time.Duration(s.failures/s.nodes), time.Second/2)
 	}
 	return next
+}
+
+func explainsBetter(earlier, later *Error, isLate bool) bool {
+	if earlier.kind == ErrCompacted {
+		return true
+	}
+	if isMisconfigured(earlier) { // a node that is down would probably refuse too
+		return later.Code == "network" || later.Code == "timeout"
+	}
+	// An attempt that the deadline has cut short says less about the cause than the one before it.
+	return later.Code == "timeout" && isLate
 }
 
 // patience is in attempt timeouts. If every node has timed out, the request may just be large or the network slow.

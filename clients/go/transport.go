@@ -17,6 +17,7 @@ type request struct {
 	isStream                bool
 	waits                   bool          // a healthy node may take long to answer
 	timeout, attemptTimeout time.Duration // 0: as in the Config
+	onCompacted             func()        // if set, it learns that a node lacks the revision
 
 	// send sets these fields, which let the cluster recognize the copies of a write.
 	key, ticket string
@@ -85,6 +86,7 @@ func (c *Client) send(ctx context.Context, r request) (*response, error) {
 			upload := min(time.Duration(size)*time.Second/thinLinkBytes, c.config.Timeout/2)
 			patience = min(patience, time.Until(deadline)) + upload // the limit keeps the sum from overflowing
 		}
+		sent := time.Now()
 		reply, err := c.attempt(ctx, state.node, &message, patience, deadline)
 		var result attemptResult
 		switch {
@@ -108,6 +110,14 @@ func (c *Client) send(ctx context.Context, r request) (*response, error) {
 		next := nextStep(state, result)
 		if next.leaves {
 			c.leave(ctx, state.node, *err)
+			if result.isCanceled {
+				c.pools[state.node].streams.onUnanswered(result.silence)
+			} else if err.Code == "timeout" {
+				c.pools[state.node].streams.onUnanswered(time.Since(sent))
+			}
+		}
+		if err != nil && err.kind == ErrCompacted && r.onCompacted != nil {
+			r.onCompacted()
 		}
 		if state = next.state; next.isFinal {
 			break

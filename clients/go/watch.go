@@ -7,9 +7,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
+	"maps"
 	"math"
 	"net/url"
+	"slices"
 	"time"
 )
 
@@ -22,7 +25,8 @@ type WatchOption func(*watch)
 // watch is what one stream passes on to the next.
 type watch struct {
 	selector, key string
-	isInitial     bool // without a position, the stream begins with the current values
+	needsInitial  bool              // the present keys must be read first
+	present       map[string]Change // those that the current stream has sent so far
 	hasPosition   bool
 	after         int64
 	cluster       string // the one whose revision after is; empty if unknown
@@ -36,6 +40,10 @@ func After(revision int64) WatchOption {
 	return func(w *watch) { w.moveTo(revision) }
 }
 
+// WithInitial begins a watch with an event that has all present keys, and comes even if there are none. It cannot be
+// combined with [After].
+func WithInitial() WatchOption { return func(w *watch) { w.needsInitial = true } }
+
 func (w *watch) moveTo(revision int64) {
 	w.after = revision
 	w.hasPosition = true
@@ -43,13 +51,46 @@ func (w *watch) moveTo(revision int64) {
 
 func (w *watch) path() string {
 	path := "/v1/watch?" + w.selector + "=" + url.QueryEscape(w.key)
-	switch {
-	case w.hasPosition:
-		return fmt.Sprintf("%s&after=%d", path, w.after)
-	case w.isInitial:
-		return path + "&initial"
+	if w.hasPosition {
+		path += fmt.Sprint("&after=", w.after)
+	}
+	if w.needsInitial {
+		path += "&initial"
 	}
 	return path
+}
+
+// take notes an event of the stream, and returns the event that follows from it for the caller, if there is one.
+func (w *watch) take(name string, event Event) (Event, bool) {
+	if name == "change" || name == "progress" {
+		w.moveTo(event.Revision)
+	}
+	if name == "initial" {
+		w.collect(event.Changes)
+	}
+
+	// The first progress event completes the initial keys.
+	if name == "progress" && w.needsInitial {
+		changes := slices.SortedFunc(maps.Values(w.present), func(a, b Change) int { return cmp.Compare(a.Key, b.Key) })
+		w.needsInitial = false
+		w.present = nil
+		return Event{Revision: event.Revision, Changes: changes, IsInitial: true}, true
+	}
+	return event, name == "change"
+}
+
+// collect takes a page of initial keys. A later page corrects the keys that have changed since an earlier one.
+func (w *watch) collect(changes []Change) {
+	if w.present == nil {
+		w.present = map[string]Change{}
+	}
+	for _, change := range changes {
+		if change.Deleted {
+			delete(w.present, change.Key)
+		} else {
+			w.present[change.Key] = change
+		}
+	}
 }
 
 // Watch yields every change of a key once and in order, through any outage. An error ends the sequence: that of the
@@ -61,11 +102,10 @@ func (c *Client) Watch(ctx context.Context, key string, options ...WatchOption) 
 			option(&w)
 		}
 		for goesOn, err := true, error(nil); goesOn; {
-			goesOn, err = c.events(ctx, &w, func(name string, event Event) bool {
-				if name == "change" || name == "progress" {
-					w.moveTo(event.Revision)
-				}
-				return name != "change" || yield(event, nil)
+			w.present = nil
+			goesOn, err = c.events(ctx, &w, func(name string, received Event) bool {
+				event, isNews := w.take(name, received)
+				return !isNews || yield(event, nil)
 			})
 			if err != nil {
 				yield(Event{}, err)
@@ -77,7 +117,7 @@ func (c *Client) Watch(ctx context.Context, key string, options ...WatchOption) 
 // events passes the events of one watch stream to handle, until that returns false. It reports whether the watch
 // should go on with a new stream. An outage is no error.
 func (c *Client) events(ctx context.Context, w *watch, handle func(name string, event Event) bool) (bool, error) {
-	result, err := c.send(ctx, request{path: w.path(), isStream: true})
+	result, err := c.openStream(ctx, w.path())
 	if errors.Is(err, ErrUnavailable) {
 		return true, nil
 	} else if err != nil {
@@ -89,12 +129,20 @@ func (c *Client) events(ctx context.Context, w *watch, handle func(name string, 
 		return false, newError(ErrCompacted, "compacted", "the cluster was created again, with other revisions")
 	}
 	w.cluster = cmp.Or(result.cluster, w.cluster)
-	if err = readEvents(ctx, result, handle); err == nil {
+
+	streams := &c.pools[result.node].streams
+	streams.add(result.conn)
+	defer streams.remove(result.conn)
+	if err = readEvents(ctx, liveReader{result, streams}, handle); err == nil {
 		return false, nil
 	}
 	if ctx.Err() != nil {
 		return false, canceled(ctx)
 	}
+	if !streams.remove(result.conn) {
+		err = errors.New("the node does not answer")
+	}
+
 	cause := fmt.Sprintf("%s: %v", c.pools[result.node].url, err)
 	c.leave(ctx, result.node, *newError(ErrUnavailable, "watch_ended", cause))
 	pause(ctx, 200*time.Millisecond)
@@ -102,8 +150,8 @@ func (c *Client) events(ctx context.Context, w *watch, handle func(name string, 
 }
 
 // readEvents returns why the stream has ended, or nil if handle has returned false.
-func readEvents(ctx context.Context, from *response, handle func(name string, event Event) bool) error {
-	lines := bufio.NewScanner(liveReader{from})
+func readEvents(ctx context.Context, from io.Reader, handle func(name string, event Event) bool) error {
+	lines := bufio.NewScanner(from)
 	lines.Buffer(nil, math.MaxInt32)
 	name := ""
 	for ctx.Err() == nil && lines.Scan() {
@@ -126,9 +174,16 @@ func readEvents(ctx context.Context, from *response, handle func(name string, ev
 }
 
 // liveReader fails if a stream stays silent. The time between two reads does not count.
-type liveReader struct{ *response }
+type liveReader struct {
+	*response
+	streams *streams
+}
 
 func (r liveReader) Read(buffer []byte) (int, error) {
 	r.conn.SetReadDeadline(time.Now().Add(silenceMax))
-	return r.stream.Read(buffer)
+	count, err := r.stream.Read(buffer)
+	if count > 0 {
+		r.streams.onHeard()
+	}
+	return count, err
 }

@@ -176,6 +176,7 @@ class Link(contextlib.ExitStack):
     def __init__(self, cluster, first=0):
         super().__init__()
         self.is_cut = False
+        self.ignores_new_connections = False
         self.replies_to_lose = 0
         self.cuts_after_loss = False
         self.accepted = []  # the address of each connection's node
@@ -211,6 +212,9 @@ class Link(contextlib.ExitStack):
         with client, contextlib.suppress(OSError):
             if self.is_cut:
                 return
+            while self.ignores_new_connections:
+                if not client.recv(1 << 16):
+                    return
             with socket.create_connection(address) as node:
                 self._sockets.add(client)
                 replies = in_background(self._copy, node, client, True)

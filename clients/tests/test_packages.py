@@ -181,6 +181,16 @@ def test_watch_of_the_manual(language: str, cluster: Cluster, tmp_path: Path) ->
         assert next_line(program).split() in (["jobs/1", word] for word in ("None", "true", "undefined"))
 
 
+def test_mirror_of_the_manual(cluster: Cluster, tmp_path: Path) -> None:
+    code = NEW_CLIENT["python"] + example("Mirroring many keys", "python")
+    with running(code, "python", cluster, tmp_path) as program:
+        assert next_line(program).split() == ["0", "servers"]
+        cluster.write({"op": "put", "key": "svc/mirrored", "value": ""})
+        assert next_line(program).split() == ["1", "servers"]
+        cluster.write({"op": "delete", "key": "svc/mirrored"})
+        assert next_line(program).split() == ["0", "servers"]
+
+
 @pytest.mark.parametrize("language", NEW_CLIENT)
 def test_lease_of_the_manual(language: str, cluster: Cluster, tmp_path: Path) -> None:
     code = NEW_CLIENT[language] + example("Locks and leases", language)

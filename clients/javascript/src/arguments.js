@@ -8,6 +8,7 @@ const TYPES = {
   attemptTimeoutMs: ['Number', 'String'],
   callsMax: ['Number'],
   holder: ['String'],
+  initial: ['Boolean'],
   limit: ['Number'],
   onRetry: ['Function', 'AsyncFunction'],
   secret: ['String'],

@@ -12,6 +12,10 @@ import { watch } from './watch.js';
 /** @import { Holder, Lock, LockOptions } from './lease.js' */
 /** @import { ClientOptions, Urls } from './transport.js' */
 /** @typedef {{ signal?: AbortSignal | undefined }} Abortable */
+/**
+ * @typedef {Abortable & { prefix?: boolean | undefined, after?: number | undefined, initial?: boolean | undefined }}
+ *   WatchOptions
+ */
 
 const PAGE_KEYS = 1000;
 // The keys that one transaction of `deletePrefix` deletes.
@@ -244,24 +248,27 @@ export class Client {
    * Yields every change of a key, or of the keys with that prefix, once and in order, through any outage.
    * It begins after the revision `after`, or else when the loop has first reached a node.
    * It throws a `CompactedError` if no node has the next change any more.
+   * With `initial` instead of `after`, the first event has all present keys, and comes even if there are none.
    * @param {Bytes} key
-   * @param {Abortable & { prefix?: boolean | undefined, after?: number | undefined }} [options]
+   * @param {WatchOptions} [options]
    * @param {never[]} surplus
    * @returns {AsyncGenerator<WatchEvent, void, void>}
    */
   watch(key, options = {}, ...surplus) {
     refuseCallback(surplus, 'loop over the result with `for await`');
-    const { prefix, after, signal } = checked(options, 'prefix', 'after', 'signal');
+    const { prefix, after, initial, signal } = checked(options, 'prefix', 'after', 'initial', 'signal');
     if (prefix && typeof prefix === 'string' && escape(key) === '') {
       warn('this watches every key: prefix must be true or false, and the key is the prefix');
     }
-    return watch(this.#transport, `/v1/watch?${prefix ? 'prefix' : 'key'}=${escape(key)}`, { after }, signal);
+    const path = `/v1/watch?${prefix ? 'prefix' : 'key'}=${escape(key)}`;
+    return watch(this.#transport, path, { after, needsInitial: initial }, signal);
   }
 
   /**
    * Yields a copy of the keys with a prefix, now and after each change, through any outage.
    * Each copy shows one revision. A loop that falls behind by 100 ms skips to the newest copy.
    * If no node has the next change any more, it reads the keys again.
+   * For many keys that change often, `watch` with `initial` saves the copies.
    * @param {Bytes} prefix
    * @param {Abortable} [options]
    * @param {never[]} surplus

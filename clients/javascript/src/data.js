@@ -50,7 +50,12 @@ import { isUint8Array } from 'node:util/types';
  * @property {string} [type] As in an entry, unless the key is gone.
  */
 
-/** @typedef {{ revision: number, changes: Change[] }} WatchEvent All watched changes of one revision. */
+/**
+ * @typedef {object} WatchEvent All watched changes of one revision.
+ * @property {number} revision
+ * @property {Change[]} changes
+ * @property {boolean} [isInitial] The first event of a watch with `initial` has one change for each key that exists.
+ */
 
 /**
  * @typedef {object} Snapshot The keys with a prefix at one revision.

@@ -1,13 +1,11 @@
 // A copy of the keys with a prefix. The changes are read in the background, also while the consumer is busy.
 import { scheduler } from 'node:timers/promises';
 import { onAbort } from './abort.js';
-import { changesOf } from './data.js';
 import { CompactedError } from './errors.js';
-import { events } from './watch.js';
+import { watch } from './watch.js';
 
 /** @import { Snapshot, WatchEvent } from './data.js' */
 /** @import { Transport } from './transport.js' */
-/** @typedef {WatchEvent & { isReload?: boolean }} Update The changes of a reload replace all keys. */
 
 // A consumer that has not been up to date for so long skips to the newest copy.
 const LAG_MS_MAX = 100;
@@ -37,25 +35,11 @@ export async function* follow(transport, path, signal) {
 
 /** @type {(transport: Transport, path: string, mirror: Mirror, signal: AbortSignal) => Promise<never>} */
 async function feed(transport, path, mirror, signal) {
-  /** @type {import('./watch.js').Position} */
-  let position = {};
   for (;;) {
-    const initial = [];
-    const query = position.after === undefined ? '&initial' : '';
     try {
-      for await (const [name, data] of events(transport, path + query, position, signal)) {
-        const { revision } = data;
-        if (name === 'initial') initial.push(changesOf(data));
-        if (name === 'change') mirror.push({ revision, changes: changesOf(data) });
-        // The first `progress` completes the initial values.
-        if (name === 'progress' && position.after === undefined) {
-          mirror.push({ revision, changes: initial.splice(0).flat(), isReload: true });
-        }
-        position.after = revision ?? position.after;
-      }
+      for await (const event of watch(transport, path, { needsInitial: true }, signal)) mirror.push(event);
     } catch (error) {
       if (signal.aborted || !(error instanceof CompactedError)) throw error;
-      position = {};
     }
   }
 }
@@ -69,7 +53,7 @@ class Mirror {
   #revision = 0;
   /** The consumer has not seen the values. */
   #isNew = false;
-  /** @type {Update[]} */
+  /** @type {WatchEvent[]} */
   #pending = [];
   /** When the consumer was last up to date. */
   #current = performance.now();
@@ -78,7 +62,7 @@ class Mirror {
   /** @type {{ error: unknown } | undefined} */
   #ending;
 
-  /** @param {Update} update */
+  /** @param {WatchEvent} update */
   push(update) {
     if (this.#wake) this.#current = performance.now();
     this.#pending.push(update);
@@ -117,8 +101,8 @@ class Mirror {
 
   /** @param {number} count How many of the oldest pending updates. */
   #apply(count) {
-    for (const { revision, changes, isReload } of this.#pending.splice(0, count)) {
-      if (isReload) {
+    for (const { revision, changes, isInitial } of this.#pending.splice(0, count)) {
+      if (isInitial) {
         this.#values.clear();
         this.#collections.clear();
       }

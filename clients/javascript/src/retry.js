@@ -18,7 +18,7 @@ import { CompactedError, UnavailableError, UnknownOutcomeError } from './errors.
  * @property {boolean} mayHaveRun
  * @property {number} failures
  * @property {number} timeouts
- * @property {number[]} refused The nodes that lack the revision, or a trusted certificate.
+ * @property {number[]} refused The nodes that lack the revision, or are misconfigured.
  * @property {SynodError} [error] The failure that best explains why the call has no result.
  */
 
@@ -38,7 +38,9 @@ import { CompactedError, UnavailableError, UnknownOutcomeError } from './errors.
 
 // A cancellation counts against a node that has been silent for so long. Callers with short deadlines must get away
 // from a dead node, but a program also cancels calls that a healthy node is about to answer.
-const SILENCE_MS_MIN = 250;
+export const SILENCE_MS_MIN = 250;
+// These refusals can come from one node's own files, so they are final only when every node has refused.
+const MISCONFIGURED = ['tls', 'unauthorized'];
 
 /** @type {(call: Pick<State, 'nodes' | 'node' | 'isWrite' | 'form' | 'mayFetch'>) => State} */
 export function firstState({ nodes, node, isWrite, form, mayFetch }) {
@@ -68,21 +70,29 @@ export function nextStep(state, { error, hasTicket, isLate = false, isCancelled,
 
   if (!(error instanceof UnavailableError)) {
     state = { ...state, refused: [...new Set(state.refused).add(state.node)] };
-    const isFinal = !['compacted', 'tls'].includes(code) || state.refused.length === state.nodes;
+    const isFinal = !['compacted', ...MISCONFIGURED].includes(code) || state.refused.length === state.nodes;
     if (isFinal) return { state: { ...state, error }, isFinal };
   }
-  return moveOn(state, code === 'tls' ? transient(error) : error, isLate);
+  return moveOn(state, MISCONFIGURED.includes(code) ? transient(error) : error, isLate);
 }
 
 /** @type {(state: State, error: SynodError, isLate: boolean) => Step} */
 function moveOn(state, error, isLate) {
   const isTimeout = error.code === 'timeout';
-  // An attempt that the deadline has cut short says less about the cause than the one before it.
-  if (state.error && (state.error instanceof CompactedError || (isTimeout && isLate))) error = state.error;
+  if (state.error && explainsBetter(state.error, error, isLate)) error = state.error;
   const node = (state.node + 1) % state.nodes;
   state = { ...state, node, failures: state.failures + 1, timeouts: state.timeouts + Number(isTimeout), error };
   const rounds = state.failures / state.nodes;
   return { state, leaves: true, pauseMs: Number.isInteger(rounds) ? Math.min(50 * rounds, 500) : 0 };
+}
+
+/** @type {(earlier: SynodError, later: SynodError, isLate: boolean) => boolean} */
+function explainsBetter(earlier, later, isLate) {
+  if (earlier instanceof CompactedError) return true;
+  // A node that is down would probably refuse too.
+  if (MISCONFIGURED.includes(earlier.code)) return ['network', 'timeout'].includes(later.code);
+  // An attempt that the deadline has cut short says less about the cause than the one before it.
+  return later.code === 'timeout' && isLate;
 }
 
 /**

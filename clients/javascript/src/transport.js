@@ -4,9 +4,10 @@ import { pause } from './abort.js';
 import { checked } from './arguments.js';
 import { attempt } from './attempt.js';
 import { Credentials, closeIdle } from './credentials.js';
-import { NotDoneError, SynodError, UnknownOutcomeError, isOutage } from './errors.js';
+import { CompactedError, NotDoneError, SynodError, UnknownOutcomeError, isOutage } from './errors.js';
 import { firstState, nextStep, patience, transient, verdict } from './retry.js';
 import { Semaphore } from './semaphore.js';
+import { Streams } from './streams.js';
 import { SMALL_BYTES_MAX, THIN_LINK_BYTES, Window } from './window.js';
 
 /** @import { IncomingMessage } from 'node:http' */
@@ -37,6 +38,7 @@ import { SMALL_BYTES_MAX, THIN_LINK_BYTES, Window } from './window.js';
  * @property {boolean} [retries] True by default.
  * @property {boolean} [waits] A healthy node may take long to answer.
  * @property {(response: IncomingMessage) => unknown} [read] Reads a successful response, as JSON by default.
+ * @property {() => void} [onCompacted] A node lacks the revision, and the request may go on at another one.
  * @property {number} [timeoutMs]
  * @property {number} [attemptTimeoutMs]
  * @property {AbortSignal} [signal]
@@ -97,6 +99,7 @@ export class Transport {
     this.#calls = new Semaphore(callsMax);
     this.#window = new Window(attemptTimeoutMs);
     this.#onRetry = onRetry;
+    this.streams = new Streams(this.urls.length);
     this.timeoutMs = timeoutMs;
     this.attemptTimeoutMs = attemptTimeoutMs;
   }
@@ -182,12 +185,27 @@ export class Transport {
         return reply;
       }
       const step = nextStep(state, result);
-      if (step.leaves) this.leave(node, step.isFinal ? undefined : result.error);
+      if (step.leaves) {
+        this.leave(node, step.isFinal ? undefined : result.error);
+        if (result.isCancelled) this.streams.onUnanswered(node, result.silenceMs ?? 0);
+        else if (result.error?.code === 'timeout') this.streams.onUnanswered(node, performance.now() - sent);
+      }
+      if (result.error instanceof CompactedError) request.onCompacted?.();
       state = step.state;
       if (step.isFinal || request.retries === false) break;
       if (step.pauseMs) await pause(Math.min(step.pauseMs, deadline - performance.now()), signal);
     }
     throw verdict(state, signal);
+  }
+
+  /**
+   * Sends the request of a watch when its turn has come. The reply's result is the response.
+   * @type {(path: string, signal?: AbortSignal) => Promise<Reply>}
+   */
+  async openStream(path, signal) {
+    const endTurn = await this.streams.takeTurn(signal);
+    // The search for a longer history must delay no other watch.
+    return this.send({ path, signal, read: (response) => response, onCompacted: endTurn }).finally(endTurn);
   }
 
   /**
@@ -213,7 +231,10 @@ export class Transport {
     const agent = used.agents[node];
     const target = { node, url: this.urls[node], agent, secret: used.secret };
     const reply = await attempt(target, message, patienceMs, deadline);
-    if (!(reply instanceof SynodError) || reply.status) this.#silentSince[node] = undefined;
+    if (!(reply instanceof SynodError) || reply.status) {
+      this.#silentSince[node] = undefined;
+      this.streams.onHeard(node);
+    }
     if (!(reply instanceof SynodError) || message.signal?.aborted) return reply;
     // A machine that has lost its power closes no connection.
     if (['timeout', 'network'].includes(reply.code)) closeIdle(agent);

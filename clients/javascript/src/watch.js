@@ -4,9 +4,15 @@ import { changesOf, escape } from './data.js';
 import { CompactedError, UnavailableError } from './errors.js';
 
 /** @import { IncomingMessage } from 'node:http' */
-/** @import { Json, WatchEvent } from './data.js' */
+/** @import { Change, Json, WatchEvent } from './data.js' */
 /** @import { Transport } from './transport.js' */
-/** @typedef {{ after?: number, cluster?: string }} Position The last revision, and its cluster if that is known. */
+
+/**
+ * @typedef {object} Position What one stream passes on to the next.
+ * @property {number} [after] The last revision.
+ * @property {boolean} [needsInitial] The present keys must be read first.
+ * @property {string} [cluster] The cluster of that revision, if it is known.
+ */
 
 // A healthy node sends an event at least every 10 s.
 const SILENCE_MS_MAX = 15_000;
@@ -20,10 +26,32 @@ const SILENCE_MS_MAX = 15_000;
  */
 export async function* watch(transport, path, position, signal) {
   for (;;) {
+    /** The initial keys that the current stream has sent so far. @type {Map<string, Change>} */
+    const present = new Map();
     for await (const [name, data] of events(transport, path, position, signal)) {
       position.after = data.revision ?? position.after;
       if (name === 'change') yield { revision: data.revision, changes: changesOf(data) };
+      if (name === 'initial') collect(present, changesOf(data));
+
+      // The first `progress` completes the initial keys.
+      if (name === 'progress' && position.needsInitial) {
+        const event = { revision: data.revision, changes: [...present.values()], isInitial: true };
+        position.needsInitial = false;
+        present.clear();
+        yield event;
+      }
     }
+  }
+}
+
+/**
+ * A later page corrects the keys that have changed since an earlier one.
+ * @type {(present: Map<string, Change>, changes: Change[]) => void}
+ */
+function collect(present, changes) {
+  for (const change of changes) {
+    if (change.value === undefined) present.delete(change.key);
+    else present.set(change.key, change);
   }
 }
 
@@ -35,11 +63,11 @@ export async function* watch(transport, path, position, signal) {
  * @param {AbortSignal} [signal]
  * @returns {AsyncGenerator<[string, Json], void, void>}
  */
-export async function* events(transport, path, position, signal) {
+async function* events(transport, path, position, signal) {
   const after = position.after === undefined ? '' : `&after=${escape(String(position.after))}`;
   let reply;
   try {
-    reply = await transport.send({ path: path + after, signal, read: (response) => response });
+    reply = await transport.openStream(path + after + (position.needsInitial ? '&initial' : ''), signal);
   } catch (error) {
     if (error instanceof UnavailableError && !signal?.aborted) return;
     throw error;
@@ -52,11 +80,13 @@ export async function* events(transport, path, position, signal) {
     throw new CompactedError('compacted', 'the cluster was created again, with other revisions');
   }
   position.cluster = cluster;
+
+  transport.streams.add(reply.node, stream);
   const detach = onAbort(signal, () => stream.destroy());
   let name = '';
   let cause = 'the node has closed the watch';
   try {
-    for await (const line of linesOf(stream)) {
+    for await (const line of linesOf(stream, () => transport.streams.onHeard(reply.node))) {
       signal?.throwIfAborted();
       if (line.startsWith('event:')) name = line.slice(6).trim();
       if (!line.startsWith('data:')) continue;
@@ -68,6 +98,7 @@ export async function* events(transport, path, position, signal) {
     cause = String(error);
   } finally {
     detach();
+    transport.streams.remove(reply.node, stream);
     stream.destroy();
   }
   signal?.throwIfAborted();
@@ -78,14 +109,16 @@ export async function* events(transport, path, position, signal) {
 /**
  * The complete lines of a stream, which fails if it stays silent. The time that the caller takes does not count.
  * @param {IncomingMessage} stream
+ * @param {() => void} onData
  * @returns {AsyncGenerator<string, void, void>}
  */
-async function* linesOf(stream) {
+async function* linesOf(stream, onData) {
   const arm = () => setTimeout(() => stream.destroy(new Error('timed out')), SILENCE_MS_MAX);
   let [timer, rest] = [arm(), ''];
   try {
     for await (const chunk of stream.setEncoding('utf8')) {
       clearTimeout(timer);
+      onData();
       const lines = chunk.split('\n');
       lines[0] = rest + lines[0];
       rest = lines.pop();

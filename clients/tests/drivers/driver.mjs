@@ -11,6 +11,7 @@ const isReasonOf = (signal, promise) => promise.then(Boolean, (error) => error =
 const failure = (error) => ({ error: KINDS[error.name], code: error.code });
 let kept;
 const many = [];
+const seen = [];
 
 async function list(prefix, options) {
   const keys = [];
@@ -25,6 +26,14 @@ async function getMany(count, get) {
   };
   await Promise.all(Array.from({ length: 20 }, work));
   return many.length;
+}
+
+async function noteEvents(events) {
+  try {
+    for await (const event of events) seen.push(event);
+  } catch (error) {
+    if (!(error instanceof synod.CompactedError)) throw error;
+  }
 }
 
 const ops = {
@@ -96,6 +105,15 @@ const ops = {
       say([revision, hexedPairs(changes.map((it) => [it.key, it.value]))]);
     }
   },
+  async watch_initial(key, _, after) {
+    for await (const event of client.watch(key, { prefix: true, initial: true, after: after || undefined })) {
+      say([event.revision, hexedPairs(event.changes.map((it) => [it.key, it.value])), event.isInitial ?? false]);
+    }
+  },
+  watch_many(key, after, count) {
+    for (let opened = 0; opened < count; opened++) noteEvents(client.watch(key, { after: Number(after) }));
+  },
+  seen: () => seen.length,
   follow: (prefix) => ops.slow_follow(prefix),
   async slow_follow(prefix, _, ms) {
     for await (const { revision, values } of client.follow(prefix)) {

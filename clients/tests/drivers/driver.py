@@ -1,5 +1,6 @@
 """Calls the Python library for the tests. `harness.Driver` describes the protocol."""
 
+import contextlib
 import json
 import os
 import sys
@@ -12,6 +13,7 @@ from synod import If, Op
 
 kept = None
 many = []
+seen = []
 
 
 def hexed(text):
@@ -26,6 +28,12 @@ def shown(result):
     if isinstance(result, synod.SynodError):
         return {"error": KINDS[type(result)], "code": result.code}
     return result and [hexed(result.value), result.version, result.ttl is not None]
+
+
+def note_events(events):
+    with contextlib.suppress(synod.CompactedError):
+        for event in events:
+            seen.append(event.revision)
 
 
 def run(client, op, key, value, n):
@@ -95,6 +103,14 @@ def run(client, op, key, value, n):
         case "watch":
             for event in client.watch(key, prefix=bool(value), after=n):
                 say([event.revision, {hexed(it.key): hexed(it.value) for it in event.changes}])
+        case "watch_initial":
+            for event in client.watch(key, prefix=True, initial=True, after=n or None):
+                say([event.revision, {hexed(it.key): hexed(it.value) for it in event.changes}, event.is_initial])
+        case "watch_many":
+            for _ in range(n):
+                threading.Thread(target=note_events, args=[client.watch(key, after=int(value))], daemon=True).start()
+        case "seen":
+            return len(seen)
         case "follow" | "slow_follow":
             for values in client.follow(key):
                 say([values.revision, {hexed(name): hexed(text) for name, text in values.items()}])

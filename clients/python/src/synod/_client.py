@@ -112,14 +112,16 @@ class Client:
             yield entry
 
     def watch(
-        self, key: str | bytes, *, prefix: bool = False, after: int | None = None
+        self, key: str | bytes, *, prefix: bool = False, after: int | None = None, initial: bool = False
     ) -> Generator[Event, None, None]:
         """Yields every change of a key, or of the keys with that prefix, once and in order, through any outage.
 
         It begins after the revision `after`, or else when the loop has first reached a node. It ends when the client is
         closed. It raises `CompactedError` if no node has the next change any more.
+
+        With `initial` instead of `after`, the first event has all present keys, and comes even if there are none.
         """
-        with contextlib.closing(Watch(self._transport, key, prefix, after)) as watch:
+        with contextlib.closing(Watch(self._transport, key, prefix, after, initial)) as watch:
             while event := run(watch.next()):
                 yield event
 
@@ -127,7 +129,7 @@ class Client:
         """Yields a copy of the keys with a prefix, now and after each change, until the client is closed.
 
         Each copy shows one revision. A slow loop skips outdated copies. If no node has the next change any more, it
-        reads the keys again.
+        reads the keys again. For many keys that change often, `watch` with `initial` saves the copies.
         """
         with contextlib.closing(Follower(self._transport, prefix)) as follower:
             while (snapshot := run(follower.next())) is not None:

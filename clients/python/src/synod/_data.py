@@ -189,6 +189,8 @@ class Event:
 
     revision: int
     changes: list[Change]
+    is_initial: bool = False
+    """This is the first event of a watch with `initial`. It has one change for each key that exists at `revision`."""
 
 
 class Snapshot(dict[str, str]):

@@ -83,5 +83,8 @@ class Response(Parser):
                 return self.take_end()
         return part
 
+    def interrupt(self) -> None:
+        self._connection.interrupt()
+
     def close(self) -> None:
         self._on_close(self._connection, self.is_reusable())

@@ -9,6 +9,8 @@ from ._errors import CompactedError, SynodError, UnavailableError, UnknownOutcom
 # A cancellation counts against a node that has been silent for so many seconds. Callers with short deadlines must get
 # away from a dead node, but a program also cancels calls that a healthy node is about to answer.
 SILENCE_MIN = 0.25
+# These refusals can come from one node's own files, so they are final only when every node has refused.
+MISCONFIGURED = ("tls", "unauthorized")
 
 Form = Literal["plain", "ticketed", "fetch"]
 """What an attempt sends: the request, the request with a ticket, or an empty transaction that fetches a ticket."""
@@ -26,7 +28,7 @@ class State(NamedTuple):
     failures: int = 0
     timeouts: int = 0
     refused: frozenset[int] = frozenset()
-    """The nodes that lack the revision, or a trusted certificate."""
+    """The nodes that lack the revision, or are misconfigured."""
     error: SynodError | None = None
     """The failure that best explains why the call has no result."""
 
@@ -84,20 +86,28 @@ def next_step(state: State, result: Result) -> Step:
 
     if not isinstance(error, UnavailableError):
         state = state._replace(refused=state.refused | {state.node})
-        if error.code not in ("compacted", "tls") or len(state.refused) == state.nodes:
+        if error.code not in ("compacted", *MISCONFIGURED) or len(state.refused) == state.nodes:
             return Step(state._replace(error=error), is_final=True)
-    return move_on(state, transient(error) if error.code == "tls" else error, result.is_late)
+    return move_on(state, transient(error) if error.code in MISCONFIGURED else error, result.is_late)
 
 
 def move_on(state: State, error: SynodError, is_late: bool) -> Step:
     is_timeout = error.code == "timeout"
-    # An attempt that the deadline has cut short says less about the cause than the one before it.
-    if state.error and (isinstance(state.error, CompactedError) or (is_timeout and is_late)):
+    if state.error and explains_better(state.error, error, is_late):
         error = state.error
     node = (state.node + 1) % state.nodes
     state = state._replace(node=node, failures=state.failures + 1, timeouts=state.timeouts + is_timeout, error=error)
     rounds, rest = divmod(state.failures, state.nodes)
     return Step(state, leaves=True, pause=0 if rest else min(0.05 * rounds, 0.5))
+
+
+def explains_better(earlier: SynodError, later: SynodError, is_late: bool) -> bool:
+    if isinstance(earlier, CompactedError):
+        return True
+    if earlier.code in MISCONFIGURED:  # a node that is down would probably refuse too
+        return later.code in ("network", "timeout")
+    # An attempt that the deadline has cut short says less about the cause than the one before it.
+    return later.code == "timeout" and is_late
 
 
 def transient(error: SynodError) -> UnavailableError:

@@ -49,6 +49,9 @@ class Response(Protocol):
     async def read(self, timeout: float) -> bytes:
         """The next part of the body, or nothing at its end. It may be called again after a `TimeoutError`."""
 
+    def interrupt(self) -> None:
+        """Fails `read`, also in another thread or task."""
+
     def close(self) -> None:
         """Keeps the connection for another request if the whole body has arrived."""
 

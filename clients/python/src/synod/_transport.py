@@ -23,6 +23,7 @@ from ._renewals import Renewals
 from ._retry import Form, Result, State, next_step, transient
 from ._runtime import Flag, Message, NotSentError, Response, Runtime
 from ._settings import Settings
+from ._streams import Streams
 from ._turns import Turns
 from ._window import SMALL_BYTES_MAX, THIN_LINK_BYTES, Window
 from ._withdrawals import Withdrawals
@@ -101,6 +102,7 @@ class Transport:
         self._turns = Turns(self.settings.calls_max, self.runtime.flag)
         self._window = Window(self.settings.attempt_timeout, self.runtime.flag)
         self._lines = Lines(self.runtime.flag)
+        self._streams = Streams(len(self.settings.nodes), self.runtime.flag)
         self.withdrawals = Withdrawals()
         self.renewals = Renewals()
         self.releases = Turns(RELEASES_MAX, self.runtime.flag)
@@ -153,6 +155,21 @@ class Transport:
         deadline = request.deadline or time.monotonic() + self.settings.timeout
         return await self._retry(request, message_of(request), deadline)
 
+    async def open_stream(self, path: str) -> Reply:
+        """Sends the request of a watch when its turn has come."""
+        openings = self.streams().openings
+        request = Request("GET", path, is_stream=True)
+        try:
+            if (turn := openings.enter(request)) and not self.closed.is_set():
+                await turn.wait(math.inf)
+            return await self.send_now(request)
+        finally:
+            openings.leave(request)
+
+    def streams(self) -> Streams:
+        self._forget_parent()
+        return self._streams
+
     def lines(self) -> Lines:
         self._forget_parent()
         return self._lines
@@ -174,6 +191,7 @@ class Transport:
         self._forget_parent()
         self.closed.set()
         self._lines.wake_all()
+        self._streams.openings.admit_all()
         await self.runtime.close()
 
     @contextlib.asynccontextmanager
@@ -208,14 +226,16 @@ class Transport:
         """Carries out the steps of the rule in `_retry.py`."""
         ticket = self._take_ticket() if request.once else None
         state = State(len(self.settings.nodes), self._node, request.once, "ticketed" if ticket else "plain")
-        while not self.closed.is_set() and time.monotonic() < deadline:
+        while not self.closed.is_set() and (sent := time.monotonic()) < deadline:
             message = in_form(state.form, plain, ticket, deadline)
             try:
                 reply = await self._attempt(state, request, message, deadline)
             except BaseException:
                 error = UnknownOutcomeError("canceled", "the call was cancelled")
-                if next_step(state, self._cancelled(state.node, request, error)).leaves:
+                result = self._cancelled(state.node, request, error)
+                if next_step(state, result).leaves:
                     self.leave(state.node)
+                    self._streams.on_unanswered(state.node, result.silence)
                 raise
             if isinstance(reply, SynodError):
                 result = self._failed(state.node, request, reply, deadline)
@@ -230,6 +250,10 @@ class Transport:
             step = next_step(state, result)
             if step.leaves:
                 self.leave(state.node, None if step.is_final else result.error)
+                if result.error and result.error.code == "timeout":
+                    self._streams.on_unanswered(state.node, time.monotonic() - sent)
+            if isinstance(result.error, CompactedError):  # the search for a longer history must delay no other watch
+                self._streams.openings.leave(request)
             state = step.state
             if step.is_final or not request.retries:
                 break
@@ -273,6 +297,7 @@ class Transport:
         try:
             response = await self.runtime.request(address, credentials.tls, message, patience, deadline)
             self._silent_since.pop(node, None)
+            self._streams.heard[node] = time.monotonic()
             if request.is_stream and response.status == 200:
                 return Reply({}, sent, node, response)
             body = await read_body(response, request.bytes_max, patience, deadline)

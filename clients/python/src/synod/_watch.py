@@ -7,9 +7,9 @@ import os
 import time
 import warnings
 
-from ._data import Event, Json, Snapshot, changes_of, escape
+from ._data import Change, Event, Json, Snapshot, changes_of, escape
 from ._errors import CompactedError, NotDoneError, UnavailableError
-from ._transport import NETWORK_ERRORS, Reply, Request, Transport, jittered
+from ._transport import NETWORK_ERRORS, Reply, Transport, jittered
 
 # A healthy node sends an event at least every 10 s.
 SILENCE_MAX = 15.0
@@ -33,6 +33,7 @@ class Stream:
         self._pid = 0  # of the process that has last opened the stream
         self._buffer = bytearray()
         self._name = ""
+        self._is_frozen = False  # a call has found the stream's node frozen
         # These times outlast a step, because a consumer may cancel each step after a short wait.
         self._opens_at = 0.0
         self._silent_since: float | None = None
@@ -49,12 +50,15 @@ class Stream:
             await self._transport.closed.wait(pause)
         self._pid = os.getpid()
         try:
-            self._reply = await self._transport.send_now(Request("GET", self._path + position, is_stream=True))
+            self._reply = await self._transport.open_stream(self._path + position)
         except NotDoneError as error:
             self._opens_at = time.monotonic() + jittered(PAUSE)
             if isinstance(error, UnavailableError) or self._transport.closed.is_set():
                 return
             raise
+        self._is_frozen = False
+        self._transport.streams().add(self._reply.node, self._interrupt)
+
         earlier = self._cluster
         self._cluster = self._reply.response.header("synod-cluster") or earlier
         if earlier and earlier != self._cluster:
@@ -76,7 +80,7 @@ class Stream:
         except NETWORK_ERRORS as error:
             if timeout == 0 and isinstance(error, TimeoutError):
                 return None
-            cause = str(error)
+            cause = "the node does not answer" if self._is_frozen else str(error)
         self.close()
         self._opens_at = time.monotonic() + jittered(PAUSE)
         if not self._transport.closed.is_set():
@@ -86,10 +90,16 @@ class Stream:
 
     def close(self) -> None:
         if reply := self._reply:
+            self._transport.streams().remove(reply.node, self._interrupt)
             self._reply = None
             self._silent_since = None
             self._buffer.clear()
             reply.response.close()
+
+    def _interrupt(self) -> None:
+        if reply := self._reply:
+            self._is_frozen = True
+            reply.response.interrupt()
 
     async def _read_line(self, reply: Reply, timeout: float) -> str:
         searched = 0
@@ -100,6 +110,7 @@ class Stream:
             if not (part := await reply.response.read(max(timeout - (now - self._silent_since), 0))):
                 raise ConnectionError("the node has closed the watch")
             self._silent_since = None
+            self._transport.streams().heard[reply.node] = time.monotonic()
             self._buffer += part
         line = self._buffer[:end].decode()
         del self._buffer[: end + 1]
@@ -107,87 +118,121 @@ class Stream:
 
 
 class Watch:
-    def __init__(self, transport: Transport, key: str | bytes, is_prefix: bool, after: int | None) -> None:
+    def __init__(
+        self, transport: Transport, key: str | bytes, is_prefix: bool, after: int | None, initial: bool
+    ) -> None:
         if is_prefix and isinstance(is_prefix, str | bytes) and not key:
             warnings.warn("this watches every key: prefix is True or False, and the key is the prefix", stacklevel=3)
         self._closed = transport.closed
         self._stream = Stream(transport, f"{'prefix' if is_prefix else 'key'}={escape(key)}")
         self._after = after
+        self._needs_initial = initial
+        self._present: dict[str, Change] = {}  # the initial keys that the current stream has sent so far
 
     async def next(self) -> Event | None:
         """None: the client is closed."""
         while not self._closed.is_set():
-            if not self._stream.is_open:
-                await self._stream.open("" if self._after is None else "&after=" + escape(str(self._after)))
-            elif event := await self._stream.next(SILENCE_MAX):
-                name, fields = event
-                self._after = fields.get("revision", self._after)
-                if name == "change":
-                    return Event(fields["revision"], changes_of(fields))
+            if self.must_open():
+                await self.open()
+            elif event := await self.read(SILENCE_MAX):
+                return event
         return None
 
     def must_open(self) -> bool:
         return not self._stream.is_open
 
+    async def open(self) -> None:
+        self._present = {}
+        position = "" if self._after is None else "&after=" + escape(str(self._after))
+        await self._stream.open(position + ("&initial" if self._needs_initial else ""))
+
+    async def read(self, timeout: float) -> Event | None:
+        """The next event of the current stream. None means the same as in `Stream.next`."""
+        while received := await self._stream.next(timeout):
+            name, fields = received
+            self._after = fields.get("revision", self._after)
+            if name == "change":
+                return Event(fields["revision"], changes_of(fields))
+            if name == "initial":
+                self._collect(changes_of(fields))
+            elif name == "progress" and self._needs_initial:  # the initial keys are complete
+                event = Event(fields["revision"], list(self._present.values()), is_initial=True)
+                self._needs_initial = False
+                self._present = {}
+                return event
+        return None
+
     def close(self) -> None:
         self._stream.close()
+
+    def _collect(self, changes: list[Change]) -> None:
+        """A later page corrects the keys that have changed since an earlier one."""
+        for change in changes:
+            if change.value is None:
+                self._present.pop(change.key, None)
+            else:
+                self._present[change.key] = change
 
 
 class Follower:
     def __init__(self, transport: Transport, prefix: str | bytes) -> None:
-        self._closed = transport.closed
-        self._stream = Stream(transport, "prefix=" + escape(prefix))
+        self._transport = transport
+        self._prefix = prefix
+        self._watch = self._new_watch()
         self._values: dict[str, str] = {}
         self._collections: dict[str, str] = {}
-        self._revision: int | None = None  # None: the values are incomplete
+        self._revision = 0
         self._caught_up = 0.0  # when no event was last left to apply
         self._has_news = False  # the consumer has not got the current values
 
     async def next(self) -> Snapshot | None:
         """None: the client is closed."""
-        while not self._closed.is_set():
+        while not self._transport.closed.is_set():
             if self._has_news:
                 self._has_news = False
-                return Snapshot(self._values, self._revision or 0, self._collections)
-            if not self._stream.is_open:
+                return Snapshot(self._values, self._revision, self._collections)
+            if self.must_open():
                 await self._open()
                 continue
-            if not (event := await self._stream.next(0)):
-                event = await self._stream.next(SILENCE_MAX)
+            if not (event := await self._watch.read(0)):
+                event = await self._watch.read(SILENCE_MAX)
                 self._caught_up = time.monotonic()
-            if event and self._apply(*event):
-                self._has_news = True
+            if event:
+                self._apply(event)
                 if time.monotonic() - self._caught_up > LAG_MAX:
                     await self._catch_up()
         return None
 
     def must_open(self) -> bool:
-        return not self._stream.is_open
+        return self._watch.must_open()
 
     def close(self) -> None:
-        self._stream.close()
+        self._watch.close()
+
+    def _new_watch(self) -> Watch:
+        return Watch(self._transport, self._prefix, is_prefix=True, after=None, initial=True)
 
     async def _open(self) -> None:
-        if self._revision is None:
-            self._values.clear()
-            self._collections.clear()
         try:
-            await self._stream.open("&initial" if self._revision is None else f"&after={self._revision}")
+            await self._watch.open()
         except CompactedError:
-            self._revision = None
+            self._watch = self._new_watch()
         self._caught_up = time.monotonic()
 
     async def _catch_up(self) -> None:
         until = time.monotonic() + SKIPPING_MAX
-        while event := await self._stream.next(0):
-            self._apply(*event)
+        while event := await self._watch.read(0):
+            self._apply(event)
             if time.monotonic() > until:
                 return
         self._caught_up = time.monotonic()
 
-    def _apply(self, name: str, fields: Json) -> bool:
-        """Returns whether there is a new copy. The first `progress` completes the initial values."""
-        for change in changes_of(fields):
+    def _apply(self, event: Event) -> None:
+        if event.is_initial:
+            self._values.clear()
+            self._collections.clear()
+
+        for change in event.changes:
             if change.value is None:
                 self._values.pop(change.key, None)
             else:
@@ -197,6 +242,5 @@ class Follower:
             else:
                 self._collections[change.key] = change.type
 
-        is_news = name == "change" or (name == "progress" and self._revision is None)
-        self._revision = fields.get("revision", self._revision)
-        return is_news
+        self._revision = event.revision
+        self._has_news = True

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"iter"
 	"log"
 	"maps"
 	"os"
@@ -23,6 +24,7 @@ var (
 	client *synod.Client
 	kept   *synod.Lease
 	many   []*synod.Lease
+	seen   atomic.Int64
 )
 
 func must[T any](value T, err error) T {
@@ -61,6 +63,25 @@ func burst(calls int64, call func() (int64, error)) int64 {
 	}
 	all.Wait()
 	return successes.Load()
+}
+
+func changesOf(event synod.Event) map[string]any {
+	changes := map[string]any{}
+	for _, it := range event.Changes {
+		if changes[hexed(it.Key)] = hexed(it.Value); it.Deleted {
+			changes[hexed(it.Key)] = nil
+		}
+	}
+	return changes
+}
+
+func noteEvents(events iter.Seq2[synod.Event, error]) {
+	for event, err := range events {
+		if !errors.Is(err, synod.ErrCompacted) {
+			must(event, err)
+			seen.Add(1)
+		}
+	}
 }
 
 func run(ctx context.Context, op, key, value string, n int64) (any, error) {
@@ -173,14 +194,26 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 			if err != nil {
 				return nil, err
 			}
-			changes := map[string]any{}
-			for _, it := range event.Changes {
-				if changes[hexed(it.Key)] = hexed(it.Value); it.Deleted {
-					changes[hexed(it.Key)] = nil
-				}
-			}
-			say([]any{event.Revision, changes})
+			say([]any{event.Revision, changesOf(event)})
 		}
+	case "watch_initial":
+		options := []synod.WatchOption{synod.WithPrefix(), synod.WithInitial()}
+		if n != 0 {
+			options = append(options, synod.After(n))
+		}
+		for event, err := range client.Watch(ctx, key, options...) {
+			if err != nil {
+				return nil, err
+			}
+			say([]any{event.Revision, changesOf(event), event.IsInitial})
+		}
+	case "watch_many":
+		for range n {
+			go noteEvents(client.Watch(ctx, key, synod.After(must(strconv.ParseInt(value, 10, 64)))))
+		}
+		return nil, nil
+	case "seen":
+		return seen.Load(), nil
 	case "follow", "slow_follow":
 		for snapshot, err := range client.Follow(ctx, key) {
 			if err != nil {

@@ -67,9 +67,11 @@ class Client(Keys):
         return Items(Listing(self._transport, prefix, limit, at))
 
     @async_generator_function
-    def watch(self, key: str | bytes, *, prefix: bool = False, after: int | None = None) -> AsyncGenerator[Event, None]:
+    def watch(
+        self, key: str | bytes, *, prefix: bool = False, after: int | None = None, initial: bool = False
+    ) -> AsyncGenerator[Event, None]:
         """Yields every change of a key, or of the keys with that prefix, once and in order, through any outage."""
-        return Items(Watch(self._transport, key, prefix, after))
+        return Items(Watch(self._transport, key, prefix, after, initial))
 
     @async_generator_function
     def follow(self, prefix: str | bytes) -> AsyncGenerator[Snapshot, None]:
