@@ -357,7 +357,7 @@ fn every_golden_file_is_shown_without_damage() {
             }
             other => panic!("{name} is {other:?}"),
         }
-        let stated: String = name.chars().filter(char::is_ascii_digit).take(1).collect();
+        let stated = name.split(['-', '.']).nth(1).unwrap();
         assert_eq!(formats.iter().map(u32::to_string).collect::<Vec<_>>(), [stated], "{name}");
         shown += 1;
     }
