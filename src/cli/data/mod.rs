@@ -6,7 +6,7 @@
 //!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on. `stat`: facts of a key.
 //! * `history`: past changes and values. `changes`: how `history` and `watch` show a change. `undo`: takes changes back.
 //! * `stored_history`: the changes in an archive or in data directories. `settling`: writes in flight that end decided.
-//! * `sync`: makes a prefix equal to a folder. `elements`: `get --elements`.
+//! * `sync`: makes a prefix equal to a folder. `elements`: `get --elements`. `upgrade`: `finish-upgrade`.
 
 mod changes;
 pub(super) mod elements;
@@ -27,6 +27,7 @@ mod stored_history;
 pub(super) mod sync;
 mod text;
 pub(super) mod undo;
+mod upgrade;
 mod watch;
 
 pub(super) use flags::MoreFlags;
@@ -164,17 +165,22 @@ fn deleted_prefix(command: &DataCommand) -> Option<Bytes> {
 /// Sends one operation, and prints its outcome. `deleted`: it deletes keys with this prefix, and warns if that is for good.
 fn run_request(global: &Global, client: &mut Client, op: RequestOp, form: &Form, deleted: Option<Bytes>) -> CliResult {
     let is_write = matches!(op, RequestOp::Write(_) | RequestOp::FinishUpgrade);
+    let mut members = None;
     if op == RequestOp::FinishUpgrade {
         super::quota::warn_before_upgrade(global);
+        members = Some(upgrade::Members::ask(global));
     }
 
-    let end = match run_pages(client, op) {
+    let mut end = match run_pages(client, op) {
         Ok(end) => end,
         Err(error) if is_write => {
             return Err(CliError::new(Exit::Unknown, format!("unknown, it may or may not take effect: {error}")));
         }
         Err(error) => return Err(error.into()),
     };
+    if let Some(members) = members {
+        end = members.check(end);
+    }
 
     let revision = match &end {
         End::Done(Served::Done(done)) if has_deleted(&done.answer) => Some(done.revision),
