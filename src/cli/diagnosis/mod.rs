@@ -102,6 +102,8 @@ pub(super) enum Diagnosis {
     Unreachable { name: String, reason: String },
     /// Members that the cluster can do without are silent.
     NodeDown { nodes: Vec<NodeId> },
+    /// A node's build lacks the protocol version that the cluster uses, so the others refuse it.
+    OldBuild { node: NodeId, version: u16 },
     /// Two running nodes have no connection. `reason`: why TLS fails.
     NotConnected { from: NodeId, to: NodeId, reason: Option<String> },
     /// A majority is connected and has its data, but there is no leader.

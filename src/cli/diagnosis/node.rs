@@ -54,6 +54,10 @@ pub(super) struct State {
     pub(super) has_log_aside: bool,
     /// The node's `--read-lease`, or the length that its cluster has; 0: none.
     pub(super) lease_ms: u64,
+    /// The protocol version that the cluster uses, as far as this node has heard.
+    pub(super) version: Option<u16>,
+    /// The newest protocol version of its build.
+    pub(super) version_max: Option<u16>,
     pub(super) requires_tls: bool,
     pub(super) has_users: bool,
     pub(super) config: u64,
@@ -142,6 +146,8 @@ impl State {
             heard_of: if has_lost_state { known_peers.collect() } else { Vec::new() },
             has_log_aside: code == Some(VoterCode::LogSetAside) || (has_lost_state && is_damaged == Some(true)),
             lease_ms: status.lease_ms,
+            version: status.protocol_version,
+            version_max: status.protocol_version_max,
             requires_tls: status.tls_mode.as_deref() == Some("require"),
             has_users: status.users.as_ref().is_some_and(|users| users != "off"),
             config: status.config.unwrap_or(0),

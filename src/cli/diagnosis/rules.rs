@@ -258,6 +258,7 @@ impl<'a> Founded<'a> {
             Founded::damage,
             Founded::diverged,
             Founded::misfit,
+            Founded::old_build,
             Founded::stalled,
             Founded::silent_member,
             |all: &Self| not_connected(&all.members),
@@ -309,6 +310,12 @@ impl<'a> Founded<'a> {
     fn has_twin(&self, state: &State) -> bool {
         let mut members = self.members.iter();
         members.any(|member| member.id == state.id && member.holds == Holds::Data)
+    }
+
+    fn old_build(&self) -> Option<Diagnosis> {
+        let version = self.members.iter().filter_map(|state| state.version).max()?;
+        let old = self.members.iter().find(|state| state.version_max.is_some_and(|newest| newest < version))?;
+        Some(Diagnosis::OldBuild { node: old.id, version })
     }
 
     fn duplicate_id(&self) -> Option<Diagnosis> {

@@ -226,6 +226,8 @@ fn one_changed_field_is_diagnosed_at_its_node() {
         (json!({ "lagging": true, "disk_stalled": true }), "stalled", "disk of n2"),
         (json!({ "lagging": true, "installing_slot": 99 }), "", ""),
         (json!({ "disk_reserve_bytes": 1_u64 << 41 }), "full_disk", "n2"),
+        (json!({ "peers_up": [], "protocol_version": 6, "protocol_version_max": 6 }), "old_build", "upgrade n2"),
+        (json!({ "protocol_version": 6, "protocol_version_max": 7 }), "", ""),
         (json!({ "peers_up": [1] }), "not_connected", "n2 has no connection to n3"),
         (json!({ "peers_up": [1], "tls_failures": tls_failure }), "no_tls", "restart n3 with --tls-cert"),
         (json!({ "voter_reason": "lost its memory: another process runs under this id" }), "duplicate_id", "n2"),
@@ -234,6 +236,7 @@ fn one_changed_field_is_diagnosed_at_its_node() {
     ] {
         let mut rows = rows(&[Intact; 3], true);
         rows[0].answer.as_mut().unwrap()["cluster_name"] = "synod".into();
+        rows[0].answer.as_mut().unwrap()["protocol_version"] = 7.into();
         for (field, value) in changes.as_object().unwrap() {
             rows[1].answer.as_mut().unwrap()[field] = value.clone();
         }

@@ -34,6 +34,7 @@ impl Diagnosis {
             Diagnosis::NoTls { .. } => "no_tls",
             Diagnosis::Unreachable { .. } => "unreachable",
             Diagnosis::NodeDown { .. } => "node_down",
+            Diagnosis::OldBuild { .. } => "old_build",
             Diagnosis::NotConnected { .. } => "not_connected",
             Diagnosis::NoLeader => "no_leader",
             Diagnosis::NotAMember { .. } => "not_a_member",
@@ -133,6 +134,9 @@ impl Diagnosis {
             Diagnosis::NoTls { name } => format!("{name} is running without TLS"),
             Diagnosis::Unreachable { name, reason } => format!("{name} gives no status here: {reason}"),
             Diagnosis::NodeDown { nodes } => format!("there is no answer from {}", and(nodes)),
+            Diagnosis::OldBuild { node, version } => {
+                format!("the cluster uses version {version} of the protocol, which the build of {node} does not know")
+            }
             Diagnosis::NotConnected { from, to, reason } => {
                 let reason = reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
                 format!("{from} has no connection to {to}{reason}")
@@ -325,6 +329,9 @@ impl Diagnosis {
                 and(nodes),
                 see("Losing a disk")
             ),
+            Diagnosis::OldBuild { node, .. } => {
+                format!("upgrade {node} to the release of the other nodes, and keep its data (docs/upgrading.md)")
+            }
             Diagnosis::NotConnected { reason: Some(_), .. } => "correct the certificates (docs/security.md)".into(),
             Diagnosis::NotConnected { from, .. } => format!(
                 "unless a node has just started, read the reason in the log of {from}: check the addresses, the firewall, and \
