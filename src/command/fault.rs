@@ -217,8 +217,8 @@ pub struct AcceptorFailures {
     pub mtbf: Duration,
     /// Mean time to repair.
     pub mttr: Duration,
-    /// Seed of the random times. Each node combines it with its own id.
-    pub seed: u64,
+    /// Seed of the random times. Each node combines it with its own id. `None`: a node draws one when it starts.
+    pub seed: Option<u64>,
 }
 
 impl FromStr for AcceptorFailures {
@@ -250,7 +250,7 @@ impl FromStr for AcceptorFailures {
         Ok(AcceptorFailures {
             mtbf: mtbf.ok_or("mtbf is missing; write mtbf=10s,mttr=2s,seed=7")?,
             mttr: mttr.ok_or("mttr is missing; write mtbf=10s,mttr=2s,seed=7")?,
-            seed: seed.unwrap_or(1),
+            seed,
         })
     }
 }
@@ -259,7 +259,11 @@ impl fmt::Display for AcceptorFailures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mtbf = format_duration(self.mtbf);
         let mttr = format_duration(self.mttr);
-        write!(f, "mtbf={mtbf},mttr={mttr},seed={}", self.seed)
+        write!(f, "mtbf={mtbf},mttr={mttr}")?;
+        if let Some(seed) = self.seed {
+            write!(f, ",seed={seed}")?;
+        }
+        Ok(())
     }
 }
 
@@ -347,7 +351,7 @@ mod tests {
     #[test]
     fn failures_of_the_acceptor_are_read_from_their_specification() {
         let spec: AcceptorFailures = "mtbf=10s,mttr=2s,seed=7".parse().expect("parses");
-        let expected = AcceptorFailures { mtbf: Duration::from_secs(10), mttr: Duration::from_secs(2), seed: 7 };
+        let expected = AcceptorFailures { mtbf: Duration::from_secs(10), mttr: Duration::from_secs(2), seed: Some(7) };
         assert_eq!(spec, expected);
         assert_eq!(spec.to_string().parse(), Ok(expected));
         for text in ["", "mtbf=10s", "mttr=1s", "mtbf=0s,mttr=1s", "mtbf=1s,mtbf=1s,mttr=1s", "mtbf=1s,mttr=1s,x=1"] {

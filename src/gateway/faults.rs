@@ -249,7 +249,8 @@ impl Faults {
 
 impl Failures {
     fn new(node: NodeId, spec: AcceptorFailures) -> Failures {
-        let mut rng = fastrand::Rng::with_seed(spec.seed ^ SEED_STEP.wrapping_mul(u64::from(node.0)));
+        let mut rng =
+            fastrand::Rng::with_seed(spec.seed.unwrap_or_default() ^ SEED_STEP.wrapping_mul(u64::from(node.0)));
         let next = Time::ZERO + draw(&mut rng, spec.mtbf);
         Failures { spec, rng, is_down: false, next }
     }
@@ -424,7 +425,8 @@ mod tests {
     #[test]
     fn failures_by_chance_keep_their_means_and_repeat_with_their_seed() {
         let run = |node, seed| {
-            let spec = AcceptorFailures { mtbf: Duration::from_secs(10), mttr: Duration::from_secs(2), seed };
+            let spec =
+                AcceptorFailures { mtbf: Duration::from_secs(10), mttr: Duration::from_secs(2), seed: Some(seed) };
             let mut faults = Faults::new(NodeId(node), Some(spec));
             let mut changes = Vec::new();
             let mut down_for = Duration::ZERO;
@@ -454,7 +456,7 @@ mod tests {
 
     #[test]
     fn the_end_of_a_failure_manual_is_not_the_end_of_one_by_chance() {
-        let spec = AcceptorFailures { mtbf: Duration::from_secs(1), mttr: Duration::from_secs(1000), seed: 1 };
+        let spec = AcceptorFailures { mtbf: Duration::from_secs(1), mttr: Duration::from_secs(1000), seed: Some(1) };
         let mut faults = Faults::new(NodeId(1), Some(spec));
         let fails = faults.deadline().expect("it fails at some time");
         let mut inputs = Vec::new();

@@ -99,6 +99,9 @@ fn warn_of_risky_flags(config: &Config) {
         let who = if config.users.is_some() { "admin" } else { "client" };
         log::warn!("--allow-faults: any {who} can crash this node, through the client port too; use it only for tests");
     }
+    if let Some(failures) = config.acceptor_failures {
+        log::warn!("--acceptor-failures {failures}: this node stops voting at random; use it only for tests");
+    }
 }
 
 /// One line with the node's addresses, and whether TLS and users are on.
@@ -137,6 +140,12 @@ impl Node {
         if room.clients < wanted {
             let cut = room.clients;
             log::warn!("--max-connections {wanted} is reduced to {cut} by the open file limit");
+        }
+
+        if let Some(failures) = &mut config.acceptor_failures
+            && failures.seed.is_none()
+        {
+            failures.seed = Some(getrandom::u32().map_err(StartError::Randomness)?.into());
         }
 
         // The addresses come first: a node that cannot listen must not use up a start of its directory.

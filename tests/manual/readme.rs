@@ -1,7 +1,11 @@
 //! Types the README's sessions into a shell, and compares what they print with the page.
 
-use crate::support::run::{self, Run};
-use crate::support::{TestCluster, exchange, start_cluster};
+use crate::support::group::Group;
+use crate::support::ports::Ports;
+use crate::support::run::{self, Run, SYNOD, lines_of};
+use crate::support::{PATIENCE, TestCluster, directory, exchange, now, start_cluster};
+use std::collections::BTreeSet;
+use std::process::Stdio;
 use synod_gateway::monitor::event_log::EVENTS_MAX;
 
 const PAGE: &str = include_str!("../../README.md");
@@ -81,6 +85,30 @@ fn sessions_print_what_the_readme_shows() {
     cluster.wait_for("the script has failed an acceptor twice", |cluster| {
         cluster.count_lines(&["injected: fault acceptor down"]) == 2
     });
+}
+
+#[test]
+fn printed_command_makes_acceptors_fail_at_random() {
+    let command = PAGE.split('`').find(|code| code.contains("mtbf=")).expect("the page has the command");
+    let folder = directory();
+    let ports = Ports::reserve();
+    let makefile = concat!(env!("CARGO_MANIFEST_DIR"), "/Makefile");
+    // The programs are built already.
+    let line = format!("{command} --file='{makefile}' --old-file=build SYNOD='{SYNOD}' PORT={}", ports.base);
+    let mut shell = run::with_path("sh");
+    shell.args(["-c", &line]).current_dir(&folder).env_remove("MAKEFLAGS");
+    let mut launcher = Group::spawn(shell.stdout(Stdio::null()).stderr(Stdio::piped()));
+    let log = lines_of(launcher.0.stderr.take().expect("piped"));
+
+    let until = now() + PATIENCE;
+    let mut seeds = BTreeSet::new();
+    let mut has_restarted = false;
+    while !has_restarted || seeds.len() < 3 {
+        let line = log.recv_timeout(until.saturating_duration_since(now()));
+        let line = line.unwrap_or_else(|_| panic!("an acceptor has restarted: {has_restarted}; the seeds: {seeds:?}"));
+        has_restarted |= line.contains("acceptor restarted");
+        seeds.extend(line.split_once("seed=").map(|(_, seed)| seed.to_owned()));
+    }
 }
 
 #[test]

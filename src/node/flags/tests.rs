@@ -208,7 +208,10 @@ fn the_debug_port_can_be_off_and_the_failures_have_a_spec() {
     .unwrap();
     assert_eq!(config.debug, DebugListen::Off);
     let failures = config.acceptor_failures.unwrap();
-    assert_eq!((failures.mtbf, failures.mttr, failures.seed), (Duration::from_secs(10), Duration::from_secs(2), 7));
+    assert_eq!(
+        (failures.mtbf, failures.mttr, failures.seed),
+        (Duration::from_secs(10), Duration::from_secs(2), Some(7))
+    );
 }
 
 #[test]
