@@ -107,6 +107,10 @@ pub fn main() -> ExitCode {
         return ExitCode::from(exit.code());
     }
 
+    if let Err(error) = signals::end_by_default() {
+        return ExitCode::from(CliError::from(error).report().code());
+    }
+
     let cli = args::parse(&words).unwrap_or_else(|error| error.exit());
     for hint in &args::mistyped_flags(&cli, &words) {
         print_error(hint);

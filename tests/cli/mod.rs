@@ -14,6 +14,8 @@ mod libraries;
 mod lock;
 mod merge;
 mod old_collections;
+#[cfg(target_os = "linux")]
+mod process_1;
 mod ready;
 mod shell;
 mod sync;

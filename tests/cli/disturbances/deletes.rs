@@ -29,11 +29,13 @@ fn assert_undone(site: &Site, output: &str) {
 
 #[test]
 fn signal_prints_an_undo_of_all_own_revisions() {
+    crate::support::signals::restore_defaults_for_children();
     let mut site = start();
-    for line in DELETES {
+    let [del, sync] = DELETES;
+    for (line, signal) in [(del, Signal::TERM), (del, Signal::HUP), (sync, Signal::TERM)] {
         let halted = site.halt_after(&format!("exec synod {line}"), usize::MAX);
         site.run("synod put k/-other 1").ok();
-        halted.signal(Signal::TERM);
+        halted.signal(signal);
         let (code, output) = halted.finish();
         assert_eq!(code, None, "it ends by the signal: {output}");
         assert_undone(&site, &output);
