@@ -141,8 +141,14 @@ pub(super) fn execute(global: &Global, args: &LockArgs) -> CliResult {
         (Err(Ok(once)), None) => {
             let owner = owner::of(&mut client, args.name.as_bytes(), args.holders);
             let has_waited = matches!(once, Once::Busy) && !args.wait().is_zero();
-            let advice = if has_waited { ". Raise --wait to wait longer" } else { "" };
-            print_error(&format!("{owner}; the command did not run{advice}"));
+            let advice = if owner.is_permanent {
+                ". If no program uses that key, delete it with `synod del`"
+            } else if has_waited {
+                ". Raise --wait to wait longer"
+            } else {
+                ""
+            };
+            print_error(&format!("{}; the command did not run{advice}", owner.words));
             if matches!(once, Once::Done) { Exit::Done } else { Exit::No }
         }
         (Err(Err(error)), None) => refuse(global, error),
@@ -160,7 +166,7 @@ fn obtain(client: &mut Client, global: &Global, args: &LockArgs, notes: &Notes) 
         && !options.wait.is_zero()
         && let Some(owner) = owner::to_wait_for(client, name, args.holders, args.keep.is_some())?
     {
-        notes.print_error(format!("{owner}; waiting"));
+        notes.print_error(format!("{}; waiting", owner.words));
         is_announced = true;
     }
 

@@ -16,13 +16,27 @@ pub(super) fn describe() -> String {
     format!("{},since={since}", LockOptions::default().holder)
 }
 
-/// Who keeps a contender that asks for this number of holders from the lock, and for how long.
-pub(super) fn of(client: &mut Client, lock: &[u8], holders: u32) -> String {
+/// What a contender has to wait for.
+pub(super) struct Owner {
+    /// Who has the lock, and for how long.
+    pub(super) words: String,
+    /// Whether the lock's key has no TTL, so that it does not end by itself.
+    pub(super) is_permanent: bool,
+}
+
+impl Owner {
+    fn temporary(words: String) -> Owner {
+        Owner { words, is_permanent: false }
+    }
+}
+
+/// Who keeps a contender that asks for this number of holders from the lock.
+pub(super) fn of(client: &mut Client, lock: &[u8], holders: u32) -> Owner {
     let key = name(&key_of(lock));
     match to_wait_for(client, lock, holders, false) {
         Ok(Some(owner)) => owner,
-        Err(error) => format!("another client holds {key}, and its owner could not be read: {error}"),
-        Ok(None) => format!("{key} is free at the moment, but others came first"),
+        Err(error) => Owner::temporary(format!("another client holds {key}, and its owner could not be read: {error}")),
+        Ok(None) => Owner::temporary(format!("{key} is free at the moment, but others came first")),
     }
 }
 
@@ -32,30 +46,31 @@ pub(super) fn to_wait_for(
     lock: &[u8],
     holders: u32,
     is_once: bool,
-) -> Result<Option<String>, Error> {
+) -> Result<Option<Owner>, Error> {
     let key = name(&key_of(lock));
     let entry = client.entries(Range::of_key(key_of(lock))).next().transpose()?;
     let admitted = entry.as_ref().and_then(|entry| holders_in(&entry.value.value));
+    let is_permanent = entry.as_ref().is_some_and(|entry| entry.ttl_ms.is_none());
 
-    match (entry, admitted) {
-        (Some(entry), None) if is_once && is_kept(&entry.value.value) => Ok(None),
-        (Some(entry), None) if holders == 1 => Ok(Some(sentence(&entry, unix_now()))),
-        (Some(entry), None) => Ok(Some(format!("{key} is in use without --holders: {}", sentence(&entry, unix_now())))),
+    let words = match (entry, admitted) {
+        (Some(entry), None) if is_once && is_kept(&entry.value.value) => None,
+        (Some(entry), None) if holders == 1 => Some(sentence(&entry, unix_now())),
+        (Some(entry), None) => Some(format!("{key} is in use without --holders: {}", sentence(&entry, unix_now()))),
         (_, Some(admitted)) if admitted != holders => {
-            Ok(Some(format!("{key} is in use with --holders {admitted}, and this command has --holders {holders}")))
+            Some(format!("{key} is in use with --holders {admitted}, and this command has --holders {holders}"))
         }
         (_, Some(_)) => {
             let seats = seats(client, lock, holders)?;
             let is_full = seats.len() == holders as usize;
-            Ok(is_full.then(|| format!("all {holders} seats of {key} are taken: {}", list(&seats))))
+            is_full.then(|| format!("all {holders} seats of {key} are taken: {}", list(&seats)))
         }
-        (None, None) if holders == 1 => Ok(None),
+        (None, None) if holders == 1 => None,
         (None, None) => {
             let seats = seats(client, lock, holders)?;
-            Ok((!seats.is_empty())
-                .then(|| format!("{key} was broken, and its holders have not ended: {}", list(&seats))))
+            (!seats.is_empty()).then(|| format!("{key} was broken, and its holders have not ended: {}", list(&seats)))
         }
-    }
+    };
+    Ok(words.map(|words| Owner { words, is_permanent }))
 }
 
 fn seats(client: &mut Client, lock: &[u8], holders: u32) -> Result<Vec<Entry>, Error> {

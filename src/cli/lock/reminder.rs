@@ -31,7 +31,7 @@ impl Reminder {
                 return;
             }
 
-            let owner = owner::of(&mut client, &lock, holders);
+            let owner = owner::of(&mut client, &lock, holders).words;
             if ended.try_recv() == Err(TryRecvError::Empty) {
                 print_error(&format!("still waiting after {}: {owner}", format_duration(DELAY)));
             }

@@ -57,6 +57,15 @@ pub(crate) fn pid_in(file: &Path) -> Pid {
 }
 
 #[test]
+fn waiting_longer_is_not_advised_for_a_permanent_key() {
+    let cluster = start_cluster(1, &[]);
+    cluster.synod(["put", "lock/job", "mine"]).run().ok();
+    let (code, _, stderr) = end(start(&cluster, "lock job --wait 100ms --", "true"));
+    assert_eq!(code, Some(1), "{stderr}");
+    assert!(stderr.contains("`synod del`") && !stderr.contains("--wait"), "{stderr}");
+}
+
+#[test]
 fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     let mut cluster = start_cluster(3, &[]);
     let directory = tempfile::tempdir().expect("a directory");
