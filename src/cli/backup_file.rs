@@ -2,7 +2,7 @@
 //! does it get its name, or go to standard output.
 
 use super::restore::{as_json, as_words, code};
-use super::{CliError, CliResult};
+use super::{CliError, CliResult, Exit};
 use serde_json::{Value, json};
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io::{self, IsTerminal};
@@ -189,7 +189,20 @@ impl BackupFile {
         let failed = |source| file_error(Failure::new("rename", path.display().to_string(), source));
         self.disk.rename(&self.temporary, &name).map_err(failed)?;
         self.is_published = true;
-        self.disk.sync_directory().map_err(failed)
+        check_folder_sync(self.disk.sync_directory(), path)
+    }
+}
+
+/// Judges the sync of the folder in which the backup at `path` already has its name.
+fn check_folder_sync(synced: io::Result<()>, path: &Path) -> CliResult<()> {
+    match synced {
+        Ok(()) => Ok(()),
+        // Some network file systems cannot sync a folder at all. The file itself is synced, and no call can do more.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+        Err(error) => Err(CliError::new(
+            Exit::Unknown,
+            format!("{} is written, but a power cut may lose it: cannot sync its folder: {error}", path.display()),
+        )),
     }
 }
 
@@ -237,7 +250,7 @@ impl Written {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::Exit;
+    use rustix::io::Errno;
 
     #[test]
     fn only_a_regular_file_is_replaced_and_a_link_is_kept() {
@@ -255,5 +268,12 @@ mod tests {
         for other in [path("lost"), path("socket"), place.path().to_owned()] {
             assert_eq!(target(&other, true, "backup").unwrap_err().exit(), Exit::NotDone, "{other:?}");
         }
+    }
+
+    #[test]
+    fn only_a_supported_folder_sync_can_fail() {
+        let exit = |errno: Errno| check_folder_sync(Err(errno.into()), Path::new("b.snap")).map_err(CliError::report);
+        assert_eq!(exit(Errno::INVAL), Ok(()));
+        assert_eq!(exit(Errno::IO), Err(Exit::Unknown));
     }
 }
