@@ -68,7 +68,8 @@ pub struct RunFlags {
 ///
 /// The exit code is 0 for success, 1 for a failed expectation or check, 2 for an invalid script, and 130 after an
 /// interrupt, which still prints the statistics. If no operation was done, it is 3 (not done), 4 (unknown) or 5 (no
-/// node was reachable). It is also 4 if the run stopped early, or --check was inconclusive or had nothing to check.
+/// node was reachable). It is also 4 if the run stopped early, if --history could not be written, or if --check was
+/// inconclusive or had nothing to check.
 #[derive(Args, Clone, Debug)]
 pub struct RunArgs {
     /// The script; - means standard input
@@ -83,8 +84,8 @@ pub struct RunArgs {
 
 /// Benchmark the cluster with a built-in workload
 ///
-/// Each preset is a workload script, which --show prints. A client is one connection with --pipeline operations in
-/// flight.
+/// Each preset is a workload script, which --show prints. See docs/reference/workloads.md for what each one does. A client
+/// is one connection with --pipeline operations in flight.
 #[derive(Args, Clone, Debug)]
 pub struct BenchArgs {
     /// The workload to run
@@ -289,10 +290,11 @@ pub(super) fn run_program(
 
     let code = code(&report, expects_results, !unmet.is_empty(), verdict.as_ref());
     // If the other program has ended this run, the caller counts `Interrupted` as a success. So a check that has
-    // failed or is undecided must take its place.
+    // failed or is undecided must take its place, and so must a history that is incomplete.
     let failed_check = verdict.as_ref().map(check::exit_code).map(Exit::from).filter(|code| *code != Exit::Done);
     if stop.is_some() && code == Exit::Interrupted {
-        return Ok(failed_check.unwrap_or(code));
+        let lost_history = report.history_file_error.as_ref().map(|_| Exit::Unknown);
+        return Ok(failed_check.or(lost_history).unwrap_or(code));
     }
     Ok(code)
 }
@@ -364,6 +366,9 @@ fn code(report: &Report, expects_results: bool, is_unmet: bool, verdict: Option<
     }
     if is_unmet {
         return Exit::No;
+    }
+    if report.history_file_error.is_some() {
+        return Exit::Unknown;
     }
     verdict.map(check::exit_code).map_or(Exit::Done, Exit::from)
 }

@@ -1,6 +1,6 @@
 //! Workloads against real clusters: the scripts of `workloads/`, the presets of `synod bench`, and their output.
 
-use crate::support::run::{Ran, Run, synod};
+use crate::support::run::{Ran, Run, synod, with_path};
 use crate::support::seeds::seed;
 use crate::support::{PATIENCE, TestCluster, client, start_cluster};
 use serde_json::Value;
@@ -158,6 +158,24 @@ fn a_failed_expectation_is_named_and_is_exit_code_1(cluster: &mut TestCluster) {
         .shows(1, "line 3, column 3: main: expected value = \"2\"");
     run_script(cluster, "get a\nexpect ops > 1\nexpect p50 < 1h\n", &[])
         .shows(1, "line 2, column 1: expected ops > 1, but it was 1");
+}
+
+#[test]
+fn unwritable_history_fails_the_run() {
+    let cluster = start_cluster(1, &[]);
+    let folder = tempfile::tempdir().expect("a directory");
+    let mut shell = with_path("sh");
+    shell.args(["-c", "trap '' XFSZ; ulimit -f 0; echo 'put k v' | synod run --history history.jsonl -"]);
+    shell.current_dir(&folder).envs(cluster.variables()).env("SYNOD_TIMEOUT", "30s");
+    shell.run().reports(4, "the history is incomplete");
+}
+
+#[test]
+fn manual_explains_every_preset() {
+    let page = include_str!("../../docs/reference/workloads.md");
+    for preset in synod_workload::presets::PRESETS {
+        assert!(page.contains(&format!("| `{}` | {} |", preset.name, preset.about)), "{}", preset.name);
+    }
 }
 
 fn an_invalid_script_is_exit_code_2(cluster: &mut TestCluster) {
