@@ -7,6 +7,7 @@ mod documents;
 mod examples;
 mod help;
 mod invariants;
+mod live_move;
 mod opentofu;
 mod procedures;
 mod protocol_md;
