@@ -215,8 +215,8 @@ impl Phase2 {
         open.votes.len() + open.repeated
     }
 
-    /// Closes the open `slot`, for which a quorum has voted, and returns its chosen entry.
-    pub(crate) fn close(&mut self, members: &Membership, slot: Slot) -> Entry {
+    /// Closes the open `slot`, for which a quorum has voted, and returns its chosen entry and that quorum.
+    pub(crate) fn close(&mut self, members: &Membership, slot: Slot) -> (Entry, VoterSet) {
         let Open { entry, votes, .. } = self.open.remove(&slot).expect("only an open slot gets votes");
         assert!(
             members.is_majority(votes) || !self.rules.count_votes_once,
@@ -230,7 +230,7 @@ impl Phase2 {
             "totals-match-contents: {} bytes without an open slot",
             self.open_bytes
         );
-        entry
+        (entry, votes)
     }
 
     /// Open slots in `first..=last` that were sent.
@@ -417,7 +417,7 @@ mod tests {
         assert_eq!(phase2.add_vote(&members, Slot(1), NodeId(2)), 1);
         assert_eq!(phase2.add_vote(&members, Slot(1), NodeId(2)), 1, "a vote that arrives twice counts once");
         assert_eq!(phase2.add_vote(&members, Slot(1), NodeId(3)), 2);
-        assert_eq!(phase2.close(&members, Slot(1)), entry(b"a"), "its own vote is not needed");
+        assert_eq!(phase2.close(&members, Slot(1)).0, entry(b"a"), "its own vote is not needed");
         assert_eq!(phase2.add_vote(&members, Slot(1), NodeId(1)), 0, "more votes than needed change nothing");
         assert_eq!(phase2.open_size(), (0, 0));
     }

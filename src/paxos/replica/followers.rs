@@ -2,9 +2,11 @@
 //! FETCH requests also show which of them are far behind. Invariant:
 //! * `far-behind-member-is-spared`: A member that is far behind gets no new entries, unless a slot waits for its vote or
 //!   no quorum is heard without it. It could not keep them until its gap is closed, so they would cross its link twice.
+//!   It is spared again as soon as a slot is chosen without its vote.
 //!
 //! Not here: their votes (`proposer`), and which rounds they have confirmed (`rounds`).
 
+use crate::membership::{Membership, VoterSet};
 use crate::message::HeartbeatAck;
 use crate::time::Time;
 use crate::{NodeId, Slot};
@@ -34,7 +36,7 @@ pub(super) struct Followers {
 enum FarBehind {
     /// The member gets no new entries.
     Spared,
-    /// The member gets them all the same, because a quorum has needed its vote.
+    /// The member gets them all the same, because a quorum needs its vote.
     Needed,
 }
 
@@ -161,6 +163,15 @@ impl Followers {
     pub(super) fn on_vote_needed(&mut self, node: NodeId) {
         if let Some(treatment) = self.far_behind.get_mut(&node) {
             *treatment = FarBehind::Needed;
+        }
+    }
+
+    /// A slot was chosen by these `votes`, so a quorum needs no other voter.
+    pub(super) fn on_chosen(&mut self, members: &Membership, votes: VoterSet) {
+        for (node, treatment) in &mut self.far_behind {
+            if !members.has(votes, *node) {
+                *treatment = FarBehind::Spared;
+            }
         }
     }
 

@@ -269,7 +269,9 @@ impl Replica {
             let voter_count = leader.phase2.add_vote(members, slot, from);
             let has_quorum = members.suffice(voter_count);
             if has_quorum {
-                chosen.push((slot, leader.phase2.close(members, slot)));
+                let (entry, quorum) = leader.phase2.close(members, slot);
+                leader.followers.on_chosen(members, quorum);
+                chosen.push((slot, entry));
             }
         }
         self.track_progress(now, from, &slots, chosen.len());

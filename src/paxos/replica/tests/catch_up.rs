@@ -471,3 +471,18 @@ fn far_behind_voter_gets_new_entries_once_a_slot_waits_for_it() {
     cluster.commit(1, b"b");
     assert_eq!(cluster.applied(1), 5, "only the first entry waits for a retry");
 }
+
+/// n2 stands still while no slot is open, and then votes again.
+#[test]
+fn far_behind_voter_is_spared_again_once_a_slot_is_chosen_without_it() {
+    let mut cluster = n1_asked(8);
+    cluster.cut_off = vec![2, 3];
+    cluster.run(ms(110));
+    assert!(!cluster[1].is_spared(NodeId(3)));
+
+    cluster.cut_off = vec![3];
+    cluster.commit(1, b"a");
+    cluster.cut_off.clear();
+    cluster.propose(1, entry(b"b"));
+    assert_eq!(cluster.receivers("ACCEPT"), [2]);
+}
