@@ -51,3 +51,17 @@ fn large_string_keeps_nodes_equal_across_the_upgrade() {
     let applied = Vec::from_iter(scenario.ids().into_iter().map(|node| scenario.status(node).applied));
     assert!(applied.iter().all(|slot| *slot == applied[0]), "{applied:?}");
 }
+
+/// The checker compares the memory that each node takes for an edit with what the leader has admitted.
+#[test]
+fn restarted_nodes_edit_within_the_admitted_memory() {
+    let mut scenario = Scenario::new(3, seed());
+    scenario.run_for(MOMENT);
+    edit(&mut scenario, 20_000);
+
+    for node in scenario.ids() {
+        restart(&mut scenario, node);
+        edit(&mut scenario, 2_046);
+        assert_eq!(scenario.machine(node).unwrap().applier().largest_drafts().1, 4_096, "{node} has changed two pages");
+    }
+}

@@ -31,6 +31,8 @@ pub struct Applier {
     expired_before: u64,
     /// The bytes of the entries that were applied since the start.
     pub(super) applied_bytes: u64,
+    /// See [`Applier::largest_drafts`].
+    largest_drafts: (Slot, u64),
 }
 
 /// What [`Applier::apply_next`] has done.
@@ -62,6 +64,7 @@ impl Applier {
             is_pausing: false,
             expired_before: 0,
             applied_bytes: 0,
+            largest_drafts: (Slot::ZERO, 0),
         }
     }
 
@@ -90,6 +93,11 @@ impl Applier {
         self.work.copied_bytes()
     }
 
+    /// The entry that has held the most pages beside the stored strings, and their bytes, since the state was loaded.
+    pub fn largest_drafts(&self) -> (Slot, u64) {
+        self.largest_drafts
+    }
+
     /// Keys that expired since the start.
     pub fn expired_keys(&self, state: &State) -> u64 {
         self.expired_before + state.expired_keys()
@@ -98,6 +106,7 @@ impl Applier {
     /// A snapshot has replaced the `old` state.
     pub(super) fn on_replaced(&mut self, old: &State) {
         self.expired_before += old.expired_keys();
+        self.largest_drafts = (Slot::ZERO, 0);
     }
 
     /// Applies every entry that the log records recovered so far show as chosen.
@@ -247,7 +256,12 @@ impl Applier {
         assert!(state.log_time() >= time, "log-time-never-falls: slot {slot} has lowered it from {}", time.0);
         assert!(state.revision() >= revision, "revision-counts-changes: slot {slot} has lowered it from {revision}");
 
-        self.work.on_applied(state.take_work(), entry.body.len());
+        let work = state.take_work();
+        self.work.on_applied(work, entry.body.len());
+        if work.drafted_bytes > self.largest_drafts.1 {
+            self.largest_drafts = (slot, work.drafted_bytes);
+        }
+
         consensus.time.on_applied(!is_void && !entry.is_unstamped(), state);
         if entry.body.len() > ANSWER_BYTES_MAX {
             writes.large_replies.on_applied(slot, content.commands(), &applied);

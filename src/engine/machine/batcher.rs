@@ -166,7 +166,7 @@ impl Batcher {
         &mut self,
         now: Time,
         terms: BatchTerms,
-        state: &State,
+        state: &mut State,
         consensus: &mut Consensus,
         clients: &mut Clients,
         directives: &mut Vec<Directive>,
@@ -177,7 +177,9 @@ impl Batcher {
         let slot = consensus.replica.first_open();
         let next = NextEntry { slot, stamps, times: &times, state, admission, rebuilt_bytes_max };
         let Clients { writes, runner, .. } = clients;
-        let Some(mut batch) = writes.next_batch(now, &next, runner, &consensus.agreement(), directives) else {
+        let batch = writes.next_batch(now, &next, runner, &consensus.agreement(), directives);
+        writes.split_wanted_strings(state);
+        let Some(mut batch) = batch else {
             return false;
         };
         consensus.time.on_times_used(&times);
@@ -232,7 +234,7 @@ mod tests {
         assert!(batcher.propose(
             parts.now,
             terms,
-            &parts.state,
+            &mut parts.state,
             &mut parts.consensus,
             &mut parts.clients,
             &mut parts.directives

@@ -1,5 +1,6 @@
 //! `writes-fit-their-cost`: no entry takes more of the log, the quota or the reply cache than its leader calculated
-//! when it admitted the writes.
+//! when it admitted the writes. Nor does any node hold more pages of strings for it (`strings-split-in-place`), although a
+//! node that has loaded a snapshot has its strings in another form than the leader.
 //!
 //! The costs are read after each turn. That misses only the entries of a single node that syncs within its turn.
 
@@ -7,7 +8,7 @@ use super::verdict::{CheckResult, fail};
 use std::collections::BTreeMap;
 use synod_engine::kv::{State, WriteCost};
 use synod_engine::machine::Machine;
-use synod_paxos::{Entry, Slot};
+use synod_paxos::{Entry, NodeId, Slot};
 use synod_proto::kv::{Author, Command};
 use synod_proto::wire::body::command_bytes;
 
@@ -16,6 +17,8 @@ use synod_proto::wire::body::command_bytes;
 pub(super) struct Costs {
     /// By the slot and checksum of the entry.
     admitted: BTreeMap<(Slot, u32), WriteCost>,
+    /// The memory that each chosen entry may take until it is applied, including the data that it adds; bytes.
+    memory_bytes: BTreeMap<Slot, u64>,
     /// Number of entries that were checked.
     pub(super) checked: u64,
 }
@@ -56,7 +59,9 @@ impl Costs {
             log_bytes: (commands_bytes + authors_bytes) as u64,
             data_bytes: after.0.saturating_sub(before.0),
             reply_bytes: after.1.saturating_sub(before.1),
+            ..WriteCost::default()
         };
+        self.memory_bytes.insert(slot, cost.memory_bytes + taken.data_bytes);
 
         if taken.log_bytes <= cost.log_bytes
             && taken.data_bytes <= cost.data_bytes
@@ -65,5 +70,18 @@ impl Costs {
             return Ok(());
         }
         fail("writes-fit-their-cost", format!("slot {slot} takes {taken:?}, but its leader has admitted {cost:?}"))
+    }
+
+    /// Checks the entry that has taken the most memory at `node` since it has loaded its state.
+    pub(super) fn check_memory(&self, node: NodeId, machine: &Machine) -> CheckResult {
+        let (slot, bytes) = machine.applier().largest_drafts();
+        match self.memory_bytes.get(&slot) {
+            Some(admitted) if bytes > *admitted => {
+                let text =
+                    format!("{node} holds {bytes} bytes for slot {slot}, but its leader has admitted {admitted}");
+                fail("writes-fit-their-cost", text)
+            }
+            _ => Ok(()),
+        }
     }
 }

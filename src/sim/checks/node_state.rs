@@ -69,6 +69,7 @@ impl Checks {
         if before != applied {
             self.check_applied(node, applied, digests)?;
             check_indexes(node, machine.state(), before)?;
+            self.costs.check_memory(node, machine)?;
             self.check_cache(node, machine)?;
             if let Some(events) = &mut self.events {
                 events.push((Some(node), format!("has applied all up to slot {applied}")));

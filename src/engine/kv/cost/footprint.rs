@@ -1,6 +1,7 @@
 //! An upper estimate of the memory that a write's changes take at a node until they are applied (`units-fit-memory`).
 //!
 //! The size of the effects alone would not do: twenty bytes of them can copy a whole string, or a path of a collection.
+//! The estimate does not depend on the form of a stored string, which differs between nodes (`strings-split-in-place`).
 
 use crate::kv::collection::tree::PATH_BYTES;
 use synod_proto::kv::effect::Effect;

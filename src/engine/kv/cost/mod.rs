@@ -34,6 +34,8 @@ pub struct WriteCost {
     pub data_bytes: u64,
     /// Among the replies that are cached for repeats.
     pub reply_bytes: u64,
+    /// In the memory of each node, until it is applied (`units-fit-memory`). Each write or unit is limited by itself.
+    pub memory_bytes: u64,
 }
 
 impl WriteCost {
@@ -43,6 +45,7 @@ impl WriteCost {
             log_bytes: command_bytes(command) as u64,
             data_bytes: growth_max(&command.op),
             reply_bytes: state.reply_bytes_max(&command.op, open),
+            memory_bytes: 0, // set when the write joins a batch
         }
     }
 
@@ -52,6 +55,7 @@ impl WriteCost {
             log_bytes: self.log_bytes.max(other.log_bytes),
             data_bytes: self.data_bytes.max(other.data_bytes),
             reply_bytes: self.reply_bytes.max(other.reply_bytes),
+            memory_bytes: self.memory_bytes.max(other.memory_bytes),
         }
     }
 }
@@ -64,6 +68,7 @@ impl Add for WriteCost {
             log_bytes: self.log_bytes + other.log_bytes,
             data_bytes: self.data_bytes + other.data_bytes,
             reply_bytes: self.reply_bytes + other.reply_bytes,
+            memory_bytes: self.memory_bytes + other.memory_bytes,
         }
     }
 }

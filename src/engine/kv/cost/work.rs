@@ -1,5 +1,5 @@
 //! The work of applying entries. An edit copies and hashes the whole string, unless that is in pages and has their sum. So a
-//! short entry can take long.
+//! short entry can take long. Few of these copies take memory beside the stored string (`strings-split-in-place`).
 //!
 //! No result depends on these numbers, so they may change between versions.
 //!
@@ -7,7 +7,7 @@
 
 use super::open_values::OpenLength;
 use super::replaced::{ReplacedKeys, is_soon};
-use crate::kv::data::paged::{PAGE_BYTES, PagedString};
+use crate::kv::data::paged::{LARGE_STRING_BYTES_MIN, PAGE_BYTES, PagedString};
 use crate::kv::data::stored::Stored;
 use crate::kv::state::State;
 use std::cell::LazyCell;
@@ -16,9 +16,19 @@ use synod_proto::kv::command::Op;
 use synod_proto::kv::effect::Effect;
 use synod_proto::kv::txn::Action;
 
+/// Which bytes an estimate counts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Measure {
+    /// Those that this node copies or hashes, which depends on the form of its strings.
+    Work,
+    /// Those that any node holds beside the stored values.
+    Memory,
+}
+
 /// The estimate for one write, while its effects or actions are added in order.
 struct Estimate<'a, F> {
     state: &'a State,
+    measure: Measure,
     open: F,
     /// Whether a stored key may be gone or have another value when an edit runs.
     is_replaced: &'a dyn Fn(&Stored) -> bool,
@@ -38,7 +48,7 @@ impl State {
         is_replaced: impl Fn(&Stored) -> bool,
     ) -> usize {
         match op {
-            Op::Txn(_) | Op::Effects(_) => self.rebuilt_by_edits(op, open, is_replaced),
+            Op::Txn(_) | Op::Effects(_) => self.rebuilt_by_edits(op, Measure::Work, open, is_replaced),
             Op::Open
             | Op::Close
             | Op::Settle
@@ -50,11 +60,22 @@ impl State {
         }
     }
 
+    /// The part of [`State::rebuilt_bytes`] that takes memory until `op` is applied. It is the same in every form of the strings.
+    pub(crate) fn drafted_bytes<B: AsRef<[u8]>>(
+        &self,
+        op: &Op<B>,
+        open: impl Fn(&[u8]) -> OpenLength,
+        is_replaced: impl Fn(&Stored) -> bool,
+    ) -> usize {
+        self.rebuilt_by_edits(op, Measure::Memory, open, is_replaced)
+    }
+
     /// [`State::rebuilt_bytes`] for a write that can edit strings. It stands apart so that other writes skip its set-up.
     #[inline(never)]
     fn rebuilt_by_edits<B: AsRef<[u8]>>(
         &self,
         op: &Op<B>,
+        measure: Measure,
         open: impl Fn(&[u8]) -> OpenLength,
         is_replaced: impl Fn(&Stored) -> bool,
     ) -> usize {
@@ -67,7 +88,7 @@ impl State {
             let expires_soon = self.deadline(stored).is_some_and(|deadline| is_soon(deadline, self));
             expires_soon || own.includes(stored) || is_replaced(stored)
         };
-        let estimate = || Estimate { state: self, open: &open, is_replaced: &is_replaced, lengths: None };
+        let estimate = || Estimate { state: self, measure, open: &open, is_replaced: &is_replaced, lengths: None };
 
         match op {
             Op::Txn(txn) => usize::max(estimate().of_branch(&txn.then), estimate().of_branch(&txn.otherwise)),
@@ -126,9 +147,9 @@ impl<'a, F: Fn(&[u8]) -> OpenLength> Estimate<'a, F> {
     /// A write into pages copies one of them, and fills the gap before `offset`. If the pages may be gone by then, it
     /// may build the whole string again.
     fn of_write(&mut self, key: &'a [u8], offset: usize, part_bytes: usize) -> usize {
-        let (length, summed) = self.look_up(key);
-        let is_split = |stored: &Stored| stored.paged().is_some_and(|string| string.whole().is_none());
-        if !summed.is_some_and(|stored| is_split(stored) && !(self.is_replaced)(stored)) {
+        let (length, kept) = self.look_up(key);
+        let needs_no_split = |stored: &Stored| self.measure == Measure::Memory || stored.string().unsplit().is_none();
+        if !kept.is_some_and(|stored| needs_no_split(stored) && !(self.is_replaced)(stored)) {
             return length.max(offset);
         }
 
@@ -139,14 +160,18 @@ impl<'a, F: Fn(&[u8]) -> OpenLength> Estimate<'a, F> {
     }
 
     fn of_deadline(&self, key: &[u8]) -> usize {
-        let (length, summed) = self.look_up(key);
-        if summed.is_some() { 0 } else { length }
+        let (length, kept) = self.look_up(key);
+        if kept.is_some() { 0 } else { length }
     }
 
-    /// The length that the string of `key` may reach, and the stored key if it has the sum over its pages.
+    /// The length that the string of `key` may reach, and the stored key if a new TTL does not rebuild its string.
     fn look_up(&self, key: &[u8]) -> (usize, Option<&'a Stored>) {
         let stored = self.state.store().get(key);
         let length = (self.open)(key).estimate(stored.map_or(0, |stored| stored.string().len()));
-        (length, stored.filter(|stored| stored.paged().and_then(PagedString::sum).is_some()))
+        let is_kept = |stored: &&Stored| match self.measure {
+            Measure::Work => stored.paged().and_then(PagedString::sum).is_some(),
+            Measure::Memory => stored.string().len() >= LARGE_STRING_BYTES_MIN,
+        };
+        (length, stored.filter(is_kept))
     }
 }

@@ -76,6 +76,11 @@ impl PagedString {
         PagedString(Arc::new(Version::new(Body::Whole(value), len, None)))
     }
 
+    /// Copies `value` into pages. `sum`: its [`page_sum`], if that is known.
+    pub(in crate::kv) fn split(value: &[u8], sum: Option<u64>) -> PagedString {
+        PagedString(Arc::new(Version::new(Body::Pages(split(value)), value.len(), sum)))
+    }
+
     pub(in crate::kv) fn len(&self) -> usize {
         self.0.len
     }
@@ -122,7 +127,7 @@ impl PagedString {
         *version = Version::new(Body::Pages(branches), len, None);
     }
 
-    /// Whether a write at `offset` would change its page in place, because no other version has that page.
+    /// Whether a write of the byte at `offset` would change its page in place, because no other version has that page.
     pub(in crate::kv) fn owns_page_at(&self, offset: usize) -> bool {
         let Body::Pages(branches) = &self.0.body else { return false };
         let index = offset.min(self.len() - 1) / PAGE_BYTES;
@@ -169,6 +174,13 @@ impl PagedString {
             Some(value) => own_bytes + value.len(),
             None => own_bytes + self.visit_unshared(other, |_, _| {}),
         }
+    }
+
+    /// The bytes of the pages that `other` does not share, without their lists.
+    pub(in crate::kv) fn page_bytes_not_in(&self, other: Option<&PagedString>) -> usize {
+        let mut bytes = 0;
+        self.visit_unshared(other, |_, page| bytes += page.len());
+        bytes
     }
 
     /// Whether its bytes are the memory of `value`.

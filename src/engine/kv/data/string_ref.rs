@@ -1,6 +1,6 @@
 //! Reading a string, whether it is in one piece or [paged](super::paged).
 
-use super::paged::PagedString;
+use super::paged::{LARGE_STRING_BYTES_MIN, PagedString};
 use bytes::Bytes;
 use std::borrow::Cow;
 use std::ops::Range;
@@ -33,6 +33,20 @@ impl<'a> StringRef<'a> {
     /// Whether the length is 0.
     pub fn is_empty(self) -> bool {
         self.len() == 0
+    }
+
+    /// The bytes of a large string in one piece, which the next write will split into pages.
+    #[inline]
+    pub(in crate::kv) fn unsplit(self) -> Option<&'a [u8]> {
+        match self {
+            StringRef::Flat(bytes) => (bytes.len() >= LARGE_STRING_BYTES_MIN).then_some(bytes),
+            StringRef::Paged(string) => string.whole().map(|bytes| &bytes[..]),
+        }
+    }
+
+    /// Whether both strings are [unsplit](StringRef::unsplit), and in the same memory.
+    pub(in crate::kv) fn is_same_unsplit(self, other: StringRef<'_>) -> bool {
+        self.unsplit().zip(other.unsplit()).is_some_and(|(own, other)| std::ptr::eq(own, other))
     }
 
     /// The bytes in `range`, as far as the string has them, in pieces. None is empty.

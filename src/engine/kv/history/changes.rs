@@ -243,16 +243,30 @@ impl Changes {
     /// `pages-are-charged`: the change that has set `old` now keeps the pages that `next` lacks, if it is still here.
     #[cold]
     fn charge_pages(&mut self, old: &Stored, next: Option<&PagedString>) {
-        let first = self.recent.partition_point(|change| change.revision < old.version());
-        let mut of_revision = self.recent.range_mut(first..).take_while(|change| change.revision == old.version());
-        let change = of_revision.find(|change| *change.key == *old.key());
-        let Some(Recorded { value: NewValue::Paged { string, charged_bytes }, .. }) = change else { return };
+        let Some(NewValue::Paged { string, charged_bytes }) = self.value_of(old) else { return };
 
         let bytes = string.bytes_not_in(next);
         *charged_bytes += bytes;
         self.bytes += bytes;
         self.copied_bytes = self.copied_bytes.saturating_add(bytes);
         self.raise_headroom(bytes);
+    }
+
+    /// `pages-are-charged`: the string of `stored` is being split into `pages`. The change that has set it takes these pages,
+    /// and is charged for the string in one piece, which earlier changes may hold.
+    pub(in crate::kv) fn charge_unsplit(&mut self, stored: &Stored, pages: &PagedString) {
+        self.charge_pages(stored, Some(pages));
+        if let Some(NewValue::Paged { string, .. }) = self.value_of(stored) {
+            *string = pages.clone();
+        }
+        self.forget();
+    }
+
+    /// The value of the change that has set `stored`; `None`: that change is forgotten.
+    fn value_of(&mut self, stored: &Stored) -> Option<&mut NewValue> {
+        let first = self.recent.partition_point(|change| change.revision < stored.version());
+        let mut of_revision = self.recent.range_mut(first..).take_while(|change| change.revision == stored.version());
+        Some(&mut of_revision.find(|change| *change.key == *stored.key())?.value)
     }
 
     /// After the last change, its key holds this string.

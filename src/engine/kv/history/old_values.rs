@@ -13,6 +13,7 @@ use crate::kv::data::mark::Mark;
 use crate::kv::data::paged::PagedString;
 use crate::kv::data::stored::Stored;
 use crate::kv::data::string_ref::StringRef;
+use crate::kv::tables::ordered_map::Keyed;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -262,6 +263,26 @@ impl History {
         if self.is_open_full() || self.bytes() > self.budget_bytes {
             self.trim();
         }
+    }
+
+    /// `pages-are-charged`: the string of `stored` is being split. If the version before it has the same bytes in one piece,
+    /// its record is now what keeps them.
+    pub(in crate::kv) fn charge_unsplit(&mut self, stored: &Stored) {
+        let previous = self.record(stored.version(), stored.key()).and_then(Record::previous);
+        if !previous.is_some_and(|previous| previous.string.is_same_unsplit(stored.string())) {
+            return;
+        }
+
+        let bytes = stored.string().len();
+        let (index, _) = self.partition(|record| record.position() < (stored.version(), stored.key()));
+        match self.sealed.get_mut(index) {
+            Some(chunk) => {
+                chunk.bytes += bytes;
+                self.sealed_bytes += bytes;
+            }
+            None => self.open.bytes += bytes,
+        }
+        self.trim();
     }
 
     fn is_open_full(&self) -> bool {

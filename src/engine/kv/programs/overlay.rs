@@ -23,6 +23,7 @@
 
 use super::journal::Journal;
 use crate::kv::collection::tree::{Garbage, LAYER_BYTES};
+use crate::kv::state::State;
 use crate::kv::store::draft::{self, Draft};
 use crate::kv::tables::key::Key;
 use crate::kv::tables::key_table::KeyTable;
@@ -58,6 +59,8 @@ pub struct Overlay {
     /// The places of the keys whose layers are attached to the stored collection while this program runs.
     pub(super) resting: Vec<Place>,
     pub(in crate::kv) garbage: Garbage,
+    /// The stored strings that a unit needs in pages before it runs again (`run::splits`).
+    pub(super) keys_to_split: Vec<Key>,
 }
 
 /// A key that a program of an open entry has changed.
@@ -103,6 +106,13 @@ impl Overlay {
     /// Frees a small part of the collections that the overlay no longer needs. Returns whether any are left.
     pub(crate) fn free_garbage(&mut self) -> bool {
         self.garbage.step()
+    }
+
+    /// Splits the stored strings for which a unit waits.
+    pub(crate) fn split_wanted_strings(&mut self, state: &mut State) {
+        while let Some(key) = self.keys_to_split.pop() {
+            state.split_string(&key);
+        }
     }
 
     /// An empty overlay that frees the collections of this one in later turns.

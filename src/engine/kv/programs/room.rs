@@ -188,6 +188,7 @@ impl EntryRoom<'_> {
                 log_bytes: (COMMAND_HEAD_BYTES + effect_bytes + logged_bytes) as u64,
                 data_bytes,
                 reply_bytes: (REPLY_OVERHEAD_BYTES + kept_bytes) as u64,
+                ..WriteCost::default()
             };
             return (self.admit)(cost, progress.allowance.max(progress.least_allowance()));
         }

@@ -4,8 +4,10 @@
 //!   such a bound, every later call fails too, so no script can catch the error and go on.
 //!
 //! This file begins and ends a program. `terms` has its inputs, `view` the calls that it makes, and `meter` its budget.
+//! `splits` limits the copies that its first edits of large strings make.
 
 mod meter;
+mod splits;
 mod terms;
 mod view;
 
@@ -20,6 +22,7 @@ use crate::kv::state::State;
 use crate::timer::{Clocks, TimeLimit, Timer, steps_in};
 use bytes::Bytes;
 use meter::Meter;
+use splits::Splits;
 use std::cell::Cell;
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::effect::Effects;
@@ -46,6 +49,8 @@ pub struct Run<'a> {
     unit_start: usize,
     is_conditional: bool,
     growth: u64,
+    /// The sum of the footprints of its finished units, bytes.
+    memory_bytes: u64,
     /// `None`: no leader runs the program, so only its terms limit it.
     room: Option<EntryRoom<'a>>,
     limits: UnitLimits,
@@ -56,6 +61,7 @@ pub struct Run<'a> {
     removes_data: bool,
     yields_to_deletes: bool,
     footprint: Footprint,
+    splits: Splits,
 }
 
 /// The result of running a program.
@@ -80,6 +86,8 @@ pub(crate) struct Ended {
     pub(crate) encoded: Bytes,
     pub(crate) is_conditional: bool,
     pub(crate) steps: u64,
+    /// See [`WriteCost::memory_bytes`](crate::kv::WriteCost::memory_bytes).
+    pub(crate) memory_bytes: u64,
     pub(crate) waits_for: Slot,
 }
 
@@ -129,9 +137,11 @@ impl<'a> Run<'a> {
             unit_start: 0,
             is_conditional: false,
             growth: 0,
+            memory_bytes: 0,
             room: None,
             limits: UnitLimits::DEFAULT,
             footprint: Footprint::default(),
+            splits: Splits::default(),
             has_reply: false,
             allowance: Allowance::Quota,
             removes_data: false,
@@ -180,7 +190,7 @@ impl<'a> Run<'a> {
 
     /// Ends the program. A unit that has not ended is undone.
     pub fn finish(mut self) -> Ran {
-        let Ended { encoded, is_conditional, steps, waits_for } = self.end();
+        let Ended { encoded, is_conditional, steps, waits_for, .. } = self.end();
         Ran { overlay: *self.keys.overlay, encoded, is_conditional, growth: self.growth, steps, waits_for }
     }
 
@@ -192,6 +202,7 @@ impl<'a> Run<'a> {
             encoded: self.keys.overlay.effects.take(),
             is_conditional: self.is_conditional,
             steps: self.meter.timer.map_or(0, |timer| steps_in(timer.elapsed())).max(self.meter.spent),
+            memory_bytes: self.memory_bytes,
             waits_for: self.meter.waits_for,
         }
     }

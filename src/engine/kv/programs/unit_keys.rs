@@ -127,6 +127,11 @@ impl<'a> UnitKeys<'a> {
         }
     }
 
+    /// The slot of the last open change of the key before this unit; `None`: there is none.
+    pub(super) fn open_slot(&self, at: Located<'_>) -> Option<Slot> {
+        self.pending(at)?.slot
+    }
+
     /// Whether this unit has changed the key.
     #[inline]
     pub(in crate::kv) fn has_changed(&self, at: Located<'_>) -> bool {
@@ -289,6 +294,9 @@ impl Drafts for UnitKeys<'_> {
         let place = self.note_change(at, false);
         self.keep_whole(place).draft.as_mut()
     }
+
+    /// A program cannot change the state, so its draft is split instead. `run::splits` limits these copies.
+    fn split(&mut self, _: Located<'_>) {}
 
     fn set(&mut self, at: Located<'_>, draft: Option<Draft>) {
         let place = self.note_change(at, true);

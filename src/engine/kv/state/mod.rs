@@ -160,6 +160,11 @@ impl State {
         std::mem::take(&mut self.store.work)
     }
 
+    /// Splits the string of `key` into pages, if it is large and in one piece. No result depends on that.
+    pub(in crate::kv) fn split_string(&mut self, key: &[u8]) {
+        self.store.split_string(key);
+    }
+
     /// Frees a small part of the collections that are no longer used. Returns whether any are left.
     pub(crate) fn free_garbage(&mut self) -> bool {
         self.store.free_garbage()

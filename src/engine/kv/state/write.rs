@@ -152,6 +152,9 @@ impl State {
             Err(not_run) => return not_run,
         };
 
+        if let Op::Txn(txn) = &command.op {
+            self.store.split_strings_of(txn);
+        }
         let (answer, change) = match PendingChange::decide(&self.store, &command.op, clock) {
             Ok(decided) => decided,
             Err(refusal) => return (Applied::Refused(refusal), None),

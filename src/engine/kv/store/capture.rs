@@ -7,8 +7,10 @@ use crate::kv::collection::Collection;
 use crate::kv::collection::tree::Garbage;
 use crate::kv::data::item::ItemRef;
 use crate::kv::data::mark::Mark;
+use crate::kv::data::paged::PagedString;
 use crate::kv::data::stored::Stored;
 use crate::kv::tables::ordered_map::{Keyed, OrderedMap};
+use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -54,6 +56,12 @@ impl PartialEq for ByKey {
 
 impl Eq for ByKey {}
 
+impl Borrow<[u8]> for ByKey {
+    fn borrow(&self) -> &[u8] {
+        self.0.key()
+    }
+}
+
 /// One slice of a snapshot.
 struct Slice<'g> {
     give: &'g mut dyn FnMut(ItemRef<'_>) -> usize,
@@ -74,6 +82,18 @@ impl MapCapture {
     /// Keeps a version that the snapshot [needs](MapCapture::needs).
     pub(in crate::kv) fn keep(&mut self, old: Stored) {
         self.kept.insert(ByKey(old));
+    }
+
+    /// The string of `stored` is being split into `pages`. A kept version with the same bytes gets these pages too, so that
+    /// it does not keep the string in one piece alive (`strings-split-in-place`).
+    pub(in crate::kv) fn share_pages(&mut self, stored: &Stored, pages: &PagedString) {
+        let is_shared = |kept: &ByKey| kept.0.string().is_same_unsplit(stored.string());
+        if self.kept.get(stored.key()).is_some_and(is_shared)
+            && let Some(ByKey(mut kept)) = self.kept.take(stored.key())
+        {
+            kept.set_pages(pages.clone());
+            self.keep(kept);
+        }
     }
 
     /// Passes the next items to `give`, in order, until the sizes that it returns reach `bytes_max`. Returns whether there

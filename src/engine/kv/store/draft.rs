@@ -13,6 +13,7 @@ use crate::kv::data::expiry::Lifetime;
 use crate::kv::data::found::{Found, Value};
 use crate::kv::data::paged::{LARGE_STRING_BYTES_MIN, PagedString};
 use crate::kv::data::stored::Stored;
+use crate::kv::data::string_ref::StringRef;
 use crate::kv::tables::ordered_map::Place;
 use bytes::Bytes;
 use synod_proto::kv::effect::{Deadline, Effect};
@@ -66,6 +67,9 @@ pub(in crate::kv) trait Drafts {
     /// A key that [`Drafts::find`] finds, to change it in place.
     fn edit(&mut self, at: Located<'_>) -> Option<&mut Draft>;
 
+    /// Precedes a write into a large string in one piece (`strings-split-in-place`).
+    fn split(&mut self, at: Located<'_>);
+
     /// Replaces or removes a key.
     fn set(&mut self, at: Located<'_>, draft: Option<Draft>);
 
@@ -109,7 +113,10 @@ pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl
             content.write(offset as usize, part);
             keys.set(key, new(content, None));
         }
-        (Effect::Write { offset, part, .. }, Some(Value::String(_) | Value::Paged(_))) => {
+        (Effect::Write { offset, part, .. }, Some(value @ (Value::String(_) | Value::Paged(_)))) => {
+            if value.string().and_then(StringRef::unsplit).is_some() {
+                keys.split(key);
+            }
             if let Some(draft) = keys.edit(key) {
                 draft.content.write(offset as usize, part);
             }

@@ -219,6 +219,21 @@ impl Drafts for Staged<'_> {
         self.stage(at, |store| store.lend(at.key)).draft.as_mut()
     }
 
+    #[cold]
+    fn split(&mut self, at: Located<'_>) {
+        // An earlier effect may have given the key another value, which the write then splits as a draft.
+        let string = self.find(at).and_then(|found| found.value.string()).unwrap_or_default();
+        let is_stored = self.store.get(at.key).is_some_and(|stored| stored.string().is_same_unsplit(string));
+
+        if is_stored
+            && let Some(pages) = self.store.split_string(at.key)
+            && let Some(place) = at.place
+            && let Some(draft) = &mut self.store.staging.at_mut(place).draft
+        {
+            draft.content = Content::Paged(pages);
+        }
+    }
+
     fn set(&mut self, at: Located<'_>, draft: Option<Draft>) {
         let has_expired = draft.is_none() && at.place.is_none() && self.is_expired_hash(at.key);
         let staging = self.stage(at, |_| None);

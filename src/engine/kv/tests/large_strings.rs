@@ -304,3 +304,73 @@ fn reads_leave_no_copy_behind() {
     assert_eq!(log.state.visible(b"k").unwrap().value().len(), LARGE_STRING_BYTES_MIN + 1);
     assert_eq!(wrong_index(&log.state), Some("copies of paged strings"));
 }
+
+/// The edits that split a string, also behind a change of its TTL in the same write.
+const SPLITTING_EDITS: [fn(&mut Programs); 4] = [
+    |log| emit(log, Effect::Write { key: b"k", offset: 0, part: b"x" }),
+    |log| {
+        let renewal = Effect::SetDeadline { key: b"k", deadline: Deadline::Never };
+        let edit = Effect::Write { key: b"k", offset: 0, part: b"x" };
+        log.run(|view| view.emit(renewal).and_then(|()| view.emit(edit))).unwrap();
+    },
+    |log| drop(transact(log, [Action::set_range("k", 0, "x")])),
+    |log| drop(transact(log, [Action::expire("k", HOUR), Action::set_range("k", 0, "x")])),
+];
+
+#[test]
+fn first_edit_after_a_restart_drafts_one_page() {
+    for version in [SUMS - 1, SUMS] {
+        for (kind, edit) in SPLITTING_EDITS.into_iter().enumerate() {
+            let mut log = log_of(version);
+            log.write(put_of("k", vec![1; MIB]));
+            restart(&mut log);
+            let original = log.state.get(b"k").unwrap().value;
+
+            edit(&mut log);
+            assert_eq!(log.state.take_work().drafted_bytes, PAGE_BYTES as u64, "edit {kind}, version {version}");
+            assert!(original.is_unique(), "edit {kind}, version {version}: the state still holds the original");
+        }
+    }
+}
+
+#[test]
+fn running_snapshot_does_not_keep_a_split_string() {
+    let mut log = log_of(SUMS);
+    log.write(put_of("k", vec![1; 5 * MIB]));
+    restart(&mut log);
+    log.state.fit_memory(Some(0)); // the recent changes get 4 MiB
+    let original = log.state.get(b"k").unwrap().value;
+    let summary = log.state.begin_snapshot();
+
+    transact(&mut log, [Action::expire("k", HOUR)]);
+    transact(&mut log, [Action::set_range("k", 0, "x")]);
+    assert!(original.is_unique());
+
+    let loaded = loader_of(&mut log.state, summary)(|_| true).expect("the snapshot has its digest");
+    assert!(loaded.get(b"k").unwrap().value == original);
+}
+
+#[test]
+fn history_is_charged_for_a_split_string_only_if_it_keeps_it() {
+    for renewals in 0..3 {
+        let mut log = log_of(SUMS);
+        log.write(put_of("k", vec![1; MIB]));
+        for _ in 0..renewals {
+            transact(&mut log, [Action::expire("k", HOUR)]);
+        }
+        transact(&mut log, [Action::set_range("k", 0, "x")]);
+        assert_eq!(log.state.history_bytes() / MIB, renewals.min(1), "{renewals} renewals");
+    }
+}
+
+#[test]
+fn transaction_splits_only_the_strings_that_it_edits() {
+    let mut log = log_of(SUMS);
+    for key in KEYS {
+        log.write(put_of(key, vec![1; MIB]));
+    }
+    let txn =
+        Txn::when([Condition::absent("a")]).then([Action::append("a", "x")]).otherwise([Action::append("b", "x")]);
+    log.write(Op::Txn(Box::new(txn)));
+    assert_eq!(KEYS.map(|key| large_string(&log.state, key.as_bytes()).unwrap().is_paged), [false, true]);
+}

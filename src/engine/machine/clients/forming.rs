@@ -7,7 +7,7 @@ use super::programs::{NextEntry, Prepared, Programs};
 use super::proposed_batch::{ProposedBatch, Waiter};
 use super::runner::{Call, Runner};
 use super::write_queue::QueuedWrite;
-use crate::kv::{Author, Command, Held, Op, OpenLength, OpenValues, ReplacedKeys, Stored, WriteCost};
+use crate::kv::{Author, Command, Held, Op, OpenLength, OpenValues, ReplacedKeys, Stored, WriteCost, native_footprint};
 use crate::machine::admission::{Shortage, check_valid_until, memory};
 use crate::machine::refusals::refuse;
 use crate::program::Allowance;
@@ -140,8 +140,9 @@ impl<'e> Forming<'e> {
             let prepared = programs.prepare(command, call, &self.batch, &self.next, before, runner);
             self.push_program(command, prepared, before, proposed)?
         } else {
-            self.check_memory(command, rebuilt_bytes)?;
-            self.push_native(write, rebuilt_bytes, before, proposed, programs)?
+            let drafted_bytes = if rebuilt_bytes > 0 { self.drafted_by(&command.op, proposed) } else { 0 };
+            let memory_bytes = self.check_memory(command, drafted_bytes)?;
+            self.push_native(write, rebuilt_bytes, memory_bytes, before, proposed, programs)?
         };
         let Offered::Added = offered else { return Ok(offered) };
 
@@ -153,17 +154,18 @@ impl<'e> Forming<'e> {
         Ok(Offered::Added)
     }
 
-    /// Checks that the members have the memory for a write that is no program.
+    /// Checks that the members have the memory for a write that is no program, and returns how much it takes.
     #[inline]
-    fn check_memory(&self, command: &Command, rebuilt_bytes: usize) -> Result<(), Outcome> {
+    fn check_memory(&self, command: &Command, drafted_bytes: usize) -> Result<u64, Outcome> {
         let spare = self.next.admission.spare_memory;
         let bytes = command_bytes(command) as u64;
-        let Err(refusal) = memory::check_write(spare, bytes, rebuilt_bytes) else { return Ok(()) };
+        let memory_bytes = native_footprint(bytes, drafted_bytes);
+        let Err(refusal) = memory::check_write(spare, bytes, drafted_bytes) else { return Ok(memory_bytes) };
 
         // A repeat rebuilds nothing, but its own bytes still go through the log.
         let is_repeat = self.next.state.keeps_no_reply_for(command);
         if is_repeat && memory::check_write(spare, bytes, 0).is_ok() {
-            return Ok(());
+            return Ok(memory_bytes);
         }
         Err(memory::refusal_unless(is_repeat && command.is_keyed(), refusal))
     }
@@ -174,6 +176,7 @@ impl<'e> Forming<'e> {
         &mut self,
         write: &QueuedWrite,
         rebuilt_bytes: usize,
+        memory_bytes: u64,
         before: WriteCost,
         proposed: &BTreeMap<Slot, ProposedBatch>,
         programs: &mut Programs,
@@ -188,7 +191,7 @@ impl<'e> Forming<'e> {
         self.batch.try_push(command).map_err(undecodable)?;
         self.values.note(&command.op);
         programs.on_native_write(batch_bytes, self.next.slot);
-        self.cost = self.cost + cost;
+        self.cost = self.cost + WriteCost { memory_bytes, ..cost };
         self.bytes += write.bytes;
         self.rebuilt_bytes += rebuilt_bytes;
         Ok(Offered::Added)
@@ -267,6 +270,12 @@ impl<'e> Forming<'e> {
     fn rebuilt_by(&self, op: &Op, proposed: &BTreeMap<Slot, ProposedBatch>) -> usize {
         let open = |key: &[u8]| self.open_length(key, proposed);
         self.next.state.rebuilt_bytes(op, open, |stored| self.may_replace(stored, proposed))
+    }
+
+    /// The part of [`Forming::rebuilt_by`] that takes memory.
+    fn drafted_by(&self, op: &Op, proposed: &BTreeMap<Slot, ProposedBatch>) -> usize {
+        let open = |key: &[u8]| self.open_length(key, proposed);
+        self.next.state.drafted_bytes(op, open, |stored| self.may_replace(stored, proposed))
     }
 
     /// Whether the open entries or this batch may remove or replace `stored`.

@@ -132,6 +132,11 @@ impl Programs {
         self.overlay.free_garbage()
     }
 
+    /// See [`Overlay::split_wanted_strings`].
+    pub(super) fn split_wanted_strings(&mut self, state: &mut State) {
+        self.overlay.split_wanted_strings(state);
+    }
+
     /// Whether no program may run until a slot is applied.
     pub(super) fn is_waiting(&self) -> bool {
         self.waits_for.is_some()
@@ -292,7 +297,8 @@ impl Programs {
         let base = effects.base;
         self.open.push_back(Open { slot, base, number });
         self.slots.insert(number, slot);
-        Prepared::Propose { op: Op::Effects(effects), cost: admitted.get(), large_reply }
+        let cost = WriteCost { memory_bytes: ran.memory_bytes, ..admitted.get() };
+        Prepared::Propose { op: Op::Effects(effects), cost, large_reply }
     }
 
     fn wait_for(&mut self, slot: Slot) -> Prepared {

@@ -176,6 +176,11 @@ impl Writes {
         Some(batch)
     }
 
+    /// Splits the stored strings that a program of the last batch needs in pages before it can run.
+    pub(in crate::machine) fn split_wanted_strings(&mut self, state: &mut State) {
+        self.programs.split_wanted_strings(state);
+    }
+
     /// The batch of the next eviction, if one is needed.
     pub(in crate::machine) fn next_eviction(
         &mut self,

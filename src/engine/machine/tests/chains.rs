@@ -348,9 +348,9 @@ fn a_native_write_is_limited_by_the_least_free_memory() {
     cluster.run(SOON);
     cluster.measure_memory(small, Memory { limit: 1 << 30, used: 1002 << 20 });
     cluster.run(SOON);
-    let renewal = || Op::Txn(Box::new(Txn::of(Action::expire("k", Duration::from_secs(60)))));
+    let rebuild = || Op::Txn(Box::new(Txn::of(Action::del("k")).then([Action::set_range("k", 6_000_000, "x")])));
     for (node, op) in
-        [(leader, put_of("k", vec![1; 4_000_000])), (follower, put_of("k", vec![1; 4_000_000])), (leader, renewal())]
+        [(leader, put_of("k", vec![1; 4_000_000])), (follower, put_of("k", vec![1; 4_000_000])), (leader, rebuild())]
     {
         let write = cluster.write(node, op);
         cluster.run(SOON);

@@ -4,14 +4,15 @@ use super::cluster::{Cluster, others};
 use crate::kv::field_ttls::{by_field, by_time};
 use crate::kv::testing::put;
 use crate::kv::typed::EXPIRING_HASH;
-use crate::kv::{Answer, Deadline, Effect, Op, Query, Range, RangeContent, SessionRef};
-use crate::machine::{Input, Quota};
+use crate::kv::{Action, Answer, Deadline, Effect, Op, Query, Range, RangeContent, SessionRef, Txn};
+use crate::machine::{Input, Memory, Quota};
 use crate::program::{Executor, Origin, Stop, Value, View};
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 use synod_paxos::{LogTime, Message, NodeId, Slot};
+use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 
 const SOON: Duration = Duration::from_millis(200);
@@ -97,6 +98,15 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
         "stretch" => {
             for key in (0..number()).map(|index| format!("{}{index}", words[1])) {
                 view.emit(Effect::Write { key: key.as_bytes(), offset: 999_999, part: b"x" })?;
+            }
+        }
+        "touch" | "renew" => {
+            let deadline = Deadline::At(LogTime(view.now().0 + 60_000));
+            for key in (0..number()).map(|index| format!("{}{index}", words[1])) {
+                view.emit(Effect::SetDeadline { key: key.as_bytes(), deadline })?;
+                if words[0] == "touch" {
+                    view.emit(Effect::Write { key: key.as_bytes(), offset: 0, part: b"y" })?;
+                }
             }
         }
         "expire" => {
@@ -497,4 +507,42 @@ fn due_field_without_a_sweep_gets_one_stamp() {
     let state = cluster.machine(leader).state();
     assert_eq!(state.applied(), written.next());
     assert!(state.log_time() >= state.next_field_expiry().unwrap());
+}
+
+/// A leader with 12 MB of strings in one piece, as after a restart. A write may take 8 MiB.
+fn short_of_memory() -> (Cluster, NodeId) {
+    let mut cluster = Cluster::start(&[Capability::PageDigests.version(); 3]);
+    let leader = cluster.leader();
+    cluster.run(SOON);
+    assert_eq!(write(&mut cluster, leader, "spread k 120"), ";");
+    cluster.measure_memory(leader, Memory { limit: 64 << 20, used: 48 << 20 });
+    cluster.run(SOON);
+    (cluster, leader)
+}
+
+#[test]
+fn unit_edits_more_unsplit_strings_than_fit_into_free_memory() {
+    for programs in [&["touch k 120"][..], &["renew k 120", "touch k 120"]] {
+        let (mut cluster, leader) = short_of_memory();
+        let requests = Vec::from_iter(programs.iter().map(|text| cluster.write(leader, program(text))));
+        cluster.run(SOON);
+
+        for request in requests {
+            assert_eq!(reply(&cluster, request), ";", "{programs:?}");
+        }
+        for node in others(leader).into_iter().chain([leader]) {
+            assert_eq!(cluster.machine(node).applier().largest_drafts().1, 120 * 2_048, "one page of each string");
+        }
+    }
+}
+
+#[test]
+fn transaction_edits_more_unsplit_strings_than_fit_into_free_memory() {
+    let (mut cluster, leader) = short_of_memory();
+    let edits = (0..120).map(|index| Action::set_range(format!("k{index}"), 0, "y"));
+    let request = cluster.write(leader, Op::Txn(Box::new(Txn::default().then(edits))));
+    cluster.run(SOON);
+
+    assert_eq!(answer(&cluster, request).err(), None);
+    assert_eq!(cluster.machine(leader).applier().largest_drafts().1, 120 * 2_048, "one page of each string");
 }

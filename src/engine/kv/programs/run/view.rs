@@ -1,9 +1,11 @@
 //! What each call of a running program does, and how many steps it costs.
 
+use super::splits::Splits;
 use super::{Access, Run};
 use crate::kv::cost::footprint::Footprint;
 use crate::kv::data::found::{Found, Value};
-use crate::kv::data::paged::{PAGE_BYTES, PagedString};
+use crate::kv::data::paged::{LARGE_STRING_BYTES_MIN, PAGE_BYTES, PagedString};
+use crate::kv::data::stored::Stored;
 use crate::kv::programs::interface::{Allowance, BYTES_PER_STEP, Element, Stop, StringRef, View, Visitor};
 use crate::kv::programs::room::Progress;
 use crate::kv::programs::unit_keys::Relief;
@@ -13,7 +15,7 @@ use crate::kv::tables::key::Key;
 use crate::timer::Timer;
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::EffectError;
 use synod_proto::kv::effect::{EFFECTS_BYTES_MAX, Effect};
@@ -36,15 +38,53 @@ const STRING_COST_MAX: u64 = 900_000;
 /// A larger element is not part of a run, whose size is checked only after it has been copied.
 const RUN_ELEMENT_BYTES_MAX: usize = 512;
 
+/// The part of an effect's cost that depends on the value of its key.
+#[derive(Clone, Copy, Default)]
+struct Cost {
+    steps: u64,
+    /// The memory that every node needs for strings until the effect is applied, bytes.
+    held_bytes: u64,
+    /// The length of the stored string that the effect splits; 0: it splits none.
+    split_bytes: usize,
+}
+
+impl Cost {
+    /// The cost of copying and hashing `processed_bytes` of a string, of which `copied_bytes` remain beside the stored value.
+    fn of_string(processed_bytes: usize, copied_bytes: usize) -> Cost {
+        Cost { steps: 2 * steps_for(processed_bytes), held_bytes: 2 * copied_bytes as u64, split_bytes: 0 }
+    }
+
+    fn of_copy(bytes: usize) -> Cost {
+        Cost::of_string(bytes, bytes)
+    }
+}
+
 impl Run<'_> {
     fn effect_bytes(&self) -> usize {
         self.keys.overlay.effects.as_bytes().len()
     }
 
-    /// Whether the memory suffices for this unit, if the log holds `reply_bytes` beside its effects.
-    fn check_memory(&self, reply_bytes: usize) -> Result<(), Stop> {
+    /// The memory that this unit takes at a node, if the log holds `reply_bytes` beside its effects.
+    fn footprint_bytes(&self, reply_bytes: usize) -> u64 {
         let logged_bytes = self.effect_bytes() - self.unit_start + reply_bytes;
-        self.limits.check_memory(self.footprint.total(logged_bytes, self.keys.usage_before()))
+        self.footprint.total(logged_bytes, self.keys.usage_before())
+    }
+
+    fn check_memory(&self, reply_bytes: usize) -> Result<(), Stop> {
+        self.limits.check_memory(self.footprint_bytes(reply_bytes))
+    }
+
+    /// Stops a leader's unit whose [splits](super::splits) have grown too large, until the state has made them.
+    #[cold]
+    fn check_splits(&mut self) -> Result<(), Stop> {
+        let fits_memory = self.limits.check_memory(self.footprint_bytes(0) + self.splits.bytes).is_ok();
+        if self.room.is_none() || (fits_memory && !self.splits.exceed_attempt()) {
+            return Ok(());
+        }
+
+        let splits = std::mem::take(&mut self.splits);
+        self.keys.overlay.keys_to_split.extend(splits.keys);
+        Err(self.meter.wait_for(splits.open_slot))
     }
 
     /// Charges for an access to a key, and checks that no open native write may change it.
@@ -82,9 +122,9 @@ impl Run<'_> {
         }
     }
 
-    /// Adds `effect` to those of the program, within the unit's limits. `work`: see [`Run::cost`].
-    fn log(&mut self, effect: Effect<'_>, work: u64) -> Result<(), Stop> {
-        self.footprint.add(effect, work * BYTES_PER_STEP as u64);
+    /// Adds `effect` to those of the program, within the unit's limits. `held_bytes`: see [`Cost`].
+    fn log(&mut self, effect: Effect<'_>, held_bytes: u64) -> Result<(), Stop> {
+        self.footprint.add(effect, held_bytes);
         let before = self.effect_bytes();
         self.keys.overlay.effects.push(effect).map_err(Stop::Invalid)?;
         self.check_logged(before)
@@ -99,32 +139,36 @@ impl Run<'_> {
         }
         self.limits.check_effects(after).map_err(|stop| self.meter.stop(stop))?;
         self.check_memory(0).map_err(|stop| self.meter.stop(stop))?;
+        if !self.splits.is_empty() {
+            self.check_splits()?;
+        }
         self.meter.spend(4 * steps_for(after - before))
     }
 
-    /// The steps of `effect` that depend on the current value of `key`, which for a copy is its source. `is_first`:
-    /// this is the unit's first change of the key.
-    fn cost(&self, effect: Effect<'_>, key: Located<'_>, is_first: bool) -> u64 {
+    /// What `effect` costs by the current value of `key`, which for a copy is its source. `is_first`: this is the unit's first
+    /// change of the key.
+    fn cost(&self, effect: Effect<'_>, key: Located<'_>, is_first: bool) -> Cost {
         let value_of = |key| self.keys.find(key).map(|found| found.value);
         let string_of = |key| value_of(key).and_then(Value::string).unwrap_or_default();
 
-        // Each of these bytes is copied and hashed.
         match effect {
-            Effect::Copy { .. } => 2 * steps_for(string_of(key).len()),
-            Effect::Write { offset, .. } => {
-                2 * steps_for(self.written_bytes(key, string_of(key), offset as usize, is_first))
+            Effect::Copy { .. } => Cost::of_copy(string_of(key).len()),
+            Effect::Write { offset, part, .. } => {
+                self.write_cost(key, string_of(key), offset as usize..offset as usize + part.len(), is_first)
             }
             Effect::SetDeadline { .. } if is_first => match string_of(key) {
-                StringRef::Paged(string) if self.has_sum(key, string) => 0,
-                string => 2 * steps_for(string.len()),
+                StringRef::Paged(string) if self.has_sum(key, string) => Cost::default(),
+                // The state hashes a large string, but does not copy it.
+                string if string.len() >= LARGE_STRING_BYTES_MIN => Cost::of_string(string.len(), 0),
+                string => Cost::of_copy(string.len()),
             },
             Effect::Cut { rank, count, .. } => match value_of(key) {
                 Some(Value::Collection { elements, .. }) if !elements.is_empty() => {
                     let length = elements.len() as u64;
                     let each = CUT_ELEMENT_COST + steps_for((elements.bytes() / length) as usize);
-                    count.min(length.saturating_sub(rank)) * each
+                    Cost { steps: count.min(length.saturating_sub(rank)) * each, ..Cost::default() }
                 }
-                _ => 0,
+                _ => Cost::default(),
             },
             Effect::Put { .. }
             | Effect::SetDeadline { .. }
@@ -134,21 +178,33 @@ impl Run<'_> {
             | Effect::Insert { .. }
             | Effect::Publish { .. }
             | Effect::ShardPublish { .. }
-            | Effect::Event { .. } => 0,
+            | Effect::Event { .. } => Cost::default(),
         }
     }
 
-    /// The bytes that a write at `offset` copies beside its own. A unit pays once for each page that it changes, or for the
-    /// whole string if the state will split or hash all of it. It also pays for the gap before `offset`.
-    fn written_bytes(&self, key: Located<'_>, string: StringRef<'_>, offset: usize, is_first: bool) -> usize {
-        let copied_bytes = match string {
-            StringRef::Paged(string) if string.whole().is_some() => string.len(),
-            StringRef::Paged(string) if !is_first && string.owns_page_at(offset) => 0,
-            StringRef::Paged(string) if self.has_sum(key, string) => PAGE_BYTES,
-            _ if is_first => string.len(),
-            _ => 0,
-        };
-        copied_bytes + offset.saturating_sub(string.len())
+    /// What a write into `range` of `string` costs beside its own bytes. A unit pays once for each page that it changes, and
+    /// for the gap before `range`. If the state will split or hash the whole string, that takes steps, but no more memory.
+    fn write_cost(&self, key: Located<'_>, string: StringRef<'_>, range: Range<usize>, is_first: bool) -> Cost {
+        let length = string.len();
+        let gap = range.start.saturating_sub(length);
+
+        let is_stored = |stored: &Stored| stored.string().is_same_unsplit(string);
+        if string.unsplit().is_some() && self.keys.state.store().get(key.key).is_some_and(is_stored) {
+            return Cost { split_bytes: length, ..Cost::of_string(length + gap, PAGE_BYTES + gap) };
+        }
+
+        // The pages between these two are paid for by the bytes that the write carries.
+        let ends = [range.start, range.end.saturating_sub(1)];
+        match string {
+            StringRef::Paged(string) if string.whole().is_some() => Cost::of_copy(length + gap),
+            StringRef::Paged(string) if !is_first && ends.iter().all(|end| string.owns_page_at(*end)) => {
+                Cost::of_copy(gap)
+            }
+            StringRef::Paged(string) if !is_first || self.has_sum(key, string) => Cost::of_copy(PAGE_BYTES + gap),
+            StringRef::Paged(_) => Cost::of_string(length + gap, PAGE_BYTES + gap),
+            StringRef::Flat(_) if is_first => Cost::of_copy(length + gap),
+            StringRef::Flat(_) => Cost::of_copy(gap),
+        }
     }
 
     /// Whether the state will hash only the changed pages of `string`, the value of `key`. A string that was paged under an
@@ -419,8 +475,8 @@ impl View for Run<'_> {
         };
 
         let is_first = !self.keys.has_changed(at);
-        let work = self.cost(effect, source, is_first);
-        let steps = if changes_elements { work } else { work.min(STRING_COST_MAX) };
+        let cost = self.cost(effect, source, is_first);
+        let steps = if changes_elements { cost.steps } else { cost.steps.min(STRING_COST_MAX) };
         self.touch(at, steps + if is_first { CHANGED_KEY_COST } else { 0 })?;
         if is_first {
             self.footprint.add_key();
@@ -428,8 +484,11 @@ impl View for Run<'_> {
         if changes_elements {
             self.bound_layers(at, 0)?;
         }
+        if cost.split_bytes > 0 {
+            self.splits.add(key, cost.split_bytes, self.keys.open_slot(at));
+        }
 
-        self.log(effect, work)?;
+        self.log(effect, cost.held_bytes)?;
         self.removes_data |= removes_data;
         draft::apply(effect, at, &mut self.keys);
         Ok(())
@@ -569,6 +628,7 @@ impl View for Run<'_> {
 
         if checked.is_ok() {
             self.growth += growth;
+            self.memory_bytes += self.footprint_bytes(0);
             self.unit_start = self.effect_bytes();
             self.keys.commit();
         }
@@ -584,6 +644,9 @@ impl View for Run<'_> {
         self.allowance = Allowance::Quota;
         self.removes_data = false;
         self.footprint = Footprint::default();
+        if !self.splits.is_empty() {
+            self.splits = Splits::default();
+        }
     }
 }
 

@@ -18,8 +18,8 @@ use super::Store;
 use super::clock::Clock;
 use changes::Changes;
 use synod_paxos::ids::LogTime;
-use synod_proto::kv::command::Refusal;
-use synod_proto::kv::txn::{Txn, TxnAnswer};
+use synod_proto::kv::command::{Refusal, SMALL_VALUE_BYTES_MAX};
+use synod_proto::kv::txn::{Action, TXN_BYTES_MAX, Txn, TxnAnswer};
 
 impl Store {
     /// Decides a transaction: its answer and its changes. It is refused if it would read the value of a collection, or
@@ -33,11 +33,44 @@ impl Store {
         clock: Clock,
         absent_by: Option<LogTime>,
     ) -> Result<(TxnAnswer, Changes<'a>), Refusal> {
-        let mut held = true;
-        for condition in &txn.conditions {
-            held = held && self.holds(condition, absent_by)?;
-        }
+        let held = self.conditions_hold(txn, absent_by)?;
         let (answers, changes) = actions::run(self, if held { &txn.then } else { &txn.otherwise }, clock, absent_by)?;
         Ok((TxnAnswer { held, answers }, changes))
+    }
+
+    /// Splits the large strings into which a transaction will write (`strings-split-in-place`). Must precede its decision.
+    pub(in crate::kv) fn split_strings_of<B: AsRef<[u8]>>(&mut self, txn: &Txn<B>) {
+        if !txn.actions().any(|action| self.bytes_split_by(action).is_some()) {
+            return;
+        }
+        let Ok(held) = self.conditions_hold(txn, None) else { return };
+
+        let mut large_bytes = 0;
+        for action in if held { &txn.then } else { &txn.otherwise } {
+            let Some(bytes) = self.bytes_split_by(action) else { continue };
+            // A transaction may rewrite only so many large values. Its further edits of them fail, and need no pages.
+            if bytes > SMALL_VALUE_BYTES_MAX {
+                if large_bytes + bytes > TXN_BYTES_MAX {
+                    continue;
+                }
+                large_bytes += bytes;
+            }
+            self.split_string(action.key().as_ref());
+        }
+    }
+
+    /// The length of the stored string that `action` would split; `None`: it splits none.
+    fn bytes_split_by<B: AsRef<[u8]>>(&self, action: &Action<B>) -> Option<usize> {
+        let (Action::Append { key, .. } | Action::SetRange { key, .. }) = action else { return None };
+        Some(self.get(key.as_ref())?.string().unsplit()?.len())
+    }
+
+    fn conditions_hold<B: AsRef<[u8]>>(&self, txn: &Txn<B>, absent_by: Option<LogTime>) -> Result<bool, Refusal> {
+        for condition in &txn.conditions {
+            if !self.holds(condition, absent_by)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
