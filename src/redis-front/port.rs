@@ -18,8 +18,25 @@ use synod_gateway::front::{self, ClusterView};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 
-/// Time between two checks of the cluster.
+/// Time between two checks of the cluster, unless its [`Outline`] changes.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// What decides the address that Sentinel clients are given. It is cheap enough to compare in every turn.
+#[derive(Debug, PartialEq, Eq)]
+struct Outline {
+    leader: Option<NodeId>,
+    connected_voters: usize,
+}
+
+impl Outline {
+    fn of(machine: &Machine) -> Outline {
+        let consensus = machine.consensus();
+        Outline {
+            leader: consensus.leader_hint().map(|(leader, _)| leader),
+            connected_voters: consensus.redis_addresses().filter(|(_, _, is_connected)| *is_connected).count(),
+        }
+    }
+}
 
 /// The gateway's [front](front::Front) for the Redis port and the Sentinel port.
 #[derive(Debug, Default)]
@@ -45,6 +62,8 @@ pub struct RedisFront {
     pub(crate) leaderless_for: Duration,
     switches: Switches,
     next_look: Time,
+    /// The cluster at the last look. `None`: this node has no Sentinel port.
+    outline: Option<Outline>,
     leaderless_since: Option<Time>,
     was_lost: bool,
     was_lagging: bool,
@@ -78,6 +97,11 @@ impl RedisFront {
         facts.has_had_leader |= facts.has_leader;
     }
 
+    /// Whether the Sentinel port may name a node that its clients must leave.
+    pub(crate) fn is_view_outdated(&self, machine: &Machine) -> bool {
+        self.outline.as_ref().is_some_and(|outline| *outline != Outline::of(machine))
+    }
+
     /// Checks whether this node can serve clients, and returns for each port whether it should be open. The check also
     /// begins a drain, ends subscriptions that the node cannot serve, and updates what Sentinel clients are told. The
     /// result is empty if no check is due.
@@ -88,7 +112,7 @@ impl RedisFront {
         let is_on = config.redis_listen.is_some() || config.sentinel_listen.is_some();
         let is_ending = is_ending || self.shared.deliveries.has_drained(now);
         // After a signal to end, this may be the last turn, so the check cannot wait for its time.
-        let is_due = now >= self.next_look || (is_ending && self.view.is_serving);
+        let is_due = now >= self.next_look || (is_ending && self.view.is_serving) || self.is_view_outdated(machine);
         if !is_on || !is_due {
             return Vec::new();
         }
@@ -100,6 +124,7 @@ impl RedisFront {
         }
 
         self.next_look = now + LOOK_EVERY;
+        self.outline = config.sentinel_listen.is_some().then(|| Outline::of(machine));
         let has_leader = machine.consensus().has_quorum(now);
         self.facts.has_had_leader |= has_leader;
         if has_leader {

@@ -22,6 +22,7 @@ mod stalled_node;
 mod way_back;
 
 use crate::support::redis::{REDIS_FLAGS, resp};
+use crate::support::run::Run;
 use crate::support::{PATIENCE, SHORT_ELECTION_TIMEOUT, TestCluster, now, read_some, start_cluster};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
@@ -200,6 +201,21 @@ fn all_sentinel_ports_name_the_leader_and_announce_its_successor() {
         }
         cluster.start_node(leader).unwrap();
         cluster.wait_for_leader();
+    }
+}
+
+#[test]
+fn sentinel_port_follows_a_leader_transfer_at_once() {
+    let mut cluster = start_cluster(3, &REDIS_FLAGS);
+    for _ in 0..6 {
+        let successor = wait_until_the_leader_is_named(&mut cluster) % 3 + 1;
+        let mut sentinel = Redis::connect(cluster.sentinel_address(successor));
+        cluster.wait_for("the node leads", |cluster| {
+            cluster.synod(["members", "leader", &successor.to_string()]).run().code == Some(0)
+        });
+
+        let named = sentinel.talk("SENTINEL GET-MASTER-ADDR-BY-NAME synod");
+        assert!(named.ends_with(&format!(" {}", cluster.redis_address(successor).port())), "{named}");
     }
 }
 
