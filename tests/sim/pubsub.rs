@@ -168,7 +168,8 @@ fn a_node_that_cannot_know_all_subscribers_says_so() {
     assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a"), "*2 $1 a :0");
     subscribe(&mut cluster, one, "SUBSCRIBE a").unwrap();
     let refusal = format!("-TRYAGAIN node {} does not answer, so the reply would be incomplete", one.0);
-    assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a | PUBLISH a 1"), refusal + " :1");
+    assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a"), refusal);
+    assert_eq!(ask(&mut cluster, other, "PUBLISH a 1"), ":1");
     cluster.heal();
     cluster.run_for(3 * SECOND);
     assert_eq!(ask(&mut cluster, other, "PUBSUB NUMSUB a"), "*2 $1 a :1");

@@ -3,7 +3,7 @@
 //! Many clients repeat a command whose error has a certain code, such as LOADING, and some repeat the whole pipeline in
 //! which it stood. Invariants:
 //! * `no-blind-repeat`: Such a code is only used if repeating everything that the client has sent since it could last read
-//!   a reply is harmless.
+//!   a reply is harmless. If the repeat would begin in another [`Scope`] or as another user, the node closes the connection.
 //! * `hiccup-ends-no-worker`: After a stall or without a leader the code is LOADING and not TRYAGAIN, because it
 //!   is the only one that Celery's workers survive.
 //! * `pipeline-stops-at-refusal`: No command runs after a failed one of its pipeline. If the node cannot tell where that
@@ -22,6 +22,14 @@ use synod_proto::wire::Code;
 /// For how long the commands behind a failed one are refused before the connection is closed.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// The state of a connection that decides where its next write goes, except for its user.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Scope {
+    pub(super) db: u8,
+    pub(super) is_in_transaction: bool,
+    pub(super) is_watching: bool,
+}
+
 /// What has become of the commands that a client has sent without waiting for replies.
 #[derive(Debug, Default)]
 pub(super) struct Pipeline {
@@ -35,6 +43,12 @@ pub(super) struct Pipeline {
     has_lost_select: bool,
     /// The refused commands arrive in pieces, so a gap between two of them is no sign of the pipeline's end.
     is_split: bool,
+    /// The scope of the first command that depends on one. `None`: there has been no such command.
+    first_scope: Option<Scope>,
+    /// Since that command, the user has changed, or the keys that were watched then have been forgotten.
+    has_left_scope: bool,
+    /// One of the commands has got LOADING or TRYAGAIN.
+    may_be_repeated: bool,
 }
 
 impl Pipeline {
@@ -62,6 +76,33 @@ impl Pipeline {
 
     pub(super) fn note_lost_select(&mut self) {
         self.has_lost_select = true;
+    }
+
+    /// Whether a command that depends on its scope has been taken.
+    #[inline]
+    pub(super) fn has_scope(&self) -> bool {
+        self.first_scope.is_some()
+    }
+
+    pub(super) fn set_first_scope(&mut self, scope: Scope) {
+        self.first_scope = Some(scope);
+    }
+
+    /// The client has logged in or out.
+    pub(super) fn note_login(&mut self) {
+        self.has_left_scope |= self.has_scope();
+    }
+
+    /// The connection has forgotten its watched keys.
+    pub(super) fn note_unwatch(&mut self) {
+        self.has_left_scope |= self.first_scope.is_some_and(|first| first.is_watching);
+    }
+
+    /// Whether the client may repeat the pipeline, which would then begin in the wrong scope (`no-blind-repeat`).
+    pub(super) fn would_repeat_wrongly(&self, now: Scope) -> bool {
+        let Some(first) = self.first_scope else { return false };
+        let differs = self.has_left_scope || first.db != now.db || first.is_in_transaction != now.is_in_transaction;
+        self.may_be_repeated && differs
     }
 
     pub(super) fn set_outage(&mut self, has_met_outage: bool) {
@@ -94,14 +135,19 @@ impl Pipeline {
         };
 
         self.has_changed_keys |= failure.is_unknown;
+        self.may_be_repeated |= !self.has_changed_keys;
         self.refusal = Some((rest.clone(), now + REFUSAL_TIME_MAX));
         (error, rest)
     }
 
-    /// The error for a reply that would be incomplete because the peer `node` does not answer.
-    pub(super) fn unreachable(&self, node: NodeId) -> Error {
+    /// Fails a command whose reply would be incomplete because the peer `node` does not answer. Returns its error.
+    pub(super) fn unreachable(&mut self, node: NodeId, now: Time) -> Error {
+        let why = format!("node {} does not answer", node.0);
+        self.fail(&overload(&why), now);
+
+        // The other peers may have carried the command out, so this error does not say that nothing was done.
         let code = if self.has_changed_keys { "NOTDONE" } else { "TRYAGAIN" };
-        Error::new(format!("{code} node {} does not answer, so the reply would be incomplete", node.0))
+        Error::new(format!("{code} {why}, so the reply would be incomplete"))
     }
 
     /// Words a transient failure as a Redis error. Its first word tells clients whether they may repeat the command.

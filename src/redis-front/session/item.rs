@@ -56,6 +56,13 @@ impl Item<'_> {
         }
     }
 
+    /// Whether its effect depends on the [scope](super::failure::Scope) of the connection. The commands that only set the
+    /// scope up, such as SELECT, can be repeated in any scope.
+    pub(super) fn needs_scope(&self) -> bool {
+        use TransactionCommand::{Multi, Watch};
+        matches!(self, Item::Data(_) | Item::Command(_, Command::Transaction(Multi | Watch { .. })))
+    }
+
     /// Whether it is UNSUBSCRIBE or one of its family.
     pub(super) fn unsubscribes(&self) -> bool {
         use ConnectionCommand::{ShardUnsubscribe, Unsubscribe};

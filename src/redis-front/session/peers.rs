@@ -98,7 +98,7 @@ impl Prepared {
     ) -> Result<&[Bytes], Error> {
         match self.find(question) {
             Some(Some(answers)) => match questions::silent_node(answers) {
-                Some(node) if question.needs_all_answers() => Err(pipeline.unreachable(node)),
+                Some(node) if question.needs_all_answers() => Err(pipeline.unreachable(node, context.now)),
                 _ => Ok(answers),
             },
             Some(None) => Err(pipeline.fail(&overload("too many questions to other nodes"), context.now).0),
@@ -121,7 +121,7 @@ impl Prepared {
     ) -> Result<Reply, Error> {
         let subscribers = &context.shared.subscribers;
         let counts = match self.totals {
-            Some(Verdict::Unreachable(node)) => return Err(pipeline.unreachable(node)),
+            Some(Verdict::Unreachable(node)) => return Err(pipeline.unreachable(node, context.now)),
             Some(Verdict::AskPeers) => question.counts(subscribers, self.answers(question, pipeline, context)?)?,
             Some(Verdict::Done) | None => question.totals(subscribers)?,
         };

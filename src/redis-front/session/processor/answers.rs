@@ -53,6 +53,7 @@ impl CommandProcessor {
             ConnectionCommand::Hello { protocol, login, name } => {
                 if let Some(login) = &login {
                     context.log_in(login)?;
+                    self.pipeline.note_login();
                 }
                 if context.needs_login() {
                     return Err(HELLO_NEEDS_LOGIN);
@@ -66,6 +67,7 @@ impl CommandProcessor {
             }
             ConnectionCommand::Auth(login) => {
                 context.log_in(&login)?;
+                self.pipeline.note_login();
                 OK
             }
             ConnectionCommand::Ping { message } if self.expects_only_messages() => pong_message(message),
@@ -161,13 +163,14 @@ impl CommandProcessor {
         self.replies.reset();
         self.profile.set_name(b"");
         self.transaction.close();
-        self.watches.clear();
+        self.unwatch();
         self.pubsub.clear(context.shared);
         self.tracking.turn_off(context.shared);
 
         // A certificate stays valid.
         if matches!(context.identity, Identity::Secret(_)) {
             *context.identity = Identity::Nobody;
+            self.pipeline.note_login();
         }
         Reply::Status("RESET")
     }

@@ -43,6 +43,9 @@ impl CommandProcessor {
             return self.begin_batch(context);
         }
 
+        if !self.pipeline.has_scope() && item.needs_scope() {
+            self.pipeline.set_first_scope(self.scope());
+        }
         if let Some(error) = self.refusal(&item, preparation.is_none(), context) {
             self.refuse(&item, error, context);
             return None;
@@ -342,12 +345,12 @@ impl CommandProcessor {
             }
             (TransactionCommand::Exec, true) => {
                 let ask = self.exec(context);
-                self.watches.clear();
+                self.unwatch();
                 return ask;
             }
             (TransactionCommand::Discard, true) | (TransactionCommand::Unwatch, false) => {
                 self.transaction.close();
-                self.watches.clear();
+                self.unwatch();
                 OK
             }
             (TransactionCommand::Watch { keys }, false) => {

@@ -10,7 +10,7 @@ mod input;
 
 use super::blocking::Blocking;
 use super::context::ProcessorContext;
-use super::failure::Pipeline;
+use super::failure::{Pipeline, Scope};
 use super::item::OwnedItem;
 use super::peers::Prepared;
 use super::profile::Profile;
@@ -235,6 +235,10 @@ impl CommandProcessor {
         self.replies.protocol()
     }
 
+    fn scope(&self) -> Scope {
+        Scope { db: self.db, is_in_transaction: self.transaction.is_open(), is_watching: self.watches.is_conditional() }
+    }
+
     fn is_asking(&self) -> bool {
         !matches!(self.work, Work::Nothing)
     }
@@ -344,6 +348,10 @@ impl CommandProcessor {
         let rests = self.needs_input();
         // TCP may split a pipeline anywhere, but no client waits for replies in the middle of a command.
         if rests && !self.reader.is_within_request() {
+            if self.pipeline.would_repeat_wrongly(self.scope()) {
+                let why = "its failed pipeline has changed the database, user, transaction or watched keys";
+                self.replies.drop_client(DropReason::Unavailable, why);
+            }
             self.pipeline.on_gap();
         }
         rests
@@ -402,6 +410,11 @@ impl CommandProcessor {
         if !self.pipeline.has_changed_keys() {
             self.replies.mute();
         }
+    }
+
+    fn unwatch(&mut self) {
+        self.watches.clear();
+        self.pipeline.note_unwatch();
     }
 
     /// Tells the client which cached keys have changed, unless the reply to a read may still be due.

@@ -23,7 +23,7 @@ fn a_transaction_behind_a_failed_command_does_not_run() {
     store.plan = [Some(not_done(Code::NoLeader, ""))].into();
     let replies = client.talk(&mut store, "INCR n | MULTI | INCR n | EXEC | MULTI | INCR n");
     assert_eq!(replies, format!("{loading} +OK +QUEUED {loading} +OK +QUEUED"));
-    assert!(client.talk(&mut store, "EXEC").starts_with("-EXECABORT "));
+    assert!(client.session.has_ended(), "a repeat would begin within the open transaction");
     assert_eq!(store.writes, 0);
 }
 
