@@ -71,9 +71,9 @@ impl ProtocolSession for BackgroundWriter {
             None if has_receipts => {
                 let units = Vec::from_iter(shared.deliveries.writes.iter().take(WRITES_MAX).cloned());
                 // A return follows the contents of a receipt, which a client may have forged. So a batch with a return
-                // runs with rights for the queues only.
+                // runs with rights for the queues only, and stays within the receipt's database as a client would.
                 let user = units.iter().any(deliveries::is_return).then(|| user_of(&shared.deliveries.queues));
-                vec![Program { units, user, ..Program::default() }]
+                vec![Program { units, user, client: Some(Bytes::new()), ..Program::default() }]
             }
             None => return,
         };

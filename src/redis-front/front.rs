@@ -153,7 +153,9 @@ impl Front for RedisFront {
 
     fn has_news(&self, machine: &Machine) -> bool {
         // For a past time, the log clock shows its reading of the last turn, by which reads may wait.
-        self.shared.is_due(machine.state()) || self.sweeper.is_due(machine, Time::ZERO) || self.is_view_outdated(machine)
+        self.shared.is_due(machine.state())
+            || self.sweeper.is_due(machine, Time::ZERO)
+            || self.is_view_outdated(machine)
     }
 
     fn deadline(&self) -> Option<Time> {

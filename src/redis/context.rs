@@ -23,7 +23,6 @@ use std::time::Duration;
 use synod_engine::kv::Tree;
 use synod_engine::program::{Allowance, BYTES_PER_STEP, Found, Stop, StringRef, Timer, Value, View, Visitor};
 use synod_paxos::LogTime;
-use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::effect::{EffectError, PROGRAM_REPLY_BYTES_MAX};
 use synod_proto::kv::{Deadline, Effect};
 use synod_proto::versions::Capability;
@@ -69,6 +68,10 @@ pub struct CommandContext<'a> {
     halt: Option<Halt>,
     /// Whether the current command has emitted an effect.
     has_emitted: bool,
+    /// Whether the current command has opened the libraries of functions, which only such commands may change.
+    pub(crate) has_opened_libraries: bool,
+    /// Whether any command of the unit has emitted an effect.
+    pub(crate) has_effects: bool,
     /// The bytes that the current command has copied into its reply.
     reply_bytes: usize,
     /// What is left of [`PREPAID_STEPS`]. The first ones are part of the cost of a unit.
@@ -163,6 +166,8 @@ impl<'a> CommandContext<'a> {
             protocol: program.protocol,
             halt: None,
             has_emitted: false,
+            has_opened_libraries: false,
+            has_effects: false,
             reply_bytes: 0,
             prepaid_steps: PREPAID_STEPS,
             timed_from: None,
@@ -192,6 +197,7 @@ impl<'a> CommandContext<'a> {
         }
 
         self.reply_bytes = 0;
+        self.has_opened_libraries = false;
         let reply = (spec.run)(self, spec.arguments(words));
         // A script that fails after a write is not undone here: each command that it calls has already reset
         // `has_emitted`.
@@ -392,8 +398,8 @@ impl<'a> CommandContext<'a> {
 
 /// Reading.
 impl CommandContext<'_> {
-    /// The stored key for a client's key in the selected database. A name that is empty or too long becomes the empty key,
-    /// which is always absent and cannot be written.
+    /// The stored key for a client's key in the selected database. A name that the database cannot hold becomes the empty
+    /// key, which is always absent and cannot be written.
     ///
     /// # Errors
     /// The user may not read it.
@@ -403,7 +409,12 @@ impl CommandContext<'_> {
 
     /// The same in any database.
     pub fn key_in(&self, db: u8, name: &Bytes) -> Result<Key, Error> {
-        if name.is_empty() || database::prefix(db).len() + name.len() > KEY_BYTES_MAX {
+        let is_valid = if self.program.is_confined() {
+            database::can_hold(db, name)
+        } else {
+            database::is_storable(db, name)
+        };
+        if !is_valid {
             return Ok(Key(Bytes::new()));
         }
         let stored = database::stored_key(db, name);
@@ -545,8 +556,12 @@ impl CommandContext<'_> {
     /// Applies an effect on stored keys, if the user may. Channels count as keys.
     pub fn emit(&mut self, effect: Effect<'_>) -> Result<(), Error> {
         self.check()?;
-        if effect.changed_key().is_some_and(<[u8]>::is_empty) {
-            return Err(error::KEY_LENGTH);
+        match effect.changed_key() {
+            Some(b"") => return Err(error::KEY_LENGTH),
+            Some(database::LIBRARIES) if self.program.is_confined() && !self.has_opened_libraries => {
+                return Err(error::LIBRARIES_KEY);
+            }
+            _ => {}
         }
         if let Some(user) = &self.program.user {
             match effect {
@@ -569,6 +584,7 @@ impl CommandContext<'_> {
         match self.view.emit(effect) {
             Ok(()) => {
                 self.has_emitted = true;
+                self.has_effects = true;
                 if self.accesses.is_some() {
                     tracking::note_effect(self, effect);
                 }

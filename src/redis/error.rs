@@ -40,8 +40,13 @@ pub const WRONG_TYPE: Error = fixed("WRONGTYPE Operation against a key holding t
 pub const NO_SCRIPT: Error = fixed("NOSCRIPT No matching script. Please use EVAL.");
 /// SETRANGE.
 pub const OFFSET_RANGE: Error = fixed("ERR offset is out of range");
-/// Keys of this store have 1 to 1,024 bytes.
-pub const KEY_LENGTH: Error = fixed("ERR a key must have 1 to 1024 bytes");
+/// A write names a key that its database [cannot hold](crate::database::can_hold).
+pub const KEY_LENGTH: Error = fixed(
+    "ERR a key must have 1 to 1024 bytes, and in database 0 must not begin with __db1__: to __db15__: (use SELECT)",
+);
+/// An ordinary command would change the key that holds the libraries of functions.
+pub const LIBRARIES_KEY: Error =
+    fixed("ERR the key __db__:functions is reserved: only FUNCTION commands can change it");
 /// There are 16 databases.
 pub const DATABASE: Error = fixed("ERR DB index is out of range");
 

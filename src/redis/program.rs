@@ -50,7 +50,7 @@ pub struct Program {
     pub protocol: Protocol,
     /// `None`: everything is allowed.
     pub user: Option<User>,
-    /// The address of the client, for the slow log.
+    /// The address of the Redis client, for the slow log; empty if it is unknown. `None`: the node has made up the commands.
     pub client: Option<Bytes>,
     /// Scripts that the executor may not know: their SHA-1 in lower-case hexadecimal, and their text. The entries of
     /// [`Program::receipt_requests`] are among them.
@@ -170,6 +170,13 @@ impl ReceiptRequest<'_> {
 }
 
 impl Program {
+    /// Whether its names come from a Redis client, so that they must stay within their databases. The node's own programs
+    /// reach the keys of all databases from database 0, by their stored names.
+    #[inline]
+    pub(crate) fn is_confined(&self) -> bool {
+        self.client.is_some()
+    }
+
     /// The receipts that the program asks for.
     pub fn receipt_requests(&self) -> impl Iterator<Item = ReceiptRequest<'_>> {
         self.scripts.iter().filter_map(|(hash, text)| ReceiptRequest::decode(hash, text))

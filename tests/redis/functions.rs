@@ -53,13 +53,15 @@ fn full_quota_refuses_new_libraries_but_evicts_none() {
     let cluster = start_cluster(1, &[&REDIS_FLAGS[..], &["--quota", "1MiB", "--evict", "db=1"]].concat());
     let mut redis = connect(&cluster);
     assert_eq!(redis.call(&["FUNCTION", "LOAD", LIBRARY]), "$3");
-    assert_eq!(redis.ask("SET __db1__:cached v EX 1000"), "+OK");
+    let mut cache = connect(&cluster);
+    cache.must("SELECT 1");
+    assert_eq!(cache.ask("SET cached v EX 1000"), "+OK");
     for bytes in [100_000, 10_000, 1_000] {
         assert!(
             (0..20).any(|key| redis.ask(&format!("FCALL run 0 SETRANGE {bytes}-{key} {bytes} x")).starts_with("-OOM"))
         );
     }
-    assert_eq!(redis.ask("EXISTS __db1__:cached"), ":0");
+    assert_eq!(cache.ask("EXISTS cached"), ":0");
     assert!(redis.call(&["FUNCTION", "LOAD", "REPLACE", &format!("{LIBRARY:3000}")]).starts_with("-OOM"));
     assert_eq!(redis.ask("FCALL urgent 0 SETRANGE k 2000 x"), ":2001");
     assert_eq!(redis.call(&["FUNCTION", "LOAD", "REPLACE", LIBRARY]), "$3");

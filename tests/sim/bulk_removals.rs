@@ -73,12 +73,13 @@ impl Store {
     /// A client writes until `count` is zero. Returns the most that one of its writes has waited.
     fn longest_wait(&mut self, count: fn(&State) -> usize) -> Wait {
         let socket = self.cluster.connect(self.leader, Port::Redis);
+        talk(&mut self.cluster, socket, "SELECT 1").expect("the node answers");
         let began = self.cluster.unix_ms();
         let mut longest = Wait::default();
         while let before @ 1.. = count(self.state()) {
             let sent = self.cluster.unix_ms();
             assert!(sent - began < PATIENCE.as_millis() as u64, "the removal does not end");
-            let reply = talk(&mut self.cluster, socket, "INCR __db1__:other").expect("the node answers");
+            let reply = talk(&mut self.cluster, socket, "INCR other").expect("the node answers");
             assert!(reply.starts_with(':'), "{reply}");
 
             longest.time = longest.time.max(Duration::from_millis(self.cluster.unix_ms() - sent));

@@ -4,7 +4,6 @@ use super::command::{CommandRef, Route};
 use super::ends::Ends;
 use super::units::Units;
 use bytes::Bytes;
-use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::{Action, Answer, Op, Query, Ttl, Txn};
 use synod_proto::wire::RequestOp;
 use synod_redis::reply::{OK, Reply};
@@ -21,8 +20,10 @@ impl Native {
     #[inline]
     pub(super) fn of(db: u8, command: &CommandRef<'_>) -> Option<Native> {
         match (command.route, command.words) {
-            (Route::Get, [_, key]) if can_exist(db, key) => Some(Native::Get),
-            (Route::Set, [_, key, _]) if can_exist(db, key) => Some(Native::Set),
+            (Route::Get, [_, key]) if database::can_hold(db, key) => Some(Native::Get),
+            (Route::Set, [_, key, _]) if database::can_hold(db, key) && *key != database::LIBRARIES => {
+                Some(Native::Set)
+            }
             _ => None,
         }
     }
@@ -93,12 +94,7 @@ fn arguments(unit: &[u8]) -> (&[u8], &[u8]) {
     (words.next().unwrap_or_default(), words.next().unwrap_or_default())
 }
 
-#[inline]
-fn can_exist(db: u8, name: &[u8]) -> bool {
-    !name.is_empty() && database::prefix(db).len() + name.len() <= KEY_BYTES_MAX
-}
-
 /// The stored key, if the store can have it.
 pub(super) fn valid_key(db: u8, name: &Bytes) -> Option<Bytes> {
-    can_exist(db, name).then(|| database::stored_key(db, name))
+    database::can_hold(db, name).then(|| database::stored_key(db, name))
 }

@@ -262,7 +262,7 @@ impl Blocked {
             queues: keys.iter().take(sources).filter_map(queue).collect(),
             group: group.cloned(),
             since: self.since,
-            program: Program { units, ..Program::default() },
+            program: Program { units, client: Some(Bytes::new()), ..Program::default() },
             keys,
             kind: match spec.name {
                 // Any change can end this wait, even the deletion of the stream.

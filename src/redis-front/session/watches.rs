@@ -4,7 +4,6 @@ use super::context::ProcessorContext;
 use crate::error::Error;
 use crate::run::{Failure, Watched};
 use bytes::Bytes;
-use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::KEYS_MAX;
 use synod_proto::kv::{Answer, Query};
 use synod_proto::wire::{Code, Outcome};
@@ -85,7 +84,7 @@ impl Watches {
         let prefix = database::prefix(db);
 
         // A key that cannot exist never changes.
-        let names = names.iter().filter(|name| !name.is_empty() && prefix.len() + name.len() <= KEY_BYTES_MAX);
+        let names = names.iter().filter(|name| database::can_hold(db, name));
         // The keys are copies, because slices would keep the input in memory.
         let mut keys: Vec<Bytes> = names.map(|name| [prefix, name].concat().into()).collect();
         keys.retain(|key| self.keys.binary_search_by(|watched| watched.key.cmp(key)).is_err());

@@ -78,7 +78,9 @@ fn flush_is_taken_back_with_groups_and_dates() {
         "XADD stream 2-1 f w",
         "XGROUP CREATE stream group 0",
         "XDEL stream 2-1",
-        "RPUSH __db2__:list other",
+        "SELECT 2",
+        "RPUSH list other",
+        "SELECT 0",
     ]);
     site.redis.whole_reply(&["XREADGROUP", "GROUP", "group", "ann", "STREAMS", "stream", ">"]);
     let saved = site.run("synod export").ok().stdout;

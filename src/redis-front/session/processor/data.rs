@@ -220,10 +220,7 @@ impl CommandProcessor {
     pub(super) fn begin_batch(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let watched = self.watches.compared_here(context).map(<[Watched]>::to_vec);
         self.batch.prepare(self.protocol(), context.grants(), watched);
-        // Only the slow log needs the address, and a node without clocks times nothing.
-        if context.shared.scripts.clocks.is_some() {
-            self.batch.set_client(self.profile.shared_address());
-        }
+        self.batch.set_client(self.profile.shared_address());
         self.batch.set_spare_bytes(context.spare_reply_bytes());
         self.deadline = context.service_time() + context.shared.timeout();
         let next = self.batch.ask(context.unix_ms());

@@ -16,7 +16,7 @@ fn each_database_has_its_own_keys() {
         ("DBSIZE", ":2"),
         ("SELECT 16", "-ERR DB index is out of range"),
         ("SELECT 0", "+OK"),
-        ("GET __db1__:k", "$1 1"),
+        ("GET __db1__:k", "$-1"),
         ("KEYS *", "*2 $1 A $1 z"),
         ("DBSIZE", ":2"),
         ("MOVE z 1", ":1"),
@@ -32,6 +32,49 @@ fn each_database_has_its_own_keys() {
         ("DBSIZE", ":0"),
     ];
     check_with(Store::new, &script);
+}
+
+#[test]
+fn no_name_leads_out_of_database_0() {
+    let mut store = Store::new();
+    let mut owner = Client::numbered(2);
+    let mut visitor = Client::new();
+    owner.talk(&mut store, "SELECT 1 | SET session secret | RPUSH jobs a");
+
+    let refusal = format!("-{}", crate::error::KEY_LENGTH.0);
+    for (line, reply) in [
+        ("GET __db1__:session", "$-1"),
+        ("EVAL \"return redis.call('get', KEYS[1])\" 1 __db1__:session", "$-1"),
+        ("RPUSH ids session | SORT ids BY nosort GET __db1__:*", ":1 *1 $-1"),
+        ("DEL __db1__:session", ":0"),
+        ("SET __db1__:session forged", &refusal),
+        ("RENAME ids __db15__:ids", &refusal),
+        ("SET __db16__:k v | SELECT 2 | SET __db1__:session own | SELECT 0", "+OK +OK +OK +OK"),
+        ("WATCH __db1__:session", "+OK"),
+    ] {
+        assert_eq!(visitor.talk(&mut store, line), reply, "{line}");
+    }
+    assert_eq!(owner.talk(&mut store, "GETSET session new"), "$6 secret");
+    assert_eq!(visitor.talk(&mut store, "MULTI | LLEN ids | EXEC"), "+OK +QUEUED *1 :1");
+
+    let writes = store.writes;
+    assert_eq!(visitor.talk(&mut store, "BLPOP __db1__:jobs 0"), "");
+    assert_eq!(store.writes, writes, "the other database's element causes no attempt");
+}
+
+#[test]
+fn only_function_commands_change_the_libraries() {
+    let mut store = Store::new();
+    let mut client = Client::new();
+    let library =
+        "#!lua name=lib\nredis.register_function('run', function(_, args) return redis.call(unpack(args)) end)";
+    assert_eq!(client.send(&mut store, &resp(&["FUNCTION", "LOAD", library])), b"$3\r\nlib\r\n");
+
+    for line in ["SET KEY v", "DEL KEY", "HSET KEY f v", "EXPIRE KEY 1", "RENAME KEY k", "FCALL run 0 DEL KEY"] {
+        let reply = client.talk(&mut store, &line.replace("KEY", "__db__:functions"));
+        assert!(reply.contains("is reserved"), "{line}: {reply}");
+    }
+    assert_eq!(client.talk(&mut store, "FCALL run 0 EXISTS __db__:functions k | FUNCTION DELETE lib"), ":1 +OK");
 }
 
 #[test]
@@ -93,9 +136,8 @@ fn dbsize_and_randomkey_read_no_pages_and_draw_every_key_of_their_database() {
     client.talk(&mut store, &format!("MSET{many} | SELECT 1 | MSET a 1 b 2 c 3 | SELECT 0"));
     assert_eq!(client.talk(&mut store, "DBSIZE"), ":500");
     let mut draw = |db: u8| {
-        let draws =
-            (0..60).map(|_| client.talk(&mut store, &format!("SET __db9__:k v | SELECT {db} | RANDOMKEY | SELECT 0")));
-        std::collections::BTreeSet::from_iter(draws.map(|reply| reply.split(' ').nth(3).unwrap().to_string()))
+        let draws = (0..60).map(|_| client.talk(&mut store, &format!("SELECT 9 | SET k v | SELECT {db} | RANDOMKEY")));
+        std::collections::BTreeSet::from_iter(draws.map(|reply| reply.split(' ').nth(4).unwrap().to_string()))
     };
     assert!(draw(1).iter().eq(["a", "b", "c"]));
     let drawn = draw(0);
@@ -110,7 +152,7 @@ fn pipeline_across_databases_is_one_request() {
     let lines = "RPUSH k a | SELECT 1 | SET k b | MULTI | SELECT 2 | INCR k | EXEC | INCR k | SELECT 0 | RPUSH k c";
     assert_eq!(client.talk(&mut store, lines), ":1 +OK +OK +OK +QUEUED +QUEUED *2 +OK :1 :2 +OK :2");
     assert_eq!(store.requests, 1);
-    assert_eq!(client.talk(&mut store, "LLEN k | MGET __db1__:k __db2__:k"), ":2 *2 $1 b $1 2");
+    assert_eq!(client.talk(&mut store, "LLEN k | SELECT 1 | GET k | SELECT 2 | GET k"), ":2 +OK $1 b +OK $1 2");
 }
 
 /// A transient refusal of the request, and a final one.
@@ -126,7 +168,7 @@ fn refused_transaction_leaves_the_database_as_it_was() {
         store.plan.push_back(Some(refusal));
         let replies = client.talk(&mut store, "SELECT 1 | MULTI | SELECT 2 | SET k 2 | EXEC");
         assert!(replies.ends_with("nothing was done"), "{replies}");
-        assert_eq!(client.talk(&mut store, "SET k 1 | SELECT 0 | MGET k __db1__:k"), "+OK +OK *2 $-1 $1 1");
+        assert_eq!(client.talk(&mut store, "SET k 1 | SELECT 0 | GET k | SELECT 1 | GET k"), "+OK +OK $-1 +OK $1 1");
     }
 }
 

@@ -206,7 +206,7 @@ fn wrong_arguments_have_the_errors_of_redis() {
         ("INCRBYFLOAT a inf", "-ERR increment would produce NaN or Infinity"),
         ("SETRANGE a -1 b", "-ERR offset is out of range"),
         ("COPY a a", "-ERR source and destination objects are the same"),
-        ("SET '' v", "-ERR a key must have 1 to 1024 bytes"),
+        ("SET '' v", &format!("-{}", error::KEY_LENGTH.0)),
         ("HELLO 4", "-NOPROTO unsupported protocol version"),
         ("CONFIG SET hash-max-listpack-entries 1 list-max-ziplist-size -2", "+OK"),
     ]);

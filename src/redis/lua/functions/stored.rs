@@ -74,7 +74,7 @@ impl Libraries {
         let key = key(cx)?;
         match cx.elements(&key, Kind::Hash) {
             Err(error) if error == error::WRONG_TYPE => Err(Error::new(format!(
-                "ERR the key {} is reserved for libraries, but holds other data: move that away with RENAME",
+                "ERR the key {} is reserved for libraries, but holds other data: save it with COPY, then run FUNCTION FLUSH",
                 LIBRARIES.escape_ascii()
             ))),
             elements => elements.map(Libraries),
@@ -181,6 +181,7 @@ pub(super) fn remove_all(cx: &mut CommandContext<'_>) -> Result<(), Error> {
 }
 
 fn key(cx: &mut CommandContext<'_>) -> Result<Key, Error> {
+    cx.has_opened_libraries = true;
     cx.with_all_rights(|cx| cx.key_in(0, &Bytes::from_static(LIBRARIES)))
 }
 

@@ -123,8 +123,9 @@ fn damaged_libraries_can_be_replaced() {
 fn other_data_in_the_key_can_be_moved_away() {
     let mut store = store_with(RUN);
     store.ask("SET __db__:functions mine");
-    assert!(load(&mut store, RUN).ends_with("holds other data: move that away with RENAME"));
-    assert_eq!(store.ask("RENAME __db__:functions moved"), "+OK");
+    assert!(load(&mut store, RUN).ends_with("holds other data: save it with COPY, then run FUNCTION FLUSH"));
+    store.program.client = Some("127.0.0.1:9".into());
+    assert_eq!([store.ask("COPY __db__:functions saved"), store.ask("FUNCTION FLUSH")], [":1", "+OK"]);
     assert_eq!(load(&mut store, RUN), LOADED);
 }
 
