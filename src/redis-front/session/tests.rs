@@ -149,6 +149,17 @@ fn times_to_live() {
 }
 
 #[test]
+fn ttl_may_exceed_ten_years() {
+    let script = [
+        ("SET k v EX 3153600000", "+OK"),
+        ("TTL k", ":3153600000"),
+        ("EXPIRE k 6307200000 GT", ":1"),
+        ("TTL k", ":6307200000"),
+    ];
+    check_with(Store::new, &script);
+}
+
+#[test]
 fn a_key_that_was_set_with_a_time_to_live_is_gone_after_it() {
     let mut store = Store::new();
     let mut client = Client::new();

@@ -10,7 +10,6 @@ use TimeUnit::{Ex, Exat, Px, Pxat};
 use bytes::Bytes;
 use synod_paxos::LogTime;
 use synod_proto::kv::effect::DEADLINE_MAX;
-use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::kv::{Deadline, Effect, Ttl};
 
 /// Redis adds the current Unix time in milliseconds to a duration, and refuses those that overflow.
@@ -70,16 +69,13 @@ impl TimeUnit {
         }
     }
 
-    /// The TTL of EXPIRE, which may be in the past. A duration is clamped to ten years.
+    /// The TTL of EXPIRE, which may be in the past. A date or duration is clamped to [`DATE_MS_MAX`].
     pub fn ttl(self, number: &[u8], command: &str) -> Result<Ttl, Error> {
         let ms = integer(number)?.checked_mul(self.milliseconds() as i64);
         let ms = ms.filter(|ms| self.is_date() || *ms <= DURATION_MS_MAX);
         let ms = u64::try_from(ms.ok_or_else(|| Error::expire_time(command))?).unwrap_or(0);
-        Ok(if self.is_date() || ms == 0 {
-            Ttl::At(ms.min(DATE_MS_MAX))
-        } else {
-            Ttl::After(ms.min(TTL_MS_MAX))
-        })
+        let ms = ms.min(DATE_MS_MAX);
+        Ok(if self.is_date() || ms == 0 { Ttl::At(ms) } else { Ttl::After(ms) })
     }
 
     pub(super) fn is_date(self) -> bool {
