@@ -1,6 +1,6 @@
 //! The blocked commands of all connections of a node: which of them should try again, and when.
 //!
-//! Waiting is local and writes nothing. When a key changes, the node runs the commands that wait for it on a scratch
+//! Waiting is local, and writes at most the record that a stream's consumer is alive. When a key changes, the node runs the commands that wait for it on a scratch
 //! copy of its state, oldest first. Each command that succeeds there makes an *attempt*: its connection sends it to the
 //! leader, which decides. Attempts that this node has not applied yet run on the scratch copy first, so that one
 //! element wakes one waiter.
@@ -364,7 +364,7 @@ impl Scratch<'_> {
         first.and_then(|first| command.queues.get(first..=first)).unwrap_or_default()
     }
 
-    /// Whether a command ends without waiting. `None`: the turn has no time left.
+    /// Whether a command is worth an attempt. `None`: the turn has no time left.
     fn succeeds(&mut self, command: &Command, is_first: bool) -> Option<bool> {
         if !is_first && let Some(wanted) = command.kind {
             let kinds: Option<Vec<_>> = command.keys.iter().map(|key| self.kind_of(key)).collect();
@@ -374,6 +374,8 @@ impl Scratch<'_> {
         }
 
         let outcome = self.executor.run_program(&command.program, self.view).pop()?;
-        Some(!matches!(outcome, Outcome::Blocked(_)))
+        // A consumer that begins to wait must not look dead. XREADGROUP records it at most once a second.
+        let must_record = is_first && self.executor.has_effects();
+        Some(must_record || !matches!(outcome, Outcome::Blocked(_)))
     }
 }

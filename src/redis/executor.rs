@@ -31,6 +31,7 @@ pub struct Executor {
     reply: OutcomeWriter,
     /// [`CommandContext::timed_from`] of the last unit.
     timed_from: Option<Duration>,
+    has_effects: bool,
 }
 
 impl program::Executor for Executor {
@@ -103,6 +104,11 @@ impl Executor {
         _ = program.units.chunks(prefetch::UNITS).all(|units| self.run_units(program, units, view));
         let decode = |reply: Vec<u8>| Outcome::decode_all(&reply.into()).expect("this node has encoded them");
         self.reply.finish().map(decode).unwrap_or_default()
+    }
+
+    /// Whether the last unit that ran has emitted an effect. Even a blocked one can, as when it records a stream's consumer.
+    pub fn has_effects(&self) -> bool {
+        self.has_effects
     }
 
     /// Decodes and runs the units of a program, a few at a time so that their keys can be prefetched.
@@ -273,6 +279,7 @@ fn run_body(program: &Program, unit: &RedisUnit, executor: &mut Executor, view: 
     let allowance = cx.allowance;
     let is_blocked = cx.blocked.is_some();
     executor.timed_from = cx.timed_from;
+    executor.has_effects = cx.has_effects;
     view.allow(allowance);
     halt.map_or(Ok(!is_blocked), Err)
 }

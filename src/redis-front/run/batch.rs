@@ -377,7 +377,7 @@ impl Batch {
             return self.ask(unix_ms);
         }
 
-        // A blocked unit has changed nothing.
+        // A blocked unit has changed nothing that a repeat would change again.
         let completed = count - usize::from(matches!(last, OutcomeRef::Blocked(_)));
         self.run.has_changed_keys |= self.units.may_write(completed);
         self.end(Ends::Program(reply, count))

@@ -230,3 +230,21 @@ fn an_entry_wakes_the_oldest_reader_of_each_group_and_tries_only_one_more() {
     producer.talk(&mut store, "XADD s 2-1 f v");
     assert!(workers[1].listen(&mut store).contains("2-1") && workers[3].listen(&mut store).contains("2-1"));
 }
+
+#[test]
+fn waiting_consumer_is_recorded_once_a_second() {
+    let mut store = Store::new();
+    let mut monitor = Client::new();
+    monitor.talk(&mut store, "XGROUP CREATE orders shop 0 MKSTREAM");
+
+    for (pause_ms, writes, idle_ms) in [(0, 1, 0), (400, 0, 400), (8_000, 1, 0)] {
+        store.sleep(pause_ms);
+        let before = store.writes;
+        let mut consumer = worker(&mut store, 2, "XREADGROUP GROUP shop ann BLOCK 0 STREAMS orders >");
+        assert_eq!(store.writes - before, writes, "after {pause_ms} ms");
+
+        let consumers = monitor.talk(&mut store, "XINFO CONSUMERS orders shop");
+        assert!(consumers.contains(&format!("ann $7 pending :0 $4 idle :{idle_ms} ")), "{consumers}");
+        consumer.session.close(&mut store.shared);
+    }
+}
