@@ -9,6 +9,7 @@ use super::error::Error;
 use super::glob;
 use super::resp::reply::{OK, Reply};
 use super::run::{RedisCommand, Route};
+use super::shared::Shared;
 use bytes::{Buf, Bytes};
 use fastrand::Rng;
 use flush::Flush;
@@ -21,6 +22,7 @@ use synod_proto::kv::{Answer, Done, Page, Query, Range, RangeContent};
 use synod_proto::wire::RequestOp;
 use synod_redis::key_cursors::{Cursor, KeyCursors, Resume};
 use synod_redis::program::{Body, Outcome, Program, RedisUnit};
+use synod_redis::scan_credit::ScanCredit;
 use synod_redis::spec::is;
 use synod_redis::{ScanOptions, check_flush, database};
 
@@ -68,6 +70,8 @@ struct Scan {
     options: ScanOptions,
     /// Tells this scan from others.
     seed: u64,
+    /// What is left to the scan after this page.
+    credit: ScanCredit,
     /// `None`: the start of the page is known.
     search: Option<Search>,
     /// The keys that have been read so far. Once the page `is_read`, only those that match remain.
@@ -122,10 +126,10 @@ pub fn judge<E>(command: &RedisCommand, db: u8, mut judge: impl FnMut(Right<'_>)
 impl Task {
     /// Begins a command for which [`is_paged`] holds. `has_types` says whether the cluster has other types than
     /// strings. `seed` drives the choice of RANDOMKEY, and tells one SCAN from another.
-    pub fn new(command: &RedisCommand, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Result<Task, Error> {
+    pub fn new(command: &RedisCommand, db: u8, has_types: bool, shared: &Shared, seed: u64) -> Result<Task, Error> {
         let args = &command.words[1..];
         Ok(Task(match command.spec.name {
-            "scan" => Kind::Scan(Scan::new(ScanOptions::parse(args)?, db, has_types, cursors, seed)),
+            "scan" => Kind::Scan(Scan::new(ScanOptions::parse(args)?, db, has_types, shared, seed)),
             "keys" => {
                 Kind::Keys { pages: Pages::new(db, &args[0]), pattern: args[0].clone(), keys: Vec::new(), bytes: 0 }
             }
@@ -220,8 +224,9 @@ impl Task {
     /// The reply, after the last request.
     pub fn into_reply(self, cursors: &mut Cursors) -> Reply {
         match self.0 {
-            Kind::Scan(Scan { options, seed, keys, next, .. }) => {
-                let cursor = next.map_or(0, |next| cursors.0.issue(options.cursor, seed, &prefix_of(&options), &next));
+            Kind::Scan(Scan { options, seed, credit, keys, next, .. }) => {
+                let cursor =
+                    next.map_or(0, |next| cursors.0.issue(options.cursor, seed, &prefix_of(&options), &next, credit));
                 Reply::Array(vec![Reply::text(cursor.to_string()), bulks(keys)])
             }
             Kind::Keys { bytes, .. } if bytes > KEYS_BYTES_MAX => {
@@ -274,9 +279,13 @@ impl Pages {
 impl Scan {
     /// Begins one call of SCAN. If this node does not know the key at which the cursor continues, as when another node
     /// gave the cursor, the scan first searches for that key.
-    fn new(mut options: ScanOptions, db: u8, has_types: bool, cursors: &Cursors, seed: u64) -> Scan {
-        options.count = options.count.min(PAGE_KEYS_MAX as u32 - 1);
-        let (start, search) = match cursors.0.resume(options.cursor, &prefix_of(&options)) {
+    fn new(mut options: ScanOptions, db: u8, has_types: bool, shared: &Shared, seed: u64) -> Scan {
+        let cursors = &shared.cursors.0;
+        let credit = cursors.credit(options.cursor).unwrap_or(ScanCredit::new(shared.key_counts[usize::from(db)].keys));
+        options.count = credit.page_length(options.count).min(PAGE_KEYS_MAX as u32 - 1);
+        let credit = credit.after(options.count as usize);
+
+        let (start, search) = match cursors.resume(options.cursor, &prefix_of(&options)) {
             Resume::At(name) => (name, None),
             Resume::Search(near) => {
                 let search = Search { limit: SEARCHED_PAGES * options.count, is_complete: near.is_empty() };
@@ -288,7 +297,7 @@ impl Scan {
         let is_read = !has_types && options.kind.take().is_some_and(|kind| !is(&kind, "string"));
 
         let pages = Pages { db, range: None };
-        let mut scan = Scan { pages, options, seed, search, keys: Vec::new(), is_read, next: None };
+        let mut scan = Scan { pages, options, seed, credit, search, keys: Vec::new(), is_read, next: None };
         scan.go_to(&start);
         scan
     }

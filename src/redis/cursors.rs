@@ -5,6 +5,7 @@
 //! near that rank. If the element is gone there, the scan starts again: it may repeat elements, which Redis allows, but
 //! skips none.
 
+use crate::scan_credit::ScanCredit;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -24,8 +25,8 @@ const SEARCH_BYTES: usize = 16 << 20;
 /// The elements at which recent scans continue.
 #[derive(Debug, Default)]
 pub(crate) struct Cursors {
-    /// Subkeys by cursor and stored key.
-    subkeys: BTreeMap<(u64, Bytes), Bytes>,
+    /// Subkeys by cursor and stored key, each with the credit of the last scan that has reached it.
+    subkeys: BTreeMap<(u64, Bytes), (Bytes, ScanCredit)>,
     /// The oldest comes first.
     order: VecDeque<(u64, Bytes)>,
     bytes: usize,
@@ -34,13 +35,15 @@ pub(crate) struct Cursors {
 impl Cursors {
     /// Returns the cursor that continues at this element, and remembers the element for it. The cursor is never 0,
     /// because that ends a scan.
-    pub(crate) fn issue(&mut self, key: &[u8], rank: usize, subkey: &[u8]) -> u64 {
+    pub(crate) fn issue(&mut self, key: &[u8], rank: usize, subkey: &[u8], credit: ScanCredit) -> u64 {
         let place = (rank / RANK_UNIT + 1).min((1 << RANK_BITS) - 1) as u64;
         let cursor = place << 32 | u64::from(crc32fast::hash(subkey));
 
         let name = (cursor, Bytes::copy_from_slice(key));
-        if !self.subkeys.contains_key(&name) {
-            self.subkeys.insert(name.clone(), Bytes::copy_from_slice(subkey));
+        if let Some((_, known_credit)) = self.subkeys.get_mut(&name) {
+            *known_credit = credit;
+        } else {
+            self.subkeys.insert(name.clone(), (Bytes::copy_from_slice(subkey), credit));
             self.order.push_back(name);
             self.bytes += key.len() + subkey.len() + OVERHEAD_BYTES;
         }
@@ -48,13 +51,18 @@ impl Cursors {
         while self.bytes > BYTES_MAX
             && let Some(oldest) = self.order.pop_front()
         {
-            let subkey = self.subkeys.remove(&oldest).unwrap_or_default();
-            self.bytes -= oldest.1.len() + subkey.len() + OVERHEAD_BYTES;
+            let subkey_bytes = self.subkeys.remove(&oldest).map_or(0, |(subkey, _)| subkey.len());
+            self.bytes -= oldest.1.len() + subkey_bytes + OVERHEAD_BYTES;
         }
 
         assert_eq!(self.subkeys.len(), self.order.len(), "totals-match-contents: cursors and their order");
         assert!(self.bytes <= BYTES_MAX, "queues-are-bounded: cursors take {} bytes", self.bytes);
         cursor
+    }
+
+    /// The credit of a scan. `None`: it is new to this node.
+    pub(crate) fn credit(&self, key: &Bytes, cursor: u64) -> Option<ScanCredit> {
+        self.subkeys.get(&(cursor, key.clone())).map(|(_, credit)| *credit)
     }
 
     /// The rank at which a scan of `ranks` continues, and the number of bytes that were searched for it.
@@ -63,7 +71,7 @@ impl Cursors {
             return (ranks.start, 0);
         }
 
-        if let Some(subkey) = self.subkeys.get(&(cursor, key.clone())) {
+        if let Some((subkey, _)) = self.subkeys.get(&(cursor, key.clone())) {
             return (elements.rank(subkey).clamp(ranks.start, ranks.end), 0);
         }
 

@@ -9,6 +9,7 @@
 //!
 //! Not here: the cursors of collections (`cursors`).
 
+use crate::scan_credit::ScanCredit;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use synod_proto::kv::query::next_key;
@@ -40,7 +41,8 @@ pub enum Resume {
 /// Where recent scans continue.
 #[derive(Debug, Default)]
 pub struct KeyCursors {
-    names: BTreeMap<Cursor, Bytes>,
+    /// The name of each cursor, with the credit of the last scan that has reached it.
+    names: BTreeMap<Cursor, (Bytes, ScanCredit)>,
     /// The oldest comes first.
     order: VecDeque<Cursor>,
     /// The name of each scan's latest cursor, by [`slot`].
@@ -69,13 +71,13 @@ impl Cursor {
 impl KeyCursors {
     /// The cursor of the page that begins at the key `name`, in a scan of the names with `prefix`. `previous` is the cursor
     /// of the page before it; if that is 0, `seed` tells the scan from others.
-    pub fn issue(&mut self, previous: u64, seed: u64, prefix: &[u8], name: &[u8]) -> u64 {
+    pub fn issue(&mut self, previous: u64, seed: u64, prefix: &[u8], name: &[u8], credit: ScanCredit) -> u64 {
         let lane = if previous == 0 { seed % LANES } else { Cursor(previous).lane() };
         let cursor = Cursor::of(lane, hash(name));
 
         let name = Bytes::copy_from_slice(name);
         self.positions.insert(slot(lane, prefix), name.clone());
-        if self.names.insert(cursor, name).is_none() {
+        if self.names.insert(cursor, (name, credit)).is_none() {
             self.order.push_back(cursor);
         }
 
@@ -87,6 +89,11 @@ impl KeyCursors {
         cursor.0
     }
 
+    /// The credit of a scan. `None`: it is new to this node.
+    pub fn credit(&self, cursor: u64) -> Option<ScanCredit> {
+        self.names.get(&Cursor(cursor)).map(|(_, credit)| *credit)
+    }
+
     /// Where the page of this cursor begins.
     pub fn resume(&self, cursor: u64, prefix: &[u8]) -> Resume {
         if cursor == 0 {
@@ -94,7 +101,7 @@ impl KeyCursors {
         }
         // A name without the prefix is from another scan, perhaps of another user, and must have no effect.
         let within = |name: Option<&Bytes>| name.filter(|name| name.starts_with(prefix)).cloned();
-        match within(self.names.get(&Cursor(cursor))) {
+        match within(self.names.get(&Cursor(cursor)).map(|(name, _)| name)) {
             Some(name) => Resume::At(name),
             None => {
                 Resume::Search(within(self.positions.get(&slot(Cursor(cursor).lane(), prefix))).unwrap_or_default())

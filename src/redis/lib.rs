@@ -46,6 +46,7 @@ pub mod program;
 pub mod rdb;
 pub mod reply;
 pub mod rights;
+pub mod scan_credit;
 pub mod slow_log;
 pub mod spec;
 pub mod subscribers;

@@ -10,6 +10,7 @@ use crate::layout::Kind;
 use crate::layout::type_name;
 use crate::number::integer;
 use crate::reply::Reply;
+use crate::scan_credit::ScanCredit;
 use crate::spec::{NO_KEY, READ, Spec, WRITE, is, spec};
 use crate::{database, glob};
 use bytes::Bytes;
@@ -165,8 +166,9 @@ fn scan(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let (keys, next) = matches(cx, &options, &prefix, from.into())?;
 
     let cursor = next.map_or(0, |next| {
+        // The pages never grow here, because a longer one could exceed the unit's budget at every attempt.
         let seed = cx.random();
-        cx.caches.key_cursors.issue(options.cursor, seed, &prefix, &next)
+        cx.caches.key_cursors.issue(options.cursor, seed, &prefix, &next, ScanCredit::UNLIMITED)
     });
     Ok(Reply::Array(vec![Reply::text(cursor.to_string()), keys.into_array()]))
 }

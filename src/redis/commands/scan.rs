@@ -11,6 +11,7 @@ use crate::items::Items;
 use crate::layout::{Kind, sorted_set};
 use crate::number;
 use crate::reply::Reply;
+use crate::scan_credit::ScanCredit;
 use bytes::Bytes;
 use std::ops::Range;
 use synod_engine::kv::Tree;
@@ -58,6 +59,7 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
         return Err(error::SYNTAX);
     }
 
+    let credit = cx.caches.cursors.credit(&key, cursor).unwrap_or(ScanCredit::new(length as u64));
     let is_small = length <= SMALL_LENGTH_MAX && elements.bytes() <= PAGE_BYTES_MAX as u64;
     let ranks = match kind {
         // Pages are in the order of the members, which a change of score does not affect. A set that fits into one page
@@ -67,13 +69,14 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
         _ => {
             let (start, searched) = cx.caches.cursors.resume(&key, cursor, &elements, 0..length);
             cx.spend_bytes(searched)?;
-            start..length.min(start + PAGE_LENGTH_MAX.min(options.count as usize))
+            start..length.min(start + PAGE_LENGTH_MAX.min(credit.page_length(options.count) as usize))
         }
     };
 
+    let start = ranks.start;
     let (items, next) = read(cx, &elements, ranks, kind, &options, has_values, with_due_fields.as_ref())?;
     let cursor = if next < length {
-        cx.caches.cursors.issue(&key, next, common::element(&elements, next).0)
+        cx.caches.cursors.issue(&key, next, common::element(&elements, next).0, credit.after(next - start))
     } else {
         0
     };

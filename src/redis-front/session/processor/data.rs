@@ -87,7 +87,7 @@ impl CommandProcessor {
         }
 
         if command.route == Route::Paged && !(has_programs && keyspace::is_quick_in_program(&kept)) {
-            match Task::new(&kept, self.db, has_programs, &context.shared.cursors, context.node.unix_us()) {
+            match Task::new(&kept, self.db, has_programs, context.shared, context.node.unix_us()) {
                 Ok(task) => return self.go_on_keyspace(Box::new(task), context),
                 Err(error) => self.reply(&error.into(), context),
             }

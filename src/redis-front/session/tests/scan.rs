@@ -71,3 +71,45 @@ fn a_script_pages_through_keys_in_linear_time_with_a_cursor_that_was_a_number() 
                   n, at = n + #page[2], tostring(tonumber(page[1])) until at == '0' return n";
     assert_eq!(client.talk(&mut store, &format!("EVAL \"{script}\" 0")), format!(":{}", KEYS + 2));
 }
+
+/// The number of calls after which a scan ends, if it does. After each page of 50, the 60 oldest of 1,000 names are replaced
+/// by ones that sort last.
+fn calls_beside_a_faster_writer(scan: &str, add: &str, remove: &str) -> Option<usize> {
+    let mut store = Store::new();
+    let mut client = Client::new();
+    let names = |first: usize, count: usize, value: &str| {
+        String::from_iter((first..first + count).map(|number| format!(" k{number:06}{value}")))
+    };
+    client.talk(&mut store, &format!("{add}{}", names(0, 1_000, " v")));
+
+    let mut cursor = "0".to_string();
+    (0..100).find(|call| {
+        let reply = client.talk(&mut store, &format!("{scan} {cursor} COUNT 50"));
+        cursor = reply.split(' ').nth(2).unwrap().into();
+        let oldest = 60 * call;
+        client
+            .talk(&mut store, &format!("{add}{} | {remove}{}", names(oldest + 1_000, 60, " v"), names(oldest, 60, "")));
+        cursor == "0"
+    })
+}
+
+#[test]
+fn scan_overtakes_a_faster_writer() {
+    for (scan, add, remove) in [("HSCAN h", "HSET h", "HDEL h"), ("SCAN", "MSET", "DEL")] {
+        assert!(calls_beside_a_faster_writer(scan, add, remove).is_some(), "{scan}");
+    }
+}
+
+#[test]
+fn pages_keep_their_length_while_the_client_deletes_them() {
+    for call in CALLS {
+        let (mut store, mut client) = filled();
+        let mut cursor = "0".to_string();
+        for _ in 0..KEYS / 10 {
+            let keys;
+            (cursor, keys) = page(&mut store, &mut client, call, &cursor);
+            assert_eq!(client.talk(&mut store, &format!("DEL {}", keys.join(" "))), ":10", "{call}");
+        }
+        assert_eq!(cursor, "0");
+    }
+}
