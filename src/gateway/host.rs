@@ -3,6 +3,7 @@
 use crate::monitor::status::{SecurityStatus, Usage};
 use crate::port::Port;
 use std::collections::BTreeMap;
+use std::time::Duration;
 use synod_engine::connections::Peer;
 use synod_engine::machine::Machine;
 use synod_paxos::NodeId;
@@ -61,6 +62,8 @@ pub enum Action {
     Write(u64),
     /// Close the direction to the client.
     ShutWrite(u64),
+    /// From now on, let this connection fail if the client leaves sent data unacknowledged for this long.
+    LimitUnacknowledged(u64, Duration),
     /// Close this socket. The gateway has forgotten the connection.
     Close(u64),
     /// Send a frame with this request id on a connection with a peer.

@@ -3,7 +3,7 @@
 
 use crate::client_group::{ClientGroup, close_client};
 use crate::count_exchange::Exchange;
-use crate::deliveries::Receipt;
+use crate::deliveries::{Receipt, UNACKNOWLEDGED_MAX};
 use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE};
 use crate::port::RedisFront;
 use crate::questions::{self, Question};
@@ -14,7 +14,6 @@ use bytes::{Bytes, BytesMut};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use synod_gateway::Node;
 use synod_gateway::access::Users;
 use synod_gateway::config::REDIS_TIMEOUT;
 use synod_gateway::front::{
@@ -22,6 +21,7 @@ use synod_gateway::front::{
     Pressure, ProtocolSession, Purpose, Shared, Step, Table, Task, audit_deletion,
 };
 use synod_gateway::limits::{FRAME_TIMEOUT, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX};
+use synod_gateway::{Action, Node};
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::message::ErrorCode;
@@ -49,6 +49,8 @@ pub(crate) struct RedisSession {
     job_position: Option<u64>,
     /// The receipts of the jobs that are still in the output. Nothing confirms these.
     unsent_jobs: Vec<Receipt>,
+    /// Whether it has been given a job with a receipt.
+    is_worker: bool,
 }
 
 /// A connection of the Sentinel port, which the node answers without the cluster.
@@ -68,6 +70,7 @@ impl RedisSession {
             default_end: now,
             job_position: None,
             unsent_jobs: Vec::new(),
+            is_worker: false,
         }
     }
 
@@ -167,6 +170,10 @@ impl RedisSession {
     #[cold]
     fn on_job(&mut self, context: &mut Context<'_>, receipt: Receipt) {
         let client = &context.client;
+        if !self.is_worker {
+            self.is_worker = true;
+            context.shared.actions.push(Action::LimitUnacknowledged(client.id, UNACKNOWLEDGED_MAX));
+        }
         if client.hung_up_after.is_none() && !client.has_input_ended {
             self.unsent_jobs.push(receipt);
             self.job_position = Some(client.buffers.received());
@@ -415,7 +422,7 @@ impl ProtocolSession for RedisSession {
 
     fn on_close(&mut self, context: &mut Context<'_>) {
         let deliveries = &mut context.front.downcast::<RedisFront>().shared.deliveries;
-        if context.client.unsent_bytes() > 0 || self.commands.drop_cause().is_some() {
+        if context.client.is_broken || context.client.unsent_bytes() > 0 || self.commands.drop_cause().is_some() {
             deliveries.abandon(context.client.id);
         } else {
             deliveries.on_close(context.client.id, context.now);

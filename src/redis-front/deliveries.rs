@@ -6,7 +6,7 @@
 //!
 //! A job counts as delivered when its connection asks for the next one, or stays open for long enough. A connection that
 //! closes may belong to redis-cli, which has its job, or to Celery, which drops a job if it cannot record it over a
-//! second connection. So closing confirms a job only while this node knows of no recent failure.
+//! second connection. So closing confirms a job only while this node knows of no recent failure, and a reset never does.
 //!
 //! Not here: the writes that follow from this (`background_writer`).
 //!
@@ -26,6 +26,9 @@ use synod_redis::{database, receipts};
 /// A worker has its job if it stays connected for `--redis-timeout` and this time. By then, the write with which it
 /// records the job has ended.
 const SILENCE: Duration = Duration::from_secs(5);
+/// A worker's connection fails if a job stays unacknowledged for this time. It is below [`SILENCE`], so that a failure of the
+/// network cannot pass for a worker at work.
+pub(crate) const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(4);
 /// A receipt is due this long after that silence, which leaves time for the reply and the confirmation.
 const CONFIRMING: Duration = Duration::from_secs(10);
 /// A worker that has closed its connection has its job, unless this node notices a failure within this time. It takes

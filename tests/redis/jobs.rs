@@ -121,6 +121,24 @@ fn a_job_that_is_still_being_sent_keeps_its_receipt_in_a_drain() {
     assert_eq!(Redis::connect(cluster.redis_address(1)).ask("EXISTS __popped__"), ":1");
 }
 
+/// A socket that is closed with unread input sends a reset. The drain spares the wait for the confirmation.
+#[test]
+fn reset_connection_keeps_its_receipt() {
+    for (reads_job, receipts) in [(true, ":0"), (false, ":1")] {
+        let (mut cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
+        redis.must("RPUSH jobs a");
+        let mut worker = connect(cluster.redis_address(1));
+        worker.write_all(b"BLPOP jobs 0\r\n").unwrap();
+        let length = if reads_job { "*2\r\n$4\r\njobs\r\n$1\r\na\r\n".len() } else { 1 };
+        worker.read_exact(&mut vec![0; length]).unwrap();
+        drop(worker);
+        assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
+
+        restart(&mut cluster, 1, &["--redis-redeliver", "other"]);
+        assert_eq!(Redis::connect(cluster.redis_address(1)).ask("EXISTS __popped__"), receipts);
+    }
+}
+
 #[test]
 fn workers_go_on_without_space_for_receipts() {
     let (mut cluster, mut redis) = start(&[]);

@@ -59,6 +59,15 @@ impl Server {
                         link.connection.shut_write();
                     }
                 }
+                Action::LimitUnacknowledged(id, timeout) => {
+                    if let Some(link) = self.links.get_mut(id) {
+                        crate::socket::set_options(
+                            link.connection.stream(),
+                            Some(timeout),
+                            crate::limits::UNSENT_BYTES_MAX,
+                        );
+                    }
+                }
                 Action::Close(id) => self.forget(id),
                 Action::Send(id, request_id, frame) => {
                     // On a backed-up connection, consensus messages matter more than the reply to a debug query.
