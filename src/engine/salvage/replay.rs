@@ -7,7 +7,7 @@
 
 use super::SalvageError;
 use crate::kv::item::Summary;
-use crate::kv::{Applied, EntryContent, KeyChange, Recorded, Stamp, State};
+use crate::kv::{Applied, Effect, EntryContent, KeyChange, Op, Recorded, Stamp, State};
 use crate::machine::{catch_panic, completed_batch, decode_entry};
 use bytes::Bytes;
 use std::fmt;
@@ -192,6 +192,12 @@ fn date_of(content: &EntryContent<&[u8]>) -> u64 {
 
 /// What was in force when an entry was made. The snapshot format of an older version could not hold its data.
 fn implied_capability(stamp: Stamp, content: &EntryContent<&[u8]>) -> Capability {
+    let is_flush = |effect| matches!(effect, Effect::Flush { .. });
+    let mut ops = content.commands().iter().map(|command| &command.op);
+    if ops.any(|op| matches!(op, Op::Effects(effects) if effects.iter().any(is_flush))) {
+        return Capability::Flushes;
+    }
+
     match content {
         EntryContent::Authored { .. } => Capability::Authors,
         EntryContent::Part(_) => Capability::Chains,

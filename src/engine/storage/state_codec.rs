@@ -10,7 +10,7 @@
 use crate::kv::author::USER_NAME_BYTES_MAX;
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::kv::effect::ELEMENT_BYTES_MAX;
-use crate::kv::item::{ClientHead, CollectionHead, Item, ItemRef, LeaseHead, Position, SessionHead};
+use crate::kv::item::{ClientHead, CollectionHead, Flush, Item, ItemRef, LeaseHead, Position, SessionHead};
 use crate::kv::session::IN_FLIGHT_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{Done, Expiry, LeaseNumber, Mark, SessionRef, UserNumber};
@@ -32,6 +32,7 @@ const KIND_USER: u8 = 11;
 const KIND_OWNER: u8 = 12;
 const KIND_LAST_CHANGE: u8 = 13;
 const KIND_MARK: u8 = 14;
+const KIND_FLUSH: u8 = 15;
 
 /// Upper bound on the bytes of an item: an element, and its other fields.
 pub(crate) const ITEM_BYTES_MAX: usize = ELEMENT_BYTES_MAX + 128;
@@ -65,6 +66,14 @@ pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
         ItemRef::LastChange { unix_ms } => {
             out.u8(KIND_LAST_CHANGE);
             out.u64(unix_ms);
+        }
+        ItemRef::Flush(flush) => {
+            out.u8(KIND_FLUSH);
+            out.u8(flush.db);
+            out.u64(flush.revision);
+            out.u64(flush.previous_revision);
+            out.u64(flush.keys);
+            out.u64(flush.mark.word());
         }
         ItemRef::Mark(mark) => {
             out.u8(KIND_MARK);
@@ -157,6 +166,13 @@ pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
         KIND_OWNER => Ok(Item::Owner(UserNumber(from.u16("owner")?))),
         KIND_LAST_CHANGE => Ok(Item::LastChange { unix_ms: from.count("last change")? }),
         KIND_MARK => Ok(Item::Mark(Mark::from_word(from.u64("mark")?))),
+        KIND_FLUSH => Ok(Item::Flush(Flush {
+            db: from.u8("database")?,
+            revision: from.count("revision")?,
+            previous_revision: from.count("previous revision")?,
+            keys: from.count("keys")?,
+            mark: Mark::from_word(from.u64("mark")?),
+        })),
         KIND_SESSION => take_session(from).map(Item::Session),
         KIND_CLIENT => take_client(from).map(Item::Client),
         KIND_REPLY => take_reply(from, false),
@@ -313,6 +329,7 @@ mod tests {
             Item::Key { key: b"l".as_slice().into(), value, expiry: Some(Expiry::new(LogTime(9_000), 3)) },
             lease(LeaseNumber::LOADED_MAX),
             Item::LastChange { unix_ms: 7 },
+            Item::Flush(Flush { db: 2, revision: 9, previous_revision: 4, keys: 3, mark: Mark::from_word(5) }),
             Item::Mark(Mark::from_word(u64::MAX)),
             Item::Collection {
                 key: b"m".as_slice().into(),

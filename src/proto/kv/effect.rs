@@ -65,6 +65,8 @@ pub enum Effect<'a> {
     ShardPublish { channel: &'a [u8], message: &'a [u8] },
     /// Changes the type tag of a collection, and keeps its elements (version 6).
     SetKind { key: &'a [u8], kind: u8 },
+    /// Makes all keys of the databases whose bits are set absent, after the program's other effects (version 8).
+    Flush { databases: u16 },
 }
 
 /// What a program did. `B`: as in [`Command`](super::Command).
@@ -119,7 +121,7 @@ impl<'a> Effect<'a> {
             | Effect::SetKind { key, .. }
             | Effect::Insert { key, .. }
             | Effect::Cut { key, .. } => Some(key),
-            Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } => None,
+            Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } | Effect::Flush { .. } => None,
         }
     }
 
@@ -138,6 +140,7 @@ impl<'a> Effect<'a> {
             | Effect::SetKind { .. }
             | Effect::Cut { .. }
             | Effect::ShardPublish { .. }
+            | Effect::Flush { .. }
             | Effect::Event { .. } => false,
         }
     }
@@ -167,6 +170,7 @@ impl<'a> Effect<'a> {
             | Effect::Remove { .. }
             | Effect::Create { .. }
             | Effect::SetKind { .. }
+            | Effect::Flush { .. }
             | Effect::Cut { .. } => Ok(()),
         }
     }

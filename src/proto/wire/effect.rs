@@ -22,6 +22,7 @@ const TAG_PUBLISH: u8 = 9;
 const TAG_EVENT: u8 = 10;
 const TAG_SHARD_PUBLISH: u8 = 11;
 const TAG_SET_KIND: u8 = 12;
+const TAG_FLUSH: u8 = 13;
 
 /// Space for the effects of most commands, so that their buffer is allocated once.
 const TYPICAL_BYTES: usize = 512;
@@ -95,6 +96,7 @@ impl EffectWriter {
             | Effect::Create { .. }
             | Effect::SetKind { .. }
             | Effect::Cut { .. }
+            | Effect::Flush { .. }
             | Effect::Event { .. } => 0,
         };
         if bytes > LARGE_BYTES {
@@ -139,6 +141,11 @@ impl EffectWriter {
                 put_value(message, &mut out);
             }
             Effect::Event { key, code } => self.begin(TAG_EVENT, key).u8(code),
+            Effect::Flush { databases } => {
+                let mut out = Writer::new(&mut self.bytes);
+                out.u8(TAG_FLUSH);
+                out.u16(databases);
+            }
         }
         Ok(())
     }
@@ -177,8 +184,8 @@ impl<'a> EffectReader<'a> {
         let from = &mut self.from;
         let tag = from.u8("effect")?;
 
-        // An empty key stands for the key of the previous effect. Published messages have no key.
-        if !matches!(tag, TAG_PUBLISH | TAG_SHARD_PUBLISH)
+        // An empty key stands for the key of the previous effect. Published messages and flushes have no key.
+        if !matches!(tag, TAG_PUBLISH | TAG_SHARD_PUBLISH | TAG_FLUSH)
             && let key @ [_, ..] = take_key::<&[u8]>(from)?
         {
             self.last_key = key;
@@ -212,6 +219,7 @@ impl<'a> EffectReader<'a> {
                 checked(tag, effect)
             }
             TAG_EVENT => checked(tag, Effect::Event { key, code: from.u8("event")? }),
+            TAG_FLUSH => Ok(Effect::Flush { databases: from.u16("databases")? }),
             byte => Err(DecodeError::Unknown { field: "effect", byte }),
         }
     }

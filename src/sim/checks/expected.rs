@@ -9,6 +9,7 @@
 mod actions;
 mod effects;
 mod elements;
+mod flushes;
 mod leases;
 mod loads;
 mod provenance;
@@ -18,12 +19,13 @@ mod view;
 pub(super) use view::PlainView;
 
 use bytes::Bytes;
+use flushes::Flushes;
 use leases::{Lease, LeaseEvents};
 use provenance::Provenances;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_paxos::{Ballot, LogTime, Slot};
-use synod_proto::kv::{Answer, ChangeCause, Done, EntryContent, Expect, Op, Previous, Stamp, Versioned};
+use synod_proto::kv::{Answer, ChangeCause, Command, Done, EntryContent, Expect, Op, Previous, Stamp, Versioned};
 
 /// An entry expires at most this many keys. The keys of leases count too, but no run has that many.
 const EXPIRED_KEYS_MAX: usize = 500;
@@ -79,6 +81,7 @@ pub(super) struct Expected {
     /// The leases that the running write has revoked.
     revoked: BTreeSet<Bytes>,
     pub(super) provenances: Provenances,
+    pub(super) flushes: Flushes,
     /// The number of parts that have continued a load. The next field counts those that found another version of the
     /// key.
     pub(super) continued_loads: u64,
@@ -97,20 +100,21 @@ impl Item {
 
 impl Expected {
     /// The next entry begins: log time advances, and keys and leases expire in order, each with a revision of its own.
-    /// Returns false if the entry is void.
-    pub(super) fn begin<B>(&mut self, slot: Slot, stamp: Stamp, content: &EntryContent<B>) -> bool {
+    /// Then flushed keys are deleted. Returns false if the entry is void.
+    pub(super) fn begin(&mut self, slot: Slot, stamp: Stamp, content: &EntryContent) -> bool {
         self.slot = slot;
         if stamp.ballot < self.ballot {
             return false;
         }
 
+        self.flushes.meetings.leaders += u64::from(stamp.ballot > self.ballot && !self.flushes.keys.is_empty());
         self.ballot = stamp.ballot;
         self.log_time = self.log_time.max(stamp.time);
         self.unix_ms = content.unix_ms().unwrap_or(0);
         self.provenances.begin(content);
 
         // The tuples sort in the order of expiry: by time, keys (`false`) before leases (`true`), and then by index.
-        let expiries = self.present.iter().filter_map(|(key, item)| {
+        let expiries = self.present.iter().chain(&self.flushes.keys).filter_map(|(key, item)| {
             let (time, index) = item.expiry.filter(|(time, _)| *time <= self.log_time && item.lease.is_none())?;
             Some((time, false, index, item.version, key.clone()))
         });
@@ -129,19 +133,26 @@ impl Expected {
             }
         }
         self.provenances.timeout = None;
+
+        if matches!(content, EntryContent::Commands { .. } | EntryContent::Authored { .. }) {
+            self.delete_flushed(content.commands());
+        }
         true
     }
 
     /// The entry ends.
     pub(super) fn end(&mut self) {
         self.slots.push((self.revision, self.log_time));
+        for lease in &mut self.leases {
+            lease.flushed_keys = self.flushes.keys.values().filter(|item| item.has_lease(&lease.id)).count();
+        }
         if self.leases != self.leases_at(self.slot) {
             self.past_leases.push((self.slot, self.leases.clone()));
         }
     }
 
-    /// The answer of a write that runs in the current entry.
-    pub(super) fn run(&mut self, op: &Op) -> Done {
+    /// The answer of a write that runs in the current entry, before its `later` commands.
+    pub(super) fn run(&mut self, op: &Op, later: &[Command]) -> Done {
         self.new_ttls.clear();
         self.revoked.clear();
 
@@ -150,7 +161,7 @@ impl Expected {
             Op::Settle => Answer::Never,
             Op::Program(_) => unreachable!("no entry has a program"),
             Op::Load(load) => self.load(load),
-            Op::Effects(effects) => self.effects(effects),
+            Op::Effects(effects) => self.effects(effects, later),
             Op::Txn(txn) => Answer::Txn(self.txn(txn)),
             Op::Put { key, value, if_absent, want_previous } => match self.present.get(key) {
                 Some(current) if *if_absent => Answer::Exists { current: current.versioned() },
@@ -209,7 +220,7 @@ impl Expected {
 
         let before = match &item {
             Some(item) => self.present.insert(key.clone(), item.clone()),
-            None => self.present.remove(key),
+            None => self.present.remove(key).or_else(|| self.flushes.keys.remove(key)),
         };
         if let Some(before) = before.filter(|before| before.collection.is_some()) {
             self.former_collections.insert((key.clone(), before.version), before);
@@ -259,8 +270,8 @@ impl Expected {
         self.present.iter().map(|(key, item)| (key.clone(), content(item))).collect()
     }
 
-    /// Number of keys, and the revision.
+    /// Number of stored keys, and the revision.
     pub(super) fn summary(&self) -> (usize, u64) {
-        (self.present.len(), self.revision)
+        (self.present.len() + self.flushes.keys.len(), self.revision)
     }
 }

@@ -218,7 +218,7 @@ impl Checks {
                     return fail("changes-name-their-author", format!("command {index} of slot {slot}: {mistake}"));
                 }
 
-                let expected = self.expected.run(&command.op);
+                let expected = self.expected.run(&command.op, &content.commands()[index + 1..]);
                 if expected != *done {
                     let op = narrate::commands(std::slice::from_ref(command));
                     let text = format!("slot {slot}: the answer of {op} is {done:?}, it should be {expected:?}");

@@ -176,6 +176,7 @@ fn of_effects(effects: &Effects) -> String {
             Effect::Insert { key, .. } => ("insert", key),
             Effect::Cut { key, .. } => ("cut", key),
             Effect::Publish { channel, .. } | Effect::ShardPublish { channel, .. } => ("publish", channel),
+            Effect::Flush { databases } => return Some(format!("flush {databases:#x}")),
             Effect::Event { .. } => return None,
         };
         Some(format!("{name} {}", key.escape_ascii()))

@@ -216,6 +216,7 @@ fn effect(of: Effect<'_>) -> Value {
         Effect::ShardPublish { channel, message } => {
             ("shard_publish", vec![("channel", channel), ("message", message)], json!({}))
         }
+        Effect::Flush { databases } => ("flush", vec![], json!({ "databases": databases })),
         Effect::Event { key, code } => ("event", vec![("key", key)], json!({ "code": code })),
     };
 

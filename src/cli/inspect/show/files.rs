@@ -80,6 +80,12 @@ pub(super) fn item(of: &Item) -> (&'static str, Value) {
         Item::User { number, name } => ("USER", json!({ "user_number": number.0, "user": name })),
         Item::Owner(number) => ("OWNER", json!({ "user_number": number.0 })),
         Item::LastChange { unix_ms } => ("LAST_CHANGE", json!({ "unix_ms": unix_ms })),
+        Item::Flush(flush) => ("FLUSH", {
+            json!({
+                "db": flush.db, "revision": flush.revision, "previous_revision": flush.previous_revision,
+                "keys": flush.keys, "unix_ms": flush.mark.unix_ms(), "user_number": flush.mark.user().0,
+            })
+        }),
         Item::Mark(mark) => ("MARK", json!({ "unix_ms": mark.unix_ms(), "user_number": mark.user().0 })),
         Item::Session(head) => ("SESSION", session_head(head)),
         Item::Client(head) => ("CLIENT", {

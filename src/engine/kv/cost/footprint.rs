@@ -41,7 +41,11 @@ impl Footprint {
             Effect::Write { .. } | Effect::Copy { .. } | Effect::SetDeadline { .. } => self.bytes += string_bytes,
             Effect::Insert { .. } | Effect::Cut { .. } => self.element_changes += 1,
             Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } => self.bytes += NOTICE_BYTES,
-            Effect::Put { .. } | Effect::Remove { .. } | Effect::Create { .. } | Effect::SetKind { .. } => {}
+            Effect::Put { .. }
+            | Effect::Remove { .. }
+            | Effect::Create { .. }
+            | Effect::SetKind { .. }
+            | Effect::Flush { .. } => {}
         }
     }
 

@@ -64,6 +64,7 @@ impl OpenValues {
                         | Effect::Remove { .. }
                         | Effect::Create { .. }
                         | Effect::SetKind { .. }
+                        | Effect::Flush { .. }
                         | Effect::Insert { .. }
                         | Effect::Cut { .. }
                         | Effect::Publish { .. }

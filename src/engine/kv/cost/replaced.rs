@@ -24,6 +24,8 @@ pub(crate) struct ReplacedKeys {
     hashes: BTreeSet<u64>,
     /// A revoke may remove any key that has a lease.
     has_revoke: bool,
+    /// A flush may remove any key.
+    has_flush: bool,
 }
 
 impl ReplacedKeys {
@@ -57,7 +59,7 @@ impl ReplacedKeys {
     /// Whether the group may remove or replace `stored`.
     pub(crate) fn includes(&self, stored: &Stored) -> bool {
         let is_leased = stored.lifetime().and_then(Lifetime::lease).is_some();
-        (self.has_revoke && is_leased) || self.hashes.contains(&hash(stored.key()))
+        self.has_flush || (self.has_revoke && is_leased) || self.hashes.contains(&hash(stored.key()))
     }
 
     fn note_action(&mut self, action: &Action<impl AsRef<[u8]>>) {
@@ -90,6 +92,7 @@ impl ReplacedKeys {
             | Effect::Create { key, .. }
             | Effect::Copy { to: key, .. } => self.add(key),
             Effect::SetDeadline { key, deadline: Deadline::At(time) } if is_soon(time, state) => self.add(key),
+            Effect::Flush { .. } => self.has_flush = true,
             Effect::SetDeadline { .. }
             | Effect::Write { .. }
             | Effect::SetKind { .. }

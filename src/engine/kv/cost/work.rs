@@ -136,6 +136,7 @@ impl<'a, F: Fn(&[u8]) -> OpenLength> Estimate<'a, F> {
             | Effect::Remove { .. }
             | Effect::Create { .. }
             | Effect::SetKind { .. }
+            | Effect::Flush { .. }
             | Effect::Insert { .. }
             | Effect::Cut { .. }
             | Effect::Publish { .. }
@@ -166,7 +167,8 @@ impl<'a, F: Fn(&[u8]) -> OpenLength> Estimate<'a, F> {
 
     /// The length that the string of `key` may reach, and the stored key if a new TTL does not rebuild its string.
     fn look_up(&self, key: &[u8]) -> (usize, Option<&'a Stored>) {
-        let stored = self.state.store().get(key);
+        let store = self.state.store();
+        let stored = store.get(key).filter(|stored| store.flushes.of(stored).is_none());
         let length = (self.open)(key).estimate(stored.map_or(0, |stored| stored.string().len()));
         let is_kept = |stored: &&Stored| match self.measure {
             Measure::Work => stored.paged().and_then(PagedString::sum).is_some(),

@@ -9,7 +9,7 @@
 //! protocol. So the change to that version hashes nothing, and a snapshot may hold keys of both kinds.
 
 use super::expiry::Expiry;
-use super::item::{ClientHead, CollectionHead, ItemRef, LeaseHead, SessionHead, Summary};
+use super::item::{ClientHead, CollectionHead, Flush, ItemRef, LeaseHead, SessionHead, Summary};
 use super::mark::Mark;
 use super::paged::{PagedString, page_sum};
 use super::string_ref::StringRef;
@@ -102,7 +102,17 @@ pub(in crate::kv) fn of_lease(id: &[u8], head: &LeaseHead) -> u64 {
     digest.value()
 }
 
-/// Computes the parts of the users, leases, keys and elements of a snapshot, in its order.
+/// The part of a database's last flush.
+pub(in crate::kv) fn of_flush(flush: Flush) -> u64 {
+    let mut digest = Digest::default();
+    for word in [u64::MAX - 9, flush.db.into(), flush.revision, flush.previous_revision, flush.keys, flush.mark.word()]
+    {
+        digest.word(word);
+    }
+    digest.value()
+}
+
+/// Computes the parts of the users, flushes, leases, keys and elements of a snapshot, in its order.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::kv) struct DataParts {
     /// The part of the last collection without its elements.
@@ -125,6 +135,7 @@ impl DataParts {
             ItemRef::Element { subkey, value } => self.factor.wrapping_mul(of_element(subkey, value)),
             ItemRef::User { number, name } => of_user(number, name),
             ItemRef::LastChange { unix_ms } => of_last_change(unix_ms),
+            ItemRef::Flush(flush) => of_flush(flush),
             ItemRef::Mark(mark) => {
                 self.mark = mark;
                 0

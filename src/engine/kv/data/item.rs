@@ -109,6 +109,21 @@ pub struct LeaseHead {
     pub deadline: LogTime,
 }
 
+/// The last flush of a database that had keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Flush {
+    /// The number of the database.
+    pub db: u8,
+    /// The last revision before the flush.
+    pub revision: u64,
+    /// The last revision before the database's previous flush; 0: it had none.
+    pub previous_revision: u64,
+    /// The number of keys that the flush has made absent. Their versions are above `previous_revision`.
+    pub keys: u64,
+    /// The time and the user of the flush.
+    pub mark: Mark,
+}
+
 /// A collection without its key and its elements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CollectionHead {
@@ -204,6 +219,8 @@ pub enum ItemRef<'a> {
     },
     /// The time and author of the keys that follow, up to the next mark. Keys before the first one have neither.
     Mark(Mark),
+    /// The last flush of a database. Its keys that follow are absent, unless their version is above its revision.
+    Flush(Flush),
 }
 
 /// One item of a state that is loaded.
@@ -270,6 +287,8 @@ pub enum Item {
     },
     /// See [`ItemRef::Mark`].
     Mark(Mark),
+    /// See [`ItemRef::Flush`].
+    Flush(Flush),
 }
 
 /// The digest of the content differs from the stated one.
@@ -301,6 +320,7 @@ impl Item {
             Item::Owner(owner) => ItemRef::Owner(*owner),
             Item::LastChange { unix_ms } => ItemRef::LastChange { unix_ms: *unix_ms },
             Item::Mark(mark) => ItemRef::Mark(*mark),
+            Item::Flush(flush) => ItemRef::Flush(*flush),
             Item::Reply { number, valid_until, done } => {
                 ItemRef::Reply { number: *number, valid_until: *valid_until, done }
             }
@@ -323,6 +343,7 @@ impl ItemRef<'_> {
             ItemRef::Owner(owner) => Item::Owner(owner),
             ItemRef::LastChange { unix_ms } => Item::LastChange { unix_ms },
             ItemRef::Mark(mark) => Item::Mark(mark),
+            ItemRef::Flush(flush) => Item::Flush(flush),
             ItemRef::Reply { number, valid_until, done } => Item::Reply { number, valid_until, done: done.clone() },
             ItemRef::Lease { id, head } => Item::Lease { id: id.into(), head },
             ItemRef::Collection { key, head } => Item::Collection { key: key.into(), head },

@@ -79,6 +79,7 @@ impl Notices {
             | Effect::Copy { .. }
             | Effect::Create { .. }
             | Effect::SetKind { .. }
+            | Effect::Flush { .. }
             | Effect::Insert { .. }
             | Effect::Cut { .. } => return,
         };

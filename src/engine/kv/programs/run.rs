@@ -48,6 +48,8 @@ pub struct Run<'a> {
     /// Bytes of the effects before this unit.
     unit_start: usize,
     is_conditional: bool,
+    /// Whether a unit has emitted a flush. The overlay does not show one, so no further unit runs.
+    has_flushed: bool,
     growth: u64,
     /// The sum of the footprints of its finished units, bytes.
     memory_bytes: u64,
@@ -85,6 +87,7 @@ pub struct Ran {
 pub(crate) struct Ended {
     pub(crate) encoded: Bytes,
     pub(crate) is_conditional: bool,
+    pub(crate) has_flushed: bool,
     pub(crate) steps: u64,
     /// See [`WriteCost::memory_bytes`](crate::kv::WriteCost::memory_bytes).
     pub(crate) memory_bytes: u64,
@@ -136,6 +139,7 @@ impl<'a> Run<'a> {
             unit_us: None,
             unit_start: 0,
             is_conditional: false,
+            has_flushed: false,
             growth: 0,
             memory_bytes: 0,
             room: None,
@@ -201,6 +205,7 @@ impl<'a> Run<'a> {
         Ended {
             encoded: self.keys.overlay.effects.take(),
             is_conditional: self.is_conditional,
+            has_flushed: self.has_flushed,
             steps: self.meter.timer.map_or(0, |timer| steps_in(timer.elapsed())).max(self.meter.spent),
             memory_bytes: self.memory_bytes,
             waits_for: self.meter.waits_for,

@@ -40,10 +40,16 @@ impl State {
         filling.finish()
     }
 
+    /// Whether the recent changes may lack a key of `range` that has become absent after the revision `after`. They get a
+    /// due or flushed key only when an entry removes it.
+    pub(crate) fn lacks_removals(&self, range: &Range, after: u64) -> bool {
+        self.has_expiry_backlog()
+            || bounds_of(range).is_some_and(|bounds| self.store().has_keys_flushed_after(after, bounds))
+    }
+
     /// Fills the page with the keys of `range` that have changed after the revision `after`, as they are now.
     ///
-    /// A key that is due but not yet removed is missing from the recent changes. So the caller must wait until there is
-    /// no such key ([`State::has_expiry_backlog`]).
+    /// The caller must wait until [`State::lacks_removals`] is false.
     fn query_changes(&self, range: &Range, after: u64, now: LogTime, filling: &mut Filling) {
         let changed = self.store().recent.after(after);
         let Some(changed) = changed.filter(|changed| changed.len() <= CHANGES_MAX) else {
@@ -94,7 +100,7 @@ impl State {
         }
 
         let Some(bounds) = bounds_of(range) else { return };
-        let entries = range_order(range, self.store().range(bounds));
+        let entries = range_order(range, self.store().unflushed_range(bounds));
         filling.walk(range, entries, |filling, key, stored| {
             if self.hides(stored) {
                 filling.skipped += 1;
@@ -132,7 +138,9 @@ impl State {
                 break;
             }
             let stored = self.store().get(key).expect("a removed key leaves its lease");
-            filling.push(self, key, stored, RangeContent::Keys, now);
+            if !self.hides(stored) {
+                filling.push(self, key, stored, RangeContent::Keys, now);
+            }
         }
     }
 

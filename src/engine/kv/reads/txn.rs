@@ -13,7 +13,7 @@ impl State {
     pub(crate) fn read_txn(&self, txn: &Txn, now: LogTime) -> Result<TxnAnswer, Refusal> {
         assert!(!txn.may_write(), "a transaction that may write needs an entry");
         let clock = Clock { log_time: now, ..Clock::default() };
-        let absent_by = self.has_expiry_backlog().then(|| self.log_time());
+        let absent_by = (self.has_expiry_backlog() || self.has_flushed_keys()).then(|| self.log_time());
         let (answer, _) = self.store().decide_txn(txn, clock, absent_by)?;
         Ok(answer)
     }

@@ -1,6 +1,7 @@
 //! The steps of one entry.
 //!
-//! Log time advances first. Then idle sessions, unneeded clients and due keys are removed, and then the commands run.
+//! Log time advances first. Then idle sessions, unneeded clients, due keys and flushed keys are removed, and then the
+//! commands run.
 
 use super::chain::Chain;
 use super::{EXPIRED_KEYS_MAX, PREFETCHED_COMMANDS, State};
@@ -142,6 +143,7 @@ impl State {
         applied: &mut Vec<Applied>,
     ) {
         self.begin_entry(slot, stamp, unix_ms);
+        self.remove_flushed(commands);
 
         let clock = Clock {
             log_time: self.log_time,
@@ -162,11 +164,21 @@ impl State {
 
                 let author = authors.get(index).map_or(UserNumber::NOBODY, |author| self.enter_author(author));
                 self.store.calendar.begin_write(author);
-                let (effect, refusal) = self.run(command, author, Position { slot, index }, clock);
+                let (effect, refusal) =
+                    self.run(command, &commands[index + 1..], author, Position { slot, index }, clock);
                 self.note_in_digest(command, &effect);
                 applied.push(refusal.map_or(effect, Applied::Refused));
                 index += 1;
             }
+        }
+    }
+
+    /// Removes the next flushed keys, before `commands` run (`flushed-keys-go-in-steps`).
+    #[inline]
+    fn remove_flushed<B: AsRef<[u8]>>(&mut self, commands: &[Command<B>]) {
+        if self.has_flushed_keys() {
+            self.store.remove_flushed(commands, self.revision_max);
+            self.digest.word(self.store.content());
         }
     }
 

@@ -1,8 +1,9 @@
-//! Looking up a key and its deadline. A key that is due counts as absent, even before an entry has removed it.
+//! Looking up a key and its deadline. A key that is due or flushed counts as absent, even before an entry has removed it.
 
 use super::{PREFETCHED_COMMANDS, State};
 use crate::kv::collection::HoldsCollection;
 use crate::kv::collection::field_ttls::FieldTtls;
+use crate::kv::data::item::Flush;
 use crate::kv::data::stored::Stored;
 use bytes::Bytes;
 use std::ops::Bound;
@@ -20,12 +21,13 @@ impl State {
         self.store.get(key).filter(|stored| !self.hides(stored))
     }
 
-    /// The keys from `start` on, in order. Due keys are included, because they use memory until an entry removes them.
+    /// The keys from `start` on, in order. Flushed keys are left out. Due keys are included, because they use memory until
+    /// an entry removes them.
     pub fn stored_from<'s>(&'s self, start: &'s [u8]) -> impl Iterator<Item = (&'s [u8], &'s Stored)> {
-        self.store.range((Bound::Included(start), Bound::Unbounded))
+        self.store.unflushed_range((Bound::Included(start), Bound::Unbounded))
     }
 
-    /// The key that a random number selects, even if it is due.
+    /// The key that a random number selects, even if it is due or flushed.
     pub(crate) fn draw(&self, random: u64) -> Option<(&[u8], &Stored)> {
         self.store.draw(random)
     }
@@ -125,7 +127,24 @@ impl State {
         self.has(Capability::Timeline) && self.next_expiry().is_some_and(|expiry| expiry <= self.log_time)
     }
 
-    /// The number of keys that are due at `now`, or `limit` if there are more.
+    /// Whether a flush has made keys absent that are not removed yet (`flush-is-one-point`).
+    #[inline]
+    pub fn has_flushed_keys(&self) -> bool {
+        self.store.flushes.has_keys()
+    }
+
+    /// The number of those keys.
+    pub fn flushed_keys(&self) -> u64 {
+        self.store.flushes.keys()
+    }
+
+    /// The last flush of each database that has had one.
+    #[inline]
+    pub fn last_flushes(&self) -> impl Iterator<Item = Flush> {
+        self.store.flushes.records()
+    }
+
+    /// The number of keys that are flushed or due at `now`, or `limit` if there are more.
     pub(crate) fn count_due(&self, now: LogTime, limit: usize) -> usize {
         self.store.count_due(now, limit)
     }

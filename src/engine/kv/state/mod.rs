@@ -234,9 +234,9 @@ impl State {
         self.log_time
     }
 
-    /// Whether anything can expire. Only then must log time advance while nothing is written.
+    /// Whether anything can expire, or waits for its removal. Only then are entries needed while nothing is written.
     pub(crate) fn needs_time(&self) -> bool {
-        !self.sessions.is_empty() || !self.clients.is_empty() || self.has_ttls()
+        !self.sessions.is_empty() || !self.clients.is_empty() || self.has_ttls() || self.has_flushed_keys()
     }
 
     /// Whether any key, field or lease will expire.
@@ -284,12 +284,12 @@ impl State {
         self.store.set_cache(prefixes);
     }
 
-    /// The keys of each database. Due keys count until an entry has removed them.
+    /// The keys of each database. Due keys count until an entry has removed them, but flushed keys do not.
     pub fn key_counts(&self) -> &crate::kv::store::databases::KeyCounts {
         self.store.key_counts()
     }
 
-    /// Number of keys.
+    /// Number of stored keys, including due and flushed ones.
     pub fn keys(&self) -> usize {
         self.store.keys()
     }

@@ -24,10 +24,11 @@ use synod_proto::versions::Capability;
 impl State {
     /// Runs a command. Returns its effect, which goes into the digest, and the refusal that the client gets instead if
     /// it used a number twice. A node that started from a snapshot may not notice such a reuse, so the effect must not
-    /// depend on it.
+    /// depend on it. `later`: the commands that follow in the entry.
     pub(super) fn run<B: AsRef<[u8]>>(
         &mut self,
         command: &Command<B>,
+        later: &[Command<B>],
         author: UserNumber,
         at: Position,
         clock: Clock,
@@ -49,7 +50,7 @@ impl State {
             (Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } | Op::Txn(_) | Op::Settle | Op::Load(_), _) => {
                 return self.write(command, author, at, clock);
             }
-            (Op::Effects(effects), _) => self.run_effects(command, author, effects, at, clock),
+            (Op::Effects(effects), _) => self.run_effects(command, later, author, effects, at, clock),
             (Op::Program(_), _) => unreachable!("no entry decodes to a program"),
         };
         (effect, None)
@@ -60,6 +61,7 @@ impl State {
     fn run_effects<B: AsRef<[u8]>>(
         &mut self,
         command: &Command<B>,
+        later: &[Command<B>],
         author: UserNumber,
         effects: &Effects<B>,
         at: Position,
@@ -97,9 +99,11 @@ impl State {
 
         // The notices for subscribers are recorded in the same pass in which the store applies the effects.
         let mut has_messages = false;
+        let mut flushed_databases = 0;
         let noted = effects.iter().inspect(|effect| {
-            has_messages |= match effect {
-                Effect::Publish { .. } | Effect::ShardPublish { .. } => true,
+            match effect {
+                Effect::Publish { .. } | Effect::ShardPublish { .. } => has_messages = true,
+                Effect::Flush { databases } => flushed_databases |= databases,
                 Effect::Put { .. }
                 | Effect::Write { .. }
                 | Effect::SetDeadline { .. }
@@ -109,8 +113,8 @@ impl State {
                 | Effect::SetKind { .. }
                 | Effect::Insert { .. }
                 | Effect::Cut { .. }
-                | Effect::Event { .. } => false,
-            };
+                | Effect::Event { .. } => {}
+            }
             self.notices.push(at.slot, *effect);
         });
 
@@ -121,6 +125,11 @@ impl State {
             && let Some(latest) = latest
         {
             self.timeline.guard(latest);
+        }
+
+        if flushed_databases != 0 {
+            self.store.flush(flushed_databases);
+            self.store.remove_flushed(later, self.revision_max);
         }
 
         done.revision = self.store.revision();

@@ -58,6 +58,11 @@ impl Calendar {
         Mark::new(mark.unix_ms(), mark.user(), ChangeCause::LeaseEnd)
     }
 
+    /// The mark of the delete of a key that `user` has flushed, whichever write is running.
+    pub(super) fn mark_flushed(&mut self, user: UserNumber) -> Mark {
+        Mark::new(self.mark_write().unix_ms(), user, ChangeCause::Write)
+    }
+
     /// The mark of a key that time removes. It has no user, even if a write was the first to find the key due.
     pub(super) fn mark_expiry(&mut self, cause: ChangeCause) -> Mark {
         Mark::new(self.mark_write().unix_ms(), UserNumber::NOBODY, cause)

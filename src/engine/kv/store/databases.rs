@@ -1,6 +1,10 @@
 //! The key prefixes that Redis clients see as databases: database n > 0 holds the keys that begin with `__dbN__:`.
 //!
-//! The store counts the keys of each, so that INFO and DBSIZE need not walk them. No digest depends on the counts.
+//! The store counts the keys of each, so that INFO, DBSIZE and a flush need not walk them.
+
+use bytes::Bytes;
+use std::sync::LazyLock;
+use synod_proto::kv::query::{end_of_prefix, next_key};
 
 /// The number of databases.
 pub const COUNT: u8 = 16;
@@ -27,6 +31,15 @@ pub struct KeyCount {
 /// The keys of each database, by its number.
 pub type KeyCounts = [KeyCount; COUNT as usize];
 
+/// A range of keys that all have the same [`owner`].
+#[derive(Debug)]
+pub(super) struct Part {
+    pub(super) owner: Option<u8>,
+    pub(super) start: Bytes,
+    /// The first key after the range; `None`: there is none.
+    pub(super) end: Option<Bytes>,
+}
+
 /// The prefix of a database below [`COUNT`].
 pub fn prefix(db: u8) -> &'static [u8] {
     PREFIXES[usize::from(db)].as_bytes()
@@ -46,4 +59,23 @@ pub fn split(stored: &[u8]) -> (u8, &[u8]) {
 #[inline]
 pub fn owner(stored: &[u8]) -> Option<u8> {
     (stored != LIBRARIES).then(|| split(stored).0)
+}
+
+/// The parts that make up all keys, in order. Database 0 has those between the prefixes of the others.
+pub(super) fn parts() -> &'static [Part] {
+    static PARTS: LazyLock<Vec<Part>> = LazyLock::new(|| {
+        let mut starts = vec![Bytes::new(), LIBRARIES.into(), next_key(LIBRARIES)];
+        for db in 1..COUNT {
+            starts.extend([prefix(db).into(), end_of_prefix(prefix(db))]);
+        }
+        starts.sort();
+
+        let part = |(at, start): (usize, &Bytes)| Part {
+            owner: owner(start),
+            start: start.clone(),
+            end: starts.get(at + 1).cloned(),
+        };
+        starts.iter().enumerate().map(part).collect()
+    });
+    &PARTS
 }

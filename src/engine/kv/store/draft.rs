@@ -150,12 +150,13 @@ pub(in crate::kv) fn apply(effect: Effect<'_>, key: Located<'_>, keys: &mut impl
                 keys.cut(key, rank as usize, count as usize);
             }
         }
-        // The effect does not fit what the key holds, or is a message or an event. It changes nothing.
+        // The effect does not fit what the key holds, or has no key. It changes no draft.
         (
             Effect::Write { .. }
             | Effect::SetDeadline { .. }
             | Effect::Remove { .. }
             | Effect::SetKind { .. }
+            | Effect::Flush { .. }
             | Effect::Insert { .. }
             | Effect::Cut { .. }
             | Effect::Publish { .. }

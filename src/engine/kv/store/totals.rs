@@ -16,6 +16,7 @@ pub(super) struct Totals {
     pub(super) elements: u64,
     /// The sum of their digests.
     pub(super) content: u64,
+    /// Only these leave out the flushed keys.
     pub(super) databases: KeyCounts,
     pub(super) cache: CacheUsage,
     /// The hashes with TTLs, by the earliest deadline of their fields.
@@ -26,6 +27,24 @@ pub(super) struct Totals {
 
 impl Totals {
     pub(super) fn add(&mut self, key: &[u8], stored: &Stored) {
+        self.add_flushed(key, stored);
+        if let Some(count) = self.database_of(key) {
+            count.keys += 1;
+            count.expiring += u64::from(stored.expiry().is_some());
+        }
+    }
+
+    pub(super) fn subtract(&mut self, key: &[u8], stored: &Stored) {
+        self.subtract_flushed(key, stored);
+        if let Some(count) = self.database_of(key) {
+            count.keys -= 1;
+            count.expiring -= u64::from(stored.expiry().is_some());
+        }
+    }
+
+    /// Adds a key to all sums but the count of its database.
+    #[inline(always)]
+    pub(super) fn add_flushed(&mut self, key: &[u8], stored: &Stored) {
         let (bytes, elements) = stored.size();
         self.bytes += key.len() as u64 + bytes;
         if let Some(collection) = stored.collection() {
@@ -38,13 +57,10 @@ impl Totals {
 
         self.content = self.content.wrapping_add(stored.digest());
         self.cache.count(key, stored, u64::wrapping_add);
-        if let Some(count) = self.database_of(key) {
-            count.keys += 1;
-            count.expiring += u64::from(stored.expiry().is_some());
-        }
     }
 
-    pub(super) fn subtract(&mut self, key: &[u8], stored: &Stored) {
+    #[inline(always)]
+    pub(super) fn subtract_flushed(&mut self, key: &[u8], stored: &Stored) {
         let (bytes, elements) = stored.size();
         self.bytes -= key.len() as u64 + bytes;
         if let Some(collection) = stored.collection() {
@@ -57,10 +73,6 @@ impl Totals {
 
         self.content = self.content.wrapping_sub(stored.digest());
         self.cache.count(key, stored, u64::wrapping_sub);
-        if let Some(count) = self.database_of(key) {
-            count.keys -= 1;
-            count.expiring -= u64::from(stored.expiry().is_some());
-        }
     }
 
     #[cold]

@@ -3,6 +3,7 @@
 mod details;
 mod ended;
 mod entries;
+mod flushes;
 mod history;
 mod large_strings;
 mod leases;

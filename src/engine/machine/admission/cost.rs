@@ -78,6 +78,8 @@ pub(in crate::machine) enum Shortage {
     Quota(String),
     /// The quota is full, but the write waits for evictions. Holds the bytes that it may add.
     Eviction(u64),
+    /// The quota is full, but flushed keys are about to leave it. The client repeats the write.
+    FlushedKeys,
     /// The space for cached replies is full. Holds the refusal for the client.
     Replies(Outcome),
 }
@@ -172,6 +174,11 @@ impl Admission<'_> {
     /// `cache-yields-first`. The `pending` bytes of earlier writes may be keys of the cache, which can go once they are applied.
     #[cold]
     fn over_quota(&self, growth: u64, pending: u64, detail: String) -> Shortage {
+        // Waiting in the queue would also hold up the writes behind this one, which may renew leases.
+        if self.quota.state.has_flushed_keys() && growth <= self.quota.limit.0.bytes() {
+            return Shortage::FlushedKeys;
+        }
+
         match self.relief {
             Relief::Below(bytes) if growth < bytes || pending > 0 => Shortage::Eviction(growth),
             Relief::Blocked => Shortage::Replies(refuse(Code::Busy, "evictions have not made enough space yet".into())),
@@ -223,6 +230,7 @@ impl From<Shortage> for Outcome {
             Shortage::Disk => not_done(Code::NoSpace),
             Shortage::Quota(detail) => refuse(Code::NoSpace, detail),
             Shortage::Eviction(_) => not_done(Code::Busy),
+            Shortage::FlushedKeys => refuse(Code::Busy, "flushed keys have not freed enough space yet".into()),
             Shortage::Replies(refusal) => refusal,
         }
     }
@@ -233,7 +241,7 @@ impl From<Shortage> for Stop {
         match shortage {
             Shortage::Disk => Stop::DiskFull,
             Shortage::Quota(detail) => Stop::OverQuota(detail),
-            Shortage::Eviction(_) => Stop::Later,
+            Shortage::Eviction(_) | Shortage::FlushedKeys => Stop::Later,
             Shortage::Replies(_) => Stop::Later, // an error reply could not be cached either
         }
     }

@@ -9,6 +9,7 @@
 //!   again. None runs while open effects are known not to apply, or for a number that would not run.
 //! * `programs-wait-for-chains`: No program runs while a chain is open. So the overlay can forget the chain's effects with
 //!   its first part, and the memory that a unit finds free is not taken by the one before.
+//! * `programs-wait-for-flushes`: No program runs while a flush is open, because the overlay does not show one.
 //! * `slow-write-meets-no-open-write`: A full attempt waits until all open writes are applied, and none is proposed
 //!   meanwhile. So nothing undoes it after all its work, and no reply to them waits for its pause.
 //!
@@ -297,6 +298,9 @@ impl Programs {
         let base = effects.base;
         self.open.push_back(Open { slot, base, number });
         self.slots.insert(number, slot);
+        if ran.has_flushed {
+            self.waits_for = Some(slot);
+        }
         let cost = WriteCost { memory_bytes: ran.memory_bytes, ..admitted.get() };
         Prepared::Propose { op: Op::Effects(effects), cost, large_reply }
     }

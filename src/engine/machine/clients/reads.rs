@@ -366,7 +366,7 @@ impl Reads {
                 Some(found.map(|found| state.done(found.map_or(Answer::NotFound, Answer::Found))))
             }
             // The changes must include the removal of every key that other pages no longer show.
-            Lookup::Query(query) if matches!(**query, Query::Changes { .. }) && state.has_expiry_backlog() => None,
+            Lookup::Query(query) if lacks_removals(query, state) => None,
             Lookup::Query(query) => {
                 let filled = state.query_page(query, log_time(), self.page_bytes);
                 self.work_left = self.work_left.saturating_sub(work_of(query, &filled.page));
@@ -517,11 +517,16 @@ fn work_in(keys: usize, bytes: usize) -> usize {
     keys.max(bytes / BYTES_PER_KEY)
 }
 
-/// Whether a stale read waits until the due keys are removed. A range or a list of changes could be misleading until then.
+/// Whether `query` asks for changes of which some are not made yet.
+fn lacks_removals(query: &Query, state: &State) -> bool {
+    matches!(query, Query::Changes { range, after } if state.lacks_removals(range, *after))
+}
+
+/// Whether a stale read waits until keys are removed. A range or a list of changes could be misleading until then.
 fn waits_for_backlog(what: &Lookup, state: &State) -> bool {
     let Lookup::Query(query) = what else { return false };
     if !state.has_expiry_backlog() {
-        return false;
+        return lacks_removals(query, state);
     }
     match &**query {
         Query::Keys(_) | Query::At { .. } | Query::RevisionAt(_) => false,

@@ -228,6 +228,11 @@ impl Evictor {
 
     /// What the next eviction should free; 0: there should be none.
     fn wanted_bytes(&self, admission: &Admission<'_>, backlog: Backlog) -> u64 {
+        // Flushed keys count in the usage until they are removed, and may free all that is needed.
+        if admission.quota.state.has_flushed_keys() {
+            return 0;
+        }
+
         let growth = backlog.open_cost.data_bytes;
         let evictions = self.open.iter().map(|(_, victims)| victims.freed_bytes).filter(|bytes| *bytes > 0);
         let freed: u64 = evictions.clone().sum();

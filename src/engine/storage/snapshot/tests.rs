@@ -135,11 +135,23 @@ pub(in crate::storage) fn state_of_version_7(keys: u64, value_bytes: usize) -> S
     state
 }
 
-/// The same state after a change to version 8.
+/// The same state after a change to version 8, and two flushes of database 3.
 pub(in crate::storage) fn state_of_version_8(keys: u64, value_bytes: usize) -> State {
     let mut state = state_of_version_7(keys, value_bytes);
     let stamp = Stamp { time: LogTime(14), ballot: state.timeline().ballot, latest_unix_ms: 0 };
     state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(8), &mut Vec::new());
+
+    for number in 1..=2 {
+        let mut encoded = EffectWriter::default();
+        encoded.push(Effect::Create { key: b"__db3__:jobs", kind: 1 }).unwrap();
+        encoded.push(Effect::Flush { databases: 1 << 3 }).unwrap();
+        let effects = Effects { base: state.applied(), is_conditional: false, encoded: encoded.finish(), reply: None };
+        let writer = Writer::Client { id: 13, valid_until: LogTime(5_000) };
+        let commands = vec![Command { writer, number, low: number, op: Op::Effects(effects) }];
+        let content = EntryContent::Commands { unix_ms: Some(crate::kv::testing::UNIX_MS), commands };
+        state.apply_entry(state.applied().next(), stamp, &content, &mut Vec::new());
+    }
+    assert_eq!(state.last_flushes().count(), 1);
     state
 }
 

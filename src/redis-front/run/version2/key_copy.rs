@@ -198,9 +198,11 @@ impl View for KeyCopy {
                 let deadline = deadline.map(|time| time.max(LogTime(self.unix_ms + 1)));
                 self.change(to, Some(value), deadline.into())
             }
-            Effect::Create { .. } | Effect::SetKind { .. } | Effect::Insert { .. } | Effect::Cut { .. } => {
-                Err(ONLY_STRINGS)
-            }
+            Effect::Create { .. }
+            | Effect::SetKind { .. }
+            | Effect::Insert { .. }
+            | Effect::Cut { .. }
+            | Effect::Flush { .. } => Err(ONLY_STRINGS),
             // A cluster without programs has no way to deliver messages, so they are dropped.
             Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } => Ok(()),
         }

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use synod_engine::kv::field_ttls::{by_field, is_reserved};
 use synod_paxos::LogTime;
 use synod_proto::kv::typed::EXPIRING_HASH;
-use synod_proto::kv::{Answer, ChangeCause, Deadline, Effect, Effects};
+use synod_proto::kv::{Answer, ChangeCause, Command, Deadline, Effect, Effects};
 
 /// The keys that a program has changed. `None`: removed.
 pub(super) type Changed = BTreeMap<Bytes, Option<Item>>;
 
 impl Expected {
     /// Applies the effects of a program. The simulated ones change too little to need a second revision.
-    pub(super) fn effects(&mut self, effects: &Effects) -> Answer {
+    pub(super) fn effects(&mut self, effects: &Effects, later: &[Command]) -> Answer {
         let mut changed = Changed::new();
         for effect in effects.iter() {
             self.apply(effect, &mut changed);
@@ -35,6 +35,11 @@ impl Expected {
         }
         self.provenances.timeout = None;
 
+        for effect in effects.iter() {
+            if let Effect::Flush { databases } = effect {
+                self.flush(databases, later);
+            }
+        }
         effects.reply.clone().map_or(Answer::ReplyLost, Answer::Program)
     }
 
@@ -125,7 +130,9 @@ impl Expected {
                     return None;
                 }
             }
-            Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } => return None,
+            Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } | Effect::Flush { .. } => {
+                return None;
+            }
         }
         Some(item)
     }

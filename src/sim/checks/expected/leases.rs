@@ -3,6 +3,7 @@
 use super::effects::Changed;
 use super::{Expected, Item};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::{ActionAnswer, ActionError};
@@ -13,6 +14,8 @@ pub(super) struct Lease {
     pub(super) id: Bytes,
     pub(super) ttl_ms: u64,
     pub(super) deadline: LogTime,
+    /// Its flushed keys count until they are deleted.
+    pub(super) flushed_keys: usize,
 }
 
 const GONE: ActionAnswer = ActionAnswer::Failed(ActionError::NoLease);
@@ -40,7 +43,7 @@ impl Expected {
         }
         let id = id.clone();
         let deadline = LogTime(self.log_time.0 + ttl_ms);
-        self.leases.push(Lease { id, ttl_ms, deadline });
+        self.leases.push(Lease { id, ttl_ms, deadline, flushed_keys: 0 });
         ActionAnswer::Done
     }
 
@@ -103,8 +106,9 @@ impl Expected {
         self.lease_events.expiries += u64::from(keys.len() > 1);
     }
 
-    fn keys_of(&self, id: &Bytes) -> Vec<Bytes> {
-        let attached = self.present.iter().filter(|(_, item)| item.has_lease(id));
+    /// The keys of a lease, including flushed ones.
+    pub(super) fn keys_of(&self, id: &Bytes) -> BTreeSet<Bytes> {
+        let attached = self.present.iter().chain(&self.flushes.keys).filter(|(_, item)| item.has_lease(id));
         attached.map(|(key, _)| key.clone()).collect()
     }
 

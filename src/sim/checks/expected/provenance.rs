@@ -19,7 +19,7 @@ pub(in crate::checks) struct Provenances {
     /// The authors of the current entry's commands.
     authors: Vec<Option<String>>,
     /// That of the running write.
-    author: Option<String>,
+    pub(super) author: Option<String>,
     /// The cause of the changes while expired keys and leases are being removed; `None` at other times.
     pub(super) timeout: Option<ChangeCause>,
     last_ms: u64,
@@ -84,15 +84,18 @@ impl Expected {
         let lease = self.present.get(key).and_then(|old| old.lease.as_ref());
         let is_revoked = new.is_none() && lease.is_some_and(|id| self.revoked.contains(id));
 
+        let flusher = self.flushes.keys.contains_key(key).then(|| self.flushes.user_of(key));
+
         let provenances = &mut self.provenances;
         if Capability::Details.is_in(provenances.entry_version) {
             provenances.last_ms = provenances.last_ms.max(self.unix_ms);
         }
 
-        let (user, cause) = match provenances.timeout {
-            Some(cause) => (None, cause),
-            None if is_revoked => (provenances.author.as_deref(), ChangeCause::LeaseEnd),
-            None => (provenances.author.as_deref(), ChangeCause::Write),
+        let (user, cause) = match (&flusher, provenances.timeout) {
+            (Some(flusher), _) => (flusher.as_deref(), ChangeCause::Write),
+            (None, Some(cause)) => (None, cause),
+            (None, None) if is_revoked => (provenances.author.as_deref(), ChangeCause::LeaseEnd),
+            (None, None) => (provenances.author.as_deref(), ChangeCause::Write),
         };
         let expires = new.map(|item| match (&item.lease, item.expiry) {
             (Some(id), _) => Expires::WithLease(id.clone()),

@@ -90,7 +90,8 @@ impl Expected {
                     Query::Changes { range, after } => {
                         let until = self.changes.partition_point(|(at, ..)| *at <= revision);
                         let changed = self.changes[..until].iter().filter(|(at, ..)| at > after);
-                        let changed: BTreeSet<&Bytes> = changed.map(|(_, key, _)| key).collect();
+                        let flushed = self.flushes.keys_between(*after, revision);
+                        let changed: BTreeSet<&Bytes> = changed.map(|(_, key, _)| key).chain(flushed).collect();
                         check_changes(&keys, changed, range, page, log_time)
                     }
                 };
@@ -150,7 +151,7 @@ impl Expected {
             }
             LeaseQuery::Range(range) => {
                 let shown = self.leases_at(slot).iter().map(|lease| {
-                    let count = keys.values().filter(|item| item.has_lease(&lease.id)).count();
+                    let count = keys.values().filter(|item| item.has_lease(&lease.id)).count() + lease.flushed_keys;
                     let info = LeaseInfo::new(lease.id.clone(), lease.ttl_ms, 0, count as u64);
                     let item = Item {
                         value: info.into_entry().value.value,

@@ -93,7 +93,10 @@ impl View for PlainView<'_> {
     fn any_changed(&mut self, keys: &[(Bytes, u64)]) -> Result<bool, Stop> {
         Ok(keys.iter().any(|(key, revision)| {
             let mut later = self.store.changes.iter().rev().take_while(|(at, ..)| at > revision);
-            self.changed.contains_key(key) || later.any(|(_, changed, _)| changed == key)
+            let mut flushed = self.store.flushes.keys_between(*revision, u64::MAX);
+            self.changed.contains_key(key)
+                || flushed.any(|flushed| flushed == key)
+                || later.any(|(_, changed, _)| changed == key)
         }))
     }
 

@@ -178,6 +178,7 @@ impl Run<'_> {
             | Effect::Insert { .. }
             | Effect::Publish { .. }
             | Effect::ShardPublish { .. }
+            | Effect::Flush { .. }
             | Effect::Event { .. } => Cost::default(),
         }
     }
@@ -292,7 +293,7 @@ impl View for Run<'_> {
         let meter = &mut self.meter;
         let mark = keys.overlay.first_mark(bounds);
         let store = keys.state.store();
-        let mut stored = store.range(bounds).peekable();
+        let mut stored = store.unflushed_range(bounds).peekable();
         let mut pending = keys.overlay.keys.range(bounds).peekable();
         loop {
             // Merge the two sorted sequences. If both have a key, the overlay hides the stored one.
@@ -360,11 +361,11 @@ impl View for Run<'_> {
         let is_present = |found: Option<Found<'_>>| found.is_some_and(|found| !found.is_due(keys.absent_by));
         let mut count = store.key_counts()[usize::from(db)].keys;
 
-        // The store's count includes keys that are due but not yet removed.
+        // The store's count includes keys that are due but not yet removed, unless they are flushed.
         let latest = meter.waits_by.map_or(keys.absent_by, |(clock, _)| clock.max(keys.absent_by));
         for (key, stored) in store.due_keys(latest) {
             meter.spend(SCANNED_KEY_COST)?;
-            match is_in_db(key).then(|| store.found(stored)) {
+            match (is_in_db(key) && store.flushes.of(stored).is_none()).then(|| store.found(stored)) {
                 Some(found) if found.is_due(keys.absent_by) => count -= 1,
                 Some(found) => meter.check_deadline(found.deadline)?,
                 None => {}
@@ -407,6 +408,8 @@ impl View for Run<'_> {
 
             match state.store().get(key) {
                 Some(stored) if stored.version() > *revision => return Ok(true),
+                // A key that was flushed before it was watched has been absent all along.
+                Some(stored) if state.store().flushes.of(stored).is_some_and(|flush| flush.revision < *revision) => {}
                 Some(stored) => {
                     let of_fields = stored.field_ttls().and_then(|ttls| ttls.first_deadline());
                     if let Some(deadline) = state.deadline(stored).into_iter().chain(of_fields).min()
@@ -437,6 +440,13 @@ impl View for Run<'_> {
             return Err(Stop::Invalid(EffectError::NeedsUpgrade));
         }
         match effect {
+            Effect::Flush { .. } if !self.has(Capability::Flushes) => {
+                return Err(Stop::Unsupported("an atomic flush needs protocol version 8: run synod finish-upgrade"));
+            }
+            Effect::Flush { .. } => {
+                self.removes_data = true;
+                self.has_flushed = true;
+            }
             Effect::SetKind { .. } if !self.has(Capability::Redis8) => {
                 return Err(Stop::Unsupported("TTLs of fields need protocol version 6: run synod finish-upgrade"));
             }
@@ -471,6 +481,7 @@ impl View for Run<'_> {
             | Effect::SetKind { .. }
             | Effect::Publish { .. }
             | Effect::ShardPublish { .. }
+            | Effect::Flush { .. }
             | Effect::Event { .. } => (at, false, false),
         };
 
@@ -581,7 +592,7 @@ impl View for Run<'_> {
         self.unit_us = None;
         self.yields_to_deletes = false;
         let meter = &mut self.meter;
-        if meter.spent >= self.terms.turn_steps || meter.stopped == Some(Stop::Later) {
+        if self.has_flushed || meter.spent >= self.terms.turn_steps || meter.stopped == Some(Stop::Later) {
             return Err(meter.stop(Stop::Later));
         }
         meter.stopped = None;
@@ -603,7 +614,7 @@ impl View for Run<'_> {
             data_bytes: if growth > 0 { self.growth + growth } else { 0 },
             allowance: self.allowance,
             has_earlier_units: self.has_reply,
-            changes_keys: !self.keys.overlay.journal.keys.is_empty(),
+            changes_keys: self.has_flushed || !self.keys.overlay.journal.keys.is_empty(),
             removes_data: self.removes_data,
             yields_to_deletes: self.yields_to_deletes,
         };

@@ -7,7 +7,7 @@ use crate::kv::clients::ClientRecords;
 use crate::kv::clients::session::Sessions;
 use crate::kv::clients::users::Users;
 use crate::kv::data::content::{self, DataParts, content_of};
-use crate::kv::data::item::{ItemRef, Mismatch, Summary};
+use crate::kv::data::item::{Flush, ItemRef, Mismatch, Summary};
 use crate::kv::digest;
 use crate::kv::store::Store;
 use std::ops::Range;
@@ -22,6 +22,8 @@ pub(in crate::kv) struct SnapshotCursor {
     configurations: Configurations,
     /// The time of the last change; 0 once it was read, or if there is none.
     last_change_ms: u64,
+    /// The last flush of each database; empty once they were read.
+    flushes: Vec<Flush>,
     /// The numbers of the users that are left to read. Their table only grows, so it needs no copy.
     users: Range<u16>,
     /// Sum of the digests of all items read so far.
@@ -33,20 +35,22 @@ impl SnapshotCursor {
     pub(in crate::kv) fn new(
         summary: Summary,
         configurations: Configurations,
-        last_change_ms: u64,
+        store: &Store,
         users: usize,
     ) -> SnapshotCursor {
         SnapshotCursor {
             summary,
             configurations,
-            last_change_ms,
+            last_change_ms: store.calendar.last_change_ms(),
+            flushes: store.flushes.records().collect(),
             users: 1..users as u16 + 1,
             sum: 0,
             parts: DataParts::default(),
         }
     }
 
-    /// Passes the configurations and the time of the last change to `give`, once. Returns whether it took any bytes.
+    /// Passes the configurations, the time of the last change and the flushes to `give`, once. Returns whether it took
+    /// any bytes.
     pub(super) fn advance_head(&mut self, give: &mut dyn FnMut(ItemRef<'_>) -> usize) -> bool {
         let mut given = 0;
         for configuration in std::mem::take(&mut self.configurations).iter() {
@@ -56,6 +60,10 @@ impl SnapshotCursor {
         if let unix_ms @ 1.. = std::mem::take(&mut self.last_change_ms) {
             self.sum = self.sum.wrapping_add(content::of_last_change(unix_ms));
             given += give(ItemRef::LastChange { unix_ms });
+        }
+        for flush in std::mem::take(&mut self.flushes) {
+            self.sum = self.sum.wrapping_add(content::of_flush(flush));
+            given += give(ItemRef::Flush(flush));
         }
         given > 0
     }

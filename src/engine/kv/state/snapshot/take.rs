@@ -45,12 +45,7 @@ impl State {
         self.sessions.begin_capture(self.applied);
         self.clients.begin_capture(self.applied);
         self.store.begin_capture();
-        self.snapshot = Some(SnapshotCursor::new(
-            summary,
-            self.configurations.clone(),
-            self.store.calendar.last_change_ms(),
-            self.users.len(),
-        ));
+        self.snapshot = Some(SnapshotCursor::new(summary, self.configurations.clone(), &self.store, self.users.len()));
         summary
     }
 
