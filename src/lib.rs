@@ -17,7 +17,7 @@
 //! ```
 //!
 //! Start at [`client`], which explains retries, outcomes and guarantees. [`kv`] has the types for transactions, ranges
-//! and answers.
+//! and answers. Only these two modules keep their interface from one release to the next.
 //!
 //! | feature | what is compiled |
 //! |---|---|
@@ -62,30 +62,12 @@
 #[cfg(feature = "server")]
 #[doc(hidden)]
 pub mod cli;
-#[cfg(feature = "server")]
-mod old_paths;
 
-#[cfg(feature = "server")]
-#[doc(hidden)]
-pub use old_paths::modules::*;
 #[cfg(feature = "tls")]
 pub use synod_client::tls;
 pub use synod_paxos::{rules, time};
 #[doc(inline)]
-pub use {synod_client as client, synod_paxos as paxos};
-
-/// Commands, transactions, ranges and their answers.
-pub mod kv {
-    #[cfg(feature = "server")]
-    #[doc(hidden)]
-    pub use crate::old_paths::kv::*;
-    pub use synod_proto::kv::*;
-}
-
-/// Frames and codecs, as `protocol.md` specifies them.
-pub mod wire {
-    #[cfg(feature = "server")]
-    #[doc(hidden)]
-    pub use crate::old_paths::wire::*;
-    pub use synod_proto::wire::*;
-}
+pub use {
+    synod_client as client, synod_paxos as paxos,
+    synod_proto::{kv, wire},
+};

@@ -1,9 +1,8 @@
 //! The checked configuration of a node.
 //!
-//! Every flag of `synodd` reaches the node through [`Config`]. The type is not released, so a new flag adds a field to it.
+//! Every flag of `synodd` reaches the node through [`Config`].
 //!
-//! Not here: the flags that it comes from, with their defaults (`synod_node::flags`), and the configuration that earlier
-//! releases exported ([`released`](crate::released)).
+//! Not here: the flags that it comes from, with their defaults (`synod_node::flags`).
 
 pub use crate::queue_prefix::QueuePrefix;
 pub use synod_proto::wire::members::split_port;

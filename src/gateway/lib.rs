@@ -59,7 +59,7 @@
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
 //! | [`page`], `sizes` | the web UI; the memory of folders and keys |
 //! | `traffic`, [`views`] | the recent requests and bytes of each client; the answers of `du` and `top` |
-//! | [`config`], [`released`], [`first_line`] | the node's settings, and their form in earlier releases; clients on the wrong port |
+//! | [`config`], [`first_line`] | the node's settings; clients on the wrong port |
 //!
 //! Not here: Redis sessions (`synod-redis-front`), sockets, TLS and files (`synod-node`), the handshake of the binary port
 //! and everything about peers ([`synod_engine::connections`]), and what requests do ([`synod_engine::machine`]).
@@ -76,7 +76,6 @@ pub mod front;
 pub mod limits;
 pub mod monitor;
 pub mod page;
-pub mod released;
 pub mod timers;
 pub mod trace;
 pub mod views;

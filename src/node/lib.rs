@@ -36,7 +36,6 @@
 //! | `slab`, `pending_ids`, `limits` | the table of sockets, which of them need attention, and the limits of a turn |
 //! | `peer_addresses`, `address`, `resolver` | where peers are |
 //! | [`flags`], [`help`], [`cluster_list`], [`own_id`], `memory`, [`environment`] | the command line and its defaults |
-//! | `released` | the functions of earlier releases that take their configuration |
 //! | `certificates`, [`users_file`], `file_watch` | files that may change while the node runs |
 //! | [`logging`], `log_queue`, [`signals`], [`service_manager`], [`rlimit`], `memory_meter` | the process |
 //! | [`certs`], [`file_replace`] | for the commands and tools: making certificates, replacing files |
@@ -67,7 +66,6 @@ pub mod own_id;
 mod ownership;
 mod peer_addresses;
 mod pending_ids;
-mod released;
 mod resolver;
 pub mod rlimit;
 mod run;

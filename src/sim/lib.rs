@@ -46,7 +46,6 @@
 //! | [`scenario`] | a cluster whose faults a test chooses |
 //! | [`searches`] | scenarios that a seed draws: who leads, with and without a sick node; full disks |
 //! | [`shrink`], [`lessons`] | small failing runs, and rules that are broken on purpose |
-//! | [`released`] | the lists of faults, lessons and rules, as earlier releases exported them |
 //!
 //! Every link, client and fault has its own random stream, so removing one does not disturb the others. That makes
 //! shrinking possible. Some runs change the members or upgrade the nodes, some have Redis or HTTP clients, one in eight
@@ -84,7 +83,6 @@ pub mod options;
 pub mod prng;
 pub mod queue;
 pub mod redis;
-pub mod released;
 pub mod report;
 pub mod salvage;
 pub mod scenario;

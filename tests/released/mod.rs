@@ -1,6 +1,5 @@
 //! What earlier releases promised, as far as it can be tested without their programs. `tests/upgrade` runs those.
 
 mod archive;
-mod config;
 mod names;
 mod stored;

@@ -51,7 +51,7 @@ fn without_receipts_faults_lose_jobs() {
 #[test]
 fn jobs_return_to_where_they_were() {
     let mut cluster = Scenario::new(3, 1);
-    cluster.set_redis_timeout(synod::redis::session::TIMEOUT);
+    cluster.set_redis_timeout(synod_redis_front::session::TIMEOUT);
     cluster.set_redis_redeliver("jobs");
     cluster.run_for(SECOND);
     let node = cluster.ids().into_iter().find(|node| Some(*node) != cluster.leader()).expect("there are three");
@@ -74,7 +74,7 @@ fn jobs_return_to_where_they_were() {
 #[test]
 fn a_closed_connection_confirms_its_job_soon() {
     let mut cluster = Scenario::new(3, 1);
-    cluster.set_redis_timeout(synod::redis::session::TIMEOUT);
+    cluster.set_redis_timeout(synod_redis_front::session::TIMEOUT);
     cluster.set_redis_redeliver("jobs");
     cluster.run_for(SECOND);
     let node = cluster.leader().expect("a leader");

@@ -17,7 +17,7 @@ const AFTER_LEASE: Duration = Duration::from_secs(13);
 /// A cluster that serves, with its leader and two followers.
 fn healthy(nodes: usize, seed: u64) -> (Scenario, [NodeId; 3]) {
     let mut cluster = Scenario::new(nodes, seed);
-    cluster.set_redis_timeout(synod::redis::session::TIMEOUT);
+    cluster.set_redis_timeout(synod_redis_front::session::TIMEOUT);
     cluster.run_for(SECOND);
     let leader = cluster.leader().expect("there is no fault");
     let followers: Vec<NodeId> = cluster.ids().into_iter().filter(|node| *node != leader).collect();

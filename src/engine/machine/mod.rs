@@ -3,8 +3,8 @@
 //! [`Machine`] routes inputs to components that own their state: `consensus` agrees on entries, `applying` applies them
 //! to the [`crate::kv::State`], `clients` queues, forwards and answers requests, `batcher` and `read_path` serve them
 //! at a leader, `admission` decides which writes are proposed, `watches` reports changes, `health` observes the
-//! members, and `members` and `upgrade` decide about the cluster. Imports go one way: only `machine`, `routing` and
-//! `released` know [`Machine`], so a component can be tested without it. Some, such as `shutdown`, `chains` and
+//! members, and `members` and `upgrade` decide about the cluster. Imports go one way: only `machine` and
+//! `routing` know [`Machine`], so a component can be tested without it. Some, such as `shutdown`, `chains` and
 //! `consensus::peers`, are tested only through a whole machine.
 //!
 //! One loop calls the machine, [`crate::turn`], in a real node and in the simulator. How to drive it:
@@ -43,7 +43,6 @@ mod notices;
 mod pauses;
 mod read_path;
 mod refusals;
-mod released;
 mod requests;
 mod routing;
 mod shutdown;

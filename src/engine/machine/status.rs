@@ -13,8 +13,6 @@ use synod_paxos::time::Time;
 use synod_paxos::{Ballot, Health, NodeId, Replica, Role, Slot};
 
 /// The state of a node at one time.
-///
-/// Frozen: programs may construct it, so it cannot get another field. Show a new value through a method of `Machine`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// This node.

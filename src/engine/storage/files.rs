@@ -96,12 +96,6 @@ pub trait Files: Clone + fmt::Debug {
         true
     }
 
-    /// The released name of [`Files::is_in_place`].
-    #[doc(hidden)]
-    fn is_on_same_disk(&self) -> bool {
-        self.is_in_place()
-    }
-
     /// The name of a file in errors and logs.
     fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.directory())

@@ -76,8 +76,6 @@ use synod_proto::wire::Record;
 use unreadable::Retry;
 
 /// How to open a data directory.
-///
-/// Frozen: programs may construct it, so it cannot get another field. Give `Turn` a setter instead.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// This node.

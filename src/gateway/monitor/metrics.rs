@@ -175,8 +175,6 @@ impl Counters {
 }
 
 /// Values at the time of reading, as opposed to counters.
-///
-/// Frozen: programs may construct it, so it cannot get another field. Add a new gauge to [`Metrics`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Gauges {
     /// Client connections after their handshake.

@@ -38,13 +38,6 @@ impl ReportError {
     }
 }
 
-/// Only programs use this: released versions have it.
-impl de::Error for ReportError {
-    fn custom<T: std::fmt::Display>(expected: T) -> ReportError {
-        ReportError::new("", &expected.to_string())
-    }
-}
-
 /// Appends `value` as JSON text. A node serves nobody meanwhile, and a [`Value`] would take ten times as long.
 pub(super) fn write(value: &impl Serialize, out: &mut String) {
     out.push_str(&serde_json::to_string(value).expect("all keys of maps are text or numbers"));

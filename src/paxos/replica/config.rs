@@ -10,8 +10,6 @@ pub const PART_BYTES: usize = 1 << 20;
 pub const BACKLOG_BYTES: usize = 8 << 20;
 
 /// The settings of a replica.
-///
-/// Frozen: programs may construct it, so it cannot get another field. Give `Replica` a setter instead.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This node.

@@ -74,40 +74,11 @@ impl Replica {
         }
     }
 
-    /// The disk of this leader is almost full. Offers leadership to a follower with at least `bytes` free. The leader
-    /// must have led for an election timeout, so that two nodes without space do not alternate. If no follower has
-    /// space, it stays.
-    ///
-    /// Only programs that use the released interface call this. A Synod node calls [`Replica::hand_over_to`].
-    pub fn hand_over_for_space(&mut self, now: Time, bytes: u64, out: &mut Outbox) {
-        if self.leads_since().is_some_and(|since| now >= since + self.config.timing.election_timeout) {
-            self.hand_over_with_space(now, bytes, out);
-        }
-    }
-
     /// Records whether a follower has reported a stalled sync. Its heartbeat answers do not show that.
     pub fn note_stalled(&mut self, node: NodeId, is_stalled: bool) {
         if let Proposer::Leader(leader) = &mut self.proposer {
             leader.followers.note_stalled(node, is_stalled);
         }
-    }
-
-    /// Hands leadership to the most up-to-date follower that has answered recently, and steps down. `None` if there is
-    /// none, or if this node does not lead.
-    ///
-    /// This choice of a successor remains for programs that use the released interface. A Synod node knows more about its
-    /// followers, and calls [`Replica::hand_over_to`].
-    pub fn hand_over(&mut self, now: Time, out: &mut Outbox) -> Option<NodeId> {
-        self.hand_over_with_space(now, 0, out)
-    }
-
-    fn hand_over_with_space(&mut self, now: Time, free_bytes_min: u64, out: &mut Outbox) -> Option<NodeId> {
-        let Proposer::Leader(leader) = &self.proposer else {
-            return None;
-        };
-        let to = leader.followers.successor(now - self.config.timing.heartbeat * 3, free_bytes_min)?;
-        self.hand_over_to(now, to, out);
-        Some(to)
     }
 
     /// Asks the voter `to` to campaign at once, and steps down.

@@ -229,9 +229,6 @@ pub fn part(ballot: Ballot, part: &Part<&[u8]>) -> Entry {
     seal(EntryKind::Part, stamp.time, body)
 }
 
-/// The released name of [`split`].
-pub use split as cut;
-
 /// Splits `batch`, which is longer than `part_bytes`, into the entries of the slots from `first` on.
 pub fn split(batch: &Entry, ballot: Ballot, first: Slot, part_bytes: usize) -> impl Iterator<Item = Entry> {
     let pieces = batch.body.chunks(part_bytes);

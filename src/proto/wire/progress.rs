@@ -32,7 +32,7 @@ impl QuotaLimit {
         QuotaLimit(bytes.saturating_sub(0xff) & !0xff | LOWERED_MARK)
     }
 
-    /// Converts a raw number from a released type, such as [`Progress::quota_bytes`], back to a limit. This is the
+    /// Converts a raw number from a message, such as [`Progress::quota_bytes`], back to a limit. This is the
     /// inverse of [`QuotaLimit::bytes`].
     pub fn decode(bytes: u64) -> QuotaLimit {
         QuotaLimit(bytes)

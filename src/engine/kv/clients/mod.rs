@@ -30,9 +30,6 @@ pub(super) mod replies;
 pub mod session;
 pub(super) mod users;
 
-/// The released name of [`ClientRecords`].
-#[doc(hidden)]
-pub use ClientRecords as Clients;
 pub use synod_proto::kv::command::VALID_MS_MAX;
 
 use crate::kv::data::content;

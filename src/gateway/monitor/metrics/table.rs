@@ -29,9 +29,8 @@ pub(crate) struct Observation<'a> {
     pub(crate) security: &'a SecurityStatus,
     pub(crate) is_ready: bool,
     pub(crate) started_unix_ms: u64,
-    /// This and `usage` are `None` in the released form of an observation, which lacks them.
-    pub(crate) machine: Option<&'a Machine>,
-    pub(crate) usage: Option<Usage>,
+    pub(crate) machine: &'a Machine,
+    pub(crate) usage: Usage,
 }
 
 /// A name at the debug port.
@@ -165,7 +164,7 @@ pub(super) const METRICS: &[Metric] = &[
     Both("damage_repaired", "synod_damage_repaired_total", |_, now| now.damage_repaired, "Damaged places repaired."),
     Both("damage", "synod_damage", |_, now| now.damage as u64, "Damaged places in files that are not repaired yet."),
     Scraped("synod_disk_free_bytes", |now| now.status.free_bytes, "Free space on the disk of the data directory."),
-    Optional("synod_disk_capacity_bytes", |now| Some(now.machine?.disk().data_bytes.to_string()),
+    Scraped("synod_disk_capacity_bytes", |now| now.machine.disk().data_bytes,
         "About the value of synod_quota_used_bytes at which that disk is full."),
     Scraped("synod_snapshot_slot", |now| now.storage.snapshots.kept.first().map_or(0, |kept| kept.slot.0),
         "Last slot of the newest snapshot; 0: none."),
@@ -203,11 +202,11 @@ pub(super) const METRICS: &[Metric] = &[
         "The lowest memory quota of a voter. Writes that would exceed it are refused."),
     Scraped("synod_quota_lowered", |now| now.status.quota.lowest_limit().is_lowered().into(),
         "1 if that voter has lowered its quota, because its real memory cannot hold the configured one."),
-    Optional("synod_oldest_revision", |now| Some(now.machine?.state().oldest_revision().to_string()),
+    Scraped("synod_oldest_revision", |now| now.machine.state().oldest_revision(),
         "Lowest revision that this node can show."),
-    Optional("synod_history_used_bytes", |now| Some(now.machine?.state().history_bytes().to_string()),
+    Scraped("synod_history_used_bytes", |now| now.machine.state().history_bytes() as u64,
         "Memory of replaced and deleted values."),
-    Optional("synod_ended_collections_used_bytes", |now| Some(now.machine?.state().ended_collections().bytes().to_string()),
+    Scraped("synod_ended_collections_used_bytes", |now| now.machine.state().ended_collections().bytes(),
         "Memory of the replaced and deleted collections that the history keeps."),
     // Security.
     Both("users_file", "synod_users_file_hash", |_, now| now.users_file,
@@ -224,10 +223,10 @@ pub(super) const METRICS: &[Metric] = &[
     Info("synod_node_info", node_info, "The node, its cluster and its build; always 1."),
     Optional("process_start_time_seconds", |now| Some((now.started_unix_ms as f64 / 1000.0).to_string()),
         "Unix time of the start."),
-    Optional("process_cpu_seconds_total", |now| Some(now.usage?.cpu_time.as_secs_f64().to_string()),
+    Optional("process_cpu_seconds_total", |now| Some(now.usage.cpu_time.as_secs_f64().to_string()),
         "CPU time of all threads, user and system."),
-    Optional("process_resident_memory_bytes", |now| Some(now.usage?.resident_bytes?.to_string()), "Resident memory."),
-    Optional("synod_memory_limit_bytes", |now| Some(now.usage?.memory_limit_bytes?.to_string()),
+    Optional("process_resident_memory_bytes", |now| Some(now.usage.resident_bytes?.to_string()), "Resident memory."),
+    Optional("synod_memory_limit_bytes", |now| Some(now.usage.memory_limit_bytes?.to_string()),
         "Memory that the process may use: the lowest of RAM, cgroup limits and resource limits."),
     // Groups of counters.
     Group("redis_errors", "synod_redis_errors_total", "code",
@@ -269,13 +268,12 @@ fn peer_lags(&Observation { status, .. }: &Observation<'_>) -> Rows {
 }
 
 fn peer_delays(now: &Observation<'_>) -> Rows<Duration> {
-    let means = now.machine.into_iter().flat_map(|machine| machine.peer_delays().means());
+    let means = now.machine.peer_delays().means();
     means.map(|(peer, delay)| (peer.0.to_string(), delay)).collect()
 }
 
 fn slow_peers(now: &Observation<'_>) -> Rows {
-    let Some(machine) = now.machine else { return Rows::new() };
-    let delays = machine.peer_delays();
+    let delays = now.machine.peer_delays();
     rows(delays.means().map(|(peer, _)| (peer.0, delays.is_slow(peer).into())))
 }
 

@@ -270,8 +270,8 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
             security: &node.host.security(),
             is_ready: readiness.is_ready(),
             started_unix_ms: shared.started_unix_ms,
-            machine: Some(node.machine),
-            usage: Some(node.host.usage()),
+            machine: node.machine,
+            usage: node.host.usage(),
         }));
     }
 

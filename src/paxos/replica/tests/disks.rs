@@ -113,18 +113,6 @@ fn reported_space_expires_with_the_election_timeout() {
 }
 
 #[test]
-fn full_leader_hands_over_to_a_node_with_space() {
-    let mut cluster = Cluster::led(config(3));
-    cluster[2].set_free_bytes(99);
-    for leader in [1, 3] {
-        cluster.run(ms(150));
-        cluster.step(1, |replica, now, out| replica.hand_over_for_space(now, 100, out));
-        cluster.settle();
-        assert_eq!(cluster.leaders(), [leader]);
-    }
-}
-
-#[test]
 fn backlogged_node_drops_entries_but_answers_heartbeats() {
     let mut cluster = Cluster::led(Config { backlog_bytes: 1000, ..config(3) });
     cluster.node(2).holds_syncs = true;

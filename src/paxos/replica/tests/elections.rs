@@ -218,18 +218,6 @@ fn pause_does_not_revive_a_lost_quorum() {
 }
 
 #[test]
-fn hand_over_needs_a_responsive_successor() {
-    for (silence_ms, is_n2_stalled, successor) in [(150, false, Some(2)), (150, true, Some(3)), (151, false, None)] {
-        let mut cluster = Cluster::led(config(3));
-        cluster[1].note_stalled(NodeId(2), is_n2_stalled);
-        cluster.skip(ms(silence_ms));
-        assert_eq!(cluster.step(1, Replica::hand_over), successor.map(NodeId));
-        cluster.settle();
-        assert_eq!(cluster.leaders(), [successor.unwrap_or(1)]);
-    }
-}
-
-#[test]
 fn duelling_node_outbids_every_rival() {
     let mut cluster = Cluster::led(config(3));
     cluster.step(2, |replica, now, out| replica.lose_election(now, String::new(), out));

@@ -151,7 +151,7 @@ fn only_the_holder_releases_a_lease() {
     let mut cluster = with_leases();
     cluster.inject(2, 3, Message::Release { ballot: ballot(1, 1) });
     assert!(cluster[3].grants().blocking(NodeId(2)).is_some());
-    cluster.step(1, Replica::hand_over);
+    cluster.step(1, |replica, now, out| replica.hand_over_to(now, NodeId(2), out));
     assert_eq!(cluster.network.iter().filter(|packet| packet.message.name() == "RELEASE").count(), 2);
     cluster.deliver(&[1, 3]);
     assert_eq!(cluster[3].grants().blocking(NodeId(2)), None);
