@@ -11,7 +11,6 @@ use env_logger::{Builder, Logger, Target, WriteStyle};
 use log::{Level, Log, Metadata, Record};
 use regex_lite::Regex;
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
@@ -148,30 +147,9 @@ fn write_line(out: &mut Formatter, record: &Record<'_>) -> io::Result<()> {
     writeln!(out, "{dim}[{dim:#}{time} {level_style}{level:<5}{level_style:#}{dim}]{dim:#} {text}")
 }
 
-/// Converts a target to the module's public path, so that filters such as `RUST_LOG=synod::node=debug` work.
-fn public_target(target: &str) -> Cow<'_, str> {
-    const TOP_LEVEL: [&str; 8] = ["access", "certs", "command", "kv", "machine", "redis", "storage", "trace"];
-    let Some(path) = target.strip_prefix("synod_") else {
-        return Cow::Borrowed(target);
-    };
-    Cow::Owned(match path.split_once("::") {
-        Some(("engine" | "gateway" | "node", module)) => {
-            if TOP_LEVEL.iter().any(|top| module.starts_with(top)) {
-                format!("synod::{module}")
-            } else {
-                format!("synod::node::{module}")
-            }
-        }
-        Some(("redis_front", module)) => format!("synod::redis::{module}"),
-        _ => format!("synod::{path}"),
-    })
-}
-
 impl Log for QueuedLog {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        let target = public_target(metadata.target());
-        let metadata = Metadata::builder().level(metadata.level()).target(&target).build();
-        self.ordinary.enabled(&metadata)
+        self.ordinary.enabled(metadata)
     }
 
     fn log(&self, record: &Record<'_>) {
@@ -181,12 +159,10 @@ impl Log for QueuedLog {
             return;
         }
 
-        let target = public_target(record.target());
-        let record = Record::builder().args(*record.args()).level(record.level()).target(&target).build();
         if record.level() <= Level::Warn {
-            self.urgent.log(&record);
+            self.urgent.log(record);
         } else {
-            self.ordinary.log(&record);
+            self.ordinary.log(record);
         }
     }
 
@@ -254,34 +230,5 @@ mod tests {
         assert_eq!(logged("info/^n[0-9] (leads|ends)$"), [true, false, false]);
         assert_eq!(logged("warn/leads"), [false, false, false]);
         assert_eq!(logged("info/("), [true, true, true]);
-    }
-
-    #[test]
-    fn a_filter_names_modules_by_their_public_path() {
-        let filter = Builder::new().parse_filters("warn,synod::node=debug").build();
-        let is_shown = |target| {
-            let target = public_target(target);
-            filter.enabled(&Metadata::builder().level(Level::Debug).target(&target).build())
-        };
-        assert!(is_shown(module_path!()));
-        assert!(is_shown("synod_engine::turn") && is_shown("synod_gateway::admission"));
-        assert!(!is_shown("synod_paxos::replica") && !is_shown("synod_engine::storage::wal") && !is_shown("mio"));
-    }
-
-    #[test]
-    fn released_filters_select_code_that_has_moved_to_another_package() {
-        for (filter, released, today) in [
-            ("synod::command=debug", "synod_gateway::command::lexer", "synod_command::lexer"),
-            ("synod=debug", "synod_gateway::text", "synod_command::text"),
-            ("synod=debug", "synod_lab::workload::runner", "synod_workload::runner"),
-            ("synod::redis=debug", "synod_gateway::redis::session", "synod_redis::lua::host"),
-            ("synod::redis::port=debug", "synod_gateway::redis::port", "synod_redis_front::port"),
-        ] {
-            let logger = Builder::new().parse_filters(filter).build();
-            for target in [released, today].map(public_target) {
-                let line = Metadata::builder().level(Level::Debug).target(&target).build();
-                assert!(logger.enabled(&line), "{filter} misses {target}");
-            }
-        }
     }
 }
