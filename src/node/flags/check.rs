@@ -4,7 +4,7 @@
 //! * `password-guards-every-port`: A node with a Redis password or a plaintext Redis port has users, and requires TLS on
 //!   its other ports. Otherwise a stranger could reach the data through one of them, as a client or as a node.
 
-use super::{Arguments, Flags, UsageError, password};
+use super::{Arguments, UsageError, password};
 use crate::memory::{self, BUFFER_BYTES_MIN, QUEUE_BYTES_MIN};
 use crate::own_id;
 use std::path::PathBuf;
@@ -35,146 +35,127 @@ impl Arguments {
     /// Checks the flags, and sets the defaults that depend on other flags.
     pub fn into_config(self) -> Result<Config, UsageError> {
         let own = self.own_entry()?;
-        // Without `..` here and in the `Config` below, a new flag does not compile until it reaches the configuration.
-        let Arguments {
-            join,
-            redis_timeout,
-            redis_bytes,
-            redis_flush,
-            redis_redeliver,
-            redis_keyspace_events,
-            redis_plaintext,
-            redis_password_file,
-            history_bytes,
-            evict,
-            started_file,
-            flags,
-        } = self;
-
         let node = own.node;
         let own_address = own.address.clone();
         // A control character in a new name is probably the carriage return of a script with Windows line endings.
-        if flags.data_dir.to_string_lossy().contains(char::is_control) && !flags.data_dir.exists() {
-            return Err(UsageError::DataDirectory { given: flags.data_dir });
+        if self.data_dir.to_string_lossy().contains(char::is_control) && !self.data_dir.exists() {
+            return Err(UsageError::DataDirectory { given: self.data_dir });
         }
-        flags.check_timers()?;
-        flags.check_sizes()?;
+        self.check_timers()?;
+        self.check_sizes()?;
 
-        let listen = address("--listen", flags.listen.clone(), &own_address)?;
-        let advertise = address("--advertise", flags.advertise.clone(), &own_address)?;
-        let debug = flags.debug_listen(own.port())?;
+        let listen = address("--listen", self.listen.clone(), &own_address)?;
+        let advertise = address("--advertise", self.advertise.clone(), &own_address)?;
+        let debug = self.debug_listen(own.port())?;
         let optional =
             |flag, given: &Option<String>| given.clone().map(|given| address(flag, Some(given), "")).transpose();
-        let http_listen = optional("--http-listen", &flags.http_listen)?;
-        let api_listen = optional("--api-listen", &flags.api_listen)?;
-        let redis_listen = optional("--redis-listen", &flags.redis_listen)?;
-        let sentinel_listen = optional("--sentinel-listen", &flags.sentinel_listen)?;
+        let http_listen = optional("--http-listen", &self.http_listen)?;
+        let api_listen = optional("--api-listen", &self.api_listen)?;
+        let redis_listen = optional("--redis-listen", &self.redis_listen)?;
+        let sentinel_listen = optional("--sentinel-listen", &self.sentinel_listen)?;
 
-        if flags.redis_advertise.is_some() && redis_listen.is_none() {
+        if self.redis_advertise.is_some() && redis_listen.is_none() {
             return Err(UsageError::NoRedisPort);
         }
         let redis = redis_listen.as_deref().map(|listen| reachable(listen, &advertise));
-        let redis = address("--redis-advertise", flags.redis_advertise.clone(), &redis.unwrap_or_default())?;
+        let redis = address("--redis-advertise", self.redis_advertise.clone(), &redis.unwrap_or_default())?;
         let near = if redis.is_empty() { &advertise } else { &redis };
         let sentinel = sentinel_listen.as_deref().map(|listen| reachable(listen, near));
         let redis_advertise = RedisAddresses { sentinel: sentinel.unwrap_or_default(), store: redis };
 
-        if let Some(given) = flags.http_host.iter().find(|name| !is_host_name(name)) {
+        if let Some(given) = self.http_host.iter().find(|name| !is_host_name(name)) {
             return Err(UsageError::HttpHost { given: given.clone() });
         }
 
-        let tls = flags.tls(node)?;
-        if flags.users.is_some() && tls.as_ref().is_none_or(|tls| tls.mode != TlsMode::Require) {
+        let tls = self.tls(node)?;
+        if self.users.is_some() && tls.as_ref().is_none_or(|tls| tls.mode != TlsMode::Require) {
             return Err(UsageError::Users { has_tls: tls.is_some() });
         }
-        let redis_password = password::read(std::env::var_os(password::VARIABLE), redis_password_file.as_deref())?;
-        if flags.users.is_none() && (redis_plaintext || redis_password.is_some()) {
-            let given = if redis_plaintext { "--redis-plaintext" } else { "a Redis password" };
+        let redis_password = password::read(std::env::var_os(password::VARIABLE), self.redis_password_file.as_deref())?;
+        if self.users.is_none() && (self.redis_plaintext || redis_password.is_some()) {
+            let given = if self.redis_plaintext { "--redis-plaintext" } else { "a Redis password" };
             return Err(UsageError::OtherPortsOpen { given });
         }
 
         let given = memory::Given {
-            buffer: flags.buffer_bytes,
-            queue: flags.queue_bytes,
-            cache: flags.cache_bytes,
-            quota: flags.quota,
+            buffer: self.buffer_bytes,
+            queue: self.queue_bytes,
+            cache: self.cache_bytes,
+            quota: self.quota,
         };
         let memory_limit = platform::memory_limit();
         let sizes = given.with_defaults(memory_limit);
         Ok(Config {
             node,
-            members: flags.cluster.into_members(),
-            join: join.map(|join| join.addresses).unwrap_or_default(),
-            cluster_name: flags.cluster_name,
-            data_dir: flags.data_dir,
+            members: self.cluster.into_members(),
+            join: self.join.map(|join| join.addresses).unwrap_or_default(),
+            cluster_name: self.cluster_name,
+            data_dir: self.data_dir,
             listen,
             advertise,
             debug,
-            debug_allow_remote: flags.debug_allow_remote,
+            debug_allow_remote: self.debug_allow_remote,
             http_listen,
             api_listen,
             redis_listen,
             sentinel_listen,
             redis_advertise,
-            redis_timeout,
-            redis_bytes,
-            redis_steps: flags.redis_steps,
-            redis_scripts: flags.redis_scripts == "on",
-            redis_flush: redis_flush == "on",
-            redis_redeliver,
-            redis_keyspace_events,
-            redis_plaintext,
+            redis_timeout: self.redis_timeout,
+            redis_bytes: self.redis_bytes,
+            redis_steps: self.redis_steps,
+            redis_scripts: self.redis_scripts == "on",
+            redis_flush: self.redis_flush == "on",
+            redis_redeliver: self.redis_redeliver,
+            redis_keyspace_events: self.redis_keyspace_events,
+            redis_plaintext: self.redis_plaintext,
             redis_password,
-            http_hosts: flags.http_host,
+            http_hosts: self.http_host,
             tls,
-            users: flags.users,
-            heartbeat: flags.heartbeat,
-            election_timeout: flags.election_timeout,
-            read_lease: flags.read_lease.unwrap_or_default(),
-            clock_rate_bound_ppm: flags.clock_rate_bound,
-            count_downtime: flags.count_downtime,
-            request_timeout: flags.request_timeout,
-            max_connections: flags.max_connections as usize,
-            segment_bytes: flags.segment_bytes.min(flags.snapshot_bytes / SEGMENTS_IN_SNAPSHOT_BYTES),
-            snapshot_bytes: flags.snapshot_bytes,
-            scrub_bytes_per_second: flags.scrub_bytes_per_second,
-            disk_reserve: flags.disk_reserve,
+            users: self.users,
+            heartbeat: self.heartbeat,
+            election_timeout: self.election_timeout,
+            read_lease: self.read_lease.unwrap_or_default(),
+            clock_rate_bound_ppm: self.clock_rate_bound,
+            count_downtime: self.count_downtime,
+            request_timeout: self.request_timeout,
+            max_connections: self.max_connections as usize,
+            segment_bytes: self.segment_bytes.min(self.snapshot_bytes / SEGMENTS_IN_SNAPSHOT_BYTES),
+            snapshot_bytes: self.snapshot_bytes,
+            scrub_bytes_per_second: self.scrub_bytes_per_second,
+            disk_reserve: self.disk_reserve,
             quota: sizes.quota,
             queue_bytes: usize::try_from(sizes.queue).unwrap_or(usize::MAX),
             buffer_bytes: usize::try_from(sizes.buffer).unwrap_or(usize::MAX),
             cache_bytes: usize::try_from(sizes.cache).unwrap_or(usize::MAX),
-            history_bytes: memory::history_bytes(history_bytes, memory_limit),
-            evict,
-            ignore_sighup: flags.ignore_sighup,
-            started_file,
-            allow_faults: flags.allow_faults,
-            acceptor_failures: flags.acceptor_failures,
-            exit_with_parent: flags.exit_with_parent,
-            fast_sync: flags.fast_sync,
+            history_bytes: memory::history_bytes(self.history_bytes, memory_limit),
+            evict: self.evict,
+            ignore_sighup: self.ignore_sighup,
+            started_file: self.started_file,
+            allow_faults: self.allow_faults,
+            acceptor_failures: self.acceptor_failures,
+            exit_with_parent: self.exit_with_parent,
+            fast_sync: self.fast_sync,
         })
     }
 
     /// This node's id, and the default of its addresses.
     fn own_entry(&self) -> Result<Member, UsageError> {
-        let flags = &self.flags;
         let host_name = own_id::host_name();
-        let list = match (&self.join, flags.cluster.members()) {
+        let list = match (&self.join, self.cluster.members()) {
             (None, []) => return Err(UsageError::NoList),
-            (None, _) => &flags.cluster,
-            (Some(join), []) => match flags.id.number(&host_name).map_err(UsageError::Id)? {
+            (None, _) => &self.cluster,
+            (Some(join), []) => match self.id.number(&host_name).map_err(UsageError::Id)? {
                 Some(node) if join.named.member(node).is_none() => {
-                    return Ok(Member { node, address: flags.own_address(&host_name)? });
+                    return Ok(Member { node, address: self.own_address(&host_name)? });
                 }
                 _ => &join.named,
             },
             (Some(_), _) => return Err(UsageError::JoinAndCluster),
         };
 
-        flags.id.find(list, &host_name).cloned().map_err(UsageError::Id)
+        self.id.find(list, &host_name).cloned().map_err(UsageError::Id)
     }
-}
 
-impl Flags {
     /// The address of a node that has no entry in a list.
     fn own_address(&self, host_name: &str) -> Result<String, UsageError> {
         match (&self.advertise, &self.listen) {

@@ -28,9 +28,9 @@ use std::time::Duration;
 use synod_command::AcceptorFailures;
 use synod_engine::machine::CachePrefix;
 use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
-use synod_engine::program::{UNIT_BYTES, UNIT_STEPS};
+use synod_engine::program::UNIT_STEPS;
 use synod_engine::version::VERSION;
-use synod_gateway::config::{QueuePrefix, REDIS_TIMEOUT};
+use synod_gateway::config::QueuePrefix;
 use synod_proto::units;
 use synod_redis_front::notifications;
 use synod_redis_front::session::TIMEOUT_MAX;
@@ -53,10 +53,9 @@ Every flag has an environment variable; the flag takes precedence. An empty vari
 An unknown SYNOD_ variable is ignored, with a warning in the log.";
 
 /// Run one node of a Synod cluster
-// A new flag goes here, and gets a field in `Config`. `Flags` is released with all its fields, so it cannot grow.
+// A new flag goes here, and gets a field in `Config`.
 #[derive(Parser, Debug, Clone)]
-#[command(name = "synodd")]
-#[non_exhaustive]
+#[command(name = "synodd", version = VERSION.as_str(), after_help = EXIT_CODES, max_term_width = 120, mut_args(environment::clean))]
 pub struct Arguments {
     /// Where to look for the cluster: HOST:PORT of any nodes, or one DNS name for all. The node never initializes a
     /// cluster by itself; `synod init` does. A list as for --cluster works too, and then gives --id auto and the node's
@@ -114,57 +113,6 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_STARTED_FILE", value_name = "FILE")]
     pub started_file: Option<PathBuf>,
 
-    /// All other flags. They come last, because their `mut_args` reaches only the flags before it.
-    #[command(flatten)]
-    pub flags: Flags,
-}
-
-impl Arguments {
-    /// `flags`, and the default of every other flag.
-    pub(crate) fn with_defaults(flags: Flags) -> Arguments {
-        Arguments {
-            join: None,
-            redis_timeout: REDIS_TIMEOUT,
-            redis_bytes: UNIT_BYTES,
-            redis_flush: "on".into(),
-            redis_redeliver: Vec::new(),
-            redis_keyspace_events: None,
-            redis_plaintext: false,
-            redis_password_file: None,
-            history_bytes: None,
-            evict: Vec::new(),
-            started_file: None,
-            flags,
-        }
-    }
-}
-
-fn keyspace_events(text: &str) -> Result<String, &'static str> {
-    notifications::Flags::parse(text.as_bytes()).map(|_| text.into()).ok_or("use only the letters Ag$lshzxeKEtmdn")
-}
-
-fn redis_bytes(text: &str) -> Result<usize, String> {
-    let bytes = units::parse_size_in_memory(text).map_err(|error| error.to_string())?;
-    (4 << 20..=1 << 30).contains(&bytes).then_some(bytes).ok_or("it must be 4MiB to 1GiB".into())
-}
-
-fn redis_timeout(text: &str) -> Result<Duration, String> {
-    let timeout = units::parse_positive_duration(text).map_err(|error| error.to_string())?;
-    if timeout < REDIS_TIMEOUT_MIN {
-        return Err(format!("it must be at least {REDIS_TIMEOUT_MIN:?}"));
-    }
-    if timeout > TIMEOUT_MAX {
-        return Err(format!(
-            "it must be at most {TIMEOUT_MAX:?}, because the cluster cannot repeat a write safely for longer"
-        ));
-    }
-    Ok(timeout)
-}
-
-/// Run one node of a Synod cluster
-#[derive(Parser, Debug, Clone)]
-#[command(name = "synodd", version = VERSION.as_str(), after_help = EXIT_CODES, max_term_width = 120, mut_args(environment::clean))]
-pub struct Flags {
     /// This node's id (1 to 65535). `auto` takes the entry ID=HOST:PORT whose host matches this machine's host name, up to
     /// the first dot. `ordinal` is the number at the end of that name plus one, for the pods of a StatefulSet
     #[arg(long, env = "SYNOD_ID", value_name = "ID|auto|ordinal")]
@@ -354,4 +302,26 @@ pub struct Flags {
     /// Syncs run on the event loop while their median is below this time. For profilers, under which any disk looks slow
     #[arg(long, env = "SYNOD_FAST_SYNC", value_parser = units::parse_positive_duration, hide = true)]
     pub fast_sync: Option<Duration>,
+}
+
+fn keyspace_events(text: &str) -> Result<String, &'static str> {
+    notifications::Flags::parse(text.as_bytes()).map(|_| text.into()).ok_or("use only the letters Ag$lshzxeKEtmdn")
+}
+
+fn redis_bytes(text: &str) -> Result<usize, String> {
+    let bytes = units::parse_size_in_memory(text).map_err(|error| error.to_string())?;
+    (4 << 20..=1 << 30).contains(&bytes).then_some(bytes).ok_or("it must be 4MiB to 1GiB".into())
+}
+
+fn redis_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = units::parse_positive_duration(text).map_err(|error| error.to_string())?;
+    if timeout < REDIS_TIMEOUT_MIN {
+        return Err(format!("it must be at least {REDIS_TIMEOUT_MIN:?}"));
+    }
+    if timeout > TIMEOUT_MAX {
+        return Err(format!(
+            "it must be at most {TIMEOUT_MAX:?}, because the cluster cannot repeat a write safely for longer"
+        ));
+    }
+    Ok(timeout)
 }

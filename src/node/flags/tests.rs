@@ -1,5 +1,6 @@
 use super::*;
 use crate::own_id;
+use synod_engine::program::UNIT_BYTES;
 
 fn config(extra: &[&str]) -> Result<Config, String> {
     let mut words = vec!["synodd", "--data-dir", "d"];
