@@ -194,19 +194,27 @@ fn redis_lock_stays() {
 }
 
 #[test]
-fn missing_submodule_is_refused() {
+fn keys_of_an_empty_folder_stay() {
     let site = Site::with_files(&["in/a", "in/common/tax", "in/plain/last"]);
     site.run("sync in app/").ok();
     site.remove("in/common/tax");
-    for line in ["\tpath = in/common\n", "Path=in/common/ # shared\r\n", "path = \"in/common\""] {
-        site.write(".gitmodules", format!("[submodule \"common\"]\n{line}"));
-        site.run("sync in app/ --delete").shows(2, "submodule that is not checked out");
-    }
+    site.run("sync in app/ --delete").shows(2, "common\" is empty, so its 1 key would be deleted");
     site.run("sync in app/").shows(0, "keep\tapp/common/tax");
     site.run("sync in app/ --delete --allow-incomplete").shows(0, "deleted 1");
-    site.remove("in/plain/last");
-    site.run("sync in app/ --delete").shows(0, "is empty, so this sync deletes its 1 key");
+
+    fs::remove_dir_all(site.folder.path().join("in/plain")).unwrap();
+    site.run("sync in app/ --delete").shows(0, "deleted 1");
     assert_eq!(site.keys(), "app/a");
+}
+
+#[test]
+fn gitignore_is_not_passed_over_without_git() {
+    let site = Site::with_files(&[".git/HEAD", "in/a", "in/.env"]);
+    site.write(".gitignore", ".env");
+    let sync = |line: &str| site.cluster.synod(line.split(' ')).current_dir(&site.folder).env("PATH", "").run();
+    sync("sync in app/").shows(2, "a .gitignore may exclude it");
+    assert_eq!(site.keys(), "");
+    sync("sync in app/ --include-ignored").shows(0, "added 2");
 }
 
 #[test]
@@ -275,6 +283,34 @@ mod slow {
 
     #[test]
     #[ignore = "make test-slow"]
+    fn files_that_git_ignores_are_left_out() {
+        let site = Site::with_files(&["in/db", "in/public.key", "build/tax", "in/inner/a", "keys/only.key"]);
+        site.write(".gitignore", ".env\n*.key\nbuild/\ncache/\n");
+        site.write("in/inner/.gitignore", "token");
+        for line in ["init", "add in/db .gitignore", "add --force in/public.key", "init in/inner"] {
+            git(&site, line);
+        }
+        for name in ["in/.env", "in/signing.key", "in/cache/page", "in/new", "in/inner/token", "build/.env"] {
+            site.write(name, "untracked");
+        }
+
+        site.run("sync in app/").shows(0, "ignore\tapp/.env\tgit ignores it");
+        assert_eq!(site.keys(), "app/db app/inner/a app/new app/public.key");
+        site.run("sync build built/").shows(0, "added 2");
+        site.run("sync keys keys/").shows(2, "git ignores all files");
+
+        symlink("cache/page", site.folder.path().join("in/link")).unwrap();
+        site.run("sync in app/").shows(2, "to a file that git ignores");
+        site.remove("in/link");
+
+        // A key that an earlier sync has published is neither left stale nor deleted.
+        site.run("sync in app/ --include-ignored").shows(0, "added 4");
+        let ran = site.run("sync in app/ --delete").shows(1, "conflict\tapp/cache/page\tgit ignores its file");
+        assert_eq!(ran.stdout.matches("conflict\t").count(), 4, "{ran:?}");
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
     fn sparse_checkout_keeps_submodules_and_linked_folders() {
         let site = Site::with_files(&["rates/eu/tax", "rates/us/tax", "shop/web/port", "shop/live/.gitkeep"]);
         let git = |lines: &str| {
@@ -294,7 +330,7 @@ mod slow {
             git(lines);
             site.run(&format!("sync {folder} app/ --delete")).shows(2, &format!("{missing}\" is in git but not"));
         }
-        site.remove("shop/shared/rates/us/tax");
+        fs::remove_dir_all(site.folder.path().join("shop/shared/rates/us")).unwrap();
         site.run("sync shop app/ --delete").shows(0, "delete\tapp/shared/rates/us/tax");
     }
 
@@ -315,7 +351,7 @@ mod slow {
 
         // Git leaves its sparse-checkout file behind.
         git("sparse-checkout disable");
-        site.remove("in/us/a");
+        fs::remove_dir_all(site.folder.path().join("in/us")).unwrap();
         site.write(".git/index", "damaged");
         site.run("sync in app/ --delete").shows(0, "delete\tapp/us/a");
     }

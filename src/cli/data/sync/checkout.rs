@@ -1,6 +1,4 @@
-//! Finds out whether keys lack their files only because a git checkout is incomplete.
-//!
-//! An empty subfolder alone proves nothing, because deleting the last file of a folder also leaves one.
+//! Finds out whether keys lack their files only because a checkout or a copy is incomplete.
 
 use super::folder::EmptyFolder;
 use crate::cli::{CliError, CliResult};
@@ -10,7 +8,7 @@ use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::Command;
-use synod_command::console::{counted, print_error};
+use synod_command::console::counted;
 use synod_command::render::quote;
 
 /// The rest of a longer configuration file of git is not read.
@@ -20,7 +18,8 @@ const SUBMODULE_MODE: &[u8] = b" 160000";
 const LINK_MODE: &[u8] = b" 120000";
 const OVERRIDE: &str = "To delete such keys anyway, add --allow-incomplete";
 
-/// Refuses to delete the keys of a missing submodule, and warns about other empty folders. `deleted` is sorted.
+/// Refuses to delete the keys of an empty folder. Git has no empty folders, so a submodule or a mount is probably missing.
+/// `deleted` is sorted.
 pub(super) fn check_empty(folder: &EmptyFolder, deleted: &[&[u8]]) -> CliResult<()> {
     let count = with_prefix(deleted, &folder.prefix).len();
     if count == 0 {
@@ -29,22 +28,18 @@ pub(super) fn check_empty(folder: &EmptyFolder, deleted: &[&[u8]]) -> CliResult<
 
     let path = quote(folder.path.as_os_str().as_bytes());
     let keys = counted(count as u64, "key");
-    if is_submodule(&folder.path) {
-        return Err(CliError::usage(format!(
-            "{path} is a git submodule that is not checked out, so its {keys} would be deleted. Run `git submodule update \
-             --init --recursive`. {OVERRIDE}"
-        )));
-    }
-    print_error(&format!("warning: the folder {path} is empty, so this sync deletes its {keys}"));
-    Ok(())
+    Err(CliError::usage(format!(
+        "the folder {path} is empty, so its {keys} would be deleted. Check out its submodule or mount its volume, or remove \
+         the folder if its files are gone for good. {OVERRIDE}"
+    )))
 }
 
 /// Refuses to delete a key whose file a sparse checkout has left out, also in submodules and linked folders.
 /// `deleted` is sorted.
 pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> CliResult<()> {
     let real = folder.canonicalize().unwrap_or_default();
-    let Some(root) = real.ancestors().find(|above| above.join(".git").exists()) else { return Ok(()) };
-    let Some(files) = tracked_files(folder) else {
+    let Some(root) = working_copy(&real) else { return Ok(()) };
+    let Ok(files) = git(folder, &["ls-files", "-t", "--stage", "-z"]) else {
         if deleted.is_empty() || !is_sparse(root) {
             return Ok(());
         }
@@ -88,14 +83,24 @@ fn with_prefix<'a>(keys: &'a [&'a [u8]], prefix: &[u8]) -> &'a [&'a [u8]] {
     &rest[..rest.partition_point(|key| key.starts_with(prefix))]
 }
 
-/// The output of `git ls-files -t --stage -z`. `None`: git is not installed, or refuses the repository.
-fn tracked_files(folder: &Path) -> Option<Vec<u8>> {
+/// The root of the innermost working copy that has the folder with this real path.
+pub(super) fn working_copy(folder: &Path) -> Option<&Path> {
+    folder.ancestors().find(|above| above.join(".git").exists())
+}
+
+/// Runs git in `folder`, and returns its output. The error says why it has failed, or is not installed.
+pub(super) fn git(folder: &Path, arguments: &[&str]) -> Result<Vec<u8>, String> {
     let mut git = Command::new("git");
     // `core.fsmonitor` would let the repository's configuration start a program.
-    git.args(["-c", "core.fsmonitor=", "ls-files", "-t", "--stage", "-z"]).current_dir(folder);
+    git.args(["-c", "core.fsmonitor="]).args(arguments).current_dir(folder);
     // In a git hook, these describe the hook's repository.
     git.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
-    git.output().ok().filter(|output| output.status.success()).map(|output| output.stdout)
+
+    let output = git.output().map_err(|error| error.to_string())?;
+    if !output.status.success() {
+        return Err(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default().to_owned());
+    }
+    Ok(output.stdout)
 }
 
 /// Whether git's configuration makes the checkout at `root` sparse. The file with the patterns proves nothing, because
@@ -110,14 +115,6 @@ fn is_sparse(root: &Path) -> bool {
     last.is_some_and(|value| !["false", "no", "off", "0", ""].contains(&value.to_ascii_lowercase().as_str()))
 }
 
-/// Whether a `.gitmodules` above `folder` lists it. Asking git would not work in an archive or a minimal image.
-fn is_submodule(folder: &Path) -> bool {
-    folder.ancestors().skip(1).any(|root| {
-        let text = read_config(&root.join(".gitmodules")).unwrap_or_default();
-        text.lines().filter_map(|line| value_of(line, "path")).any(|path| root.join(path) == folder)
-    })
-}
-
 fn read_config(path: &Path) -> Option<String> {
     // Opening a named pipe would block.
     let file = path.is_file().then(|| File::open(path))?.ok()?;
@@ -126,7 +123,7 @@ fn read_config(path: &Path) -> Option<String> {
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The value of a line such as `path = config/common`, without its quotes or comment. A name alone means `true`.
+/// The value of a line such as `sparseCheckout = true`, without its quotes or comment. A name alone means `true`.
 fn value_of<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     let (found, value) = line.split_once('=').unwrap_or((line, "true"));
     if !found.trim().eq_ignore_ascii_case(name) {

@@ -3,9 +3,11 @@
 //! A file that cannot be read is an error and is never skipped, because `--delete` would then delete its key.
 //! `docs/reference/cli.md` has the rules that users see.
 
+use super::private::PrivateFiles;
 use crate::cli::{CliError, CliResult};
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
@@ -31,7 +33,21 @@ pub(super) struct Folder {
     pub(super) files: BTreeMap<Bytes, Bytes>,
     /// The keys that the ignored files and subfolders would have.
     pub(super) ignored: Vec<Bytes>,
+    /// The same for the files and subfolders that git ignores, with their paths.
+    pub(super) private: BTreeMap<Bytes, PathBuf>,
     pub(super) empty: Vec<EmptyFolder>,
+}
+
+impl Folder {
+    /// Whether this key has a file, which was left out because git ignores it or a folder above it.
+    pub(super) fn has_private_file(&self, key: &[u8]) -> bool {
+        let is_in_private_folder = |at: usize| {
+            let file = self.private.get(&key[..at]).map(|folder| folder.join(OsStr::from_bytes(&key[at + 1..])));
+            file.is_some_and(|file| file.is_file())
+        };
+        let mut slashes = (0..key.len()).filter(|at| key[*at] == b'/');
+        self.private.get(key).is_some_and(|file| file.is_file()) || slashes.any(is_in_private_folder)
+    }
 }
 
 /// An empty subfolder.
@@ -47,15 +63,23 @@ struct Walk {
     folder: Folder,
     /// The real paths of the folders that are being read, outermost first.
     open: Vec<PathBuf>,
+    /// `None`: what git ignores is read too.
+    private: Option<PrivateFiles>,
     entries: usize,
     bytes: usize,
 }
 
-/// Reads all files below `path`. The key of a file is `prefix` and its relative path.
-pub(super) fn read(path: &Path, prefix: &[u8]) -> CliResult<Folder> {
-    let mut walk = Walk::default();
+/// Reads all files below `path`. The key of a file is `prefix` and its relative path. `includes_ignored`: also the files
+/// that git ignores.
+pub(super) fn read(path: &Path, prefix: &[u8], includes_ignored: bool) -> CliResult<Folder> {
     let real = path.canonicalize().map_err(|error| failure(path, error))?;
+    let private = (!includes_ignored).then(|| PrivateFiles::below(real.clone()));
+    let mut walk = Walk { private, ..Walk::default() };
     walk.read_folder(path, real, prefix)?;
+
+    if walk.folder.files.is_empty() && !walk.folder.private.is_empty() {
+        return Err(failure(path, "git ignores all files of the folder; to sync them anyway, add --include-ignored"));
+    }
     if walk.folder.files.is_empty() {
         return Err(failure(path, "the folder has no files to sync; to delete all keys, use `synod del --prefix`"));
     }
@@ -88,6 +112,8 @@ impl Walk {
             is_empty &= INCIDENTAL.iter().any(|incidental| name == *incidental);
             if is_ignored(name.as_bytes()) {
                 self.folder.ignored.push(key);
+            } else if self.is_private(&real.join(&name)).map_err(|why| failure(&path.join(&name), why))? {
+                self.folder.private.insert(key, real.join(name));
             } else if !is_volume_internal {
                 self.read_entry(&path.join(name), key)?;
             }
@@ -123,8 +149,12 @@ impl Walk {
         Ok(())
     }
 
+    fn is_private(&mut self, real: &Path) -> Result<bool, String> {
+        self.private.as_mut().map_or(Ok(false), |private| private.contains(real))
+    }
+
     /// The real path of an entry, which may be a symbolic link.
-    fn resolve(&self, path: &Path) -> Result<PathBuf, String> {
+    fn resolve(&mut self, path: &Path) -> Result<PathBuf, String> {
         let real = path.canonicalize().map_err(|error| {
             if path.is_symlink() {
                 format!("the link is broken: {error}")
@@ -138,6 +168,7 @@ impl Walk {
             // In a build job, `.git/config` often holds a token.
             Ok(inner) if is_ignored(inner.as_os_str().as_bytes()) => "to an ignored file",
             Ok(_) if self.open.contains(&real) => "to a folder that contains it",
+            Ok(_) if path.is_symlink() && self.is_private(&real)? => "to a file that git ignores",
             Ok(_) => return Ok(real),
         };
         Err(format!("the link leads {target}; remove it, or replace it with a copy"))

@@ -1,12 +1,13 @@
 //! `synod sync`: makes a prefix equal to a folder, by default in one conditional transaction.
 //!
-//! * `folder`: reads the files. `plan`: what happens to each key.
+//! * `folder`: reads the files. `private`: those that git ignores. `plan`: what happens to each key.
 //! * `checkout`: notices files that git has left out. `writes`: the transactions. `moves`: renamed files.
 
 mod checkout;
 mod folder;
 mod moves;
 mod plan;
+mod private;
 mod writes;
 
 use super::show::{confirm, line, show_error};
@@ -29,7 +30,7 @@ use writes::{Stop, Written};
 ///
 /// It prints a line for each key that differs, asks if it runs at a terminal, and writes those keys in one revision. If
 /// one of them has changed meanwhile, it writes nothing and exits with 1. It never touches collections or the keys of
-/// leases, and it ignores .git and editors' backup files.
+/// leases, and it leaves out .git, editors' backup files and whatever git ignores.
 ///
 /// It writes nothing and exits with 2 if the folder has no files, if a file is unreadable or too large, or if a
 /// symbolic link is broken or leads out of the folder.
@@ -45,9 +46,12 @@ pub(in crate::cli) struct SyncArgs {
     /// Change nothing, and exit with 2, if more than N keys would be deleted
     #[arg(long, value_name = "N", requires = "delete")]
     max_delete: Option<usize>,
-    /// Also delete the keys of a git submodule that is not checked out, and of files outside a sparse checkout
+    /// Also delete the keys of an empty subfolder, such as a missing submodule, and of files outside a sparse checkout
     #[arg(long, requires = "delete")]
     allow_incomplete: bool,
+    /// Also sync the files that git ignores, which may hold secrets
+    #[arg(long)]
+    include_ignored: bool,
     /// Use several revisions if the change is too large for one. Readers may then see a part of it
     #[arg(long)]
     split: bool,
@@ -83,7 +87,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
         return Err(CliError::usage("--diff prints text only, so leave out --output json"));
     }
 
-    let mut folder = folder::read(&args.folder, prefix)?;
+    let mut folder = folder::read(&args.folder, prefix, args.include_ignored)?;
     let empty_folders = std::mem::take(&mut folder.empty);
     let mut client = global.client()?;
     let stored = match client.scan(Range::of_prefix(prefix.to_vec()).with_details()) {

@@ -14,7 +14,7 @@ pub(super) enum Verdict {
     Delete,
     /// The key has no file, and stays.
     Keep,
-    /// The name is ignored, both in the folder and in the store.
+    /// The name is ignored, both in the folder and in the store. Or git ignores the file, and it has no key.
     Ignore,
     /// The key has a file, but must not be overwritten.
     Conflict,
@@ -51,6 +51,10 @@ pub(super) fn steps(mut folder: Folder, entries: &[Entry], prefix: &[u8], may_de
     for entry in entries {
         if entry.key.strip_prefix(prefix).is_some_and(is_ignored) {
             folder.ignored.push(entry.key.clone());
+        } else if folder.has_private_file(&entry.key) {
+            // The key is a secret that has leaked, or a generated value that would go stale.
+            let why = "git ignores its file; --include-ignored syncs such files";
+            steps.push(Step::new(entry.key.clone(), Verdict::Conflict, why.into()));
         } else {
             steps.extend(compare(entry, folder.files.remove(&entry.key), may_delete));
         }
@@ -64,8 +68,12 @@ pub(super) fn steps(mut folder: Folder, entries: &[Entry], prefix: &[u8], may_de
         steps.push(Step::new(key, Verdict::Ignore, "version control or an editor uses this name".into()));
     }
 
+    for key in folder.private.into_keys() {
+        steps.push(Step::new(key, Verdict::Ignore, "git ignores it".into()));
+    }
+
     steps.sort_by(|one, other| one.key.cmp(&other.key));
-    // An ignored name appears twice if it is both a file and a stored key.
+    // An ignored name appears twice if it is both a file and a stored key. The step of the key comes first, and stays.
     steps.dedup_by(|one, other| one.key == other.key);
     steps
 }
