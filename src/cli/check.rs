@@ -87,7 +87,7 @@ fn read(file: &Path) -> Result<String, ReadError> {
 /// begin like a history, so that a wrong file is refused before all of it is read.
 fn read_from(input: impl Read) -> Result<String, ReadError> {
     let decode = |bytes| text::decode(bytes).map_err(|fault| ReadError::Io(io::Error::other(fault.to_string())));
-    let mut input = text::stream::utf8(input).map_err(ReadError::Io)?;
+    let mut input = text::stream::utf8(input);
     let mut bytes = Vec::new();
     input.by_ref().take(HEAD_BYTES).read_to_end(&mut bytes).map_err(ReadError::Io)?;
 

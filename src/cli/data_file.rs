@@ -53,14 +53,13 @@ const OTHER_FORMATS: [(usize, &[u8], &str); 6] = [
     ),
 ];
 
+/// The advice for a file that Synod has not written as it is.
+pub(super) const UNPACK_FIRST: &str = "if it is compressed, archived or encrypted, unpack or decrypt it first";
+
 /// If a file with these first bytes is compressed, archived or encrypted: a description, and the command that unpacks.
-pub(super) fn container(head: &[u8]) -> Option<(&'static str, &'static str)> {
+fn container(head: &[u8]) -> Option<(&'static str, &'static str)> {
     let found = CONTAINERS.iter().find(|(at, signature, ..)| has(head, *at, signature));
     found.map(|(.., what, unpack)| (*what, *unpack))
-}
-
-pub(super) fn is_etcd_snapshot(head: &[u8]) -> bool {
-    has(head, ETCD_MAGIC.0, ETCD_MAGIC.1)
 }
 
 fn has(head: &[u8], offset: usize, signature: &[u8]) -> bool {

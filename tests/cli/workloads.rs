@@ -203,7 +203,7 @@ fn a_script_saved_by_windows_is_read(cluster: &mut TestCluster) {
     for bytes in [text.as_bytes(), &utf16] {
         run_script(cluster, bytes, &[]).ok();
     }
-    run_script(cluster, b"get saved\r\nput saved gr\xfcn\r\n", &[]).shows(2, "line 2: the byte 0xFC is not UTF-8");
+    run_script(cluster, b"get saved\r\nput saved gr\xfcn\r\n", &[]).shows(2, "line 2: not text in UTF-8");
 }
 
 fn unwritable_figures_do_not_change_the_exit_code(cluster: &mut TestCluster) {

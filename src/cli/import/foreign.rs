@@ -1,7 +1,7 @@
-//! The formats of other programs. Entries of etcd and Consul are decoded. Other files are only recognised, so that the
-//! error can say what they are.
+//! The formats of other programs. Entries of etcd and Consul are decoded. For other files, the error says
+//! what to import instead.
 
-use crate::cli::data_file::{container, is_etcd_snapshot};
+use crate::cli::data_file::UNPACK_FIRST;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -92,10 +92,6 @@ pub(super) fn base64(name: &str, text: &str) -> Result<Bytes, String> {
 
 /// What a file with these first bytes is, and what to do with it. `None`: it may be an export.
 pub(super) fn binary_file(head: &[u8]) -> Option<String> {
-    if let Some((what, unpack)) = container(head) {
-        return Some(format!("{what}: use `{unpack} | synod import -`"));
-    }
-
     if head.starts_with(SNAPSHOT_MAGIC) {
         let what = "a backup, from which `synod restore` makes a new cluster; `synod export --backup FILE` writes what \
                     import reads";
@@ -107,13 +103,12 @@ pub(super) fn binary_file(head: &[u8]) -> Option<String> {
     if matches!(head, [b'#', b'T', b'S', b':', b'0'..=b'9', ..]) {
         return Some(format!("a Redis append-only file with timestamps; {TO_DUMP}"));
     }
-    if is_etcd_snapshot(head) {
-        return Some(format!("an etcd snapshot; import reads the output of {OF_ETCD}"));
-    }
-    if head.starts_with(b"meta.json\0") {
-        return Some(format!("a Consul snapshot; import reads the output of {OF_CONSUL}"));
-    }
     None
+}
+
+/// What to import instead of a file that is not text.
+pub(super) fn not_text() -> String {
+    format!("{UNPACK_FIRST}. Instead of a snapshot of etcd or Consul, import the output of {OF_ETCD} or {OF_CONSUL}")
 }
 
 /// What to import instead of the file with this line, which is not JSON.

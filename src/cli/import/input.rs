@@ -17,7 +17,7 @@ use synod_command::text::TextFault;
 use synod_command::text::stream::{self, Line, Lines};
 
 /// Bytes that tell the kind of a binary file. The shortest entry is longer, so reading them delays none.
-const HEAD_BYTES: u64 = 20;
+const HEAD_BYTES: u64 = 8;
 /// Limit for the entries that are buffered until an etcd export shows a value.
 const HELD_MAX: usize = 10_000;
 
@@ -175,7 +175,7 @@ impl Format {
         const START_BYTES: usize = 9;
         const BLANKS_MAX: u64 = 64 << 10;
 
-        let mut text = stream::utf8(input)?;
+        let mut text = stream::utf8(input);
         let mut head = Vec::new();
         let mut start = Vec::new();
         for byte in text.by_ref().take(BLANKS_MAX).bytes() {
@@ -189,8 +189,7 @@ impl Format {
             }
         }
 
-        let capacity = text.capacity();
-        let reader: Reader = BufReader::with_capacity(capacity, Box::new(Cursor::new(head).chain(text)));
+        let reader: Reader = BufReader::with_capacity(stream::BUFFER_BYTES, Box::new(Cursor::new(head).chain(text)));
         Ok(if Document::<Reader>::begins_with(&start) {
             Format::Document(Document::new(reader))
         } else {
@@ -201,12 +200,15 @@ impl Format {
 
 fn as_text(number: u64, bytes: &[u8]) -> Result<&str, String> {
     let line = number as usize;
-    if bytes.contains(&0) {
-        return Err(TextFault::Nul { line }.to_string());
-    }
-    std::str::from_utf8(bytes).map_err(|error| {
-        let byte = bytes[error.valid_up_to()];
-        TextFault::NotUtf8 { line, byte }.to_string()
+    let fault = match str::from_utf8(bytes) {
+        Ok(text) if !text.contains('\0') => return Ok(text),
+        Ok(_) => TextFault::Nul { line },
+        Err(_) => TextFault::NotUtf8 { line },
+    };
+    Err(if line == 1 {
+        format!("{fault}; {}", foreign::not_text())
+    } else {
+        fault.to_string()
     })
 }
 
@@ -332,16 +334,16 @@ mod tests {
         let namespaces = r#"[{"key":"a","flags":0,"value":"","namespace":"x"},{"key":"a","flags":0,"value":""}]"#;
         for (bytes, expected) in [
             (&b"SYNODSNP\x00\x01"[..], "this is a backup"),
-            (b"\x28\xb5\x2f\xfd\x04", "zstd -dc"),
-            (b"\x1f\x8b\x08\x00", "gzip -dc"),
+            (b"\x28\xb5\x2f\xfd\x04", "unpack or decrypt it first"),
+            (b"\x1f\x8b\x08\x00", "unpack or decrypt it first"),
             (b"REDIS0010\xfa\x09redis-ver", "the Redis dump is cut off"),
             (b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n", "redis-cli --rdb"),
             (b"#TS:1700000000\r\n*2\r\n$6\r\nSELECT\r\n", "append-only file with timestamps"),
             (b"\0\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\xed\xda\x0c\xed\x02", "etcdctl get"),
             (b"meta.json\0\0\0\0\0\0\0\0\0\0\0\0", "consul kv export"),
-            (b"\r\n{\"key\":\"gr\xfcn\"}", "line 2: the byte 0xFC is not UTF-8"),
-            (b"\n\n\0\0\0\0", "line 3: a NUL byte"),
-            (b"\xff\xfe\0\0{\0\0\0", "UTF-32"),
+            (b"\r\n{\"key\":\"gr\xfcn\"}", "line 2: not text in UTF-8"),
+            (b"\n\n\0\0\0\0", "line 3: not text in UTF-8"),
+            (b"\xff\xfe\0\0{\0\0\0", "line 1: not text in UTF-8"),
             (b"PORT=5432 # the default\n", r#"{"key":"color","value":"blue"}; import reads one such object per line"#),
             (b"key,value\ncolor,blue\n", "one such object per line"),
             (b"color\ta=b,c\n", "list --values"),

@@ -87,8 +87,9 @@ impl Record {
     fn read(&self) -> CliResult<Option<String>> {
         match fs::read(&self.0) {
             Ok(bytes) => {
-                let text = String::from_utf8_lossy(&bytes);
-                Ok(Some(text.trim_start_matches('\u{feff}').trim().chars().take(32).collect()))
+                // A damaged file reads as the id of another cluster.
+                let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
+                Ok(Some(text.trim().chars().take(32).collect()))
             }
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(CliError::not_done(format!("cannot read {}: {error}", self.0.display()))),

@@ -127,17 +127,9 @@ fn parse(hex: &str) -> CliResult<Vec<u8>> {
         // After two spaces, the rest of the line is a comment.
         let before_comment = line.trim_start().split("  ").next().unwrap_or_default();
         let digits: Vec<u8> = before_comment.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
-        if !digits.len().is_multiple_of(2) {
-            return Err(CliError::usage(format!("line {number}: odd number of hex digits")));
-        }
-
-        for pair in digits.chunks_exact(2) {
-            let digit = |byte: u8| char::from(byte).to_digit(16);
-            let (Some(high), Some(low)) = (digit(pair[0]), digit(pair[1])) else {
-                return Err(CliError::usage(format!("line {number}: {:?} is not hex", String::from_utf8_lossy(pair))));
-            };
-            bytes.push((high << 4 | low) as u8);
-        }
+        let decoded =
+            ::hex::decode(digits).map_err(|error| CliError::usage(format!("line {number} is not hex: {error}")))?;
+        bytes.extend(decoded);
     }
     Ok(bytes)
 }

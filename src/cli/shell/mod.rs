@@ -84,8 +84,8 @@ pub(super) fn execute(global: &Global, args: &ShellArgs) -> CliResult {
     if io::stdin().is_terminal() {
         return prompt::run(global, args.history.as_deref());
     }
-    let lines = stream::utf8(io::stdin().lock()).map(Lines::new);
-    match lines.and_then(|mut lines| run_script(&mut Shell::new(global, None), &mut lines)) {
+    let mut lines = Lines::new(stream::utf8(io::stdin().lock()));
+    match run_script(&mut Shell::new(global, None), &mut lines) {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             Err(CliError::usage(format!("{error}; the rest of the script was not run")))
         }

@@ -6,7 +6,7 @@ use super::credentials::{LoadError, unfit};
 use rustls::pki_types::pem::{Error, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::Path;
 
 /// Largest file. The bundle of all public CAs has about 200 KiB.
@@ -20,21 +20,17 @@ pub(super) struct Pem<'a> {
 
 impl<'a> Pem<'a> {
     pub(super) fn read(file: &'a Path) -> Result<Pem<'a>, LoadError> {
-        let mut bytes = Vec::new();
-        let read = File::open(file).and_then(|opened| opened.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
-        let length = read.map_err(|source| LoadError::Unreadable { file: file.into(), source })?;
-
-        let reason = match bytes[..] {
-            _ if length as u64 > FILE_BYTES_MAX => "is larger than 16 MiB",
-            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "is UTF-16: save it as UTF-8 or ASCII",
-            [0x30, 0x81..=0x83, ..] => "is binary (DER or PKCS#12): convert it to PEM, for example with openssl",
-            _ => {
-                // A byte order mark would hide the certificate after it, also in the middle of concatenated files.
-                let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
-                return Ok(Pem { file, text });
-            }
-        };
-        Err(unfit(file, reason))
+        let read = File::open(file).and_then(|opened| io::read_to_string(opened.take(FILE_BYTES_MAX + 1)));
+        match read {
+            Ok(text) if text.len() as u64 > FILE_BYTES_MAX => Err(unfit(file, "is larger than 16 MiB")),
+            // A byte order mark would hide the certificate after it, also in the middle of concatenated files.
+            Ok(text) => Ok(Pem { file, text: text.replace('\u{feff}', "") }),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(unfit(
+                file,
+                "is not text in UTF-8: save it as such, or convert it to PEM, for example with openssl",
+            )),
+            Err(source) => Err(LoadError::Unreadable { file: file.into(), source }),
+        }
     }
 
     /// The certificates in the file, at least one.

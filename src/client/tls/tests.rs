@@ -394,7 +394,7 @@ fn byte_order_marks_hide_no_certificate_and_other_encodings_are_named() {
     let text = fs::read_to_string(&files.ca).unwrap();
     let der = CertificateDer::from_pem_slice(text.replace('\u{feff}', "").as_bytes()).unwrap();
     for (bytes, cause) in [
-        (text.encode_utf16().flat_map(u16::to_le_bytes).collect(), "is UTF-16"),
+        (text.encode_utf16().flat_map(u16::to_le_bytes).collect(), "is not text in UTF-8"),
         (der.to_vec(), "convert it to PEM"),
         (text.as_bytes()[..100].to_vec(), "is incomplete"),
     ] {

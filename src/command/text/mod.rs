@@ -1,8 +1,8 @@
 //! Reads text files in the encodings that editors and spreadsheets write.
 //!
-//! [`read`] accepts UTF-8 and UTF-16, with or without a byte-order mark, and the line ends LF, CR LF and CR. The result
-//! is UTF-8 with LF. Legacy code pages are refused, with the number of the first line that is not valid, because
-//! nothing in such a file names its code page.
+//! [`read`] accepts UTF-8, and UTF-16 with a byte order mark, and the line ends LF, CR LF and CR. The result is UTF-8 with
+//! LF. Other encodings are refused, with the number of the first line that is not valid, because nothing in such a file
+//! names its encoding.
 //!
 //! * [`stream`]: the same for input of any length. [`escape`]: text in JSON output and in XML.
 //!
@@ -33,13 +33,11 @@ pub enum TextFault {
     Io(io::Error),
     #[error("longer than {bytes_max} bytes")]
     TooLong { bytes_max: u64 },
-    #[error("line {line}: the byte 0x{byte:02X} is not UTF-8 (an older code page?); save the file as UTF-8")]
-    NotUtf8 { line: usize, byte: u8 },
-    #[error("line {line}: broken UTF-16; save the file as UTF-8")]
-    NotUtf16 { line: usize },
-    #[error("the file is UTF-32; save it as UTF-8")]
-    Utf32,
-    #[error("line {line}: a NUL byte: the file is damaged or is not a text file")]
+    #[error("line {line}: not text in UTF-8; save the file as UTF-8")]
+    NotUtf8 { line: usize },
+    #[error(
+        "line {line}: not text in UTF-8: it has a NUL byte, as binary files and UTF-16 without a byte order mark do"
+    )]
     Nul { line: usize },
 }
 
@@ -72,61 +70,26 @@ pub fn name(file: &Path) -> String {
     }
 }
 
-/// Converts bytes in any supported encoding to UTF-8 with LF line ends, without a byte-order mark.
+/// Converts bytes in any supported encoding to UTF-8 with LF line ends, without a byte order mark.
 ///
 /// # Errors
-/// The bytes are not text, or the encoding is unknown.
-pub fn decode(bytes: Vec<u8>) -> Result<String, TextFault> {
-    let mut text = match bytes.as_slice() {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(TextFault::Utf32),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        // Without a byte-order mark: scripts and histories begin with an ASCII character, whose other byte is zero.
-        [1..=255, 0, ..] => utf16(&bytes, u16::from_le_bytes)?,
-        [0, 1..=255, ..] => utf16(&bytes, u16::from_be_bytes)?,
-        _ => utf8(bytes)?,
-    };
-
+/// The bytes are not valid in their encoding, or have a NUL, as binary files and UTF-16 without its mark do.
+pub fn decode(bytes: impl AsRef<[u8]>) -> Result<String, TextFault> {
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes.as_ref());
+    let mut text = text.into_owned();
     if text.contains('\r') {
         text = text.replace("\r\n", "\n").replace('\r', "\n");
     }
 
-    match text.find('\0') {
-        Some(at) => Err(TextFault::Nul { line: line_of(&text.as_bytes()[..at]) }),
-        None => Ok(text),
+    let line_of = |character| text.find(character).map(|at| 1 + text[..at].matches('\n').count());
+    // The decoder marks each malformed place with the replacement character.
+    if is_malformed && let Some(line) = line_of(char::REPLACEMENT_CHARACTER) {
+        return Err(TextFault::NotUtf8 { line });
     }
-}
-
-fn utf8(bytes: Vec<u8>) -> Result<String, TextFault> {
-    let mut text = String::from_utf8(bytes).map_err(|error| {
-        let valid = error.utf8_error().valid_up_to();
-        TextFault::NotUtf8 { line: line_of(&error.as_bytes()[..valid]), byte: error.as_bytes()[valid] }
-    })?;
-    if text.starts_with('\u{feff}') {
-        text.drain(..'\u{feff}'.len_utf8());
+    if let Some(line) = line_of('\0') {
+        return Err(TextFault::Nul { line });
     }
     Ok(text)
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, TextFault> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let mut text = String::with_capacity(bytes.len());
-    for decoded in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        text.push(decoded.map_err(|_| TextFault::NotUtf16 { line: line_of(text.as_bytes()) })?);
-    }
-    match rest {
-        [] => Ok(text),
-        _ => Err(TextFault::NotUtf16 { line: line_of(text.as_bytes()) }),
-    }
-}
-
-/// The number of the line after `before`, counted from 1, with line ends of any kind.
-fn line_of(before: &[u8]) -> usize {
-    let ends = before.iter().enumerate().filter(|(at, byte)| match byte {
-        b'\n' => *at == 0 || before[at - 1] != b'\r',
-        byte => **byte == b'\r',
-    });
-    1 + ends.count()
 }
 
 #[cfg(test)]
@@ -147,28 +110,27 @@ mod tests {
             marked.as_bytes().to_vec(),
             TEXT.replace('\n', "\r\n").into_bytes(),
             TEXT.replace('\n', "\r").into_bytes(),
-            utf16_bytes(TEXT, u16::to_le_bytes),
-            utf16_bytes(TEXT, u16::to_be_bytes),
             utf16_bytes(&marked, u16::to_le_bytes),
             utf16_bytes(&marked.replace('\n', "\r\n"), u16::to_be_bytes),
         ] {
-            assert_eq!(decode(bytes.clone()).unwrap(), TEXT, "{bytes:?}");
+            assert_eq!(decode(&bytes).unwrap(), TEXT, "{bytes:?}");
         }
-        assert_eq!(decode(Vec::new()).unwrap(), "");
+        assert_eq!(decode(b"").unwrap(), "");
     }
 
     #[test]
     fn invalid_text_is_refused_with_its_line_number() {
-        for (bytes, expected) in [
-            (&b"get a\r\nput k gr\xfcn\r\n"[..], "line 2: the byte 0xFC is not UTF-8"),
-            (b"get a\rget b\rput k \xe4", "line 3: the byte 0xE4"),
-            (b"get a\nget b\0\0\0", "line 2: a NUL byte"),
-            (b"\xff\xfeg\0e\0t\0\n\0\x00\xd8", "line 2: broken UTF-16"),
-            (b"\xff\xfeg\0e", "line 1: broken UTF-16"),
-            (b"\xff\xfe\0\0g\0\0\0", "UTF-32"),
+        for (bytes, line) in [
+            (&b"get a\r\nput k gr\xfcn\r\n"[..], 2),
+            (b"get a\rget b\rput k \xe4", 3),
+            (b"get a\nget b\0\0\0", 2),
+            (b"\xff\xfeg\0e\0t\0\n\0\x00\xd8", 2),
+            (b"\xff\xfeg\0e", 1),
+            (b"g\0e\0t\0", 1),
+            (b"\xff\xfe\0\0g\0\0\0", 1),
         ] {
-            let said = decode(bytes.to_vec()).unwrap_err().to_string();
-            assert!(said.contains(expected), "{said}");
+            let said = decode(bytes).unwrap_err().to_string();
+            assert!(said.starts_with(&format!("line {line}: not text in UTF-8")), "{said}");
         }
     }
 

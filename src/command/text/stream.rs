@@ -1,93 +1,20 @@
 //! Reads text of any length as it arrives: the encodings and line ends of [`super::read`], in bounded memory.
 //!
-//! Nothing here waits for more input than the next line needs, so the writer may wait for the answer to a line.
+//! Beyond the three bytes of a byte order mark, nothing here waits for more input than the next line needs. So the writer may
+//! wait for the answer to a line.
 
-use super::{TextFault, utf16};
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use encoding_rs_io::DecodeReaderBytesBuilder;
+use std::io::{self, BufRead, BufReader, Read};
 
 /// Longest line. With every character escaped, the longest value takes six times its length.
 pub const LINE_BYTES_MAX: usize = 8 * synod_proto::kv::command::VALUE_BYTES_MAX;
 /// Bytes that are read at once.
-const BUFFER_BYTES: usize = 256 << 10;
+pub const BUFFER_BYTES: usize = 256 << 10;
 
-/// Converts UTF-16 to UTF-8, and removes a byte-order mark. Other bytes pass unchecked.
-pub fn utf8<'a>(mut input: impl Read + 'a) -> io::Result<BufReader<Box<dyn Read + 'a>>> {
-    let mut head = Vec::new();
-    input.by_ref().take(2).read_to_end(&mut head)?;
-    // The byte-order marks of UTF-8 and UTF-32 are longer than two bytes. Read on only if one may have begun.
-    let extra_bytes = match *head {
-        [0xef, 0xbb] => 1,
-        [0xff, 0xfe] | [0, 0] => 2,
-        _ => 0,
-    };
-    input.by_ref().take(extra_bytes).read_to_end(&mut head)?;
-
-    let (mark, unit): (usize, Option<Unit>) = match *head {
-        [0xff, 0xfe, 0, 0] | [0, 0, 0xfe, 0xff] => return Err(invalid(TextFault::Utf32)),
-        [0xef, 0xbb, 0xbf] => (3, None),
-        [0xff, 0xfe, ..] => (2, Some(u16::from_le_bytes)),
-        [0xfe, 0xff] => (2, Some(u16::from_be_bytes)),
-        // Without a byte-order mark, UTF-16 shows in the first character: if that is ASCII, its other byte is zero.
-        [1..=255, 0] => (0, Some(u16::from_le_bytes)),
-        [0, 1..=255] => (0, Some(u16::from_be_bytes)),
-        _ => (0, None),
-    };
-
-    let input = Cursor::new(head.split_off(mark)).chain(input);
-    let input: Box<dyn Read> = match unit {
-        None => Box::new(input),
-        Some(unit) => Box::new(Utf16 { input, unit, rest: Vec::new(), converted: Cursor::default(), lines: 0 }),
-    };
-    Ok(BufReader::with_capacity(BUFFER_BYTES, input))
-}
-
-fn invalid(fault: TextFault) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, fault.to_string())
-}
-
-/// Reads a code unit of UTF-16 in its byte order.
-type Unit = fn([u8; 2]) -> u16;
-
-/// UTF-16 that is read as UTF-8.
-struct Utf16<R> {
-    input: R,
-    unit: Unit,
-    /// The beginning of a character whose end has not arrived.
-    rest: Vec<u8>,
-    converted: Cursor<String>,
-    /// Number of lines that were converted.
-    lines: usize,
-}
-
-impl<R: Read> Read for Utf16<R> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.converted.fill_buf()?.is_empty() {
-            let mut bytes = [0; 8192];
-            let count = self.input.read(&mut bytes)?;
-            if count == 0 && self.rest.is_empty() {
-                break;
-            }
-            self.rest.extend_from_slice(&bytes[..count]);
-
-            // A character may be split between two reads, so an odd byte or a high surrogate waits for the next read.
-            let pairs = self.rest.as_chunks::<2>().0;
-            let is_high_surrogate = |pair: &[u8; 2]| (0xd800..0xdc00).contains(&(self.unit)(*pair));
-            let complete = if count == 0 {
-                self.rest.len()
-            } else {
-                2 * (pairs.len() - usize::from(pairs.last().is_some_and(is_high_surrogate)))
-            };
-
-            let text = utf16(&self.rest[..complete], self.unit).map_err(|fault| match fault {
-                TextFault::NotUtf16 { line } => invalid(TextFault::NotUtf16 { line: self.lines + line }),
-                fault => invalid(fault),
-            })?;
-            self.rest.drain(..complete);
-            self.lines += text.matches('\n').count();
-            self.converted = Cursor::new(text);
-        }
-        self.converted.read(out)
-    }
+/// Converts UTF-16 that has a byte order mark to UTF-8, and removes the mark of either. Other bytes pass unchecked.
+pub fn utf8<'a>(input: impl Read + 'a) -> impl BufRead + 'a {
+    let decoder = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input);
+    BufReader::with_capacity(BUFFER_BYTES, decoder)
 }
 
 /// The lines of an input, which may end with LF, CR LF or CR.
@@ -126,7 +53,7 @@ impl<R: BufRead> Lines<R> {
     /// The next line. `None` at the end.
     ///
     /// # Errors
-    /// The input cannot be read. `InvalidData`: its encoding is broken, or the line is longer than [`LINE_BYTES_MAX`].
+    /// The input cannot be read. `InvalidData`: the line is longer than [`LINE_BYTES_MAX`].
     pub fn next_line(&mut self) -> io::Result<Option<Line<'_>>> {
         self.line.clear();
         // The byte that ended the previous line.
@@ -184,7 +111,7 @@ mod tests {
     }
 
     fn lines(input: impl Read) -> Result<Vec<String>, String> {
-        let mut lines = Lines::new(utf8(input).map_err(|error| error.to_string())?);
+        let mut lines = Lines::new(utf8(input));
         let mut found = Vec::new();
         while let Some(line) = lines.next_line().map_err(|error| error.to_string())? {
             found.push(format!("{} {}", line.number, String::from_utf8_lossy(line.bytes)));
@@ -202,8 +129,6 @@ mod tests {
             marked.as_bytes().to_vec(),
             marked.replace('\n', "\r\n").into_bytes(),
             text.replace('\n', "\r").into_bytes(),
-            wide(text, u16::to_le_bytes),
-            wide(text, u16::to_be_bytes),
             wide(&marked.replace('\n', "\r\n"), u16::to_le_bytes),
             wide(&marked, u16::to_be_bytes),
         ] {
@@ -225,22 +150,15 @@ mod tests {
                 panic!("the writer waits for an answer")
             }
         }
-        for line in [&b"ls\n"[..], b"?\n", b"ls\r"] {
-            let mut lines = Lines::new(utf8(line.chain(Waits)).unwrap());
+        for line in [&b"ls\n"[..], b"ls\r"] {
+            let mut lines = Lines::new(utf8(line.chain(Waits)));
             assert_eq!(lines.next_line().unwrap().unwrap().bytes, line.trim_ascii());
         }
     }
 
     #[test]
-    fn broken_encodings_and_endless_lines_are_refused() {
-        for (said, expected) in [
-            (lines(Slow(b"\xff\xfeg\0\n\0\x00\xd8", 3)), "line 2: broken UTF-16"),
-            (lines(&b"\xff\xfeg\0e"[..]), "line 1: broken UTF-16"),
-            (lines(&b"\xff\xfe\0\0{\0\0\0"[..]), "UTF-32"),
-            (lines(b"a\n".chain(io::repeat(b'x'))), "line 2: longer than"),
-        ] {
-            let said = said.unwrap_err();
-            assert!(said.contains(expected), "{said}");
-        }
+    fn endless_line_is_refused() {
+        let said = lines(b"a\n".chain(io::repeat(b'x'))).unwrap_err();
+        assert!(said.contains("line 2: longer than"), "{said}");
     }
 }

@@ -9,7 +9,7 @@ use super::right::{Grant, Right};
 use ring::digest;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt::{self, Write};
+use std::fmt;
 use std::str::FromStr;
 use synod_command::lexer::{self, Word};
 use synod_proto::wire::{RefusalCause, Secret};
@@ -296,12 +296,7 @@ impl SecretHash {
 
     fn from_hex(text: &str) -> Option<SecretHash> {
         let mut hash = [0; 32];
-        if text.len() != 2 * hash.len() || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-            return None;
-        }
-        for (byte, digits) in hash.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
-            *byte = u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?;
-        }
+        hex::decode_to_slice(text, &mut hash).ok()?;
         Some(SecretHash(hash))
     }
 }
@@ -316,18 +311,13 @@ pub fn sha256(bytes: &[u8]) -> [u8; 32] {
 /// As in the users file.
 impl fmt::Display for SecretHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(HASH_BEGINNING)?;
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        write!(f, "{HASH_BEGINNING}{}", hex::encode(self.0))
     }
 }
 
 impl fmt::Debug for SecretHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let beginning = self.0[..4].iter().fold(String::new(), |mut text, byte| {
-            let _ = write!(text, "{byte:02x}"); // writing to a String cannot fail
-            text
-        });
-        write!(f, "SecretHash({beginning}…)")
+        write!(f, "SecretHash({}…)", hex::encode(&self.0[..4]))
     }
 }
 

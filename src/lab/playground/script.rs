@@ -91,7 +91,9 @@ impl Script {
             return Err(ScriptError::too_large());
         }
 
-        let text = decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
+        let text = synod_command::text::decode(bytes);
+        let text =
+            text.map_err(|_| ScriptError::whole("the file is not text in UTF-8: it is damaged, or not a script"))?;
         let mut steps = Vec::<Step>::new();
         let mut comment = Vec::new();
         let mut count = 0;
@@ -228,22 +230,4 @@ fn quoted(text: &str) -> String {
         Some((end, _)) => format!("{:?}…", &text[..end]),
         None => format!("{text:?}"),
     }
-}
-
-fn decode(bytes: &[u8]) -> Result<String, ScriptError> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        if bytes.len() != 2 * units.len() {
-            return None;
-        }
-        String::from_utf16(&units).ok()
-    };
-
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8(rest.to_vec()).ok(),
-    };
-    let text = text.filter(|text| !text.contains('\0'));
-    text.ok_or(ScriptError::whole("the file is not text in UTF-8: it is damaged, or not a script"))
 }

@@ -121,7 +121,7 @@ impl Authority {
 /// The name of a CA. It contains the beginning of the key's digest, so two CAs of a cluster have different names.
 fn name_of(cluster: &str, key: &KeyPair) -> String {
     let digest = CertificateParams::default().key_identifier(key);
-    let short: String = digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
+    let short = hex::encode(&digest[..4]);
     // A common name has at most 64 characters.
     let cluster: String = cluster.chars().take(40).collect();
     format!("Synod CA {short} of {cluster}")

@@ -6,7 +6,7 @@ use super::UsageError;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::Path;
-use synod_command::text::{self, TextFault};
+use synod_command::text;
 use synod_gateway::access::Password;
 
 /// Unlike the variables of flags, it keeps its quotes and white space.
@@ -30,10 +30,7 @@ pub(super) fn read(variable: Option<OsString>, file: Option<&Path>) -> Result<Op
 
 fn read_file(file: &Path) -> Result<Vec<u8>, String> {
     // The file may be longer than the password, by its encoding and its line ends.
-    let text = text::read(file, 4 * BYTES_MAX as u64).map_err(|error| match error.cause {
-        TextFault::NotUtf8 { .. } => "it is not UTF-8 text".into(), // the usual message quotes a byte
-        cause => cause.to_string(),
-    })?;
+    let text = text::read(file, 4 * BYTES_MAX as u64).map_err(|error| error.cause.to_string())?;
     match text.trim_end_matches('\n') {
         "" => Err("it is empty".into()),
         password => Ok(password.into()),
@@ -62,7 +59,7 @@ mod tests {
         let missing = Some(Path::new("no/such/file"));
         for (result, cause) in [
             (from_file(b"\r\n"), "it is empty"),
-            (from_file(b"caf\xe9"), "it is not UTF-8 text"),
+            (from_file(b"caf\xe9"), "not text in UTF-8"),
             (from_file(&[b'x'; BYTES_MAX + 1]), "at most 4096 bytes"),
             (read(None, missing), "No such file"),
             (read(Some("x".into()), missing), "are mutually exclusive"),

@@ -1,7 +1,6 @@
 //! The append-only directory of Redis 7: a base that is a dump, files with the commands since then, and a manifest.
 
-use std::fs::{self, File};
-use std::io::Read;
+use std::fs;
 use std::path::{Path, PathBuf};
 use synod_command::text;
 
@@ -24,13 +23,10 @@ pub(in crate::cli::import) fn whole_base(directory: &Path) -> Result<PathBuf, St
         );
     };
 
-    let mut lines = String::new();
-    let read = File::open(manifest).and_then(|file| file.take(MANIFEST_BYTES_MAX).read_to_string(&mut lines));
-    read.map_err(|error| failed(manifest, error))?;
-
+    let lines = text::read(manifest, MANIFEST_BYTES_MAX).map_err(|error| error.to_string())?;
     let mut base = None;
     let mut command_bytes = 0u64;
-    for line in lines.trim_start_matches('\u{feff}').lines().map(str::trim) {
+    for line in lines.lines().map(str::trim) {
         let words = shlex::split(line).unwrap_or_else(|| vec![line.into()]);
         let field = |name: &str| words.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1].as_str());
         // The types in a manifest are `b` for the base, `i` for later commands, and `h` for history. A base that is no

@@ -3,6 +3,8 @@
 use super::request::Headers;
 use super::response::ApiError;
 use bytes::Bytes;
+use percent_encoding::percent_decode_str;
+use std::borrow::Cow;
 use synod_proto::kv::Range;
 
 /// The decoded arguments of a request.
@@ -34,10 +36,10 @@ impl<'a> Arguments<'a> {
             if parameters.iter().any(|(earlier, _)| earlier == name) {
                 return Err(ApiError::bad_request(format!("the parameter {name} is repeated")));
             }
-            parameters.push((name, percent_decoded(value, b' ')?));
+            parameters.push((name, percent_decoded(&value.replace('+', " "))?));
         }
 
-        Ok(Arguments { subject: percent_decoded(subject, b'+')?, headers, parameters })
+        Ok(Arguments { subject: percent_decoded(subject)?, headers, parameters })
     }
 
     pub(super) fn bytes(&self, name: &str) -> Option<Bytes> {
@@ -88,28 +90,15 @@ pub(super) fn shown(text: &str) -> String {
     format!("{:?}", text.chars().take(64).collect::<String>())
 }
 
-/// Decodes the percent escapes of a part of a URL. `plus` is the byte that `+` stands for.
-fn percent_decoded(text: &str, plus: u8) -> Result<Bytes, ApiError> {
-    if !text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
-        return Ok(Bytes::copy_from_slice(text.as_bytes()));
+/// Decodes the percent escapes of a part of a URL.
+fn percent_decoded(text: &str) -> Result<Bytes, ApiError> {
+    // A client that does not encode its keys would reach the wrong key as soon as two such digits follow by chance.
+    let is_escape =
+        |rest: &str| rest.get(..2).is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(ApiError::bad_request(
+            "a % in the URL is not followed by two hexadecimal digits: write %25 for a percent sign",
+        ));
     }
-
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        decoded.push(match byte {
-            b'+' => plus,
-            b'%' => {
-                let mut digit = || char::from(bytes.next()?).to_digit(16);
-                let Some((high, low)) = digit().zip(digit()) else {
-                    return Err(ApiError::bad_request(
-                        "a % in the URL is not followed by two hexadecimal digits: write %25 for a percent sign",
-                    ));
-                };
-                (high << 4 | low) as u8
-            }
-            byte => byte,
-        });
-    }
-    Ok(decoded.into())
+    Ok(Cow::from(percent_decode_str(text)).into_owned().into())
 }

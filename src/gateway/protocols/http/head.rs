@@ -6,6 +6,7 @@ use super::date::DateHeader;
 use crate::config::split_port;
 use httparse::{Header, Request, Status};
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::mem::MaybeUninit;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -159,7 +160,7 @@ impl ResponseHead<'_> {
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         push_line(out, "HTTP/1.1 ", self.status);
         if let Some(date) = self.date {
-            out.extend_from_slice(&date.bytes());
+            write!(out, "{date}").expect("writing to a Vec cannot fail");
         }
         for header in self.headers {
             out.extend_from_slice(header.as_bytes());
