@@ -1,10 +1,9 @@
 //! Which cluster a list of endpoints leads to. A client without a pin asks this before its first request.
 //!
-//! Every address of every endpoint is greeted at once. The cluster with more than half of the founded nodes that answer
-//! wins; without one, the census fails. The result does not depend on the order of the endpoints or of the answers, so
-//! separate processes agree as long as the same addresses answer them in time.
-//!
-//! The census ends as soon as the missing answers cannot change its result, so one silent node of three costs nothing.
+//! Every address of every endpoint is greeted at once. A cluster wins as soon as more than half of all listed addresses
+//! belong to it, so one silent node of three costs nothing, and one foreign node stops nobody. Otherwise the census waits
+//! for the other answers, and fails if they show two clusters: the larger part may be an old cluster, while most nodes of
+//! the right one are away. The result does not depend on the order of the endpoints or of the answers.
 //!
 //! Not here: its sockets (`pool::census`), and what a client does with the result (`binding`).
 
@@ -48,6 +47,8 @@ pub(super) struct Census {
     endpoints: usize,
     /// Number of endpoints whose addresses are not known yet.
     unresolved: usize,
+    /// Number of endpoints whose lookup has failed.
+    unknown: usize,
     /// When the last addresses were dialled. `None`: a HELLO has arrived since.
     dialled: Option<Time>,
     timeout: Duration,
@@ -63,6 +64,7 @@ impl Census {
             answers: BTreeMap::new(),
             endpoints,
             unresolved: endpoints,
+            unknown: 0,
             dialled: Some(now),
             timeout,
             patience,
@@ -78,6 +80,7 @@ impl Census {
         mut addresses: Vec<SocketAddr>,
     ) -> Vec<SocketAddr> {
         self.unresolved -= 1;
+        self.unknown += usize::from(addresses.is_empty());
 
         // Name servers rotate their answers, and all clients must ask the same addresses.
         addresses.sort();
@@ -142,9 +145,10 @@ impl Census {
             return None;
         }
 
-        // Awaited answers count as votes against, so a majority holds whatever they turn out to be.
-        let voters = awaited + clusters.values().map(Vec::len).sum::<usize>();
-        match clusters.iter().find(|(_, nodes)| 2 * nodes.len() > voters) {
+        // A name without addresses stands for one node that is away.
+        let listed = self.answers.len() + self.unresolved + self.unknown;
+        let is_unrivalled = awaited == 0 && clusters.len() == 1;
+        match clusters.iter().find(|(_, nodes)| is_unrivalled || 2 * nodes.len() > listed) {
             Some((id, nodes)) => Some(Verdict::Cluster(*id, nodes.clone())),
             None if awaited > 0 => None,
             None if clusters.is_empty() && self.unresolved > 0 => Some(Verdict::Unresolved),
@@ -236,7 +240,10 @@ mod tests {
             ("auu", "a", 3..=3),
             ("a--", "a", 3..=3),
             ("aa?", "a", 2..=3),
-            ("aa?---", "a", 4..=6),
+            ("aa?---", "a", 251..=255),
+            ("aab--", "split", 5..=5),
+            ("aab??", "split", 251..=253),
+            ("aaabb", "a", 3..=5),
             ("a?", "a", 251..=252),
             ("ab?", "split", 251..=252),
             ("u?", "Nobody", 251..=252),
@@ -268,6 +275,17 @@ mod tests {
             panic!("one node each");
         };
         assert!(words.contains("(000000000000000a at 127.0.0.1:1; 000000000000000b at 127.0.0.1:2)"));
+    }
+
+    #[test]
+    fn failed_lookup_counts_as_a_listed_node() {
+        let mut census = Census::new(Time::ZERO, 4, PATIENCE, TIMEOUT);
+        census.on_resolved(Time::ZERO, 3, Vec::new());
+        for (node, cluster) in [0xa, 0xa, 0xb].into_iter().enumerate() {
+            census.on_resolved(Time::ZERO, node, vec![address(node)]);
+            census.on_hello(Time::ZERO, address(node), ClusterId::new(cluster));
+        }
+        assert!(matches!(census.verdict(Time::ZERO), Some(Verdict::Split(_))));
     }
 
     #[test]

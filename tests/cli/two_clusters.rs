@@ -199,3 +199,16 @@ fn init_takes_neither_reverted_volumes_nor_a_half_done_restore_for_its_cluster()
         run("put color red").ok();
     }
 }
+
+#[test]
+fn old_majority_of_the_answers_gets_no_command() {
+    let old = start_cluster(2, &[]);
+    client(&old.addresses(), PATIENCE).put("side", "old").expect("done");
+    let (_new, new, _) = side("new");
+    let reachable = format!("{},{new}", old.endpoints());
+    assert_eq!(synod(&reachable, "", "get side"), (0, "old\n".into()), "one foreign node of three stops nobody");
+
+    // Nothing listens on these ports: most nodes of the new cluster are away.
+    let (code, text) = synod(&format!("{reachable},127.0.0.1:1,127.0.0.1:2"), "", "put side x");
+    assert!(code == 6 && text.contains("lead to 2 clusters"), "{code}: {text}");
+}

@@ -425,8 +425,8 @@ impl Survey {
                 found.entry(id).or_default().push(address);
             }
         }
-        let sizes = || found.values().map(Vec::len);
-        (2 * sizes().max()? <= sizes().sum()).then(|| describe_split(found.into_iter()))
+        let has_majority = 2 * found.values().map(Vec::len).max()? > self.endpoints().count();
+        (found.len() > 1 && !has_majority).then(|| describe_split(found.into_iter()))
     }
 
     /// Whether a node of the cluster has answered. One without a cluster id could belong to any, so it counts only if
