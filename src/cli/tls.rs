@@ -45,7 +45,7 @@ impl TlsFlags {
         }
         let security = self.load().map_err(|words| io::Error::new(io::ErrorKind::InvalidInput, words))?;
         // Some commands have several clients, such as `export` and `backup`.
-        let security = security.with_shared_cluster();
+        let security = security.without_environment().with_shared_cluster();
         let security = self.inherited.into_iter().fold(security, Security::with_inherited_cluster);
         let security = self.cluster_id.into_iter().fold(security, Security::with_cluster_id);
         Ok(self.security.get_or_init(|| security))

@@ -9,11 +9,13 @@ use crate::tls::{Expected, Files, LoadError, Session};
 #[cfg(feature = "tls")]
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::{env, io};
 #[cfg(feature = "tls")]
 use synod_proto::name::Who;
 use synod_proto::wire::{Frame, Secret};
 
-/// How a client protects its connections, and which cluster it accepts. The default is plain text, without a pin.
+/// How a client protects its connections, and which cluster it accepts. The default is plain text, and the cluster in
+/// the variable `SYNOD_CLUSTER_ID`, if that is set.
 ///
 /// Clones share their files. Changed ones are read again before the next dial, so a program that runs for long can go on
 /// after its certificate or the CA was replaced.
@@ -26,6 +28,8 @@ pub struct Security {
     pin: Option<ClusterId>,
     /// Whether another client has found `pin`, so that the user may not know of it.
     is_inherited: bool,
+    /// Whether `SYNOD_CLUSTER_ID` is left to the program.
+    ignores_environment: bool,
     /// The cluster of the first answer to any client with a clone of this. `None`: each client finds its own.
     shared: Option<Arc<OnceLock<ClusterId>>>,
 }
@@ -70,6 +74,33 @@ impl Security {
         self.pin = Some(cluster);
         self.is_inherited = true;
         self
+    }
+
+    /// Ignores `SYNOD_CLUSTER_ID`, for a program that reads it itself or uses another cluster on purpose.
+    #[must_use]
+    pub fn without_environment(mut self) -> Security {
+        self.ignores_environment = true;
+        self
+    }
+
+    /// Pins the cluster in `SYNOD_CLUSTER_ID`, unless the program has chosen one.
+    pub(super) fn with_environment(self) -> io::Result<Security> {
+        if self.ignores_environment || self.pin.is_some() {
+            return Ok(self);
+        }
+
+        // A command such as `synod lock` passes on the cluster that it has found, but this client's endpoints may name
+        // another.
+        let variable = |name| env::var_os(name).unwrap_or_default().to_string_lossy().into_owned();
+        let id = variable("SYNOD_CLUSTER_ID");
+        if id.is_empty() || variable("SYNOD_CLUSTER_FOUND").starts_with(&format!("{id}@")) {
+            return Ok(self);
+        }
+
+        match id.parse() {
+            Ok(cluster) => Ok(self.with_cluster_id(cluster)),
+            Err(why) => Err(io::Error::new(io::ErrorKind::InvalidInput, format!("SYNOD_CLUSTER_ID is {id:?}: {why}"))),
+        }
     }
 
     /// Makes all clients that get clones of the result stay with the cluster that first answers one of them.

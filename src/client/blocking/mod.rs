@@ -1,5 +1,5 @@
 //! The blocking client, for programs and one-shot commands: one call, one answer. It has no threads, except for looking
-//! up host names.
+//! up host names, and for renewing each lock or lease that it holds.
 //!
 //! `keys`: transactions, times to live and counters. `ranges`: pages, scans, counting and deleting. `watch`:
 //! changes as they happen. `lease`: one TTL for many keys. `lock`: one holder at a time. `renewed`: the renewals of both.
@@ -76,7 +76,7 @@ impl Client {
     /// A client of the cluster whose nodes answer at `endpoints`, each `host:port`. It connects at the first operation.
     ///
     /// # Errors
-    /// There is no endpoint, or the system cannot create a poll.
+    /// There is no endpoint, `SYNOD_CLUSTER_ID` is malformed, or the system cannot create a poll.
     pub fn connect<E: AsRef<str>>(endpoints: &[E], options: Options) -> io::Result<Client> {
         Client::connect_with(endpoints, options, Security::default())
     }
@@ -87,7 +87,7 @@ impl Client {
         let options = with_own_ids(options)?;
 
         // Watches, locks and forks have connections of their own.
-        let security = security.with_shared_cluster();
+        let security = security.with_environment()?.with_shared_cluster();
         Ok(Client {
             pool: pool(ClientMachine::new(endpoints.clone(), options.clone()), &security)?,
             endpoints,
