@@ -171,7 +171,7 @@ fn lock(client: &mut Client) -> Result<(), Box<dyn Error>> {
     let mut lock = client.lock("nightly", &options)?.ok_or("someone else holds the lock")?;
     println!("the token for other systems is {}", lock.token());
     for part in 1..=3 {
-        // Renews only after a third of the TTL has passed. After an error, someone else may hold the lock.
+        // Fails if the lock could not be renewed, or was broken. Someone else may then hold it.
         lock.renew()?;
 
         // Takes effect only while the lock is held, however late it arrives.
@@ -179,10 +179,7 @@ fn lock(client: &mut Client) -> Result<(), Box<dyn Error>> {
         assert!(client.txn(Txn::when([lock.condition()]).then([report]))?.held);
     }
 
-    // For work that cannot call `renew`, `run` renews the lock from a thread.
-    lock.run(|held| println!("{:?} left", held.time_left()))?;
-
-    lock.release()?;
+    lock.release()?; // also fails if the lock was lost
     client.del("report")?;
     Ok(())
 }

@@ -53,7 +53,7 @@
 //! [`ClientMachine`] to bring your own I/O: pass it each [`Input`] with the time, and carry out the [`Effect`]s that it
 //! produces. The simulator does that, so it tests the same retry logic that programs run.
 //!
-//! There is no async runtime. The blocking client starts a thread only to resolve a host name, or to renew a lock during `Lock::run`.
+//! There is no async runtime. The blocking client starts a thread only to resolve a host name, or to renew a lock or lease.
 //!
 //! # Reading order
 //!

@@ -200,7 +200,8 @@ fn a_holder_learns_of_each_kind_of_loss() {
         client.revoke_lease(revoked.id()).await.unwrap();
         assert_eq!(broken.lost().await.cause, Cause::LockLost);
         assert_eq!(revoked.lost().await.cause, Cause::LeaseLost);
-        assert!(broken.time_left().is_zero() && !broken.release().await.unwrap());
+        assert!(broken.time_left().is_zero());
+        assert!(matches!(broken.release().await, Err(Error::NotDone(why)) if why.cause == Cause::LockLost));
 
         // Its work may still run, so closing does not release it.
         let held = closing.lock("held", &options).await.unwrap().unwrap();

@@ -90,7 +90,7 @@ pub(super) fn run(
         return Err(CliError::usage(format!("lease run needs a TTL of at least {}", format_duration(RUN_TTL_MIN))));
     }
 
-    let mut lease = match client.hold_lease(prefix, ttl) {
+    let lease = match client.hold_lease(prefix, ttl) {
         Ok(lease) => lease,
         Err(Error::Unknown(failure)) => {
             return Err(CliError::not_done(format!(
@@ -107,10 +107,10 @@ pub(super) fn run(
         .env("SYNOD_LEASE", OsStr::from_bytes(&lease.id()));
 
     let mut guarded = Guarded::begin()?;
-    let ran = lease.run(|held| guarded.run(&command, reach, held, ttl));
-    let code = ran.map(|code| revoke(lease, code, &guarded));
+    let code = guarded.run(&command, reach, &*lease, ttl);
+    let code = revoke(lease, code, &guarded);
     guarded.end();
-    Ok(code?)
+    Ok(code)
 }
 
 /// Revokes the lease after its command has ended. The command itself may have done so.

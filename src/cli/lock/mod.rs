@@ -132,7 +132,7 @@ pub(super) fn execute(global: &Global, args: &LockArgs) -> CliResult {
     // `Err` stands for every outcome in which the command did not run, including a lock that stayed busy.
     let ran = match (obtain(&mut client, global, args, &guarded.notes), guarded.take_signal()) {
         (_, Some(code)) => Ok(code),
-        (Ok(Once::Held(lock)), None) => hold(*lock, global, args, &mut guarded).map_err(|error| Err(Error::Io(error))),
+        (Ok(Once::Held(lock)), None) => Ok(hold(*lock, global, args, &mut guarded)),
         (not_obtained, None) => Err(not_obtained),
     };
 
@@ -186,7 +186,7 @@ fn obtain(client: &mut Client, global: &Global, args: &LockArgs, notes: &Notes) 
 }
 
 /// Runs the command, releases or keeps the lock, and returns the exit code.
-fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded) -> io::Result<Exit> {
+fn hold(lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded) -> Exit {
     let mut command = Command::new(&args.command[0]);
     command
         .args(&args.command[1..])
@@ -195,7 +195,7 @@ fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded)
         .env("SYNOD_SEAT", lock.seat().to_string())
         .env("SYNOD_OWNER", String::from_utf8_lossy(&lock.value()).as_ref());
     let reach = Reach::of_flag(args.single_child);
-    let code = lock.run(|held| guarded.run(&command, reach, held, args.ttl))?;
+    let code = guarded.run(&command, reach, &*lock, args.ttl);
 
     let mut keep = if code == Some(Exit::Done) { args.keep } else { None };
     if guarded.was_interrupted && keep.take().is_some() {
@@ -208,12 +208,12 @@ fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded)
     };
 
     let Some(code) = code else {
-        return Ok(Exit::Unknown); // the lock was lost, and the job was ended
+        return Exit::Unknown; // the lock was lost, and the job was ended
     };
     let notes = &guarded.notes;
-    Ok(match ended {
-        Ok(true) => code,
-        Ok(false) => {
+    match ended {
+        Ok(_) => code,
+        Err(Error::NotDone(failure)) if failure.cause == Cause::LockLost => {
             notes.print_error("the lock was lost before the command ended, so another may have run at the same time");
             Exit::Unknown
         }
@@ -221,7 +221,7 @@ fn hold(mut lock: Lock, global: &Global, args: &LockArgs, guarded: &mut Guarded)
             notes.print_error(format!("the lock {otherwise}: {error}"));
             code
         }
-    })
+    }
 }
 
 /// Reports that the cluster did not give the lock, and returns the exit code. The command has certainly not run.

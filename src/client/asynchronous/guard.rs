@@ -84,9 +84,14 @@ impl Guard {
         async move { state.wait(|state| state.loss.clone()).await }
     }
 
+    /// Whether this process has the lock or lease. Its forks do not.
+    pub(super) fn is_own(&self) -> bool {
+        self.client.mailbox().is_own()
+    }
+
     /// Ends the lock or lease, and returns whether it was there until then.
     pub(super) async fn end(self, last_request: Option<RequestOp>) -> Result<bool, Error> {
-        if !self.client.mailbox().is_own() {
+        if !self.is_own() {
             return Ok(false);
         }
         self.state.update(|state| (state.is_given_up, state.last_request) = (true, last_request));
@@ -100,7 +105,7 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        if self.client.mailbox().is_own() {
+        if self.is_own() {
             self.state.update(|state| state.is_given_up = true);
         }
     }

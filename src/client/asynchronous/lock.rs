@@ -5,7 +5,7 @@ use super::mailbox::{closed, now};
 use super::watch::{Subscription, Watcher};
 use super::{Client, Error, LockOptions};
 use crate::lock::claim::{Claim, Step};
-use crate::lock::hold::{Hold, loss_of};
+use crate::lock::hold::{Hold, loss_of, lost_before_its_end};
 use crate::lock::options::WaitLimit;
 use crate::options::LEAVE_TIMEOUT;
 use crate::{Failure, Options, calls};
@@ -14,6 +14,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::kv::{Condition, Range};
+use synod_proto::wire::RequestOp;
 
 /// A lock that this process holds: [`Client::lock`]. The client's thread renews it until it is dropped or lost.
 ///
@@ -230,16 +231,31 @@ impl Lock {
         self.guard.lost()
     }
 
-    /// Releases the lock, and returns whether it was held until then. After an error, the lock expires.
+    /// Releases the lock. Returns `false` only in a fork, which leaves the lock to its parent.
+    ///
+    /// # Errors
+    /// [`Cause::LockLost`](crate::Cause::LockLost) if the lock was lost, so that another holder may have worked at the
+    /// same time. After any other error, the lock expires.
     pub async fn release(self) -> Result<bool, Error> {
-        self.guard.end(None).await
+        end(self.guard, None).await
     }
 
     /// Marks the work as done, and leaves the lock taken for `time` instead of releasing it. Meanwhile
-    /// [`Client::lock_once`] answers [`Once::Done`]. Returns whether the lock was held until then. A lock with several
+    /// [`Client::lock_once`] answers [`Once::Done`]. It fails as [`Lock::release`] does. A lock with several
     /// holders cannot be kept, and is released.
     pub async fn keep_for(self, time: Duration) -> Result<bool, Error> {
         self.hold.check_keep().map_err(Error::NotDone)?;
-        self.guard.end(Some(self.hold.keep_for(time))).await
+        end(self.guard, Some(self.hold.keep_for(time))).await
+    }
+}
+
+async fn end(guard: Guard, last_request: Option<RequestOp>) -> Result<bool, Error> {
+    if !guard.is_own() {
+        return Ok(false);
+    }
+    if guard.end(last_request).await? {
+        Ok(true)
+    } else {
+        Err(Error::NotDone(lost_before_its_end()))
     }
 }

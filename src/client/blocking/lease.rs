@@ -1,6 +1,6 @@
-//! Leases for programs: single calls, and a guard that is renewed by calls or by a thread during [`Lease::run`].
+//! Leases for programs: single calls, and a guard that a thread renews.
 
-use super::renewed::{Renewed, now};
+use super::renewed::{Renewed, Renewer, now};
 use super::{Client, Error};
 use crate::lease::calls::{self, Listing};
 use crate::lease::{self, Renewal};
@@ -16,9 +16,9 @@ use synod_proto::kv::{LeaseInfo, LeaseQuery, Range};
 /// It has a connection of its own, so the client can be used meanwhile. [`HeldLease`] has its id and its time.
 #[derive(Debug)]
 pub struct Lease {
-    client: Client,
     held: HeldLease,
-    is_revoked: bool,
+    /// `None`: the lease is revoked.
+    renewer: Option<Renewer>,
 }
 
 /// What an owner knows of its lease. Other threads may ask, too.
@@ -101,7 +101,8 @@ impl Client {
         let id = client.grant_lease(prefix, ttl)?;
         client.interrupt = None;
         let renewed = Renewed::new(Renewal::new(id.clone(), ttl, sent));
-        Ok(Lease { client, held: HeldLease { id, renewed }, is_revoked: false })
+        let renewer = Renewer::start(client, renewed.clone(), None).map_err(Error::Io)?;
+        Ok(Lease { held: HeldLease { id, renewed }, renewer: Some(renewer) })
     }
 
     fn list_leases(&mut self, query: LeaseQuery) -> Result<Listing, Error> {
@@ -135,25 +136,25 @@ impl HeldLease {
 }
 
 impl Lease {
-    /// Renews the lease if a third of its TTL has passed; else does nothing. A program calls it as often as it likes.
+    /// Checks that the lease is still being renewed, without waiting. A program calls it between the steps of its work.
     ///
     /// # Errors
-    /// The lease is not certain to exist any more: [`Cause::LeaseLost`](crate::Cause::LeaseLost). If there is no answer,
-    /// but some time left, the next call tries again.
+    /// The lease is not certain to exist any more: [`Cause::LeaseLost`](crate::Cause::LeaseLost).
     pub fn renew(&mut self) -> Result<(), Error> {
-        self.held.renewed.renew(&mut self.client);
         match self.time_left() {
             Duration::ZERO => Err(Error::NotDone(self.loss())),
             _ => Ok(()),
         }
     }
 
-    /// Runs `work` while a thread renews the lease.
+    /// Runs `work`, and then checks that the lease still exists.
     ///
     /// # Errors
-    /// The system gives no thread, and `work` did not run.
+    /// The lease was lost. The error contains that of [`Lease::renew`].
     pub fn run<T>(&mut self, work: impl FnOnce(&HeldLease) -> T) -> io::Result<T> {
-        self.held.renewed.during(&mut self.client, None, || work(&self.held))
+        let result = work(&self.held);
+        self.renew().map_err(io::Error::other)?;
+        Ok(result)
     }
 
     /// Removes the lease and its keys. Returns whether it existed until then.
@@ -165,8 +166,10 @@ impl Lease {
     }
 
     fn end(&mut self) -> Result<bool, Error> {
-        self.is_revoked = true;
-        self.held.renewed.end(&mut self.client, lease::revoke(self.held.id()))
+        let Some(mut client) = self.renewer.take().and_then(Renewer::stop) else {
+            return Ok(false);
+        };
+        self.held.renewed.end(&mut client, lease::revoke(self.held.id()))
     }
 }
 
@@ -179,8 +182,6 @@ impl Deref for Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        if !self.is_revoked {
-            let _ = self.end(); // without an answer, the lease expires
-        }
+        let _ = self.end(); // without an answer, the lease expires
     }
 }

@@ -1,10 +1,10 @@
-//! Locks for programs: a guard that is renewed by calls, or by a thread during [`Lock::run`].
+//! Locks for programs: a guard that a thread renews.
 
 use super::lookout::Lookout;
-use super::renewed::{Renewed, now};
+use super::renewed::{Renewed, Renewer, now};
 use super::{Client, Error, Watch};
 use crate::lock::claim::{Claim, Step};
-use crate::lock::hold::{Hold, loss_of};
+use crate::lock::hold::{Hold, loss_of, lost_before_its_end};
 use crate::lock::options::{LockOptions, WaitLimit};
 use crate::options::LEAVE_TIMEOUT;
 use crate::{Cause, End, Failure};
@@ -19,15 +19,15 @@ use synod_proto::wire::RequestOp;
 /// Longest wait for another holder between two looks at the clock and at the flag that interrupts the client.
 const WAIT_MAX: Duration = Duration::from_millis(200);
 
-/// A lock that this process holds: [`Client::lock`]. Dropping it releases the lock.
+/// A lock that this process holds: [`Client::lock`]. A thread renews it until it is dropped or lost.
+/// Dropping it releases the lock, and only [`Lock::release`] reports a loss.
 ///
 /// It has a connection of its own, so the client can be used meanwhile. [`Held`] has its token and its time.
 #[derive(Debug)]
 pub struct Lock {
-    client: Client,
     held: Held,
-    lookout: Box<Lookout>,
-    is_released: bool,
+    /// `None`: the lock is released.
+    renewer: Option<Renewer>,
 }
 
 /// What a holder knows of its lock. Other threads may ask, too.
@@ -53,8 +53,7 @@ impl Client {
     /// Gets the lock `name`, which is the key `lock/NAME`, and waits for it if need be. `None`: another has it.
     /// Waiters get the lock in the order of their arrival.
     ///
-    /// The lock ends if it is not renewed: [`Lock::renew`], [`Lock::run`]. [`Client::interrupt_by`] ends the waiting, and
-    /// not the lock.
+    /// [`Client::interrupt_by`] ends the waiting, and not the lock.
     ///
     /// # Errors
     /// [`Error::NotDone`] also for wrong options. After [`Error::Unknown`] and [`Error::Io`] the lock may exist without a
@@ -114,7 +113,7 @@ impl Client {
         let Some(hold) = hold? else {
             return Ok(if is_done(&claim) { Once::Done } else { Once::Busy });
         };
-        Ok(Once::Held(Box::new(Lock::new(client, hold))))
+        Ok(Once::Held(Box::new(Lock::new(client, hold).map_err(Error::Io)?)))
     }
 
     /// Drives the claim until it holds the lock. `None`: `is_done` is true, or the wait is over.
@@ -239,65 +238,60 @@ impl Held {
 }
 
 impl Lock {
-    fn new(mut client: Client, hold: Hold) -> Lock {
+    fn new(client: Client, hold: Hold) -> io::Result<Lock> {
         let renewed = Renewed::new(hold.to_renewal());
-        let mut lookout = Box::new(Lookout::new(hold.clone()));
-        renewed.watch(&mut client, &mut lookout, Duration::ZERO);
-        Lock { client, held: Held { hold, renewed }, lookout, is_released: false }
+        let renewer = Renewer::start(client, renewed.clone(), Some(Lookout::new(hold.clone())))?;
+        Ok(Lock { held: Held { hold, renewed }, renewer: Some(renewer) })
     }
 
-    /// Renews the lock if a third of its time to live has passed. Otherwise it only checks, without waiting, whether the
-    /// cluster has reported that the lock was broken. A program calls it between the steps of its work, as often as it likes.
+    /// Checks that the lock is still being renewed, without waiting. A program calls it between the steps of its work.
     ///
     /// # Errors
-    /// The lock is not certain to be held any more: [`Cause::LockLost`](crate::Cause::LockLost).
-    /// If there is no answer, but some time left, the
-    /// next call tries again.
+    /// The lock is not certain to be held any more: [`Cause::LockLost`].
     pub fn renew(&mut self) -> Result<(), Error> {
-        self.held.renewed.watch(&mut self.client, &mut self.lookout, Duration::ZERO);
-        self.held.renewed.renew(&mut self.client);
         if self.is_held() { Ok(()) } else { Err(Error::NotDone(self.loss())) }
     }
 
-    /// Runs `work` while a thread renews and watches the lock. If the lock is broken, [`Held`] shows that at once.
+    /// Runs `work`, and then checks that the lock is still held.
     ///
     /// # Errors
-    /// The system gives no thread, and `work` did not run.
+    /// The lock was lost. The error contains that of [`Lock::renew`].
     pub fn run<T>(&mut self, work: impl FnOnce(&Held) -> T) -> io::Result<T> {
-        self.held.renewed.during(&mut self.client, Some(&mut self.lookout), || work(&self.held))
+        let result = work(&self.held);
+        self.renew().map_err(io::Error::other)?;
+        Ok(result)
     }
 
-    /// Releases the lock. Returns whether it was held until then.
+    /// Releases the lock. Returns `false` only in a fork, which leaves the lock to its parent.
     ///
     /// # Errors
+    /// [`Cause::LockLost`] if the lock was lost, so that another holder may have worked at the same time. Otherwise
     /// [`Error`] says whether it may have been released. If not, it expires.
     pub fn release(mut self) -> Result<bool, Error> {
         self.end(self.held.hold.release())
     }
 
     /// Marks the work as done, and leaves the lock taken for `time` instead of releasing it. Meanwhile
-    /// [`Client::lock_once`] answers [`Once::Done`]. Returns whether the lock was held until then.
+    /// [`Client::lock_once`] answers [`Once::Done`].
     ///
     /// # Errors
-    /// [`Error`] says whether it may have been done. If not, the lock expires after its TTL. A lock with several holders
-    /// cannot be kept, and is released.
+    /// As for [`Lock::release`]. A lock with several holders cannot be kept, and is released.
     pub fn keep_for(mut self, time: Duration) -> Result<bool, Error> {
         self.held.hold.check_keep().map_err(Error::NotDone)?;
         self.end(self.held.hold.keep_for(time))
     }
 
     fn end(&mut self, request: RequestOp) -> Result<bool, Error> {
-        self.is_released = true;
-        if !self.held.renewed.is_own() {
+        let Some(mut client) = self.renewer.take().and_then(Renewer::stop) else {
             return Ok(false);
-        }
+        };
 
-        self.client.end_lookout();
-        let was_held = self.held.renewed.end(&mut self.client, request)?;
+        client.end_lookout();
+        let was_held = self.held.renewed.end(&mut client, request)?;
         if let Some(clean_up) = self.held.hold.clean_up() {
-            let _ = self.client.run_within(clean_up, LEAVE_TIMEOUT);
+            let _ = client.run_within(clean_up, LEAVE_TIMEOUT);
         }
-        Ok(was_held)
+        if was_held { Ok(true) } else { Err(Error::NotDone(lost_before_its_end())) }
     }
 }
 
@@ -310,7 +304,7 @@ impl Deref for Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        if !self.is_released {
+        if self.renewer.is_some() {
             let _ = self.end(self.held.hold.release()); // without an answer, the key expires
         }
     }

@@ -1,4 +1,4 @@
-//! What the guards of locks and leases share: renewals by calls or by a thread, and a last request that ends them.
+//! What the guards of locks and leases share: renewals by a thread, and a last request that ends them.
 
 use super::lookout::Lookout;
 use super::{Client, Error};
@@ -6,8 +6,9 @@ use crate::lease::{Renewal, was_there};
 use crate::{Cause, End, Failure};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use std::{io, process, thread};
+use std::{io, mem, process};
 use synod_paxos::time::Time;
 use synod_platform as platform;
 use synod_proto::wire::RequestOp;
@@ -16,29 +17,51 @@ use synod_proto::wire::RequestOp;
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
 /// A [`Renewal`] that several threads may look at.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Renewed {
-    renewal: Mutex<Renewal>,
+    renewal: Arc<Mutex<Renewal>>,
     /// The process that has the lock or lease. Its forks do not have it.
     process: u32,
 }
 
-/// Tells the thread that renews to end, when it is dropped.
-struct EndOfWork<'f> {
-    is_ended: &'f AtomicBool,
+/// The thread that renews a lock or lease. It has the guard's client until it is stopped.
+#[derive(Debug)]
+pub(super) struct Renewer {
+    thread: JoinHandle<Client>,
+    is_ended: Arc<AtomicBool>,
     waker: Arc<mio::Waker>,
+    process: u32,
 }
 
-impl Drop for EndOfWork<'_> {
-    fn drop(&mut self) {
+impl Renewer {
+    /// With a `lookout`, the thread also watches whether somebody breaks the lock.
+    pub(super) fn start(mut client: Client, renewed: Renewed, lookout: Option<Lookout>) -> io::Result<Renewer> {
+        let waker = client.pool.waker()?;
+        let is_ended = Arc::new(AtomicBool::new(false));
+        let must_end = Arc::clone(&is_ended);
+        let thread = thread::Builder::new().name("renewals".into()).spawn(move || {
+            renewed.keep_renewed(&mut client, lookout, &must_end);
+            client
+        })?;
+        Ok(Renewer { thread, is_ended, waker, process: process::id() })
+    }
+
+    /// Ends the renewals, and returns the client. `None`: this process is a fork, which has neither.
+    pub(super) fn stop(self) -> Option<Client> {
+        if self.process != process::id() {
+            mem::forget(self.thread); // the handle names a thread of the parent
+            return None;
+        }
+
         self.is_ended.store(true, Ordering::SeqCst);
         let _ = self.waker.wake(); // otherwise the thread ends after `SLEEP_MAX`
+        Some(self.thread.join().expect("the renewals do not panic"))
     }
 }
 
 impl Renewed {
     pub(super) fn new(renewal: Renewal) -> Renewed {
-        Renewed { renewal: Mutex::new(renewal), process: process::id() }
+        Renewed { renewal: Arc::new(Mutex::new(renewal)), process: process::id() }
     }
 
     pub(super) fn renewal(&self) -> MutexGuard<'_, Renewal> {
@@ -58,10 +81,10 @@ impl Renewed {
     }
 
     /// Renews if that is due.
-    pub(super) fn renew(&self, client: &mut Client) {
+    fn renew(&self, client: &mut Client) {
         let renewal = self.renewal().clone();
         let sent = now();
-        if !self.is_own() || renewal.is_over() || sent < renewal.renew_at() {
+        if renewal.is_over() || sent < renewal.renew_at() {
             return;
         }
 
@@ -77,29 +100,8 @@ impl Renewed {
         self.renewal().on_answer(sent, now(), end);
     }
 
-    /// Runs `work` while a thread renews.
-    pub(super) fn during<T>(
-        &self,
-        client: &mut Client,
-        lookout: Option<&mut Lookout>,
-        work: impl FnOnce() -> T,
-    ) -> io::Result<T> {
-        if !self.is_own() {
-            return Ok(work()); // the connection belongs to the parent process
-        }
-
-        let is_ended = AtomicBool::new(false);
-        let waker = client.pool.waker()?;
-        thread::scope(|scope| {
-            let _end = EndOfWork { is_ended: &is_ended, waker }; // dropped after the work, also if that panics
-            let renewals = || self.keep_renewed(client, lookout, &is_ended);
-            thread::Builder::new().name("renewals".into()).spawn_scoped(scope, renewals)?;
-            Ok(work())
-        })
-    }
-
     /// Renews until `is_ended` is set.
-    fn keep_renewed(&self, client: &mut Client, mut lookout: Option<&mut Lookout>, is_ended: &AtomicBool) {
+    fn keep_renewed(&self, client: &mut Client, mut lookout: Option<Lookout>, is_ended: &AtomicBool) {
         while !is_ended.load(Ordering::SeqCst) && !self.renewal().is_over() {
             let wait = self.renewal().renew_at().since(now()).min(SLEEP_MAX);
             match &mut lookout {
@@ -113,11 +115,7 @@ impl Renewed {
     }
 
     /// Waits at most `timeout` for the news that the lock is gone.
-    pub(super) fn watch(&self, client: &mut Client, lookout: &mut Lookout, timeout: Duration) {
-        if !self.is_own() || self.renewal().is_over() {
-            return;
-        }
-
+    fn watch(&self, client: &mut Client, lookout: &mut Lookout, timeout: Duration) {
         lookout.open(client, &self.renewal());
         // Replies that have arrived during a renewal must not wait for the timeout.
         client.idle(if client.watch_replies.is_empty() { timeout } else { Duration::ZERO });
@@ -127,11 +125,11 @@ impl Renewed {
     }
 
     /// Sends the request that ends the lock or lease, and returns whether that was there until then. Nothing is sent if it
-    /// has gone, or belongs to the parent process.
+    /// has gone.
     pub(super) fn end(&self, client: &mut Client, request: RequestOp) -> Result<bool, Error> {
         let renewal = self.renewal().clone();
         let time_left = renewal.expires_at().since(now());
-        if renewal.is_gone() || time_left.is_zero() || !self.is_own() {
+        if renewal.is_gone() || time_left.is_zero() {
             return Ok(false);
         }
         let end = client.run_within(request, time_left).map_err(Error::Io)?;

@@ -191,6 +191,11 @@ pub(crate) fn loss_of(renewal: &Renewal) -> Failure {
     renewal.loss_as(Cause::LockLost, "its key was removed, or has expired")
 }
 
+/// The failure of releasing or keeping a lock that is gone.
+pub(crate) fn lost_before_its_end() -> Failure {
+    Failure::new(Cause::LockLost, "it had expired or was removed, so another holder may have worked at the same time")
+}
+
 /// `lock-from-sending`: when the TTL that a request gives begins.
 fn begun(rules: Rules, sent: Time, ended: Time) -> Time {
     if rules.lock_from_sending { sent } else { ended }

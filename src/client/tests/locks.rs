@@ -26,11 +26,8 @@ fn holder_watches_on_the_connection_of_its_renewals() {
     assert_eq!(conduct.connections.load(SeqCst), 1);
 
     let client = blocking::Client::connect(&addresses, options()).unwrap();
-    let mut second = client.lock("second", &long).unwrap().unwrap();
-    wait_until("the blocking holder watches", || {
-        second.renew().unwrap();
-        conduct.watches.load(SeqCst) == 2
-    });
+    let _second = client.lock("second", &long).unwrap().unwrap();
+    wait_until("the blocking holder watches", || conduct.watches.load(SeqCst) == 2);
     assert_eq!(conduct.connections.load(SeqCst), 2);
 }
 
@@ -41,14 +38,11 @@ fn loss_names_a_full_disk() {
     let tasks = asynchronous::Client::connect(&addresses, options()).unwrap();
     let first = block_on(tasks.lock("first", &short)).unwrap().unwrap();
     let client = blocking::Client::connect(&addresses, options()).unwrap();
-    let mut second = client.lock("second", &short).unwrap().unwrap();
+    let second = client.lock("second", &short).unwrap().unwrap();
     nodes[0].conduct.is_full.store(true, SeqCst);
 
-    let loss = second.run(|held| {
-        wait_until("the work must end", || held.must_end_within().is_some());
-        held.loss()
-    });
-    for loss in [loss.unwrap(), block_on(first.lost())] {
+    wait_until("the work must end", || second.must_end_within().is_some());
+    for loss in [second.loss(), block_on(first.lost())] {
         assert!(loss.detail.contains("no_space"), "{loss}");
     }
     nodes[0].conduct.is_full.store(false, SeqCst);

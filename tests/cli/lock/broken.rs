@@ -48,7 +48,7 @@ fn holders_notice_a_break_after_a_failover() {
         client.del("lock/running").expect("deleted");
         wait_for("the work must end", || held.must_end_within().is_some());
     });
-    ran.expect("a thread");
+    assert!(ran.expect_err("the work has ended without the lock").to_string().contains("lock_lost"));
     client.del("lock/task").expect("deleted");
     assert_eq!(block_on(task.lost()).cause, Cause::LockLost);
     assert!(untouched.release().expect("an answer"));

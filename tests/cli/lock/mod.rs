@@ -132,10 +132,10 @@ fn one_command_runs_at_a_time_and_ends_before_its_lock() {
     let options = LockOptions { ttl: Duration::from_secs(3), ..options };
     let mut guard = client.lock("guard", &options).expect("an answer").expect("it is free again");
     client.del("lock/guard").expect("deleted");
-    thread::sleep(options.ttl / 3);
-    let error = guard.renew().expect_err("the key has gone");
-    assert!(matches!(&error, Error::NotDone(failure) if failure.cause == Cause::LockLost), "{error}");
-    assert!(!guard.is_held() && !guard.release().expect("nothing is sent"));
+    wait_for("the holder notices", || !guard.is_held());
+    for error in [guard.renew().expect_err("the key has gone"), guard.release().expect_err("it was lost")] {
+        assert!(matches!(&error, Error::NotDone(failure) if failure.cause == Cause::LockLost), "{error}");
+    }
 
     // Without the cluster, the command has to end, and cannot refuse.
     // It is killed a tenth of the TTL early, which leaves a busy machine a second.
@@ -181,4 +181,17 @@ fn a_waiter_whose_watch_is_silent_tries_again_before_it_gives_up() {
     });
     assert!(holder.release().expect("an answer"));
     assert!(waiter.join().expect("no panic").expect("an answer"), "the lock was free");
+}
+
+#[test]
+fn blocking_guards_are_renewed_without_calls() {
+    let cluster = start_cluster(1, &[]);
+    let client = client(&cluster.addresses(), PATIENCE);
+    let options = LockOptions { ttl: Duration::from_secs(6), ..long_lock() };
+    let lock = client.lock("job", &options).expect("an answer").expect("it is free");
+    let lease = client.hold_lease("svc/", options.ttl).expect("an answer");
+
+    thread::sleep(options.ttl * 7 / 6);
+    assert!(lock.release().expect("it is still held"));
+    assert!(lease.revoke().expect("an answer"));
 }

@@ -81,7 +81,7 @@ fn both_clients_take_seats() {
     let last = take().expect("a seat");
     client.del("lock/job").expect("deleted");
     block_on(last.lost());
-    assert!(!block_on(last.release()).expect("an answer"));
+    assert!(block_on(last.release()).expect_err("it was lost").to_string().contains("lock_lost"));
     assert_eq!(client.entries(Range::default()).count(), 0);
 }
 
