@@ -18,6 +18,8 @@ use synod_redis::number;
 
 /// A line ends when its elements reach this size.
 const LINE_BYTES: usize = 64 << 10;
+/// The name of a key's date of expiry.
+pub(super) const EXPIRES: &str = "expires_unix_ms";
 
 /// Turns the stored elements of one collection into lines.
 pub(super) struct Lines {
@@ -26,18 +28,25 @@ pub(super) struct Lines {
     head: Map<String, Value>,
     elements: Vec<Value>,
     bytes: usize,
+    /// The date from which the TTLs of the next elements count. `None`: it is unknown.
+    unix_ms: Option<u64>,
 }
 
 impl Lines {
-    /// The error is a message for the user.
-    pub(super) fn new(key: &[u8], tag: u8, ttl_ms: Option<u64>) -> Result<Lines, String> {
+    /// The TTLs count from `unix_ms`. The error is a message for the user.
+    pub(super) fn new(key: &[u8], tag: u8, ttl_ms: Option<u64>, unix_ms: Option<u64>) -> Result<Lines, String> {
         let unknown = || format!("the key \"{}\" has a type that needs a newer synod", key.escape_ascii());
         let kind = visible_kind(tag).ok_or_else(unknown)?;
         let mut head = Map::new();
         put_bytes(&mut head, "key", key);
         head.insert("type".into(), kind.name().into());
-        head.extend(ttl_ms.map(|ttl_ms| ("ttl_ms".into(), ttl_ms.max(1).into())));
-        Ok(Lines { tag, head, elements: Vec::new(), bytes: 0 })
+        put_ttl(&mut head, ttl_ms, unix_ms);
+        Ok(Lines { tag, head, elements: Vec::new(), bytes: 0, unix_ms })
+    }
+
+    /// The TTLs of the following elements count from this date.
+    pub(super) fn begin_page(&mut self, unix_ms: Option<u64>) {
+        self.unix_ms = unix_ms;
     }
 
     /// Adds an element of a page, and appends a line to `out` if one is full.
@@ -49,7 +58,7 @@ impl Lines {
             self.write(true, out);
         }
         self.bytes += 8 + subkey.len() + value.len();
-        self.elements.push(to_json(&element));
+        self.elements.push(to_json(&element, self.unix_ms));
     }
 
     /// Appends the last line to `out`. Returns `false` if there is none, because all fields of the hash have expired.
@@ -67,9 +76,26 @@ impl Lines {
         line.insert("elements".into(), std::mem::take(&mut self.elements).into());
         out.extend(escape::json_line(Value::Object(line)).bytes());
         self.head.shift_remove("ttl_ms");
+        self.head.shift_remove(EXPIRES);
         self.head.insert("continued".into(), true.into());
         self.bytes = 0;
     }
+}
+
+/// Adds the TTL of a key to its line, with the date of expiry if the TTL counts from a known date.
+pub(super) fn put_ttl(line: &mut Map<String, Value>, ttl_ms: Option<u64>, unix_ms: Option<u64>) {
+    let Some(ttl_ms) = ttl_ms else { return };
+    // A key whose time is over may still be there for a moment.
+    line.insert("ttl_ms".into(), ttl_ms.max(1).into());
+    if let Some(unix_ms) = unix_ms {
+        line.insert(EXPIRES.into(), unix_ms.saturating_add(ttl_ms).into());
+    }
+}
+
+/// A positive whole number. Some programs write 5 as 5.0.
+pub(super) fn milliseconds(value: &Value) -> Option<u64> {
+    let whole = value.as_f64().filter(|ms| ms.fract() == 0.0).map(|ms| ms as u64);
+    value.as_u64().or(whole).filter(|ms| *ms > 0)
 }
 
 /// Base64 is also used for control characters, whose escapes could make a line too long for `import`.
@@ -85,9 +111,12 @@ pub(super) fn score_text(score: f64) -> String {
     format!("{score:?}").trim_end_matches(".0").into()
 }
 
-fn to_json(element: &Element<'_>) -> Value {
+fn to_json(element: &Element<'_>, unix_ms: Option<u64>) -> Value {
     match element {
-        Element::ExpiringField(field, value, Ttl::After(ttl_ms)) => json!([text(field), text(value), ttl_ms]),
+        Element::ExpiringField(field, value, Ttl::After(ttl_ms)) => match unix_ms {
+            Some(unix_ms) => json!([text(field), text(value), ttl_ms, unix_ms.saturating_add(*ttl_ms)]),
+            None => json!([text(field), text(value), ttl_ms]),
+        },
         Element::ExpiringField(..) => unreachable!("a page has remaining times"),
         Element::Field(field, value) => json!([text(field), text(value)]),
         Element::Item(item) => text(item),
@@ -132,9 +161,13 @@ fn add(builder: &mut Builder, element: &Value) -> Result<(), String> {
         (Kind::Set | Kind::List, _) => builder.add(&Element::Item(&bytes(element)?)),
         (Kind::Hash, Some([field, value])) => builder.add(&Element::Field(&bytes(field)?, &bytes(value)?)),
         (Kind::Hash, Some([field, value, ttl_ms])) => {
-            let ttl_ms = ttl_ms.as_f64().filter(|ms| *ms >= 1.0 && ms.fract() == 0.0);
-            let ttl_ms = ttl_ms.ok_or("the TTL after the value is not a positive whole number of milliseconds")?;
-            builder.add(&Element::ExpiringField(&bytes(field)?, &bytes(value)?, Ttl::After(ttl_ms as u64)))
+            let ttl_ms =
+                milliseconds(ttl_ms).ok_or("the TTL after the value is not a positive whole number of milliseconds")?;
+            builder.add(&Element::ExpiringField(&bytes(field)?, &bytes(value)?, Ttl::After(ttl_ms)))
+        }
+        (Kind::Hash, Some([field, value, _, date])) => {
+            let date = milliseconds(date).ok_or("the date after the TTL is not a Unix time in whole milliseconds")?;
+            builder.add(&Element::ExpiringField(&bytes(field)?, &bytes(value)?, Ttl::At(date)))
         }
         (Kind::Hash, _) => Err(r#"not a pair such as ["field","value"]"#.into()),
         (Kind::SortedSet, Some([member, score])) => {

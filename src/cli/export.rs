@@ -9,11 +9,14 @@
 mod collections;
 mod saved;
 
+use super::collection_lines::put_ttl;
+use super::collection_writes::clock::Clock;
 use super::data::elements::KEPT_VERSIONS;
 use super::data::hints::other_database;
 use super::data::history;
 use super::data::show::{fail, show_error};
 use super::data::spool::Spool;
+use super::saved_ttls::SavedTtls;
 use super::{CliError, CliResult, Exit, Global, restore};
 use clap::Args;
 use collections::{Listed, Pending, Reader, Wanted};
@@ -31,12 +34,10 @@ use synod_command::console::{Progress, counted, print_error, print_note, print_w
 use synod_command::render::{put_bytes, quote};
 use synod_command::text::escape;
 use synod_engine::kv::Expiry;
-use synod_engine::kv::Lifetime;
 use synod_engine::kv::databases;
 use synod_engine::kv::item::Item;
 use synod_engine::storage::snapshot::SnapshotReader;
 use synod_engine::storage::{Failure, backup};
-use synod_paxos::LogTime;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{Point, Range, RangeContent, TypedValue};
@@ -51,7 +52,7 @@ pub struct ExportArgs {
     /// Export the keys as of a recent revision or time (10m, 2026-01-31T12:00:00Z), with what is left of their TTLs now
     #[arg(long, value_name = "REV|TIME", conflicts_with = "backup")]
     at: Option<Point>,
-    /// Read this backup instead of a cluster; - means standard input. TTLs are those left when it was taken
+    /// Read this backup instead of a cluster; - means standard input. `import` leaves out the keys that have expired since
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
     /// With --backup: export only this key, and exit with 1 if it is absent. May be repeated
@@ -81,8 +82,13 @@ pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
         Err(error) => return show_error(global, error),
     };
 
+    let clock = match Clock::read(&mut client) {
+        Ok(clock) => clock,
+        Err(error) => return show_error(global, error),
+    };
+
     let mut progress = global.progress();
-    let read = read(client, &prefix, at, &mut progress);
+    let read = read(client, &prefix, at, clock, &mut progress);
     progress.end();
     match read? {
         Ok(export) => write(export, &prefix)?,
@@ -105,6 +111,7 @@ fn read(
     mut client: Client,
     prefix: &[u8],
     at: Option<u64>,
+    clock: Clock,
     progress: &mut Progress,
 ) -> io::Result<Result<Export, End>> {
     let mut list = |content, render: &mut dyn FnMut(&Entry) -> Vec<u8>| {
@@ -124,7 +131,7 @@ fn read(
         let listing = list(RangeContent::Details, &mut |entry| {
             let (details, entry) = entry.split_details().unwrap_or_else(|| (Default::default(), entry.clone()));
             lacks_ttls |= details.expires.is_none();
-            line_or_placeholder(&entry)
+            line_or_placeholder(&entry, clock)
         })?;
         if lacks_ttls {
             print_error(
@@ -132,26 +139,28 @@ fn read(
             );
         }
         return match listing {
-            Ok(listing) => fill_in_collections(&mut client, listing, Wanted::Listed, progress),
+            Ok(listing) => fill_in_collections(&mut client, listing, Wanted::Listed, clock, progress),
             failed => Ok(failed),
         };
     }
 
     // Try a plain listing first, which needs no second pass. It fails with `WrongType` if the range has a collection.
-    match list(RangeContent::Values, &mut |entry| line(&entry.key, &entry.value.value, entry.ttl_ms))? {
+    match list(RangeContent::Values, &mut |entry| {
+        line(&entry.key, &entry.value.value, entry.ttl_ms, Some(clock.unix_ms()))
+    })? {
         Err(End::NotDone(failure)) if failure.cause == Cause::Code(Code::WrongType) => {}
         result => return Ok(result),
     }
     // The range has collections, so it is listed again with a placeholder for each.
-    match list(RangeContent::Tagged, &mut line_or_placeholder)? {
-        Ok(listing) => fill_in_collections(&mut client, listing, Wanted::Current, progress),
+    match list(RangeContent::Tagged, &mut |entry| line_or_placeholder(entry, clock))? {
+        Ok(listing) => fill_in_collections(&mut client, listing, Wanted::Current, clock, progress),
         failed => Ok(failed),
     }
 }
 
-fn line_or_placeholder(entry: &Entry) -> Vec<u8> {
+fn line_or_placeholder(entry: &Entry, clock: Clock) -> Vec<u8> {
     match entry.typed_value() {
-        TypedValue::String(value) => line(&entry.key, &value, entry.ttl_ms),
+        TypedValue::String(value) => line(&entry.key, &value, entry.ttl_ms, Some(clock.unix_ms())),
         TypedValue::Collection(_) => Listed { key: entry.key.clone(), version: entry.value.version }.placeholder(),
     }
 }
@@ -161,9 +170,10 @@ fn fill_in_collections(
     client: &mut Client,
     listing: Export,
     wanted: Wanted,
+    clock: Clock,
     progress: &mut Progress,
 ) -> io::Result<Result<Export, End>> {
-    let mut reader = Reader::new(client, wanted);
+    let mut reader = Reader::new(client, wanted, clock);
     let mut failure = None;
     listing.spool.each(&mut |text| {
         // After a failure, the rest of the listing is still passed through, but nothing more is read.
@@ -247,18 +257,15 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
     print_with(|out| {
         let changed = |what: String| io::Error::other(format!("the backup cannot be read a second time: {what}"));
         let mut collection = None::<SavedCollection>;
-        let mut leases = BTreeMap::<_, LogTime>::new();
+        let mut ttls = SavedTtls::new(&header.summary);
+        let unix_ms = ttls.unix_ms;
         while let Some(block) = reader.next_block().map_err(|error| changed(error.finding().to_string()))? {
             let mut lines = Vec::new();
             let read = block.for_each(|item| {
                 // Counts the key and returns its TTL if it is exported. A key that was asked for leaves `wanted`, so
                 // only the missing ones remain at the end.
                 let mut select = |key: &[u8], expiry: Option<Expiry>| {
-                    let deadline = expiry.and_then(|expiry| match expiry.lifetime() {
-                        Lifetime::Until(time) => Some(time),
-                        Lifetime::Leased(number) => leases.get(&number).copied(),
-                    });
-                    let ttl_ms = deadline.map(|deadline| deadline.0.saturating_sub(header.summary.log_time.0));
+                    let ttl_ms = ttls.ttl_ms(expiry);
                     let is_wanted = ttl_ms != Some(0) && key.starts_with(prefix) && (wants_all || wanted.remove(key));
                     keys += u64::from(is_wanted);
 
@@ -276,16 +283,19 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
 
                 match (item, &mut collection) {
                     (Item::Element { subkey, value }, Some(collection)) => collection.push(&subkey, &value, &mut lines),
-                    (Item::Lease { head, .. }, _) => drop(leases.insert(head.number, head.deadline)),
+                    (Item::Lease { head, .. }, _) => ttls.add_lease(head),
                     (Item::Key { key, value, expiry }, _) => {
                         lines.extend(
-                            select(&key, expiry).into_iter().flat_map(|ttl_ms| line(&key, &value.value, ttl_ms)),
+                            select(&key, expiry)
+                                .into_iter()
+                                .flat_map(|ttl_ms| line(&key, &value.value, ttl_ms, unix_ms)),
                         );
                     }
                     (Item::Collection { key, head }, _) => {
                         let selected = select(&key, head.expiry);
-                        collection =
-                            selected.map(|ttl_ms| SavedCollection::new(&key, head.kind, ttl_ms)).transpose()?;
+                        collection = selected
+                            .map(|ttl_ms| SavedCollection::new(&key, head.kind, ttl_ms, unix_ms))
+                            .transpose()?;
                     }
                     _ => {}
                 }
@@ -331,14 +341,11 @@ fn open_verified(path: &Path) -> CliResult<SnapshotReader<File>> {
     proven.and_then(|_| SnapshotReader::over(file, &name)).map_err(restore::refusal)
 }
 
-/// The line of a string.
-fn line(key: &[u8], value: &[u8], ttl_ms: Option<u64>) -> Vec<u8> {
+/// The line of a string, whose TTL counts from `unix_ms`.
+fn line(key: &[u8], value: &[u8], ttl_ms: Option<u64>, unix_ms: Option<u64>) -> Vec<u8> {
     let mut object = Map::new();
     put_bytes(&mut object, "key", key);
     put_bytes(&mut object, "value", value);
-    if let Some(ttl_ms) = ttl_ms {
-        // A key whose time is over may still be there for a moment.
-        object.insert("ttl_ms".into(), ttl_ms.max(1).into());
-    }
+    put_ttl(&mut object, ttl_ms, unix_ms);
     escape::json_line(Value::Object(object)).into_bytes()
 }

@@ -74,6 +74,7 @@ pub mod reports;
 pub mod restore;
 mod restore_owner;
 pub mod salvage;
+mod saved_ttls;
 mod secret;
 pub mod shell;
 mod shell_words;

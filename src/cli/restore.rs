@@ -6,6 +6,7 @@
 
 use super::data_file::{self, DataFile};
 use super::restore_owner::Owner;
+use super::saved_ttls::Expiries;
 use super::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
 use serde_json::{Value, json};
@@ -16,12 +17,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use synod_client::tls::date;
 use synod_command::console::{counted, print_error, print_note, report};
 use synod_command::text::escape;
-use synod_engine::kv::REVISION_GAP;
 use synod_engine::kv::item::Summary;
 use synod_engine::storage::restore::{self, Restore, RestoreError};
 use synod_engine::storage::snapshot::Header;
 use synod_engine::storage::{Disk, Failure, OpenError, backup};
-use synod_proto::versions::Capability;
 
 /// Create the data directories of a new cluster from a backup
 ///
@@ -59,10 +58,13 @@ pub(super) fn execute(global: &Global, args: &RestoreArgs) -> CliResult {
 
     let mut targets = VecDeque::new();
     match restore(args, &mut targets) {
-        Ok(header) => {
-            report(words(global.output, &header, &args.data_dirs).as_bytes());
-            if let Some(warning) = revision_warning(&header.summary, args.min_revision) {
-                print_error(&warning);
+        Ok((header, expiries)) => {
+            report(words(global.output, &header, expiries.expired, &args.data_dirs).as_bytes());
+            if expiries.undated > 0 {
+                let keys = counted(expiries.undated, "key");
+                print_error(&format!(
+                    "warning: this backup has no date, so the time since it was taken does not count for {keys} with a TTL"
+                ));
             }
             Ok(Exit::Done)
         }
@@ -113,7 +115,7 @@ pub(super) fn open(path: &Path, command: &str) -> CliResult<(File, String)> {
 
 /// Marks all directories, verifies the backup, and writes it to each of them. After an error, `targets` has the
 /// directories that are not finished.
-fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> CliResult<Header> {
+fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> CliResult<(Header, Expiries)> {
     begin_all(&args.data_dirs, targets).map_err(target_refusal)?;
 
     let (file, name) = open(&args.backup, "synod restore - --data-dir DIR")?;
@@ -123,6 +125,7 @@ fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> Cli
     };
     let min_revision = args.min_revision.unwrap_or(0);
     let proven = backup::prove_with_min_revision(reopen()?, &name, min_revision).map_err(refusal)?;
+    let expiries = Expiries::count(reopen()?, &name).map_err(refusal)?;
 
     for target in targets.iter() {
         let written = target.restore.write(reopen()?, &name, &proven);
@@ -131,7 +134,7 @@ fn restore<'a>(args: &'a RestoreArgs, targets: &mut VecDeque<Target<'a>>) -> Cli
     while let Some(target) = targets.pop_front() {
         target.finish().map_err(target_refusal)?;
     }
-    Ok(proven.header)
+    Ok((proven.header, expiries))
 }
 
 /// Marks every directory that can be marked, and returns the first error.
@@ -194,26 +197,6 @@ pub(super) fn refusal(error: OpenError) -> CliError {
     CliError::new(code(&error), format!("{}{next_step}", error.finding()))
 }
 
-/// A warning if every restore of this backup begins at the same revision.
-fn revision_warning(backup: &Summary, min_revision: Option<u64>) -> Option<String> {
-    if Capability::Timeline.is_in(backup.version) {
-        return None;
-    }
-
-    let start = backup.revision + REVISION_GAP;
-    let cause = match min_revision {
-        Some(min_revision) if min_revision >= start => return None,
-        Some(min_revision) => format!("--min-revision {min_revision} changes nothing"),
-        None => format!("this backup has protocol version {}", backup.version),
-    };
-
-    Some(format!(
-        "warning: {cause}: every restore of it begins at revision {start}. If its cluster was restored before, revisions \
-         and fencing tokens may repeat. To prevent that, restore all nodes with the same --min-revision N, above every \
-         revision used so far; the current Unix time in microseconds is a good N"
-    ))
-}
-
 /// A summary of the backup, as members of a JSON object.
 pub(super) fn as_json(header: &Header) -> Value {
     let summary = &header.summary;
@@ -247,16 +230,25 @@ pub(super) fn as_words(summary: &Summary) -> String {
     format!("slot {slot}, revision {revision}, {}, {bytes} bytes", counted(*keys, "key"))
 }
 
-fn words(output: Output, header: &Header, directories: &[PathBuf]) -> String {
+fn words(output: Output, header: &Header, expired: u64, directories: &[PathBuf]) -> String {
     let names: Vec<String> = directories.iter().map(|path| path.display().to_string()).collect();
     match output {
         Output::Json => {
             let mut object = as_json(header);
+            object["expired_keys"] = expired.into();
             object["directories"] = json!(names);
             escape::json_line(object)
         }
         Output::Text => {
             let mut words: String = names.iter().map(|name| format!("restored {name}\n")).collect();
+            if expired > 0 {
+                let keys = counted(header.summary.keys, "key");
+                let verb = if expired == 1 { "has" } else { "have" };
+                words.push_str(&format!(
+                    "{expired} of {keys} {verb} expired since the backup, and will not come back\n"
+                ));
+            }
+
             let summary = as_words(&header.summary);
             let taken = taken_words(header);
             let place = if directories.len() == 1 { "it" } else { "each" };
@@ -265,20 +257,5 @@ fn words(output: Output, header: &Header, directories: &[PathBuf]) -> String {
             ));
             words
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_restore_that_can_repeat_revisions_warns() {
-        let warns = |version, min_revision| {
-            let backup = Summary { version, revision: 7, ..Summary::default() };
-            revision_warning(&backup, min_revision).is_some_and(|warning| warning.contains("--min-revision N"))
-        };
-        assert!(warns(1, None) && warns(2, None) && warns(2, Some(1000)));
-        assert!(!warns(2, Some(1 << 40)) && !warns(3, None) && !warns(3, Some(1000)));
     }
 }

@@ -272,9 +272,13 @@ impl Builder {
             );
         }
 
+        // The field that lives longest can only be found among dates, or among durations.
+        let has_date = self.ttls.values().any(|ttl| matches!(ttl, Ttl::At(_)));
+        if has_date && self.ttls.values().any(|ttl| matches!(ttl, Ttl::After(_))) {
+            return Err("some fields of the hash have a date after their TTL, and others have none".into());
+        }
+
         let ttls = self.tree.iter().map(|(field, _)| self.ttls.get(field).copied().unwrap_or(Ttl::Never));
-        // Find the field that lives longest. Dates and durations never meet here: a Redis dump has only dates, and an
-        // export only durations.
         let longest = ttls.enumerate().max_by_key(|(_, ttl)| match ttl {
             Ttl::After(ms) | Ttl::At(ms) => *ms,
             Ttl::Never | Ttl::Keep => u64::MAX,

@@ -192,6 +192,7 @@ fn collections_move_from_a_redis_dump_through_exports_and_backups() {
         let mut lines: Vec<_> = text.lines().map(parse).collect();
         for line in &mut lines {
             line["ttl_ms"] = line["ttl_ms"].is_u64().into();
+            line["expires_unix_ms"] = line["expires_unix_ms"].is_u64().into();
         }
         (text, lines)
     };

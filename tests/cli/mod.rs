@@ -6,6 +6,7 @@ mod collections;
 mod distance;
 mod disturbances;
 mod environment;
+mod expiry_dates;
 mod export;
 mod history;
 mod install;

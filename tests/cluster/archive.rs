@@ -98,12 +98,12 @@ fn archiver_warns_of_a_slow_clock() {
     let cluster = start_cluster(1, &[]);
     put(&cluster, "k", "v");
     let place = directory();
-    let library = place.path().join("slow.so");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/slow_clock.c");
-    std::process::Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).run().ok();
-    for (folder, preload, warnings) in [("right", PathBuf::new(), 0), ("slow", library, 1)] {
+    for (folder, warnings) in [("right", 0), ("slow", 1)] {
         let mut archive = cluster.synod(["archive", folder, "--timeout=20s", "--exit-with-parent"]);
-        let ran = archive.current_dir(&place).env("LD_PRELOAD", preload).run_with("");
+        if folder == "slow" {
+            crate::support::run::with_slow_clock(&mut archive, place.path());
+        }
+        let ran = archive.current_dir(&place).run_with("");
         assert_eq!(ran.stderr.matches("warning: this machine's clock is 3").count(), warnings, "{ran:?}");
     }
 }

@@ -115,7 +115,7 @@ fn a_backup_comes_from_a_pipe_as_from_a_file() {
         let directories = ["a", "b"].map(|name| place.path().join(format!("{name}{number}")));
         let [a, b] = [text(&directories[0]), text(&directories[1])];
         synod_reading(&bytes, &["restore", source, "--data-dir", a, "--data-dir", b])
-            .reports(0, "--min-revision")
+            .reports(0, "has no date, so the time since it was taken does not count for 1 key")
             .shows(0, "start a node on each;");
         for directory in directories {
             let mut files = std::fs::read_dir(directory).expect("it was created");
@@ -160,7 +160,8 @@ fn count_prints_the_number_of_keys_or_nothing() {
     let backup = golden_backup();
     let truncated = &backup[..backup.len() - 40];
     assert_eq!(count(&backup, &["--check", "-"]), (Some(0), "4\n".into()));
-    assert_eq!(count(truncated, &["-"]), (Some(0), "4\n".into()));
+    assert_eq!(count(truncated, &["-"]), (Some(6), String::new()));
+    assert!(count(truncated, &["--output=json", "-"]).1.contains("\"keys\":4,"), "only the header is read");
     assert_eq!(count(truncated, &["--check", "-"]), (Some(6), String::new()));
     assert_eq!(count(&backup[..20], &["-"]), (Some(6), String::new()));
     assert_eq!(count(b"", &["-"]), (Some(1), String::new()));
@@ -199,7 +200,7 @@ fn restore_and_inspect_tell_foreign_files_from_damaged_backups() {
 
 #[test]
 fn a_cluster_restored_with_a_minimum_revision_continues_above_it() {
-    const MIN_REVISION: u64 = 1_800_000_000_000_000;
+    const MIN_REVISION: u64 = 8_000_000_000_000_000;
     let place = tempfile::tempdir().expect("a temporary directory can be created");
     let directory = place.path().join("1");
     let restore = |min_revision: u64| {
@@ -208,11 +209,22 @@ fn a_cluster_restored_with_a_minimum_revision_continues_above_it() {
         synod_reading(&golden_backup(), &words)
     };
     assert_eq!(restore(1 << 53).code, Some(2), "JSON numbers would lose precision");
-    assert_eq!(restore(MIN_REVISION).shows(0, "start a node on it;").stderr, "");
+    restore(MIN_REVISION).shows(0, "start a node on it;");
     let mut cluster = support::launch_in(place, 1, &[]);
     cluster.wait_for_leader();
     let revision = client(&cluster.addresses(), PATIENCE).put("new", "value");
     assert!(revision.expect("writes are served") > MIN_REVISION);
+}
+
+/// Otherwise, two restores of one backup would give out the same fencing tokens.
+#[test]
+fn restore_of_an_undated_backup_raises_the_revision_to_the_date() {
+    let place = support::directory();
+    synod_reading(&golden_backup(), &["restore", "-", "--data-dir", text(&place.path().join("1"))]).ok();
+    let mut cluster = support::launch_in(place, 1, &[]);
+    cluster.wait_for_leader();
+    let revision = client(&cluster.addresses(), PATIENCE).put("new", "value");
+    assert!(revision.expect("writes are served") > MICROS_OF_2020);
 }
 
 fn damage_is_refused_by_name(place: &Path, backup: &Path) {

@@ -151,3 +151,11 @@ pub fn read_to(part: &str, from: &mut impl Read) -> String {
     }
     String::from_utf8_lossy(&seen).into_owned()
 }
+
+/// Sets the wall clock of a command back by an hour, on Linux. The library that does it is compiled into `place`.
+pub fn with_slow_clock<'a>(command: &'a mut Command, place: &Path) -> &'a mut Command {
+    let library = place.join("slow.so");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/slow_clock.c");
+    Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).run().ok();
+    command.env("LD_PRELOAD", library)
+}

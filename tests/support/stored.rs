@@ -189,24 +189,28 @@ impl Stored {
     }
 
     fn assert_restores(&self, backup: &Path, folders: &[&str]) {
-        self.assert_export(&synod(["export", "--backup"]).arg(backup).run().ok().stdout, folders);
+        let export = synod(["export", "--backup"]).arg(backup).run().ok().stdout;
+        self.assert_export(&export, folders);
+        self.assert_date(&export);
 
         let place = directory();
         synod(["restore"]).arg(backup).arg("--data-dir").arg(place.path().join("1")).run().ok();
         let mut cluster = launch_in(place, 1, &[]);
         cluster.wait_for_leader();
-        self.assert_serves(&mut cluster, folders);
+        self.assert_date(&self.assert_serves(&mut cluster, folders));
     }
 
     /// The cluster has the samples of these folders, and nothing else, once it runs the newest protocol version.
-    fn assert_serves(&self, cluster: &mut TestCluster, folders: &[&str]) {
+    /// Returns its export.
+    fn assert_serves(&self, cluster: &mut TestCluster, folders: &[&str]) -> String {
         cluster.wait_for("the upgrade is finished", |cluster| cluster.synod(["finish-upgrade"]).run().code == Some(0));
         cluster.wait_until_settled();
         let ask = |words: &[&str]| cluster.synod(["--timeout=30s"]).args(words).run().ok();
 
-        self.assert_export(&ask(&["export"]).stdout, folders);
+        let export = ask(&["export"]).stdout;
+        self.assert_export(&export, folders);
         if self.protocol < 3 || self.may_have_expired(LEASE_DAYS) {
-            return;
+            return export;
         }
         for folder in folders {
             let lease = format!("{folder}lease");
@@ -214,6 +218,17 @@ impl Stored {
             let shown = ask(&["--output=json", "lease", "list", &lease]).json();
             assert_eq!(shown["leases"][0]["ttl_ms"], LEASE_DAYS * DAY_MS, "{shown}");
         }
+        export
+    }
+
+    /// From protocol version 3 on, a key that has been in a backup expires at its original date.
+    fn assert_date(&self, export: &str) {
+        if self.protocol < 3 || self.may_have_expired(LEASE_DAYS) {
+            return;
+        }
+        let line = &lines_by_key(export.lines().map(String::from))[&format!("{EARLY}leased")];
+        let expected_ms = self.written_unix_ms + LEASE_DAYS * DAY_MS;
+        assert!(line["expires_unix_ms"].as_u64().unwrap().abs_diff(expected_ms) < SLACK_MS, "{line}");
     }
 
     fn assert_export(&self, export: &str, folders: &[&str]) {
@@ -280,9 +295,13 @@ fn ttls(line: &mut Value) -> Vec<&mut Value> {
 
 /// Removes what depends on the day on which the samples were written.
 fn remove_dates(line: &mut Value) {
-    let elements = line.get_mut("elements").and_then(Value::as_array_mut).into_iter().flatten();
-    for element in elements.filter_map(Value::as_object_mut) {
-        element.retain(|name, _| !name.ends_with("_ms"));
+    line.as_object_mut().unwrap().remove("expires_unix_ms");
+    for element in line.get_mut("elements").and_then(Value::as_array_mut).into_iter().flatten() {
+        match element {
+            Value::Array(field) => field.truncate(3),
+            Value::Object(part_of_stream) => part_of_stream.retain(|name, _| !name.ends_with("_ms")),
+            _ => {}
+        }
     }
 }
 

@@ -2,7 +2,9 @@
 //!
 //! * `entry`: a key to write. `loads`: the parts of a collection. `large`: writing one of several parts.
 //! * `requests`: requests that depend on the answer before them. `space`: whether a large collection fits, or may be evicted.
+//! * `clock`: the cluster's time.
 
+pub(super) mod clock;
 pub(super) mod entry;
 pub(super) mod large;
 pub(super) mod loads;

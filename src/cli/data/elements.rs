@@ -4,6 +4,7 @@
 
 use super::show::{fail, show_error, show_reply};
 use crate::cli::collection_lines::{Lines, score_text};
+use crate::cli::collection_writes::clock::Clock;
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use std::io;
@@ -13,6 +14,7 @@ use synod_command::Form;
 use synod_command::console::{print, print_all};
 use synod_command::render::{field, quote};
 use synod_proto::kv::elements::ElementPage;
+use synod_proto::kv::typed::EXPIRING_HASH;
 use synod_proto::kv::{Answer, Done, Range, RangeContent, Ttl, TypedValue};
 use synod_proto::units::format_time_left;
 use synod_proto::wire::{Code, RequestOp, Served};
@@ -77,7 +79,15 @@ fn not_in_history(key: &[u8], revision: u64) -> End {
 
 /// Prints the first page, and reads and prints the others. [`Exit::No`]: they have no element.
 fn print_pages(global: &Global, client: &mut Client, key: &Bytes, mut page: ElementPage) -> CliResult {
-    let mut json = Lines::new(key, page.kind, page.ttl_ms).map_err(CliError::not_done)?;
+    let mut clock = None;
+    if global.output == Output::Json && (page.ttl_ms.is_some() || page.kind == EXPIRING_HASH) {
+        match Clock::read(client) {
+            Ok(read) => clock = Some(read),
+            Err(error) => return show_error(global, error),
+        }
+    }
+    let mut json = Lines::new(key, page.kind, page.ttl_ms, clock.map(Clock::unix_ms)).map_err(CliError::not_done)?;
+
     // The first half of a sorted set is its index by member.
     let first_rank = if visible_kind(page.kind) == Some(Kind::SortedSet) {
         page.total / 2
@@ -109,6 +119,7 @@ fn print_pages(global: &Global, client: &mut Client, key: &Bytes, mut page: Elem
             End::Done(_) => return fail(global, &version_is_gone(key)),
             end => return fail(global, &end),
         };
+        json.begin_page(clock.map(Clock::unix_ms));
     }
 
     json.finish(&mut out);

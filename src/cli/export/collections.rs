@@ -5,6 +5,7 @@
 //! from a listing of the past.
 
 use crate::cli::collection_lines::Lines;
+use crate::cli::collection_writes::clock::Clock;
 use crate::cli::data::spool::Spool;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
@@ -63,6 +64,7 @@ pub(super) enum Pending {
 pub(super) struct Reader<'a> {
     client: &'a mut Client,
     wanted: Wanted,
+    clock: Clock,
     /// The requests for pages, each tagged with the key of its collection, which has at most one.
     pipeline: Pipeline<Bytes>,
     pending: VecDeque<Pending>,
@@ -79,14 +81,21 @@ pub(super) struct Reader<'a> {
 }
 
 /// `None`: the key is gone or holds a string, or the node no longer has this version.
-type Fetched = Result<Option<Box<ElementPage>>, End>;
+type Fetched = Result<Option<Page>, End>;
+
+struct Page {
+    content: Box<ElementPage>,
+    /// When it arrived. Its TTLs count from then.
+    unix_ms: u64,
+}
 
 impl Reader<'_> {
-    pub(super) fn new(client: &mut Client, wanted: Wanted) -> Reader<'_> {
+    pub(super) fn new(client: &mut Client, wanted: Wanted, clock: Clock) -> Reader<'_> {
         Reader {
             pipeline: Pipeline::new(client),
             client,
             wanted,
+            clock,
             pending: VecDeque::new(),
             text_bytes: 0,
             early: BTreeMap::new(),
@@ -183,7 +192,7 @@ impl Reader<'_> {
     /// lacks it, this returns the placeholder.
     fn read_on(&mut self, listed: &Listed, mut fetched: Fetched) -> io::Result<Result<Vec<u8>, End>> {
         for _ in 0..=RESTARTS_MAX {
-            let mut page = match fetched {
+            let Page { content: mut page, unix_ms } = match fetched {
                 Ok(Some(page)) => page,
                 Ok(None) if self.wanted == Wanted::Listed => return Ok(Ok(listed.placeholder())),
                 Ok(None) => {
@@ -194,7 +203,7 @@ impl Reader<'_> {
                 Err(end) => return Ok(Err(end)),
             };
 
-            let mut lines = Lines::new(&listed.key, page.kind, page.ttl_ms).map_err(io::Error::other)?;
+            let mut lines = Lines::new(&listed.key, page.kind, page.ttl_ms, Some(unix_ms)).map_err(io::Error::other)?;
             let mut text = Vec::new();
             let mut rank = 0;
             loop {
@@ -209,7 +218,10 @@ impl Reader<'_> {
                 }
 
                 match self.fetch(&listed.key, page.version, rank)? {
-                    Ok(Some(next)) if !next.elements.is_empty() => page = next,
+                    Ok(Some(next)) if !next.content.elements.is_empty() => {
+                        lines.begin_page(Some(next.unix_ms));
+                        page = next.content;
+                    }
                     Ok(_) => break,
                     Err(end) => return Ok(Err(end)),
                 }
@@ -235,9 +247,10 @@ impl Reader<'_> {
         loop {
             let ended = self.pipeline.wait(self.client)?.expect("the page was asked for");
             let fetched = match ended.end {
-                End::Done(Served::Done(done)) => {
-                    Ok(if let Answer::Elements(page) = done.answer { Some(page) } else { None })
-                }
+                End::Done(Served::Done(done)) => match done.answer {
+                    Answer::Elements(content) => Ok(Some(Page { content, unix_ms: self.clock.unix_ms() })),
+                    _ => Ok(None),
+                },
                 End::NotDone(failure) if failure.cause == Cause::Code(Code::WrongType) => Ok(None),
                 end => Err(end),
             };
@@ -257,5 +270,9 @@ impl Reader<'_> {
 }
 
 fn page_bytes(fetched: &Fetched) -> usize {
-    if let Ok(Some(page)) = fetched { elements_bytes(&page.elements) } else { 0 }
+    if let Ok(Some(page)) = fetched {
+        elements_bytes(&page.content.elements)
+    } else {
+        0
+    }
 }

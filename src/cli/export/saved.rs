@@ -16,9 +16,14 @@ pub(super) struct SavedCollection {
 }
 
 impl SavedCollection {
-    pub(super) fn new(key: &[u8], tag: u8, ttl_ms: Option<u64>) -> Result<SavedCollection, String> {
+    pub(super) fn new(
+        key: &[u8],
+        tag: u8,
+        ttl_ms: Option<u64>,
+        unix_ms: Option<u64>,
+    ) -> Result<SavedCollection, String> {
         let held = (tag == EXPIRING_HASH).then(Tree::default);
-        Ok(SavedCollection { key: key.into(), lines: Lines::new(key, tag, ttl_ms)?, held })
+        Ok(SavedCollection { key: key.into(), lines: Lines::new(key, tag, ttl_ms, unix_ms)?, held })
     }
 
     pub(super) fn push(&mut self, subkey: &[u8], value: &[u8], out: &mut Vec<u8>) {
@@ -47,9 +52,9 @@ mod tests {
 
     #[test]
     fn due_fields_are_left_out() {
-        let line = "{\"key\":\"h\",\"type\":\"hash\",\"elements\":[[\"b\",\"v\",20]]}\n";
+        let line = "{\"key\":\"h\",\"type\":\"hash\",\"elements\":[[\"b\",\"v\",20,1020]]}\n";
         for (now, expected) in [(10, line), (30, "")] {
-            let mut saved = SavedCollection::new(b"h", EXPIRING_HASH, None).unwrap();
+            let mut saved = SavedCollection::new(b"h", EXPIRING_HASH, None, Some(1000)).unwrap();
             let mut out = Vec::new();
             for (field, deadline) in [(b"a", 10_u64), (b"b", 30)] {
                 saved.push(field, b"v", &mut out);

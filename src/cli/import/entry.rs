@@ -1,12 +1,13 @@
 //! One entry of an export: a key with its value, as a JSON object.
 
 use super::foreign::{self, Foreign, base64};
-use crate::cli::collection_lines;
+use crate::cli::collection_lines::{self, EXPIRES, milliseconds};
 use crate::cli::collection_writes::entry::{Entry, unix_ms};
 use bytes::Bytes;
 use serde_json::{Map, Value};
 use synod_proto::kv::Ttl;
 use synod_proto::kv::txn::TTL_MS_MAX;
+use synod_redis::DATE_MS_MAX;
 use synod_redis::dump::{Builder, Content};
 use synod_redis::layout::Kind;
 
@@ -85,7 +86,9 @@ impl Entry {
             return Err("`elements` is not an array".into());
         };
         if let Some(name) = object.keys().next() {
-            return Err(format!("the name `{name}` is unknown; a collection has key, type, elements and ttl_ms"));
+            return Err(format!(
+                "the name `{name}` is unknown; a collection has key, type, elements, ttl_ms and {EXPIRES}"
+            ));
         }
         collection_lines::add_all(&mut part.builder, &elements)?;
 
@@ -135,7 +138,7 @@ impl Entry {
 
         if let Some(name) = object.keys().next() {
             return Err(format!(
-                "the name `{name}` is unknown; expected key, value, key_base64, value_base64 and ttl_ms"
+                "the name `{name}` is unknown; expected key, value, key_base64, value_base64, ttl_ms and {EXPIRES}"
             ));
         }
         if members(line) > names {
@@ -205,15 +208,23 @@ fn take_flag(object: &mut Map<String, Value>, name: &str) -> Result<bool, String
     flag.ok_or_else(|| format!("`{name}` is neither true nor false"))
 }
 
+/// The date of expiry wins over the TTL, which was only true when the line was written.
 fn take_ttl(object: &mut Map<String, Value>) -> Result<Ttl, String> {
-    match object.swap_remove("ttl_ms") {
-        None | Some(Value::Null) => Ok(Ttl::Never),
-        // Some programs write whole numbers as 5.0.
-        Some(ttl) => match ttl.as_u64().or(ttl.as_f64().filter(|ms| ms.fract() == 0.0).map(|ms| ms as u64)) {
-            Some(ms @ 1..=TTL_MS_MAX) => Ok(Ttl::After(ms)),
-            Some(ms @ 1..=EXPORTED_TTL_MS_MAX) => Ok(Ttl::At(unix_ms() + ms)),
-            _ => Err(format!("`ttl_ms` is {ttl}, not a whole number of milliseconds from 1 to {EXPORTED_TTL_MS_MAX}")),
-        },
+    let ttl_ms = take_milliseconds(object, "ttl_ms")?;
+    let date = take_milliseconds(object, EXPIRES)?;
+    Ok(match (date, ttl_ms) {
+        (Some(date), _) => Ttl::At(date.min(DATE_MS_MAX)),
+        (None, Some(ms @ ..=TTL_MS_MAX)) => Ttl::After(ms),
+        (None, Some(ms)) => Ttl::At(unix_ms() + ms),
+        (None, None) => Ttl::Never,
+    })
+}
+
+fn take_milliseconds(object: &mut Map<String, Value>, name: &str) -> Result<Option<u64>, String> {
+    let Some(value) = object.swap_remove(name).filter(|value| !value.is_null()) else { return Ok(None) };
+    match milliseconds(&value) {
+        Some(ms @ ..=EXPORTED_TTL_MS_MAX) => Ok(Some(ms)),
+        _ => Err(format!("`{name}` is {value}, not a whole number of milliseconds from 1 to {EXPORTED_TTL_MS_MAX}")),
     }
 }
 
@@ -229,6 +240,8 @@ mod tests {
             (r#" { "value" : "\"b\":\u00fc\\", "key" : "k:" } "#, b"k:", "\"b\":ü\\".as_bytes(), Ttl::Never),
             (r#"{"key_base64":"/wA=","value_base64":"","ttl_ms":7}"#, b"\xff\0", b"", Ttl::After(7)),
             (r#"{"key":"a","type":"string","value":"1"}"#, b"a", b"1", Ttl::Never),
+            (r#"{"key":"a","value":"1","ttl_ms":7,"expires_unix_ms":9}"#, b"a", b"1", Ttl::At(9)),
+            (r#"{"key":"a","value":"1","ttl_ms":7,"expires_unix_ms":null}"#, b"a", b"1", Ttl::After(7)),
             (r#"{"key":"a","value":"1","ttl_ms":7.0}"#, b"a", b"1", Ttl::After(7)),
             (r#"{"key":"a","value":"1","version":4,"created":2,"ttl_ms":null}"#, b"a", b"1", Ttl::Never),
         ] {
@@ -262,6 +275,9 @@ mod tests {
             (r#"{"key":"k","value":"v","ttl_ms":0.5}"#, "`ttl_ms` is 0.5, not"),
             (r#"{"key":"k","value":"v","ttl_ms":-1.0}"#, "`ttl_ms` is -1.0, not"),
             (r#"{"key":"k","value":"v","ttl_ms":"5s"}"#, "`ttl_ms` is \"5s\", not"),
+            (r#"{"key":"k","value":"v","expires_unix_ms":"soon"}"#, "`expires_unix_ms` is \"soon\", not"),
+            (r#"{"key":"k","type":"hash","elements":[["a","b",5,"soon"]]}"#, "not a Unix time"),
+            (r#"{"key":"k","type":"hash","elements":[["a","b",5,9],["c","d",5]]}"#, "others have none"),
             (r#"{"key":"k","value":"a","value":"b"}"#, "appears twice"),
             (r#"{"key":"k","value":"v"},"#, "not JSON: trailing characters at column 24"),
             (r#"{"key":"k","val"#, "does not end on its line"),

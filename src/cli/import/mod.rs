@@ -11,6 +11,7 @@
 //! * `merge`: adding to collections that exist. `advice`: the commands that the import suggests.
 //! * `cache`: keys that may be evicted. `gate`: whether the cluster knows field TTLs.
 //! * `libraries`: the key that holds the libraries of Redis functions. `locks`: the keys of held locks, which are left out.
+//! * `expired`: the keys whose dates have passed, which are left out too.
 //!
 //! Not here: writing a whole collection (`collection_writes`).
 
@@ -18,6 +19,7 @@ mod advice;
 mod cache;
 mod document;
 mod entry;
+mod expired;
 mod foreign;
 mod gate;
 mod input;
@@ -35,6 +37,7 @@ use crate::cli::data::undo;
 use advice::Advice;
 use bytes::Bytes;
 use clap::Args;
+use expired::ExpiredKeys;
 use gate::Gate;
 use input::Input;
 use libraries::LibraryImporter;
@@ -99,9 +102,10 @@ impl ImportArgs {
     }
 }
 
-const HELP: &str = r#"Each line is an object with a key, a value, and an optional TTL in milliseconds:
+const HELP: &str = r#"Each line is an object with a key, a value, and an optional TTL in milliseconds, or a date of expiry:
   {"key":"color","value":"blue"}
   {"key":"session/7","value":"ann","ttl_ms":60000}
+  {"key":"token/7","value":"x","expires_unix_ms":1900000000000}
   {"key_base64":"/wA=","value_base64":"AAEC"}
   {"key":"jobs","type":"list","elements":["a","b"]}
 
@@ -140,8 +144,8 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     let mut libraries = LibraryImporter::new(global, args);
 
     let open_line = on_interrupt(Advice::new(global, args), args.from_line, progress.eraser())?;
-    let mut namesake = None;
-    let written = write(&mut input, args, &mut writer, &mut merger, &mut libraries, &mut namesake, |done, line| {
+    let mut left_out = LeftOut { namesake: None, expired: ExpiredKeys::new(global) };
+    let written = write(&mut input, args, &mut writer, &mut merger, &mut libraries, &mut left_out, |done, line| {
         open_line.store(line, Ordering::SeqCst);
         progress.show(|| match total {
             Some(total) => format!("{done} of {total} {unit}s"),
@@ -156,13 +160,14 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
         for warning in &input.warnings(args.file.is_dir()) {
             print_error(warning);
         }
+        left_out.expired.warn();
     }
 
     let merged = merger.map(Merger::close).unwrap_or_default();
     writer.cache.warn();
     let code = conclude(global, args, &writer, &merged, libraries.left_out, unit, stopped);
     let has_no_entry = writer.written() + writer.kept() + merged.entries() == 0;
-    if has_no_entry && let Some(hint) = namesake {
+    if has_no_entry && let Some(hint) = left_out.namesake {
         print_error(&hint);
     }
 
@@ -202,6 +207,13 @@ fn check(global: &Global, file: File, args: &ImportArgs, progress: &mut Progress
     Ok(entries)
 }
 
+/// What the user learns about the entries that are not written.
+struct LeftOut<'a> {
+    /// A hint if another database has the name of `--key`.
+    namesake: Option<String>,
+    expired: ExpiredKeys<'a>,
+}
+
 /// Why an import ended before the end of its input: the first line that is not written, and the cause if it is that line.
 struct Stopped {
     /// `None`: all are written, and the input turned out to be wrong as a whole.
@@ -231,14 +243,14 @@ fn on_interrupt(
 }
 
 /// Writes the entries. Returns once all of them are written, or none can follow. `show` receives the number of finished
-/// entries, and the first line that may not be written. `namesake` gets a hint if another database has the name of `--key`.
+/// entries, and the first line that may not be written.
 fn write(
     input: &mut Input,
     args: &ImportArgs,
     writer: &mut Writer,
     merger: &mut Option<Merger>,
     libraries: &mut LibraryImporter<'_>,
-    namesake: &mut Option<String>,
+    left_out: &mut LeftOut<'_>,
     mut show: impl FnMut(u64, u64),
 ) -> io::Result<Option<Stopped>> {
     let mut next = args.from_line;
@@ -255,12 +267,14 @@ fn write(
         match input.next(args.from_line) {
             Ok(None) => break,
             Ok(Some((number, entry))) => {
-                if namesake.is_none()
+                if left_out.namesake.is_none()
                     && let Some(key) = &args.key
                 {
-                    *namesake = other_database(key.as_bytes(), &entry.key);
+                    left_out.namesake = other_database(key.as_bytes(), &entry.key);
                 }
-                if let Some(entry) = args.select(entry) {
+                if let Some(entry) = args.select(entry)
+                    && !left_out.expired.leaves_out(&entry)
+                {
                     add(writer, merger, libraries, number, entry)?;
                 }
                 next = number + 1;

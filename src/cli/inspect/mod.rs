@@ -51,8 +51,8 @@ pub struct InspectArgs {
     /// Verify every byte, but print only a summary and any damage: no keys and no values
     #[arg(long, conflicts_with = "hex")]
     check: bool,
-    /// Print only the number of keys in a backup, as `synod list --count` does for a cluster. Without --check, only the
-    /// header is read. Exits with 1 if the file is not a backup
+    /// Print only the number of keys in a backup that have not expired since, as `synod list --count` does for a cluster.
+    /// With --output json, print its header, which counts all keys. Exits with 1 if the file is not a backup
     #[arg(long, conflicts_with = "hex")]
     count: bool,
 }

@@ -3,11 +3,11 @@
 //! A restored directory contains one snapshot and nothing else. The snapshot belongs to no cluster yet (its cluster id
 //! is 0). The first start of a node creates identity, incarnation and log, and records slot and digest of the snapshot
 //! as its base in the roster. So the new cluster gets another id than the old one. Invariants:
-//! * `restore-keeps-keys`: The keys of a restored snapshot are those of the backup, with their revisions and remaining
-//!   TTLs. Log time and slot continue from there. All nodes restored from one backup have the same bytes.
-//! * `restore-raises-revision`: Every change in the new cluster has a higher revision than any in the old one. From
-//!   version 3 of the protocol on, the first leader raises the revision to a value derived from the date
-//!   (`kv::Timeline`). Older backups get a fixed gap here. The operator can set a higher minimum.
+//! * `restore-keeps-keys`: The keys of a restored snapshot are those of the backup, with their revisions and deadlines.
+//!   Log time and slot continue from there, and the first leader counts the backup's age as downtime. All nodes restored
+//!   from one backup have the same bytes.
+//! * `restore-raises-revision`: Every change in the new cluster has a higher revision than any in the old one. The first
+//!   leader raises the revision to a value derived from the date (`kv::Timeline`). The operator can set a higher minimum.
 //! * `restore-drops-sessions`: A restored snapshot contains no configuration, no session and no record of a client. A
 //!   late request from a client of the old cluster is refused, because it names another cluster or a session that does
 //!   not exist, and never runs.
@@ -17,7 +17,7 @@
 //! The first stamped entry raises the revision to its date in microseconds, and clients are served only after that. The
 //! date cannot be stored in the restored files, because nodes are restored separately. If wall clocks are correct and
 //! revisions average under a million per second, no version or fencing token of an earlier cluster exceeds one of the
-//! new cluster. A backup from before version 3 raises the revision by 2^32 instead.
+//! new cluster. That needs protocol version 3, so an older backup is restored in that version.
 //!
 //! Not here: how a backup is fetched from a running node (`cli::backup`), a restore that fails (`restore`), and when
 //! nodes agree on a base (`machine::identity`).
@@ -92,18 +92,20 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
 }
 
 /// The summary with which the new cluster begins (`restore-raises-revision`). `None`: the revision would be too high.
-/// The digest depends on the revision, so nodes that were restored to different revisions cannot found a cluster
+/// The digest depends on the revision and the date, so nodes that were restored to different ones cannot found a cluster
 /// together.
 fn restored(backup: Summary, min_revision: u64) -> Option<Summary> {
-    let (revision, timeline) = if Capability::Timeline.is_in(backup.version) {
-        (backup.revision, backup.timeline.restored())
-    } else {
-        (backup.revision + REVISION_GAP, backup.timeline)
-    };
-    let revision = revision.max(min_revision);
+    let revision = backup.revision.max(min_revision);
+    if revision > COUNT_MAX - REVISION_GAP {
+        return None;
+    }
+
+    let version = backup.version.max(Capability::Timeline.version());
+    let timeline = backup.timeline.restored();
     let mut digest = Digest::resume(backup.digest);
     digest.word(revision);
-    (revision <= COUNT_MAX - REVISION_GAP).then_some(Summary { revision, timeline, digest: digest.value(), ..backup })
+    digest.word(timeline.unix_ms);
+    Some(Summary { version, revision, timeline, digest: digest.value(), ..backup })
 }
 
 /// Writes the date into the header of a backup. Formats 1 and 2 have no such field and stay as they are, so that older
@@ -220,7 +222,7 @@ mod tests {
 
     #[test]
     fn a_restored_directory_has_the_keys_and_no_session_and_is_of_no_cluster() {
-        for state in [state(3000, 300), state_of_version_2(3000, 300)] {
+        for state in [state(3000, 300), state_of_version_2(3000, 300), state_of_version_3(3000, 300)] {
             check_restored(state);
         }
     }
@@ -256,11 +258,11 @@ mod tests {
         assert_eq!(times(&restored), times(&state), "times to live go on");
         assert_eq!(
             (restored.applied(), restored.version(), restored.revision()),
-            (state.applied(), state.version(), state.revision() + REVISION_GAP)
+            (state.applied(), 3, state.revision())
         );
+        assert!(restored.timeline().is_restored, "its first leader raises the revision");
+        assert_eq!(restored.timeline().unix_ms, state.timeline().unix_ms);
         assert_ne!(restored.digest(), state.digest(), "another base than an older build makes");
-        let format = target.contents(&snapshot_name(slot)).unwrap()[11];
-        assert_eq!(u16::from(format), state.version(), "as old as the backup");
         let again = SimDisk::new(3);
         restore(&disk, slot, &again).unwrap();
         let bytes = |disk: &SimDisk| disk.contents(&snapshot_name(slot));

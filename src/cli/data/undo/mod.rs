@@ -24,8 +24,7 @@ pub(in crate::cli) use offer::{Affected, offer};
 pub(in crate::cli) use trail::Trail;
 
 use super::history::{each_change, next_start, revision_of};
-use crate::cli::collection_writes::entry::unix_ms;
-use crate::cli::collection_writes::requests::node_status;
+use crate::cli::collection_writes::clock::Clock;
 use crate::cli::data::show::{confirm, line, show_error, show_unknown_writes};
 use crate::cli::global::cluster_flags;
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
@@ -45,7 +44,7 @@ use synod_command::request::watched;
 use synod_command::{DataCommand, render};
 use synod_proto::kv::{Moment, Point, Range};
 use synod_proto::wire::Code;
-use versions::{Clock, Versions};
+use versions::Versions;
 use writes::{Tally, Write, Writer, batches};
 
 /// From this protocol version on, a collection can replace a key on condition of that key's version.
@@ -276,8 +275,7 @@ fn read_versions(client: &mut Client, plan: &Plan) -> Result<Versions, Error> {
         return Ok(versions);
     }
 
-    // A node that does not tell its time keeps no collections either.
-    let clock = Clock::at(node_status(client).and_then(|status| status.clock_unix_ms).unwrap_or_else(unix_ms));
+    let clock = Clock::read(client)?;
     versions.read(client, past, clock)?;
     versions.read(client, plan.present_versions(&versions), clock)?;
     Ok(versions)

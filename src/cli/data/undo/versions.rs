@@ -4,12 +4,11 @@
 //! The nodes bound the memory of ended collections, and so that of this process. A collection that exists now is read only to
 //! compare it with an ended one, and only if it is no longer.
 
+use crate::cli::collection_writes::clock::Clock;
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::time::Duration;
 use synod_client::blocking::{Client, Error, Pipeline};
 use synod_client::{Cause, End};
-use synod_platform::boottime;
 use synod_proto::kv::elements::ElementPage;
 use synod_proto::kv::{Answer, Done, Ttl};
 use synod_proto::wire::bytes::COUNT_MAX;
@@ -40,13 +39,6 @@ pub(super) struct Wanted {
     pub(super) must_be_kept: bool,
 }
 
-/// The cluster's time. This machine's clock may be wrong.
-#[derive(Clone, Copy)]
-pub(super) struct Clock {
-    unix_ms: u64,
-    read_at: Duration,
-}
-
 /// A version of which further pages are needed.
 struct Reading {
     wanted: Wanted,
@@ -55,17 +47,6 @@ struct Reading {
     rank: u64,
     has_elements: bool,
     grows_left: bool,
-}
-
-impl Clock {
-    /// A clock that shows this time now.
-    pub(super) fn at(unix_ms: u64) -> Clock {
-        Clock { unix_ms, read_at: boottime() }
-    }
-
-    fn unix_ms(self) -> u64 {
-        self.unix_ms.saturating_add((boottime() - self.read_at).as_millis() as u64)
-    }
 }
 
 impl Versions {

@@ -31,7 +31,7 @@ fn shown(bytes: &[u8]) -> BTreeMap<String, String> {
                 format!("{}={} {:?};", field.escape_ascii(), value.escape_ascii(), hash.ttl(field))
             })),
             Content::Collection(kind, tree) => {
-                let mut lines = Lines::new(b"k", *kind as u8, None).unwrap();
+                let mut lines = Lines::new(b"k", *kind as u8, None, None).unwrap();
                 let mut line = Vec::new();
                 for (subkey, value) in tree.iter() {
                     lines.push(subkey, value, &mut line);

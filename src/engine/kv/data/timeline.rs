@@ -39,11 +39,11 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// The timeline of a new cluster that begins with this state. Its ballots begin again, and the time that a backup spent
-    /// on a shelf is no downtime.
+    /// The timeline of a new cluster that begins with this state. Its ballots begin again. The date stays, so that the
+    /// age of a backup counts as downtime. That holds for a single voter too, because the new cluster has granted no lock.
     #[must_use]
     pub fn restored(self) -> Timeline {
-        Timeline { guarded_until: self.guarded_until, is_restored: true, ..Timeline::default() }
+        Timeline { unix_ms: self.unix_ms, is_restored: true, ..Timeline::default() }
     }
 
     /// Whether an entry with this stamp is void (`void-older-ballots`).
