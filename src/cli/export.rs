@@ -2,13 +2,15 @@
 //!
 //! They come from a cluster or, with `--backup`, from a backup file, which is verified before the first line is printed.
 //!
-//! Without `--at`, a collection may be newer than that revision (`collections`).
+//! A cluster's collections are read after the listing (`collections`), and the nodes keep no version from before an edit.
+//! If one has been edited meanwhile, the export takes a temporary backup and reads that instead.
 //!
 //! Not here: the state of a cluster with its revisions ([`super::backup`]).
 
 mod collections;
 mod saved;
 
+use super::backup::take_temporary;
 use super::collection_lines::put_ttl;
 use super::collection_writes::clock::Clock;
 use super::data::elements::KEPT_VERSIONS;
@@ -19,7 +21,7 @@ use super::data::spool::Spool;
 use super::saved_ttls::SavedTtls;
 use super::{CliError, CliResult, Exit, Global, restore};
 use clap::Args;
-use collections::{Listed, Pending, Reader, Wanted};
+use collections::{Listed, Pending, Reader, Stop, Wanted};
 use saved::SavedCollection;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,6 +60,10 @@ pub struct ExportArgs {
     /// With --backup: export only this key, and exit with 1 if it is absent. May be repeated
     #[arg(long = "key", value_name = "KEY", requires = "backup", conflicts_with = "prefix")]
     keys: Vec<OsString>,
+    /// Accept that collections change during the export: each then shows its own, later revision, so a job that moves
+    /// between two lists can be in both or in neither. With --at, leave out the collections that the history lacks
+    #[arg(long, conflicts_with = "backup")]
+    allow_incomplete: bool,
 }
 
 released!(pub fn run(global: &Global, args: &ExportArgs) => execute);
@@ -73,7 +79,8 @@ pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
 
     if let Some(file) = &args.backup {
         let keys = args.keys.iter().map(|key| key.clone().into_vec());
-        return from_backup(file, &prefix, keys.collect());
+        let (file, name) = restore::open(file, "synod export --backup -")?;
+        return from_backup(file, &name, &prefix, keys.collect());
     }
 
     let mut client = global.client()?;
@@ -87,14 +94,51 @@ pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
         Err(error) => return show_error(global, error),
     };
 
+    let wanted = match (args.allow_incomplete, at) {
+        (false, _) => Wanted::Listed,
+        (true, Some(_)) => Wanted::ListedIfKept,
+        (true, None) => Wanted::Current,
+    };
     let mut progress = global.progress();
-    let read = read(client, &prefix, at, clock, &mut progress);
+    let read = match list(&mut client, &prefix, at, clock, &mut progress)? {
+        Ok(listing) if listing.has_placeholders => {
+            fill_in_collections(&mut client, listing, wanted, clock, &mut progress)?
+        }
+        listing => listing.map_err(Stop::Failed),
+    };
     progress.end();
-    match read? {
-        Ok(export) => write(export, &prefix)?,
-        Err(end) => return fail(global, &end),
+    drop(client);
+
+    match (read, at) {
+        (Ok(export), _) => write(export, &prefix)?,
+        (Err(Stop::Failed(end)), _) => return fail(global, &end),
+        (Err(Stop::Changed(key)), None) => return from_new_backup(global, &prefix, &key),
+        (Err(Stop::Changed(key)), Some(revision)) => {
+            return Err(CliError::not_done(format!(
+                "the node does not have the elements of {} as of revision {revision}: {KEPT_VERSIONS}. To export the other \
+                 keys, pass --allow-incomplete",
+                quote(&key)
+            )));
+        }
     }
     Ok(Exit::Done)
+}
+
+/// Exports from a backup that is taken now, because the collection `changed` was edited during the first attempt.
+fn from_new_backup(global: &Global, prefix: &[u8], changed: &[u8]) -> CliResult {
+    let mut progress = global.progress();
+    progress.show_now("a collection has changed, so the keys are read from a temporary backup");
+    let taken = take_temporary(global);
+    progress.end();
+
+    let file = taken.map_err(|why| {
+        CliError::not_done(format!(
+            "{} has changed during the export, and no backup could be read instead: {why}. Pause its writers, export as an \
+             admin, or pass --allow-incomplete to accept each collection at a revision of its own",
+            quote(changed)
+        ))
+    })?;
+    from_backup(file, "the temporary backup", prefix, BTreeSet::new())
 }
 
 /// The lines of each key.
@@ -103,12 +147,13 @@ struct Export {
     revision: u64,
     /// Collections that are newer than `revision`.
     changed: u64,
+    /// Whether the spool may have placeholders whose elements were not read yet.
+    has_placeholders: bool,
 }
 
-/// Reads the lines of all keys with the prefix, now or `at` a revision. Collections need a second pass for their
-/// elements.
-fn read(
-    mut client: Client,
+/// Reads the lines of all strings with the prefix, and a placeholder for each collection, now or `at` a revision.
+fn list(
+    client: &mut Client,
     prefix: &[u8],
     at: Option<u64>,
     clock: Clock,
@@ -118,30 +163,21 @@ fn read(
         let mut spool = Spool::new(false);
         let mut keys = 0_u64;
         let range = Range { content, ..Range::of_prefix(prefix.to_vec()) };
-        let read = spool.read(&mut client, range, at, |entry| {
+        let read = spool.read(client, range, at, |entry| {
             keys += 1;
             progress.show(|| format!("read {}", counted(keys, "key")));
             render(entry)
         })?;
-        io::Result::Ok(read.map(|revision| Export { spool, revision, changed: 0 }))
+        let has_placeholders = content != RangeContent::Values;
+        io::Result::Ok(read.map(|revision| Export { spool, revision, changed: 0, has_placeholders }))
     };
 
     if at.is_some() {
-        let mut lacks_ttls = false;
-        let listing = list(RangeContent::Details, &mut |entry| {
-            let (details, entry) = entry.split_details().unwrap_or_else(|| (Default::default(), entry.clone()));
-            lacks_ttls |= details.expires.is_none();
-            line_or_placeholder(&entry, clock)
-        })?;
-        if lacks_ttls {
-            print_error(
-                "a node of an older release keeps no TTLs or leases in its history: no imported key will expire",
-            );
-        }
-        return match listing {
-            Ok(listing) => fill_in_collections(&mut client, listing, Wanted::Listed, clock, progress),
-            failed => Ok(failed),
-        };
+        // Only a listing with details has the TTLs of the past.
+        return list(RangeContent::Details, &mut |entry| {
+            let plain = entry.split_details().map_or_else(|| entry.clone(), |(_, plain)| plain);
+            line_or_placeholder(&plain, clock)
+        });
     }
 
     // Try a plain listing first, which needs no second pass. It fails with `WrongType` if the range has a collection.
@@ -152,27 +188,29 @@ fn read(
         result => return Ok(result),
     }
     // The range has collections, so it is listed again with a placeholder for each.
-    match list(RangeContent::Tagged, &mut |entry| line_or_placeholder(entry, clock))? {
-        Ok(listing) => fill_in_collections(&mut client, listing, Wanted::Current, clock, progress),
-        failed => Ok(failed),
-    }
+    list(RangeContent::Tagged, &mut |entry| line_or_placeholder(entry, clock))
 }
 
 fn line_or_placeholder(entry: &Entry, clock: Clock) -> Vec<u8> {
     match entry.typed_value() {
         TypedValue::String(value) => line(&entry.key, &value, entry.ttl_ms, Some(clock.unix_ms())),
-        TypedValue::Collection(_) => Listed { key: entry.key.clone(), version: entry.value.version }.placeholder(),
+        TypedValue::Collection(_) => {
+            // A TTL that has run out is listed as 1 ms.
+            let expires_unix_ms =
+                entry.ttl_ms.map_or(u64::MAX, |ms| clock.unix_ms().saturating_add(ms.saturating_sub(1)));
+            Listed { key: entry.key.clone(), version: entry.value.version, expires_unix_ms }.placeholder()
+        }
     }
 }
 
-/// Replaces each placeholder by the lines of its collection. It stays if the node lacks the listed version that is wanted.
+/// Replaces each placeholder by the lines of its collection. With [`Wanted::ListedIfKept`], some may stay.
 fn fill_in_collections(
     client: &mut Client,
     listing: Export,
     wanted: Wanted,
     clock: Clock,
     progress: &mut Progress,
-) -> io::Result<Result<Export, End>> {
+) -> io::Result<Result<Export, Stop>> {
     let mut reader = Reader::new(client, wanted, clock);
     let mut failure = None;
     listing.spool.each(&mut |text| {
@@ -185,11 +223,11 @@ fn fill_in_collections(
         Ok(())
     })?;
 
-    if let Some(end) = failure {
-        return Ok(Err(end));
+    if let Some(stop) = failure {
+        return Ok(Err(stop));
     }
     let finished = reader.finish()?;
-    Ok(finished.map(|(spool, changed)| Export { spool, revision: listing.revision, changed }))
+    Ok(finished.map(|(spool, changed)| Export { spool, revision: listing.revision, changed, has_placeholders: false }))
 }
 
 /// Writes all lines, then a summary to standard error. Nothing more if the reader has closed the pipe.
@@ -223,10 +261,7 @@ fn write(export: Export, prefix: &[u8]) -> io::Result<()> {
         summarize(keys, prefix, &export.revision.to_string());
     }
     if export.changed > 0 {
-        print_error(&format!(
-            "the export has a later state of {}; for a single revision, use `synod backup - | synod export --backup -`",
-            counted(export.changed, "collection")
-        ));
+        print_error(&format!("the export has a later state of {}", counted(export.changed, "collection")));
     }
     Ok(())
 }
@@ -244,8 +279,8 @@ fn summarize(keys: u64, prefix: &[u8], revision: &str) {
 }
 
 /// Prints the keys of a backup that begin with `prefix`, or only the `wanted` ones. Returns the exit code.
-fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> CliResult {
-    let mut reader = open_verified(path)?;
+fn from_backup(file: File, name: &str, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> CliResult {
+    let mut reader = open_verified(file, name)?;
     let header = reader.header().clone();
     let wants_all = wanted.is_empty();
 
@@ -334,11 +369,10 @@ fn from_backup(path: &Path, prefix: &[u8], mut wanted: BTreeSet<Vec<u8>>) -> Cli
     Ok(if wanted.is_empty() { Exit::Done } else { Exit::No })
 }
 
-fn open_verified(path: &Path) -> CliResult<SnapshotReader<File>> {
-    let (file, name) = restore::open(path, "synod export --backup -")?;
-    let again = file.try_clone().map_err(|source| Failure::new("read", name.clone(), source).into());
-    let proven = again.and_then(|file| backup::prove(file, &name));
-    proven.and_then(|_| SnapshotReader::over(file, &name)).map_err(restore::refusal)
+fn open_verified(file: File, name: &str) -> CliResult<SnapshotReader<File>> {
+    let again = file.try_clone().map_err(|source| Failure::new("read", name, source).into());
+    let proven = again.and_then(|file| backup::prove(file, name));
+    proven.and_then(|_| SnapshotReader::over(file, name)).map_err(restore::refusal)
 }
 
 /// The line of a string, whose TTL counts from `unix_ms`.

@@ -78,7 +78,10 @@ fn missing_versions_are_named_and_never_approximated() {
     redis.must("HSET new field later");
 
     let get = |key: &str| synod(&cluster, &format!("get {key} --elements --at {at}"));
-    let mut export = synod(&cluster, &format!("export --at {at}")).reports(0, "left out 3 collections");
+    let refused = synod(&cluster, &format!("export --at {at}")).reports(3, "the elements of \"edited\" as of revision");
+    assert_eq!(refused.reports(3, "--allow-incomplete").stdout, "");
+    let mut export =
+        synod(&cluster, &format!("export --at {at} --allow-incomplete")).reports(0, "left out 3 collections");
     for key in ["edited", "edited-deleted", "huge"] {
         export = export.reports(0, &format!("left out \"{key}\""));
         let refused = get(key).reports(3, &format!("does not have the elements of \"{key}\" as of revision {at}"));

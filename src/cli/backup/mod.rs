@@ -167,17 +167,33 @@ pub(super) fn store(global: &Global, floor: Slot, path: PathBuf, check_space: Sp
     let output = BackupFile::create(backup_file::Target::File(path), true).map_err(failed)?;
     let mut copy = PartialFile { check_space, ..PartialFile::new(output) };
 
-    let (offer, endpoint) = match fetch(global, &mut copy, Wanted { floor, stranded: None })? {
-        Ok(fetched) => fetched,
-        Err(CopyError::Failed(failure)) => return Err(failed(file_error(failure))),
-        Err(CopyError::Source(reasons) | CopyError::Unable(reasons)) => {
-            return Err(io::Error::other(reasons.trim_end().replace('\n', "; ")));
-        }
-    };
-
+    let (offer, endpoint) = fetch_quietly(global, &mut copy, floor)?;
     let written = copy.finish(offer).map_err(failed)?;
     let _ = send_receipt(global, &endpoint, offer.slot); // only a metric depends on it
     Ok(written)
+}
+
+/// Copies a snapshot with every write acknowledged so far into a file without a name, which is not verified yet. The node
+/// gets no receipt, because nothing is stored.
+pub(super) fn take_temporary(global: &Global) -> CliResult<std::fs::File> {
+    let mut client = global.client()?;
+    let end = last_slot(&mut client)?;
+    client.close()?;
+    let End::Done(Served::Done(done)) = end else { return Err(CliError::not_done(end)) };
+
+    let mut copy = PartialFile::new(BackupFile::create(backup_file::Target::Stdout, false)?);
+    fetch_quietly(global, &mut copy, done.slot)?;
+    Ok(copy.output.file.try_clone()?)
+}
+
+/// Like [`fetch`], with all reasons for a failure in one line.
+fn fetch_quietly(global: &Global, copy: &mut PartialFile, floor: Slot) -> io::Result<(Offer, String)> {
+    fetch(global, copy, Wanted { floor, stranded: None })?.map_err(|error| match error {
+        CopyError::Failed(failure) => io::Error::other(file_error(failure).to_string()),
+        CopyError::Source(reasons) | CopyError::Unable(reasons) => {
+            io::Error::other(reasons.trim_end().replace('\n', "; "))
+        }
+    })
 }
 
 /// A slot that is not below any acknowledged write, found by a conditional write that never matches.

@@ -1,8 +1,7 @@
 //! Reads the collections of an export from a cluster.
 //!
 //! A listing names a collection without its elements. They are read afterwards, in pages of one version that the node
-//! keeps, so each collection is consistent in itself. It may be newer than a listing of the present, but never differs
-//! from a listing of the past.
+//! keeps. Until its first page is read, an edit ends the listed version, and the export cannot be completed in this way.
 
 use crate::cli::collection_lines::Lines;
 use crate::cli::collection_writes::clock::Clock;
@@ -22,35 +21,51 @@ const WAITING_BYTES_MAX: usize = 64 << 20;
 const WAITING_KEYS_MAX: usize = 100_000;
 /// How often a collection is read again because a node no longer has its version, as after a failover.
 const RESTARTS_MAX: usize = 10;
-/// The first byte of a collection's placeholder, which no line begins with. Its version and key follow.
+/// The first byte of a collection's placeholder, which no line begins with. Its version, date and key follow.
 const PLACEHOLDER: u8 = 0;
 
 /// A collection as the listing saw it.
 pub(super) struct Listed {
     pub(super) key: Bytes,
     pub(super) version: u64,
+    /// When it expires. `u64::MAX`: never.
+    pub(super) expires_unix_ms: u64,
 }
 
 impl Listed {
     /// What stands for the collection in a spool, until its lines are read.
     pub(super) fn placeholder(&self) -> Vec<u8> {
-        [&[PLACEHOLDER][..], &self.version.to_le_bytes(), &self.key].concat()
+        [&[PLACEHOLDER][..], &self.version.to_le_bytes(), &self.expires_unix_ms.to_le_bytes(), &self.key].concat()
     }
 
     /// `None`: `text` holds lines.
     pub(super) fn of_placeholder(text: &[u8]) -> Option<Listed> {
-        let (version, key) = text.strip_prefix(&[PLACEHOLDER])?.split_first_chunk()?;
-        Some(Listed { key: Bytes::copy_from_slice(key), version: u64::from_le_bytes(*version) })
+        let (version, rest) = text.strip_prefix(&[PLACEHOLDER])?.split_first_chunk()?;
+        let (expires_unix_ms, key) = rest.split_first_chunk()?;
+        Some(Listed {
+            key: Bytes::copy_from_slice(key),
+            version: u64::from_le_bytes(*version),
+            expires_unix_ms: u64::from_le_bytes(*expires_unix_ms),
+        })
     }
 }
 
 /// Which version of each collection an export shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wanted {
+    /// The one in the listing. The export stops if the node lacks it.
+    Listed,
+    /// The one in the listing, or none.
+    ListedIfKept,
     /// The one that the key has when it is read.
     Current,
-    /// The one in the listing, or none.
-    Listed,
+}
+
+/// Why an export has no result.
+pub(super) enum Stop {
+    Failed(End),
+    /// The node no longer has the listed version of this collection.
+    Changed(Bytes),
 }
 
 /// A key whose lines are not in the spool yet.
@@ -107,10 +122,10 @@ impl Reader<'_> {
     }
 
     /// Adds the next key of the listing, once there is space for it.
-    pub(super) fn push(&mut self, item: Pending) -> io::Result<Result<(), End>> {
+    pub(super) fn push(&mut self, item: Pending) -> io::Result<Result<(), Stop>> {
         while !self.pending.is_empty() && !self.has_space() {
-            if let Err(end) = self.spool_first()? {
-                return Ok(Err(end));
+            if let Err(stop) = self.spool_first()? {
+                return Ok(Err(stop));
             }
         }
 
@@ -123,10 +138,10 @@ impl Reader<'_> {
     }
 
     /// Returns the lines of all keys, and the number of collections that have changed or gone since the listing.
-    pub(super) fn finish(mut self) -> io::Result<Result<(Spool, u64), End>> {
+    pub(super) fn finish(mut self) -> io::Result<Result<(Spool, u64), Stop>> {
         while !self.pending.is_empty() {
-            if let Err(end) = self.spool_first()? {
-                return Ok(Err(end));
+            if let Err(stop) = self.spool_first()? {
+                return Ok(Err(stop));
             }
         }
         Ok(Ok((self.spool, self.changed)))
@@ -136,7 +151,7 @@ impl Reader<'_> {
     fn first_version(&self, listed: &Listed) -> u64 {
         match self.wanted {
             Wanted::Current => 0,
-            Wanted::Listed => listed.version,
+            Wanted::Listed | Wanted::ListedIfKept => listed.version,
         }
     }
 
@@ -153,7 +168,7 @@ impl Reader<'_> {
     }
 
     /// Moves the lines of the first pending key to the spool. A collection that is gone has none.
-    fn spool_first(&mut self) -> io::Result<Result<(), End>> {
+    fn spool_first(&mut self) -> io::Result<Result<(), Stop>> {
         let text = match self.pending.pop_front() {
             None => Vec::new(),
             Some(Pending::Text(text)) => {
@@ -165,7 +180,7 @@ impl Reader<'_> {
                 self.count += 1;
                 match self.read_on(&listed, first_page)? {
                     Ok(text) => text,
-                    Err(end) => return Ok(Err(end)),
+                    Err(stop) => return Ok(Err(stop)),
                 }
             }
         };
@@ -188,19 +203,13 @@ impl Reader<'_> {
     }
 
     /// Returns the lines of a collection whose first page is `fetched`, and reads its further pages. If the node drops
-    /// that version meanwhile, it starts again with the current one. If only the listed version is wanted and the node
-    /// lacks it, this returns the placeholder.
-    fn read_on(&mut self, listed: &Listed, mut fetched: Fetched) -> io::Result<Result<Vec<u8>, End>> {
+    /// that version meanwhile, it starts again with the wanted one.
+    fn read_on(&mut self, listed: &Listed, mut fetched: Fetched) -> io::Result<Result<Vec<u8>, Stop>> {
         for _ in 0..=RESTARTS_MAX {
             let Page { content: mut page, unix_ms } = match fetched {
                 Ok(Some(page)) => page,
-                Ok(None) if self.wanted == Wanted::Listed => return Ok(Ok(listed.placeholder())),
-                Ok(None) => {
-                    // The collection was deleted or replaced since the listing, so it has no lines.
-                    self.changed += 1;
-                    return Ok(Ok(Vec::new()));
-                }
-                Err(end) => return Ok(Err(end)),
+                Ok(None) => return Ok(self.on_missing(listed)),
+                Err(end) => return Ok(Err(Stop::Failed(end))),
             };
 
             let mut lines = Lines::new(&listed.key, page.kind, page.ttl_ms, Some(unix_ms)).map_err(io::Error::other)?;
@@ -223,14 +232,32 @@ impl Reader<'_> {
                         page = next.content;
                     }
                     Ok(_) => break,
-                    Err(end) => return Ok(Err(end)),
+                    Err(end) => return Ok(Err(Stop::Failed(end))),
                 }
             }
             fetched = self.fetch(&listed.key, self.first_version(listed), 0)?;
         }
 
         let why = format!("the key \"{}\" changes faster than it can be read", listed.key.escape_ascii());
-        Ok(Err(End::NotDone(Failure { cause: Cause::Code(Code::Busy), tries: 1, detail: why })))
+        let failure = Failure { cause: Cause::Code(Code::Busy), tries: 1, detail: why };
+        Ok(Err(Stop::Failed(End::NotDone(failure))))
+    }
+
+    /// What takes the place of a collection whose wanted version the node does not have.
+    fn on_missing(&mut self, listed: &Listed) -> Result<Vec<u8>, Stop> {
+        // It has ended at its listed date, so an import would leave it out too.
+        if listed.expires_unix_ms <= self.clock.unix_ms() {
+            return Ok(Vec::new());
+        }
+
+        match self.wanted {
+            Wanted::Listed => Err(Stop::Changed(listed.key.clone())),
+            Wanted::ListedIfKept => Ok(listed.placeholder()),
+            Wanted::Current => {
+                self.changed += 1;
+                Ok(Vec::new())
+            }
+        }
     }
 
     fn fetch(&mut self, key: &Bytes, version: u64, rank: u64) -> io::Result<Fetched> {

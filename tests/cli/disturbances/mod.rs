@@ -2,10 +2,11 @@
 //! one. That also holds for the keys in a command's files. Afterwards, the same command must finish the job.
 //!
 //! `site`: the cluster, and halting a command. `gate`: the proxy that finds the moment. `import`: that command's own cases.
-//! `deletes`: what an interrupted delete prints.
+//! `deletes`: what an interrupted delete prints. `export`: an export beside a worker.
 //! `import_locks`, `lost_writes`: an import that meets held locks, or whose writes do not arrive.
 
 mod deletes;
+mod export;
 mod field_ttls;
 mod gate;
 mod import;

@@ -35,6 +35,7 @@ pub(super) fn merge_advice(
 
     let cluster = String::from_iter(cluster_flags.iter().map(|flag| format!(" {flag}")));
     let separator = if key.starts_with(b"-") { " --" } else { "" };
-    let export = format!("synod export{cluster} --at {at}{separator} {}", shell_word(key));
+    // The key is a prefix to `export`, and the history may lack other collections with that prefix.
+    let export = format!("synod export{cluster} --at {at} --allow-incomplete{separator} {}", shell_word(key));
     Some(format!("{effect}: {export} | synod import{cluster} {} {how} -", flag("--key", key)))
 }
