@@ -2,13 +2,15 @@
 
 A program that compiles with one version also compiles with another in which all those statements still hold.
 Nearly all of `synod` is re-exported from its packages, which `cargo semver-checks` does not follow.
+Items with `#[doc(hidden)]` are not part of the interface.
 """
 
 import json
 import os
+import re
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -25,11 +27,14 @@ class Item:
 
 
 class Interface:
-    def __init__(self, workspace: Path, root: str, target: Path) -> None:
-        """Documents the workspace in Cargo's directory `target`, and finds the public paths of the crate `root`."""
+    def __init__(self, workspace: Path, root: str, target: Path, selection: Sequence[str] = ()) -> None:
+        """Documents the workspace in Cargo's directory `target`, and finds the public paths of the crate `root`.
+
+        `selection` has Cargo's flags for packages and features.
+        """
         shutil.rmtree(target / "doc", ignore_errors=True)
         command = [os.environ.get("CARGO", "cargo"), "doc", "--quiet", "--lib", "--no-deps", "--document-private-items"]
-        command += ["--manifest-path", str(workspace / "Cargo.toml"), "--target-dir", str(target)]
+        command += ["--manifest-path", str(workspace / "Cargo.toml"), "--target-dir", str(target), *selection]
         variables = {"RUSTDOC": str(Path(__file__).resolve().with_name("rustdoc")), "RUSTDOCFLAGS": RUSTDOC_FLAGS}
         subprocess.run(command, env=os.environ | variables, check=True)
         self.crates = {file.stem: json.loads(file.read_bytes()) for file in (target / "doc").glob("*.json")}
@@ -42,14 +47,20 @@ class Interface:
         self.paths = list(self.walk(root, Item(root, str(self.crates[root]["root"]))))
         self.names: dict[Item | str, str] = {}
 
-    def statements(self, release: "Interface") -> set[str]:
-        """Names each item by its shortest path in `release`, so that a move or an added path changes nothing."""
+    def statements(self, release: "Interface", modules: Sequence[str]) -> set[str]:
+        """Describes the items in `modules`. Each has its shortest path in `release`, so a move changes nothing."""
+
+        def is_promised(path: str) -> bool:
+            return any(is_within(path, module) for module in modules)
+
         released = {path for path, _ in release.paths}
         paths = [(path, item) for path, item in self.paths if path in released]
-        paths.sort(key=lambda pair: (len(pair[0]), pair[0]), reverse=True)
+        paths.sort(key=lambda pair: (not is_promised(pair[0]), len(pair[0]), pair[0]), reverse=True)
         self.names = {item: path for path, item in paths}
         found = set()
         for path, item in paths:
+            if not is_promised(path):
+                continue
             if isinstance(item, str):
                 found.add(f"{path} is {item}")
             elif self.names[item] == path or self.inner(item)[0] not in ("struct", "enum", "trait"):
@@ -67,7 +78,8 @@ class Interface:
 
     def is_public(self, item: Item) -> bool:
         # Variants, their fields and the items of traits have the visibility "default".
-        return self.entry(item)["visibility"] in ("public", "default")
+        entry = self.entry(item)
+        return entry["visibility"] in ("public", "default") and "doc(hidden)" not in str(entry["attrs"])
 
     def children(self, parent: Item, numbers: list[int]) -> list[Item]:
         return [Item(parent.crate, str(number)) for number in numbers]
@@ -124,7 +136,8 @@ class Interface:
             yield from self.describe_members(path, members)
             yield f"{path} requires only {sorted(self.entry(it)['name'] for it in members if self.is_required(it))}"
         if kind in ("struct", "enum", "trait"):
-            for block in self.children(item, inner["implementations" if kind == "trait" else "impls"]):
+            blocks = self.children(item, inner["implementations" if kind == "trait" else "impls"])
+            for block in filter(self.is_public, blocks):
                 yield from self.describe_impl(path, block)
 
     def is_required(self, member: Item) -> bool:
@@ -174,6 +187,17 @@ class Interface:
         return f"({', '.join(parts)})" if parts else ""
 
 
-def broken(release: Interface, current: Interface) -> list[str]:
-    """The statements about `release` that do not hold for `current`."""
-    return sorted(release.statements(release) - current.statements(release))
+def is_within(text: str, path: str) -> bool:
+    """Whether a path or a statement is about the item `path`, or about one of its members."""
+    return re.match(rf"{re.escape(path)}\b", text) is not None
+
+
+def broken(release: Interface, current: Interface, modules: Sequence[str]) -> list[str]:
+    """The statements about these modules of `release` that do not hold for `current`."""
+    return sorted(release.statements(release, modules) - current.statements(release, modules))
+
+
+def unannounced(statements: Sequence[str], changelog: str, modules: Sequence[str]) -> list[str]:
+    """The statements whose items `changelog` does not name by their paths. Naming one of `modules` announces nothing."""
+    named = set(re.findall(r"`(\w+(?:::\w+)+)`", changelog)) - set(modules)
+    return [text for text in statements if not any(is_within(text.replace(".", "::"), path) for path in named)]

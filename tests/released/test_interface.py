@@ -1,4 +1,4 @@
-"""`make test-interface`: a Rust program that compiles with the last release still compiles."""
+"""`make test-interface`: the Rust library changes only as the changelog announces."""
 
 import os
 import subprocess
@@ -6,17 +6,18 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from interface import Interface, broken
+from interface import Interface, broken, unannounced
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 
+# The modules that the manual shows, and what Cargo must document for them. `paxos` has types of their signatures.
+PROMISED = ["synod::client", "synod::kv"]
+PACKAGES = [f"--package={name}" for name in ("synod", "synod-client", "synod-proto", "synod-paxos")]
+SELECTION = [*PACKAGES, "--no-default-features", "--features=synod/tls,synod-client/tools"]
+
 ADVICE = """
-Programs may rely on each of these, so restore it, and make your change in another way:
-* A new field: keep the value in the type that uses the struct, behind a method.
-* Another signature or type: add a new item, and keep the old one as an adapter in the package's released.rs.
-* A moved or renamed item: re-export it under its old path, as src/old_paths.rs does.
-* A new method of a trait: give it a default body.
-* A lost trait, such as Clone or Send: give the new field a type that has it.
+Programs may rely on each of these. Restore it, unless users gain from the break. If they do, add the upgrade step to
+the newest section of CHANGELOG.md, and name the item there by its whole path, such as `synod::client::Options::seed`.
 See "Promised boundaries" in docs/internals/architecture.md."""
 
 # For each name: a released item, and a change that breaks a program.
@@ -42,6 +43,8 @@ HARMLESS = [
     ("#[non_exhaustive] pub struct Open {}", "#[non_exhaustive] pub struct Open { pub a: u8 }"),
     ("pub struct Moved;", "mod home { pub struct New; } pub use home::{New, New as Moved};"),
     ("pub fn takes(_old: Moved) {}", "pub fn takes(_new: New) {}"),
+    ("#[doc(hidden)] pub fn hidden() {}", ""),
+    ("pub struct Own; #[doc(hidden)] impl Own { pub fn hidden() {} }", "pub struct Own;"),
 ]
 
 
@@ -53,7 +56,7 @@ def reexported(items):
         root = Path(folder)
         (root / "part").mkdir()
         (root / "Cargo.toml").write_text(manifest.format("top") + workspace)
-        (root / "lib.rs").write_text("#[doc(hidden)] pub use part::*;")
+        (root / "lib.rs").write_text("pub mod promised { pub use part::*; } pub use part as other;")
         (root / "part/Cargo.toml").write_text(manifest.format("part"))
         (root / "part/lib.rs").write_text("\n".join(["#![allow(dead_code)]", *items]))
         return Interface(root, "top", root / "target")
@@ -62,18 +65,27 @@ def reexported(items):
 class Compatibility(unittest.TestCase):
     def test_planted_breaks_are_found(self):
         before, after = zip(*BREAKS.values(), *HARMLESS, strict=True)
-        found = broken(reexported(before), reexported(after))
-        self.assertEqual({line.replace(".", " ").replace("::", " ").split()[1] for line in found}, set(BREAKS))
+        found = broken(reexported(before), reexported(after), ["top::promised"])
+        self.assertEqual({line.replace(".", " ").replace("::", " ").split()[2] for line in found}, set(BREAKS))
+        self.assertTrue(all(line.startswith("top::promised::") for line in found), found)
+
+    def test_only_named_items_are_announced(self):
+        announced = ["top::kv::Old is a struct", "top::kv::Old::new is const", "top::kv::Kept.field is u8"]
+        others = ["top::kv::Older is a struct", "top::kv::Kept is a struct"]
+        changelog = "In `top::kv`, `top::kv::Old` and `top::kv::Kept::field` are gone. `Older` stays."
+        self.assertEqual(unannounced(announced + others, changelog, ["top::kv"]), others)
 
     def test_last_release_is_kept(self):
-        commit = (REPOSITORY / "tests/upgrade/releases").read_text().splitlines()[-1].split()[0]
+        commit, version, *_ = (REPOSITORY / "tests/upgrade/releases").read_text().splitlines()[-1].split()
+        unreleased, _ = (REPOSITORY / "CHANGELOG.md").read_text().split(f"\n## {version}\n")
         target = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target")
         with tempfile.TemporaryDirectory() as sources:
             archive = subprocess.check_output(["git", "archive", commit], cwd=REPOSITORY)
             subprocess.run(["tar", "-xf", "-", "-C", sources], input=archive, check=True)
-            release = Interface(Path(sources), "synod", target)
+            release = Interface(Path(sources), "synod", target, SELECTION)
         self.assertIn("synod::client::blocking::Client", dict(release.paths))
-        found = broken(release, Interface(REPOSITORY, "synod", target))
+        current = Interface(REPOSITORY, "synod", target, SELECTION)
+        found = unannounced(broken(release, current, PROMISED), unreleased, PROMISED)
         if found:
             self.fail(f"this was true of {commit}, and no longer is:\n" + "\n".join([*found, ADVICE]))
 
