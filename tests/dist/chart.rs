@@ -252,10 +252,7 @@ fn the_released_chart_upgrades_in_place_and_no_upgrade_stops_a_second_node() {
         let writer = Writer::start(&release.kubelet, network, &secret);
         release.upgrade(&format!("image={IMAGE}:2"));
         let manifest = release.shell("helm get manifest synod");
-        assert!(!manifest.contains("synod init") && !manifest.contains("initialDelaySeconds"));
-        let old_image =
-            release.shell(&format!("{UPGRADE} --dry-run=server --set image={IMAGE},updateStrategy=OnDelete"));
-        assert!(old_image.contains("initialDelaySeconds: 40"), "older nodes need a delay");
+        assert!(!manifest.contains("synod init"));
         release.roll_out(3);
         release.wait_for_jobs();
 

@@ -107,7 +107,7 @@ fn values_that_depend_on_the_platform() {
 fn a_pod_waits_for_its_peers_when_it_starts_and_for_the_service_when_it_stops() {
     let render = |values: &str| template(&["-s", "templates/statefulset.yaml", "--set", values]).1;
     let set = render("image=i");
-    assert!(set.contains("/livez?peers=40") && !set.contains("initialDelaySeconds"), "{set}");
+    assert!(set.contains("/livez?peers=40"), "{set}");
     assert!(set.contains("preStop: { exec: { command: [sleep, "), "{set}");
     assert!(render("image=i,minReadySeconds=60").contains("/livez?peers=70"));
     let with_old_pause = render("image=i,minReadySeconds=30");

@@ -1,13 +1,3 @@
-{{/*
-The image that the release ran with a chart of 0.4.0 or older, if any. The StatefulSet keeps it in an annotation,
-which those charts did not write.
-*/}}
-{{- define "synod.olderImage" -}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "synod.name" .) -}}
-{{- dig "metadata" "annotations" "synod-older-image" (first .spec.template.spec.containers).image . -}}
-{{- end -}}
-{{- end }}
-
 {{/* The spec of a node's pod. */}}
 {{- define "synod.nodePod" -}}
 {{ include "synod.pod" . }}
@@ -50,10 +40,6 @@ containers:
       httpGet: { path: /readyz, port: http }
       periodSeconds: 2
       timeoutSeconds: 2
-      {{- if eq .Values.image (include "synod.olderImage" .) }}
-      # Nodes of 0.4.0 ignore `peers`, and Kubernetes before 1.34 may ignore minReadySeconds for Parallel pods.
-      initialDelaySeconds: {{ add $dnsSeconds 10 }}
-      {{- end }}
     # The Service still sends connections to a pod for a moment after its deletion. Kubernetes before 1.30 has no
     # `sleep` action, and a template that depended on the version would restart all pods after an upgrade of Kubernetes.
     lifecycle: { preStop: { exec: { command: [sleep, "5"] } } }

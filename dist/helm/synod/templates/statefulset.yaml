@@ -13,7 +13,6 @@ metadata:
   name: {{ include "synod.name" . }}
   labels: {{- include "synod.nodeLabels" . | nindent 4 }}
   annotations:
-    synod-older-image: {{ include "synod.olderImage" . | default "none" | quote }}
     synod-admission-policy: {{ .Values.admissionPolicy | default false | quote }}
 spec:
   serviceName: {{ include "synod.name" . }}
