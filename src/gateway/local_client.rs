@@ -58,7 +58,7 @@ impl ClusterView {
     pub fn of(machine: &Machine, now: Time) -> ClusterView {
         ClusterView {
             id: machine.identity().cluster_id(),
-            version: machine.state().version(),
+            version: machine.upgrade_view().cluster_version(),
             log_time: machine.log_time(now),
             are_replies_crowded: machine.limits().are_replies_crowded(),
             at: machine.clients().service_clock().read(now),

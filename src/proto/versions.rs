@@ -46,7 +46,6 @@ capabilities! {
     1 Basics "get, put, del and cas in a session",
 
     2 Users "secrets, and the codes `forbidden` and `wrong_type`",
-    2 LongHello "further fields in HELLO",
     2 NodeList "the list of nodes",
     2 Upgrades "changes of the version",
     2 DatedEntries "dates in entries",
@@ -83,6 +82,7 @@ capabilities! {
 
     7 PageDigests "a digest of large strings that is a sum over their pages",
 
+    8 Floor "leaders that raise an older cluster to version 6 by themselves",
     8 WholeTransactions "transactions that change nothing if a write of a key fails",
     8 Flushes "atomic flushes of any size",
 }

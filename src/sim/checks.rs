@@ -95,6 +95,7 @@ use synod_engine::kv::state::State;
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, Entry, Incarnation, NodeId, Slot, Start};
 use synod_proto::kv::{Done, EntryContent, Stamp};
+use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 use synod_proto::wire::{Record, body};
 use time::TimeCheck;
 use upgrades::Builds;
@@ -362,11 +363,6 @@ impl Checks {
         self
     }
 
-    /// Since when the promises about real time hold: version 3 of the protocol is in force.
-    pub(super) fn keeps_time_since(&self) -> Option<Time> {
-        self.time.in_force_since
-    }
-
     /// Removes the events collected so far.
     pub(crate) fn take_events(&mut self) -> Vec<(Option<NodeId>, String)> {
         self.events.as_mut().map(std::mem::take).unwrap_or_default()
@@ -455,8 +451,7 @@ impl Checks {
         counts.marks("a user holds many replies", self.reply_room.large_shares);
         counts.marks("void entries", self.void_entries);
         counts.marks("recovers a stale copy", self.stale_copies);
-        counts.marks("clusters of version 2", u64::from(self.version() == 2));
-        counts.marks("clusters of version 3", u64::from(self.version() >= 3));
+        counts.marks("clusters at the floor", u64::from(self.version() == PROTOCOL_VERSION_MIN));
     }
 
     /// End of the chosen prefix.

@@ -157,10 +157,6 @@ impl World {
     /// Sets one more key with a TTL, which must disappear in time without any request. Unlike the check of all keys, this
     /// relies neither on the leader's log time nor on the nodes' index of expiring keys.
     fn check_last_key_expires(&mut self, first_quiet: Slot) -> Result<(), Violation> {
-        if self.cluster.shared.checks.borrow().version() == 1 {
-            return Ok(()); // it has no TTLs
-        }
-
         let mut rng = self.cluster.prng.stream(Stream::LivenessPhase, 0, 1);
         let ttl = match self.cluster.nodes.len() {
             1 => LONG_TTL,
@@ -214,16 +210,13 @@ impl World {
         Ok(self.clients.redis.expiring_key.clone())
     }
 
-    /// Runs until every watch has received its changes, unless no healthy node has a build with watches.
+    /// Runs until every watch has received its changes.
     fn finish_watches(&mut self) -> Result<(), Violation> {
         let cluster = &self.cluster;
-        let is_served = cluster.majority().iter().any(|node| cluster.nodes[*node].build().version > 1);
         let revision = cluster.shared.checks.borrow().revision();
         let patience = watchers::patience(cluster);
         let begun = cluster.now;
-        while is_served
-            && !self.clients.watchers.know_all(&self.cluster, revision, patience, self.cluster.now.since(begun))?
-        {
+        while !self.clients.watchers.know_all(&self.cluster, revision, patience, self.cluster.now.since(begun))? {
             self.step()?;
         }
         Ok(())

@@ -102,7 +102,7 @@ pub enum Fault {
     /// Only one node hears the leader, and then loses its directory: the leader has counted a vote that no node
     /// remembers. Or a node loses its directory while a replaced leader still has votes at its old ballot.
     LostVote,
-    /// A node restarts as an older build with fewer features, or as the newest.
+    /// A node restarts as the build of an earlier release, or as the newest.
     OtherBuild,
     /// A client or node of another cluster connects.
     WrongCluster,

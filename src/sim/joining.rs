@@ -15,7 +15,6 @@ use super::report::Violation;
 use bytes::Bytes;
 use fastrand::Rng;
 use synod_paxos::NodeId;
-use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_proto::wire::{Frame, HelloKind, InitRequest, Request, RequestOp, RosterEntry, frame};
 
 /// Longest pause between two requests, before and after the founding, in microseconds.
@@ -54,7 +53,7 @@ impl InitCommand {
         let mut rng = cluster.prng.stream(Stream::Joining, 0, 0);
         let founders = cluster.shared.checks.borrow().founders();
         let size = cluster.nodes.len() as u16;
-        let is_by_init = cluster.nodes[0].build().version == PROTOCOL_VERSION_MAX;
+        let is_by_init = cluster.nodes[0].has_newest_build();
 
         for node in &mut cluster.nodes {
             // Without `synod init`, no node has addresses on disk until the upgrade is finished, so `--join` must list

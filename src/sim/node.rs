@@ -18,7 +18,6 @@ pub(super) mod syncs;
 mod tests;
 mod trial_restart;
 
-pub(super) use builds::Build;
 pub(super) use damage::{DirectoryCopy, FlippedBit};
 pub(super) use exits::{Exit, StopCause};
 pub(super) use trial_restart::LogChanges;
@@ -29,7 +28,6 @@ use super::report::Violation;
 use super::report::narrate;
 use super::shared::Shared;
 use super::thresholds::Crossings;
-use builds::BUILDS;
 use clock::Clock;
 use env::SimEnvironment;
 use heap::Heap;
@@ -302,8 +300,8 @@ impl SimNode {
     pub(super) fn start(&mut self, now: Time, seed: u64, shared: &Shared) -> Result<Option<Exit>, Violation> {
         let options = self.storage_options(seed);
         let mut settings = Settings { seed, read_lease: self.read_lease(seed), ..self.settings.clone() };
-        // `BUILDS[0]` is the newest build. With `--join`, a node has no list of members in its settings.
-        let joins = self.may_join && self.build() == BUILDS[0];
+        // With `--join`, a node has no list of members in its settings.
+        let joins = self.may_join && self.has_newest_build();
         if joins {
             (settings.nodes, settings.addresses) = Default::default();
         }
@@ -380,7 +378,6 @@ impl SimNode {
         process.env.boottime = self.boottime;
         process.env.quotas = KnownQuotas::new(self.settings.quota);
         process.env.heap = self.memory_bytes.map(Heap::of);
-        process.env.set_build(self.build());
         process.env.set_join(self.join.clone());
         process.env.set_redis_timeout(self.redis_timeout);
         shared.checks.borrow_mut().on_start(self.id, self.settings.version, now);
@@ -402,7 +399,7 @@ impl SimNode {
         if !self.has_safeguards {
             process.turn.adjust(Adjustment::NoSafeguards);
         }
-        if self.build() == BUILDS[0] {
+        if self.has_newest_build() {
             process.turn.set_cache(self.evict.clone());
         }
         process.turn.adjust(Adjustment::Switches(self.switches));

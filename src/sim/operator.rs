@@ -11,7 +11,6 @@ use super::queue::Event;
 use super::report::Violation;
 use fastrand::Rng;
 use synod_paxos::{Configuration, Member, MemberRole, NodeId};
-use synod_proto::wire::hello::VERSION_WITH_CONFIG;
 use synod_proto::wire::members::NewMember;
 use synod_proto::wire::{Frame, MembersOp, MembersRequest, Request, RequestOp, frame};
 
@@ -66,8 +65,7 @@ impl Operator {
     }
 }
 
-/// Takes the operator's next step: it asks for a random change of members, or to finish the upgrade if the cluster's
-/// version has no such changes yet.
+/// Takes the operator's next step: it asks for a random change of members.
 pub(super) fn operate(cluster: &mut Cluster) -> Result<(), Violation> {
     if cluster.liveness_phase.is_some() {
         return Ok(());
@@ -89,19 +87,12 @@ pub(super) fn operate(cluster: &mut Cluster) -> Result<(), Violation> {
         cluster.stop_process_for(*node, StopCause::Killed, 50_000);
     }
 
-    let (version, newest) = {
-        let checks = cluster.shared.checks.borrow();
-        (checks.version(), checks.newest_configuration())
-    };
-    let op = if version < VERSION_WITH_CONFIG {
-        RequestOp::FinishUpgrade
-    } else {
-        RequestOp::Members(Box::new(MembersRequest {
-            // One request in ten names an outdated configuration.
-            config: newest.number - u64::from(rng.u8(0..10) == 0),
-            op: draw_op(&newest, cluster.nodes.len(), &mut rng),
-        }))
-    };
+    let newest = cluster.shared.checks.borrow().newest_configuration();
+    let op = RequestOp::Members(Box::new(MembersRequest {
+        // One request in ten names an outdated configuration.
+        config: newest.number - u64::from(rng.u8(0..10) == 0),
+        op: draw_op(&newest, cluster.nodes.len(), &mut rng),
+    }));
     let bytes = frame::encode_to_bytes(&Frame::Request(Request::without_session(op)), 1);
 
     for _ in 0..rng.u8(1..=2) {

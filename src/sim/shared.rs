@@ -52,6 +52,7 @@ pub(super) fn counter_of(note: &Note) -> &'static str {
         Note::Founded { .. } => "founded",
         Note::WaitsFor { .. } | Note::HasNoCluster { .. } => "waits to be founded",
         Note::Removed { .. } => "is no member",
+        Note::BelowFloor { .. } => "waits for the floor",
         Note::DiskHangs => "waits for its disk",
         Note::MemoryShort { .. } => "is short of memory",
         Note::MemoryAvailable => "has enough memory again",

@@ -12,11 +12,10 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 use synod::client::probe::hello as hello_from;
-use synod::kv::{Answer, Done};
-use synod::paxos::{Incarnation, LogTime, NodeId, Slot, Start};
+use synod::paxos::{Incarnation, LogTime, NodeId, Start};
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::hello::{Base, NodeHello};
-use synod::wire::{Frame, Hello, HelloKind, Outcome, Reply, RequestOp, Served};
+use synod::wire::{Frame, Hello, HelloKind};
 use synod_sim::lessons::LESSONS;
 
 /// Node 1 of a cluster whose other nodes may not be running. Dropping it kills the process.
@@ -619,9 +618,6 @@ fn keep_silent(mut stream: TcpStream, debug: &str) {
         while let Some((header, body)) = frame::next_frame(&mut inbox, FRAME_BYTES_MAX).expect("a client's frame") {
             let answer = match frame::decode(header, body).expect("a client's body") {
                 Frame::Hello(_) => Frame::Hello(hello(debug)),
-                Frame::Request(request) if matches!(&request.op, RequestOp::Write(op) if op.name() == "open") => {
-                    Frame::Reply(opened())
-                }
                 _ => continue,
             };
             let mut out = Vec::new();
@@ -633,15 +629,10 @@ fn keep_silent(mut stream: TcpStream, debug: &str) {
     }
 }
 
-fn opened() -> Reply {
-    let done = Done { slot: Slot(1), revision: 0, answer: Answer::Opened { opened: Slot(1) } };
-    Reply { outcome: Outcome::Done(Served::Done(done)), leader: None }
-}
-
 fn hello(debug: &str) -> Hello {
     Hello {
-        version_min: 1,
-        version_max: 2,
+        version_min: 6,
+        version_max: 6,
         features: 0,
         kind: HelloKind::Node(Box::new(NodeHello {
             config: None,
@@ -657,7 +648,7 @@ fn hello(debug: &str) -> Hello {
             base: Base::default(),
             roster: Vec::new(),
             lease_ms: 0,
-            version: 1,
+            version: 6,
             log_time: LogTime(0),
             redis: Default::default(),
         })),

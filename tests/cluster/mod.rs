@@ -7,6 +7,7 @@ mod data_across_ports;
 mod directories;
 mod disasters;
 mod failed_restore;
+mod floor;
 mod founding;
 pub(crate) mod members;
 #[cfg(target_os = "linux")]

@@ -115,7 +115,7 @@ fn has_latest_date(request: &Request) -> bool {
 /// a date that was clamped.
 fn may_have_more(decoded: &Frame) -> bool {
     match decoded {
-        Frame::Hello(hello) => hello.version_max > 1,
+        Frame::Hello(_) => true,
         Frame::Request(request) | Frame::Forward { request, .. } => has_latest_date(request),
         Frame::Reply(reply) | Frame::ForwardReply(reply) => {
             matches!(reply.outcome, Outcome::Done(Served::Nodes(_)) | Outcome::NotDone { code: Code::Other, .. })

@@ -5,13 +5,12 @@
 use crate::support::http;
 use crate::support::redis::{bulk, resp};
 use crate::support::run::Run;
-use crate::support::{PATIENCE, RawClient, TestCluster, client, connect, exchange, hello, read_some, start_cluster};
+use crate::support::{PATIENCE, TestCluster, client, connect, exchange, read_some, start_cluster};
 use bytes::Bytes;
 use std::io::Write;
 use std::net::TcpStream;
 use synod::kv::command::VALUE_BYTES_MAX;
-use synod::kv::{Expect, Query, Range, SessionRef};
-use synod::wire::{Code, Frame, Hello, Outcome, Request, RequestOp, Served};
+use synod::kv::{Expect, Range};
 use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 /// More than a frame between nodes or an entry can hold.
@@ -125,44 +124,6 @@ fn every_port_of_a_follower_takes_a_large_value_and_an_export_has_it() {
     let backup = folder.path().join("backup");
     synod(&cluster, &["backup", backup.to_str().unwrap()]);
     assert!(backup.metadata().unwrap().len() > 3 * LARGE_BYTES as u64);
-
-    let mut old =
-        RawClient::greeting(&cluster.nodes.address(follower).to_string(), Hello { version_max: 3, ..hello() });
-    let mut ask = |op| old.request(SessionRef::default(), 0, op).unwrap();
-    let refusal = ask(RequestOp::Get { key: "http".into() });
-    assert!(matches!(&refusal, Outcome::NotDone { code: Code::TooLarge, detail, .. } if detail.contains("upgrade it")));
-    let listed = ask(RequestOp::Query(Query::Range(Range::of_prefix("http"))));
-    assert!(matches!(&listed, Outcome::NotDone { code: Code::TooLarge, detail, .. } if detail.contains("upgrade it")));
-}
-
-#[test]
-fn the_watch_of_an_old_client_ends_at_a_large_value_and_resumes_after_it() {
-    let cluster = start_cluster(1, &FLAGS);
-    let mut client = client(&cluster.addresses(), PATIENCE);
-    for value in ["before".into(), text(2 << 20), "after".into()] {
-        client.put("k", value).unwrap();
-    }
-    let mut old = RawClient::greeting(&cluster.addresses()[0], Hello { version_max: 3, ..hello() });
-    // The values of a watch, up to its end or the last value.
-    let mut watch = |id, after| {
-        old.send(id, &Frame::Request(Request::without_session(RequestOp::Watch { range: Range::default(), after })));
-        let mut values: Vec<Bytes> = Vec::new();
-        while values.last().is_none_or(|last| last != "after") {
-            let Some((of, Frame::Reply(reply))) = old.receive() else { panic!("no reply") };
-            assert_eq!(of, id, "an ended watch is silent");
-            match reply.outcome {
-                Outcome::Done(Served::Changes(list)) => values.extend(list.changes.into_iter().flat_map(|it| it.value)),
-                Outcome::NotDone { code: Code::TooLarge, detail, .. } => return (values, Some(detail)),
-                other => panic!("{other:?}"),
-            }
-        }
-        (values, None)
-    };
-    let (values, end) = watch(1, 0);
-    assert_eq!(values, ["before"]);
-    assert!(end.as_ref().is_some_and(|detail| detail.ends_with("resume the watch after revision 2")), "{end:?}");
-    assert_eq!(watch(2, 2), (vec!["after".into()], None));
-    assert_eq!(cluster.status(1).unwrap()["watches"], 1);
 }
 
 #[test]

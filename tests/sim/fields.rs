@@ -11,6 +11,5 @@ fn field_ttls_keep_their_promises() {
         fields::run(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
     }));
     assert!(reached.iter().map(|run| run.expiries).sum::<usize>() > 100, "{reached:?}");
-    assert!(reached.iter().any(|run| run.before_upgrade > 0), "{reached:?}");
     assert!(reached.iter().any(|run| run.has_swept_unattended), "{reached:?}");
 }

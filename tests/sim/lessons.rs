@@ -54,7 +54,7 @@ fn the_moves_of_lessons_refuse_what_is_impossible() {
         ("wake alice", "alice has not asked for the lock"),
         ("lock n1 alice 1s; wake alice", "alice has no answer to read"),
     ] {
-        let script = format!("> cluster 3 led by n1 version=3\n> {commands}\n");
+        let script = format!("> cluster 3 led by n1\n> {commands}\n");
         let error = Script::parse(script.as_bytes()).and_then(|script| script.play()).err().expect("it is refused");
         assert_eq!(error.to_string(), format!("line 2: {cause}"));
     }

@@ -74,7 +74,7 @@ const EVENTS: &[&str] = &[
     "loads overtaken",
     "settled: it ran",
     "settled: it never runs",
-    "clusters of version 3",
+    "clusters at the floor",
     "counts downtime",
     "needs a newer build",
     "refused by the quota",
@@ -349,7 +349,7 @@ fn missing(total: &Counts) -> Vec<&'static str> {
     faults.map(Fault::name).chain(events).collect()
 }
 
-/// Few seeds begin with an old protocol version or have a node that must wait for an outcome, so the search goes on until all
+/// Few seeds have a node that must wait for an outcome, so the search goes on until all
 /// pairs have occurred. It begins at seeds that have them all.
 #[test]
 #[ignore = "takes half a minute; make test-slow runs it"]

@@ -13,7 +13,7 @@ use synod_lab::playground::server::Server;
 use synod_lab::playground::standalone;
 use synod_sim::lessons::LESSONS;
 
-const LED: &str = "cluster 3 led by n1 version=2 pre_vote=off";
+const LED: &str = "cluster 3 led by n1 pre_vote=off";
 
 fn try_play(script: &[u8]) -> Result<Run, String> {
     let run = Script::parse(script).and_then(|script| script.play());
@@ -304,7 +304,7 @@ fn random_clicks_keep_agreement_and_the_saved_run_loads() {
         println!("seed {seed}");
         let mut random = fastrand::Rng::with_seed(seed);
         let mut commands =
-            vec![[LED, "cluster 3 plain pre_vote=off", "cluster 5 led by n1 version=2"][seed as usize % 3].to_owned()];
+            vec![[LED, "cluster 3 plain pre_vote=off", "cluster 5 led by n1"][seed as usize % 3].to_owned()];
         let run = loop {
             let run = play(&Vec::from_iter(commands.iter().map(String::as_str)));
             if commands.len() == 40 {

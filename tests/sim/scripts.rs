@@ -7,10 +7,8 @@
 //! After `show answers`, a script records only outcomes, which suits long schedules. `make scripts` also records the
 //! playground's scripts in `src/lab/playground/scripts`.
 //!
-//! A scenario runs the current protocol, so it begins with a line such as `> cluster 3 led by n1 version=8`. The test
-//! fails if one of its nodes has an older version. Scenarios about upgrades and older builds belong in
-//! `tests/scripts/old_versions`. A script that names no version gets an old one, so that scripts which users have saved
-//! keep their output.
+//! A scenario runs the current protocol, and the test fails if one of its nodes has an older version. Scenarios about
+//! upgrades and older builds belong in `tests/scripts/old_versions`.
 //!
 //! A real leader sends a heartbeat within a millisecond of a chosen entry, unless a proposal follows. The stage omits
 //! it, because its timer would change what `wait` does in saved scripts. `wake_ups.rs` tests it instead.
@@ -87,8 +85,7 @@ fn play(path: &Path, script: &str) -> String {
             .unwrap_or_else(|error| panic!("{}:{}: {line}: {error}", path.display(), index + 1));
         assert!(
             !(is_current && stage.has_older_build()),
-            "{}:{}: a node runs an old protocol. End its options with version={PROTOCOL_VERSION_MAX}, or move the script \
-             to old_versions if that protocol is its subject",
+            "{}:{}: a node runs an old protocol: move the script to old_versions if that protocol is its subject",
             path.display(),
             index + 1
         );

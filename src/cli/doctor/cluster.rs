@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_client::probe::NoStatus;
 use synod_client::status::{GuessedLink, StatusView, VoterCode};
 use synod_proto::units::round_size;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 
 /// A node that lacks more slots will be busy for a while to catch up.
 const LAG_MAX: u64 = 1_000;
@@ -355,7 +356,9 @@ fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
             node.answer.as_ref().map(|facts| facts.status.clone()).map_err(|why| NoStatus::NoAnswer(why.clone()))
         })
         .collect();
-    if let Some(line) = status::upgrade(&answers) {
+    if let Some(finding) = below_floor(facts) {
+        findings.push(finding);
+    } else if let Some(line) = status::upgrade(&answers) {
         findings.push(Finding::hint(
             "versions",
             line.trim_end(),
@@ -370,6 +373,17 @@ fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
         findings.push(Finding::change("users", line.trim_end(), advice));
     }
     findings
+}
+
+/// Asks for `finish-upgrade` if the cluster uses a version at which new nodes do not serve. Nodes of 0.11.0 to 0.13.0 stay
+/// there after a restore, or after an upgrade that was never finished.
+fn below_floor(facts: &[&Facts]) -> Option<Finding> {
+    // A follower may be catching up from an empty directory, so only the leader's version counts.
+    let leader = facts.iter().find(|node| node.status.is_leader())?;
+    let version = leader.status.protocol_version.filter(|version| *version < PROTOCOL_VERSION_MIN)?;
+
+    let text = format!("the cluster uses protocol version {version}, and new nodes need {PROTOCOL_VERSION_MIN}");
+    Some(Finding::change("versions", text, "run `synod finish-upgrade` before you replace a node"))
 }
 
 /// Names the nodes that run each release, if there are several.
@@ -498,6 +512,14 @@ mod tests {
         let expected = "the nodes run different versions: 0.12.0 on n2; 0.13.0 on n1, n3";
         assert_eq!(text(["0.13.0", "0.12.0", "0.13.0"]).as_deref(), Some(expected));
         assert_eq!(text(["0.13.0"; 3]), None);
+    }
+
+    #[test]
+    fn only_a_leader_below_the_floor_needs_a_change() {
+        let at = |index: usize, version| findings(|all| all[index].status.protocol_version = Some(version));
+        assert_eq!(at(0, PROTOCOL_VERSION_MIN - 1), [(Level::Change, "versions", None)]);
+        assert_eq!(at(0, PROTOCOL_VERSION_MIN), []);
+        assert_eq!(at(1, 1), []);
     }
 
     #[test]

@@ -381,7 +381,7 @@ impl Connections {
         hello: &Hello,
         identity: &Identity,
     ) -> Action {
-        let own = identity.hello_to(None);
+        let own = identity.hello_to_client();
         let checked = self.security.check(&hello.kind, &state.channel);
         if let Err((code, detail)) = checked.and_then(|()| self.check_client(hello, &own)) {
             let hello = Some(own);
@@ -535,6 +535,13 @@ impl Refusal {
     /// A refusal without a HELLO, for a connection on which this node has already sent its HELLO.
     pub fn of(peer: Option<NodeId>, code: ErrorCode, detail: String) -> Refusal {
         Refusal { hello: None, code, detail, peer }
+    }
+
+    /// A refusal of what the other side has sent first. If the two have no version in common, that side could not decode
+    /// this node's HELLO, and would never read the reason. So it gets only the ERROR.
+    pub fn before_hello(identity: &Identity, code: ErrorCode, detail: String) -> Refusal {
+        let hello = (code != ErrorCode::BadVersion).then(|| identity.hello_to(None));
+        Refusal { hello, ..Refusal::of(None, code, detail) }
     }
 
     /// The frames in one piece: a node that receives the HELLO must see that an ERROR follows.

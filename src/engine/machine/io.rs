@@ -253,6 +253,8 @@ pub enum Note {
     Removed { config: u64 },
     /// A sync of the log has not ended for a long time.
     DiskHangs,
+    /// A leader of an older build keeps the cluster at a protocol version at which this node does not serve.
+    BelowFloor { words: String },
     /// A voter answers this node much later than the others. `delays`: the mean delay of each, as text.
     SlowPeer { peer: NodeId, delays: String },
     /// Real memory has lowered this node's quota to little more than the usage, or below it.
@@ -487,6 +489,7 @@ impl Note {
             Note::Paxos(note) => note.is_alarm(),
             Note::LostMemory { .. }
             | Note::DiskHangs
+            | Note::BelowFloor { .. }
             | Note::MemoryShort { .. }
             | Note::WaitsForMemory { .. }
             | Note::SnapshotPutOff { .. }
@@ -525,6 +528,7 @@ impl fmt::Display for Note {
             Note::Removed { config } => {
                 write!(f, "not a member in configuration {config}: refuses clients, and keeps its data")
             }
+            Note::BelowFloor { words } => write!(f, "this node serves no client: {words}"),
             Note::DiskHangs => {
                 write!(f, "records have waited over a second for the disk: this node cannot vote until they are synced")
             }

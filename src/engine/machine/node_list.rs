@@ -3,6 +3,7 @@
 use super::consensus::Consensus;
 use crate::kv::State;
 use synod_paxos::time::Time;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 use synod_proto::wire::nodes::{NodeList, NodeRecord, NodeRole};
 
 /// The members of the configuration that this node has applied.
@@ -23,7 +24,7 @@ pub(super) fn node_list(now: Time, state: &State, consensus: &Consensus) -> Node
     });
 
     NodeList {
-        version: state.version(),
+        version: state.version().max(PROTOCOL_VERSION_MIN), // a client's requests wait for the floor
         log_time: consensus.time.estimate(now, state),
         config: members.number,
         nodes: nodes.collect(),

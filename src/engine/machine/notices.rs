@@ -15,6 +15,9 @@ const STUCK_AFTER: Duration = Duration::from_secs(5);
 /// A stalled sync is logged after this further time, so that a disk that is merely very slow does not fill the log.
 const HANGS_AFTER: Duration = Duration::from_secs(1);
 
+/// A new cluster passes the versions below the floor in less time than this.
+const BELOW_FLOOR_AFTER: Duration = Duration::from_secs(1);
+
 /// What was last reported.
 #[derive(Debug, Default)]
 pub(super) struct Notices {
@@ -26,6 +29,9 @@ pub(super) struct Notices {
     /// Why this node had no cluster, with `--join`.
     no_cluster: Option<String>,
     recovery: Option<Progress>,
+    /// Since when an older leader keeps the cluster below the floor.
+    below_floor_since: Option<Time>,
+    is_below_floor_reported: bool,
 }
 
 /// A recovery from lost durable state that needs peers.
@@ -55,6 +61,20 @@ impl Notices {
         if !std::mem::replace(&mut self.is_removed, !identity.is_member()) && self.is_removed {
             let config = identity.members.newest().number;
             directives.push(Directive::Note(Note::Removed { config }));
+        }
+    }
+
+    /// Tells the operator once that a rollout must stop here. `obstacle` has the reason for as long as it lasts.
+    pub(super) fn report_floor(&mut self, now: Time, obstacle: Option<String>, directives: &mut Vec<Directive>) {
+        let Some(words) = obstacle else {
+            self.below_floor_since = None;
+            return;
+        };
+
+        let since = *self.below_floor_since.get_or_insert(now);
+        if !self.is_below_floor_reported && now.since(since) >= BELOW_FLOOR_AFTER {
+            self.is_below_floor_reported = true;
+            directives.push(Directive::Note(Note::BelowFloor { words }));
         }
     }
 

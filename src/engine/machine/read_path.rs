@@ -99,7 +99,8 @@ impl ReadPath<'_> {
         }
     }
 
-    /// `recover-before-reads`: at a new leader, reads wait for its barrier. In a new cluster, they also wait for its version.
+    /// `recover-before-reads`: at a new leader, reads wait for its barrier. They also wait for a version that the
+    /// cluster takes by itself (`serve-from-the-floor`).
     fn may_serve_reads(&self) -> bool {
         let is_past_barrier = self.consensus.time.is_serving(self.state);
         if !is_past_barrier && self.settings.rules.recover_before_reads {

@@ -44,7 +44,7 @@ pub(super) fn take_forwarded(
 #[inline]
 pub(super) fn check(request: &Request, availability: &Availability<'_>, upgrade: Upgrade<'_>) -> Result<(), Outcome> {
     availability.check_request(request)?;
-    if availability.state.has(request.needs()) {
+    if availability.state.has(request.needs()) && !upgrade.is_below_floor() {
         Ok(())
     } else {
         upgrade.refusal(request).map_or(Ok(()), Err)

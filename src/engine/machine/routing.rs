@@ -684,6 +684,7 @@ impl Machine {
         requests::follow_agreement(now, &self.consensus, &mut self.clients, &mut self.watches, directives);
         self.read_path().answer(now, directives);
         self.notices.update(now, &self.consensus.replica, &self.consensus.identity, directives);
+        self.notices.report_floor(now, self.upgrade_view().rollout_obstacle(), directives);
 
         if self.shutdown.is_some_and(|shutdown| shutdown.is_drained(now, &self.clients)) {
             // A transfer that is under way would make the stop wait.

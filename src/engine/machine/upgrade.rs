@@ -1,9 +1,12 @@
 //! The change to a newer version of the protocol.
 //!
-//! The version in force is part of the replicated state. A leader raises it with an entry of its own kind, on request,
-//! or by itself while there is no data. Invariants:
-//! * `upgrade-with-all`: The entry is proposed only while every member is connected and knows the new version. An absent
-//!   read replica does not count: if it returns with an older build, only it is refused.
+//! The version in force is part of the replicated state. A leader raises it with an entry of its own kind: on request, by
+//! itself in a new or restored cluster, and by itself up to the *floor*, which is the oldest version that this build serves.
+//! Invariants:
+//! * `upgrade-with-all`: An entry above the floor is proposed only while every member is connected and knows the new version.
+//!   An absent read replica does not count: if it returns with an older build, only it is refused.
+//! * `serve-from-the-floor`: Below the floor, a leader serves no read and proposes no write. It needs only a majority to reach
+//!   the floor, because no build without it can connect, and because a cluster before version 3 cannot remove a dead voter.
 //! * `old-version-same-bytes`: Before the entry, state, digests and snapshots are those of the older version.
 //!
 //! A member may return to an older build between the proposal and the choice. It cannot apply the entry, and all others
@@ -22,8 +25,10 @@ use super::io::Settings;
 use super::refusals::{names, needs_upgrade, not_supported};
 use crate::kv::{Answer, Done, State};
 use synod_paxos::time::Time;
-use synod_paxos::{EntryKind, Member};
-use synod_proto::wire::{Outcome, Request, Served, body};
+use synod_paxos::{EntryKind, Member, NodeId};
+use synod_proto::versions::Capability;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
+use synod_proto::wire::{Outcome, Request, RequestOp, Served, body};
 
 /// The version in force, and what stands in the way of a newer one. A read-only view.
 #[derive(Clone, Copy, Debug)]
@@ -44,27 +49,92 @@ impl<'a> Upgrade<'a> {
         Upgrade { settings, consensus, state, writes }
     }
 
-    /// The highest version that is known to be in force. A node that is catching up has it from its peers.
+    /// The version that clients may count on. Below the floor, it is the floor: their requests wait for that.
     pub fn cluster_version(&self) -> u16 {
+        self.known_version().max(self.floor())
+    }
+
+    /// The highest version that is known to be in force. A node that is catching up has it from its peers.
+    fn known_version(&self) -> u16 {
         self.state.version().max(self.consensus.identity.links.reported_version())
     }
 
-    /// Why this node does not take a write of a newer version of the protocol than the one in force. Only a leader that
-    /// has applied everything before its ballot can say that the version is not in force.
-    pub(super) fn refusal(&self, request: &Request) -> Option<Outcome> {
-        let needs = request.version();
-        if request.op.write().is_none() || !self.consensus.replica.role().keeps_clients() {
+    /// The oldest version at which this node serves. Only the stage has nodes whose newest version is lower: those of the
+    /// playground, and those that write the log of an old release.
+    #[inline]
+    fn floor(&self) -> u16 {
+        PROTOCOL_VERSION_MIN.min(self.settings.version)
+    }
+
+    /// Whether this node has yet to apply the entry that brings the floor.
+    #[inline]
+    pub(super) fn is_below_floor(&self) -> bool {
+        self.state.version() < self.floor()
+    }
+
+    /// Why this node is not ready, if its cluster is below the floor.
+    pub fn floor_obstacle(&self) -> Option<String> {
+        let version = self.known_version();
+        let floor = self.floor();
+        if version >= floor {
             return None;
         }
+
+        let remedy = match self.leader_below_floor() {
+            Some(leader) => format!(
+                "{leader} leads with an older build, so run `synod finish-upgrade` before you replace further nodes"
+            ),
+            None => "its leader raises it as soon as a majority answers".into(),
+        };
+        Some(format!("the cluster uses protocol version {version}, and this build needs {floor}: {remedy}"))
+    }
+
+    /// The same, if it lasts until an operator acts.
+    #[inline]
+    pub(super) fn rollout_obstacle(&self) -> Option<String> {
+        self.leader_below_floor()?;
+        self.floor_obstacle()
+    }
+
+    /// The leader, if it keeps the cluster below the floor. Builds before 0.14.0 do so until `synod finish-upgrade`.
+    fn leader_below_floor(&self) -> Option<NodeId> {
+        if self.known_version() >= self.floor() {
+            return None;
+        }
+
+        let leader = self.consensus.replica.leader()?.node;
+        let newest = self.consensus.identity.links.version_of(leader)?;
+        (!Capability::Floor.is_in(newest)).then_some(leader)
+    }
+
+    /// Why this node does not take a request, if its own state is below the floor or lacks the request's version. Only a
+    /// leader that has applied everything before its ballot can say that a version is not in force.
+    pub(super) fn refusal(&self, request: &Request) -> Option<Outcome> {
+        if !self.consensus.replica.role().keeps_clients() {
+            return self.refusal_at_follower(&request.op);
+        }
+
+        request.op.write()?;
         if !self.is_sure_of_version() || self.writes.awaits(EntryKind::Version) || self.first_version().is_some() {
             return Some(not_yet(""));
         }
 
         let version = self.state.version();
+        let needs = request.version();
         Some(needs_upgrade(
             request,
             format!("the cluster uses version {version} of the protocol, and this needs {needs}"),
         ))
+    }
+
+    /// A follower leaves the decision to its leader, unless that one would serve below the floor. Even then it passes on
+    /// what an operator needs to get there.
+    fn refusal_at_follower(&self, op: &RequestOp) -> Option<Outcome> {
+        if op.is_stale_read() || matches!(op, RequestOp::FinishUpgrade | RequestOp::Members(_)) {
+            return None;
+        }
+
+        self.rollout_obstacle().map(not_yet)
     }
 
     /// Whether this node leads, and has applied its barrier. Otherwise, a later version may be in force already.
@@ -85,7 +155,7 @@ impl<'a> Upgrade<'a> {
             })));
         }
 
-        if !self.is_sure_of_version() {
+        if !self.is_sure_of_version() || self.is_below_floor() {
             return Err(not_yet("")); // any other refusal would claim that no upgrade is under way
         }
         if self.writes.awaits(EntryKind::Version) {
@@ -97,29 +167,39 @@ impl<'a> Upgrade<'a> {
         Ok(Some(self.settings.version))
     }
 
-    /// The version to propose without a request: a cluster without data changes to the newest one that all of its members
-    /// know. Entries that are not applied yet may have data.
+    /// The version to propose without a request.
     pub(super) fn automatic_version(&self) -> Option<u16> {
+        // Open entries may bring the first data. Below the floor they cannot, because no write is proposed there.
         let has_open_entries = self.consensus.replica.open_size().0 > 0;
-        if has_open_entries || !self.is_sure_of_version() || self.writes.awaits(EntryKind::Version) {
+        if has_open_entries && self.state.is_untouched() && !self.is_below_floor() {
+            return None;
+        }
+        if !self.is_sure_of_version() || self.writes.awaits(EntryKind::Version) {
             return None;
         }
         self.first_version()
     }
 
-    /// Whether a cluster without data is about to change its version. Reads and changes of members wait for that.
+    /// Whether the cluster is about to change its version by itself. Reads and changes of members wait for that.
     /// Otherwise a client would be told to finish an upgrade.
     pub(super) fn awaits_first_version(&self) -> bool {
-        self.state.is_untouched() && (self.writes.awaits(EntryKind::Version) || self.first_version().is_some())
+        if self.is_below_floor() {
+            return true;
+        }
+        self.is_new() && (self.writes.awaits(EntryKind::Version) || self.first_version().is_some())
     }
 
-    /// The version that a cluster without data changes to before its first write.
+    /// The version that the cluster changes to before its next write. A new cluster takes the newest one that all of its
+    /// members know. Any other goes only to the floor, so that its nodes can still be rolled back.
     fn first_version(&self) -> Option<u16> {
-        if !self.state.is_untouched() {
-            return None;
-        }
-        let mut newer = (self.state.version() + 1..=self.settings.version).rev();
+        let highest = if self.is_new() { self.settings.version } else { self.floor() };
+        let mut newer = (self.state.version() + 1..=highest).rev();
         newer.find(|version| self.obstacle_to(*version).is_none())
+    }
+
+    /// Whether the cluster has no data, or only that of the backup from which it was just restored.
+    fn is_new(&self) -> bool {
+        self.state.is_untouched() || self.consensus.time.is_first_after_restore(self.consensus.identity.base_slot())
     }
 
     /// `upgrade-with-all`: what prevents the newest version of the protocol that this build knows; `None` if nothing
@@ -129,7 +209,7 @@ impl<'a> Upgrade<'a> {
     }
 
     fn obstacle_to(&self, version: u16) -> Option<String> {
-        if !self.settings.rules.upgrade_with_all || self.state.version() >= version {
+        if !self.settings.rules.upgrade_with_all || version <= self.state.version().max(self.floor()) {
             return None;
         }
 
@@ -182,17 +262,31 @@ mod tests {
         let mut parts = Parts::of(1);
         parts.lead();
         let newest = parts.settings.version;
-        assert_eq!(
-            (view(&parts).automatic_version(), view(&parts).requested_version()),
-            (Some(newest), Ok(Some(newest)))
-        );
+        assert_eq!(view(&parts).automatic_version(), Some(newest));
         propose(parts.now, newest, &parts.state, &mut parts.consensus, &mut parts.clients.writes);
-        assert_eq!((view(&parts).automatic_version(), view(&parts).requested_version()), (None, Ok(None)));
+        assert_eq!(view(&parts).automatic_version(), None);
         assert!(view(&parts).is_open() && view(&parts).awaits_first_version());
         parts.sync();
         parts.apply();
         assert_eq!(view(&parts).cluster_version(), newest);
         assert!(matches!(view(&parts).requested_version(), Err(Outcome::Done(_))) && !view(&parts).is_open());
+    }
+
+    #[test]
+    fn open_entry_does_not_delay_the_floor() {
+        let mut parts = Parts::of(1);
+        parts.lead();
+        let noop = body::noop(parts.state.log_time());
+        parts.consensus.replica.propose(parts.now, noop, &mut parts.consensus.out).expect("it leads");
+        assert!(view(&parts).automatic_version().is_some());
+    }
+
+    /// The entry that a request would wait for may bring only the floor.
+    #[test]
+    fn finish_upgrade_is_busy_below_the_floor() {
+        let mut parts = Parts::of(1);
+        parts.lead();
+        assert!(matches!(view(&parts).requested_version(), Err(Outcome::NotDone { code: Code::Busy, .. })));
     }
 
     #[test]

@@ -25,8 +25,8 @@ pub struct Readiness {
     pub has_quorum: Part,
     /// As far as it knows, a write that arrives now would be proposed or forwarded.
     pub can_write: Part,
-    /// It is a member, keeps up with the log, votes if it is a voter, and its disk does not hang. Otherwise a rolling
-    /// restart must not stop the next node.
+    /// It is a member, keeps up with the log, votes if it is a voter, its disk does not hang, and its cluster's protocol
+    /// version is one that it serves. Otherwise a rolling restart must not stop the next node.
     pub has_joined: Part,
 }
 
@@ -36,6 +36,7 @@ impl Readiness {
         let is_ending = machine.is_ending();
         let obstacle = machine.write_obstacle(now);
         let join_obstacle = machine.standing().join_obstacle(now, machine.consensus(), machine.state());
+        let join_obstacle = join_obstacle.or_else(|| machine.upgrade_view().floor_obstacle());
         let quorum = machine.replica().membership().quorum();
 
         Readiness {

@@ -3,7 +3,6 @@
 //! A DEBUG frame turns the connection into a debug session, which is how tools on other machines run debug commands.
 
 use super::debug::DebugSession;
-use super::version_3::{Delivery, Version3};
 use super::version_zero::VersionZero;
 use crate::access::{Identity, Right, SecretHash};
 use crate::audit;
@@ -24,8 +23,7 @@ use synod_engine::input::TurnInput;
 use synod_engine::snapshots::transfer::Remote;
 use synod_proto::kv::Op;
 use synod_proto::kv::query::PAGE_BYTES_MAX;
-use synod_proto::versions::Capability;
-use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, Header, LONG_FRAME_BYTES_MAX, REQUEST_FRAME_BYTES_MAX};
+use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, Header, REQUEST_FRAME_BYTES_MAX};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::transfer::OFFSET_OF_RECEIPT;
 use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, Transfer, frame};
@@ -33,12 +31,6 @@ use synod_redis::leader_load;
 
 #[derive(Debug)]
 struct BinarySession {
-    /// Version 1 of the protocol has no code `forbidden`.
-    is_version_1: bool,
-    /// `None`: the client knows large values.
-    version_3: Option<Version3>,
-    /// The longest frame of its version, if it has a user.
-    long_frame_bytes_max: usize,
     /// Replies that wait for space in the output, with their request ids. They are not encoded yet, so they share their
     /// values with the store.
     backlog: VecDeque<(u64, Reply)>,
@@ -61,13 +53,6 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn ProtocolSessio
     client.buffers.keep_input();
 
     Box::new(BinarySession {
-        is_version_1: !Capability::Users.is_in(hello.version_max),
-        version_3: (!Capability::LargeValues.is_in(hello.version_max)).then(Version3::default),
-        long_frame_bytes_max: match hello.version_max {
-            version if Capability::IndexedLoads.is_in(version) => REQUEST_FRAME_BYTES_MAX,
-            version if Capability::LargeValues.is_in(version) => LONG_FRAME_BYTES_MAX,
-            _ => FRAME_BYTES_MAX,
-        },
         backlog: VecDeque::new(),
         backlog_bytes: 0,
         pages: Vec::new(),
@@ -96,7 +81,7 @@ impl ProtocolSession for BinarySession {
             return await_rest(context);
         }
 
-        let bytes_max = self.frame_bytes_max(context);
+        let bytes_max = BinarySession::frame_bytes_max(context);
         let (header, body) = match Role::Client.next_frame_within(&mut context.client.buffers.input, bytes_max) {
             Ok(Some(next)) => next,
             Ok(None) => return self.await_frame(context, node),
@@ -175,16 +160,6 @@ impl ProtocolSession for BinarySession {
         if let Some(place) = self.pages.iter().position(|page| *page == request) {
             self.pages.swap_remove(place);
         }
-        if let Some(client) = &mut self.version_3 {
-            client.on_reply(request, &mut reply.outcome);
-        }
-
-        // A client of version 1 does not know these codes.
-        if self.is_version_1
-            && let Outcome::NotDone { code: code @ (Code::Forbidden | Code::WrongType), .. } = &mut reply.outcome
-        {
-            *code = Code::BadRequest;
-        }
 
         // If much output is unsent, the reply waits in the backlog. It is not encoded there, so it shares its values
         // with the store.
@@ -195,19 +170,7 @@ impl ProtocolSession for BinarySession {
         self.backlog.push_back((request, reply));
     }
 
-    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, mut reply: Reply) {
-        match self.version_3.as_mut().map(|client| client.on_changes(request, &mut reply.outcome)) {
-            None | Some(Delivery::Send) => {}
-            Some(Delivery::SendAndUnwatch) => {
-                context.admit(
-                    request,
-                    Request::without_session(RequestOp::Unwatch { request_id: request }),
-                    Cost::SMALL,
-                );
-            }
-            Some(Delivery::Drop) => return,
-        }
-
+    fn on_changes(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
         match reply.outcome {
             // Treat a refusal as an ordinary reply, which counts towards the client's limits. Otherwise a client could
             // pile up refusals by sending forbidden watches.
@@ -237,10 +200,10 @@ impl ProtocolSession for BinarySession {
 impl BinarySession {
     /// The size limit for the frame at the start of the input. Only a client with a valid user may make the node hold a
     /// long one.
-    fn frame_bytes_max(&self, context: &Context<'_>) -> usize {
+    fn frame_bytes_max(context: &Context<'_>) -> usize {
         let length = context.client.buffers.input.first_chunk().map_or(0, |field| u32::from_be_bytes(*field) as usize);
         let is_long = length > FRAME_BYTES_MAX && context.authorize(Right::User).is_ok();
-        if is_long { self.long_frame_bytes_max } else { FRAME_BYTES_MAX }
+        if is_long { REQUEST_FRAME_BYTES_MAX } else { FRAME_BYTES_MAX }
     }
 
     /// Waits for the rest of a frame. A long request is refused by its header if the node has no memory for it.
@@ -300,7 +263,7 @@ impl BinarySession {
         Step::Taken
     }
 
-    /// Admits a request, after translating it from the client's protocol version. `status` is answered here.
+    /// Admits a request. `status` is answered here.
     fn on_request(&mut self, context: &mut Context<'_>, node: &Node<'_>, id: u64, mut request: Request) -> Step {
         if context.client.in_flight.contains(id) {
             return id_in_flight(id);
@@ -327,9 +290,6 @@ impl BinarySession {
 
         self.version_zero.on_request(id, &mut request);
         translate_leader_load(context, &mut request.op);
-        if let Some(client) = &mut self.version_3 {
-            client.on_request(id, &request.op);
-        }
 
         let mut bytes = expected_bytes(&request.op, Some(node.machine.state()));
         if is_page(&request.op) {

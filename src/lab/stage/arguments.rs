@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_engine::machine::{Quota, Settings};
 use synod_paxos::NodeId;
 use synod_proto::units::parse_duration;
-use synod_proto::wire::hello::{FEATURE_PROGRESS, FEATURE_READ_CONFIRMATION, PROTOCOL_VERSION_MAX};
+use synod_proto::wire::hello::{FEATURE_PROGRESS, PROTOCOL_VERSION_MAX};
 
 /// Maximum id of a node.
 const NODES_MAX: u64 = 9;
@@ -48,8 +48,6 @@ pub(super) fn settings(id: NodeId, listed: Vec<NodeId>, options: &[&str]) -> Res
     // PROGRESS is off by default, because its timer would change which deadline `wait n1` waits for.
     settings.features &= !FEATURE_PROGRESS;
     settings.start.counter = 0;
-    // Saved scripts that name no version must keep their output, so this default never rises.
-    settings.version = 1;
     set_options(&mut settings, options)?;
     Ok(settings)
 }
@@ -58,14 +56,13 @@ pub(super) fn settings(id: NodeId, listed: Vec<NodeId>, options: &[&str]) -> Res
 pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> Result<(), String> {
     for option in options {
         match option.split_once('=').unwrap_or((option, "")) {
-            ("confirmation", "off") => settings.features &= !FEATURE_READ_CONFIRMATION,
             ("alpha", alpha) => enable_changes(settings, alpha)?,
             // These are options of the whole stage, which the `cluster` command reads itself.
             ("machines" | "entry_bytes", _) => {}
             ("lists", count) => settings.nodes = first_nodes(count)?,
             ("cache_bytes", bytes) => settings.cache_bytes = number(bytes, 0..=1 << 30)? as usize,
             ("read_lease", span) => settings.read_lease = duration(span)?,
-            ("version", version) => settings.version = number(version, 1..=PROTOCOL_VERSION_MAX.into())? as u16,
+            ("version", version) => settings.version = number(version, 2..=PROTOCOL_VERSION_MAX.into())? as u16,
             ("name", name) => settings.cluster_name = name.into(),
             ("reports", "on") => settings.features |= FEATURE_PROGRESS,
             ("count_downtime", "off") => settings.count_downtime = false,
@@ -93,7 +90,6 @@ pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> Result<(
 
 fn enable_changes(settings: &mut Settings, alpha: &str) -> Result<(), String> {
     settings.alpha = number(alpha, 1..=1_024)? as _;
-    settings.version = 3;
     settings.features |= FEATURE_PROGRESS;
     settings.advertise = format!("{}:7001", settings.node);
     settings.progress_every = Duration::from_millis(100);

@@ -3,9 +3,9 @@
 use super::records::Tone;
 use super::{Stage, StageResult, facts};
 use synod_command::{TxnLines, parse_line};
-use synod_engine::kv::{Answer, Done, Op};
+use synod_engine::kv::Op;
 use synod_engine::machine::{Input, RequestId};
-use synod_paxos::{LogTime, NodeId, Slot};
+use synod_paxos::{LogTime, NodeId};
 use synod_proto::wire::{Outcome, Reply, Request, RequestOp, Served};
 use synod_sim::text::{of_reply, of_request};
 
@@ -61,7 +61,7 @@ impl Stage {
         let mut request = self.last_write(0)?;
         match &mut request.op {
             RequestOp::WriteOnce { op, .. } => *op = Op::Settle,
-            other => return Err(format!("{} is not a write of version 2", other.name())),
+            other => return Err(format!("{} is not a write", other.name())),
         }
         self.deliver_request(id, request);
         Ok(())
@@ -71,9 +71,6 @@ impl Stage {
         let asked = &self.requests[request.request as usize];
         let line = format!("{id} answers {}: {}", of_request(&asked.op), of_reply(reply));
 
-        if let Outcome::Done(Served::Done(Done { answer: Answer::Opened { opened }, .. })) = &reply.outcome {
-            self.session.opened = *opened;
-        }
         if let Outcome::Done(Served::Changes(list)) = &reply.outcome {
             self.watched_upto = self.watched_upto.max(list.revision);
         }
@@ -90,13 +87,6 @@ impl Stage {
         let requests = (0..).zip(&self.requests).filter(|(_, request)| matches!(request.op, RequestOp::Watch { .. }));
         let watches = requests.map(|(request, _)| RequestId { connection: CLIENT, request }).collect();
         self.turn(id, vec![Input::ForbidWatches { watches }]);
-    }
-
-    /// Whether a write at this node needs no session: version 2 is in force, or will be once there is a leader.
-    fn writes_without_session(&self, id: NodeId) -> bool {
-        let node = &self.nodes[&id];
-        let is_in_force = node.machine.as_ref().is_some_and(|machine| machine.state().version() > 1);
-        is_in_force || (node.settings.version > 1 && self.session.opened == Slot::ZERO)
     }
 
     /// The time limit of a new write. The client reads log time only when its last limit has passed.
@@ -118,7 +108,7 @@ impl Stage {
 
     /// Sends a request of the client to a node.
     pub(super) fn send_request(&mut self, node: NodeId, op: RequestOp) {
-        let is_numbered = matches!(&op, RequestOp::Write(op) if !matches!(op, Op::Open | Op::Close));
+        let is_numbered = matches!(op, RequestOp::Write(_));
         self.numbers += u64::from(is_numbered);
         let mut session = self.session;
         // Each write is to come from a new client, so each request gets its own client id.
@@ -127,14 +117,9 @@ impl Stage {
         }
 
         let op = match op {
-            RequestOp::Write(op) if op != Op::Open && self.writes_without_session(node) => {
-                RequestOp::WriteOnce { valid_until: self.valid_until(node), op }
-            }
+            RequestOp::Write(op) => RequestOp::WriteOnce { valid_until: self.valid_until(node), op },
             op => op,
         };
-        if matches!(op, RequestOp::Write(Op::Open) | RequestOp::WriteOnce { .. }) {
-            session.opened = Slot::ZERO;
-        }
 
         self.deliver_request(
             node,

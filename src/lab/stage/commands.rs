@@ -1,29 +1,27 @@
 //! The commands of a script, separated by line ends or `;`.
 //!
 //! ```text
-//! cluster 3 [apart] [led by n1] [RULE=off] [cache_bytes=0] [read_lease=500ms] [version=8]
+//! cluster 3 [apart] [led by n1] [RULE=off] [cache_bytes=0] [read_lease=500ms] [version=7]
 //!                              creates a founded cluster without a leader; apart: without starting its nodes;
 //!                              RULE: a field of `Rules` that its nodes break, such as pre_vote or majority;
-//!                              version: the highest version of the protocol that its nodes know, 1 if not given
+//!                              version: the highest version of the protocol that its nodes know, by default the newest.
+//!                              Below 6 they serve as old releases did, to write a log for nodes that start later
 //! cluster 3 plain [led by n1]  without housekeeping, so that the first write is in slot 1: version 2 is in force from
 //!                              the start, and a new leader sends no barrier, and no heartbeat before its timer fires
 //! cluster 3 [ballots=off] [promises=off] [adoption=off]    the same for the fields of `Switches`
 //! cluster 3 [quota=100000] [default_quota=100000] [count_downtime=off] [window_slots=2] [reports=on]
 //!                              settings of the nodes; reports: they send PROGRESS, which has their quotas
-//! cluster 3 confirmation=off   READ_POSITION confirms no leader, as in older builds
-//! cluster 3 version=8 entry_bytes=96    a longer batch becomes a chain, whose parts have a third of this size
-//! cluster 3 alpha=2 [machines=5]    members can change: this α, PROGRESS every 100 ms, promotion after a second,
-//!                              and version 3 unless a `version` follows;
+//! cluster 3 entry_bytes=96     a longer batch becomes a chain, whose parts have a third of this size
+//! cluster 3 alpha=2 [machines=5]    members can change: this α, PROGRESS every 100 ms, promotion after a second;
 //!                              machines: spare nodes run too, and every --cluster lists all
 //! node n4 lists n1 n2 n4       adds or replaces a node, with this --cluster
-//! start n1 [read_lease=0ms] [version=2] [lists=5], crash n1, shutdown n1    lists: --cluster has the ids 1 to 5
+//! start n1 [read_lease=0ms] [version=7] [lists=5], crash n1, shutdown n1    lists: --cluster has the ids 1 to 5
 //! start n1 [advertise=a:1] [join=on] [n2=b:1]    join: without --cluster; n2: the address that it is given for n2
 //! foreign n1                   replaces the data directory by another cluster's backup, which has the keys k0 and k1
 //! reach n1 a:1                 the dials of its peers have reached n1 at this address
 //! erase n1, save n1, restore n1    deletes, copies, or restores the copy of the data directory
 //! meet n1 n2                   the two nodes dial each other
 //! meet                         all nodes dial the peers that they want to reach
-//! open n1                      the client opens its session at n1 (version 1)
 //! put n1 x=1, get n2 x [--stale], del n1 x, cas n1 x --old 1 2, list n1, lease n1 list, nodes n1
 //!                              the client sends a request to a node
 //! txn n1 if x absent, put x 1, else, incr n    the client sends a transaction; commas separate its clauses
@@ -34,7 +32,7 @@
 //! wake alice                   it reads the answer; shows who believes that they hold the lock
 //! fill n1 x 700000             puts a value of 700000 bytes
 //! again n2 [#2]                the client retries its last write (#2: the one before), with the same sequence number
-//! decide n2                    the client asks whether its last write ran, and prevents it if not (from version 2)
+//! decide n2                    the client asks whether its last write ran, and prevents it if not
 //! keep-time-limit              the client's writes keep their first time limit, 5 s of log time, after it has passed
 //! many-clients                 each write comes from a new client, whose time limit follows from the node's log time
 //! finish-upgrade n1            an operator asks for the change to the node's highest version of the protocol
@@ -70,7 +68,7 @@
 //! status [n1], disk n1, waiting, show|hide heartbeats|records|founding|reports|all
 //! show answers, hide answers   shows only answers, with their details, refused connections, shortages of memory,
 //!                              halts and `status`; ends this
-//! status n1 FACT…              shows version, upgrade, hello, keys, time, batches, quota, writable or addresses
+//! status n1 FACT…              shows version, floor, upgrade, hello, keys, time, batches, quota, writable or addresses
 //! ```
 
 use super::arguments::{duration, first_nodes, node, nodes, number, set_options, settings};
@@ -78,7 +76,7 @@ use super::network::{MessageFilter, SentMessage};
 use super::records::Tone;
 use super::{Stage, StageResult, words};
 use std::time::Duration;
-use synod_engine::kv::{Op, Range};
+use synod_engine::kv::Range;
 use synod_engine::machine::{Input, Memory};
 use synod_paxos::NodeId;
 use synod_paxos::rules::Switches;
@@ -134,7 +132,6 @@ impl Stage {
             ("members", [id, words @ ..]) => self.members(self.running(id)?, words)?,
             ("run", ["until", id, "proposes"]) => self.run_until_configuration(self.running(id)?)?,
             ("shutdown", [id]) => self.turn(self.running(id)?, vec![Input::Shutdown]),
-            ("open", [id]) => self.send_request(self.running(id)?, RequestOp::Write(Op::Open)),
             ("finish-upgrade", [id]) => self.send_request(self.running(id)?, RequestOp::FinishUpgrade),
             ("put" | "get" | "del" | "cas" | "expire" | "incr" | "list" | "lease", [id, arguments @ ..]) => {
                 self.request_from_text(self.running(id)?, verb, arguments)?;
@@ -249,7 +246,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Founds a cluster without output. With `led by`, it also elects the leader, and in version 1 opens a session.
+    /// Founds a cluster without output. With `led by`, it also elects the leader.
     fn cluster(&mut self, ids: Vec<NodeId>, words: &[&str]) -> StageResult {
         let (mut options, mut words): (Vec<&str>, Vec<&str>) = words.iter().partition(|word| word.contains('='));
         // Options such as `ballots=off` switch off a basic part of Paxos. They are taken out of the options of the
@@ -300,9 +297,6 @@ impl Stage {
             let lease = self.nodes[&leader].settings.read_lease;
             self.advance_time(&ids, lease, false);
             self.wait_for_role(leader, "leader", true)?;
-            if self.nodes[&leader].settings.version == 1 {
-                self.send_request(leader, RequestOp::Write(Op::Open));
-            }
             self.settle();
             self.advance_time(&[leader], Duration::from_millis(50), true);
         }

@@ -3,16 +3,13 @@
 use super::{Stage, StageResult};
 use synod_engine::kv::{Answer, Done};
 use synod_paxos::NodeId;
-use synod_proto::wire::hello::{FEATURE_READ_CONFIRMATION, PROTOCOL_VERSION_MAX};
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_proto::wire::{Code, HelloKind, Outcome, Reply, Served};
 
 impl Stage {
     /// Whether the script lets a node act as an older build.
     pub fn has_older_build(&self) -> bool {
-        let mut all = self.nodes.values().map(|node| &node.settings);
-        all.any(|settings| {
-            settings.version < PROTOCOL_VERSION_MAX || settings.features & FEATURE_READ_CONFIRMATION == 0
-        })
+        self.nodes.values().any(|node| node.settings.version < PROTOCOL_VERSION_MAX)
     }
 
     pub(super) fn show_facts(&mut self, id: NodeId, names: &[&str]) -> StageResult {
@@ -24,6 +21,7 @@ impl Stage {
         let fact = |name: &&str| {
             let fact = match (*name, machine.identity().hello_to(None).kind) {
                 ("version", _) => format!("{} known={}", status.version, machine.upgrade_view().cluster_version()),
+                ("floor", _) => machine.upgrade_view().floor_obstacle().unwrap_or("reached".into()),
                 ("upgrade", _) if status.upgrade_proposed => "proposed".into(),
                 ("upgrade", _) => status.upgrade_obstacle.clone().unwrap_or("no obstacle".into()),
                 ("hello", HelloKind::Node(hello)) => format!("version={} time={}ms", hello.version, hello.log_time.0),

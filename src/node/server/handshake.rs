@@ -152,11 +152,10 @@ impl Server {
         let Some(role) = self.links.get(number).and_then(Link::role) else {
             return self.gateway.refuse(number, code, detail, now);
         };
-        let hello = match machine {
-            Some(machine) if role == Role::Fresh => Some(machine.identity().hello_to(None)),
-            _ => None,
+        let refusal = match machine {
+            Some(machine) if role == Role::Fresh => Refusal::before_hello(machine.identity(), code, detail.to_string()),
+            _ => Refusal::of(None, code, detail.to_string()),
         };
-        let refusal = Refusal { hello, ..Refusal::of(None, code, detail.to_string()) };
         self.refuse_with(number, refusal, now);
     }
 

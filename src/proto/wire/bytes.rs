@@ -7,6 +7,7 @@
 //!
 //! Not here: frames ([`super::frame`]), and the meaning of the fields.
 
+use super::hello::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use byteorder::{BigEndian, ByteOrder};
 use bytes::Bytes;
 use std::fmt;
@@ -451,7 +452,15 @@ impl fmt::Display for DecodeError {
             }
             DecodeError::BadMagic => write!(f, "the HELLO does not begin with Synod's magic"),
             DecodeError::Version { min, max } => {
-                write!(f, "the other side speaks protocol versions {min} to {max}")
+                let own = format!("{PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION_MAX}");
+                write!(
+                    f,
+                    "one side speaks protocol versions {min} to {max}, and the other {own}: upgrade the older one"
+                )?;
+                if *max < PROTOCOL_VERSION_MIN {
+                    write!(f, ". A cluster before 0.11.0 upgrades through 0.13.0, or with all of its nodes stopped")?;
+                }
+                Ok(())
             }
         }
     }

@@ -46,7 +46,7 @@ pub enum Code {
     NumberReused,
     /// The time until which the write could run is too far from the leader's clock. Nothing was proposed.
     TooEarly,
-    /// The user of the connection may not do this, or there is none. Clients of version 1 get [`Code::BadRequest`].
+    /// The user of the connection may not do this, or there is none.
     Forbidden,
     /// A change of members or leader is not possible now. The detail says why, and what to do.
     Refused,

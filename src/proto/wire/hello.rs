@@ -3,7 +3,6 @@
 use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::error::ErrorCode;
 use super::secret::{SECRET_BYTES, Secret};
-use crate::versions::Capability;
 use synod_paxos::membership::MEMBERS_MAX;
 use synod_paxos::{Announcement, Incarnation, LogTime, NodeId, Slot, Start};
 
@@ -14,14 +13,10 @@ pub const CLUSTER_NAME_BYTES_MAX: usize = 255;
 /// Longest address, bytes.
 pub const ADDRESS_BYTES_MAX: usize = 255;
 
-/// Lowest protocol version that this build supports.
-pub const PROTOCOL_VERSION_MIN: u16 = 1;
+/// Lowest protocol version that this build speaks with clients and peers, and at which it serves. Stored data may be older.
+pub const PROTOCOL_VERSION_MIN: u16 = 6;
 /// Highest protocol version that this build supports.
 pub const PROTOCOL_VERSION_MAX: u16 = 8;
-/// From this version on, the members can change.
-pub const VERSION_WITH_CONFIG: u16 = Capability::Members.version();
-/// From this version on, a change may exceed one entry.
-pub const VERSION_WITH_CHAINS: u16 = Capability::Chains.version();
 /// Feature bit: the node knows RECOVER, RECOVER_ANSWER and FORGOTTEN.
 pub const FEATURE_RECOVERY: u64 = 1;
 /// Feature bit: the node can fetch a snapshot. Others are offered none.
@@ -30,8 +25,6 @@ pub const FEATURE_SNAPSHOTS: u64 = 2;
 /// offered only in such clusters. It keeps builds without read leases out of them, because those would not wait for a
 /// lease to expire.
 pub const FEATURE_READ_LEASES: u64 = 4;
-#[doc(hidden)] // its released name
-pub use FEATURE_READ_LEASES as FEATURE_LEASES;
 /// Feature bit: the node answers READ_POSITION. If the leader lacks it, reads are forwarded to the leader instead.
 pub const FEATURE_READ_POSITIONS: u64 = 8;
 /// Feature bit: the node accepts short answers on the connections that it opened. Other nodes are answered on a
@@ -111,7 +104,7 @@ pub struct Hello {
 pub enum HelloKind {
     /// A client. Its identity, if it needs one, is that of a user.
     Client {
-        /// The secret of its user. Part of HELLO from version 2 on. Only an encrypted connection may carry one.
+        /// The secret of its user. Only an encrypted connection may carry one.
         secret: Option<Secret>,
     },
     /// A node, to a node or in its reply to a client.
@@ -146,16 +139,15 @@ pub struct NodeHello {
     /// Length of all leases of the cluster, milliseconds; 0: there are none. Part of HELLO only with
     /// [`FEATURE_READ_LEASES`].
     pub lease_ms: u32,
-    /// The version of the protocol in force, as far as the sender has applied the log. Part of HELLO from version 2 on.
+    /// The version of the protocol in force, as far as the sender has applied the log.
     pub version: u16,
-    /// The sender's reading of log time, by which clients limit their writes. Part of HELLO from version 2 on.
+    /// The sender's reading of log time, by which clients limit their writes.
     pub log_time: LogTime,
-    /// Where the sender serves Redis clients. Part of HELLO from version 2 on.
+    /// Where the sender serves Redis clients.
     pub redis: RedisAddresses,
     /// The sender's configuration of members; `None`: it is still the founding roster.
     pub config: Option<Announcement>,
-    /// The node that `remembered` describes. Another node may answer at its address. `None`: to a client, or from a build
-    /// before version 3.
+    /// The node that `remembered` describes. Another node may answer at its address. `None`: to a client.
     pub receiver: Option<NodeId>,
 }
 
@@ -260,7 +252,7 @@ const KIND_NODE: u8 = 1;
 const KIND_CLIENT: u8 = 2;
 
 /// Encodes a HELLO. The magic and the versions come first in every version, and later builds add fields only at the
-/// end. From version 2 on, a receiver ignores what follows the fields that it knows.
+/// end. A receiver ignores what follows the fields that it knows.
 pub(super) fn put_hello(hello: &Hello, out: &mut Writer<'_>) {
     out.slice(&MAGIC);
     out.u16(hello.version_min);
@@ -272,9 +264,7 @@ pub(super) fn put_hello(hello: &Hello, out: &mut Writer<'_>) {
     match &hello.kind {
         HelloKind::Client { secret } => {
             out.u8(KIND_CLIENT);
-            if let Some(secret) = secret
-                && Capability::Users.is_in(hello.version_max)
-            {
+            if let Some(secret) = secret {
                 out.text8(secret.text());
             }
         }
@@ -300,21 +290,19 @@ pub(super) fn take_hello(from: &mut Reader<'_>) -> Result<Hello, DecodeError> {
     let cluster_name = from.text8(CLUSTER_NAME_BYTES_MAX, "cluster name")?;
     let cluster_id = from.u64("cluster id")?;
     let kind = match from.u8("kind")? {
-        KIND_CLIENT => HelloKind::Client { secret: take_secret(version_max, from)? },
-        KIND_NODE => HelloKind::Node(Box::new(take_node_hello(features, version_max, from)?)),
+        KIND_CLIENT => HelloKind::Client { secret: take_secret(from)? },
+        KIND_NODE => HelloKind::Node(Box::new(take_node_hello(features, from)?)),
         byte => return Err(DecodeError::Unknown { field: "kind", byte }),
     };
 
     // A later build may append fields, which this one skips.
-    if Capability::LongHello.is_in(version_max) {
-        from.slice(from.left(), "later fields")?;
-    }
+    from.slice(from.left(), "later fields")?;
     Ok(Hello { version_min, version_max, features, kind, cluster_name, cluster_id })
 }
 
 /// The secret of a client's user. A client without one ends its HELLO here, or sends an empty text.
-fn take_secret(version_max: u16, from: &mut Reader<'_>) -> Result<Option<Secret>, DecodeError> {
-    if !Capability::LongHello.is_in(version_max) || from.left() == 0 {
+fn take_secret(from: &mut Reader<'_>) -> Result<Option<Secret>, DecodeError> {
+    if from.left() == 0 {
         return Ok(None);
     }
     match from.str8(SECRET_BYTES, "secret")? {
@@ -340,33 +328,28 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
     hello.base.put(out);
     put_roster(&hello.roster, out);
 
-    // Each of the following groups is present only if the HELLO names the feature or version that added it.
     if of.features & FEATURE_READ_LEASES != 0 {
         out.u32(hello.lease_ms);
     }
-    if Capability::LongHello.is_in(of.version_max) {
-        out.u16(hello.version);
-        hello.log_time.put(out);
-        out.text8(&hello.redis.store);
-        out.text8(&hello.redis.sentinel);
+
+    out.u16(hello.version);
+    hello.log_time.put(out);
+    out.text8(&hello.redis.store);
+    out.text8(&hello.redis.sentinel);
+    out.flag(hello.config.is_some());
+    if let Some(config) = &hello.config {
+        config.put(out);
     }
-    if Capability::Members.is_in(of.version_max) {
-        out.flag(hello.config.is_some());
-        if let Some(config) = &hello.config {
-            config.put(out);
-        }
-        // Node id 0 stands for no receiver.
-        hello.receiver.unwrap_or_default().put(out);
-    }
+    // Node id 0 stands for no receiver.
+    hello.receiver.unwrap_or_default().put(out);
 }
 
-fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Result<NodeHello, DecodeError> {
+fn take_node_hello(features: u64, from: &mut Reader<'_>) -> Result<NodeHello, DecodeError> {
     let node = NodeId::take(from, "node")?;
     if node == NodeId(0) {
         return Err(DecodeError::OutOfRange { field: "node", value: 0 });
     }
 
-    let is_long = Capability::LongHello.is_in(version_max);
     Ok(NodeHello {
         node,
         incarnation: Incarnation::take(from, "incarnation")?,
@@ -383,27 +366,18 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
         base: Base::take(from, "base")?,
         roster: take_roster(from)?,
         lease_ms: take_lease_ms(features, from)?,
-        version: if is_long { from.u16("version")? } else { 1 },
-        log_time: if is_long { LogTime::take(from, "log time")? } else { LogTime(0) },
-        // The Redis addresses are optional, so a HELLO of version 2 may end here.
-        redis: if is_long && from.left() > 0 {
-            RedisAddresses {
-                store: from.text8(ADDRESS_BYTES_MAX, "redis")?,
-                sentinel: from.text8(ADDRESS_BYTES_MAX, "sentinel")?,
-            }
-        } else {
-            RedisAddresses::default()
+        version: from.u16("version")?,
+        log_time: LogTime::take(from, "log time")?,
+        redis: RedisAddresses {
+            store: from.text8(ADDRESS_BYTES_MAX, "redis")?,
+            sentinel: from.text8(ADDRESS_BYTES_MAX, "sentinel")?,
         },
-        config: if Capability::Members.is_in(version_max) && from.flag("has configuration")? {
+        config: if from.flag("has configuration")? {
             Some(Announcement::take(from, "configuration")?)
         } else {
             None
         },
-        receiver: if Capability::Members.is_in(version_max) {
-            Some(NodeId::take(from, "receiver")?).filter(|node| node.0 > 0)
-        } else {
-            None
-        },
+        receiver: Some(NodeId::take(from, "receiver")?).filter(|node| node.0 > 0),
     })
 }
 
@@ -497,12 +471,11 @@ mod tests {
     fn the_highest_common_version_is_chosen() {
         // lowest, highest, chosen version
         let table = [
-            (1, 1, Ok(1)),
-            (1, 2, Ok(2)),
+            (1, 5, Err(ErrorCode::BadVersion)),
             (1, 9, Ok(7)),
             (1, 6, Ok(6)),
             (2, 9, Ok(7)),
-            (0, 1, Ok(1)),
+            (6, 6, Ok(6)),
             (8, 9, Err(ErrorCode::BadVersion)),
             (0, 0, Err(ErrorCode::BadVersion)),
             (2, 1, Err(ErrorCode::BadVersion)),
@@ -522,15 +495,15 @@ mod tests {
             body.extend_from_slice(b"\0what a later version adds");
             frame::decode(header, body.into())
         };
-        assert!(matches!(hello_with(1, 2), Ok(Frame::Hello(_))));
+        assert!(matches!(hello_with(1, 6), Ok(Frame::Hello(_))));
         assert!(matches!(hello_with(7, 8), Ok(Frame::Hello(_))));
         assert_eq!(hello_with(8, 9), Err(DecodeError::Version { min: 8, max: 9 }));
-        assert_eq!(hello_with(1, 1), Err(DecodeError::TrailingBytes { count: 26 }));
+        assert_eq!(hello_with(1, 5), Err(DecodeError::Version { min: 1, max: 5 }));
         assert_eq!(frame::decode(header, vec![0; 30].into()), Err(DecodeError::BadMagic));
     }
 
     #[test]
-    fn a_secret_is_sent_from_version_2_on_and_has_its_form() {
+    fn secret_must_have_its_form() {
         let header = frame::Header { frame_type: frame::FrameType::Hello, more: false, request_id: 0 };
         let body =
             |hello: &Hello| frame::encode_to_bytes(&Frame::Hello(hello.clone()), 0).split_off(frame::HEADER_BYTES);
@@ -541,9 +514,6 @@ mod tests {
         *bytes.last_mut().unwrap() = b'1';
         let malformed = DecodeError::Malformed { field: "secret" };
         assert_eq!(frame::decode(header, bytes.into()), Err(malformed));
-
-        let old = Hello { version_max: 1, ..hello };
-        assert_eq!(body(&old), body(&Hello { version_max: 1, ..client("a", 0) }));
     }
 
     #[test]

@@ -41,7 +41,7 @@ fn encodes_again(decoded: &Frame, header: Header, body: &[u8]) -> bool {
         return true;
     }
     let may_have_more = match decoded {
-        Frame::Hello(hello) => hello.version_max > 1,
+        Frame::Hello(_) => true,
         // Decoding clamps a date above `COUNT_MAX`, so its bytes change.
         Frame::Request(_) | Frame::Forward { .. } => again.windows(8).any(|word| word == COUNT_MAX.to_be_bytes()),
         Frame::Reply(reply) | Frame::ForwardReply(reply) => {
@@ -238,8 +238,8 @@ fn largest_hello() -> Hello {
     let incarnation = Incarnation { generation: 1, token: u64::MAX };
     let entry = |node| RosterEntry { node: NodeId(node), incarnation, base: Base::default() };
     Hello {
-        version_min: 1,
-        version_max: 3,
+        version_min: hello::PROTOCOL_VERSION_MIN,
+        version_max: hello::PROTOCOL_VERSION_MAX,
         features: u64::MAX,
         kind: HelloKind::Node(Box::new(NodeHello {
             node: NodeId(1),

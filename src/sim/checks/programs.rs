@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use synod_engine::kv::Terms;
 use synod_paxos::Slot;
 use synod_proto::kv::{Command, Effect, Op};
-use synod_proto::versions::Capability;
 use synod_proto::wire::Request;
 use synod_proto::wire::effect::EffectReader;
 use synod_redis::program::{Body, Outcome, Program, ReceiptRequest};
@@ -57,9 +56,6 @@ impl Programs {
         let Op::Effects(effects) = &command.op else {
             return Ok(());
         };
-        if !Capability::Redis8.is_in(version) && effects.iter().any(|effect| matches!(effect, Effect::SetKind { .. })) {
-            return fail("old-version-same-bytes", format!("slot {slot} gives a field a TTL in version {version}"));
-        }
 
         let rule = "effects-need-their-base";
         let Some(mut program) = self.sent.remove(&name_of(command.writer, command.number)) else {
@@ -112,9 +108,7 @@ fn follows_from_keys(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Reply(reply) => {
             let is_at_limit = reply.ends_with(b"(--redis-steps)\r\n");
-            // An open entry may have raised the version since.
-            let is_too_new = String::from_utf8_lossy(reply).contains("protocol version 6");
-            !is_too_new && !is_at_limit && !reply.starts_with(b"-OOM") && !reply.starts_with(b"-MISCONF")
+            !is_at_limit && !reply.starts_with(b"-OOM") && !reply.starts_with(b"-MISCONF")
         }
         Outcome::Committed(replies) => {
             !matches!(&replies[..], [reply] if reply.starts_with(b"-ERR unknown command 'synod."))

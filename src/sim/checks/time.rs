@@ -1,4 +1,4 @@
-//! Checks the promises about real time, which hold from version 3 of the protocol on:
+//! Checks the promises about real time:
 //! * `no-early-expiry`: A key or lease lives for its TTL after its request first reached a node. The only allowances are
 //!   the error of clock rates, and the rounding to milliseconds.
 //! * `reads-wait-for-expiry`: A read that arrives after a key's TTL has passed does not return the key. Each change of the
@@ -54,7 +54,6 @@ pub(super) struct TimeCheck {
     created: BTreeMap<(Slot, u32), Time>,
     /// The slots at which the ballot of the state rose, and when the first of them was created.
     barriers: Vec<Slot>,
-    pub(super) in_force_since: Option<Time>,
     /// The latest arrival of any linearizable read that was answered.
     last_read: Time,
     /// The TTLs that are running.
@@ -99,7 +98,6 @@ impl TimeCheck {
             writes: BTreeMap::new(),
             created: BTreeMap::new(),
             barriers: Vec::new(),
-            in_force_since: None,
             last_read: Time::ZERO,
             running: BTreeMap::new(),
             past: BTreeMap::new(),
@@ -137,14 +135,13 @@ impl TimeCheck {
         let Some(created) = self.created.get(&(slot, entry.crc)).copied() else {
             return Ok(None);
         };
-        // An entry without a ballot is from before version 3, which makes no promises about real time.
+        // A new cluster's first entries have no ballot, and no data.
         if stamp.ballot == Ballot::ZERO {
             return Ok(Some(created));
         }
 
         if stamp.ballot > before.timeline().ballot {
             self.barriers.push(slot);
-            self.in_force_since.get_or_insert(created);
         }
         if !entry.is_unstamped() && !matches!(content, EntryContent::Part(_)) {
             self.check_stamp(before, stamp, content, created)?;
@@ -208,10 +205,7 @@ impl TimeCheck {
             return fail("uncertain-write-is-decided", text);
         }
 
-        // The promises about real time hold only from the first barrier of version 3 on.
-        if !self.barriers.is_empty() {
-            self.note_lifetimes(slot, &command.op, arrived, created, after);
-        }
+        self.note_lifetimes(slot, &command.op, arrived, created, after);
         Ok(())
     }
 

@@ -8,6 +8,7 @@ use synod_paxos::time::Time;
 use synod_paxos::{Ballot, Entry, EntryKind, NodeId, Slot};
 use synod_proto::kv::EntryContent;
 use synod_proto::wire::body;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 
 /// A leader notices within this time that a member is gone or has another build: a connection without a sign of life is
 /// closed after three seconds by the leader's clock, which may be slow.
@@ -72,6 +73,9 @@ impl Checks {
         let Ok(EntryContent::Version(version)) = body::content::<bytes::Bytes>(entry) else {
             return Ok(());
         };
+        if version <= PROTOCOL_VERSION_MIN {
+            return Ok(()); // every build knows it
+        }
         let mut proposed = self.proposed.range((slot, Ballot::ZERO)..(slot.next(), Ballot::ZERO));
         if proposed.any(|(_, crc)| *crc == entry.crc) {
             return Ok(());

@@ -30,8 +30,6 @@ const SETTLES: u8 = 80;
 
 /// In a world with leases, one operation in this number uses them.
 const LEASE_OPERATIONS: u8 = 3;
-/// The same before the cluster uses version 3 of the protocol, and must refuse them.
-const EARLY_LEASE_OPERATIONS: u8 = 40;
 
 /// Of the clients with one lane, one in this number is brief.
 const BRIEF: u8 = 2;
@@ -43,7 +41,7 @@ pub struct Mix {
     pub keys: u64,
     /// Relative frequency of get, put, delete, cas and stale read.
     pub weights: [u32; 5],
-    /// The share of operations of version 2 of the protocol, in eighths.
+    /// The share of transactions and queries, in eighths.
     pub newer: u8,
     /// Longest pause between two operations of a lane, microseconds.
     pub pause_us: u64,
@@ -100,30 +98,6 @@ pub struct UnknownWrite {
     pub name: Option<Bytes>,
 }
 
-/// What an operation may be, beside the plain ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Newer {
-    /// The cluster does not use version 2 of the protocol, and the operation must be done.
-    None,
-    /// The cluster does use it, and the operation must be done.
-    Served,
-    /// The same without reads at old revisions, which older builds may not serve.
-    Current,
-    /// Whatever comes of it.
-    Any,
-}
-
-/// Whether an operation may use leases.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Leases {
-    /// It may not.
-    Never,
-    /// The cluster does not use version 3 of the protocol yet.
-    Early,
-    /// It does.
-    Served,
-}
-
 impl SimClient {
     /// A client that has done nothing yet.
     pub fn new(name: usize, lanes: usize, nodes: usize, mix: Mix, prng: Prng) -> SimClient {
@@ -162,7 +136,7 @@ impl SimClient {
         }
     }
 
-    /// Replaces the client with a new one that has another session and no knowledge.
+    /// Replaces the client with a new one that has another client id and no knowledge.
     pub fn replace(&mut self, nodes: usize) {
         self.generation += 1;
         let mut rng = self.prng.stream(Stream::Client, self.name as u64, self.generation.into());
@@ -223,8 +197,7 @@ impl SimClient {
         lane: usize,
         now: Time,
         patience: Option<Duration>,
-        newer: Newer,
-        leases: Leases,
+        has_leases: bool,
         unknown: &mut Vec<UnknownWrite>,
     ) -> (RequestOp, Input) {
         let id = self.next_id(lane);
@@ -237,15 +210,15 @@ impl SimClient {
         let mut other = Rng::with_seed(!rng.clone().u64(..));
         // Only a few operations settle an unknown write. So that mostly happens some seconds later, when the write can
         // no longer run.
-        let settles = newer == Newer::Any && !unknown.is_empty() && other.u8(0..SETTLES) == 0;
+        let settles = patience.is_none() && !unknown.is_empty() && other.u8(0..SETTLES) == 0;
         self.settled[lane] = settles.then(|| unknown.swap_remove(other.usize(0..unknown.len())));
         let op = if self.settled[lane].is_some() {
             RequestOp::Write(Op::Settle)
-        } else if leases.are_drawn(&mut other) {
+        } else if has_leases && other.u8(0..LEASE_OPERATIONS) == 0 {
             let load = self.loads.draw(id, &mut Rng::with_seed(!other.clone().u64(..)));
             load.unwrap_or_else(|| leases::draw(id, at_least, &mut other))
-        } else if newer != Newer::None && other.u8(0..8) < self.mix.newer {
-            operations::draw(id, at_least, newer, &mut self.pages, &mut other)
+        } else if other.u8(0..8) < self.mix.newer {
+            operations::draw(id, at_least, patience.is_none(), &mut self.pages, &mut other)
         } else {
             self.draw(id, at_least, &mut rng)
         };
@@ -352,16 +325,6 @@ impl SimClient {
         let value = Bytes::from(format!("{id}{padding}"));
         self.seen.insert(key, value.clone());
         value
-    }
-}
-
-impl Leases {
-    fn are_drawn(self, rng: &mut Rng) -> bool {
-        match self {
-            Leases::Never => false,
-            Leases::Early => rng.u8(0..EARLY_LEASE_OPERATIONS) == 0,
-            Leases::Served => rng.u8(0..LEASE_OPERATIONS) == 0,
-        }
     }
 }
 

@@ -191,9 +191,8 @@ impl HttpClients {
     /// Passes bytes from the node to the client's check of responses, and ends the request once its response is
     /// complete.
     fn on_bytes(&mut self, cluster: &mut Cluster, client: usize, bytes: &[u8]) -> Result<(), Violation> {
-        let version = cluster.shared.checks.borrow().version();
         let state = self.get(client);
-        let verdict = state.counter.receive(bytes, version, &mut state.rng);
+        let verdict = state.counter.receive(bytes, &mut state.rng);
         for mark in state.counter.marks.drain(..).collect::<Vec<_>>() {
             cluster.shared.counts.borrow_mut().mark(mark);
         }

@@ -1,6 +1,5 @@
 //! Ordinary clients: each lane runs one operation after another. After the faults, every new operation must be done.
 
-use super::client::{Leases, Newer};
 use super::large_strings::use_large_string;
 use super::leases;
 use super::library::{Library, Program, submit_later};
@@ -60,30 +59,14 @@ impl Program for Lanes {
             library.replace_client(cluster, client)?;
         }
 
-        // After the faults (`patience` is set), every operation must succeed. So only kinds that the cluster's version
-        // serves are drawn.
-        let newer = match patience {
-            None => Newer::Any,
-            Some(_) if cluster.shared.checks.borrow().version() > 3 => Newer::Served,
-            Some(_) if cluster.shared.checks.borrow().version() > 1 => Newer::Current,
-            Some(_) => Newer::None,
-        };
-        let leases = if !cluster.options.has_leases() {
-            Leases::Never
-        } else if cluster.shared.checks.borrow().version() >= 3 {
-            Leases::Served
-        } else if patience.is_none() {
-            Leases::Early
-        } else {
-            Leases::Never
-        };
+        let has_leases = cluster.options.has_leases();
         let (op, input) =
-            cluster.clients[client].next(lane, cluster.now, patience, newer, leases, &mut library.unknown_writes);
+            cluster.clients[client].next(lane, cluster.now, patience, has_leases, &mut library.unknown_writes);
         library.record_begin(cluster, client, lane, &op)?;
         cluster.log_at(Host::Client(client), || format!("begins operation {id}: {}", narrate::operation(&op)));
 
         let mut rng = cluster.clients[client].stream(id);
-        let sends_redis_commands = leases == Leases::Served && patience.is_none();
+        let sends_redis_commands = has_leases && patience.is_none();
         if sends_redis_commands && leases::is_drawn(&op) && rng.bool() {
             let node = rng.usize(..) % cluster.nodes.len();
             let commands = match op.write() {

@@ -31,7 +31,7 @@ pub(super) fn is_drawn(options: &Options) -> bool {
 
 /// Sends a command beside operation `id`, if the seed draws one.
 pub(super) fn use_large_string(cluster: &mut Cluster, id: OpId) -> Result<(), Violation> {
-    if !is_drawn(&cluster.options) || !Capability::Programs.is_in(cluster.shared.checks.borrow().version()) {
+    if !is_drawn(&cluster.options) {
         return Ok(());
     }
 

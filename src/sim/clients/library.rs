@@ -286,7 +286,7 @@ impl Library {
         }
     }
 
-    /// The write that a client has sent for an operation, if it needs no session: another client can settle it.
+    /// The write that a client has sent for an operation: another client can settle it.
     fn last_sent(&self, client: usize, op: &RequestOp) -> Option<UnknownWrite> {
         let mut sent = self.sent_writes.iter().rev();
         let last = sent.find(|sent| sent.client == client && sent.request.op.write() == op.write())?;
@@ -394,8 +394,7 @@ impl Library {
             let writer = old.request.writer();
             writer.is_some_and(|writer| cluster.shared.checks.borrow().is_done(writer, old.request.number))
         };
-        let may_come =
-            |old: &&SentWrite| old.is_unknown || old.request.op == RequestOp::Write(Op::Open) || is_done(old);
+        let may_come = |old: &&SentWrite| old.is_unknown || is_done(old);
         let copies: Vec<Bytes> = self.sent_writes.iter().filter(may_come).map(|old| old.bytes.clone()).collect();
         if copies.is_empty() {
             return;

@@ -7,8 +7,6 @@
 //! In some worlds, the lock has seats. Then all who count it as held must have asked for the same number of holders, and
 //! be no more than that (`holders-within-limit`). Each seat is a key, which is checked like a plain lock. The claims differ
 //! in their TTLs, and some ask for another number, or for a plain lock.
-//!
-//! Only locks that were requested under version 3 of the protocol are compared. Before it, log time may gain on real time.
 
 use super::client::{Mix, SimClient};
 use super::library::{Library, Program};
@@ -115,8 +113,6 @@ struct Holder {
     token: u64,
     /// The number of holders that it has asked for.
     limit: u32,
-    /// From when on it counts the present time to live.
-    since: Time,
     until: Time,
 }
 
@@ -425,19 +421,11 @@ impl Lockers {
 
         let token = hold.token();
         let until = hold.until();
-        let expires_at = hold.expires_at();
-        // `until` is a tenth of the TTL before `expires_at`, as a margin for clocks. So ten times that margin is the
-        // TTL.
-        let since = expires_at - 10 * expires_at.since(until);
-        let holder = Holder { key: hold.key().clone(), token, limit, since, until };
+        let holder = Holder { key: hold.key().clone(), token, limit, until };
         let is_new = self.holders.insert(client, holder.clone()).is_none();
 
-        // Before version 3, log time may gain on real time, so locks from before then are not compared.
-        let Some(promised_since) = cluster.shared.checks.borrow().keeps_time_since() else {
-            return Ok(());
-        };
         let mut others = self.holders.clone();
-        others.retain(|other, held| *other != client && held.until > now && held.since > promised_since);
+        others.retain(|other, held| *other != client && held.until > now);
 
         if limit > 1 && others.len() + 1 == limit as usize {
             cluster.shared.counts.borrow_mut().mark("all seats held");

@@ -1,10 +1,9 @@
-//! Operations of version 2 of the protocol, as simulated clients draw them: transactions, keys that expire, and reads
+//! The operations on several keys, as simulated clients draw them: transactions, keys that expire, and reads
 //! of several keys.
 //!
 //! They write to keys of their own, because a history of plain operations must explain every value of the others. The
 //! checker computes each answer a second time (`checks::expected`).
 
-use super::client::Newer;
 use crate::node::clock::FIRST_UNIX_MS;
 use crate::options::OpId;
 use bytes::Bytes;
@@ -41,21 +40,19 @@ impl Pages {
     }
 
     /// Draws a query. After a page that has a next one, it mostly asks for that.
-    fn query(&mut self, newer: Newer, rng: &mut Rng) -> Query {
-        let has_history = newer != Newer::Current;
-        self.next.take_if(|next| !has_history && matches!(next, Query::At { .. }));
+    fn query(&mut self, may_fail: bool, rng: &mut Rng) -> Query {
         if let Some(next) = self.next.take()
             && rng.u8(0..4) > 0
         {
             return next;
         }
 
-        let at = (has_history && rng.u8(0..3) == 0).then(|| self.revision.saturating_sub(rng.u64(0..8)));
+        let at = (rng.u8(0..3) == 0).then(|| self.revision.saturating_sub(rng.u64(0..8)));
         // These choices use a separate generator, so that they do not change the other operations of a seed.
         let mut other = Rng::with_seed(!rng.clone().u64(..));
         match rng.u8(0..5) {
-            // Before version 5, changes have no times, so this may be refused.
-            1 if newer == Newer::Any && other.u8(0..3) == 0 => {
+            // A date in the future is refused.
+            1 if may_fail && other.u8(0..3) == 0 => {
                 Query::RevisionAt(Moment::Date(FIRST_UNIX_MS + other.u64(0..DATE_MS_MAX)))
             }
             2.. if at.is_some() && other.bool() => Query::Range(range(rng).with_details()).at(at),
@@ -72,14 +69,14 @@ impl Pages {
     }
 }
 
-/// Draws an operation. `at_least`: the slot that a stale read must include.
-pub(crate) fn draw(id: OpId, at_least: Slot, newer: Newer, pages: &mut Pages, rng: &mut Rng) -> RequestOp {
-    if newer == Newer::Any && rng.u32(0..UPGRADES) == 0 {
+/// Draws an operation. `at_least`: the slot that a stale read must include. `may_fail`: the faults have not ended.
+pub(crate) fn draw(id: OpId, at_least: Slot, may_fail: bool, pages: &mut Pages, rng: &mut Rng) -> RequestOp {
+    if may_fail && rng.u32(0..UPGRADES) == 0 {
         return RequestOp::FinishUpgrade;
     }
     match rng.u8(0..6) {
-        0 => RequestOp::Query(pages.query(newer, rng)),
-        1 => RequestOp::QueryStale { query: pages.query(newer, rng), at_least },
+        0 => RequestOp::Query(pages.query(may_fail, rng)),
+        1 => RequestOp::QueryStale { query: pages.query(may_fail, rng), at_least },
         _ => RequestOp::Write(Op::Txn(Box::new(txn(id, rng)))),
     }
 }

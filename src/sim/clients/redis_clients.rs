@@ -272,7 +272,6 @@ impl RedisClients {
     pub(crate) fn end_conversation(&mut self, cluster: &mut Cluster, client: usize) -> Result<(), Violation> {
         let is_calm = cluster.liveness_phase.is_some();
         let nodes = cluster.nodes.len();
-        let is_version_1 = cluster.shared.checks.borrow().version() == 1;
         let state = self.get(client);
         let Some(mut conversation) = state.conversation.take() else {
             return Ok(());
@@ -284,7 +283,7 @@ impl RedisClients {
         state.cut_draw = None;
 
         let outcome = conversation.outcome();
-        let is_served = outcome == Outcome::Served || (outcome == Outcome::NeedsUpgrade && is_version_1);
+        let is_served = outcome == Outcome::Served;
         if is_served && state.must_be_served && !conversation.is_audit() {
             state.owed = state.owed.saturating_sub(1);
         }
@@ -393,9 +392,6 @@ impl RedisClients {
 
         let stall_max = if is_calm { Duration::ZERO } else { STALL_MAX };
         let mut rng = cluster.clients[client].stream(id);
-        if cluster.shared.checks.borrow().version() >= 3 {
-            history.allow_programs();
-        }
         let conversation = history.begin(index, id.number, stall_max, &mut rng);
         state.cut_draw = Some(rng.u8(..100));
         if rng.u8(..100) < GAP_PERCENT && cluster.injects(Fault::Loss) {

@@ -17,12 +17,12 @@ use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
+use synod_client::End;
 use synod_client::machine::Input as ClientInput;
-use synod_client::{Cause, End};
 use synod_engine::machine::PROGRESS_EVERY;
 use synod_proto::kv::typed::TypedValue;
 use synod_proto::kv::{KeyChanges, Range as KeyRange, RangeContent};
-use synod_proto::wire::{Code, RequestOp, Served};
+use synod_proto::wire::{RequestOp, Served};
 
 /// Maximum number of watching clients that a seed draws.
 const WATCHERS_MAX: usize = 2;
@@ -200,14 +200,6 @@ impl Program for Watchers {
                 watcher.position.after = if cluster.liveness_phase.is_some() { current } else { *after };
                 watcher.is_starting_over = true;
                 "watches compacted"
-            }
-            // Older builds cannot report previous values, so the next watch does without them.
-            End::NotDone(failure)
-                if failure.cause == Cause::Code(Code::NotSupported)
-                    && watcher.position.range.content.has_previous() =>
-            {
-                watcher.position.range.content = RangeContent::Tagged;
-                "watches refused"
             }
             _ => "watches refused",
         };

@@ -95,7 +95,7 @@ impl Cluster {
         if let Some(ending) = ending {
             return self.on_exit(node, ending);
         }
-        if self.liveness_phase.is_some() && self.nodes[node].build().version < self.shared.checks.borrow().version() {
+        if self.liveness_phase.is_some() && self.nodes[node].build() < self.shared.checks.borrow().version() {
             return self.on_exit(node, Exit::Outdated); // its peers refuse it, and say that it needs a newer build
         }
         self.arm_stop_in_install(node);

@@ -18,7 +18,6 @@ use synod_paxos::NodeId;
 use synod_paxos::replica::BACKLOG_BYTES;
 use synod_paxos::rules::Switches;
 use synod_paxos::time::Time;
-use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
 /// Of the clusters with several builds, one in this number begins with an older version of the protocol.
 const CLUSTERS_OF_OLDER_VERSIONS: u8 = 2;
@@ -117,7 +116,7 @@ pub(crate) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
             node.has_early_heartbeats = options.keeps_all_rules();
 
             if is_older {
-                node.downgrade(prng.stream(Stream::Settings, 3, 1).u16(1..PROTOCOL_VERSION_MAX));
+                node.downgrade(&mut prng.stream(Stream::Settings, 3, 1));
             }
             if has_patient_redis {
                 node.redis_timeout = Duration::from_secs(10);

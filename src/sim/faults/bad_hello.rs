@@ -16,13 +16,14 @@ use synod_engine::connections::Channel;
 use synod_engine::machine::Identity;
 use synod_gateway::Port;
 use synod_paxos::NodeId;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Hello, HelloKind, frame};
 
 /// The name of another cluster.
 const OTHER_CLUSTER: &str = "another";
-/// No build supports this protocol version.
-const OLD_VERSION: u16 = 0;
+/// The newest protocol version that no build supports.
+const OLD_VERSION: u16 = PROTOCOL_VERSION_MIN - 1;
 
 /// Opens a connection with a bad handshake to a node. The HELLO is that of a client or of node `other`.
 pub(crate) fn greet_badly(
@@ -131,7 +132,7 @@ fn frames_on<'a>(connection: u64, left: impl Iterator<Item = &'a Out>) -> Vec<Fr
 }
 
 /// Whether a node did what it must: it sends its own HELLO and the reason as an ERROR, and closes the connection. If
-/// the HELLO was cut off, it sends nothing.
+/// the HELLO was cut off, it sends nothing. An older program gets only the ERROR, because it cannot decode the HELLO.
 fn check(kind: Fault, sent: &[Frame], is_open: bool) -> Result<(), String> {
     let expected = match kind {
         Fault::WrongCluster => Some(ErrorCode::WrongCluster),
@@ -140,6 +141,7 @@ fn check(kind: Fault, sent: &[Frame], is_open: bool) -> Result<(), String> {
         _ => None,
     };
     let is_proper = match (expected, sent) {
+        (Some(ErrorCode::BadVersion), sent) => matches!(sent, [Frame::Error { code: ErrorCode::BadVersion, .. }]),
         (Some(expected), [Frame::Hello(_), Frame::Error { code, .. }]) => *code == expected,
         (None, []) => true,
         _ => false,
@@ -185,7 +187,6 @@ mod tests {
         let error = |code| Frame::Error { code, detail: String::new() };
         for (kind, code) in [
             (Fault::WrongCluster, ErrorCode::WrongCluster),
-            (Fault::OldVersion, ErrorCode::BadVersion),
             (Fault::RepeatedHello, ErrorCode::NotAllowed),
             (Fault::Impostor, ErrorCode::NotAllowed),
         ] {
@@ -195,6 +196,8 @@ mod tests {
             assert!(check(kind, &[error(code)], false).is_err(), "no HELLO");
             assert!(check(kind, &[hello()], false).is_err(), "no reason");
         }
+        assert_eq!(check(Fault::OldVersion, &[error(ErrorCode::BadVersion)], false), Ok(()));
+        assert!(check(Fault::OldVersion, &[hello(), error(ErrorCode::BadVersion)], false).is_err(), "a HELLO");
         assert_eq!(check(Fault::CutOffHello, &[], false), Ok(()));
         assert!(check(Fault::CutOffHello, &[], true).is_err(), "open");
         assert!(check(Fault::CutOffHello, &[hello()], false).is_err());

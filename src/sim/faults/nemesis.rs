@@ -8,10 +8,10 @@ use crate::clients::Clients;
 use crate::cluster::Cluster;
 use crate::network::sick_links::{LinkIllness, SickLink};
 use crate::network::{Conditions, Host};
+use crate::node::StopCause;
 use crate::node::clock::clock_off_by;
 use crate::node::env::Arrival;
 use crate::node::syncs::DiskSpeed;
-use crate::node::{Build, StopCause};
 use crate::options::Options;
 use crate::prng::{Prng, Stream};
 use crate::queue::{Event, FaultEnd};
@@ -202,10 +202,8 @@ fn inject_into_node(
         }
         Fault::OtherBuild => {
             cluster.fault(kind);
-            let Build { version, features } = cluster.nodes[node].change_build(rng);
-            cluster.log_at(Host::Node(node), || {
-                format!("is to come back as a build of version {version} with features {features:#x}")
-            });
+            let version = cluster.nodes[node].change_build(rng);
+            cluster.log_at(Host::Node(node), || format!("is to come back as a build of version {version}"));
             cluster.stop_process(node, StopCause::Killed);
         }
         Fault::SmallQuota => {

@@ -1,68 +1,40 @@
-//! The builds that a node may run: the newest, and those of the releases.
+//! The builds that a node may run: the newest, and those of the releases from which a cluster upgrades node by node.
+//!
+//! A build is named by the highest version of the protocol that it knows.
 
 use super::SimNode;
 use fastrand::Rng;
-use synod_engine::machine::Settings;
-use synod_proto::wire::hello::{self, PROTOCOL_VERSION_MAX};
-
-/// A build of the program.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Build {
-    /// Highest version of the protocol that it knows.
-    pub version: u16,
-    /// Its feature bits.
-    pub features: u64,
-}
-
-/// The feature bits of 0.2.0: all that are older than `FEATURE_CLOCKS`.
-const FEATURES_OF_VERSION_2: u64 = hello::FEATURES & (hello::FEATURE_CLOCKS - 1);
-
-/// The feature bits of 0.3.0.
-const FEATURES_OF_VERSION_3: u64 = hello::FEATURES & (2 * hello::FEATURE_PROGRESS - 1);
-
-/// The feature bits of 0.4.0.
-const FEATURES_OF_VERSION_4: u64 = FEATURES_OF_VERSION_3 | hello::FEATURE_PAUSE;
-
-/// Index 0 is the newest build. Index N is the release whose highest protocol version is N.
-pub(super) const BUILDS: [Build; 8] = [
-    Build { version: PROTOCOL_VERSION_MAX, features: hello::FEATURES },
-    Build { version: 1, features: FEATURES_OF_VERSION_2 & !(hello::FEATURE_LOG_TIME | hello::FEATURE_DEBUG) },
-    Build { version: 2, features: FEATURES_OF_VERSION_2 },
-    Build { version: 3, features: FEATURES_OF_VERSION_3 },
-    Build { version: 4, features: FEATURES_OF_VERSION_4 },
-    Build { version: 5, features: hello::FEATURES },
-    Build { version: 6, features: hello::FEATURES },
-    Build { version: 7, features: hello::FEATURES },
-];
+use synod_proto::wire::hello::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 
 impl SimNode {
     /// The build of the current or next process.
-    pub(crate) fn build(&self) -> Build {
-        let Settings { version, features, .. } = self.settings;
-        Build { version, features }
+    pub(crate) fn build(&self) -> u16 {
+        self.settings.version
     }
 
-    fn set_build(&mut self, build: Build) {
-        self.settings.version = build.version;
-        self.settings.features = build.features;
+    pub(crate) fn has_newest_build(&self) -> bool {
+        self.build() == PROTOCOL_VERSION_MAX
     }
 
-    /// Selects another build for the next starts: in half of all cases the newest.
-    pub(crate) fn change_build(&mut self, rng: &mut Rng) -> Build {
-        let drawn = BUILDS[rng.usize(..) % (2 * BUILDS.len()) % BUILDS.len()];
-        let is_newest = drawn == self.build() || rng.bool();
-        self.set_build(if is_newest && self.build() != BUILDS[0] { BUILDS[0] } else { drawn });
+    /// Selects another build for the next starts. An older node gets the newest one in at least half of all cases.
+    pub(crate) fn change_build(&mut self, rng: &mut Rng) -> u16 {
+        let drawn = rng.u16(PROTOCOL_VERSION_MIN..PROTOCOL_VERSION_MAX);
+        if !self.has_newest_build() && (drawn == self.build() || rng.bool()) {
+            self.upgrade();
+        } else {
+            self.settings.version = drawn;
+        }
         self.build()
     }
 
     /// Selects the newest build for the next starts.
     pub(crate) fn upgrade(&mut self) {
-        self.set_build(BUILDS[0]);
+        self.settings.version = PROTOCOL_VERSION_MAX;
     }
 
-    /// Selects the release with an older version for the next starts.
-    pub(crate) fn downgrade(&mut self, version: u16) {
-        self.set_build(BUILDS[usize::from(version)]);
+    /// Selects an older build for the next starts.
+    pub(crate) fn downgrade(&mut self, rng: &mut Rng) {
+        self.settings.version = rng.u16(PROTOCOL_VERSION_MIN..PROTOCOL_VERSION_MAX);
     }
 
     /// The cluster has changed to a version of the protocol that this build does not know. A real build of that age

@@ -5,12 +5,12 @@
 //! is later by its duration. Connections follow the node's own protocol ([`Sockets`]), and clients talk to its gateway
 //! ([`SimGateway`]). The checker compares every claim with what the disk holds at that moment.
 
+use super::LogChanges;
 use super::clock::{Clock, SCRIPT_CLOCKS, STEP_NANOS, true_unix_ms};
 use super::gateway::SimGateway;
 use super::heap::Heap;
 use super::sockets::{Out, Sockets, decode};
 use super::syncs::Syncs;
-use super::{Build, LogChanges};
 use crate::checks::{ExpectedReply, KnownQuotas};
 use crate::clients::users::{self, UsersVersion};
 use crate::network::Host;
@@ -35,8 +35,6 @@ use synod_engine::turn::Turn;
 use synod_gateway::{Gateway, Node, Port};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Message, NodeId};
-use synod_proto::wire::frame::{self, FrameType};
-use synod_proto::wire::hello::{FEATURE_ANSWERS, FEATURE_READ_LEASES, FEATURES, PROTOCOL_VERSION_MAX};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Frame, Outcome, Record, RefusalCause, Reply, Request, RequestOp, Served, Transfer};
 use synod_redis_front::RedisFront;
@@ -95,7 +93,6 @@ pub(crate) struct SimEnvironment {
     pub wall_clock_error_ms: i64,
     /// The syncs of its log.
     pub syncs: Syncs,
-    build: Build,
     /// A turn reads no further frames after this number of bytes.
     pub read_bytes: usize,
     shared: Shared,
@@ -152,7 +149,6 @@ impl SimEnvironment {
             boottime: clock,
             wall_clock_error_ms: 0,
             syncs: Syncs::new(disk),
-            build: Build { version: PROTOCOL_VERSION_MAX, features: FEATURES },
             read_bytes: usize::MAX,
             shared,
             rng: Rng::with_seed(seed),
@@ -190,11 +186,6 @@ impl SimEnvironment {
     /// Sets the nodes that a survey probes.
     pub(crate) fn set_join(&mut self, nodes: Vec<NodeId>) {
         self.sockets.join = nodes;
-    }
-
-    /// Sets the build of the node.
-    pub(crate) fn set_build(&mut self, build: Build) {
-        self.build = build;
     }
 
     /// Something arrives.
@@ -278,7 +269,7 @@ impl SimEnvironment {
 
     /// Processes arrivals. The next turn, which does not wait, processes those beyond the limit.
     fn read_inbox(&mut self, machine: &Machine, inputs: &mut Vec<TurnInput>) {
-        self.quotas.on_gather(self.local(), machine.state().version(), machine.replica().membership());
+        self.quotas.on_gather(self.local(), machine.replica().membership());
         if let Some(heap) = &mut self.heap {
             let state = machine.state();
             heap.hold(state.usage(), state.history_bytes() as u64 + state.ended_collections().bytes());
@@ -453,7 +444,6 @@ impl SimEnvironment {
             match (role.peer(), frame) {
                 (Some(from), frame) => {
                     self.heard.insert(from, self.now);
-                    self.check_features(role, from, &frame);
                     if let Some(crossings) = &mut self.crossings {
                         crossings.on_receive(from, &frame, machine.replica(), self.syncs.ends_at() > Some(self.now));
                     }
@@ -488,33 +478,7 @@ impl SimEnvironment {
         }
     }
 
-    /// Checks that the build of this node knows a frame, and expects it on this connection.
-    fn check_features(&mut self, role: Role, from: NodeId, frame: &Frame) {
-        if let Frame::Forward { request, .. } = frame
-            && request.op.version() > self.build.version
-        {
-            self.report(Err(Violation {
-                rule: "send-only-known-features",
-                text: format!("{from} forwards {} to {}, an older build", request.op.name(), self.node),
-            }));
-        }
-
-        // Read leases always count as known, because a build without them cannot be in a cluster that uses them.
-        let known = self.build.features | FEATURE_READ_LEASES;
-        let frame_type = FrameType::of(frame);
-        let is_answer = role == Role::To(from) && frame_type.is_short_answer();
-        let needed = frame::needs(frame) | if is_answer { FEATURE_ANSWERS } else { 0 };
-        if needed & known != needed {
-            let words = format!(
-                "{from} sent {} {}, a build of features {known:#x}; it takes {needed:#x}",
-                self.node,
-                frame.name()
-            );
-            self.report(Err(Violation { rule: "send-only-known-features", text: words }));
-        }
-    }
-
-    /// Passes the bytes of a client to the gateway, unless they hold a request that this node's build does not know.
+    /// Passes the bytes of a client to the gateway.
     fn take_client_bytes(
         &mut self,
         connection: u64,
@@ -525,17 +489,9 @@ impl SimEnvironment {
         inputs: &mut Vec<TurnInput>,
     ) {
         let local = self.local();
-        let is_old = self.build.version < PROTOCOL_VERSION_MAX;
-        if port == Port::Binary && (is_old || self.users.is_some()) {
+        if port == Port::Binary && self.users.is_some() {
             for (request, frame) in decode(bytes.clone()) {
-                let Frame::Request(Request { op, .. }) = frame else {
-                    continue;
-                };
-                if op.version() > self.build.version {
-                    let detail = "an operation that this build does not know";
-                    return self.gateway.gateway.refuse(connection, ErrorCode::BadBody, detail, local);
-                }
-                if self.users.is_some() {
+                if let Frame::Request(Request { op, .. }) = frame {
                     self.unadmitted.insert(RequestId { connection, request }, op);
                 }
             }

@@ -8,7 +8,6 @@ use synod_engine::fatal::Fatal;
 use synod_engine::recover::RecoverError;
 use synod_engine::storage::sim::{Fault as DiskFault, Op as DiskOp};
 use synod_engine::storage::{OpenError, StorageError};
-use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
 /// Part of the error message of a node that cannot apply an entry of a newer protocol version.
 const NEEDS_NEWER: &str = "a newer version is needed";
@@ -78,7 +77,7 @@ impl SimNode {
 
     /// Whether the node runs an older build, and `reason` says that it needs a newer one.
     pub(super) fn is_told_to_upgrade(&self, reason: &str) -> bool {
-        self.build().version < PROTOCOL_VERSION_MAX && reason.contains(NEEDS_NEWER)
+        !self.has_newest_build() && reason.contains(NEEDS_NEWER)
     }
 
     /// Returns the exit that explains why the node did not start. Without a fault that explains it, the refusal is a

@@ -1,6 +1,5 @@
 //! `--redis-redeliver` at a simulated node, and the builds that do not know it.
 
-use super::builds::BUILDS;
 use super::{Process, SimNode};
 use bytes::Bytes;
 use synod_engine::program::{Clocks, Executor, Origin, View};
@@ -10,7 +9,7 @@ use synod_redis::receipts;
 impl SimNode {
     /// Whether its build stores receipts and returns their jobs.
     pub(crate) fn knows_receipts(&self) -> bool {
-        self.build() == BUILDS[0] && !self.is_before_receipts
+        self.has_newest_build() && !self.is_before_receipts
     }
 
     /// Gives a new process its queues, or the executor of a build without receipts.

@@ -233,8 +233,10 @@ impl Sockets {
             let (request_id, frame) = match taken {
                 Ok(taken) => taken,
                 Err((code, detail)) => {
-                    let hello = (role == Role::Fresh).then(|| identity.hello_to(None));
-                    let refusal = Refusal { hello, ..Refusal::of(role.peer(), code, detail) };
+                    let refusal = match role {
+                        Role::Fresh => Refusal::before_hello(identity, code, detail),
+                        _ => Refusal::of(role.peer(), code, detail),
+                    };
                     inputs.extend(self.refuse(now, id, refusal).map(Into::into));
                     return None;
                 }

@@ -68,8 +68,6 @@ struct Chunk {
 pub enum Outcome {
     /// Every command ran.
     Served,
-    /// Some commands need a newer protocol version than the cluster uses, and all others ran.
-    NeedsUpgrade,
     /// A command was not done, or is uncertain.
     Failed,
     /// Replies are missing, or the node refused the client. The connection cannot be used again.
@@ -234,7 +232,6 @@ impl Conversation {
     pub fn outcome(&self) -> Outcome {
         let outcomes = self.requests.iter().map(|request| match &request.reply {
             None => Outcome::Broken,
-            Some((reply, _)) if reply.needs_upgrade() => Outcome::NeedsUpgrade,
             Some((reply, _)) if reply.is_not_done() || reply.is_uncertain() => Outcome::Failed,
             Some(_) => Outcome::Served,
         });

@@ -28,7 +28,6 @@ pub struct History {
     /// The rounds that have not been checked.
     rounds: BTreeMap<u64, Round>,
     counts: BTreeMap<&'static str, u64>,
-    has_programs: bool,
 }
 
 #[derive(Debug, Default)]
@@ -48,24 +47,13 @@ impl History {
 
     /// No key whose name starts with `prefix` may exist yet.
     pub fn new(prefix: &str) -> History {
-        History {
-            prefix: prefix.into(),
-            current: 0,
-            rounds: BTreeMap::new(),
-            counts: BTreeMap::new(),
-            has_programs: false,
-        }
-    }
-
-    /// The cluster uses version 3 of the protocol, so later conversations also have lists and Lua scripts.
-    pub fn allow_programs(&mut self) {
-        self.has_programs = true;
+        History { prefix: prefix.into(), current: 0, rounds: BTreeMap::new(), counts: BTreeMap::new() }
     }
 
     /// Starts a random conversation. The client is below [`CLIENTS_MAX`](super::CLIENTS_MAX), and `number` differs for
     /// each of its conversations. It may stall for up to `stall_max` in the middle of a command.
     pub fn begin(&mut self, client: usize, number: u32, stall_max: Duration, rng: &mut Rng) -> Conversation {
-        let script = script::draw(10 * (u64::from(number) + 1) + client as u64, self.has_programs, rng);
+        let script = script::draw(10 * (u64::from(number) + 1) + client as u64, rng);
         self.begin_script(client, self.current, script, stall_max, rng)
     }
 

@@ -66,12 +66,7 @@ impl Reply {
     pub(crate) fn is_not_done(&self) -> bool {
         const CODES: [&str; 7] = ["LOADING", "TRYAGAIN", "NOTDONE", "MISCONF", "OOM", "NOPERM", "NOAUTH"];
         let is_at_limit = matches!(self, Reply::Error(text) if text.starts_with("ERR nothing was done"));
-        is_at_limit || self.needs_upgrade() || self.code().is_some_and(|code| CODES.contains(&code))
-    }
-
-    /// Whether the command was refused because the cluster still uses an older protocol version.
-    pub(crate) fn needs_upgrade(&self) -> bool {
-        matches!(self, Reply::Error(text) if text.starts_with("ERR") && text.contains("finish-upgrade"))
+        is_at_limit || self.code().is_some_and(|code| CODES.contains(&code))
     }
 
     pub(super) fn is_uncertain(&self) -> bool {

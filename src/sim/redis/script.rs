@@ -9,10 +9,9 @@ const TTL_MS_MAX: u64 = 1_000;
 /// Pipelines. A client sends each after it has all replies to the previous one.
 pub(super) type Script = Vec<Vec<Command>>;
 
-/// Draws a script. It writes values from `100 * id` to `100 * id + 99`, each at most once. `has_programs`: it
-/// may use lists and Lua.
-pub(super) fn draw(id: u64, has_programs: bool, rng: &mut Rng) -> Script {
-    let mut generator = Generator { value: 100 * id, has_programs, rng };
+/// Draws a script. It writes values from `100 * id` to `100 * id + 99`, each at most once.
+pub(super) fn draw(id: u64, rng: &mut Rng) -> Script {
+    let mut generator = Generator { value: 100 * id, rng };
     match generator.rng.u8(0..5) {
         0 => vec![generator.commands(1, 1)],
         1 => vec![generator.commands(2, 5)],
@@ -21,7 +20,7 @@ pub(super) fn draw(id: u64, has_programs: bool, rng: &mut Rng) -> Script {
     }
 }
 
-/// Reads every key. Protocol version 1 can read only one key at a time.
+/// Reads every key.
 pub(super) fn read_all() -> Script {
     let get = |key| vec![Command::Data(DataCommand::Get(key))];
     (0..KEYS).map(get).collect()
@@ -36,7 +35,6 @@ pub(super) fn set_expiring(ttl_ms: u64) -> Script {
 struct Generator<'a> {
     /// The last value that was used.
     value: u64,
-    has_programs: bool,
     rng: &'a mut Rng,
 }
 
@@ -76,9 +74,9 @@ impl Generator<'_> {
     }
 
     fn command(&mut self) -> DataCommand {
-        match self.has_programs.then(|| self.rng.u8(0..12)) {
-            Some(0 | 1) => self.list_command(),
-            Some(2) => DataCommand::Script(vec![self.list_command(), DataCommand::Incr(self.rng.usize(0..KEYS))]),
+        match self.rng.u8(0..12) {
+            0 | 1 => self.list_command(),
+            2 => DataCommand::Script(vec![self.list_command(), DataCommand::Incr(self.rng.usize(0..KEYS))]),
             _ => self.string_command(),
         }
     }
@@ -93,9 +91,7 @@ impl Generator<'_> {
         }
     }
 
-    /// Draws a command on strings. Before version 3, a node runs RENAME, COPY and a conditional SET with GET by reading
-    /// the keys and then writing them, with retries. The other commands in the same pipeline or transaction then take
-    /// that path too.
+    /// Draws a command on strings.
     fn string_command(&mut self) -> DataCommand {
         let key = self.rng.usize(0..KEYS);
         match self.rng.u8(0..20) {

@@ -239,7 +239,6 @@ pub fn rules() -> impl Iterator<Item = &'static (&'static str, &'static str)> + 
 pub(crate) const RULES: &[(&str, &str)] = &[
     ("due-fields-are-hidden", "a field that returns after its TTL revives a lock or a session that has ended"),
     ("due-fields-are-swept", "expired fields would fill the quota, and reads of them would wait"),
-    ("old-version-same-bytes", "an older node cannot apply this entry, so no rollback would work"),
     ("totals-match-contents", "a wrong index expires something early or never, or ends every node at the same slot"),
     ("sync-before-name", "after a power failure, a start would take the unfinished file for a damaged one"),
     ("votes-survive-restart", "a vote or its copy may be the only trace of a chosen entry that the next leader finds"),
@@ -375,7 +374,6 @@ pub(crate) const RULES: &[(&str, &str)] = &[
     ("no-false-alarm", "no node may report a peer that keeps the protocol"),
     ("subscription-is-counted", "a library takes a count of 0 to mean that a lock is free"),
     ("acknowledged-message-arrives", "a subscriber loses a message that its publisher saw delivered"),
-    ("send-only-known-features", "an older version closes a connection on a frame that it does not know"),
     ("hello-before-messages", "a node of another cluster or version must not take part in agreement"),
     ("node-shows-its-certificate", "whoever could speak as a node could vote in its name and forward writes"),
     ("cached-read-is-invalidated", "a Redis client uses a cached value until it is told that the key has changed"),

@@ -64,7 +64,6 @@ use resident::Resident;
 use std::time::Duration;
 use synod_engine::machine::{Machine, Quota};
 use synod_paxos::time::Time;
-use synod_proto::kv::TIMELINE_VERSION;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
 /// The number of the first host of this phase, which selects its random streams.
@@ -176,10 +175,8 @@ impl Service<'_> {
 
     /// Meets the refusals of this run, and leaves the cluster with the newest version.
     fn meet_refusals(&mut self) -> Result<(), Violation> {
-        let is_drawn = |refusal: &&Refusal| refusal.cause == Cause::OldVersion || self.is_rare(1);
-        let mut refusals = Vec::from_iter(REFUSALS.iter().filter(is_drawn));
+        let mut refusals = Vec::from_iter(REFUSALS.iter().filter(|_| self.is_rare(1)));
         self.rng.shuffle(&mut refusals);
-        refusals.sort_by_key(|refusal| refusal.cause != Cause::OldVersion); // the others need a newer version
         refusals.into_iter().try_for_each(|refusal| self.meet(refusal))?;
         let is_upgraded = self.world.cluster.shared.checks.borrow().version() == PROTOCOL_VERSION_MAX;
         if is_upgraded {
@@ -191,11 +188,6 @@ impl Service<'_> {
 
     /// Makes every resident run into this refusal, and checks that its ordinary requests succeed afterwards.
     fn meet(&mut self, refusal: &'static Refusal) -> Result<(), Violation> {
-        let is_upgraded = self.world.cluster.shared.checks.borrow().version() >= TIMELINE_VERSION;
-        if refusal.cause == Cause::OldVersion && is_upgraded {
-            return Ok(());
-        }
-
         self.world.cluster.log(|| format!("the residents meet: {}", refusal.events[0]));
         self.reconnect_some()?;
         if refusal.cause == Cause::Request {
@@ -232,7 +224,7 @@ impl Service<'_> {
         let mut delay = MOMENT;
 
         match cause {
-            Cause::Request | Cause::OldVersion => {}
+            Cause::Request => {}
             Cause::NoRight => world.cluster.permit_all_but(is_on.then_some(self.host))?,
             Cause::FullDisks if is_on => {
                 for node in &mut world.cluster.nodes {

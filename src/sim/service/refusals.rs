@@ -20,8 +20,6 @@ pub(super) struct Refusal {
 pub(super) enum Cause {
     /// The request itself. The cluster is healthy.
     Request,
-    /// The cluster's upgrade is not finished.
-    OldVersion,
     /// The user may only read.
     NoRight,
     /// All disks are below their reserve.
@@ -42,7 +40,7 @@ macro_rules! refusal {
     };
 }
 
-pub(super) static REFUSALS: [Refusal; 11] = [
+pub(super) static REFUSALS: [Refusal; 10] = [
     refusal!(
         "after quota",
         Cause::Request,
@@ -77,13 +75,6 @@ pub(super) static REFUSALS: [Refusal; 11] = [
         ("INCR KEY", "-ERR value is not an integer"),
         ("PUT /v1/keys/KEY?lease=1 WORD", "no_lease"),
         ("incr KEY", "ERR not_a_number")
-    ),
-    refusal!(
-        "after old version",
-        Cause::OldVersion,
-        ("LPUSH LIST WORD", "finish-upgrade"),
-        ("PUT /v1/keys/KEY?lease=1 WORD", "not_supported"),
-        ("lease grant 5s", "ERR not_supported")
     ),
     refusal!(
         "after no right",

@@ -109,8 +109,8 @@ fn synod_inspect_reads_every_hex_example_of_the_document() {
 fn synod_inspect_shows_what_version_2_adds() {
     let examples = examples();
     let shown = |name| inspected(&example(&examples, name).bytes);
-    let hello = &shown("hello-version-2")[1];
-    assert_eq!((&hello["protocol"], &hello["log_time_ms"]), (&2.into(), &61_250.into()));
+    let hello = &shown("hello-node")[1];
+    assert_eq!((&hello["protocol"], &hello["log_time_ms"]), (&8.into(), &61_250.into()));
     let client = &shown("hello-secret")[1];
     assert!(client["has_secret"] == true && !client.to_string().contains("syn_"), "{client}");
     let batch = &shown("body-batch-2")[1];
@@ -304,26 +304,29 @@ fn documented_limits_and_cluster_id_match_the_code() {
     assert!(DOCUMENT.contains(&id), "the cluster id of the example is {id}");
 }
 
-/// Runs the programs of the document, for the current version and for version 1, as a reader would. Python is optional:
-/// without it, the test prints a note and passes.
-#[test]
-fn the_documented_client_program_works() {
-    let blocks = DOCUMENT.split("```python example-program\n").skip(1);
-    let programs: Vec<&str> = blocks.map(|block| block.split_once("```").expect("its end").0).collect();
-    assert_eq!(programs.len(), 2, "one at the top, one in the appendix");
+/// Runs a first client as a reader would. Python is optional: without it, this prints a note and passes.
+fn assert_client_works(program: &str) {
     if std::process::Command::new("python3").arg("--version").output().is_err() {
         eprintln!("skipped: there is no python3");
         return;
     }
-    for program in programs {
-        // A cluster each, so that a program cannot read what the other one wrote.
-        let cluster = start_cluster(1, &[]);
-        // A new cluster activates the current version just after it has a leader, and the programs do not retry.
-        cluster.synod(["finish-upgrade"]).run().ok();
-        let port = cluster.nodes.address(1).port().to_string();
-        assert_eq!(
-            std::process::Command::new("python3").args(["-c", program, &port]).run().ok().stdout.trim_end(),
-            "blue"
-        );
-    }
+
+    let cluster = start_cluster(1, &[]);
+    // A new cluster activates the current version just after it has a leader, and the program does not retry.
+    cluster.synod(["finish-upgrade"]).run().ok();
+    let port = cluster.nodes.address(1).port().to_string();
+    let output = std::process::Command::new("python3").args(["-c", program, &port]).run().ok().stdout;
+    assert_eq!(output.trim_end(), "blue");
+}
+
+#[test]
+fn the_documented_client_program_works() {
+    let (_, rest) = DOCUMENT.split_once("```python example-program\n").expect("the page has a program");
+    assert_client_works(rest.split_once("```").expect("its end").0);
+}
+
+/// The program is that of `protocol.md` in release 0.13.0, and must never be edited.
+#[test]
+fn first_client_of_0_13_still_works() {
+    assert_client_works(include_str!("first_client_0_13.py"));
 }

@@ -8,7 +8,8 @@ use synod::paxos::{Ballot, Entry, Incarnation, LogTime, Message, NodeId, PeerIde
 use synod::wire::hello::{self, Base, NodeHello, RedisAddresses};
 use synod::wire::message::ErrorCode;
 use synod::wire::{
-    Code, Frame, Hello, HelloKind, Outcome, Record, Reply, Request, RequestOp, RosterEntry, Served, Transfer, body,
+    Code, Frame, Hello, HelloKind, Outcome, Record, Reply, Request, RequestOp, RosterEntry, Secret, Served, Transfer,
+    body,
 };
 
 pub(super) fn hex(bytes: &[u8]) -> String {
@@ -188,24 +189,21 @@ fn heartbeat_ack() -> HeartbeatAck {
     }
 }
 
-/// The feature bits of the builds before version 3.
-pub(super) const FEATURES_OF_VERSION_2: u64 = hello::FEATURES & (hello::FEATURE_CLOCKS - 1);
-
-pub(super) fn hello_of(cluster_id: u64, kind: HelloKind) -> Frame {
+fn hello_of(node: NodeHello) -> Frame {
     Frame::Hello(Hello {
-        version_min: 1,
-        version_max: 1,
-        features: FEATURES_OF_VERSION_2,
-        kind,
+        version_min: 6,
+        version_max: 8,
+        features: hello::FEATURES,
+        kind: HelloKind::Node(Box::new(node)),
         cluster_name: "synod".into(),
-        cluster_id,
+        cluster_id: hello::cluster_id("synod", &roster()),
     })
 }
 
-pub(super) fn node_hello() -> NodeHello {
+fn node_hello() -> NodeHello {
     NodeHello {
         config: None,
-        receiver: None,
+        receiver: Some(NodeId(1)),
         node: NodeId(2),
         incarnation: incarnation(2),
         start: start_of_2(),
@@ -217,30 +215,21 @@ pub(super) fn node_hello() -> NodeHello {
         base: Base::default(),
         roster: roster(),
         lease_ms: 0,
-        version: 1,
-        log_time: LogTime(0),
-        redis: RedisAddresses::default(),
+        version: 8,
+        log_time: LogTime(61_250),
+        redis: RedisAddresses { store: "127.0.0.1:7202".into(), sentinel: String::new() },
     }
 }
 
-/// The two sides of a client's handshake in version 6.
 fn handshake() -> Vec<(&'static str, u64, Frame)> {
-    let client = Hello { version_min: 6, version_max: 6, features: 0, ..Hello::of_client("synod".into(), 0) };
-    let node = Hello {
-        version_min: 1,
-        version_max: 6,
-        features: FEATURES_OF_VERSION_2,
-        cluster_name: "synod".into(),
-        cluster_id: hello::cluster_id("synod", &roster()),
-        kind: HelloKind::Node(Box::new(NodeHello {
-            remembered: None,
-            version: 6,
-            log_time: LogTime(61_250),
-            redis: RedisAddresses { store: "127.0.0.1:7202".into(), sentinel: String::new() },
-            ..node_hello()
-        })),
-    };
-    vec![("hello-client-6", 0, Frame::Hello(client)), ("hello-node-6", 0, Frame::Hello(node))]
+    let client = Hello { version_min: 6, version_max: 8, features: 0, ..Hello::of_client("synod".into(), 0) };
+    let secret = Secret::of_bits(*b"twenty random bytes!");
+    vec![
+        ("hello-client", 0, Frame::Hello(client.clone())),
+        ("hello-secret", 0, Frame::Hello(client.with_secret(Some(secret)))),
+        ("hello-node", 0, hello_of(NodeHello { remembered: None, receiver: None, ..node_hello() })),
+        ("hello-peer", 0, hello_of(node_hello())),
+    ]
 }
 
 fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
@@ -248,11 +237,8 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
     let offer = Transfer::Offer { slot, bytes: 1_400_347, content: 0x4d4d_5f0a_b6d9_bbd6 };
     let ask = Transfer::Ask { slot, offset: 262_144, length: 262_144 };
     let chunk = Transfer::chunk(slot, 0, Bytes::from_static(b"SYNODSNP"));
-    let cluster_id = hello::cluster_id("synod", &roster());
     let forwarded = Request { deadline_ms: 4900, ..write(7, 4, 3, put(false)) };
     vec![
-        ("hello-node", 0, hello_of(cluster_id, HelloKind::Node(Box::new(node_hello())))),
-        ("hello-client", 0, hello_of(0, HelloKind::Client { secret: None })),
         ("ping", 0, Frame::Ping { nonce: 7 }),
         ("pong", 0, Frame::Pong { nonce: 7 }),
         (

@@ -1,6 +1,6 @@
 //! The values in the hex blocks of `protocol.md` that only version 2 of the protocol has.
 
-use super::values::{FEATURES_OF_VERSION_2, SESSION_ID, from_leader, hello_of, node_hello, read, roster, versioned};
+use super::values::{SESSION_ID, from_leader, read, versioned};
 use bytes::Bytes;
 use synod::kv::query::Entry as PageEntry;
 use synod::kv::{
@@ -9,7 +9,7 @@ use synod::kv::{
 };
 use synod::paxos::{Entry, LogTime, NodeId, Slot};
 use synod::wire::nodes::{NodeList, NodeRecord, NodeRole};
-use synod::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Secret, Served, body, hello};
+use synod::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served, body};
 use synod_engine::kv::State;
 
 const VALID_UNTIL: LogTime = LogTime(66_250);
@@ -157,24 +157,7 @@ fn replies() -> Vec<(&'static str, u64, Reply)> {
 
 /// The frames, with their request ids.
 pub(super) fn frames() -> Vec<(&'static str, u64, Frame)> {
-    let node = HelloKind::Node(Box::new(hello::NodeHello {
-        remembered: None,
-        version: 2,
-        log_time: LogTime(61_250),
-        redis: hello::RedisAddresses { store: "127.0.0.1:7202".into(), sentinel: String::new() },
-        ..node_hello()
-    }));
-    let Frame::Hello(version_1) = hello_of(hello::cluster_id("synod", &roster()), node) else {
-        unreachable!("a HELLO")
-    };
-    let hello = Frame::Hello(Hello { version_max: 2, ..version_1 });
-    let secret = Secret::of_bits(*b"twenty random bytes!");
-    let client = Hello {
-        version_max: 2,
-        features: FEATURES_OF_VERSION_2,
-        ..Hello::of_client("synod".into(), 0).with_secret(Some(secret))
-    };
-    let mut frames = vec![("hello-version-2", 0, hello), ("hello-secret", 0, Frame::Hello(client))];
+    let mut frames = Vec::new();
     for (name, id, request) in requests() {
         assert_eq!(request.check(), Ok(()), "{name} is an example of what a node takes");
         frames.push((name, id, Frame::Request(request)));

@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 use synod_command::render::put_bytes;
 use synod_paxos::message::{Heartbeat, HeartbeatAck, Promise};
 use synod_paxos::{Incarnation, Message, Start, Voter};
-use synod_proto::versions::Capability;
 use synod_proto::wire::hello::NodeHello;
 use synod_proto::wire::{Hello, HelloKind, Transfer};
 
@@ -42,12 +41,10 @@ pub(super) fn hello(of: &Hello) -> Value {
         }
         HelloKind::Node(node) => {
             fields.extend(as_object(node_hello(node)));
-            if Capability::LongHello.is_in(of.version_max) {
-                fields.insert("protocol".into(), node.version.into());
-                fields.insert("log_time_ms".into(), node.log_time.0.into());
-                fields.insert("redis".into(), node.redis.store.clone().into());
-                fields.insert("sentinel".into(), node.redis.sentinel.clone().into());
-            }
+            fields.insert("protocol".into(), node.version.into());
+            fields.insert("log_time_ms".into(), node.log_time.0.into());
+            fields.insert("redis".into(), node.redis.store.clone().into());
+            fields.insert("sentinel".into(), node.redis.sentinel.clone().into());
         }
     }
     Value::Object(fields)

@@ -9,7 +9,17 @@ use synod_proto::wire::hello::{HelloKind, NodeHello};
 use synod_proto::wire::{Hello, hello};
 
 impl Identity {
-    /// The HELLO of this node, to a peer or (`None`) to a client.
+    /// The HELLO of this node to a client. It names no version below the floor: the client's requests wait for the floor,
+    /// and a client of 0.13.0 would otherwise fall back to requests that this node refuses.
+    pub(crate) fn hello_to_client(&self) -> Hello {
+        let mut hello = self.hello_to(None);
+        if let HelloKind::Node(node) = &mut hello.kind {
+            node.version = node.version.max(hello::PROTOCOL_VERSION_MIN);
+        }
+        hello
+    }
+
+    /// The HELLO of this node, to a peer or (`None`) to a side that has not shown itself as one.
     pub fn hello_to(&self, peer: Option<NodeId>) -> Hello {
         let remembered = peer.and_then(|node| self.peers.of(node)).map(|life| (life.incarnation, life.start));
         let (founded, roster) = self.durable_roster().unwrap_or_default();

@@ -7,7 +7,6 @@
 //! HELLO carries the identity of its sender: its incarnation, its start, its roster, and the identity of the receiver
 //! that it remembers. Invariants:
 //! * `hello-before-messages`: A connection carries messages only after a HELLO of this cluster, from the expected node.
-//! * `send-only-known-features`: A peer is sent only frames that its version knows, by the feature bits of its HELLO.
 //! * `match-data-to-cluster`: The roster of a founded cluster is taken only by a node whose state is part of its log
 //!   (`origin`).
 //! * `one-id-one-store`: The id of a cluster is a hash of its founders' incarnations. A directory without a roster takes a
@@ -55,7 +54,7 @@ use state_loss::StateLoss;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use synod_paxos::{Announcement, Configuration, Incarnation, LogTime, Message, NodeId, PeerIdentity, Start};
+use synod_paxos::{Announcement, Configuration, Incarnation, LogTime, Message, NodeId, PeerIdentity, Slot, Start};
 use synod_proto::wire::frame::FrameType;
 use synod_proto::wire::{Code, Record, RosterEntry};
 
@@ -258,6 +257,11 @@ impl Identity {
     pub(super) fn reachable_voters(&self) -> impl Iterator<Item = NodeId> {
         let voters = self.members.own().voters.iter().copied();
         voters.filter(move |node| *node == self.info.node || self.links.connected().contains(node))
+    }
+
+    /// The last slot of the backup from which the cluster was restored; zero if it began empty.
+    pub(super) fn base_slot(&self) -> Slot {
+        self.info.base.slot
     }
 
     /// Whether the record FOUNDED is durable.

@@ -95,6 +95,10 @@ struct Term {
     /// The barrier is applied, and the downtime is counted.
     is_past_barrier: bool,
     is_serving: bool,
+    /// The state after the barrier was still that of a backup. Only backups from version 3 on show this.
+    found_restored: bool,
+    /// This leader has proposed a write or a version.
+    has_written: bool,
     /// The slot of the last stamped entry, and when it was proposed. At first the barrier.
     last_stamped: (Slot, Time),
     /// Whether that entry ends due keys or fields, and the followers have not been told yet that it is chosen.
@@ -279,6 +283,13 @@ impl Timekeeper {
         term.is_some_and(|term| term.is_serving && term.has_timeline == state.has(Capability::Timeline))
     }
 
+    /// Whether this leader is the first to serve a restored backup, and has proposed no write. `base`: the backup's last slot.
+    pub(super) fn is_first_after_restore(&self, base: Slot) -> bool {
+        let Some(term) = &self.term else { return false };
+        let follows_backup = base > Slot::ZERO && term.first == base.next();
+        !term.has_written && (term.found_restored || follows_backup)
+    }
+
     /// The stamps for the next write; `None` if this node may not stamp one now.
     pub(super) fn next_stamps(&self, state: &State) -> Option<Stamps> {
         let stamps = self.stamps(state)?;
@@ -318,6 +329,7 @@ impl Timekeeper {
         let boottime = self.turn().boottime;
         if let Some(term) = &mut self.term {
             term.open_writes.push_back((slot, boottime));
+            term.has_written = true;
         }
     }
 
@@ -380,7 +392,9 @@ impl Timekeeper {
                 let first_ms = (state.timeline().unix_ms + 1).min(dates.earliest + self.slack.as_millis() as u64);
                 self.term.as_mut()?.next_unix_us = first_ms.saturating_mul(1_000);
             }
-            self.term.as_mut()?.is_past_barrier = true;
+            let term = self.term.as_mut()?;
+            term.is_past_barrier = true;
+            term.found_restored = state.timeline().is_restored;
 
             // Two cases need a stamped entry at once. After a restore, it raises the revision, because clients must not
             // see that of the backup. And if the state has TTLs but no date, it stores one, so that a later outage can
@@ -413,6 +427,8 @@ impl Timekeeper {
             has_timeline,
             is_past_barrier: false,
             is_serving: false,
+            found_restored: false,
+            has_written: false,
             last_stamped: (slot, now),
             is_expiry_unannounced: false,
             open_writes: VecDeque::new(),

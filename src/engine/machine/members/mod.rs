@@ -21,7 +21,7 @@ use super::clients::Writes;
 use super::consensus::Consensus;
 use super::health::evidence::Evidence;
 use super::health::fitness::Fitness;
-use super::refusals::{refuse, refuse_for};
+use super::refusals::refuse;
 use super::upgrade::Upgrade;
 use crate::kv::State;
 use addresses::Addresses;
@@ -30,9 +30,9 @@ use std::time::Duration;
 use synod_paxos::ballot::CONFIG_MAX;
 use synod_paxos::time::Time;
 use synod_paxos::{Configuration, Entry, Member, NodeId, Role};
-use synod_proto::versions::Capability;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 use synod_proto::wire::members::MemberView;
-use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, Outcome, RefusalCause, Served, body};
+use synod_proto::wire::{Code, MembersOp, MembersRequest, MembersView, Outcome, Served, body};
 
 /// How long a leaving member stays. That is twice the time in which the Redis front drains.
 const LEAVE_TIME: Duration = Duration::from_secs(3);
@@ -114,7 +114,7 @@ impl Planner<'_> {
 
     /// The configuration with which a leader completes the change in progress or stores addresses, once the nodes are ready.
     pub(super) fn pursue_targets(&self) -> Option<Entry> {
-        if !self.is_settled() || !self.state.has(Capability::Members) {
+        if !self.is_settled() || self.state.version() < PROTOCOL_VERSION_MIN {
             return None;
         }
         // If the window is full, the next report brings another try.
@@ -158,19 +158,8 @@ impl Planner<'_> {
     }
 
     fn check_settled(&self) -> Result<(), Outcome> {
-        if !self.is_settled() || self.upgrade.awaits_first_version() {
+        if !self.is_settled() || self.upgrade.awaits_first_version() || self.state.version() < PROTOCOL_VERSION_MIN {
             return Err(not_yet(""));
-        }
-        if !self.state.has(Capability::Members) {
-            let needs = Capability::Members.version();
-            let detail = match self.upgrade.obstacle() {
-                None => format!("this needs protocol version {needs}: run `synod finish-upgrade`"),
-                Some(obstacle) => format!(
-                    "this needs protocol version {needs} ({obstacle}): start all members with this build, a lost \
-                     one under its id with an empty data directory, and run `synod finish-upgrade`"
-                ),
-            };
-            return Err(refuse_for(RefusalCause::UpgradeUnfinished, detail));
         }
         Ok(())
     }
@@ -279,11 +268,9 @@ impl Planner<'_> {
 }
 
 /// Whether this node answers the request itself. It lists the members without a leader too: that is when an operator
-/// needs them most. A leader of an older build does not know the request.
+/// needs them most.
 pub(super) fn is_answered_here(request: &MembersRequest, agreement: &Agreement<'_>) -> bool {
-    let leader_version = agreement.reachable_leader().and_then(|leader| agreement.identity.links.version_of(leader));
-    agreement.role.keeps_clients()
-        || request.op == MembersOp::List && leader_version.is_none_or(|version| !Capability::Members.is_in(version))
+    agreement.role.keeps_clients() || request.op == MembersOp::List && agreement.reachable_leader().is_none()
 }
 
 /// A leader proposes the configuration in `entry`.

@@ -68,7 +68,6 @@ use routes::Received;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_proto::kv::{KeyChange, Range, RangeContent};
-use synod_proto::versions::Capability;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 use watch::Stream;
@@ -222,8 +221,8 @@ impl ProtocolSession for ApiSession {
 
     fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
         match &mut self.phase {
-            Phase::Running(running) => {
-                self.cluster.set_cluster(cluster_view(ClusterView::of(node.machine, context.now), running.name));
+            Phase::Running(_) => {
+                self.cluster.set_cluster(ClusterView::of(node.machine, context.now));
                 let next = self.cluster.on_deadline(context.clocks());
                 self.follow(context, next);
             }
@@ -476,7 +475,7 @@ impl ApiSession {
         // The call may have dropped the name, as a request for a lock does.
         let name = facts.name;
 
-        self.cluster.set_cluster(cluster_view(cluster, name));
+        self.cluster.set_cluster(cluster);
         self.reply_bytes = match &progress {
             Ok(Progress::Ask(op)) => expected_bytes(op, Some(node.machine.state())),
             _ => 0,
@@ -622,14 +621,5 @@ impl ApiSession {
         self.phase = Phase::Idle;
         self.until = context.now + API_IDLE_TIMEOUT;
         response.send(context, self.delivery);
-    }
-}
-
-/// The view of the cluster for the local client. A write with an idempotency key never uses a session of version 1,
-/// even if this node is behind. The leader decides whether the cluster supports such a write.
-fn cluster_view(view: ClusterView, name: Option<WriteName>) -> ClusterView {
-    ClusterView {
-        version: name.map_or(view.version, |_| view.version.max(Capability::WritesWithoutSession.version())),
-        ..view
     }
 }

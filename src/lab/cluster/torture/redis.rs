@@ -161,7 +161,7 @@ impl Shared {
             // Decide whether the client keeps its connection. Even after a success, it sometimes moves to a random
             // node.
             let stays = match conversation.outcome() {
-                Outcome::Served | Outcome::NeedsUpgrade => rng.u8(0..MOVES) > 0,
+                Outcome::Served => rng.u8(0..MOVES) > 0,
                 Outcome::Failed => rng.bool(),
                 Outcome::Broken => false,
             };

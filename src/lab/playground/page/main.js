@@ -4,7 +4,7 @@ const FREE = "Nothing happens until you say so. Each node and each message in fl
 const FREE_PLAY = [
   ["three-nodes", "Three nodes", "cluster 3 plain pre_vote=off", FREE],
   ["five-nodes", "Five nodes", "cluster 5 plain pre_vote=off", FREE],
-  ["pre-vote", "Five nodes with pre-votes and housekeeping", "cluster 5 led by n1 version=2",
+  ["pre-vote", "Five nodes with pre-votes and housekeeping", "cluster 5 led by n1",
     "As in a real Synod cluster, a node asks the others before it takes a ballot. They say no while they hear a leader, so a node that was cut off disturbs nobody. Each new leader begins with a no-op."],
 ];
 const GROUPS = { story: "Story", exercise: "Exercises", challenge: "Challenges", free: "Free play", script: "Loaded" };

@@ -49,12 +49,12 @@ impl Guarded {
         }
     }
 
-    fn client_of(&self, version_max: u16, secret: Option<Secret>) -> Client {
-        self.node.greet(Hello { version_max, ..Hello::of_client("test".into(), 0) }.with_secret(secret))
+    fn client_of(&self, secret: Option<Secret>) -> Client {
+        self.node.greet(Hello::of_client("test".into(), 0).with_secret(secret))
     }
 
     fn client(&self, byte: u8) -> Client {
-        self.client_of(2, Some(secret(byte)))
+        self.client_of(Some(secret(byte)))
     }
 }
 
@@ -77,7 +77,7 @@ fn refusal(reply: Reply) -> (Code, String) {
 #[test]
 fn the_secret_in_a_hello_names_the_user() {
     let guarded = Guarded::start();
-    let mut stranger = guarded.client_of(2, None);
+    let mut stranger = guarded.client_of(None);
     for (client, words) in [
         (&mut guarded.client(1), "reader may not read \"other\""),
         (&mut guarded.client(9), "no user of this node has the client's secret"),
@@ -89,7 +89,6 @@ fn the_secret_in_a_hello_names_the_user() {
     assert_eq!(refusal(stranger.ask(6, status())).0, Code::Forbidden);
     stranger.send(0, &Frame::Ping { nonce: 4 });
     assert_eq!(stranger.receive(), Some((0, Frame::Pong { nonce: 4 })));
-    assert_eq!(refusal(guarded.client_of(1, None).ask(1, get(b"app/x"))).0, Code::BadRequest, "version 1");
     let mut writer = guarded.client(2);
     writer.send(0, &Frame::Transfer(synod_proto::wire::Transfer::Ask { slot: Slot(1), offset: 0, length: 1 }));
     assert_eq!(writer.error(), Some(ErrorCode::NotAllowed), "a backup has all keys");
@@ -99,7 +98,7 @@ fn the_secret_in_a_hello_names_the_user() {
 fn who_is_no_user_holds_no_connection_for_ever() {
     let guarded = Guarded::start();
     let mut reader = guarded.client(1);
-    let stranger = guarded.client_of(2, None);
+    let stranger = guarded.client_of(None);
     let unknown = guarded.client(9);
     let silent = Client::new(TcpStream::connect(guarded.node.debug).unwrap());
     for _ in 0..2 {

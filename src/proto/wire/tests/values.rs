@@ -286,26 +286,12 @@ fn node_hello() -> impl Strategy<Value = NodeHello> {
     )
 }
 
-/// Clears the fields that a HELLO of this version and with these features does not have.
-fn with_its_fields(version_max: u16, features: u64, mut kind: HelloKind) -> HelloKind {
-    if let HelloKind::Client { secret } = &mut kind
-        && version_max < 2
+/// Sets the field that a HELLO has only with read leases.
+fn with_its_fields(features: u64, mut kind: HelloKind) -> HelloKind {
+    if let HelloKind::Node(node) = &mut kind
+        && features & hello::FEATURE_READ_LEASES != 0
     {
-        *secret = None;
-    }
-    if let HelloKind::Node(node) = &mut kind {
-        if features & hello::FEATURE_READ_LEASES != 0 {
-            node.lease_ms = 500;
-        }
-        if version_max < 3 {
-            node.config = None;
-            node.receiver = None;
-        }
-        if version_max < 2 {
-            node.version = 1;
-            node.log_time = LogTime(0);
-            node.redis = RedisAddresses::default();
-        }
+        node.lease_ms = 500;
     }
     kind
 }
@@ -323,7 +309,7 @@ fn any_hello() -> BoxedStrategy<Hello> {
             version_min: hello::PROTOCOL_VERSION_MIN,
             version_max,
             features,
-            kind: with_its_fields(version_max, features, kind),
+            kind: with_its_fields(features, kind),
             cluster_name,
             cluster_id,
         })

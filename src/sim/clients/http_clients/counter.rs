@@ -10,9 +10,6 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 use synod_paxos::time::Time;
 
-/// The version of the protocol that has all of the API.
-const FULL_VERSION: u16 = 3;
-
 /// What a client does after a response, or without one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -189,23 +186,19 @@ impl Counter {
         }
     }
 
-    /// Takes bytes of the response. `version`: the highest that is in force anywhere. `None`: more must come.
-    pub(super) fn receive(&mut self, bytes: &[u8], version: u16, rng: &mut Rng) -> Result<Option<Verdict>, Violation> {
+    /// Takes bytes of the response. `None`: more must come.
+    pub(super) fn receive(&mut self, bytes: &[u8], rng: &mut Rng) -> Result<Option<Verdict>, Violation> {
         if !self.is_sent {
             return wrong("api-error-states-outcome", format!("\"{}\" answers no request", bytes.escape_ascii()));
         }
         self.input.extend_from_slice(bytes);
-        let verdict = if self.is_streaming {
-            self.take_events()?
-        } else {
-            self.take_response(version, rng)?
-        };
+        let verdict = if self.is_streaming { self.take_events()? } else { self.take_response(rng)? };
         self.is_sent = verdict.is_none();
         Ok(verdict)
     }
 
     /// Handles the response in the input. Returns `None` while more bytes are needed.
-    fn take_response(&mut self, version: u16, rng: &mut Rng) -> Result<Option<Verdict>, Violation> {
+    fn take_response(&mut self, rng: &mut Rng) -> Result<Option<Verdict>, Violation> {
         let Some(head_bytes) = find(&self.input, b"\r\n\r\n").map(|at| at + 4) else {
             return Ok(None);
         };
@@ -224,13 +217,13 @@ impl Counter {
         }
 
         let status = head[9..12].parse().expect("a status has three digits");
-        let verdict = self.on_response(status, body, version, rng)?;
+        let verdict = self.on_response(status, body, rng)?;
         let is_closing = verdict == Verdict::Served && head.contains("Connection: close");
         Ok(Some(if is_closing { Verdict::Followed } else { verdict }))
     }
 
     /// Checks a complete response against the current operation, and decides how the client continues.
-    fn on_response(&mut self, status: u16, body: Value, version: u16, rng: &mut Rng) -> Result<Verdict, Violation> {
+    fn on_response(&mut self, status: u16, body: Value, rng: &mut Rng) -> Result<Verdict, Violation> {
         let error_outcome = if status == 504 { "unknown" } else { "not_done" };
         if status != 200 && body["outcome"] != error_outcome {
             return wrong("api-error-states-outcome", format!("status {status} with {body}"));
@@ -294,9 +287,7 @@ impl Counter {
                 self.marks.push("HTTP outcomes unknown");
                 Ok(self.on_lost())
             }
-            (_, 501) if version < FULL_VERSION => Ok(self.on_not_done(Verdict::Served)),
-            // A deposed leader may not know of the upgrade.
-            (_, 401 | 403 | 408 | 501 | 503 | 507) => Ok(self.on_not_done(Verdict::Failed)),
+            (_, 401 | 403 | 408 | 503 | 507) => Ok(self.on_not_done(Verdict::Failed)),
             (operation, _) => {
                 wrong("api-error-states-outcome", format!("{operation:?} gets status {status} with {body}"))
             }

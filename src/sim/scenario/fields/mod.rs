@@ -52,8 +52,6 @@ pub struct Reached {
     pub replies: usize,
     /// Those that showed the end of a TTL.
     pub expiries: usize,
-    /// The commands that were refused before `finish-upgrade`.
-    pub before_upgrade: usize,
     /// Whether nodes with a full quota and no Redis port had fields to free.
     pub has_swept_unattended: bool,
 }
@@ -180,7 +178,7 @@ impl Run {
         request.received += &String::from_utf8_lossy(&self.scenario.receive(request.socket));
         match Reply::parse(&request.received).map(|(reply, _)| reply) {
             Err(_) if self.scenario.is_open(request.socket) && now.at.since(request.sent.at) < TIMEOUT => return Ok(()),
-            Ok(reply) if reply.is_not_done() => self.reached.before_upgrade += usize::from(reply.needs_upgrade()),
+            Ok(reply) if reply.is_not_done() => {}
             Err(_) | Ok(Reply::Error(_)) if !self.has_faults => {
                 let text =
                     format!("without faults, `{}` gets {:?}", client.field.line(request.command), request.received);
