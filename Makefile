@@ -31,7 +31,7 @@
 ##   make model                                         the model checker with over 20 million states, and the explorer with 300,000 seeds
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-cost [RECORD=1]                          fail if a command's instructions differ by 5% from the record; needs valgrind
-##   make test-upgrade [UPGRADE_FROM=0.7.0]             upgrade a cluster of each release under load; run the last release's libraries and recipes
+##   make test-upgrade [UPGRADE_FROM=0.13.0]            upgrade a cluster of each release, and open its files; run the last release's libraries and recipes
 ##   make test-clients [REDIS_SERVER=...] [REDIS8_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; docs/internals/testing.md says what it needs
 ##   make test-async                                    the async client and its example under tokio, across leader kills
 ##   make test-members                                  real nodes change their members under load, also with crashes
@@ -251,16 +251,14 @@ test-unit:
 
 test-slow:
 	$(TEST) -p synod-engine -p synod-external-tests --lib -- --ignored
-	$(TEST) --test all -- --ignored slow:: fuzz::boundaries size_limits:: sim::after_every_refusal
+	$(TEST) --test all -- --ignored slow:: fuzz::boundaries sim::after_every_refusal
 	$(TEST) --doc
 
 # The libraries meet the nodes of the last release, whichever one UPGRADE_FROM selects.
 test-upgrade: $(CLIENT_TOOLS)/installed
 	CARGO="$(CARGO)" UPGRADE_FROM=$$(tail -n 1 tests/upgrade/releases | cut -d ' ' -f 2) tests/upgrade/build-releases
 	CARGO="$(CARGO)" tests/upgrade/build-releases
-	$(TEST) --test upgrade -- --nocapture $(if $(filter-out 0.3.0,$(UPGRADE_FROM)),--skip _of_0_3) \
-		$(if $(filter-out 0.8.0,$(UPGRADE_FROM)),--skip _of_0_8) $(if $(filter-out 0.9.0,$(UPGRADE_FROM)),--skip _of_0_9) \
-		$(if $(filter-out 0.10.0,$(UPGRADE_FROM)),--skip _of_0_10)
+	$(TEST) --test upgrade -- --nocapture
 	TEST="$(TEST)" tests/upgrade/libraries $(CLIENT_TOOLS) $(TESTED)
 
 .PHONY: test-interface

@@ -3,6 +3,7 @@
 use crate::support::SYNODD;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 
 /// A released commit.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +23,20 @@ impl Release {
         })
     }
 
-    pub(crate) fn named(version: &str) -> Release {
+    /// All releases, or the one that `UPGRADE_FROM=0.13.0` names.
+    pub(crate) fn selected() -> Vec<Release> {
+        match std::env::var("UPGRADE_FROM") {
+            Ok(version) => vec![Release::named(&version)],
+            Err(_) => Release::all().collect(),
+        }
+    }
+
+    /// Whether its nodes can talk to those of this build.
+    pub(crate) fn has_floor(self) -> bool {
+        self.protocol >= PROTOCOL_VERSION_MIN.into()
+    }
+
+    fn named(version: &str) -> Release {
         Release::all().find(|release| release.version == version).expect("the file `releases` has this version")
     }
 }

@@ -1,12 +1,11 @@
-//! A cluster of each release is upgraded under load, node by node, and then changes to the newest version of the protocol.
+//! A cluster of each release from 0.11.0 on is upgraded under load, node by node, and then changes to the newest version of
+//! the protocol. `floor` has the clusters below protocol version 6, and `stored` the files of all releases.
 //!
 //! `make test-upgrade` runs it. It is no part of `make test`, because it compiles the releases first.
 
 mod builds;
-mod import;
+mod floor;
 mod queue;
-mod quota;
-mod redis_8;
 mod stored;
 #[path = "../support/mod.rs"]
 mod support;
@@ -20,7 +19,6 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use support::archiver::{self, Archiver};
 use support::load::Load;
-use support::redis::Redis;
 use support::{TestCluster, start_cluster_of};
 use synod::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_lab::cluster::LocalCluster;
@@ -35,55 +33,11 @@ const NEWEST: u64 = PROTOCOL_VERSION_MAX as u64;
 /// The load of one test would starve the nodes of the other.
 static TURN: Mutex<()> = Mutex::new(());
 
-/// `UPGRADE_FROM=0.5.0` selects one release.
 #[test]
-fn each_release_upgrades_under_load() {
-    match std::env::var("UPGRADE_FROM") {
-        Ok(version) => upgrade(Release::named(&version)),
-        Err(_) => {
-            for release in Release::all() {
-                upgrade(release);
-            }
-        }
+fn recent_release_upgrades_under_load() {
+    for release in Release::selected().into_iter().filter(|release| release.has_floor()) {
+        upgrade(release);
     }
-}
-
-#[test]
-fn a_client_of_0_3_gets_an_error_for_a_large_value() {
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let release = Build::release(Release::named("0.3.0"));
-    let cluster = support::start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
-    let endpoints = cluster.endpoints();
-    let mut redis = Redis::connect(cluster.redis_address(1));
-    assert_eq!(redis.ask("SET early value"), "+OK");
-    assert_eq!(redis.call(&["SET", "large", &"v".repeat(2 << 20)]), "+OK");
-    let refuses = |arguments: &[&str], words| assert_refused(&release.synod(&endpoints, arguments), words);
-    refuses(&["export"], "too large for this client");
-    refuses(&["watch", "large", "--initial"], "too large for this client");
-    refuses(&["watch", "large", "--from", "1"], "resume the watch after revision 2");
-    // If the store has a collection, the release's export also asks for the types of the values.
-    assert_eq!(redis.ask("RPUSH a-list element"), ":1");
-    refuses(&["export"], "too large for this client");
-    assert_eq!(succeed(&release.synod(&endpoints, &["list"])), "a-list\nearly\nlarge\n");
-}
-
-#[test]
-fn old_reads_pass_over_a_node_of_0_3() {
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let release = Build::release(Release::named("0.3.0"));
-    let present = Build::present();
-    let mut cluster = start_cluster_of(&release.synodd, 3, &[]);
-    let endpoints = cluster.endpoints();
-    let say = |arguments: &[&str]| succeed(&present.synod(&endpoints, arguments));
-    assert_eq!(say(&["put", "color", "red"]), "OK 1\n");
-    assert_refused(&present.synod(&endpoints, &["get", "color", "--at", "1"]), "older build");
-    restart(&mut cluster, 2, &present);
-    restart(&mut cluster, 3, &present);
-    say(&["put", "color", "blue"]);
-    assert_eq!(say(&["get", "color", "--at", "1"]), "red\n");
-    assert_eq!(say(&["history", "color", "--from", "1"]), "1\twas\tcolor\tred\n2\tput\tcolor\tblue\n");
-    cluster.rest(Duration::from_millis(200));
-    assert_no_unknown_bytes(&cluster);
 }
 
 /// No node was sent bytes that it does not know.
@@ -100,29 +54,17 @@ fn upgrade(from: Release) {
     let present = Build::present();
     let directory = tempfile::tempdir().expect("the system has room for a directory");
     salvage_release(&release, &present, directory.path());
-    let has_scripts = from.protocol >= 3;
-    let flags: &[&str] = match from.protocol {
-        ..3 => &[],
-        3 => &["--redis-listen", REDIS_ADDRESS],
-        _ => &["--redis-listen", REDIS_ADDRESS, "--redis-timeout", "20s"],
-    };
+    let flags = &["--redis-listen", REDIS_ADDRESS, "--redis-timeout", "20s"];
     let mut cluster = start_cluster_of(&release.synodd, 3, flags);
     let endpoints = cluster.endpoints();
-    let mut queue = has_scripts.then(|| Queue::at(&cluster));
+    let mut queue = Queue::at(&cluster);
     for (build, key) in [(&release, "by-release"), (&present, "by-present")] {
         succeed(&build.synod(&endpoints, &["put", key, "value"]));
     }
-    let mut counter = (from.protocol >= 2).then(|| Counter::start([&release, &present], &endpoints));
-    if counter.is_none() {
-        assert_refused(&present.synod(&endpoints, &["incr", "count"]), "runs an older build");
-    }
+    let mut counter = Counter::start([&release, &present], &endpoints);
     let mut check = || {
-        if let Some(counter) = &mut counter {
-            counter.step();
-        }
-        if let Some(queue) = &mut queue {
-            queue.step();
-        }
+        counter.step();
+        queue.step();
         verify(&present, &endpoints);
     };
     let loads = [("release", &release), ("present", &present)]
@@ -134,7 +76,7 @@ fn upgrade(from: Release) {
     for load in &loads {
         load.expect_progress();
     }
-    assert_trace_of_mixed_builds(&cluster, from);
+    assert_trace_of_mixed_builds(&cluster);
     let is_older = from.protocol < NEWEST;
     if is_older {
         assert_no_change_with_release(&cluster, from, &present);
@@ -145,16 +87,11 @@ fn upgrade(from: Release) {
     restart(&mut cluster, 3, &present);
     assert_eq!(versions(&cluster), [from.protocol; 3]);
     check();
-    if has_scripts {
-        if from.protocol < redis_8::PROTOCOL {
-            redis_8::assert_refused(&cluster);
-        }
-        restart(&mut cluster, 3, &release);
-        check();
-        restart(&mut cluster, 3, &present);
-    }
+    restart(&mut cluster, 3, &release);
+    check();
+    restart(&mut cluster, 3, &present);
     let archive = directory.path().join("archive");
-    let archiver = (from.protocol >= 2).then(|| Archiver::start(&mut cluster, &archive, &[]));
+    let archiver = Archiver::start(&mut cluster, &archive, &[]);
 
     if is_older {
         stop(&mut cluster, 2);
@@ -163,19 +100,13 @@ fn upgrade(from: Release) {
     }
     succeed(&finish_upgrade(&mut cluster, &present));
     check();
-    use_version_2(&present, &endpoints, directory.path());
-    if has_scripts {
-        redis_8::assert_served(&cluster, &release, from.protocol);
-    }
     for build in [&release, &present] {
         let output = build.synod(&endpoints, &["get", "by-release"]);
         assert_eq!(succeed(&output), "value\n");
     }
 
-    if let Some(archiver) = archiver {
-        archiver.stop();
-        archiver::check(&archive).ok();
-    }
+    archiver.stop();
+    archiver::check(&archive).ok();
     assert_no_unknown_bytes(&cluster);
 
     if is_older {
@@ -247,24 +178,17 @@ impl<'a> Counter<'a> {
     }
 }
 
-/// Checks that the version cannot rise while node 3 runs the release. If node 3 leads and supports `finish-upgrade`,
-/// the command succeeds, because node 3 takes its own version for the newest.
+/// Checks that the version cannot rise while node 3 runs the release, whichever node leads.
 fn assert_no_change_with_release(cluster: &TestCluster, from: Release, present: &Build) {
-    let output = present.synod(&cluster.endpoints(), &["finish-upgrade"]);
-    if from.protocol == 1 || !output.status.success() {
-        assert_refused(&output, "older build"); // by the node that got the request, by the leader, or because of node 3
-    }
+    assert_refused(&present.synod(&cluster.endpoints(), &["finish-upgrade"]), "older build");
     assert!(versions(cluster).iter().all(|version| *version == from.protocol));
 }
 
-/// Node 3 runs the release. One of version 1 must not be asked for its part of a trace: it would close the connection.
-fn assert_trace_of_mixed_builds(cluster: &TestCluster, from: Release) {
+/// Node 3 runs the release, and sends its part of a trace.
+fn assert_trace_of_mixed_builds(cluster: &TestCluster) {
     for id in [1, 2] {
         let (code, trace) = support::http_get(cluster.debug_address(id), "/trace.json", "localhost");
-        assert!(
-            code == 200 && trace.matches("an older build").count() == usize::from(from.protocol == 1),
-            "node {id}: {trace}"
-        );
+        assert!(code == 200 && trace.contains(r#""node":3"#), "node {id}: {trace}");
     }
 }
 
@@ -301,19 +225,6 @@ fn refuse_release(cluster: &mut TestCluster, release: &Build, present: &Build) {
     fs::remove_dir_all(&data).expect("no process uses it");
     fs::rename(&aside, &data).expect("it is in the same directory");
     start(cluster, id, present);
-}
-
-/// Commands that version 1 lacks.
-fn use_version_2(build: &Build, endpoints: &str, directory: &Path) {
-    let say = |arguments: &[&str]| succeed(&build.synod(endpoints, arguments));
-    assert_eq!(say(&["list", "by-"]), "by-present\nby-release\n");
-    assert_eq!(say(&["incr", "count", "2"]), "2\n");
-    say(&["expire", "by-present", "100ms"]);
-    while build.synod(endpoints, &["ttl", "by-present"]).status.success() {}
-    let script = directory.join("txn");
-    fs::write(&script, "if count = 2\nincr count\nput by-txn value\n").expect("the directory can be written");
-    say(&["txn", script.to_str().expect("a name of letters")]);
-    assert_eq!(say(&["get", "count"]), "3\n");
 }
 
 /// Asks for the change once all running nodes agree on what prevents it: a node that was just started is not connected

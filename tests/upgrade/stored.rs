@@ -23,15 +23,10 @@ const PAGED_BYTES: usize = 20 << 10;
 /// From protocol version 4 on, a string may have this length, which takes several entries.
 const CHAINED_BYTES: usize = 5 << 20;
 
-/// `UPGRADE_FROM=0.5.0` selects one release.
 #[test]
 fn stored_data_of_each_release_opens_whole() {
     let _turn = crate::TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let releases = match env::var("UPGRADE_FROM") {
-        Ok(version) => vec![Release::named(&version)],
-        Err(_) => Release::all().collect(),
-    };
-    for release in releases {
+    for release in Release::selected() {
         println!("opening the files of {}", release.version);
         let place = directory();
         let long_bytes = if release.protocol >= 4 { CHAINED_BYTES } else { PAGED_BYTES };
