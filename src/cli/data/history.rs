@@ -79,7 +79,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &HistoryArgs) -> CliResult 
 
     let mut client = global.client()?;
     let after = args.from.map_or(Ok(0), |from| revision_of(&mut client, from, false));
-    let mut history = match after.and_then(|after| Ok((after, client.revision()?))) {
+    let mut history = match after.and_then(|after| Ok((after, last_revision(&mut client, &range)?))) {
         Ok((after, end)) => History { global, args, after, end, printed: 0 },
         Err(error) => return show_error(global, error),
     };
@@ -213,6 +213,14 @@ fn changed_keys(client: &mut Client, range: &Range, one: u64, other: u64) -> Res
     let mut keys = Vec::from_iter(before.symmetric_difference(&after).map(|(key, _)| key.clone()));
     keys.dedup();
     Ok(keys)
+}
+
+/// The current revision, once the history has all deletes in `range`. A flush is answered before it has made them, and
+/// only a read of changes waits for that.
+pub(super) fn last_revision(client: &mut Client, range: &Range) -> Result<u64, Error> {
+    let range = Range { content: RangeContent::Keys, ..range.clone() };
+    client.call(RequestOp::Query(Query::Changes { range, after: 0 }))?;
+    client.revision()
 }
 
 /// The revision that a point stands for. `is_stale`: one node's own state may decide.

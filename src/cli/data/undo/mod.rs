@@ -23,7 +23,7 @@ mod writes;
 pub(in crate::cli) use offer::{Affected, offer};
 pub(in crate::cli) use trail::Trail;
 
-use super::history::{each_change, next_start, revision_of};
+use super::history::{each_change, last_revision, next_start, revision_of};
 use crate::cli::collection_writes::clock::Clock;
 use crate::cli::data::show::{confirm, line, show_error, show_unknown_writes};
 use crate::cli::global::cluster_flags;
@@ -199,7 +199,7 @@ fn read_steps(
     to: Option<u64>,
     range: &Range,
 ) -> Result<CliResult<Steps>, Error> {
-    let end = client.revision()?;
+    let end = last_revision(client, range)?;
     let wanted = to.or(args.revisions.iter().map(|span| span.first - 1).min()).unwrap_or(end);
     let last = args.revisions.iter().map(|span| span.last).max().unwrap_or(end).max(wanted);
     if last > end {
