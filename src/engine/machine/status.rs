@@ -163,7 +163,7 @@ impl Status {
             content: state.content(),
             bytes: state.bytes(),
             quota,
-            keys: state.keys(),
+            keys: state.keys() - state.flushed_keys() as usize,
             expiring_keys: state.expiring_keys(),
             leases: state.leases(),
             sessions: state.sessions(),

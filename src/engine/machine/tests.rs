@@ -7,6 +7,7 @@ mod complaints;
 mod ended;
 mod eviction;
 mod eviction_races;
+mod flushes;
 mod history;
 mod log_time;
 mod programs;

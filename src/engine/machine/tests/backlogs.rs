@@ -19,7 +19,7 @@ fn started(nodes: usize) -> (Cluster, NodeId) {
 }
 
 /// One round trip of a long link. The entries that its votes give rise to need the next one.
-fn round_trip(cluster: &mut Cluster) {
+pub(super) fn round_trip(cluster: &mut Cluster) {
     hold_votes(cluster);
     cluster.run(20 * MS);
     for _ in 0..cluster.held.len() {

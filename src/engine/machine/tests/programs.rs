@@ -78,6 +78,7 @@ fn run_unit(words: &[&str], view: &mut dyn View) -> Result<String, Stop> {
             let value = &[0; 1_000];
             view.emit(Effect::Insert { key, subkey, value })?;
         }
+        "flush" => view.emit(Effect::Flush { databases: 1 << number() })?,
         "pop" => view.emit(Effect::Cut { key, rank: 0, count: 1 })?,
         "take" => {
             view.emit(Effect::Remove { key })?;
