@@ -92,7 +92,8 @@ func (c *Client) roundTrip(
 		return nil, broken(ErrUnknownOutcome, pool.url, deadline, err)
 	}
 	err = result.decode(conn.buffer.Bytes())
-	if answer.status >= 300 || r.isStream {
+	// A response that names a failed action is the write's result, so it also settles all earlier attempts.
+	if (answer.status >= 300 && result.Index == nil) || r.isStream {
 		return nil, refusal(pool.url.String(), answer.status, &result.reply, conn.buffer.Bytes())
 	}
 	if err != nil {

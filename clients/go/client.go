@@ -6,6 +6,7 @@ package synod
 
 import (
 	"context"
+	"fmt"
 	"net/url"
 	"sync/atomic"
 	"time"
@@ -118,21 +119,62 @@ func (c *Client) run(ctx context.Context, op Op, conditions ...Cond) (Answer, in
 		return Answer{}, 0, newError(ErrConflict, "precondition_failed", "the key has another version")
 	case len(result.Answers) != 1:
 		return Answer{}, 0, newError(ErrUnknownOutcome, "http", "the response does not fit the request")
-	case result.Answers[0].Err != nil:
-		return Answer{}, 0, result.Answers[0].Err
 	}
 	return result.Answers[0], result.Revision, nil
 }
 
-// Txn runs a transaction. A condition that does not hold is no error, and neither is a failed action.
+// Txn runs a transaction. A condition that does not hold is no error. If a write fails, such as an
+// increment of a text, nothing is changed, and the error is [ErrNotDone].
 func (c *Client) Txn(ctx context.Context, txn Txn) (TxnResult, error) {
 	done, err := c.call(ctx, request{path: "/v1/txn", body: txn.body(), once: true})
 	if err != nil {
 		return TxnResult{}, err
 	}
+	if err := txn.failedWrite(&done.reply); err != nil {
+		return TxnResult{}, err
+	}
+
 	result := TxnResult{Held: done.Held, Revision: done.Revision}
 	for _, answer := range done.Answers {
 		result.Answers = append(result.Answers, answer.answer())
 	}
 	return result, nil
+}
+
+// failedWrite returns the error for a write that has failed, if there is one. Until a cluster is upgraded, the other
+// writes of such a transaction stay. The error is then [ErrUnknownOutcome].
+func (t Txn) failedWrite(done *reply) *Error {
+	if done.Index != nil && done.Outcome == "not_done" {
+		return newError(ErrNotDone, done.Error, done.Message)
+	}
+	if done.Index != nil {
+		return newError(ErrUnknownOutcome, done.Error, done.Message)
+	}
+
+	// The failure of a single action has status 200. Nodes of 0.13.0 and older report every failure in that way.
+	branch, ops := "then", t.Then
+	if !done.Held {
+		branch, ops = "else", t.Else
+	}
+	failed := -1
+	hasWritten := false
+	for i, answer := range done.Answers[:min(len(ops), len(done.Answers))] {
+		if ops[i].json["op"] == "get" || answer.Answer == "not_found" {
+			continue
+		}
+		if answer.Answer != "failed" {
+			hasWritten = true
+		} else if failed < 0 {
+			failed = i
+		}
+	}
+	if failed < 0 {
+		return nil
+	}
+
+	failure := fmt.Sprintf("%s[%d] (%s) failed", branch, failed, ops[failed].json["op"])
+	if hasWritten {
+		return newError(ErrUnknownOutcome, done.Answers[failed].Error, failure+", but other actions have taken effect")
+	}
+	return newError(ErrNotDone, done.Answers[failed].Error, failure+", and nothing was changed")
 }

@@ -95,7 +95,7 @@ func OpAppend(key, value string) Op {
 	return Op{object{"op": "append"}.with("key", key).with("value", value)}
 }
 
-// Txn atomically runs Then if all conditions hold, and otherwise Else. A failed action undoes no other.
+// Txn atomically runs Then if all conditions hold, and otherwise Else. If a write fails, nothing is changed.
 type Txn struct {
 	If         []Cond
 	Then, Else []Op
@@ -133,7 +133,7 @@ type Answer struct {
 	Value   string
 	Version int64
 	Number  int64 // the sum after an increment, or the length after an append
-	Err     error // why the action has failed; the other actions have still run
+	Err     error // why a get has failed; the other actions have still run
 }
 
 // Entry is a key that was read. Keys and values may hold any bytes.
@@ -185,6 +185,7 @@ type reply struct {
 	Held                       bool
 	Revision, Token, Count     int64
 	Joined                     int64
+	Index                      *int // of the action at which a transaction has failed
 	ID, Next, Message, Outcome string
 	Entries, Answers, Changes  []item
 
@@ -217,7 +218,7 @@ func (i item) entry(revision int64) Entry {
 
 func (i item) answer() Answer {
 	if i.Answer == "failed" {
-		return Answer{Err: newError(ErrNotDone, i.Error, "the key was not changed")}
+		return Answer{Err: newError(ErrNotDone, i.Error, "the key was not read")}
 	}
 	return Answer{Found: i.Answer != "not_found", Value: i.value(), Version: i.Version, Number: i.Number + i.Length}
 }

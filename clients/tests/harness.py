@@ -178,6 +178,7 @@ class Link(contextlib.ExitStack):
         self.is_cut = False
         self.ignores_new_connections = False
         self.replies_to_lose = 0
+        self.status_to_lose = 200
         self.cuts_after_loss = False
         self.accepted = []  # the address of each connection's node
         self._sockets = set()
@@ -226,7 +227,7 @@ class Link(contextlib.ExitStack):
         with contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while (data := source.recv(1 << 16)) and not self.is_cut:
-                if is_reply and self.replies_to_lose and data.startswith(b"HTTP/1.1 200"):
+                if is_reply and self.replies_to_lose and data.startswith(b"HTTP/1.1 %d" % self.status_to_lose):
                     self.is_cut = self.cuts_after_loss
                     self.replies_to_lose -= 1
                     break

@@ -119,7 +119,7 @@ def test_transactions(start, key):
     call = start()
     version = call("put", key, "text")
     assert call("txn", key, "other", version) == [False, [False, "", 0, False]]
-    answers = [[True, "", 2, False], [True, hexed("text"), 0, False], [False, "", 0, True], [False, "", 0, False]]
+    answers = [[True, "", 2, False], [True, hexed("text"), 0, False], [False, "", 0, False]]
     assert call("txn", key, "text", version) == [True, *answers]
     assert call("txn", key, "text", version) == [False, [True, hexed("2"), 0, False]]
 

@@ -61,8 +61,14 @@ export async function attempt(target, message, patienceMs, deadline) {
     });
     bytesSeen = outgoing.socket?.bytesRead ?? Infinity;
     const status = response.statusCode ?? 0;
-    if (status >= 300) return refusal(url.host, status, await readText(response));
-    const result = message.read ? await message.read(response) : JSON.parse(await readText(response));
+    let result;
+    if (status < 300) {
+      result = message.read ? await message.read(response) : JSON.parse(await readText(response));
+    } else {
+      const text = await readText(response);
+      result = failedTransaction(status, text);
+      if (!result) return refusal(url.host, status, text);
+    }
     return { result, sent, node, ticket: response.headers['synod-ticket']?.toString() };
   } catch (error) {
     outgoing.destroy();
@@ -116,6 +122,16 @@ export function readText(response, bytesMax = Infinity) {
     response.on('end', () => resolve(Buffer.concat(chunks).toString()));
     response.on('error', reject);
   });
+}
+
+/**
+ * A response that names a failed action is the write's result, so it also settles all earlier attempts.
+ * @type {(status: number, text: string) => object | undefined}
+ */
+function failedTransaction(status, text) {
+  if (![404, 409].includes(status) || !text.includes('"index"')) return undefined;
+  const fields = JSON.parse(text);
+  return 'index' in fields ? fields : undefined;
 }
 
 /** @type {(host: string, status: number, text: string) => SynodError} */

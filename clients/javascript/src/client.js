@@ -8,7 +8,7 @@ import { Locks } from './lock.js';
 import { Transport } from './transport.js';
 import { watch } from './watch.js';
 
-/** @import { Answer, Bytes, Entry, Json, Snapshot, Txn, TxnResult, WatchEvent } from './data.js' */
+/** @import { Bytes, Entry, Json, Snapshot, Txn, TxnResult, WatchEvent } from './data.js' */
 /** @import { Holder, Lock, LockOptions } from './lease.js' */
 /** @import { ClientOptions, Urls } from './transport.js' */
 /** @typedef {{ signal?: AbortSignal | undefined }} Abortable */
@@ -20,6 +20,7 @@ import { watch } from './watch.js';
 const PAGE_KEYS = 1000;
 // The keys that one transaction of `deletePrefix` deletes.
 const DELETION_KEYS = 500;
+const KEY_WRITES = ['put', 'delete', 'expire', 'incr', 'append'];
 
 /**
  * A client of one cluster. It connects at its first request, and needs no closing.
@@ -80,9 +81,7 @@ export class Client {
   async put(key, value, options = {}) {
     if (options && typeof options !== 'object') checkType('options', options, 'Object'); // it would be no TTL
     const { signal, ...expiry } = checked(options, 'signal'); // the node refuses fields that it does not know
-    const result = await this.txn({ then: [{ ...expiry, op: 'put', key, value }] }, { signal });
-    onlyAnswer(result);
-    return result.revision;
+    return (await this.txn({ then: [{ ...expiry, op: 'put', key, value }] }, { signal })).revision;
   }
 
   /**
@@ -103,9 +102,7 @@ export class Client {
     // An entry that was read can stand for its version. Its `ttlMs` does not ask for a TTL.
     const expiry = 'revision' in options ? { lease } : { ttlMs, lease };
     const result = await this.txn({ if: [{ key, version }], then: [{ ...expiry, op: 'put', key, value }] }, { signal });
-    if (!result.held) return undefined;
-    onlyAnswer(result);
-    return result.revision;
+    return result.held ? result.revision : undefined;
   }
 
   /**
@@ -116,7 +113,7 @@ export class Client {
    */
   async delete(key, options) {
     if (Object(options).prefix) warn("the option 'prefix' is ignored: `delete` deletes one key, and `deletePrefix` many");
-    return onlyAnswer(await this.txn({ then: [{ op: 'delete', key }] }, options)).found;
+    return (await this.txn({ then: [{ op: 'delete', key }] }, options)).answers[0].found;
   }
 
   /**
@@ -155,7 +152,7 @@ export class Client {
    */
   async expire(key, ttlMs, options) {
     checkType('ttlMs', ttlMs, 'Number');
-    return onlyAnswer(await this.txn({ then: [{ op: 'expire', key, ttlMs }] }, options)).found;
+    return (await this.txn({ then: [{ op: 'expire', key, ttlMs }] }, options)).answers[0].found;
   }
 
   /**
@@ -165,7 +162,7 @@ export class Client {
    * @returns {Promise<boolean>}
    */
   async persist(key, options) {
-    return onlyAnswer(await this.txn({ then: [{ op: 'expire', key }] }, options)).found;
+    return (await this.txn({ then: [{ op: 'expire', key }] }, options)).answers[0].found;
   }
 
   /**
@@ -177,11 +174,12 @@ export class Client {
    */
   async incr(key, by = 1, options) {
     checkType('by', by ?? 1, 'Number');
-    return onlyAnswer(await this.txn({ then: [{ op: 'incr', key, by }] }, options)).number;
+    return (await this.txn({ then: [{ op: 'incr', key, by }] }, options)).answers[0].number;
   }
 
   /**
-   * Atomically runs `then` if all conditions hold, and otherwise `else`. A failed action undoes no other.
+   * Atomically runs `then` if all conditions hold, and otherwise `else`.
+   * If a write fails, such as an `incr` of a text, nothing is changed, and it throws a `NotDoneError`.
    * @param {Txn} txn
    * @param {Abortable} [options]
    * @returns {Promise<TxnResult>}
@@ -191,6 +189,7 @@ export class Client {
     const { signal } = checked(options, 'signal');
     const body = Object.fromEntries(Object.entries(txn).map(([name, items]) => [name, items?.map(encode)]));
     const { result } = await this.#transport.call({ path: '/v1/txn', body, once: true, signal });
+    throwFailedWrite(body, result);
     return { held: result.held, answers: result.answers.map(answerOf), revision: result.revision };
   }
 
@@ -359,8 +358,28 @@ function lockOptions(options, surplus) {
   return typeof options === 'number' && Array.isArray(surplus[0]) ? {} : options; // as in `names.map(client.lock)`
 }
 
-/** @type {(result: TxnResult) => Answer} */
-function onlyAnswer({ answers: [answer] }) {
-  if (answer.error) throw new NotDoneError(answer.error, `the key was not changed (${answer.error})`);
-  return answer;
+/**
+ * Until a cluster is upgraded, the other writes of such a transaction stay. The error is then no `NotDoneError`.
+ * @type {(body: Json, result: Json) => void}
+ */
+function throwFailedWrite(body, result) {
+  if ('index' in result) {
+    const Kind = result.outcome === 'not_done' ? NotDoneError : UnknownOutcomeError;
+    throw new Kind(result.error, `${result.message} (${result.error})`, { cause: result });
+  }
+
+  // The failure of a single action has status 200. Nodes of 0.13.0 and older report every failure in that way.
+  const branch = result.held ? 'then' : 'else';
+  /** @type {Json[]} */
+  const answers = result.answers;
+  const opOf = (/** @type {number} */ index) => body[branch]?.[index]?.op;
+  const index = answers.findIndex(({ answer }, index) => answer === 'failed' && KEY_WRITES.includes(opOf(index)));
+  if (index < 0) return;
+
+  const { error } = answers[index];
+  const failure = `${branch}[${index}] (${opOf(index)}) failed`;
+  if (answers.some(({ answer }, index) => opOf(index) !== 'get' && !['failed', 'not_found'].includes(answer))) {
+    throw new UnknownOutcomeError(error, `${failure}, but other actions have taken effect (${error})`);
+  }
+  throw new NotDoneError(error, `${failure}, and nothing was changed (${error})`);
 }

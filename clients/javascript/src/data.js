@@ -28,7 +28,7 @@ import { isUint8Array } from 'node:util/types';
  * @property {string} value
  * @property {number} version
  * @property {number} number The sum after `incr`, or the length after `append`. It is exact below 2 ** 53.
- * @property {string} [error] Why the action has failed, such as `not_a_number`. The other actions have still run.
+ * @property {string} [error] Why a `get` has failed, such as `too_large`. The other actions have still run.
  */
 
 /** @typedef {{ held: boolean, answers: Answer[], revision: number }} TxnResult */

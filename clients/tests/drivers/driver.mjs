@@ -83,12 +83,16 @@ const ops = {
   async count(key, value) {
     return (await client.txn({ then: [{ op: 'incr', key }, { op: 'append', key: `${key}/log`, value }] })).held;
   },
+  pay(key) {
+    const paying = client.txn({ then: [{ op: 'put', key: `${key}/paid`, value: '' }, { op: 'incr', key }] });
+    return paying.then(({ held }) => held, (error) => ({ ...failure(error), message: error.message }));
+  },
   async txn(key, value, version) {
     const [number, none] = [`${key}/n`, `${key}/none`];
     const conditions = [{ key, exists: true }, { key: none, exists: false }, { key, value }, { key, version }];
     const { held, answers } = await client.txn({
       if: [...conditions, { key: number, number: { lt: 1 } }],
-      then: [{ op: 'incr', key: number, by: 2 }, { op: 'get', key }, { op: 'incr', key }, { op: 'delete', key: none }],
+      then: [{ op: 'incr', key: number, by: 2 }, { op: 'get', key }, { op: 'delete', key: none }],
       else: [{ op: 'get', key: number }],
     });
     return [held, ...answers.map((it) => [it.found, hexed(it.value), it.number, Boolean(it.error)])];

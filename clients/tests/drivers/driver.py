@@ -87,10 +87,15 @@ def run(client, op, key, value, n):
             return client.incr(key, n)
         case "count":
             return client.txn(then=[Op.incr(key), Op.append(key + b"/log", value)]).held
+        case "pay":
+            try:
+                return client.txn(then=[Op.put(key + b"/paid", ""), Op.incr(key)]).held
+            except synod.SynodError as error:
+                return shown(error) | {"message": error.message}
         case "txn":
             number, none = key + b"/n", key + b"/none"
             when = [If.exists(key), If.absent(none), If.value(key, value), If.version(key, n)]
-            then = [Op.incr(number, 2), Op.get(key), Op.incr(key), Op.delete(none)]
+            then = [Op.incr(number, 2), Op.get(key), Op.delete(none)]
             result = client.txn([*when, If.number(number, "<", 1)], then, [Op.get(number)])
             return [result.held, *([it.found, hexed(it.value), it.number, bool(it.error)] for it in result.answers)]
         case "list":

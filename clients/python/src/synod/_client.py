@@ -94,7 +94,10 @@ class Client:
         return run(self._keys.incr(key, by))
 
     def txn(self, when: Iterable[If] = (), then: Iterable[Op] = (), otherwise: Iterable[Op] = ()) -> TxnResult:
-        """Atomically runs `then` if all conditions hold, and else `otherwise`. A failed action undoes no other."""
+        """Atomically runs `then` if all conditions hold, and else `otherwise`.
+
+        If a write fails, such as an `incr` of a text, nothing is changed, and it raises `NotDoneError`.
+        """
         return run(self._keys.txn(when, then, otherwise))
 
     def count(self, prefix: str | bytes = "", *, at: int | None = None) -> int:

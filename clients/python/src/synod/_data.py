@@ -163,7 +163,7 @@ class Answer:
     number: int
     """The sum after `incr`, or the length after `append`."""
     error: str | None
-    """Why the action has failed, such as `not_a_number`. The other actions have still run."""
+    """Why a `get` has failed, such as `too_large`. The other actions have still run."""
 
 
 @dataclass(frozen=True)

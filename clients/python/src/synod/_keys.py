@@ -12,6 +12,7 @@ from ._transport import Request, Transport
 
 PAGE_KEYS = 1000
 DELETES_PER_TXN = 500
+KEY_WRITES = ("put", "delete", "expire", "incr", "append")
 
 
 class Keys:
@@ -70,9 +71,12 @@ class Keys:
         return (await self._answer(Op.incr(key, by))).number
 
     async def txn(self, when: Iterable[If] = (), then: Iterable[Op] = (), otherwise: Iterable[Op] = ()) -> TxnResult:
-        """Atomically runs `then` if all conditions hold, and else `otherwise`. A failed action undoes no other."""
+        """Atomically runs `then` if all conditions hold, and else `otherwise`.
+
+        If a write fails, such as an `incr` of a text, nothing is changed, and it raises `NotDoneError`.
+        """
         body = {"if": [it.json for it in when], "then": [it.json for it in then], "else": [it.json for it in otherwise]}
-        reply = (await self._transport.send(Request("POST", "/v1/txn", body, once=True))).json
+        reply = await self._transact(body)
         return TxnResult(reply["held"], [data.answer_of(answer) for answer in reply["answers"]], reply["revision"])
 
     async def count(self, prefix: str | bytes = "", *, at: int | None = None) -> int:
@@ -91,15 +95,35 @@ class Keys:
         return Holder(data.text_of(found, "value").rsplit(",id=", 1)[0], found["created"]) if found else None
 
     async def _write(self, op: Op, condition: If | None = None) -> Json:
-        """Runs a transaction with one action, and raises that action's failure."""
-        body = {"if": [condition.json], "then": [op.json]} if condition else {"then": [op.json]}
+        return await self._transact({"if": [condition.json], "then": [op.json]} if condition else {"then": [op.json]})
+
+    async def _transact(self, body: Json) -> Json:
         reply = (await self._transport.send(Request("POST", "/v1/txn", body, once=True))).json
-        if reply["held"] and (code := reply["answers"][0].get("error")):
-            raise NotDoneError(code, "the key was not changed")
+        raise_failed_write(body, reply)
         return reply
 
     async def _answer(self, op: Op) -> Answer:
         return data.answer_of((await self._write(op))["answers"][0])
+
+
+def raise_failed_write(body: Json, reply: Json) -> None:
+    """Until a cluster is upgraded, the other writes of such a transaction stay. The error is then no `NotDoneError`."""
+    if "index" in reply:
+        kind = NotDoneError if reply["outcome"] == "not_done" else UnknownOutcomeError
+        raise kind(reply["error"], reply["message"])
+
+    # The failure of a single action has status 200. Nodes of 0.13.0 and older report every failure in that way.
+    branch = "then" if reply["held"] else "else"
+    for index, (action, answer) in enumerate(zip(body.get(branch, ()), reply["answers"], strict=False)):
+        if answer["answer"] == "failed" and action["op"] in KEY_WRITES:
+            failure = f"{branch}[{index}] ({action['op']}) failed"
+            if any(map(has_written, body[branch], reply["answers"])):
+                raise UnknownOutcomeError(answer["error"], f"{failure}, but other actions have taken effect")
+            raise NotDoneError(answer["error"], f"{failure}, and nothing was changed")
+
+
+def has_written(action: Json, answer: Json) -> bool:
+    return action["op"] != "get" and answer["answer"] not in ("failed", "not_found")
 
 
 async def find(

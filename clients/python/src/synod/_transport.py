@@ -305,6 +305,8 @@ class Transport:
                 return NotDoneError("too_large", f"{address.authority}: the response is too large")
             if response.status < 300:
                 return Reply(json.loads(body.decode()), sent, node, response)
+            if failed := failed_transaction(response.status, body):
+                return Reply(failed, sent, node, response)
             error = refusal(address.authority, response.status, body)
         except NETWORK_ERRORS as cause:
             error = network_failure(address.authority, cause)
@@ -361,6 +363,14 @@ def network_failure(host: str, error: Exception) -> SynodError:
     if isinstance(cause, TimeoutError):
         return kind("timeout", f"{host}: timed out")
     return kind("network", f"{host}: {cause}")
+
+
+def failed_transaction(status: int, data: bytes) -> Json | None:
+    """A response that names a failed action is the write's result, so it also settles all earlier attempts."""
+    if status not in (404, 409) or b'"index"' not in data:
+        return None
+    fields: Json = json.loads(data)
+    return fields if "index" in fields else None
 
 
 def refusal(host: str, status: int, data: bytes) -> SynodError:

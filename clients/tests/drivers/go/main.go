@@ -159,6 +159,14 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 	case "count":
 		result, err := client.Txn(ctx, synod.Txn{Then: []synod.Op{synod.OpIncr(key, 1), synod.OpAppend(key+"/log", value)}})
 		return result.Held, err
+	case "pay":
+		result, err := client.Txn(ctx, synod.Txn{Then: []synod.Op{synod.OpPut(key+"/paid", ""), synod.OpIncr(key, 1)}})
+		if err != nil {
+			reply := outcome(err).(map[string]string)
+			reply["message"] = err.Error()
+			return reply, nil
+		}
+		return result.Held, nil
 	case "txn":
 		number, none := key+"/n", key+"/none"
 		result, err := client.Txn(ctx, synod.Txn{
@@ -166,7 +174,7 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 				synod.IfExists(key), synod.IfAbsent(none), synod.IfValue(key, value), synod.IfVersion(key, n),
 				synod.IfNumber(number, "<", 1),
 			},
-			Then: []synod.Op{synod.OpIncr(number, 2), synod.OpGet(key), synod.OpIncr(key, 1), synod.OpDelete(none)},
+			Then: []synod.Op{synod.OpIncr(number, 2), synod.OpGet(key), synod.OpDelete(none)},
 			Else: []synod.Op{synod.OpGet(number)},
 		})
 		reply := []any{result.Held}
