@@ -50,7 +50,7 @@ async def create_invoice(customer: int) -> dict[str, int]:
     """After a lost lock or an unknown outcome, the work may be half done. Those errors become status 500."""
     client: Client = app.state.synod
     try:
-        lock = await client.lock(f"invoices/{customer}", wait=30, strict=True)
+        lock = await client.lock(f"invoices/{customer}", wait=30)
     except (LockHeldError, UnavailableError) as error:
         raise HTTPException(503, "try again later") from error
     async with lock:

@@ -56,9 +56,7 @@ func (c *Client) claim(ctx context.Context, name string, options LockOptions, w 
 		switch {
 		case err == nil && reply.Held:
 			lease := c.keep(id, ttl, reply.sent, IfVersion("lock/"+name, reply.Token))
-			if options.Strict {
-				lease.verdict = sync.OnceValue(func() error { return lease.releaseStrictly(name) })
-			}
+			lease.verdict = sync.OnceValue(func() error { return lease.releaseLock(name) })
 			c.guard(heldLock{lease, "lock/" + name, reply.Token})
 			return &Lock{lease, reply.Token}, nil
 		case err == nil && w == nil:

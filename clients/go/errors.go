@@ -30,8 +30,8 @@ var (
 // ErrLost is the cause with which the context of a lease or lock ends, unless it was released.
 var ErrLost = errors.New("synod: the lease or lock is lost")
 
-// ErrLockLost means that a lock with [LockOptions.Strict] was lost before its release, so another holder may have
-// worked at the same time. It says nothing about the writes of that work, so it does not match [ErrNotDone].
+// ErrLockLost means that a lock was lost before its release, so another holder may have worked at the same time.
+// It says nothing about the writes of that work, so it does not match [ErrNotDone].
 var ErrLockLost = errors.New("synod: lock lost")
 
 // Error has the details of a failed operation.
@@ -58,7 +58,8 @@ func (e *Error) Unwrap() []error {
 // IsOutage reports whether err can come from an outage of the cluster, so that a service should keep running.
 // It does not say that a write is safe to repeat: only [ErrNotDone] does.
 func IsOutage(err error) bool {
-	return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrUnknownOutcome) || errors.Is(err, ErrLost)
+	return errors.Is(err, ErrUnavailable) || errors.Is(err, ErrUnknownOutcome) || errors.Is(err, ErrLost) ||
+		errors.Is(err, ErrLockLost)
 }
 
 func newError(kind error, code, message string) *Error {

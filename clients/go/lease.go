@@ -31,7 +31,7 @@ type Lease struct {
 	end     context.CancelCauseFunc
 	mutex   sync.Mutex
 	renewed time.Time
-	verdict func() error // releases a strict lock once, and remembers the result; otherwise nil
+	verdict func() error // releases a lock once, and remembers the result; nil for a plain lease
 }
 
 // Lock is a lock that is held.
@@ -44,7 +44,7 @@ type Lock struct {
 type LockOptions struct {
 	TTL    time.Duration // at least 3 s; 10 s by default
 	Holder string        // tells people who has the lock; the host name by default
-	Strict bool          // WithLock and Release fail with [ErrLockLost] if the lock was lost before its release
+	Strict bool          // has no effect, because every lock reports its loss with [ErrLockLost]
 }
 
 // Holder is who has a lock.
@@ -81,6 +81,7 @@ func (l *Lease) check() bool {
 
 // Release revokes the lease, which deletes its keys. It takes no context, so that it also works in a program that is
 // being stopped, and gives up after the client's Timeout or the TTL. After an error, the lease expires instead.
+// If a lock was lost before its release, the error is [ErrLockLost].
 func (l *Lease) Release() error {
 	if l.verdict != nil {
 		return l.verdict()
@@ -90,8 +91,8 @@ func (l *Lease) Release() error {
 	return err
 }
 
-// releaseStrictly also checks the fence, because someone may have deleted the lock just now.
-func (l *Lease) releaseStrictly(name string) error {
+// releaseLock also checks the fence, because someone may have deleted the lock just now.
+func (l *Lease) releaseLock(name string) error {
 	wasHeld := l.Held()
 	l.end(nil)
 	revoke := []Op{opRevoke(l.ID)}
@@ -137,7 +138,7 @@ func (c *Client) TryLock(ctx context.Context, name string, options LockOptions) 
 }
 
 // WithLock waits for a lock, calls work, and releases the lock. The context of work also ends when the lock is lost.
-// With [LockOptions.Strict], the error then matches [ErrLockLost], besides any error of work.
+// The error then matches [ErrLockLost], besides any error of work.
 func (c *Client) WithLock(
 	ctx context.Context, name string, options LockOptions, work func(context.Context, *Lock) error,
 ) (err error) {

@@ -273,11 +273,11 @@ func TestRenewalPassesBurst(t *testing.T) {
 	}
 }
 
-func TestStrictKeepsErrorOfWork(t *testing.T) {
+func TestLostLockKeepsErrorOfWork(t *testing.T) {
 	client := clientOf(t, node(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, `{"id":"lease","held":%t}`, r.URL.Path != "/v1/txn")
 	}))
-	err := client.WithLock(background, "a", LockOptions{Strict: true}, func(context.Context, *Lock) error {
+	err := client.WithLock(background, "a", LockOptions{}, func(context.Context, *Lock) error {
 		return io.EOF
 	})
 	expect(t, err, io.EOF)

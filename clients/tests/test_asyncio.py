@@ -75,7 +75,7 @@ async def test_cancelled_waiter_leaves_nothing(cluster):
 @in_loop
 async def test_cancellation_at_each_await_frees_the_lock(cluster):
     async def block():
-        async with client.lock("steps", ttl=600, strict=True):
+        async with client.lock("steps", ttl=600):
             await client.incr("steps")
 
     class Counted(Pending):

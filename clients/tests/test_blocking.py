@@ -28,7 +28,7 @@ def test_forked_child_leaves_the_parents_lock(cluster):
     program = """if True:
         import os, sys, synod
         client = synod.Client()
-        with client.lock("fork", ttl=60, strict=True) as lock:
+        with client.lock("fork", ttl=60) as lock:
             if os.fork():
                 assert os.wait()[1] == 0
                 assert client.lock_holder("fork").token == lock.token
@@ -39,7 +39,7 @@ def test_forked_child_leaves_the_parents_lock(cluster):
 
 
 def test_release_after_close(client, cluster):
-    lock = client.lock("closed", ttl=600, strict=True)
+    lock = client.lock("closed", ttl=600)
     client.close()
     lock.release()
     assert cluster.read("lock/closed") == {}
@@ -70,20 +70,20 @@ def test_waiters_have_left_after_close(client, cluster, monkeypatch):
     assert not cluster.read("lock-queue/exit/")
 
 
-def test_strict_lock(client):
-    with client.lock("strict", strict=True) as lock:
+def test_lost_lock(client):
+    with client.lock("locked") as lock:
         lock.release()
-    with pytest.raises(KeyError), client.lock("strict", strict=True):
-        client.delete("lock/strict")
+    with pytest.raises(KeyError), client.lock("locked"):
+        client.delete("lock/locked")
         raise KeyError
-    with client.lock("strict"):
-        client.delete("lock/strict")
+    with client.lock("locked", strict=False):
+        client.delete("lock/locked")
 
 
-def test_strict_lock_without_renewals():
+def test_lost_lock_without_renewals():
     lease, held = response({"id": "lock/k/1"}), response({"held": True, "token": 1})
     with scripted(lease, held, None) as (url, _), synod.Client(url) as client:
-        lock = client.lock("k", ttl=1, strict=True)
+        lock = client.lock("k", ttl=1)
         assert lock.wait_lost(PATIENCE)
         with pytest.raises(synod.LockLostError):
             lock.release()

@@ -212,11 +212,11 @@ def test_lock_holder(start, cluster, key):
     assert call("holder", key + "-plain") == ["someone", token]
 
 
-def test_strict_block(start, cluster, key):
+def test_lost_lock_fails_its_block(start, cluster, key):
     call = start()
-    assert call("strict", key, "none", 60_000) is True
+    assert call("locked", key, "none", 60_000) is True
     assert call("holder", key) is None
-    assert call("strict", key, f"lock/{key}", 60_000) == failure("lock_lost", "lock_lost")
+    assert call("locked", key, f"lock/{key}", 60_000) == failure("lock_lost", "lock_lost")
     assert cluster.request(0, f"/v1/leases?prefix=lock/{key}")["leases"] == []
 
 

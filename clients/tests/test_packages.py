@@ -110,7 +110,7 @@ def test_require_and_jest(packages, cluster, tmp_path):
         const { Client } = require('synod-client');
         test('a write under a lock', async () => {
           const client = new Client(process.env.SYNOD_URLS.split(','));
-          await client.withLock('jest', { strict: true }, () => client.put('jest', new TextEncoder().encode('blue')));
+          await client.withLock('jest', {}, () => client.put('jest', new TextEncoder().encode('blue')));
           const copies = client.follow('jest', { signal: new AbortController().signal });
           expect((await copies.next()).value.values).toEqual(new Map([['jest', 'blue']]));
           await copies.return();

@@ -6,7 +6,7 @@ import { Client } from '../../clients/javascript/src/index.js';
 const [client, stop] = [new Client(), new AbortController()];
 for (const name of ['SIGTERM', 'SIGINT']) process.once(name, () => stop.abort());
 const [program = 'date', ...args] = process.argv.slice(2);
-await client.withLock('nightly', { ttlMs: 5000, strict: true, signal: stop.signal }, async (lock) => {
+await client.withLock('nightly', { ttlMs: 5000, signal: stop.signal }, async (lock) => {
   if (await client.get('done/nightly')) return;
   const signal = AbortSignal.any([stop.signal, lock.signal]);
   const [code] = await once(spawn(program, args, { stdio: 'inherit', signal, killSignal: 'SIGKILL' }), 'exit');

@@ -6,12 +6,12 @@ import time
 from contextlib import suppress
 from itertools import islice
 
-from synod import Client, Op, UnavailableError, UnknownOutcomeError
+from synod import Client, LockLostError, Op, UnavailableError, UnknownOutcomeError
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # leaving the block releases the lock
 client, command = Client(), sys.argv[1:] or ["echo"]
 while True:
-    with suppress(UnavailableError, UnknownOutcomeError):
+    with suppress(LockLostError, UnavailableError, UnknownOutcomeError):
         for job in list(islice(client.list("jobs/"), 100)):
             if lock := client.try_lock(job.key, ttl=5):
                 with lock:

@@ -312,7 +312,7 @@ export class Client {
 
   /**
    * Waits for a lock, calls `work`, and releases the lock. `work` must stop when the lock's `signal` aborts.
-   * With `strict`, a lost lock ends in a `LockLostError`, unless `work` has failed for another reason.
+   * A lost lock ends in a `LockLostError`, unless `work` has failed for another reason.
    * @template T
    * @param {string} name
    * @param {LockOptions} options

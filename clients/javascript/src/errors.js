@@ -1,4 +1,4 @@
-/** A failed operation. It is a `NotDoneError` or an `UnknownOutcomeError`, or with `strict` a `LockLostError`. */
+/** A failed operation. It is a `NotDoneError` or an `UnknownOutcomeError`, or a `LockLostError`. */
 export class SynodError extends Error {
   /**
    * @param {string} code
@@ -30,7 +30,7 @@ export class CompactedError extends NotDoneError {}
 /** The reason with which the signal of a lease or lock aborts, unless it was released. */
 export class LostError extends NotDoneError {}
 
-/** A lock with `strict` was lost before its release, so another holder may have worked at the same time. */
+/** A lock was lost before its release, so another holder may have worked at the same time. */
 export class LockLostError extends SynodError {}
 
 /**
@@ -40,5 +40,5 @@ export class LockLostError extends SynodError {}
  * @returns {boolean}
  */
 export function isOutage(error) {
-  return [UnavailableError, UnknownOutcomeError, LostError].some((kind) => error instanceof kind);
+  return [UnavailableError, UnknownOutcomeError, LostError, LockLostError].some((kind) => error instanceof kind);
 }

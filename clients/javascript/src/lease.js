@@ -12,7 +12,7 @@ import { Sentry } from './sentry.js';
  * @typedef {object} LockOptions
  * @property {number} [ttlMs] At least 3 s, and 10 s by default.
  * @property {string} [holder] Tells people who has the lock. The default is the host name.
- * @property {boolean} [strict] `withLock` and `release` throw a `LockLostError` if the lock was lost meanwhile.
+ * @property {boolean} [strict] If false, `withLock` and `release` throw no `LockLostError` for a lost lock.
  * @property {AbortSignal} [signal] Ends the wait. It has no effect on a lock that is held.
  */
 

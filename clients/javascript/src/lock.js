@@ -61,6 +61,7 @@ export class Locks {
     const transport = this.#transport;
     const path = `/v1/locks/${escape(name)}`;
     const pollMs = Math.ceil(Math.min(RENEW_AFTER * ttlMs, POLL_MS_MAX));
+    strict ??= true;
     let id, lock, joined;
     try {
       do {

@@ -36,6 +36,14 @@ async function noteEvents(events) {
   }
 }
 
+async function release(lease) {
+  try {
+    await lease.release();
+  } catch (error) {
+    if (!(error instanceof synod.LockLostError)) throw error;
+  }
+}
+
 const ops = {
   get: (key) => ops.get_at(key),
   async get_at(key, _, at) {
@@ -145,15 +153,15 @@ const ops = {
   lock_many: (key, count, ttlMs) => getMany(count, (number) => client.lock(`${key}/${number}`, { ttlMs })),
   lease_many: (key, count, ttlMs) => getMany(count, (number) => client.lease({ prefix: `${key}/${number}/`, ttlMs })),
   lost: () => [...many.keys()].filter((number) => !many[number].held),
-  release_many: async () => (await Promise.all(many.map((lock) => lock.release()))).length,
+  release_many: async () => (await Promise.all(many.map(release))).length,
   holder: (key) => client.lockHolder(String(key)).then((holder) => holder && [holder.name, holder.token]),
-  async strict(key, value, ttlMs) {
-    await client.withLock(String(key), { ttlMs, strict: true }, () => client.delete(value));
+  async locked(key, value, ttlMs) {
+    await client.withLock(String(key), { ttlMs }, () => client.delete(value));
     return true;
   },
   hold: (_key, _value, n) => sleep(n, undefined, { signal: kept.signal }).then(() => kept.held, () => false),
   fenced: async (key) => (await client.txn({ if: [kept.fence], then: [{ op: 'incr', key }] })).held,
-  release: () => kept.release().then(() => kept.held),
+  release: () => release(kept).then(() => kept.held),
 };
 
 const KINDS = {

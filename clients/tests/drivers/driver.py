@@ -36,6 +36,11 @@ def note_events(events):
             seen.append(event.revision)
 
 
+def release(lease):
+    with contextlib.suppress(synod.LockLostError):
+        lease.release()
+
+
 def run(client, op, key, value, n):
     global kept
     match op:
@@ -149,9 +154,9 @@ def run(client, op, key, value, n):
             return [number for number, lock in enumerate(many) if not lock.held]
         case "release_many":
             with ThreadPoolExecutor(len(many)) as threads:
-                return len(list(threads.map(lambda lock: lock.release(), many)))
-        case "strict":
-            with client.lock(key.decode(), ttl=n / 1000, strict=True):
+                return len(list(threads.map(release, many)))
+        case "locked":
+            with client.lock(key.decode(), ttl=n / 1000):
                 client.delete(value)
             return True
         case "holder":
@@ -162,7 +167,7 @@ def run(client, op, key, value, n):
         case "fenced":
             return client.txn([kept.fence], [Op.incr(key)]).held
         case "release":
-            kept.release()
+            release(kept)
             return kept.held
         case "fork":
             child = os.fork()

@@ -211,9 +211,9 @@ test('follow skips copies for a consumer that blocks', async (t) => {
   assert.ok(now < 1000);
 });
 
-test('strict replaces only an error that the loss has caused', async (t) => {
+test('a lost lock replaces only an error that the loss has caused', async (t) => {
   const client = new Client(await node(t, ({ url }) => ({ ...SUCCESS, held: url !== '/v1/txn' })));
-  const run = (work) => client.withLock('a', { strict: true, ttlMs: 3000 }, work);
+  const run = (work) => client.withLock('a', { ttlMs: 3000 }, work);
   await assert.rejects(run(({ signal }) => sleep(60_000, undefined, { signal })), LockLostError);
   await assert.rejects(run(() => Promise.reject(new RangeError())), RangeError);
 });

@@ -143,18 +143,18 @@ class Client:
         return Lease(run(new_lease(self._transport, prefix, ttl)))
 
     def lock(
-        self, name: str, *, ttl: float = 10, holder: str | None = None, wait: float | None = None, strict: bool = False
+        self, name: str, *, ttl: float = 10, holder: str | None = None, wait: float | None = None, strict: bool = True
     ) -> Lock:
         """Waits in a lock's queue, through any outage, and returns the held lock.
 
         After `wait` seconds it raises `LockHeldError`, or a few seconds later `UnavailableError` in an outage.
         `ttl` is at least 3. `holder` tells people who has the lock, and is the host name by default.
         To tell the processes of a host apart, pass something like `f"{socket.gethostname()},pid={os.getpid()}"`.
-        With `strict`, the end of a `with` block or `release` raises `LockLostError` if the lock was lost.
+        If the lock is lost, the end of a `with` block or `release` raises `LockLostError`, unless `strict` is false.
         """
         return Lock(*run(acquire(self._transport, name, ttl, holder, wait, strict)))
 
-    def try_lock(self, name: str, *, ttl: float = 10, holder: str | None = None, strict: bool = False) -> Lock | None:
+    def try_lock(self, name: str, *, ttl: float = 10, holder: str | None = None, strict: bool = True) -> Lock | None:
         """Like `lock`, but returns None at once if the lock is taken."""
         with contextlib.suppress(LockHeldError):
             return self.lock(name, ttl=ttl, holder=holder, wait=0, strict=strict)

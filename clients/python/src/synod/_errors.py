@@ -34,4 +34,4 @@ class LockHeldError(NotDoneError):
 
 
 class LockLostError(SynodError):
-    """A lock with `strict` was lost before its release. What its block has done stays done."""
+    """A lock was lost before its release. What its block has done stays done."""

@@ -291,12 +291,12 @@ func run(ctx context.Context, op, key, value string, n int64) (any, error) {
 	case "holder":
 		holder, err := client.LockHolder(ctx, key)
 		return []any{holder.Name, holder.Token}, err
-	case "strict":
+	case "locked":
 		work := func(context.Context, *synod.Lock) error {
 			_, err := client.Delete(ctx, value)
 			return err
 		}
-		return true, client.WithLock(ctx, key, synod.LockOptions{TTL: span, Strict: true}, work)
+		return true, client.WithLock(ctx, key, synod.LockOptions{TTL: span}, work)
 	case "hold":
 		select {
 		case <-kept.Context().Done():

@@ -41,7 +41,7 @@ func main() {
 		}
 		return err
 	}
-	if err := client.WithLock(ctx, "nightly", synod.LockOptions{TTL: 5 * time.Second, Strict: true}, run); err != nil {
+	if err := client.WithLock(ctx, "nightly", synod.LockOptions{TTL: 5 * time.Second}, run); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -87,7 +87,7 @@ class Client(Keys):
         return Pending(lease())
 
     def lock(
-        self, name: str, *, ttl: float = 10, holder: str | None = None, wait: float | None = None, strict: bool = False
+        self, name: str, *, ttl: float = 10, holder: str | None = None, wait: float | None = None, strict: bool = True
     ) -> Pending[Lock]:
         """Waits in a lock's queue, as `synod.Client.lock` does. Use the call with `async with`, or await it."""
 
@@ -97,7 +97,7 @@ class Client(Keys):
         return Pending(lock())
 
     async def try_lock(
-        self, name: str, *, ttl: float = 10, holder: str | None = None, strict: bool = False
+        self, name: str, *, ttl: float = 10, holder: str | None = None, strict: bool = True
     ) -> Lock | None:
         """Like `lock`, but returns None at once if the lock is taken."""
         with contextlib.suppress(LockHeldError):
