@@ -40,7 +40,8 @@ func (c *Client) Close() {
 	}
 }
 
-// Get reads a key. If that does not exist, the error is [ErrNotFound].
+// Get reads a key. If that does not exist, the error is [ErrNotFound]. If it holds a Redis collection, the error has
+// the code "wrong_type".
 func (c *Client) Get(ctx context.Context, key string) (Entry, error) {
 	return c.get(ctx, key, "")
 }
@@ -55,14 +56,28 @@ func (c *Client) GetAt(ctx context.Context, key string, revision int64) (Entry, 
 }
 
 func (c *Client) get(ctx context.Context, key, query string) (Entry, error) {
-	if key == "" {
-		return Entry{}, newError(ErrNotDone, "bad_request", "a key must not be empty")
-	}
-	found, err := c.call(ctx, request{path: "/v1/keys/" + url.PathEscape(key) + query})
+	found, err := c.find(ctx, key, query)
 	if err != nil {
 		return Entry{}, err
 	}
 	return found.entry(found.Revision), nil
+}
+
+func (c *Client) find(ctx context.Context, key, query string) (*response, error) {
+	if key == "" {
+		return nil, newError(ErrNotDone, "bad_request", "a key must not be empty")
+	}
+	found, err := c.call(ctx, request{path: "/v1/keys/" + url.PathEscape(key) + query})
+	if err != nil {
+		return nil, err
+	}
+
+	// A collection has an empty value, and a program that wrote that back would destroy it.
+	if found.collectionType() != "" {
+		cause := fmt.Sprintf("the key %q holds a Redis %s, and not a string", key, found.Type)
+		return nil, newError(ErrNotDone, "wrong_type", cause)
+	}
+	return found, nil
 }
 
 // Put writes a key, and returns its new version.

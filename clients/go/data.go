@@ -139,7 +139,7 @@ type Answer struct {
 // Entry is a key that was read. Keys and values may hold any bytes.
 type Entry struct {
 	Key      string
-	Value    string        // empty for a Redis collection, whose elements this library cannot read
+	Value    string        // empty if List has found a Redis collection, whose elements this library cannot read
 	Version  int64         // the revision of the key's last change
 	TTL      time.Duration // the remaining time; 0 if the key does not expire
 	Revision int64         // the store's revision at the read; a watch after it reports every later change

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -159,13 +158,9 @@ func (c *Client) WithLock(
 
 // LockHolder returns who has a lock. If it is free, the error is [ErrNotFound].
 func (c *Client) LockHolder(ctx context.Context, name string) (Holder, error) {
-	found, err := c.call(ctx, request{path: "/v1/keys/lock/" + url.PathEscape(name)})
+	found, err := c.find(ctx, "lock/"+name, "")
 	if err != nil {
 		return Holder{}, err
-	}
-	if found.collectionType() != "" {
-		cause := fmt.Sprintf("the key %q holds a Redis %s, and not a lock", "lock/"+name, found.Type)
-		return Holder{}, newError(ErrNotDone, "wrong_type", cause)
 	}
 
 	holder := found.value()

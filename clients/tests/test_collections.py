@@ -41,11 +41,22 @@ def test_entries_have_their_type(start: Start, cluster: Cluster, key: str) -> No
     types = create(cluster, key) | {key: "string"}
     call = start()
     revision = call("put", key, "")
-    assert {name: call("type", name) for name in types} == types
     assert call("list_types", key) == types
+    assert call("type", key) == "string"
 
     assert [call("count_keys", key), call("delete_prefix", key)] == [len(types)] * 2
-    assert {name: call("type", name, "", revision) for name in types} == types
+    assert call("type", key, "", revision) == "string"
+
+
+def test_get_refuses_a_collection(start: Start, cluster: Cluster, key: str, language: str) -> None:
+    names = list(create(cluster, key))
+    call = start()
+    revision = call("put", key, "text")
+    for name in names:
+        assert [call("get", name), call("get_at", name, "", revision)] == [WRONG_TYPE] * 2
+
+    if language in ("asyncio", "javascript"):
+        assert call("gets", f"{names[0]} {key}") == [WRONG_TYPE, [hexed("text"), revision, False]]
 
 
 def test_changes_have_their_type(start: Start, cluster: Cluster, key: str) -> None:
@@ -75,9 +86,10 @@ def test_writes(start: Start, cluster: Cluster, key: str) -> None:
     for name, kind in create(cluster, key).items():
         assert [call("incr", name, "", 1), call("count", name, "x"), call("txn", name, "", 1)] == [WRONG_TYPE] * 3
         assert call("get", f"{name}/log") is None
-        assert [call("expire", name, "", 60_000), call("persist", name), call("type", name)] == [True, True, kind]
+        assert [call("expire", name, "", 60_000), call("persist", name)] == [True, True]
+        assert call("list_types", name) == {name: kind}
 
-        version = call("cas", name, "text", call("get", name)[1])
+        version = call("put", name, "text")
         assert call("get", name) == [hexed("text"), version, False]
 
 

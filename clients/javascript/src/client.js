@@ -58,6 +58,7 @@ export class Client {
 
   /**
    * Reads a key, now or as it was at the revision `at`. The result is undefined if it does not exist.
+   * It throws a `NotDoneError` with the code `wrong_type` if the key holds a Redis collection.
    * @param {Bytes} key
    * @param {Abortable & { at?: number | undefined }} [options]
    * @returns {Promise<Entry | undefined>}
@@ -166,7 +167,8 @@ export class Client {
   }
 
   /**
-   * Adds to the whole number in a key, and returns the sum, which is exact below 2 ** 53. An absent key counts as 0.
+   * Adds to the whole number in a key, and returns the sum. An absent key counts as 0.
+   * If the sum is beyond 2 ** 53, the key is still changed, but it throws a `RangeError` instead of rounding.
    * @param {Bytes} key
    * @param {number} [by]
    * @param {Abortable} [options]
@@ -345,9 +347,6 @@ export class Client {
    */
   async lockHolder(name, options = {}) {
     const found = await find(this.#transport, `/v1/keys/lock/${escape(name)}`, checked(options, 'signal').signal);
-    if (found?.type && found.type !== 'string') {
-      throw new NotDoneError('wrong_type', `the key lock/${name} holds a Redis ${found.type}, and not a lock`);
-    }
     return found && { name: textOf(found, 'value').replace(/^(.*),id=.*$/s, '$1'), token: found.created };
   }
 }

@@ -27,7 +27,7 @@ import { isUint8Array } from 'node:util/types';
  * @property {boolean} found False if the action has found no key, or has failed.
  * @property {string} value
  * @property {number} version
- * @property {number} number The sum after `incr`, or the length after `append`. It is exact below 2 ** 53.
+ * @property {number} number The sum after `incr`, or the length after `append`. Beyond 2 ** 53, it throws.
  * @property {string} [error] Why a `get` has failed, such as `too_large`. The other actions have still run.
  */
 
@@ -36,7 +36,7 @@ import { isUint8Array } from 'node:util/types';
 /**
  * @typedef {object} Entry A key that was read.
  * @property {string} key
- * @property {string} value Empty for a Redis collection, whose elements this library cannot read. Check `type`.
+ * @property {string} value Empty if `list` has found a Redis collection, whose elements this library cannot read.
  * @property {string} [type] `string`, or the type of a Redis collection: `hash`, `list`, `set`, `zset` or `stream`.
  * @property {number} version The revision of the key's last change.
  * @property {number} [ttlMs] The remaining time, if the key expires.
@@ -132,7 +132,15 @@ export function entryOf(json, revision) {
 /** @type {(json: Json) => Answer} */
 export function answerOf(json) {
   const { answer, version = 0, length = 0, number = length, error } = json;
-  return { found: answer !== 'not_found' && answer !== 'failed', value: textOf(json, 'value'), version, number, error };
+  const found = answer !== 'not_found' && answer !== 'failed';
+  const fields = { found, value: textOf(json, 'value'), version, number, error };
+  // The transaction has run, so only a program that uses the rounded sum gets an error.
+  if (!Number.isSafeInteger(number)) Object.defineProperty(fields, 'number', { get: refuseRoundedSum });
+  return fields;
+}
+
+function refuseRoundedSum() {
+  throw new RangeError('the key was changed, but its sum is beyond 2 ** 53: `get` returns its exact digits');
 }
 
 /** @type {(json: Json) => Change[]} */

@@ -156,10 +156,18 @@ export class Gets {
 
 /** @type {(transport: Transport, path: string, signal?: AbortSignal, timing?: Timing) => Promise<Json | undefined>} */
 export async function find(transport, path, signal, timing) {
+  let found;
   try {
-    return (await transport.call({ path, signal }, timing)).result;
+    found = (await transport.call({ path, signal }, timing)).result;
   } catch (error) {
     if (error instanceof NotDoneError && error.code === 'not_found') return undefined;
     throw error;
   }
+
+  // A collection has an empty value, and a program that wrote that back would destroy it.
+  if (found.type && found.type !== 'string') {
+    const key = textOf(found, 'key');
+    throw new NotDoneError('wrong_type', `the key ${key} holds a Redis ${found.type}, and not a string`);
+  }
+  return found;
 }

@@ -218,6 +218,19 @@ test('a lost lock replaces only an error that the loss has caused', async (t) =>
   await assert.rejects(run(() => Promise.reject(new RangeError())), RangeError);
 });
 
+test('a sum beyond 2 ** 53 is not rounded', async (t) => {
+  let number = Number.MAX_SAFE_INTEGER;
+  const client = new Client(await node(t, () => ({ ...SUCCESS, answers: [{ answer: 'number', number }] })));
+  assert.equal(await client.incr('a'), number);
+
+  for (number of [2 ** 53, -(2 ** 53)]) {
+    await assert.rejects(client.incr('a'), { name: 'RangeError', message: /the key was changed/ });
+    const { held, answers } = await client.txn({ then: [{ op: 'incr', key: 'a' }] });
+    assert.ok(held);
+    assert.throws(() => answers[0].number, RangeError);
+  }
+});
+
 test('the URLs can be the first argument', async (t) => {
   const url = await node(t);
   for (const urls of [url, `${url},${url}`, [url], new URL(url)]) {

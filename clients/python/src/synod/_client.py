@@ -56,7 +56,10 @@ class Client:
         self._keys = Keys(self._transport)
 
     def get(self, key: str | bytes, *, at: int | None = None) -> Entry | None:
-        """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist."""
+        """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist.
+
+        It raises `NotDoneError` with the code `wrong_type` if the key holds a Redis collection.
+        """
         return run(self._keys.get(key, at=at))
 
     def put(self, key: str | bytes, value: str | bytes, *, ttl: float | None = None, lease: str | None = None) -> int:

@@ -132,7 +132,7 @@ class Entry:
 
     key: str
     value: str
-    """Empty for a Redis collection, whose elements this library cannot read. Check `type`."""
+    """Empty if `list` has found a Redis collection, whose elements this library cannot read."""
     version: int
     """The revision of the key's last change."""
     ttl: float | None

@@ -20,7 +20,10 @@ class Keys:
         self._transport = transport
 
     async def get(self, key: str | bytes, *, at: int | None = None) -> Entry | None:
-        """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist."""
+        """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist.
+
+        It raises `NotDoneError` with the code `wrong_type` if the key holds a Redis collection.
+        """
         found = await find(self._transport, key, at)
         return data.entry_of(found, found["revision"]) if found else None
 
@@ -90,8 +93,6 @@ class Keys:
     async def lock_holder(self, name: str) -> Holder | None:
         """Tells who holds a lock. Returns None if it is free."""
         found = await find(self._transport, "lock/" + name)
-        if found and (kind := data.type_of(found)) != "string":
-            raise NotDoneError("wrong_type", f"the key {'lock/' + name!r} holds a Redis {kind}, and not a lock")
         return Holder(data.text_of(found, "value").rsplit(",id=", 1)[0], found["created"]) if found else None
 
     async def _write(self, op: Op, condition: If | None = None) -> Json:
@@ -133,11 +134,16 @@ async def find(
         raise NotDoneError("bad_request", "a key must not be empty")
     query = "" if at is None else f"?at={data.whole_number('at', at, 0)}"
     try:
-        return (await transport.send(Request("GET", f"/v1/keys/{escape(key)}{query}", replaces=replaces))).json
+        found = (await transport.send(Request("GET", f"/v1/keys/{escape(key)}{query}", replaces=replaces))).json
     except NotDoneError as error:
         if error.code == "not_found":
             return None
         raise
+
+    # A collection has an empty value, and a program that wrote that back would destroy it.
+    if (kind := data.type_of(found)) != "string":
+        raise NotDoneError("wrong_type", f"the key {key!r} holds a Redis {kind}, and not a string")
+    return found
 
 
 class Pages:

@@ -56,7 +56,10 @@ class Client(Keys):
         self._gets = Gets(self._transport)
 
     async def get(self, key: str | bytes, *, at: int | None = None) -> Entry | None:
-        """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist."""
+        """Reads a key, now or as it was at the revision `at`. Returns None if it does not exist.
+
+        It raises `NotDoneError` with the code `wrong_type` if the key holds a Redis collection.
+        """
         return await (self._gets.get(key) if key and at is None else super().get(key, at=at))
 
     @async_generator_function
