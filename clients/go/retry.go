@@ -76,7 +76,7 @@ func nextStep(s retryState, result attemptResult) step {
 	}
 
 	// To the cluster, a write in another form is another write. So the form changes only while no copy may have run.
-	if err.Code == "bad_request" && s.form == formTicketed { // the ticket or the node may be too old
+	if err.Code == "bad_request" && s.form == formTicketed { // the ticket may be too old
 		if !s.mayHaveRun {
 			s.form = formPlain
 			return step{state: s}

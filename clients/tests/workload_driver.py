@@ -1,4 +1,4 @@
-"""Runs the programs in `workloads`. They use only what every library since 0.7.0 has, so they can compare releases."""
+"""Runs the programs in `workloads`. They use only what the last release has too, so they can compare the two."""
 
 import os
 import shutil

@@ -59,7 +59,7 @@ export function nextStep(state, { error, hasTicket, isLate = false, isCancelled,
   // To the cluster, a write in another form is another write. So the form changes only while no copy may have run.
   const { code } = error;
   if (code === 'bad_request' && state.form === 'ticketed') {
-    // The ticket or the node may be too old.
+    // The ticket may be too old.
     if (!state.mayHaveRun) return { state: { ...state, form: 'plain' } };
     error = transient(error);
   }

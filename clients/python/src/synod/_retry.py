@@ -76,7 +76,7 @@ def next_step(state: State, result: Result) -> Step:
         return Step(state._replace(error=error), is_final=True, leaves=result.silence >= SILENCE_MIN)
 
     # To the cluster, a write in another form is another write. So the form changes only while no copy may have run.
-    if error.code == "bad_request" and state.form == "ticketed":  # the ticket or the node may be too old
+    if error.code == "bad_request" and state.form == "ticketed":  # the ticket may be too old
         if not state.may_have_run:
             return Step(state._replace(form="plain"))
         error = transient(error)
