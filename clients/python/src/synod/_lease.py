@@ -35,6 +35,7 @@ class Keeper:
         self._renewed = renewed
         self._is_strict = is_strict
         self._was_lost: bool | None = None  # None: not released yet
+        self._is_abandoned = False  # the renewals have ended only because the client was closed
         self._pid = os.getpid()
         self._ended = transport.runtime.flag()
         self._mutex = threading.RLock()
@@ -45,7 +46,7 @@ class Keeper:
         if self._pid != os.getpid():
             return 0
         with self._mutex:
-            return 0 if self._ended.is_set() else self._renewed + LOST_AFTER * self._ttl - time.monotonic()
+            return 0 if self._ended.is_set() else self._until_loss()
 
     async def wait_lost(self, timeout: float | None) -> bool:
         until = math.inf if timeout is None else time.monotonic() + timeout
@@ -60,7 +61,7 @@ class Keeper:
         with self._mutex:
             is_first = self._was_lost is None
             if is_first:
-                self._was_lost = self.left() <= 0
+                self._was_lost = (self._until_loss() if self._is_abandoned else self.left()) <= 0
             self._ended.set()
         is_cancelled = not (error is None or isinstance(error, Exception | SystemExit | GeneratorExit))
         patience = CLEANUP_SECONDS_MAX if is_cancelled else None
@@ -99,9 +100,13 @@ class Keeper:
         except SynodError:
             pass
         finally:
+            self._is_abandoned = self._transport.closed.is_set() and not self._ended.is_set()
             self._ended.set()
             if lock:
                 self._transport.held.remove(lock)
+
+    def _until_loss(self) -> float:
+        return self._renewed + LOST_AFTER * self._ttl - time.monotonic()
 
     def _until_renewal(self) -> float:
         return self._renewed + RENEW_AFTER * self._ttl - time.monotonic()
