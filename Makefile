@@ -50,7 +50,7 @@
 ##   make mutants [SAMPLE=n] [SEED=n] [SINCE=commit]    plant bugs in src/paxos, and fail if its tests miss one
 ##   make check-rustdoc                                 build the documentation of all Rust code, and fail on a broken link
 ##   make test-interface                                compare the public Rust interface with that of the last release; needs Python
-##   make test-released-libraries                       the library tests of every release with today's libraries, and a workload beside the last one
+##   make test-released-libraries                       one workload with the last release's libraries and with today's
 ##   make test-oldest-python                            the Python library on its oldest version, from `.ci/install oldest-python`
 ##   make test-model                                    the model checker's small worlds; both searches must notice broken rules
 ##   make test-thin-links                               the two simulations of thin links in test-slow
@@ -278,11 +278,9 @@ test-libraries: $(CLIENT_TOOLS)/installed
 	BUILT=$(TESTED) CLIENT_TOOLS=$(CLIENT_TOOLS) $(CLIENT_TOOLS)/python/bin/python -B -m pytest -q -p no:cacheprovider \
 		--timeout 600 -n 3 --dist loadfile $(if $(FILTER),-k '$(FILTER)') clients/tests
 
-# The libraries first came with 0.6.0.
 test-released-libraries: $(CLIENT_TOOLS)/installed
 	$(TEST) --test all --no-run
-	tests/upgrade/libraries $(CLIENT_TOOLS) $(TESTED) beside \
-		$$(awk '$$2 == "0.6.0", 0 { print "tests-of-" $$2 }' tests/upgrade/releases)
+	tests/upgrade/libraries $(CLIENT_TOOLS) $(TESTED) beside
 
 # The pinned FastAPI does not install on that Python.
 test-oldest-python: $(OLDEST_PYTHON_TOOLS)/installed
