@@ -54,13 +54,7 @@ impl Eviction {
 fn mistake(status: &StatusView) -> Option<Eviction> {
     let advice_for = |value: &String| value.parse::<CachePrefix>().ok()?.mistake();
     let (value, advice) = status.evict.iter().find_map(|value| Some((value, advice_for(value)?)))?;
-    // The builds that ignore such a value are those that report their disk's capacity.
-    let effect = if status.disk_capacity_bytes.is_some() {
-        "ignores it"
-    } else {
-        "evicts the keys that begin with it"
-    };
-    Some(Eviction::Mistake(format!("--evict {value} looks like a mistake; n{} {effect}", status.id), advice))
+    Some(Eviction::Mistake(format!("--evict {value} looks like a mistake; n{} ignores it", status.id), advice))
 }
 
 fn prefixes(status: &StatusView) -> String {
@@ -78,9 +72,8 @@ mod tests {
     #[test]
     fn a_mistake_says_what_its_node_does() {
         let lines = |node| Eviction::of([StatusView::from_json(&node)].iter()).unwrap().lines();
-        let older = lines(json!({ "id": 1, "evict": ["2", "db=1"] }));
-        assert!(older.contains("n1 evicts the keys that begin with it\n-> write db=2"), "{older}");
-        assert!(lines(json!({ "id": 1, "evict": ["2"], "disk_capacity_bytes": 1 })).contains("n1 ignores it"));
+        let mistake = lines(json!({ "id": 1, "evict": ["2", "db=1"] }));
+        assert!(mistake.contains("n1 ignores it\n-> write db=2"), "{mistake}");
         assert!(lines(json!({ "id": 1, "evict": ["db=0:2"] })).starts_with("the cache is"));
     }
 

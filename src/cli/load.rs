@@ -159,7 +159,7 @@ pub(super) fn execute_bench(global: &Global, args: &BenchArgs) -> CliResult {
     run_program(global, program, &args.flags, None, None)
 }
 
-/// A node at the endpoints that is no release build. Older nodes do not say, and only an admin may ask.
+/// A node at the endpoints that is no release build. Only an admin may ask.
 fn unoptimized_node(global: &Global) -> Option<NodeId> {
     let mut survey = Survey::begin(&global.endpoints, PROBE_TIMEOUT, global.security().ok()?).ok()?;
     let node = *survey.first_nodes().first()?;

@@ -26,7 +26,7 @@ pub(super) struct Usage {
 }
 
 impl Usage {
-    /// The fullest among these statuses. `None`: only older builds answered, or the user may not read all keys.
+    /// The fullest among these statuses. `None`: the user may not read all keys.
     pub(super) fn fullest<'a>(statuses: impl Iterator<Item = &'a StatusView>) -> Option<Usage> {
         let usage = |status: &StatusView| {
             Some(Usage {

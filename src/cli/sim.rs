@@ -347,7 +347,7 @@ impl SimArgs {
             keep_ops: self.keep_ops.clone(),
             luck: self.luck,
             read_lease: self.read_lease,
-            overlook: self.overlook.iter().flat_map(|name| checks_named(name)).collect(),
+            overlook: self.overlook.iter().cloned().collect(),
             ..Options::new(seed)
         };
         // `parse_rule` has checked the names.
@@ -355,55 +355,12 @@ impl SimArgs {
     }
 }
 
-/// Groups of checks, by the short names that `--overlook` accepts as well.
-const CHECK_GROUPS: [(&str, &[&str]); 21] = [
-    ("alarm", &["no-false-alarm"]),
-    ("ballots", &["use-ballots-once"]),
-    ("bounds", &["queues-are-bounded", "directory-is-bounded"]),
-    ("chosen", &["chosen-needs-quorum", "never-propose-over-chosen", "entry-body-never-changes"]),
-    ("claims", &["sync-before-promise"]),
-    ("deposed", &["pre-vote"]),
-    ("digest", &["same-log-same-state"]),
-    ("digests", &["no-false-alarm"]),
-    ("halt", &["halt-needs-cause"]),
-    ("log-time", &["log-time-never-falls", "no-early-expiry"]),
-    ("log-time-stays-near-quorum", &["no-early-expiry"]), // a check of version 0.2.0
-    ("memory", &["recover-before-votes", "recover-from-the-whole"]),
-    (
-        "no-fall",
-        &[
-            "promise-survives-restart",
-            "synced-records-survive",
-            "use-ballots-once",
-            "watermarks-never-fall",
-            "lease-length-never-changes",
-            "no-false-alarm",
-        ],
-    ),
-    ("one-value", &["one-chosen-entry-per-slot", "one-entry-per-ballot"]),
-    ("phase-1", &["highest-ballot-wins"]),
-    ("promise", &["never-accept-below-promise", "promise-lists-votes"]),
-    ("quorum", &["leader-needs-quorum"]),
-    ("reads", &["reads-see-done-writes", "stale-reads-state-their-age", "confirm-reads"]),
-    ("replies", &["run-writes-once", "done-after-apply"]),
-    ("scrub", &["scrub-finds-damage"]),
-    ("start", &["sound-disk-starts"]),
-];
-
 fn parse_check(name: &str) -> Result<String, String> {
-    let mut names = narrate::rules().map(|(name, _)| *name);
-    let mut groups = CHECK_GROUPS.iter().map(|(group, _)| *group);
-    if names.any(|known| known == name) || groups.any(|known| known == name) {
+    if narrate::rules().any(|(known, _)| *known == name) {
         return Ok(name.into());
     }
     let names: Vec<&str> = narrate::rules().map(|(name, _)| *name).collect();
     Err(format!("there is no such check; the checks are: {}", names.join(", ")))
-}
-
-/// The checks of a group, or the one check of this name.
-fn checks_named(name: &str) -> Vec<String> {
-    let group = CHECK_GROUPS.iter().find(|(group, _)| *group == name);
-    group.map_or_else(|| vec![name.into()], |(_, checks)| checks.iter().map(ToString::to_string).collect())
 }
 
 fn parse_rule(name: &str) -> Result<String, UnknownRule> {
@@ -510,16 +467,5 @@ mod tests {
             let parsed = Command::parse_from(words).args;
             assert_eq!(parsed.options(parsed.seed.expect("a seed")), options, "{command}");
         }
-    }
-
-    #[test]
-    fn a_group_names_known_checks_and_has_a_name_of_its_own() {
-        let is_check = |name: &str| narrate::rules().any(|(known, _)| *known == name);
-        for (group, checks) in CHECK_GROUPS {
-            assert!(checks.iter().all(|name| is_check(name)) && !is_check(group), "{group}");
-        }
-        let parsed = Command::parse_from(["sim", "--overlook", "promise,backoff"]).args;
-        let expected = ["never-accept-below-promise", "promise-lists-votes", "backoff"];
-        assert_eq!(parsed.options(1).overlook, expected.map(String::from).into());
     }
 }

@@ -134,9 +134,6 @@ impl Feed {
 
 fn explain(error: DebugError) -> io::Error {
     io::Error::other(match &error {
-        DebugError::Refused { node, .. } if error.has_code("unknown_command") => {
-            format!("node {}: an archive needs nodes of release 0.8.0 or later", node.0)
-        }
         _ if error.has_code("forbidden") => {
             format!("{error} (an archive contains all keys, so it requires the admin right)")
         }

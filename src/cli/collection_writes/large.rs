@@ -43,7 +43,6 @@ use synod_redis::leader_load;
 const SPARE_TTL_MS: u64 = 10_000;
 /// The cluster's clock may be this far ahead.
 const CLOCK_MARGIN_MS: u64 = 1_000;
-const OLDER_NODE: &str = "a node runs a release before 0.9.0";
 const STAGING_LOST: &str = "its temporary key was evicted or deleted";
 const NO_SPACE: &str = "the quota has no space for both the old and the new content";
 const NO_DISK_SPACE: &str = "the disks have no space for both the old and the new content";
@@ -150,7 +149,6 @@ impl Replacer {
     fn stage_and_move(&mut self, entry: &Entry) -> Result<Staged, Stop> {
         let old_bytes = match self.requests.ask_leader(leader_load_of(entry, leader_load::MEASURE))? {
             LeaderAnswer::Replies(replies) => replies.first().and_then(number),
-            LeaderAnswer::OlderNode => return Ok(Staged::Impossible(OLDER_NODE.into())),
             LeaderAnswer::Refused(error) => return Err(Stop::Request(refusal(Code::Refused, error))),
             LeaderAnswer::Changed => return Err(lost(entry)),
         };
@@ -360,7 +358,6 @@ impl Replacer {
             }
             LeaderAnswer::Changed => return self.on_lost(entry),
             LeaderAnswer::Refused(error) => format!("the leader refuses to rename a key ({error})"),
-            LeaderAnswer::OlderNode => OLDER_NODE.into(),
         };
 
         self.remove(staging_key)?;

@@ -4,7 +4,7 @@ use super::entry::Entry;
 use bytes::Bytes;
 use synod_engine::kv::Tree;
 use synod_proto::kv::Ttl;
-use synod_proto::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, Load};
+use synod_proto::kv::elements::{ELEMENTS_MAX, Load};
 use synod_proto::kv::typed::EXPIRING_HASH;
 use synod_redis::dump::{Content, ExpiringHash, Indexed, in_write_order};
 use synod_redis::layout::Kind;
@@ -91,13 +91,6 @@ impl Iterator for Loads<'_> {
     }
 }
 
-/// Whether an element and its index together need [`IndexedLoads`](synod_proto::versions::Capability::IndexedLoads).
-pub(in crate::cli) fn has_indexed_load(entry: &Entry) -> bool {
-    let Content::Collection(kind, tree) = &entry.content else { return false };
-    entry.value_bytes() > ELEMENTS_BYTES_MAX
-        && in_write_order(*kind, tree, 0).any(|element| element_bytes(&element) > ELEMENTS_BYTES_MAX)
-}
-
 /// Whether a single element exceeds the usual size of a load.
 pub(in crate::cli) fn has_large_element(entry: &Entry) -> bool {
     let elements = match &entry.content {
@@ -175,7 +168,6 @@ mod tests {
             let content = Content::Collection(kind, built(kind, elements.into_iter()));
             let entry = Entry { key: "k".into(), content, ttl: Ttl::Never };
             assert_eq!(entry.check(), Ok(()), "{kind:?}");
-            assert_eq!(has_indexed_load(&entry), kind != Kind::List);
             for load in Loads::of(&entry) {
                 assert_eq!(write(load).check(), Ok(()), "{kind:?}");
             }

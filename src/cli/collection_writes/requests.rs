@@ -13,11 +13,11 @@ use synod_client::{Cause, End, Failure};
 use synod_platform::boottime;
 use synod_proto::kv::typed::EXPIRING_HASH;
 use synod_proto::kv::{Answer, Done, Load, Op, Previous, Range, Versioned};
-use synod_proto::wire::{Code, RefusalCause, RequestOp, Served};
+use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::leader_load::{self, BEGIN_HASH, CONTINUE_HASH};
 use synod_redis::program::Outcome;
 
-/// Bytes of a load with several elements. Every protocol version accepts the maximum.
+/// Bytes of a load with several elements.
 const LOAD_BYTES: RangeInclusive<usize> = (32 << 10)..=(2 << 20);
 /// The link is idle for a round trip after each load. On a short link, this much more time for a load keeps that share small.
 const LOAD_SLACK: Duration = Duration::from_millis(100);
@@ -42,8 +42,6 @@ pub(in crate::cli) enum LeaderAnswer {
     Changed,
     /// The error of a limit for Redis commands, or of a full quota or disk.
     Refused(String),
-    /// The node does not know leader loads.
-    OlderNode,
 }
 
 /// Counts the times that one write has timed out, and was then settled as never run.
@@ -170,7 +168,6 @@ impl Requests {
 impl LeaderAnswer {
     fn of(answer: &Answer) -> Result<LeaderAnswer, End> {
         let outcome = match answer {
-            Answer::Exists { .. } | Answer::NotFound => return Ok(LeaderAnswer::OlderNode),
             Answer::Program(reply) => Outcome::decode_all(reply).ok().and_then(|mut outcomes| outcomes.pop()),
             _ => None,
         };
@@ -188,23 +185,18 @@ impl LeaderAnswer {
 
     /// The reply to a load of fields with TTLs. An error becomes the refusal that a plain load would get.
     pub(in crate::cli) fn of_fields(self) -> Result<Bytes, End> {
-        let before_upgrade = || refusal(Code::NotSupported, needs_upgrade());
         let error = match self {
             LeaderAnswer::Replies(replies) => match replies.concat() {
                 error if error.starts_with(b"-") => error_text(&error),
                 reply => return Ok(reply.into()),
             },
             LeaderAnswer::Refused(error) => error,
-            LeaderAnswer::OlderNode | LeaderAnswer::Changed => return Err(before_upgrade()),
+            LeaderAnswer::Changed => "the key has changed".into(),
         };
 
         Err(match error.split_once(' ') {
             Some(("OOM" | "MISCONF", why)) => refusal(Code::NoSpace, why.trim_start_matches("nothing was done: ")),
             Some(("WRONGTYPE", why)) => refusal(Code::WrongType, why),
-            // An older leader lacks the command that runs the load.
-            _ if error.starts_with("ERR unknown command") || RefusalCause::of(Code::NotSupported, &error).is_some() => {
-                before_upgrade()
-            }
             _ => refusal(Code::Refused, error),
         })
     }
@@ -214,10 +206,6 @@ impl LeaderAnswer {
 pub(in crate::cli) fn node_status(client: &mut Client) -> Option<StatusView> {
     let Ok(Served::Status(text)) = client.call(RequestOp::Status) else { return None };
     Some(StatusView::from_json(&serde_json::from_str(&text).unwrap_or_default()))
-}
-
-pub(in crate::cli) fn needs_upgrade() -> String {
-    RefusalCause::UpgradeUnfinished.explain("fields of the hash have TTLs, which need protocol version 6")
 }
 
 fn error_text(reply: &[u8]) -> String {

@@ -58,11 +58,9 @@ pub(in crate::cli) fn disk_capacity<'a>(statuses: impl Iterator<Item = &'a Value
     let mut voters = 0;
     for json in statuses {
         let status = StatusView::from_json(json);
-        // Releases without this field accept far more than the capacity that they report.
-        let is_enforced = json.get("disk_withheld_bytes").is_some();
         if status.voter {
             voters = status.voters?.len();
-            capacities.push(if is_enforced { status.disk_capacity_bytes? } else { u64::MAX });
+            capacities.push(status.disk_capacity_bytes?);
         }
     }
 
@@ -87,12 +85,10 @@ mod tests {
 
     #[test]
     fn disks_of_a_majority_decide() {
-        let voter = |bytes: u64| json!({ "voter": true, "voters": [1, 2, 3], "disk_capacity_bytes": bytes, "disk_withheld_bytes": 0 });
-        let older = json!({ "voter": true, "voters": [1, 2, 3], "disk_capacity_bytes": 1 });
-        let replica = json!({ "voter": false, "disk_capacity_bytes": 99, "disk_withheld_bytes": 0 });
+        let voter = |bytes: u64| json!({ "voter": true, "voters": [1, 2, 3], "disk_capacity_bytes": bytes });
+        let replica = json!({ "voter": false, "disk_capacity_bytes": 99 });
         assert_eq!(disk_capacity([voter(10), voter(30), voter(20)].iter()), Some(20));
         assert_eq!(disk_capacity([voter(10), voter(30), replica].iter()), Some(10));
-        assert_eq!(disk_capacity([voter(10), voter(30), older].iter()), Some(30));
         assert_eq!(disk_capacity([voter(10)].iter()), None);
     }
 

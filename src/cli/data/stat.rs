@@ -12,9 +12,9 @@ use synod_client::Cause;
 use synod_client::blocking::{Client, Error};
 use synod_command::console::{print, print_error};
 use synod_command::{DataCommand, Form, render};
-use synod_proto::kv::{Answer, Details, Done, Entry, LeaseQuery, Query, Range, TypedValue};
+use synod_proto::kv::{Answer, Details, Done, Entry, Query, Range, TypedValue};
 use synod_proto::units::format_time_left;
-use synod_proto::wire::{Code, RequestOp, Served};
+use synod_proto::wire::{RequestOp, Served};
 
 /// Print the type, size, versions, TTL, lease and last change of KEY; exit with 1 if it is absent
 ///
@@ -47,10 +47,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &StatArgs) -> CliResult {
     };
 
     let (details, entry) = entry.split_details().ok_or_else(malformed)?;
-    let lease = match lease_of(&mut client, &entry, &details) {
-        Ok(lease) => lease,
-        Err(error) => return show_error(global, error),
-    };
+    let lease = details.lease().cloned();
     let sizes = sizes_of(global, &entry);
 
     print(&match global.output {
@@ -74,20 +71,7 @@ fn read(client: &mut Client, query: Query) -> Result<(Done, Option<Entry>), Erro
     }
 }
 
-/// An older node sends no details, so it is asked for the lease.
-fn lease_of(client: &mut Client, entry: &Entry, details: &Details) -> Result<Option<Bytes>, Error> {
-    if entry.ttl_ms.is_none() || details.expires.is_some() {
-        return Ok(details.lease().cloned());
-    }
-    match read(client, LeaseQuery::OfKeys(vec![entry.key.clone()]).into()) {
-        Ok((_, lease)) => Ok(lease.map(|lease| lease.value.value)),
-        // Before protocol version 3, there are no leases.
-        Err(Error::NotDone(failure)) if failure.cause == Cause::Code(Code::NotSupported) => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// The fields that describe the size. An older node cannot measure a collection, which must not fail the command.
+/// The fields that describe the size. The command does not fail if a collection cannot be measured.
 fn sizes_of(global: &Global, entry: &Entry) -> Vec<(&'static str, u64)> {
     if let TypedValue::String(value) = entry.typed_value() {
         return vec![("bytes", value.len() as u64)];

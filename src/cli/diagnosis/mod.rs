@@ -12,8 +12,6 @@
 //! Not here: what makes a serving cluster slow or fragile ([`super::doctor`]).
 
 mod node;
-#[cfg(test)]
-mod release_tests;
 mod rules;
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! The facts about one node that a diagnosis needs, from its status. Older versions report fewer of them.
+//! The facts about one node that a diagnosis needs, from its status.
 
 use synod_client::probe::{NoStatus, NodeStatus};
 use synod_client::status::{StatusView, VoterCode};
@@ -42,7 +42,6 @@ pub(super) struct State {
     pub(super) cluster: Option<String>,
     /// The id of the cluster whose roster it holds, until it hears that the founding has ended.
     pub(super) founding: Option<String>,
-    /// `None` before 0.4.0.
     pub(super) cluster_name: Option<String>,
     /// Whether it uses `--join`.
     pub(super) joins: bool,
@@ -61,7 +60,6 @@ pub(super) struct State {
     pub(super) requires_tls: bool,
     pub(super) has_users: bool,
     pub(super) config: u64,
-    /// Empty before 0.3.0.
     pub(super) voters: Vec<NodeId>,
     pub(super) learners: Vec<NodeId>,
     pub(super) is_removed: bool,

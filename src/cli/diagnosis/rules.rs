@@ -221,15 +221,8 @@ struct Founded<'a> {
 impl<'a> Founded<'a> {
     fn of(nodes: &'a [Node], cluster: &'a Cluster) -> Founded<'a> {
         let own = states(nodes).filter(|state| state.is_of(cluster) && !state.voters.is_empty());
-        let (voters, learners) = match own.max_by_key(|state| state.config) {
-            Some(newest) => (newest.voters.clone(), newest.learners.clone()),
-            // Before 0.3.0, all nodes are voters, and the status does not list them.
-            None => {
-                let named = nodes.iter().filter_map(|node| node.member);
-                let peers = states(nodes).flat_map(|state| state.peers_up.iter().copied());
-                (Vec::from_iter(BTreeSet::from_iter(named.chain(peers))), Vec::new())
-            }
-        };
+        let newest = own.max_by_key(|state| state.config);
+        let (voters, learners) = newest.map(|it| (it.voters.clone(), it.learners.clone())).unwrap_or_default();
 
         // If several processes answer with one id, the member is the one with data, and preferably of this cluster.
         let member = |id: &NodeId| {

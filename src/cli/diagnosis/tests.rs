@@ -61,35 +61,35 @@ impl Kind {
     }
 }
 
-/// The status of node `id` among `kinds`, with the fields of 0.3.0.
+/// The status of node `id` among `kinds`.
 fn status(id: u16, kinds: &[Kind]) -> Value {
     let all = Vec::from_iter(1..=kinds.len() as u16);
     let up = all.iter().filter(|peer| **peer != id && !kinds[usize::from(**peer) - 1].is_silent());
     let serves = kinds.iter().filter(|kind| kind.is_witness()).count() > kinds.len() / 2;
     let mut status = json!({
         "id": id, "role": "follower", "founded": true, "cluster_id": "a", "config": 1, "voters": all, "applied": 90,
-        "keys": 7, "digest": "d", "voter": true, "voter_reason": "founded, and remembers its promises",
+        "keys": 7, "digest": "d", "voter": true, "voter_code": "confirmed",
         "has_quorum": serves, "peers_up": Vec::from_iter(up), "free_bytes": 1_u64 << 40, "tls_mode": "off",
         "damage": [],
     });
-    let unfounded = |applied: u64, reason: &str| {
+    let unfounded = |applied: u64, code: &str| {
         json!({
-            "founded": false, "cluster_id": "0", "applied": applied, "voter": false, "voter_reason": reason,
+            "founded": false, "cluster_id": "0", "applied": applied, "voter": false, "voter_code": code,
             "has_quorum": false,
         })
     };
     let changes = match kinds[usize::from(id) - 1] {
         Intact | Down | Closed => json!({}),
-        Empty => unfounded(0, "the cluster is not founded yet"),
-        Emptied => unfounded(0, "lost its memory: n1 remembers this node with incarnation 1:a, not 1:b"),
+        Empty => unfounded(0, "no_cluster"),
+        Emptied => unfounded(0, "lost_state"),
         Recovering => {
-            json!({ "applied": 0, "voter": false, "voter_reason": "recovers, answered by nobody, needs 2 peers" })
+            json!({ "applied": 0, "voter": false, "voter_code": "recovering" })
         }
-        Restored => unfounded(50, "the cluster is not founded yet: this data directory holds a backup of slot 50"),
-        OtherBackup => unfounded(60, "the cluster is not founded yet: this data directory holds a backup of slot 60"),
+        Restored => unfounded(50, "no_cluster"),
+        OtherBackup => unfounded(60, "no_cluster"),
         OtherCluster => json!({ "cluster_id": "b", "has_quorum": false }),
-        LogLost => unfounded(70, "lost its memory: its log was damaged, and is set aside"),
-        OnlyLogLeft => unfounded(0, "lost its memory: its log was damaged, and is set aside"),
+        LogLost => unfounded(70, "log_set_aside"),
+        OnlyLogLeft => unfounded(0, "log_set_aside"),
         Damaged => json!({ "damage": [{ "file": "wal" }] }),
         Outvoted => json!({ "diverged": 80, "voter": false }),
         Full => json!({ "free_bytes": 1_000 }),
@@ -197,7 +197,7 @@ fn the_diagnosis_follows_from_the_states_of_all_nodes() {
 
 #[test]
 fn the_advice_follows_the_code_of_a_reason_and_not_its_words() {
-    let lost = "lost its memory: its log was damaged, and is set aside";
+    let lost = "log_set_aside";
     for (kinds, code, name, words) in [
         ([Empty; 3], "no_cluster", "waits_for_init", "synod init"),
         ([Empty; 3], "lost_state", "all_data_lost", "restore a backup"),
@@ -230,8 +230,8 @@ fn one_changed_field_is_diagnosed_at_its_node() {
         (json!({ "protocol_version": 6, "protocol_version_max": 7 }), "", ""),
         (json!({ "peers_up": [1] }), "not_connected", "n2 has no connection to n3"),
         (json!({ "peers_up": [1], "tls_failures": tls_failure }), "no_tls", "restart n3 with --tls-cert"),
-        (json!({ "voter_reason": "lost its memory: another process runs under this id" }), "duplicate_id", "n2"),
-        (json!({ "voter": false, "voter_reason": "not confirmed yet: 1 more" }), "", ""),
+        (json!({ "voter_code": "superseded" }), "duplicate_id", "n2"),
+        (json!({ "voter": false, "voter_code": "unconfirmed" }), "", ""),
         (json!({ "founded": false, "applied": 0, "cluster_name": "test" }), "wrong_name", "--cluster-name synod"),
     ] {
         let mut rows = rows(&[Intact; 3], true);
@@ -291,7 +291,7 @@ fn changed(kinds: &[Kind], ids: &[usize], changes: &Value) -> Vec<NodeStatus> {
 
 #[test]
 fn an_empty_node_with_the_id_of_a_running_member_is_no_loss() {
-    let rival = json!({ "voter_reason": "a member with its id runs at old:1: give this node a new id" });
+    let rival = json!({ "voter_code": "id_in_use" });
     for (kinds, ids) in [([Empty; 3], &[1, 2, 3][..]), ([Empty, Empty, Intact], &[1, 2])] {
         expect(&changed(&kinds, ids, &rival), "id_in_use", "member: n1 at db1:1");
     }

@@ -33,8 +33,7 @@ pub(super) fn free_space(status: &StatusView, usage: Option<u64>) -> Finding {
         goal = goal.min(capacity / 4 * 3);
         let [used, held] = [usage, capacity].map(round_size);
         finding.text += &format!("; beside its snapshots it can hold about {held} of data, and the data takes {used}");
-        // Releases before 0.10.0 report a far lower capacity, and keep a cache right at it. So the usage alone does not
-        // show a full disk: the free space must be low, too.
+        // The usage alone does not show a full disk: the free space must be low, too.
         let is_full = usage > capacity / 20 * 19 && free / 2 < usage.saturating_add(reserve);
         finding.level = if is_full || free < reserve { Level::Change } else { Level::Hint };
     }

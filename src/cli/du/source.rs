@@ -111,9 +111,6 @@ fn is_current(status: &StatusView) -> bool {
 /// A refusal does not name its node, because all nodes usually give the same one.
 fn reason(error: &DebugError) -> String {
     match error {
-        _ if error.has_code("unknown_command") => {
-            "measuring keys needs a node of version 0.7.0 or newer in --endpoints".into()
-        }
         DebugError::Refused { reason, .. } => reason.clone(),
         other => other.to_string(),
     }

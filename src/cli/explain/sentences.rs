@@ -289,10 +289,7 @@ impl Explainer<'_> {
     /// The number of voters of its slot. `None`: they may have changed since.
     fn voters(&self) -> Option<usize> {
         let status = StatusView::from_json(&self.node(self.leader()?.0)?.status);
-        // Older builds report no voters, and have no learners.
-        let Some(voters) = &status.voters else {
-            return Some(self.trace.nodes.len());
-        };
+        let voters = status.voters.as_ref()?;
         let slot = self.trace.slots.iter().find(|slot| Some(slot.slot) == self.request.slot);
         let config = slot.and_then(|slot| slot.ballot).map(|ballot| ballot.config());
         config.is_none_or(|config| status.config == Some(config)).then_some(voters.len())

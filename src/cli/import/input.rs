@@ -5,7 +5,6 @@
 use super::document::Document;
 use super::entry::Unfinished;
 use super::foreign::{self, Foreign};
-use super::gate::Gate;
 use super::rdb::{self, Dump};
 use crate::cli::collection_writes::entry::{Entry, unix_ms};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -35,7 +34,6 @@ pub(super) struct Input {
     /// To ask whether a read would wait.
     source: OwnedFd,
     foreign: Foreign,
-    gate: Gate,
     /// Entries that were read and not returned yet.
     held: VecDeque<(u64, Entry)>,
 }
@@ -45,7 +43,7 @@ impl Input {
     ///
     /// # Errors
     /// The input cannot be read, or is a file of another kind; the cause.
-    pub(super) fn new(mut file: File, skips_unsupported: bool, gate: Gate) -> Result<Input, String> {
+    pub(super) fn new(mut file: File, skips_unsupported: bool) -> Result<Input, String> {
         let source = file.try_clone().map_err(|error| error.to_string())?.into();
         let mut head = Vec::new();
         let read = file.by_ref().take(HEAD_BYTES).read_to_end(&mut head);
@@ -61,7 +59,7 @@ impl Input {
         } else {
             Format::of(input).map_err(|error| error.to_string())?
         };
-        Ok(Input { format, source, foreign: Foreign::default(), gate, held: VecDeque::new() })
+        Ok(Input { format, source, foreign: Foreign::default(), held: VecDeque::new() })
     }
 
     /// What the numbers of the entries count: `line` or `key`.
@@ -113,7 +111,7 @@ impl Input {
 
         loop {
             let next = match &mut self.format {
-                Format::Dump(dump) => match dump.next(&mut self.gate)? {
+                Format::Dump(dump) => match dump.next()? {
                     Some((number, _)) if number < from => continue,
                     next => return Ok(next),
                 },
@@ -141,7 +139,7 @@ impl Input {
                 Entry::parse_element(bytes, &mut self.foreign).map(Some)
             };
 
-            match entry.and_then(|entry| entry.map(|entry| self.gate.admit(entry)).transpose()) {
+            match entry {
                 // Entries before `from` are skipped, even if they are invalid.
                 _ if number < from => unfinished = None,
                 Ok(None) => {}
@@ -227,7 +225,7 @@ mod tests {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(bytes.as_ref()).unwrap();
         file.rewind().unwrap();
-        let mut input = Input::new(file, false, Gate::default())?;
+        let mut input = Input::new(file, false)?;
         let mut found = Vec::new();
         while let Some((number, Entry { key, content, .. })) = input.next(1)? {
             let value = match content {

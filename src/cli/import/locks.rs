@@ -35,9 +35,7 @@ impl LockKey {
         let Some(entry) = page.entries.first() else { return Ok(LockKey::Free { version: 0 }) };
         let (details, _) = entry.split_details().ok_or_else(malformed)?;
 
-        // A node before 0.5.0 does not say whether a key expires with a lease.
-        let may_have_lease = details.expires.is_none() && entry.ttl_ms.is_some();
-        if details.lease().is_some() || may_have_lease {
+        if details.lease().is_some() {
             return Ok(LockKey::Held);
         }
         Ok(LockKey::Free { version: entry.value.version })

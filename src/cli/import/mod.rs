@@ -9,7 +9,7 @@
 //! * `input`: the entries of a file or stream. `document`: those of a JSON document. `entry`: one of them.
 //! * `foreign`: the formats of other programs. `rdb`: Redis dumps. `writer`: writes in flight.
 //! * `merge`: adding to collections that exist. `advice`: the commands that the import suggests.
-//! * `cache`: keys that may be evicted. `gate`: whether the cluster knows field TTLs.
+//! * `cache`: keys that may be evicted.
 //! * `libraries`: the key that holds the libraries of Redis functions. `locks`: the keys of held locks, which are left out.
 //! * `expired`: the keys whose dates have passed, which are left out too.
 //!
@@ -21,7 +21,6 @@ mod document;
 mod entry;
 mod expired;
 mod foreign;
-mod gate;
 mod input;
 mod libraries;
 mod locks;
@@ -38,7 +37,6 @@ use advice::Advice;
 use bytes::Bytes;
 use clap::Args;
 use expired::ExpiredKeys;
-use gate::Gate;
 use input::Input;
 use libraries::LibraryImporter;
 use merge::{ListEnd, Merged, Merger};
@@ -127,13 +125,13 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     let mut file = open(&args.file).map_err(|error| refuse(error.to_string()))?;
     let mut total = None;
     if args.file != Path::new("-") && file.metadata()?.is_file() {
-        let checked = check(global, file.try_clone()?, args, &mut progress);
+        let checked = check(file.try_clone()?, args, &mut progress);
         progress.end();
         total = Some(checked.map_err(refuse)?);
         file.rewind()?;
     }
 
-    let mut input = Input::new(file, args.skip_unsupported, Gate::new(global)).map_err(refuse)?;
+    let mut input = Input::new(file, args.skip_unsupported).map_err(refuse)?;
     let unit = input.unit();
     let mut writer = if args.merge {
         Writer::for_merge(global)?
@@ -197,8 +195,8 @@ fn open(path: &Path) -> io::Result<File> {
 }
 
 /// Reads a whole file. Returns the number of entries that are to be written.
-fn check(global: &Global, file: File, args: &ImportArgs, progress: &mut Progress) -> Result<u64, String> {
-    let mut input = Input::new(file, args.skip_unsupported, Gate::new(global))?;
+fn check(file: File, args: &ImportArgs, progress: &mut Progress) -> Result<u64, String> {
+    let mut input = Input::new(file, args.skip_unsupported)?;
     let mut entries = 0;
     while let Some((number, entry)) = input.next(1)? {
         entries += u64::from(number >= args.from_line && args.select(entry).is_some());

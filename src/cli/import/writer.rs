@@ -16,15 +16,14 @@ use super::locks::{LockKey, is_lock_key, look_at};
 use crate::cli::Global;
 use crate::cli::collection_writes::entry::{Entry, unix_ms};
 use crate::cli::collection_writes::large::{self, Replacer};
-use crate::cli::collection_writes::loads::{BATCH_BYTES, Loads, has_indexed_load};
+use crate::cli::collection_writes::loads::{BATCH_BYTES, Loads};
 use crate::cli::collection_writes::requests::{LostSends, as_plain_load, refusal, write};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use synod_client::blocking::{Client, Ended, Pipeline};
 use synod_client::{End, Failure};
-use synod_proto::kv::{Action, Answer, Condition, Done, Load, Op, Query, Ttl, Txn};
-use synod_proto::versions::Capability;
+use synod_proto::kv::{Action, Answer, Condition, Done, Load, Op, Ttl, Txn};
 use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::dump::Content;
 use synod_redis::layout::Kind;
@@ -317,12 +316,6 @@ impl Writer {
             !is_large && writer.open.has_space() && !batch.entries.iter().any(is_open)
         })?;
 
-        if self.failed.is_none()
-            && has_indexed_load(&batch.entries[0])
-            && let Some(end) = self.refusal_of_indexed_loads()?
-        {
-            self.fail_at(batch.line, end);
-        }
         if let Some((line, _)) = &mut self.failed {
             *line = batch.line.min(*line);
             return Ok(());
@@ -378,23 +371,6 @@ impl Writer {
             }
         }
         Ok(())
-    }
-
-    /// Returns a refusal if the cluster lacks [`Capability::IndexedLoads`]. This is checked in advance, because the
-    /// cluster would refuse only the large part, perhaps after the collection's first part has replaced the key.
-    fn refusal_of_indexed_loads(&mut self) -> io::Result<Option<End>> {
-        self.wait(|writer| writer.open.is_empty())?;
-
-        // The client knows the cluster's version only once it is connected, so it sends an empty read first.
-        Ok(match self.client.run(RequestOp::Query(Query::Keys(Vec::new())))? {
-            End::NotDone(failure) | End::Unknown(failure) => Some(End::NotDone(failure)),
-            End::Done(_) if Capability::IndexedLoads.is_in(self.client.protocol_version()) => None,
-            End::Done(_) => {
-                let detail = "a member of a sorted set, or the names of a pending stream entry, exceed 16 MiB: upgrade all \
-                              nodes, and run `synod finish-upgrade`";
-                Some(refusal(Code::NotSupported, detail))
-            }
-        })
     }
 
     fn submit(&mut self, op: RequestOp, batch: Batch) {

@@ -97,7 +97,7 @@ fn check_space(survey: &Survey, except: &[NodeId]) -> CliResult<()> {
     let remaining = remaining.map(|node| Report::of(survey, *node));
     let mut remaining = remaining.collect::<Result<Vec<_>, _>>().map_err(obstacle)?;
     let voters = remaining.first().and_then(|report| report.status.voters.as_ref());
-    let voters = voters.map_or(members, |ids| ids.iter().copied().map(NodeId).collect()); // before 0.3.0, all members vote
+    let voters = voters.map_or(members, |ids| ids.iter().copied().map(NodeId).collect());
     remaining.retain(|report| voters.contains(&report.node));
 
     let quorum = voters.len() / 2 + 1;
@@ -139,10 +139,7 @@ impl Report {
     fn of(survey: &Survey, node: NodeId) -> Result<Report, DebugError> {
         let mut port = survey.open(node)?;
         let status = StatusView::from_json(&port.json("status")?);
-        // The status of an older release does not have the reserve.
-        let reserve = port.json("config")?["disk_reserve"].as_u64();
-        let reserve = reserve.unwrap_or_else(|| disk_reserve(&status));
-        let is_full = status.offered_bytes() < reserve;
+        let is_full = status.offered_bytes() < disk_reserve(&status);
         Ok(Report { node, status, is_full })
     }
 

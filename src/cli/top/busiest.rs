@@ -214,7 +214,6 @@ fn slow_reader_cells(node: u16, row: &Backlog) -> [String; 6] {
 mod tests {
     use super::*;
 
-    /// An answer with the fields of version 0.7.0.
     fn answer(span_us: u64, keys: &Value) -> Value {
         json!({ "window_us": span_us, "clients": [], "sample_us": span_us, "sampled_requests": 1000, "keys": keys })
     }

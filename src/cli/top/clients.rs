@@ -65,12 +65,11 @@ struct Sum {
 }
 
 impl Clients {
-    /// Adds the answer of a node. A node of 0.8.0 sends no `sums`, so its busiest connections take their place.
+    /// Adds the answer of a node.
     pub(super) fn add(&mut self, node: u16, window: Duration, mut connections: Vec<ClientLoad>, sums: Vec<ClientLoad>) {
         for load in &mut connections {
             load.connections = is_open(load).into();
         }
-        let sums = if sums.is_empty() { connections.clone() } else { sums };
         for load in sums {
             let row = NodeRow::new(node, window, load);
             self.sums.entry(ClientId::of(&row.load)).or_insert_with(|| Sum::empty(row.clone())).add(row);

@@ -64,7 +64,7 @@ enum UserCommand {
     },
     /// Give a user a second secret and print it
     ///
-    /// Both secrets work until `synod user drop-secret`. Nodes older than 0.7.0 refuse a file in which a user has two.
+    /// Both secrets work until `synod user drop-secret`.
     #[command(after_help = SECRET_HELP)]
     AddSecret {
         /// User name
@@ -307,9 +307,6 @@ fn describe(user: &User) -> String {
     for grant in &user.grants {
         if let Some(warning) = grant.pattern_warning() {
             words += &format!("\n{warning}. To change it, use `synod user set-rights`");
-        } else if *grant == Grant::Monitor {
-            words +=
-                "\nall nodes must run version 0.8.0 or newer: older ones refuse a users file with the monitor right";
         } else if let Grant::Read(keys) | Grant::Write(keys) = grant
             && keys.start.last().is_some_and(u8::is_ascii_alphanumeric)
         {

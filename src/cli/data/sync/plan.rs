@@ -117,9 +117,6 @@ fn plain_value(entry: &Entry) -> Result<Bytes, String> {
     if expires && is_lock {
         return Err("it belongs to a lock".into());
     }
-    if expires && details.expires.is_none() {
-        return Err("it may belong to a lease; this older node does not say".into());
-    }
     Ok(value)
 }
 

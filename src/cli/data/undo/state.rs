@@ -71,7 +71,7 @@ impl State {
             Some(Expires::WithLease(id) | Expires::WithEndedLease(id)) => {
                 (Ttl::Never, Some(id.clone()), format!(", with the lease {}", quote(id)))
             }
-            None => return Err("the node runs an older release, whose history has no TTLs; see `export --at`".into()),
+            None => return Err("the history does not say when it expires; see `export --at`".into()),
         };
 
         let key = key.clone();

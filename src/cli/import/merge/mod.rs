@@ -3,9 +3,9 @@
 //! Each part is compared with a page of the live collection, which shows the saved values that must be left out. The leader
 //! then adds the elements that are still missing ([`leader_load`]), so other clients neither lose a write nor delay the merge.
 //!
-//! A node before 0.9.0 cannot do that. There, a part is written on condition that the collection still has the version of
-//! the page, and is tried again otherwise. The merge gives up if clients change the collection without a pause for the
-//! whole `--timeout`.
+//! If the leader refuses that, for a limit of Redis commands, the part is written on condition that the collection still
+//! has the version of the page, and is tried again otherwise. The merge gives up if clients change the collection without
+//! a pause for the whole `--timeout`.
 //!
 //! Keys that do not exist go through the [`Writer`], which has many writes in flight. Lists never do, because a resumed import
 //! repeats the lines that were in flight.
@@ -41,10 +41,6 @@ use synod_redis::dump::{Content, visible_kind};
 use synod_redis::layout::Kind;
 use synod_redis::leader_load;
 
-/// Bytes of elements in a part. It is large, so that most lists get all their saved elements or none.
-const PART_BYTES: usize = 1 << 20;
-/// Bytes in a part for an older node. It is small, because a part that comes too late still fills the log.
-const CONDITIONAL_PART_BYTES: usize = 64 << 10;
 /// The longest pause before a part is tried again, microseconds. It is random, so that it does not follow another client's rhythm.
 const RETRY_PAUSE_US_MAX: u64 = 10_000;
 /// A page begins this many elements early, because other clients may remove some before it is read.
@@ -76,7 +72,7 @@ impl fmt::Display for Conflict {
             Conflict::Busy { added } => write!(
                 f,
                 "other clients kept changing it for the whole --timeout, so only {added} of its elements were added; \
-                 upgrade the nodes, or pause those clients while you merge, but a list would get those elements again"
+                 pause those clients while you merge, but a list would get those elements again"
             ),
         }
     }
@@ -131,8 +127,6 @@ pub(super) struct Merger {
     merged: Merged,
     /// The saved elements of the current key that were left out for another value.
     differing: u64,
-    /// Whether a node has not known leader loads.
-    has_older_node: bool,
 }
 
 impl Merger {
@@ -145,7 +139,6 @@ impl Merger {
             list_end: args.list_end,
             merged: Merged::default(),
             differing: 0,
-            has_older_node: false,
         })
     }
 
@@ -202,7 +195,7 @@ impl Merger {
     fn merge(&mut self, writer: &mut Writer, line: u64, entry: &Entry) -> io::Result<()> {
         let elements_before = self.merged.elements;
         let list_end = self.list_end.unwrap_or(ListEnd::Right);
-        let saved = |kind, tree| Saved { kind, tree, list_end, ttl: entry.ttl, done: 0, part_bytes: PART_BYTES };
+        let saved = |kind, tree| Saved { kind, tree, list_end, ttl: entry.ttl, done: 0 };
         let result = match &entry.content {
             Content::String(value) => self.compare_string(&entry.key, value),
             Content::Collection(Kind::Stream, _) => Err(MergeError::Conflict(Conflict::Stream)),
@@ -267,9 +260,6 @@ impl Merger {
             let page = self.find_page(&entry.key, subkey, &mut rank)?;
             if let Some(live) = &page {
                 saved.ttl = live.page.ttl_ms.map_or(Ttl::Never, |ms| Ttl::After(ms.clamp(1, TTL_MS_MAX)));
-            }
-            if self.has_older_node {
-                saved.part_bytes = CONDITIONAL_PART_BYTES;
             }
 
             if let Some(count) = self.write_part(entry, &saved, page)? {
@@ -353,25 +343,19 @@ impl Merger {
             }
         }
 
-        if !self.has_older_node {
-            let is_left = is_list(entry) && saved.list_end == ListEnd::Left;
-            let kind = if is_left { leader_load::PUSH_LEFT } else { load.kind };
-            let ttl = if live.is_some() { saved.ttl } else { Ttl::Never };
-            match self.requests.ask_leader(Load { kind, ttl, ..load.clone() })? {
-                LeaderAnswer::Replies(replies) => {
-                    // With a TTL, the last reply is that of setting it, and counts no elements.
-                    let counts = replies.iter().rev().skip(usize::from(ttl != Ttl::Never));
-                    if let Some(added) = counts.map(number).sum::<Option<u64>>() {
-                        return Ok(Some(if is_list(entry) { part.added } else { added as usize }));
-                    }
-                }
-                LeaderAnswer::OlderNode => self.has_older_node = true,
-                // The limits of Redis commands do not apply to a plain load, which also names the cause of other refusals.
-                LeaderAnswer::Refused(_) | LeaderAnswer::Changed => {}
+        let is_left = is_list(entry) && saved.list_end == ListEnd::Left;
+        let kind = if is_left { leader_load::PUSH_LEFT } else { load.kind };
+        let ttl = if live.is_some() { saved.ttl } else { Ttl::Never };
+        if let LeaderAnswer::Replies(replies) = self.requests.ask_leader(Load { kind, ttl, ..load.clone() })? {
+            // With a TTL, the last reply is that of setting it, and counts no elements.
+            let counts = replies.iter().rev().skip(usize::from(ttl != Ttl::Never));
+            if let Some(added) = counts.map(number).sum::<Option<u64>>() {
+                return Ok(Some(if is_list(entry) { part.added } else { added as usize }));
             }
         }
 
-        // Fall back to a plain load, which succeeds only if the key is unchanged since it was read.
+        // The limits of Redis commands do not apply to a plain load, which also names the cause of other refusals.
+        // It succeeds only if the key is unchanged since it was read.
         Ok(self.write_if_unchanged(load)?.then_some(part.added))
     }
 

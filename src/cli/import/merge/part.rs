@@ -8,6 +8,9 @@ use synod_proto::kv::elements::ELEMENTS_MAX;
 use synod_redis::dump::{Indexed, in_write_order};
 use synod_redis::layout::{Kind, list};
 
+/// Bytes of elements in a part. It is large, so that most lists get all their saved elements or none.
+const PART_BYTES: usize = 1 << 20;
+
 /// An end of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(in crate::cli::import) enum ListEnd {
@@ -35,8 +38,6 @@ pub(super) struct Saved<'a> {
     pub(super) ttl: Ttl,
     /// The number of elements that were added, or that the live collection already had.
     pub(super) done: usize,
-    /// Bytes of elements in a part, unless it has only one.
-    pub(super) part_bytes: usize,
 }
 
 /// One write of a merge.
@@ -115,7 +116,7 @@ impl Saved<'_> {
     /// Returns `false` if the part is full.
     fn try_add(&self, part: &mut Part, (subkey, value, index): Indexed<'_>) -> bool {
         part.bytes += subkey.len() + value.len() + index.as_ref().map_or(0, Vec::len);
-        if part.added > 0 && (part.bytes > self.part_bytes || part.elements.len() + 2 > ELEMENTS_MAX) {
+        if part.added > 0 && (part.bytes > PART_BYTES || part.elements.len() + 2 > ELEMENTS_MAX) {
             return false;
         }
         part.elements.push((Bytes::copy_from_slice(subkey), Bytes::copy_from_slice(value)));

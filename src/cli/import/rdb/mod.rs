@@ -8,7 +8,6 @@ mod tests;
 
 pub(super) use append_only::whole_base;
 
-use super::gate::Gate;
 use crate::cli::collection_writes::entry::Entry;
 use std::io::BufRead;
 use synod_command::console::counted;
@@ -132,7 +131,7 @@ impl<R: BufRead> Dump<R> {
     }
 
     /// The next key and its number; `None` at the end, once the checksum is verified.
-    pub(super) fn next(&mut self, gate: &mut Gate) -> Result<Option<(u64, Entry)>, String> {
+    pub(super) fn next(&mut self) -> Result<Option<(u64, Entry)>, String> {
         while let Some((tag, expires_ms)) =
             self.next_type().map_err(|why| format!("after key {}: {why}", self.number))?
         {
@@ -154,7 +153,7 @@ impl<R: BufRead> Dump<R> {
                 continue;
             }
 
-            match content.and_then(|content| gate.admit(self.entry(&name, content, expires_ms)?)) {
+            match content.and_then(|content| self.entry(&name, content, expires_ms)) {
                 Ok(entry) => return Ok(Some((self.number, entry))),
                 Err(why) if self.skips_unsupported => {
                     self.skipped.0 += 1;

@@ -16,7 +16,7 @@ fn entries(bytes: &[u8], now_unix_ms: u64) -> Result<(Vec<Entry>, Vec<String>), 
 
 fn read_all(mut dump: Dump<&[u8]>) -> Result<(Vec<Entry>, Vec<String>), String> {
     let mut entries = Vec::new();
-    while let Some((_, entry)) = dump.next(&mut super::Gate::default())? {
+    while let Some((_, entry)) = dump.next()? {
         entries.push(entry);
     }
     Ok((entries, dump.warnings(false)))
