@@ -4,7 +4,6 @@
 //! Not here: the layout of the help (`help`), and hints for wrong lines (`mistakes`).
 
 use super::check::CheckArgs;
-use super::cluster::ClusterCommand;
 use super::data::{self, MoreFlags, history, stat, sync, undo};
 use super::global::Global;
 use super::mistakes::{self, LITERAL};
@@ -19,6 +18,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use synod_command::{DataCommand, Verb};
 use synod_engine::version::VERSION;
+use synod_lab::cluster::run::ClusterArgs;
 use synod_node::environment;
 use synod_proto::units::months_warning;
 
@@ -76,7 +76,7 @@ pub(super) enum Command {
     Ready(ready::ReadyArgs),
     Top(top::TopArgs),
     Du(du::DuArgs),
-    Trace(trace::TraceCommand),
+    Trace(trace::TraceArgs),
     Explain(explain::ExplainArgs),
     Doctor(doctor::DoctorArgs),
     Bundle(bundle::BundleArgs),
@@ -100,8 +100,8 @@ pub(super) enum Command {
     Run(load::RunArgs),
     Bench(load::BenchArgs),
     Check(CheckArgs),
-    Cluster(ClusterCommand),
-    Sim(sim::SimCommand),
+    Cluster(ClusterArgs),
+    Sim(sim::SimArgs),
     Lesson(lesson::LessonArgs),
     Playground(playground::PlaygroundArgs),
     Shell(ShellArgs),

@@ -5,8 +5,6 @@
 
 mod search;
 
-pub(super) use search::SimCommand;
-
 use super::{CliResult, Exit};
 use clap::Args;
 use std::collections::BTreeSet;
@@ -24,12 +22,17 @@ use synod_proto::units::parse_positive_duration;
 use synod_sim::narrate;
 use synod_sim::options::{OpId, Options, parse_list};
 use synod_sim::report::Counts;
+use synod_sim::searches::Search;
 use synod_sim::shrink::{Budget, SmallestRun, shrink};
 use synod_sim::{self as sim, Fault, FaultSet, Report, Transcript, Violation};
 
 /// Test simulated clusters under faults: the real code, with simulated time, network and disks
 #[derive(Args, Clone, Debug)]
+#[command(mut_args(search::refuse_other_flags))]
 pub struct SimArgs {
+    /// Instead of random faults, run this search: harm, sickness, full-disks or fields
+    #[arg(long, value_name = "NAME", value_parser = Search::named)]
+    search: Option<Search>,
     /// Run only this seed
     #[arg(long)]
     pub seed: Option<u64>,
@@ -147,10 +150,12 @@ struct Sum {
     fewest: Option<u64>,
 }
 
-released!(pub fn run(args: &SimArgs) => execute);
-
 #[expect(clippy::disallowed_methods, reason = "measures the speed of the simulator; no run depends on it")]
-fn execute(args: &SimArgs) -> CliResult {
+pub(super) fn execute(args: &SimArgs) -> CliResult {
+    if let Some(search) = args.search {
+        return search::execute(search, args);
+    }
+
     let begun = Instant::now();
     let runs = run_seeds(args, |runs, seed| run_seed(args, runs, seed))?;
     if args.seed.is_none() {

@@ -34,16 +34,10 @@ const FOREIGN_VARIABLES: [&str; 9] = [
 ];
 
 /// Starts the cluster, runs the shell command `line` and the script, and stops the cluster. Returns the exit code.
-pub(super) fn run(
-    global: &Global,
-    args: &ClusterArgs,
-    line: &str,
-    program: Option<Program>,
-    is_temporary: bool,
-) -> CliResult {
+pub(super) fn run(global: &Global, args: &ClusterArgs, line: &str, program: Option<Program>) -> CliResult {
     let mut guarded = Guarded::begin()?;
     let is_signalled = guarded.signals.flag();
-    let code = match start_ready(args, is_temporary, || is_signalled.load(Ordering::SeqCst)) {
+    let code = match start_ready(args, || is_signalled.load(Ordering::SeqCst)) {
         Ok((cluster, leader)) => {
             let command = shell_command(line, &cluster, leader);
             let mut processes = Processes { cluster, log: LogPrinter::quiet() };

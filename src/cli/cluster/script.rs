@@ -92,11 +92,11 @@ impl NodeControl for Processes {
 }
 
 /// Starts the cluster, runs the script, stops the cluster; returns the exit code of the script.
-pub(super) fn run(global: &Global, args: &ClusterArgs, program: Program, is_temporary: bool) -> CliResult {
-    let start = if is_temporary { LocalCluster::start_fixture } else { LocalCluster::start };
+pub(super) fn run(global: &Global, args: &ClusterArgs, program: Program) -> CliResult {
+    let start = if args.temporary { LocalCluster::start_fixture } else { LocalCluster::start };
     let started = options(args).and_then(start).and_then(|mut cluster| {
-        cluster.set_temporary(is_temporary);
-        wait_quietly(&mut cluster, is_temporary, || false)?;
+        cluster.set_temporary(args.temporary);
+        wait_quietly(&mut cluster, args.temporary, || false)?;
         Ok(cluster)
     });
     let mut processes = match started {

@@ -2,52 +2,39 @@
 //!
 //! The command fails if one seed fails, or if more seeds fall short than the search allows.
 
-use super::{SimArgs, execute, run_seeds};
+use super::{SimArgs, run_seeds};
 use crate::cli::{CliResult, Exit};
-use clap::Args;
+use clap::Arg;
 use std::sync::Mutex;
 use synod_command::console::counted;
 use synod_sim::report::Violation;
 use synod_sim::searches::Search;
 
-/// Test simulated clusters under faults: the real code, with simulated time, network and disks
-#[derive(Args, Clone, Debug)]
-pub(in crate::cli) struct SimCommand {
-    /// Instead of random faults, run this search: harm, sickness, full-disks or fields
-    #[arg(long, value_name = "NAME", value_parser = Search::named, conflicts_with_all = flags_of_random_faults())]
-    search: Option<Search>,
-    #[command(flatten)]
-    args: SimArgs,
-}
-
 /// A search draws everything from its seed, so it takes only the flags that choose seeds.
-fn flags_of_random_faults() -> Vec<clap::Id> {
-    let command = SimArgs::augment_args(clap::Command::new("sim"));
-    let flags = command.get_arguments().map(|flag| flag.get_id().clone());
-    flags.filter(|id| !["seed", "seeds", "from", "duration", "jobs"].contains(&id.as_str())).collect()
+pub(super) fn refuse_other_flags(flag: Arg) -> Arg {
+    if ["search", "seed", "seeds", "from", "duration", "jobs"].contains(&flag.get_id().as_str()) {
+        return flag;
+    }
+    flag.conflicts_with("search")
 }
 
-impl SimCommand {
-    pub(in crate::cli) fn execute(&self) -> CliResult {
-        let Some(search) = self.search else { return execute(&self.args) };
+pub(super) fn execute(search: Search, args: &SimArgs) -> CliResult {
+    let tally = Mutex::new(Tally::default());
+    let runs = run_seeds(args, |runs, seed| {
+        let outcome = search.attempt(seed);
+        let line = tally.lock().expect("counting does not panic").count(search, seed, outcome);
+        runs.print_line(format_args!("{line}"));
+    })?;
 
-        let tally = Mutex::new(Tally::default());
-        let runs = run_seeds(&self.args, |runs, seed| {
-            let outcome = search.attempt(seed);
-            let line = tally.lock().expect("counting does not panic").count(search, seed, outcome);
-            runs.print_line(format_args!("{line}"));
-        })?;
-
-        let tally = tally.into_inner().expect("counting does not panic");
-        runs.print_line(format_args!("{} passed, and {} failed", counted(tally.passed, "seed"), tally.failed));
-        if let Some(percent_max) = search.shortfalls_percent_max()
-            && tally.short > 0
-        {
-            let seeds = counted(tally.seeds(), "seed");
-            runs.print_line(format_args!("{} of {seeds} fell short, and at most {percent_max}% may", tally.short));
-        }
-        Ok(if tally.passes(search) { Exit::Done } else { Exit::No })
+    let tally = tally.into_inner().expect("counting does not panic");
+    runs.print_line(format_args!("{} passed, and {} failed", counted(tally.passed, "seed"), tally.failed));
+    if let Some(percent_max) = search.shortfalls_percent_max()
+        && tally.short > 0
+    {
+        let seeds = counted(tally.seeds(), "seed");
+        runs.print_line(format_args!("{} of {seeds} fell short, and at most {percent_max}% may", tally.short));
     }
+    Ok(if tally.passes(search) { Exit::Done } else { Exit::No })
 }
 
 /// How many seeds of a search have passed, fallen short and failed.

@@ -38,19 +38,11 @@ const LOST_MESSAGES: &str = "Incomplete: the nodes no longer remember all messag
 ///
 /// Times are in milliseconds since the first event. A message is listed at the time it was sent, and a sync at the time
 /// it finished. If KEY was only read, its last read is shown.
-// `TraceArgs` is released with all its fields, so new flags go here.
 #[derive(Args, Clone, Debug)]
-pub(super) struct TraceCommand {
+pub struct TraceArgs {
     /// Trace the last election: its PREPARE and PROMISE, and the new leader's first ACCEPT and ACCEPTED
     #[arg(long, conflicts_with_all = ["key", "last", "all"])]
     election: bool,
-    #[command(flatten)]
-    args: TraceArgs,
-}
-
-/// The arguments of `synod trace`, except `--election`.
-#[derive(Args, Clone, Debug)]
-pub struct TraceArgs {
     /// Trace the last write of this key
     #[arg(conflicts_with_all = ["last", "all"])]
     pub key: Option<OsString>,
@@ -85,16 +77,17 @@ struct Drawing {
     footer: Vec<String>,
 }
 
-released!(pub fn run(global: &Global, args: &TraceArgs) => execute);
-
-impl TraceCommand {
-    pub(super) fn execute(&self, global: &Global) -> CliResult {
-        if self.election {
-            execute_election(global, &self.args)
-        } else {
-            execute(global, &self.args)
-        }
+pub(super) fn execute(global: &Global, args: &TraceArgs) -> CliResult {
+    if args.election {
+        return execute_election(global, args);
     }
+
+    let trace = args.reports.trace(global)?;
+    let drawing = match &args.key {
+        Some(key) => of_key(&trace, key.as_bytes())?,
+        None => of_last(&trace, args),
+    };
+    show(global, args, drawing)
 }
 
 fn execute_election(global: &Global, args: &TraceArgs) -> CliResult {
@@ -112,15 +105,6 @@ fn execute_election(global: &Global, args: &TraceArgs) -> CliResult {
     let mut footer = vec![format!("The election began {} ago.", time(part.now_us - part.from_us))];
     footer.extend(limits(&trace, 0));
     show(global, args, Drawing { part, title: "The last election".into(), incomplete: None, footer })
-}
-
-fn execute(global: &Global, args: &TraceArgs) -> CliResult {
-    let trace = args.reports.trace(global)?;
-    let drawing = match &args.key {
-        Some(key) => of_key(&trace, key.as_bytes())?,
-        None => of_last(&trace, args),
-    };
-    show(global, args, drawing)
 }
 
 fn of_key(trace: &Trace, key: &[u8]) -> CliResult<Drawing> {

@@ -4,6 +4,7 @@ use super::admin::UserFiles;
 use super::local::{ClusterError, LocalCluster, Options};
 use super::torture;
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use std::io::{self, IsTerminal, Read};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -20,9 +21,25 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const HELD_LINES_MAX: usize = 10_000;
 
 /// Run a local cluster: until Ctrl-C, or for a command or script
+///
+/// The command of --exec runs in /bin/sh, without the secrets and certificates of your other clusters. If the cluster
+/// does not start, the command does not run, and the exit code is not 0.
+///
+/// With --run and --exec, the exit code is normally the command's. If the script fails, it is the script's, and the
+/// command gets SIGTERM, and SIGKILL after 10 s. If the command ends first, the rest of the script is skipped, unless
+/// the command has succeeded and the script has an `expect`. A --check that fails or is undecided also fails the run.
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(environment::clean))]
 pub struct ClusterArgs {
+    /// Start an empty cluster on free ports, and delete its data at the end
+    #[arg(long, conflicts_with_all = ["data_dir", "torture"])]
+    pub temporary: bool,
+
+    /// Run this shell command once all nodes are ready, and exit with its code. It gets SYNOD_ENDPOINTS, SYNOD_URLS and
+    /// REDIS_URL. With --run, the script runs at the same time
+    #[arg(long, value_name = "COMMAND", conflicts_with = "torture", value_parser = NonEmptyStringValueParser::new())]
+    pub exec: Option<String>,
+
     /// Number of nodes
     #[arg(long, default_value_t = 3, env = "SYNOD_NODES", value_parser = clap::value_parser!(u16).range(1..=64))]
     pub nodes: u16,
@@ -66,6 +83,17 @@ pub struct ClusterArgs {
     /// Extra flags for every node, after `--`; `--sentinel-listen '{sentinel}'` opens Sentinel ports, 300 above the nodes' own
     #[arg(last = true, value_name = "SYNODD FLAGS")]
     pub flags: Vec<String>,
+
+    /// Whether `--base-port` is on the command line. A temporary cluster ignores the flag's variable.
+    #[arg(skip)]
+    pub has_port_flag: bool,
+}
+
+impl ClusterArgs {
+    /// Whether standard output gets the statistics of a script.
+    pub fn prints_statistics(&self) -> bool {
+        self.run.is_some() && self.exec.is_none()
+    }
 }
 
 fn parse_base_port(text: &str) -> Result<u16, &'static str> {
@@ -77,14 +105,9 @@ fn parse_base_port(text: &str) -> Result<u16, &'static str> {
 pub fn run(args: &ClusterArgs) -> u8 {
     let result = match args.torture {
         Some(duration) => torture(args, duration),
-        None => run_until_interrupted(args, false),
+        None => run_until_interrupted(args),
     };
     result.unwrap_or_else(|error| report(&error))
-}
-
-/// Runs a cluster until Ctrl-C, in a data directory that the caller deletes afterwards. Returns the exit code.
-pub fn run_temporary(args: &ClusterArgs) -> u8 {
-    run_until_interrupted(args, true).unwrap_or_else(|error| report(&error))
 }
 
 /// Prints an error, and returns its exit code.
@@ -165,11 +188,10 @@ fn start(args: &ClusterArgs, is_fixture: bool) -> Result<(LocalCluster, Option<U
 /// Starts a cluster, and waits until all its nodes are ready. Also returns the leader.
 pub fn start_ready(
     args: &ClusterArgs,
-    is_temporary: bool,
     is_interrupted: impl FnMut() -> bool,
 ) -> Result<(LocalCluster, u16), ClusterError> {
     let (mut cluster, _) = start(args, true)?;
-    cluster.set_temporary(is_temporary);
+    cluster.set_temporary(args.temporary);
     let leader = wait_quietly(&mut cluster, true, is_interrupted)?;
     Ok((cluster, leader))
 }
@@ -201,18 +223,18 @@ pub fn wait_quietly(
 }
 
 /// Starts the cluster, prints its log until Ctrl-C, and stops it. Returns the exit code.
-fn run_until_interrupted(args: &ClusterArgs, is_temporary: bool) -> Result<u8, ClusterError> {
+fn run_until_interrupted(args: &ClusterArgs) -> Result<u8, ClusterError> {
     let mut interrupts = Interrupts::listen().map_err(ClusterError::Io)?;
-    let (mut cluster, users) = start(args, is_temporary)?;
-    cluster.set_temporary(is_temporary);
-    let is_quiet = is_temporary && !io::stdout().is_terminal();
+    let (mut cluster, users) = start(args, args.temporary)?;
+    cluster.set_temporary(args.temporary);
+    let is_quiet = args.temporary && !io::stdout().is_terminal();
     let mut log = LogPrinter { is_quiet, ..LogPrinter::default() };
 
     // Only a temporary cluster waits for all nodes. With old data, a node may never become ready, and the user needs
     // the others to repair it.
-    match wait_quietly(&mut cluster, is_temporary, || interrupts.count() > 0) {
+    match wait_quietly(&mut cluster, args.temporary, || interrupts.count() > 0) {
         Ok(leader) => {
-            let text = welcome(&cluster, leader, users.as_ref(), is_temporary);
+            let text = welcome(&cluster, leader, users.as_ref(), args.temporary);
             console::print(text.as_bytes()).map_err(ClusterError::Io)?;
         }
         Err(ClusterError::Interrupted) => {}
