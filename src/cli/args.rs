@@ -118,10 +118,10 @@ pub(super) enum Command {
 /// A script continues after a command has failed, but stops with exit code 2 after a quoting error.
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(environment::clean))]
-pub struct ShellArgs {
+pub(super) struct ShellArgs {
     /// History file, or `off`; lines that begin with a space are not saved [default: ~/.local/state/synod/history]
     #[arg(long, env = "SYNOD_HISTORY", value_name = "FILE|off")]
-    pub history: Option<OsString>,
+    pub(super) history: Option<OsString>,
 }
 
 impl Command {

@@ -14,7 +14,7 @@ use synod_node::cluster_list::{ClusterList, split_port};
 
 /// Create and renew TLS certificates (see docs/security.md)
 #[derive(Args, Clone, Debug)]
-pub struct CertsArgs {
+pub(super) struct CertsArgs {
     #[command(subcommand)]
     action: Action,
 }
@@ -97,8 +97,6 @@ fn is_like_host_name(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_~".contains(&byte);
     name.split('.').all(|label| !label.is_empty() && label.bytes().all(is_plain))
 }
-
-released!(pub fn run(args: &CertsArgs) => execute);
 
 pub(super) fn execute(args: &CertsArgs) -> CliResult {
     #[expect(clippy::disallowed_methods, reason = "certificates have dates")]

@@ -25,31 +25,27 @@ const HEAD_BAD_LINES_MAX: u64 = 100;
 /// Synod's replies include a slot and a revision, which define an order of all operations. The check replays that
 /// order, verifies every reply, and compares the order with real time. Without slots, it searches for an order.
 #[derive(Args, Clone, Debug)]
-pub struct CheckArgs {
+pub(super) struct CheckArgs {
     /// The history file; `-` reads standard input
-    pub file: PathBuf,
+    pub(super) file: PathBuf,
     /// Give up after this time
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = humantime::parse_duration)]
-    pub max_time: Duration,
+    pub(super) max_time: Duration,
     /// How to check [default: replay if every reply has a slot, otherwise search]
     #[arg(long, value_enum, value_name = "replay|search", hide_possible_values = true)]
-    pub method: Option<Method>,
+    pub(super) method: Option<Method>,
     /// Draw the violation, if there is one, as an SVG diagram
     #[arg(long, value_name = "FILE")]
-    pub svg: Option<PathBuf>,
+    pub(super) svg: Option<PathBuf>,
     /// Instead of checking, print the history as EDN for Jepsen's checkers
     #[arg(long, conflicts_with_all = ["jsonl", "svg", "method"])]
-    pub edn: bool,
+    pub(super) edn: bool,
     /// Instead of checking, print the history as JSON Lines
     #[arg(long, conflicts_with_all = ["edn", "svg", "method"])]
-    pub jsonl: bool,
+    pub(super) jsonl: bool,
 }
 
-/// Runs `synod check` and returns its exit code. `as_json`: print the verdict as one line of JSON.
-pub fn run(args: &CheckArgs, as_json: bool) -> u8 {
-    execute(args, as_json).unwrap_or_else(CliError::report).code()
-}
-
+/// Runs `synod check`. `as_json`: print the verdict as one line of JSON.
 pub(super) fn execute(args: &CheckArgs, as_json: bool) -> CliResult {
     let name = text::name(&args.file);
     convert_or_check(args, as_json).or_else(|error| match error {
@@ -132,7 +128,6 @@ fn check_history(history: &History, args: &CheckArgs, as_json: bool) -> Exit {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::exit::{DAMAGED, DONE, NO, UNKNOWN, USAGE};
 
     #[test]
     fn endless_input_that_is_no_history_is_refused_by_its_beginning() {
@@ -168,24 +163,24 @@ mod tests {
             jsonl: false,
         };
         let table = [
-            ("", 60, UNKNOWN),
-            (put.lines().next().unwrap_or_default(), 60, UNKNOWN),
-            (&got(1), 60, DONE),
-            (&got(1), 0, UNKNOWN),
-            (&format!("{put}nonsense"), 60, DAMAGED),
-            ("{:process 0}", 60, DAMAGED),
+            ("", 60, Exit::Unknown),
+            (put.lines().next().unwrap_or_default(), 60, Exit::Unknown),
+            (&got(1), 60, Exit::Done),
+            (&got(1), 0, Exit::Unknown),
+            (&format!("{put}nonsense"), 60, Exit::DAMAGED),
+            ("{:process 0}", 60, Exit::DAMAGED),
         ];
         for (text, max_time, code) in table {
             std::fs::write(&file, text).unwrap();
             for as_json in [false, true] {
-                assert_eq!(run(&args(max_time), as_json), code, "{text}");
+                assert_eq!(execute(&args(max_time), as_json).unwrap_or_else(CliError::report), code, "{text}");
             }
             assert!(!svg.exists());
         }
         std::fs::write(&file, format!("\u{feff}{}", got(2).replace('\n', "\r\n"))).unwrap();
-        assert_eq!(run(&args(60), false), NO);
+        assert_eq!(execute(&args(60), false).unwrap_or_else(CliError::report), Exit::No);
         assert!(std::fs::read_to_string(&svg).unwrap().ends_with("</svg>\n"));
         std::fs::remove_file(&file).unwrap();
-        assert_eq!(run(&args(60), false), USAGE);
+        assert_eq!(execute(&args(60), false).unwrap_or_else(CliError::report), Exit::Usage);
     }
 }

@@ -25,18 +25,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// One endpoint is enough, from any machine. If the node itself cannot be reached, another node relays the command.
 /// In a cluster with users, relaying and most commands require the admin right.
 #[derive(Args, Clone, Debug)]
-pub struct DebugArgs {
+pub(super) struct DebugArgs {
     /// Node id, or `leader`
     #[arg(value_name = "ID|leader")]
-    pub node: NodeChoice,
+    pub(super) node: NodeChoice,
     /// The command. A single argument that contains spaces is sent unchanged
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
-    pub command: Vec<OsString>,
+    pub(super) command: Vec<OsString>,
 }
 
 /// The node to ask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeChoice {
+pub(super) enum NodeChoice {
     /// The node with this id.
     Id(u16),
     /// The current leader.
@@ -54,8 +54,6 @@ impl FromStr for NodeChoice {
         }
     }
 }
-
-released!(pub fn run(global: &Global, args: &DebugArgs) => execute);
 
 /// Sends the command to the chosen node, prints the reply, and maps the outcome to an exit code.
 pub(super) fn execute(global: &Global, args: &DebugArgs) -> CliResult {

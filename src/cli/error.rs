@@ -76,13 +76,3 @@ impl From<ParseError> for CliError {
         CliError::usage(error)
     }
 }
-
-/// Defines the public function that releases have for a command. It prints a failure, and returns the exit code as a number.
-macro_rules! released {
-    (pub fn $name:ident($($argument:ident: $type:ty),*) => $command:ident) => {
-        /// Runs the command and returns the exit code.
-        pub fn $name($($argument: $type),*) -> ::std::io::Result<u8> {
-            $command($($argument),*).or_else(|error| error.report_unless_io()).map(|exit| exit.code())
-        }
-    };
-}

@@ -39,7 +39,7 @@ pub(super) enum Exit {
 pub(super) const CHECK_ENDPOINTS: &str = "are the nodes up? Set their addresses with --endpoints or SYNOD_ENDPOINTS";
 
 /// Part of `--help`.
-pub const HELP: &str = "\
+pub(super) const HELP: &str = "\
 Exit codes:
   0    success
   1    negative result: key absent, comparison failed, or expectation not met
@@ -56,16 +56,16 @@ impl Exit {
 
     pub(super) fn code(self) -> u8 {
         match self {
-            Exit::Done => DONE,
-            Exit::No => NO,
-            Exit::Usage => USAGE,
-            Exit::NotDone => NOT_DONE,
-            Exit::Unknown => UNKNOWN,
-            Exit::Unreachable => UNREACHABLE,
-            Exit::Protocol => PROTOCOL,
-            Exit::CannotRun => CANNOT_RUN,
-            Exit::NotFound => NOT_FOUND,
-            Exit::Interrupted => INTERRUPTED,
+            Exit::Done => 0,
+            Exit::No => 1,
+            Exit::Usage => 2,
+            Exit::NotDone => 3,
+            Exit::Unknown => 4,
+            Exit::Unreachable => 5,
+            Exit::Protocol => 6,
+            Exit::CannotRun => 126,
+            Exit::NotFound => 127,
+            Exit::Interrupted => 130,
             Exit::Other(code) => code,
         }
     }
@@ -143,57 +143,19 @@ impl Exit {
 impl From<u8> for Exit {
     fn from(code: u8) -> Exit {
         match code {
-            DONE => Exit::Done,
-            NO => Exit::No,
-            USAGE => Exit::Usage,
-            NOT_DONE => Exit::NotDone,
-            UNKNOWN => Exit::Unknown,
-            UNREACHABLE => Exit::Unreachable,
-            PROTOCOL => Exit::Protocol,
-            CANNOT_RUN => Exit::CannotRun,
-            NOT_FOUND => Exit::NotFound,
-            INTERRUPTED => Exit::Interrupted,
+            0 => Exit::Done,
+            1 => Exit::No,
+            2 => Exit::Usage,
+            3 => Exit::NotDone,
+            4 => Exit::Unknown,
+            5 => Exit::Unreachable,
+            6 => Exit::Protocol,
+            126 => Exit::CannotRun,
+            127 => Exit::NotFound,
+            130 => Exit::Interrupted,
             _ => Exit::Other(code),
         }
     }
-}
-
-// The rest of this file is the released interface, which has the codes as numbers.
-
-pub const DONE: u8 = 0;
-pub const NO: u8 = 1;
-pub const USAGE: u8 = 2;
-pub const NOT_DONE: u8 = 3;
-pub const UNKNOWN: u8 = 4;
-pub const UNREACHABLE: u8 = 5;
-pub const PROTOCOL: u8 = 6;
-pub const DAMAGED: u8 = PROTOCOL;
-pub const CANNOT_RUN: u8 = 126;
-pub const NOT_FOUND: u8 = 127;
-pub const INTERRUPTED: u8 = 130;
-
-pub fn of(end: &End) -> u8 {
-    Exit::of(end).code()
-}
-
-pub fn of_error(error: &io::Error) -> u8 {
-    Exit::of_error(error).code()
-}
-
-pub fn of_process(status: ExitStatus) -> u8 {
-    Exit::of_process(status).code()
-}
-
-pub fn of_signal(signal: i32) -> u8 {
-    Exit::of_signal(signal).code()
-}
-
-pub fn of_start(error: &io::Error) -> u8 {
-    Exit::of_start(error).code()
-}
-
-pub fn of_debug_reply(end: &ReplyEnd) -> u8 {
-    Exit::of_debug_reply(end).code()
 }
 
 #[cfg(test)]
@@ -203,7 +165,7 @@ mod tests {
     #[test]
     fn every_code_of_a_child_process_is_passed_on() {
         for code in 0..=u8::MAX {
-            assert_eq!(of_process(ExitStatus::from_raw(i32::from(code) << 8)), code);
+            assert_eq!(Exit::of_process(ExitStatus::from_raw(i32::from(code) << 8)).code(), code);
         }
         assert_eq!(Exit::of_process(ExitStatus::from_raw(0)), Exit::Done);
         assert_eq!(Exit::of_signal(2), Exit::Interrupted);

@@ -47,7 +47,7 @@ use synod_proto::wire::Code;
 
 /// Print keys and values as JSON Lines: one consistent snapshot of a cluster, or a backup
 #[derive(Args, Debug)]
-pub struct ExportArgs {
+pub(super) struct ExportArgs {
     /// Export only keys with this prefix
     #[arg(value_name = "PREFIX")]
     prefix: Option<OsString>,
@@ -65,8 +65,6 @@ pub struct ExportArgs {
     #[arg(long, conflicts_with = "backup")]
     allow_incomplete: bool,
 }
-
-released!(pub fn run(global: &Global, args: &ExportArgs) => execute);
 
 pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
     let prefix = args.prefix.clone().unwrap_or_default().into_vec();

@@ -20,34 +20,33 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// Flags of all subcommands.
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(environment::clean))]
-pub struct Global {
+pub(super) struct Global {
     /// Node addresses, as a comma-separated list of HOST:PORT
     #[arg(long, global = true, env = "SYNOD_ENDPOINTS", default_value = ENDPOINTS_DEFAULT, value_delimiter = ',', value_parser = parse_endpoint)]
-    pub endpoints: Vec<String>,
+    pub(super) endpoints: Vec<String>,
     /// Timeout for each operation, including retries
     #[arg(long, global = true, env = "SYNOD_TIMEOUT", default_value = "5s", value_parser = parse_positive_duration)]
-    pub timeout: Duration,
+    pub(super) timeout: Duration,
     /// Whether `--timeout` is on the command line. Only then does it limit a transfer that is making progress, or the
     /// wait for a change of members.
     #[arg(skip)]
-    pub has_timeout_flag: bool,
+    pub(super) has_timeout_flag: bool,
     /// Format of the results: text, or json for one object on one line
     #[arg(long, global = true, value_enum, value_name = "FORMAT", default_value_t = Output::Text, hide_possible_values = true)]
-    pub output: Output,
+    pub(super) output: Output,
     /// Print only the bytes of a value, without a newline
     #[arg(long, global = true)]
-    pub raw: bool,
+    pub(super) raw: bool,
     /// Take KEY and VALUE literally, including `-` and @FILE. Flags must come before them
     #[arg(long, global = true)]
-    pub literal: bool,
+    pub(super) literal: bool,
     #[command(flatten)]
-    #[expect(missing_docs, reason = "clap would take them for the command's own")]
-    pub tls: TlsFlags,
+    pub(super) tls: TlsFlags,
 }
 
 /// Format of the results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Output {
+pub(super) enum Output {
     /// Human-readable text.
     Text,
     /// One JSON object on one line.
@@ -59,7 +58,7 @@ impl Global {
     ///
     /// # Errors
     /// The system's source of randomness failed.
-    pub fn options(&self) -> io::Result<Options> {
+    pub(super) fn options(&self) -> io::Result<Options> {
         let mut options = Options::random()?;
         options.timeout = self.timeout;
         Ok(options)
@@ -69,7 +68,7 @@ impl Global {
     ///
     /// # Errors
     /// A flag is missing, or a file cannot be used (`InvalidInput`).
-    pub fn security(&self) -> io::Result<&Security> {
+    pub(super) fn security(&self) -> io::Result<&Security> {
         self.tls.security()
     }
 
@@ -77,14 +76,14 @@ impl Global {
     ///
     /// # Errors
     /// As [`Global::options`] and [`Global::security`], or the system cannot create a poll.
-    pub fn client(&self) -> io::Result<Client> {
+    pub(super) fn client(&self) -> io::Result<Client> {
         let mut client = Client::connect_with(&self.endpoints, self.options()?, self.security()?.clone())?;
         client.set_waits_for_transfers(!self.has_timeout_flag);
         Ok(client)
     }
 
     /// The status of each of these nodes, or why there is none.
-    pub fn statuses(&self, endpoints: &[String], timeout: Duration) -> io::Result<Vec<Result<Value, NoStatus>>> {
+    pub(super) fn statuses(&self, endpoints: &[String], timeout: Duration) -> io::Result<Vec<Result<Value, NoStatus>>> {
         self.security()?.node_statuses(endpoints, &self.options()?, timeout)
     }
 
@@ -92,7 +91,7 @@ impl Global {
     ///
     /// # Errors
     /// As [`Global::security`], or the system refuses a thread.
-    pub fn survey(&self, timeout: Duration) -> io::Result<Survey> {
+    pub(super) fn survey(&self, timeout: Duration) -> io::Result<Survey> {
         Survey::begin(&self.endpoints, timeout.min(self.timeout), self.security()?)
     }
 
@@ -102,7 +101,7 @@ impl Global {
     }
 
     /// The variables that lead another `synod` to the same cluster.
-    pub fn variables(&self) -> Vec<(&'static str, OsString)> {
+    pub(super) fn variables(&self) -> Vec<(&'static str, OsString)> {
         let endpoints = ("SYNOD_ENDPOINTS", self.endpoints.join(",").into());
         let variables = [endpoints].into_iter().chain(self.tls.variables());
         variables.chain(super::inherit::variables(self)).collect()

@@ -10,19 +10,17 @@ use synod_sim::lessons::{LESSONS, list};
 
 /// Break a Paxos rule on purpose and see what goes wrong; without a name, list the lessons
 #[derive(Args, Clone, Debug)]
-pub struct LessonArgs {
+pub(super) struct LessonArgs {
     /// Name of the rule to break
     #[arg(value_parser = PossibleValuesParser::new(LESSONS.iter().map(|lesson| lesson.name)), hide_possible_values = true)]
-    pub name: Option<String>,
+    pub(super) name: Option<String>,
     /// Show every command and message of the run, and a Mermaid diagram
     #[arg(long, requires = "name")]
-    pub whole: bool,
+    pub(super) whole: bool,
     /// Run all lessons and print them as one Markdown page
     #[arg(long, conflicts_with = "name")]
-    pub page: bool,
+    pub(super) page: bool,
 }
-
-released!(pub fn run(args: &LessonArgs) => execute);
 
 pub(super) fn execute(args: &LessonArgs) -> CliResult {
     if args.name.is_none() && !args.page {

@@ -37,28 +37,28 @@ const SEED_MAX: u64 = 999_999;
 
 /// Flags of `run` and `bench`.
 #[derive(Args, Clone, Debug)]
-pub struct RunFlags {
+pub(super) struct RunFlags {
     /// Seed for a repeatable sequence of operations [default: random, and printed]
     #[arg(long, value_name = "N")]
-    pub seed: Option<u64>,
+    pub(super) seed: Option<u64>,
     /// Record every operation in this file for `synod check`; keys are then prefixed with the name of the run
     #[arg(long, value_name = "FILE")]
-    pub history: Option<PathBuf>,
+    pub(super) history: Option<PathBuf>,
     /// Check that the results are linearizable; exit with 1 if not, or 4 if undecided
     #[arg(long)]
-    pub check: bool,
+    pub(super) check: bool,
     /// Time limit for --check
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_positive_duration)]
-    pub check_time: Duration,
+    pub(super) check_time: Duration,
     /// Where to send linearizable reads: to the leader, or to any node to spread the load
     #[arg(long, default_value_t = ReadsFrom::Leader, value_name = "leader|any")]
-    pub reads_from: ReadsFrom,
+    pub(super) reads_from: ReadsFrom,
     /// Also print per-second results (always included in JSON)
     #[arg(long)]
-    pub series: bool,
+    pub(super) series: bool,
     /// Also print the latency histogram (always included in JSON)
     #[arg(long)]
-    pub histogram: bool,
+    pub(super) histogram: bool,
 }
 
 /// Run a workload script against the cluster
@@ -71,15 +71,14 @@ pub struct RunFlags {
 /// node was reachable). It is also 4 if the run stopped early, if --history could not be written, or if --check was
 /// inconclusive or had nothing to check.
 #[derive(Args, Clone, Debug)]
-pub struct RunArgs {
+pub(super) struct RunArgs {
     /// The script; - means standard input
-    pub file: PathBuf,
+    pub(super) file: PathBuf,
     /// Override the default of a `param` line
     #[arg(long = "set", value_name = "NAME=VALUE", value_parser = parse_pair)]
-    pub set: Vec<(String, String)>,
+    pub(super) set: Vec<(String, String)>,
     #[command(flatten)]
-    #[expect(missing_docs, reason = "clap would take them for the command's own")]
-    pub flags: RunFlags,
+    pub(super) flags: RunFlags,
 }
 
 /// Benchmark the cluster with a built-in workload
@@ -87,37 +86,36 @@ pub struct RunArgs {
 /// Each preset is a workload script, which --show prints. See docs/reference/workloads.md for what each one does. A client
 /// is one connection with --pipeline operations in flight.
 #[derive(Args, Clone, Debug)]
-pub struct BenchArgs {
+pub(super) struct BenchArgs {
     /// The workload to run
     #[arg(value_parser = PossibleValuesParser::new(preset_names()))]
-    pub preset: String,
+    pub(super) preset: String,
     /// Number of clients; each has its own connection
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..))]
-    pub clients: u64,
+    pub(super) clients: u64,
     /// Operations in flight per client
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=PIPELINE_MAX))]
-    pub pipeline: u64,
+    pub(super) pipeline: u64,
     /// Value size; increased if values must be unique [default: 256, or 16 for register]
     #[arg(long, value_name = "SIZE", value_parser = parse_size_in_memory)]
-    pub value_size: Option<usize>,
+    pub(super) value_size: Option<usize>,
     /// Number of keys; each is 16 bytes long
     #[arg(long, default_value_t = 10_000, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-    pub keys: u64,
+    pub(super) keys: u64,
     /// Duration of the measurement, excluding the warm-up
     #[arg(long, default_value = "10s", value_name = "TIME", value_parser = parse_positive_duration)]
-    pub duration: Duration,
+    pub(super) duration: Duration,
     /// Warm-up time before the measurement
     #[arg(long, default_value = "1s", value_name = "TIME", value_parser = parse_duration)]
-    pub warmup: Duration,
+    pub(super) warmup: Duration,
     /// Total operations per second; latency is measured from the intended start [default: as fast as replies arrive]
     #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "N")]
-    pub rate: u64,
+    pub(super) rate: u64,
     /// Print the script with these flags applied instead of running it
     #[arg(long)]
-    pub show: bool,
+    pub(super) show: bool,
     #[command(flatten)]
-    #[expect(missing_docs, reason = "clap would take them for the command's own")]
-    pub flags: RunFlags,
+    pub(super) flags: RunFlags,
 }
 
 fn preset_names() -> [PossibleValue; PRESETS.len()] {
@@ -127,15 +125,11 @@ fn preset_names() -> [PossibleValue; PRESETS.len()] {
     })
 }
 
-released!(pub fn run(global: &Global, args: &RunArgs) => execute);
-
 /// Runs `synod run`.
 pub(super) fn execute(global: &Global, args: &RunArgs) -> CliResult {
     let parameters = args.set.iter().cloned().collect();
     run_program(global, read(&args.file, &parameters)?, &args.flags, None, None)
 }
-
-released!(pub fn bench(global: &Global, args: &BenchArgs) => execute_bench);
 
 /// Runs `synod bench`.
 pub(super) fn execute_bench(global: &Global, args: &BenchArgs) -> CliResult {

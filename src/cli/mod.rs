@@ -1,102 +1,98 @@
 //! The `synod` command: flags, exit codes, one module per subcommand.
 //!
-//! Results go to standard output, diagnostics to standard error. Each subcommand returns an exit code of [`exit`], or the
+//! Results go to standard output, diagnostics to standard error. Each subcommand returns an exit code of `exit`, or the
 //! error of `error`.
 //!
-//! * [`data`]: `put`, `get`, `del`, `cas`. [`debug`]: a node's debug port. [`status`]: all nodes in a table.
-//!   [`top`]: what they do now. [`doctor`]: what to change. [`verify`]: whether all nodes have the same state.
+//! * `data`: `put`, `get`, `del`, `cas`. `debug`: a node's debug port. `status`: all nodes in a table.
+//!   `top`: what they do now. `doctor`: what to change. `verify`: whether all nodes have the same state.
 //!   `du`: which keys use their memory.
-//! * [`trace`]: the messages between nodes as a picture. [`explain`]: a request in sentences. [`bundle`]: both for a bug
-//!   report. [`reports`]: where they get what the nodes did.
-//! * [`lock`]: a command that runs once at a time in the cluster. `job`: supervision of that command, and of the
+//! * `trace`: the messages between nodes as a picture. `explain`: a request in sentences. `bundle`: both for a bug
+//!   report. `reports`: where they get what the nodes did.
+//! * `lock`: a command that runs once at a time in the cluster. `job`: supervision of that command, and of the
 //!   command of `watch`.
-//! * [`inspect`]: the contents of a node's files. [`backup`] and [`restore`]: a cluster's state in one file, and back.
-//!   [`salvage`]: a backup from data directories. `data_file`, `backup_file`: their input and output, also through pipes.
+//! * `inspect`: the contents of a node's files. `backup` and `restore`: a cluster's state in one file, and back.
+//!   `salvage`: a backup from data directories. `data_file`, `backup_file`: their input and output, also through pipes.
 //! * `archive`: a continuous copy of the log, from which `salvage` restores any moment.
-//! * [`export`] and [`import`]: keys and values as JSON Lines, and back. `collection_writes`: how `import` and `undo`
+//! * `export` and `import`: keys and values as JSON Lines, and back. `collection_writes`: how `import` and `undo`
 //!   write a collection.
-//! * [`load`]: `run` and `bench`. `cluster`: a local cluster, with a script or a shell command.
-//! * [`members`]: lists and changes the members.
-//! * [`certs`]: the certificates of a cluster. [`ready`]: the health check of one node.
+//! * `load`: `run` and `bench`. `cluster`: a local cluster, with a script or a shell command.
+//! * `members`: lists and changes the members.
+//! * `certs`: the certificates of a cluster. `ready`: the health check of one node.
 //! * `args`: the definition of the command line, and its parser. `global`: the flags that all subcommands share, with those of `tls`.
 //!   `help`: the layout of `--help`. `mistakes`: hints for wrong lines, with the `habits` from other tools.
 //! * `observe`: what all nodes show at one moment. `quota`: how full they are. `diagnosis`: what has happened to them,
 //!   and the next step.
-//! * [`sim`]: simulated clusters under faults. [`lesson`]: what goes wrong if a rule of the protocol is broken.
-//!   [`playground`]: a simulated cluster in the browser.
-//! * [`shell`]: a prompt for all commands. [`pages`]: completion scripts of shells, and manual pages.
-//! * [`user`]: the users file of nodes. `secret`: the secret of this program's user.
+//! * `sim`: simulated clusters under faults. `lesson`: what goes wrong if a rule of the protocol is broken.
+//!   `playground`: a simulated cluster in the browser.
+//! * `shell`: a prompt for all commands. `pages`: completion scripts of shells, and manual pages.
+//! * `user`: the users file of nodes. `secret`: the secret of this program's user.
 //! * `table`: aligned columns. `shell_words`: the words of a suggested command.
-//! * Elsewhere: [`synod_lab::cluster`] and [`synod_workload`] bring their own subcommands.
-
-#[macro_use]
-mod error;
+//! * Elsewhere: [`synod_lab::cluster`] and `synod_workload` bring their own subcommands.
 
 mod archive;
 mod args;
-pub mod backup;
+mod backup;
 mod backup_file;
-pub mod bundle;
+mod bundle;
 mod cache;
-pub mod certs;
-pub mod check;
+mod certs;
+mod check;
 mod cluster;
 mod collection_lines;
 mod collection_writes;
-pub mod data;
+mod data;
 mod data_file;
-pub mod debug;
+mod debug;
 mod diagnosis;
-pub mod doctor;
+mod doctor;
 mod du;
-pub mod exit;
-pub mod explain;
-pub mod export;
+mod error;
+mod exit;
+mod explain;
+mod export;
 mod global;
 mod habits;
 mod help;
-pub mod import;
+mod import;
 mod inherit;
-pub mod init;
-pub mod inspect;
+mod init;
+mod inspect;
 mod job;
-pub mod lesson;
-pub mod load;
-pub mod lock;
-pub mod members;
+mod lesson;
+mod load;
+mod lock;
+mod members;
 mod mistakes;
 mod observe;
-pub mod pages;
-pub mod playground;
+mod pages;
+mod playground;
 mod quota;
-pub mod ready;
-pub mod reports;
-pub mod restore;
+mod ready;
+mod reports;
+mod restore;
 mod restore_owner;
-pub mod salvage;
+mod salvage;
 mod saved_ttls;
 mod secret;
-pub mod shell;
+mod shell;
 mod shell_words;
 mod sick_nodes;
-pub mod sim;
-pub mod status;
+mod sim;
+mod status;
 mod table;
 mod tls;
-pub mod top;
-pub mod trace;
-pub mod user;
-pub mod verify;
+mod top;
+mod trace;
+mod user;
+mod verify;
 
 pub use args::Cli;
-pub use global::{Global, Output};
-pub use tls::TlsFlags;
 
 use args::Command;
 use error::{CliError, CliResult};
 use exit::Exit;
+use global::{Global, Output};
 use std::ffi::OsString;
-
 use std::process::ExitCode;
 use synod_command::DataCommand;
 use synod_command::console::{print_error, signals};

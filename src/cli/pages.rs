@@ -19,24 +19,22 @@ const MANUAL: &str = "The manual is in /usr/share/doc/synod/docs or /usr/local/s
 
 /// Print a shell completion script
 #[derive(Args, Clone, Debug)]
-pub struct CompletionsArgs {
+pub(super) struct CompletionsArgs {
     /// The shell to generate it for
     #[arg(value_enum)]
-    pub shell: Shell,
+    pub(super) shell: Shell,
 }
 
 /// Print a manual page, or write all of them to a directory
 #[derive(Args, Clone, Debug)]
-pub struct ManArgs {
+pub(super) struct ManArgs {
     /// `synod`, `synodd` or a command such as `put` or `lease-run`; view the output with `man -l -`
     #[arg(value_name = "PAGE", default_value = "synod")]
-    pub page: String,
+    pub(super) page: String,
     /// Write all pages to this directory, which is created if it does not exist
     #[arg(long, value_name = "DIR", conflicts_with = "page")]
-    pub dir: Option<PathBuf>,
+    pub(super) dir: Option<PathBuf>,
 }
-
-released!(pub fn completions(args: &CompletionsArgs) => print_completions);
 
 /// Prints the completion script.
 pub(super) fn print_completions(args: &CompletionsArgs) -> CliResult {
@@ -45,8 +43,6 @@ pub(super) fn print_completions(args: &CompletionsArgs) -> CliResult {
     print(&script)?;
     Ok(Exit::Done)
 }
-
-released!(pub fn man(args: &ManArgs) => write_man);
 
 /// Prints one manual page, or writes all.
 ///

@@ -13,16 +13,14 @@ use synod_sim::lessons::LESSONS;
 /// The playground opens with a story for beginners, and has exercises, challenges and the lessons. It needs no running nodes,
 /// writes no files, and listens only on 127.0.0.1.
 #[derive(Args, Clone, Debug)]
-pub struct PlaygroundArgs {
+pub(super) struct PlaygroundArgs {
     /// Port to listen on; 0 picks a free one
     #[arg(long, default_value_t = 7900)]
-    pub port: u16,
+    pub(super) port: u16,
     /// Print the address of this lesson (see `synod lesson`)
     #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(LESSONS.iter().map(|lesson| lesson.name)), hide_possible_values = true)]
-    pub lesson: Option<String>,
+    pub(super) lesson: Option<String>,
 }
-
-released!(pub fn run(args: &PlaygroundArgs) => execute);
 
 /// Runs the command. It returns only if it cannot start.
 pub(super) fn execute(args: &PlaygroundArgs) -> CliResult {

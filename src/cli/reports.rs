@@ -26,10 +26,10 @@ pub(super) const BUNDLE_VERSION: u64 = 1;
 
 /// Where the reports come from.
 #[derive(Args, Clone, Debug)]
-pub struct ReportsFrom {
+pub(super) struct ReportsFrom {
     /// Read a file written by `synod bundle` instead of querying the cluster
     #[arg(long, value_name = "FILE")]
-    pub from: Option<PathBuf>,
+    pub(super) from: Option<PathBuf>,
 }
 
 /// The reports of all nodes.

@@ -32,7 +32,7 @@ use synod_engine::storage::{Disk, Failure, OpenError, backup};
 /// the command, the files go to the owner of the directory, or of its parent if the directory is new. That owner must
 /// be the user that runs the node.
 #[derive(Args, Debug)]
-pub struct RestoreArgs {
+pub(super) struct RestoreArgs {
     /// A file written by `synod backup` or `synod salvage`, or a pipe; - means standard input, such as the output of
     /// `gzip -dc FILE`. A pipe is copied to $TMPDIR
     #[arg(value_name = "FILE")]
@@ -45,8 +45,6 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=backup::MIN_REVISION_MAX))]
     min_revision: Option<u64>,
 }
-
-released!(pub fn run(global: &Global, args: &RestoreArgs) => execute);
 
 pub(super) fn execute(global: &Global, args: &RestoreArgs) -> CliResult {
     for directory in &args.data_dirs {

@@ -32,7 +32,7 @@ const DAMAGE_SHOWN_MAX: usize = 5;
 /// Write a backup of any moment from data directories or an archive: after a mistake, or after a majority is lost
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
-pub struct SalvageArgs {
+pub(super) struct SalvageArgs {
     /// The backup to write; - means standard output
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -76,8 +76,6 @@ The directories are only read, and no cluster is contacted. No acknowledged writ
   synod restore saved.snap --data-dir /data/new    # on each new node; start it with --join
   synod init --restored 1=db1:7001 2=db2:7001 3=db3:7001
 Keep the old nodes off. See docs/troubleshooting.md, \"A lost majority\". For --at and --archive, see docs/archive.md.";
-
-released!(pub fn run(global: &Global, args: &SalvageArgs) => execute);
 
 pub(super) fn execute(global: &Global, args: &SalvageArgs) -> CliResult {
     args.data_dirs.iter().try_for_each(|directory| check_directory(directory))?;

@@ -29,106 +29,106 @@ use synod_sim::{self as sim, Fault, FaultSet, Report, Transcript, Violation};
 /// Test simulated clusters under faults: the real code, with simulated time, network and disks
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(search::refuse_other_flags))]
-pub struct SimArgs {
+pub(super) struct SimArgs {
     /// Instead of random faults, run this search: harm, sickness, full-disks or fields
     #[arg(long, value_name = "NAME", value_parser = Search::named)]
     search: Option<Search>,
     /// Run only this seed
     #[arg(long)]
-    pub seed: Option<u64>,
+    pub(super) seed: Option<u64>,
     /// Run new seeds for this long
     #[arg(long, default_value = "60s", value_parser = parse_positive_duration, conflicts_with = "seed")]
-    pub duration: Duration,
+    pub(super) duration: Duration,
     /// Run this many seeds, regardless of --duration
     #[arg(long, conflicts_with = "seed")]
-    pub seeds: Option<u64>,
+    pub(super) seeds: Option<u64>,
     /// Run consecutive seeds, starting with this one [default: random]
     #[arg(long, conflicts_with = "seed")]
-    pub from: Option<u64>,
+    pub(super) from: Option<u64>,
     /// Number of threads [default: the number of cores]
     #[arg(long)]
-    pub jobs: Option<usize>,
+    pub(super) jobs: Option<usize>,
     /// Inject only these kinds of faults [default: all]
     #[arg(long, value_delimiter = ',', value_parser = Fault::named)]
-    pub only: Vec<Fault>,
+    pub(super) only: Vec<Fault>,
     /// Do not inject these kinds of faults
     #[arg(long, value_delimiter = ',', value_parser = Fault::named)]
-    pub without: Vec<Fault>,
+    pub(super) without: Vec<Fault>,
     /// Plan these kinds of faults but skip them, leaving the rest of the plan unchanged
     #[arg(long, value_delimiter = ',', value_parser = Fault::named)]
-    pub mute: Vec<Fault>,
+    pub(super) mute: Vec<Fault>,
     /// Keep only these of the seed's planned faults, by number, or "none"
     #[arg(long, value_name = "NUMBERS", value_parser = parse_list::<u32>, requires = "seed")]
-    pub keep_faults: Option<BTreeSet<u32>>,
+    pub(super) keep_faults: Option<BTreeSet<u32>>,
     /// Keep only these client operations, as client.lane.number, or "none"
     #[arg(long, value_name = "OPERATIONS", value_parser = parse_list::<OpId>, requires = "seed")]
-    pub keep_ops: Option<BTreeSet<OpId>>,
+    pub(super) keep_ops: Option<BTreeSet<OpId>>,
     /// Make the nodes break these rules, which the simulator should detect (`synod lesson` lists them)
     #[arg(long = "break", value_name = "RULES", value_delimiter = ',', value_parser = parse_rule)]
-    pub broken: Vec<String>,
+    pub(super) broken: Vec<String>,
     /// Ignore these checks to see the later effects of a broken rule (docs/internals/invariants.md lists them)
     #[arg(long, value_name = "RULES", value_delimiter = ',', value_parser = parse_check)]
-    pub overlook: Vec<String>,
+    pub(super) overlook: Vec<String>,
     /// Nodes per cluster [default: random]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
-    pub nodes: Option<u16>,
+    pub(super) nodes: Option<u16>,
     /// Vary message delays and losses for the same seed
     #[arg(long, default_value_t = 0)]
-    pub luck: u32,
+    pub(super) luck: u32,
     /// Maximum number of clients
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
-    pub clients: Option<u16>,
+    pub(super) clients: Option<u16>,
     /// Maximum operations in flight per client
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
-    pub lanes: Option<u16>,
+    pub(super) lanes: Option<u16>,
     /// Number of clients that watch a key range [default: random]
     #[arg(long)]
-    pub watchers: Option<u16>,
+    pub(super) watchers: Option<u16>,
     /// Number of clients that compete for a lock [default: random]
     #[arg(long)]
-    pub lockers: Option<u16>,
+    pub(super) lockers: Option<u16>,
     /// Number of Redis clients [default: random]
     #[arg(long, value_parser = clap::value_parser!(u16).range(..=sim::REDIS_CLIENTS_MAX as i64))]
-    pub redis_clients: Option<u16>,
+    pub(super) redis_clients: Option<u16>,
     /// Number of clients of the HTTP API [default: random]
     #[arg(long, value_parser = clap::value_parser!(u16).range(..=16))]
-    pub http_clients: Option<u16>,
+    pub(super) http_clients: Option<u16>,
     /// Whether clients authenticate as users whose rights change [default: random]
     #[arg(long)]
-    pub users: Option<bool>,
+    pub(super) users: Option<bool>,
     /// Whether clients use leases [default: random]
     #[arg(long)]
-    pub leases: Option<bool>,
+    pub(super) leases: Option<bool>,
     /// Whether an operator changes the members [default: random]
     #[arg(long)]
-    pub members: Option<bool>,
+    pub(super) members: Option<bool>,
     /// Whether nodes have --join, and `synod init` initializes the cluster [default: random]
     #[arg(long)]
-    pub join: Option<bool>,
+    pub(super) join: Option<bool>,
     /// Whether the faults are followed by overload and every kind of refusal [default: overload and a few refusals]
     #[arg(long)]
-    pub service: Option<bool>,
+    pub(super) service: Option<bool>,
     /// Read lease duration, or 0s for none [default: random]
     #[arg(long, value_name = "DURATION", value_parser = synod_proto::units::parse_duration)]
-    pub read_lease: Option<Duration>,
+    pub(super) read_lease: Option<Duration>,
     /// Duration of each run's fault phase, in simulated time
     #[arg(long, default_value = "30s", value_parser = parse_positive_duration)]
-    pub storm: Duration,
+    pub(super) storm: Duration,
     /// Transcript lines to print after a failure that is not shrunk
     #[arg(long, default_value_t = 200)]
-    pub transcript: usize,
+    pub(super) transcript: usize,
     /// Also print the transcript of a successful run
     #[arg(long)]
-    pub tell: bool,
+    pub(super) tell: bool,
     /// Do not shrink a failure
     #[arg(long)]
-    pub no_shrink: bool,
+    pub(super) no_shrink: bool,
     /// Maximum number of runs to shrink a failure
     #[arg(long, default_value_t = 1_000)]
-    pub shrink_runs: u32,
+    pub(super) shrink_runs: u32,
     /// Write a Mermaid diagram of the end of the smallest failing run to this file
     #[arg(long, value_name = "FILE")]
-    pub mermaid: Option<PathBuf>,
+    pub(super) mermaid: Option<PathBuf>,
 }
 
 /// State shared by all threads.

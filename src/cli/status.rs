@@ -24,8 +24,6 @@ const SECOND_LOOK_AFTER: Duration = Duration::from_secs(2);
 /// The reply of one node.
 pub(super) type Answer = Result<StatusView, NoStatus>;
 
-released!(pub fn run(global: &Global) => execute);
-
 /// Prints the table and the diagnosis. The exit code tells whether the cluster has a quorum.
 pub(super) fn execute(global: &Global) -> CliResult {
     let nodes = global.survey(STATUS_TIMEOUT)?.statuses()?;

@@ -13,7 +13,7 @@ use synod_node::own_id;
 
 /// Flags for encrypted connections, and for the cluster that they must lead to.
 #[derive(Args, Clone, Debug, Default)]
-pub struct TlsFlags {
+pub(super) struct TlsFlags {
     /// Use only the cluster with this id, which `synod status` prints
     #[arg(long, global = true, env = "SYNOD_CLUSTER_ID", value_name = "ID")]
     pub(super) cluster_id: Option<ClusterId>,

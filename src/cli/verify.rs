@@ -46,8 +46,6 @@ enum Finding {
     NoCommonSlot,
 }
 
-released!(pub fn run(global: &Global) => execute);
-
 /// Compares all members that can be reached, and prints whether they are equal or from which slot they differ.
 pub(super) fn execute(global: &Global) -> CliResult {
     let mut survey = global.survey(PROBE_TIMEOUT)?;

@@ -61,7 +61,7 @@ const SALVAGE: &str = "`synod salvage FILE --data-dir DIR` writes a backup from 
 /// $TMPDIR first. The exit code is 3 if the file exists or cannot be written, 5 if no node could provide a backup, and
 /// 6 if the data is damaged.
 #[derive(Args, Debug)]
-pub struct BackupArgs {
+pub(super) struct BackupArgs {
     /// The file to write; - means standard output
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -99,8 +99,6 @@ struct PartialFile {
 
 /// Fails if this number of bytes may not be added to the disk of the file.
 type SpaceCheck = fn(&std::fs::File, u64) -> io::Result<()>;
-
-released!(pub fn run(global: &Global, args: &BackupArgs) => execute);
 
 /// Takes a backup that has every write acknowledged so far, or else the memory of a stranded node.
 pub(super) fn execute(global: &Global, args: &BackupArgs) -> CliResult {

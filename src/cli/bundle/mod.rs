@@ -26,16 +26,14 @@ use synod_engine::version::VERSION;
 /// Values are omitted, and keys are renamed to key-1, key-2, … The file contains node addresses and log lines, so read
 /// it before you share it. `synod trace` and `synod explain` read it with --from.
 #[derive(Args, Clone, Debug)]
-pub struct BundleArgs {
+pub(super) struct BundleArgs {
     /// The file to write; `-` is standard output
     #[arg(value_name = "FILE")]
-    pub file: PathBuf,
+    pub(super) file: PathBuf,
     /// Replace an existing file
     #[arg(long)]
-    pub force: bool,
+    pub(super) force: bool,
 }
-
-released!(pub fn run(global: &Global, args: &BundleArgs) => execute);
 
 /// Collects the nodes' reports and the findings of `doctor`, replaces the keys in them, and writes them to one file.
 pub(super) fn execute(global: &Global, args: &BundleArgs) -> CliResult {

@@ -48,14 +48,6 @@ use synod_proto::wire::{RequestOp, Served};
 
 /// Runs one command on the data and returns the exit code. For a write, the exit code always reports the outcome of the
 /// write, even if printing fails. The caller closes the client afterwards, so that closing does not delay the output.
-///
-/// # Errors
-/// The operating system failed this process, or the result of a read cannot be written.
-pub fn run(global: &Global, client: &mut Client, command: &DataCommand) -> io::Result<u8> {
-    run_with(global, client, command, &MoreFlags::default()).or_else(CliError::report_unless_io).map(Exit::code)
-}
-
-/// As [`run`], with the flags that only the command line has.
 pub(super) fn run_with(global: &Global, client: &mut Client, command: &DataCommand, more: &MoreFlags) -> CliResult {
     let mut command = command.clone();
     // `DataCommand` accepts only a revision for `--from`. So a time is taken out here, and put back once it has been

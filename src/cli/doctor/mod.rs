@@ -29,10 +29,10 @@ use synod_proto::units::round_duration;
 /// With --data-dir, checks this machine before the first start: disk sync latency, file system, free space, open file
 /// limit and clock. Test files are removed afterwards. Without it, checks all running nodes.
 #[derive(Args, Clone, Debug)]
-pub struct DoctorArgs {
+pub(super) struct DoctorArgs {
     /// Check this machine for a node with this data directory, which need not exist yet
     #[arg(long, value_name = "DIR")]
-    pub data_dir: Option<PathBuf>,
+    pub(super) data_dir: Option<PathBuf>,
 }
 
 /// Enough events of each node to find messages between all of them.
@@ -138,8 +138,6 @@ impl Level {
         }
     }
 }
-
-released!(pub fn run(global: &Global, args: &DoctorArgs) => execute);
 
 pub(super) fn execute(global: &Global, args: &DoctorArgs) -> CliResult {
     let (findings, is_reached) = match &args.data_dir {

@@ -2,7 +2,7 @@
 //!
 //! Not here: the sentences ([`trace::explain`](mod@crate::cli::explain::sentences)), and the messages as a picture ([`super::trace`]).
 
-pub mod sentences;
+pub(super) mod sentences;
 
 use super::reports::{ReportsFrom, note_missing};
 use super::{CliResult, Exit, Global, Output};
@@ -18,15 +18,12 @@ use synod_command::text::escape;
 ///
 /// Without KEY, explains the last write of any key. If KEY was only read, explains its last read.
 #[derive(Args, Clone, Debug)]
-pub struct ExplainArgs {
+pub(super) struct ExplainArgs {
     /// The key
-    pub key: Option<OsString>,
+    pub(super) key: Option<OsString>,
     #[command(flatten)]
-    #[expect(missing_docs, reason = "clap would take them for the command's own")]
-    pub reports: ReportsFrom,
+    pub(super) reports: ReportsFrom,
 }
-
-released!(pub fn run(global: &Global, args: &ExplainArgs) => execute);
 
 pub(super) fn execute(global: &Global, args: &ExplainArgs) -> CliResult {
     let trace = args.reports.trace(global)?;

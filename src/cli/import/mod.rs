@@ -60,7 +60,7 @@ use writer::{Changes, Skipped, Writer};
 /// Import a Synod, etcd or Consul export, or a Redis dump; existing keys are overwritten, and others are kept
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
-pub struct ImportArgs {
+pub(super) struct ImportArgs {
     /// The export file, or a Redis append-only directory; `-` reads standard input
     #[arg(value_name = "FILE|-")]
     file: PathBuf,
@@ -111,8 +111,6 @@ Redis dumps, and etcd and Consul exports, are detected automatically:
   redis-cli --rdb dump.rdb && synod import dump.rdb
   etcdctl get '' --prefix -w json | synod import -
   consul kv export | synod import -"#;
-
-released!(pub fn run(global: &Global, args: &ImportArgs) => execute);
 
 pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     let refuse = |why: String| CliError::usage(format!("{}: {why}; nothing was written", text::name(&args.file)));

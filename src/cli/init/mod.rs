@@ -42,7 +42,7 @@ const QUIET: Duration = Duration::from_secs(2);
 /// the cluster exists, it changes nothing. It tries for 30 s unless --timeout is given. In a cluster with users, it
 /// requires the admin right.
 #[derive(Args, Clone, Debug)]
-pub struct InitArgs {
+pub(super) struct InitArgs {
     /// All nodes of the new cluster, as words or separated by commas
     #[arg(required = true, value_name = "ID=HOST:PORT")]
     nodes: Vec<String>,
@@ -78,8 +78,6 @@ struct Init<'a> {
     authorised: Option<u64>,
     has_reached_node: bool,
 }
-
-released!(pub fn run(global: &Global, args: &InitArgs) => execute);
 
 #[expect(clippy::disallowed_methods, reason = "a tool's own deadline")]
 pub(super) fn execute(global: &Global, args: &InitArgs) -> CliResult {

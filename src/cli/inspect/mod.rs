@@ -39,7 +39,7 @@ const LEFTOVERS: [(&str, &str); 4] = [
 
 /// Decode data files, data directories, backups or hex; exits with 6 if they are damaged
 #[derive(Args, Debug)]
-pub struct InspectArgs {
+pub(super) struct InspectArgs {
     /// Data directories, files or pipes (backups, log segments, snapshots, IDENTITY); `-` reads such a file, or hex,
     /// from standard input
     #[arg(required_unless_present = "hex", value_name = "FILE")]
@@ -56,8 +56,6 @@ pub struct InspectArgs {
     #[arg(long, conflicts_with = "hex")]
     count: bool,
 }
-
-released!(pub fn run(global: &Global, args: &InspectArgs) => execute);
 
 pub(super) fn execute(global: &Global, args: &InspectArgs) -> CliResult {
     if args.count {

@@ -38,7 +38,7 @@ const HOLDER_BYTES_MAX: usize = 4096;
 /// SIGTERM, SIGINT and SIGQUIT are forwarded to the command and all its descendants, and the loss of the lock sends them
 /// SIGTERM. With --single-child, only the command gets these signals. After a loss, SIGKILL always reaches all of them.
 #[derive(Args, Clone, Debug)]
-pub struct LockArgs {
+pub(super) struct LockArgs {
     /// Lock name. `synod get lock/NAME` shows the holder
     #[arg(value_name = "NAME")]
     name: OsString,
@@ -117,8 +117,6 @@ fn parse_keep(text: &str) -> Result<Duration, String> {
         keep => Ok(keep),
     }
 }
-
-released!(pub fn run(global: &Global, args: &LockArgs) => execute);
 
 /// Gets the lock, runs the command, and returns the exit code.
 ///

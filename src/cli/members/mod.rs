@@ -28,7 +28,7 @@ After Ctrl-C, or after --timeout if that flag is given, the cluster continues it
 /// List or change the members: add, remove or replace nodes, or move the leadership
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
-pub struct MembersArgs {
+pub(super) struct MembersArgs {
     #[command(subcommand)]
     action: Option<Action>,
 }
@@ -209,8 +209,6 @@ fn fit_replacement(add: &mut [NewMember], remove: &[NodeId], view: &MembersView)
 fn member(view: &MembersView, node: NodeId) -> Option<&MemberView> {
     view.members.iter().find(|member| member.node == node)
 }
-
-released!(pub fn run(global: &Global, args: &MembersArgs) => execute);
 
 pub(super) fn execute(global: &Global, args: &MembersArgs) -> CliResult {
     let action = args.action.as_ref().unwrap_or(&Action::List);

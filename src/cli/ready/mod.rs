@@ -6,7 +6,7 @@ mod http;
 mod node;
 
 use super::global::parse_endpoint;
-use super::{CliError, CliResult, Global};
+use super::{CliResult, Global};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use synod_node::environment;
@@ -19,7 +19,7 @@ use synod_paxos::NodeId;
 /// endpoints, one must be ready. SYNOD_ENDPOINTS counts only with --all.
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(environment::clean))]
-pub struct ReadyArgs {
+pub(super) struct ReadyArgs {
     /// The node's --http-listen address, or its debug port on this machine
     #[arg(env = "SYNOD_HTTP_LISTEN", value_name = "HOST:PORT", default_value = "127.0.0.1:7101", value_parser = parse_endpoint)]
     address: String,
@@ -48,11 +48,6 @@ impl ReadyArgs {
         let is_given = |id| matches.value_source(id) == Some(ValueSource::CommandLine);
         self.asks_endpoints = is_given("endpoints") && !is_given("address");
     }
-}
-
-/// Runs the command and returns the exit code.
-pub fn run(global: &Global, args: &ReadyArgs) -> u8 {
-    execute(global, args).unwrap_or_else(CliError::report).code()
 }
 
 pub(super) fn execute(global: &Global, args: &ReadyArgs) -> CliResult {

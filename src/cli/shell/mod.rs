@@ -15,7 +15,7 @@ mod complete;
 mod prompt;
 mod statement;
 
-pub use super::args::ShellArgs;
+pub(super) use super::args::ShellArgs;
 
 use super::args::{self, Cli, Command};
 use super::inherit::{self, Report};
@@ -73,8 +73,6 @@ enum Ran {
     /// The end of the shell.
     Exit,
 }
-
-released!(pub fn run(global: &Global, args: &ShellArgs) => execute);
 
 /// Runs lines until the end of the input.
 ///

@@ -37,13 +37,13 @@ use table::Table;
 /// A client's row sums its connections. Slow Redis commands are listed too, and so are clients that do not read or
 /// that fail to sign in. With users, this requires the monitor right.
 #[derive(Args, Clone, Debug)]
-pub struct TopArgs {
+pub(super) struct TopArgs {
     /// Print one table and exit
     #[arg(long)]
-    pub once: bool,
+    pub(super) once: bool,
     /// Refresh interval, over which rates and latencies are measured
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_positive_duration)]
-    pub interval: Duration,
+    pub(super) interval: Duration,
 }
 
 /// The table needs only counters.
@@ -54,8 +54,6 @@ enum Event {
     Observed(io::Result<Box<(Observation, Option<Busiest>)>>),
     Quit,
 }
-
-released!(pub fn run(global: &Global, args: &TopArgs) => execute);
 
 pub(super) fn execute(global: &Global, args: &TopArgs) -> CliResult {
     let is_smart = std::env::var_os("TERM").is_some_and(|term| !term.is_empty() && term != "dumb");

@@ -39,31 +39,30 @@ const LOST_MESSAGES: &str = "Incomplete: the nodes no longer remember all messag
 /// Times are in milliseconds since the first event. A message is listed at the time it was sent, and a sync at the time
 /// it finished. If KEY was only read, its last read is shown.
 #[derive(Args, Clone, Debug)]
-pub struct TraceArgs {
+pub(super) struct TraceArgs {
     /// Trace the last election: its PREPARE and PROMISE, and the new leader's first ACCEPT and ACCEPTED
     #[arg(long, conflicts_with_all = ["key", "last", "all"])]
     election: bool,
     /// Trace the last write of this key
     #[arg(conflicts_with_all = ["last", "all"])]
-    pub key: Option<OsString>,
+    pub(super) key: Option<OsString>,
     /// Without KEY: how far back to look
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_positive_duration)]
-    pub last: Duration,
+    pub(super) last: Duration,
     /// Without KEY: include heartbeats
     #[arg(long)]
-    pub all: bool,
+    pub(super) all: bool,
     /// Explain what each kind of message means and why it was safe to send
     #[arg(long, conflicts_with_all = ["svg", "mermaid"])]
-    pub why: bool,
+    pub(super) why: bool,
     /// Write an SVG diagram to this file; `-` is standard output
     #[arg(long, value_name = "FILE", conflicts_with = "mermaid")]
-    pub svg: Option<PathBuf>,
+    pub(super) svg: Option<PathBuf>,
     /// Print a Mermaid sequence diagram, which GitHub and many editors render
     #[arg(long)]
-    pub mermaid: bool,
+    pub(super) mermaid: bool,
     #[command(flatten)]
-    #[expect(missing_docs, reason = "clap would take them for the command's own")]
-    pub reports: ReportsFrom,
+    pub(super) reports: ReportsFrom,
 }
 
 /// What the command has chosen to show.

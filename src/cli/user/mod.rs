@@ -20,7 +20,7 @@ use synod_proto::wire::Secret;
 
 /// Manage users, their secrets and their rights
 #[derive(Args, Debug)]
-pub struct UserArgs {
+pub(super) struct UserArgs {
     #[command(subcommand)]
     command: UserCommand,
 }
@@ -116,8 +116,6 @@ Rights:
 const SECRET_HELP: &str = "\
 The secret is printed to standard output and is not stored. `synod` reads it from
 SYNOD_SECRET, or from the file that SYNOD_SECRET_FILE names.";
-
-released!(pub fn run(global: &Global, args: &UserArgs) => execute);
 
 pub(super) fn execute(global: &Global, args: &UserArgs) -> CliResult {
     let (file, changed) = match &args.command {
