@@ -47,10 +47,7 @@ impl From<Channel> for Topic {
 impl Channel {
     /// Checks whether a client may subscribe to this channel or pattern, by calling `judge` with the rights that it
     /// needs.
-    ///
-    /// `has_publish` says whether the cluster supports PUBLISH. Without PUBLISH, an ordinary channel has no messages
-    /// and needs no right.
-    pub fn judge<E>(&self, has_publish: bool, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
+    pub fn judge<E>(&self, mut judge: impl FnMut(Right<'_>) -> Result<(), E>) -> Result<(), E> {
         let beginning = self.beginning();
         let mut judge_keys = |keys: &[u8], is_prefix: bool| {
             if is_prefix {
@@ -70,18 +67,10 @@ impl Channel {
         }
 
         // The channel of a lock is allowed by the right to the lock's keys, or else by the right to the channel itself.
-        let lock_verdict = lock_prefix(&beginning).map(|prefix| judge_keys(&prefix, true));
-        match lock_verdict {
-            Some(Ok(())) => Ok(()),
-            _ if has_publish => judge_keys(&beginning, self.is_pattern),
-            Some(denied) => denied,
-            None => Ok(()),
+        if lock_prefix(&beginning).is_some_and(|prefix| judge_keys(&prefix, true).is_ok()) {
+            return Ok(());
         }
-    }
-
-    /// Whether Spring's locks may wait here.
-    pub(super) fn is_of_locks(&self) -> bool {
-        lock_prefix(&self.beginning()).is_some()
+        judge_keys(&beginning, self.is_pattern)
     }
 
     /// Whether keyspace notifications may arrive here.
@@ -103,13 +92,6 @@ impl Channel {
     /// The bytes with which all channels of the pattern begin.
     fn beginning(&self) -> Vec<u8> {
         if self.is_pattern { glob::prefix(&self.name) } else { self.name.to_vec() }
-    }
-
-    /// The channel `NAME-channel:KEY` for a removed key below `NAME:`, if this subscription is for such channels. Before
-    /// `synod finish-upgrade`, this replaces the PUBLISH in Spring's script.
-    pub(super) fn release_channel(&self, key: &[u8]) -> Option<Bytes> {
-        let prefix = lock_prefix(&self.beginning()).filter(|prefix| key.starts_with(prefix))?;
-        Some([&prefix[..prefix.len() - 1], RELEASES, key].concat().into()).filter(|name: &Bytes| self.matches(name))
     }
 }
 
@@ -144,26 +126,25 @@ mod tests {
 
     #[test]
     fn a_subscription_needs_the_right_to_read_what_it_shows() {
-        for (name, grant, before_upgrade, after_upgrade) in [
-            ("__keyspace@0__:a", "read=a", true, true),
-            ("__keyspace@0__:a*", "read=a", true, true),
-            ("__keyspace@0__:*", "read=a", false, false),
-            ("__keyspace@1__:a", "read=a", false, false),
-            ("__keyspace@1__:a", "read=__db1__:", true, true),
-            ("__keyevent@0__:del", "read=__key", false, false),
-            ("__key*__:a", "read=__key", false, false),
-            ("*", "read", true, true),
-            ("locks-channel:*", "read=locks:", true, true),
-            ("locks-channel:*", "read=locks-", false, true),
-            ("locks-channel:*", "read=a", false, false),
-            ("news", "read=a", true, false),
-            ("news.*", "read=news", true, true),
+        for (name, grant, is_allowed) in [
+            ("__keyspace@0__:a", "read=a", true),
+            ("__keyspace@0__:a*", "read=a", true),
+            ("__keyspace@0__:*", "read=a", false),
+            ("__keyspace@1__:a", "read=a", false),
+            ("__keyspace@1__:a", "read=__db1__:", true),
+            ("__keyevent@0__:del", "read=__key", false),
+            ("__key*__:a", "read=__key", false),
+            ("*", "read", true),
+            ("locks-channel:*", "read=locks:", true),
+            ("locks-channel:*", "read=locks-", true),
+            ("locks-channel:*", "read=a", false),
+            ("news", "read=a", false),
+            ("news.*", "read=news", true),
         ] {
             let channel = Channel { name: name.into(), is_pattern: name.contains('*') };
             let grant: Grant = grant.parse().unwrap();
             let judge = |needed: Right<'_>| grant.permits(needed).then_some(()).ok_or(());
-            let found = [false, true].map(|has_publish| channel.judge(has_publish, judge).is_ok());
-            assert_eq!(found, [before_upgrade, after_upgrade], "{name} with {grant}");
+            assert_eq!(channel.judge(judge).is_ok(), is_allowed, "{name} with {grant}");
         }
     }
 }

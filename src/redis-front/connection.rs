@@ -252,7 +252,7 @@ impl RedisSession {
         let members = node.machine.node_list(context.now).nodes.into_iter().map(|member| member.node);
         let own = context.shared.config.node;
         let shared = &front(context).shared;
-        let is_asked = |id: &NodeId| !question.counts_subscribers() || shared.subscribers.exchange.must_ask(*id);
+        let is_asked = |id: &NodeId| !question.counts_subscribers() || shared.subscribers.exchange.is_partial(*id);
         let peers: Vec<NodeId> = members.filter(|id| *id != own).filter(is_asked).collect();
         let line = question.line();
         let divisor = if question.needs_all_answers() { 1 } else { REDIS_QUESTION_TIMEOUT_DIVISOR };
@@ -670,10 +670,6 @@ impl session::Node for NodeView<'_> {
 
     fn position(&self) -> Position {
         self.position
-    }
-
-    fn has_programs(&self) -> bool {
-        super::has_programs(self.version)
     }
 
     fn version(&self) -> u16 {

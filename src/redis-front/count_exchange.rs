@@ -62,8 +62,6 @@ const LEASE_MARGIN: Duration = Duration::from_secs(7);
 pub(super) enum Link {
     /// On this connection.
     Open(u64),
-    /// Its build does not know the frame.
-    Older,
     /// Not at all, but it may be running.
     #[default]
     Down,
@@ -85,7 +83,7 @@ pub(super) struct Peers {
 pub(super) enum Verdict {
     /// The peers count this node's subscribers, or the totals here are complete.
     Done,
-    /// The totals lack subscribers of an older build or of a partial table, so the peers must be asked.
+    /// The totals lack subscribers of a partial table, so the peers must be asked.
     AskPeers,
     /// The named node may have subscribers that are missing from this node's totals.
     Unreachable(NodeId),
@@ -207,14 +205,9 @@ impl Exchange {
         self.table.prefer(topic, &self.totals);
     }
 
-    /// Whether a peer has subscribers that its copy lacks.
+    /// Whether a peer has subscribers that its copy lacks, so that it can be counted only by asking it.
     pub(super) fn is_partial(&self, node: NodeId) -> bool {
         self.contacts.get(&node).is_some_and(|contact| contact.copy.is_partial)
-    }
-
-    /// Whether a peer can be counted only by asking it.
-    pub(super) fn must_ask(&self, node: NodeId) -> bool {
-        self.is_partial(node) || self.peers.links.get(&node) == Some(&Link::Older)
     }
 
     pub(super) fn copies(&self) -> impl Iterator<Item = (NodeId, &CopiedTable)> {
@@ -224,10 +217,6 @@ impl Exchange {
     /// Changes with every [`Exchange::set`].
     pub(super) fn version(&self) -> u64 {
         self.table.version
-    }
-
-    pub(super) fn has_older_peers(&self) -> bool {
-        self.peers.links.values().any(|link| *link == Link::Older)
     }
 
     /// Waits until the peers count this node's subscribers as they are now. With `may_give_up`, the wait ends at the
@@ -351,7 +340,7 @@ impl Exchange {
                 }
                 Wait::Counted { .. } => return None,
                 Wait::Current { stamp } => match self.missing_node(stamp, *since, now) {
-                    None if self.has_older_peers() || self.has_partial_copies() => Verdict::AskPeers,
+                    None if self.has_partial_copies() => Verdict::AskPeers,
                     None => Verdict::Done,
                     Some(node) if now.since(*since) >= timeout => Verdict::Unreachable(node),
                     Some(_) => return None,
@@ -401,7 +390,7 @@ impl Exchange {
 
             // A peer stops being unknown once this node is no longer young (see `step`), or if the peer can have no
             // table.
-            let has_no_table = matches!(contact.link, Link::Absent | Link::Older);
+            let has_no_table = contact.link == Link::Absent;
             contact.is_unknown &= is_young && !has_no_table;
             let is_gone = now >= contact.expires_at || has_no_table;
             if is_gone && !contact.copy.is_empty() {
@@ -414,8 +403,7 @@ impl Exchange {
         self.totals.set_unknown_node(self.has_unknown_peers());
     }
 
-    /// The highest value that a majority of the voters has reached. This node and older builds count as having reached
-    /// every value.
+    /// The highest value that a majority of the voters has reached. This node counts as having reached every value.
     fn at_majority(&self, value: impl Fn(&Contact) -> u64) -> u64 {
         let mut values: Vec<u64> = self.peers.voters.iter().map(|node| self.at(*node, &value)).collect();
         values.sort_unstable();
@@ -432,11 +420,10 @@ impl Exchange {
     }
 
     fn at(&self, node: NodeId, value: impl Fn(&Contact) -> u64) -> u64 {
-        match self.contacts.get(&node) {
-            _ if node == self.peers.own => u64::MAX,
-            Some(contact) if contact.link == Link::Older => u64::MAX,
-            contact => contact.map_or(0, value),
+        if node == self.peers.own {
+            return u64::MAX;
         }
+        self.contacts.get(&node).map_or(0, value)
     }
 
     /// Returns whether the lease has run out.
@@ -469,8 +456,6 @@ impl Exchange {
 
             match contact.link {
                 _ if contact.current >= stamp => false,
-                // An older build keeps no table. Its subscribers are counted by asking it (`Verdict::AskPeers`).
-                Link::Older => false,
                 // The node refuses connections, so it is missing only if another peer still counts its subscribers. It
                 // may have started again since the last dial, or a firewall may refuse only this node.
                 Link::Absent => copies.next().is_some(),

@@ -18,7 +18,6 @@ use synod_gateway::front::{Client, Counts, Event, Front, OWN_SESSION, ProtocolSe
 use synod_gateway::{Action, Node, Port};
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
-use synod_proto::wire::hello::FEATURE_SUBSCRIBERS;
 use synod_proto::wire::{Frame, SubscriberReport};
 use synod_redis::slow_log::SlowEntry;
 
@@ -69,7 +68,6 @@ impl RedisFront {
         self.shared.refuses_scripts = !config.redis_scripts;
         self.shared.refuses_flush = !config.redis_flush;
         self.shared.deliveries.queues.clone_from(&config.redis_redeliver);
-        self.shared.runner.unit_steps = config.redis_steps;
         self.shared.burst_bytes_max = config.buffer_bytes / 2;
         self.shared.requests.buffer_bytes = Some(config.buffer_bytes);
     }
@@ -185,8 +183,7 @@ impl Front for RedisFront {
 /// The current state of the peers, for the exchange of subscriber counts.
 fn peers(own: NodeId, node: &Node<'_>) -> Peers {
     let link = |peer: &Peer| match peer.outgoing {
-        Some(connection) if peer.is_up() && peer.knows(FEATURE_SUBSCRIBERS) => Link::Open(connection),
-        Some(_) if peer.is_up() => Link::Older,
+        Some(connection) if peer.is_up() => Link::Open(connection),
         _ if peer.is_absent() => Link::Absent,
         _ => Link::Down,
     };

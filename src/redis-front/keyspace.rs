@@ -8,10 +8,9 @@ mod flush;
 use super::error::Error;
 use super::glob;
 use super::resp::reply::{OK, Reply};
-use super::run::{RedisCommand, Route};
+use super::run::RedisCommand;
 use super::shared::Shared;
 use bytes::{Buf, Bytes};
-use fastrand::Rng;
 use flush::Flush;
 use std::time::Duration;
 use synod_gateway::access::Right;
@@ -23,7 +22,6 @@ use synod_proto::wire::RequestOp;
 use synod_redis::key_cursors::{Cursor, KeyCursors, Resume};
 use synod_redis::program::{Body, Outcome, Program, RedisUnit};
 use synod_redis::scan_credit::ScanCredit;
-use synod_redis::spec::is;
 use synod_redis::{ScanOptions, check_flush, database};
 
 /// Maximum bytes of keys in the reply to KEYS.
@@ -39,20 +37,7 @@ pub struct Task(Kind);
 #[derive(Debug)]
 enum Kind {
     Scan(Scan),
-    Keys {
-        pages: Pages,
-        pattern: Bytes,
-        keys: Vec<Bytes>,
-        bytes: usize,
-    },
-    /// DBSIZE or RANDOMKEY in a cluster without programs. `seen`: the number of keys so far.
-    Walk {
-        pages: Pages,
-        is_count: bool,
-        rng: Rng,
-        seen: u64,
-        chosen: Option<Bytes>,
-    },
+    Keys { pages: Pages, pattern: Bytes, keys: Vec<Bytes>, bytes: usize },
     Flush(Flush),
 }
 
@@ -98,11 +83,6 @@ pub struct Cursors(KeyCursors);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unexpected;
 
-/// Whether a command concerns all keys.
-pub fn is_paged(command: &RedisCommand) -> bool {
-    Route::of(command.spec) == Route::Paged
-}
-
 /// Whether a program answers such a command without reading all keys, so that it needs no [`Task`].
 pub(super) fn is_quick_in_program(command: &RedisCommand) -> bool {
     matches!(command.spec.name, "dbsize" | "randomkey")
@@ -124,23 +104,17 @@ pub fn judge<E>(command: &RedisCommand, db: u8, mut judge: impl FnMut(Right<'_>)
 }
 
 impl Task {
-    /// Begins a command for which [`is_paged`] holds. `has_types` says whether the cluster has other types than
-    /// strings. `seed` drives the choice of RANDOMKEY, and tells one SCAN from another.
-    pub fn new(command: &RedisCommand, db: u8, has_types: bool, shared: &Shared, seed: u64) -> Result<Task, Error> {
+    /// Begins SCAN, KEYS or a flush. `seed` tells one SCAN from another.
+    pub fn new(command: &RedisCommand, db: u8, shared: &Shared, seed: u64) -> Result<Task, Error> {
         let args = &command.words[1..];
         Ok(Task(match command.spec.name {
-            "scan" => Kind::Scan(Scan::new(ScanOptions::parse(args)?, db, has_types, shared, seed)),
+            "scan" => Kind::Scan(Scan::new(ScanOptions::parse(args)?, db, shared, seed)),
             "keys" => {
                 Kind::Keys { pages: Pages::new(db, &args[0]), pattern: args[0].clone(), keys: Vec::new(), bytes: 0 }
             }
-            name @ ("dbsize" | "randomkey") => {
-                let pages = Pages::new(db, b"");
-                let is_count = name == "dbsize";
-                Kind::Walk { pages, is_count, rng: Rng::with_seed(seed), seen: 0, chosen: None }
-            }
             name => {
                 check_flush(args)?;
-                Kind::Flush(Flush::new((name == "flushdb").then_some(db), has_types))
+                Kind::Flush(Flush::new((name == "flushdb").then_some(db)))
             }
         }))
     }
@@ -150,7 +124,7 @@ impl Task {
         match &self.0 {
             Kind::Scan(scan) => scan.next_op(),
             Kind::Keys { bytes, .. } if *bytes > KEYS_BYTES_MAX => None,
-            Kind::Keys { pages, .. } | Kind::Walk { pages, .. } => pages.next_op(0),
+            Kind::Keys { pages, .. } => pages.next_op(0),
             Kind::Flush(flush) => flush.request(0),
         }
     }
@@ -165,16 +139,6 @@ impl Task {
                 {
                     *bytes += key.len() + size_of::<Bytes>();
                     keys.push(key);
-                }
-            }
-            // Each key replaces the chosen one with a probability that makes all equally likely.
-            Kind::Walk { pages, rng, seen, chosen, .. } => {
-                let no_limit = 0;
-                for key in pages.receive(page_of(done)?, no_limit) {
-                    *seen += 1;
-                    if rng.u64(0..*seen) == 0 {
-                        *chosen = Some(key);
-                    }
                 }
             }
             Kind::Flush(flush) => flush.receive(done)?,
@@ -233,8 +197,6 @@ impl Task {
                 Error::new("ERR the keys exceed 64 MiB: use SCAN").into()
             }
             Kind::Keys { keys, .. } => bulks(keys),
-            Kind::Walk { is_count: true, seen, .. } => Reply::count(seen as usize),
-            Kind::Walk { chosen, .. } => Reply::optional(chosen),
             Kind::Flush(_) => OK,
         }
     }
@@ -279,7 +241,7 @@ impl Pages {
 impl Scan {
     /// Begins one call of SCAN. If this node does not know the key at which the cursor continues, as when another node
     /// gave the cursor, the scan first searches for that key.
-    fn new(mut options: ScanOptions, db: u8, has_types: bool, shared: &Shared, seed: u64) -> Scan {
+    fn new(mut options: ScanOptions, db: u8, shared: &Shared, seed: u64) -> Scan {
         let cursors = &shared.cursors.0;
         let credit = cursors.credit(options.cursor).unwrap_or(ScanCredit::new(shared.key_counts[usize::from(db)].keys));
         options.count = credit.page_length(options.count).min(PAGE_KEYS_MAX as u32 - 1);
@@ -293,11 +255,8 @@ impl Scan {
             }
         };
 
-        // A cluster without types has only strings, so a scan for another type has nothing to read.
-        let is_read = !has_types && options.kind.take().is_some_and(|kind| !is(&kind, "string"));
-
         let pages = Pages { db, range: None };
-        let mut scan = Scan { pages, options, seed, credit, search, keys: Vec::new(), is_read, next: None };
+        let mut scan = Scan { pages, options, seed, credit, search, keys: Vec::new(), is_read: false, next: None };
         scan.go_to(&start);
         scan
     }

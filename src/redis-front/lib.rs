@@ -52,13 +52,6 @@ mod tests;
 mod trackers;
 mod waiters;
 
-use synod_proto::versions::Capability;
-
 pub use port::RedisFront;
 pub use synod_redis::lua::Clocks;
 pub use synod_redis::{error, glob, number};
-
-/// Whether a cluster of this protocol version runs programs.
-pub fn has_programs(version: u16) -> bool {
-    Capability::Programs.is_in(version)
-}

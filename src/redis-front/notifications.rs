@@ -98,8 +98,8 @@ impl Event {
     pub(super) const NEW: Event = Event { name: "new", class: b'n' };
     pub(super) const EXPIRED: Event = Event { name: "expired", class: b'x' };
 
-    /// The event that is reported until the setting is changed. Subscribers of version 0.2.0 know only `set`, `del` and
-    /// `expired` for the commands that it has.
+    /// The event that is reported until the setting is changed. Outside collections, that is only `set`, `del` or
+    /// `expired`.
     pub(super) fn simplified(self) -> Event {
         match (self.name, self.class) {
             ("del" | "rename_from" | "move_from", _) => Event::DEL,

@@ -1,8 +1,8 @@
 //! What a node asks its peers on behalf of a Redis client: scripts, clients, slow commands, and settings for all nodes.
 //! It asks for subscribers only if its own totals lack some (`count_exchange`).
 //!
-//! A question is the line of a DEBUG frame, and begins with `redis `. An answer begins with `+`. A node of an earlier
-//! build answers with an error, which counts as having nothing. Names are in base64, because they may have any bytes.
+//! A question is the line of a DEBUG frame, and begins with `redis `. An answer begins with `+`. A node that does
+//! not know a question answers with an error, which counts as having nothing. Names are in base64, because they may have any bytes.
 
 use super::channels::Topic;
 use super::claims::ClaimList;

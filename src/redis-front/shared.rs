@@ -8,7 +8,6 @@ use super::keyspace::Cursors;
 use super::questions::{self, Question};
 use super::request_memory::RequestMemory;
 use super::resp::Reply;
-use super::run::Runner;
 use super::scripts::Scripts;
 use super::subscribers::{Gap, Subscribers};
 use super::trackers::Trackers;
@@ -41,8 +40,8 @@ pub struct Shared {
     pub(crate) refuses_flush: bool,
     /// The largest burst of messages that does not count towards a subscriber's limit, bytes.
     pub(crate) burst_bytes_max: usize,
-    /// Runs commands at this node.
-    pub runner: Runner,
+    /// Runs the trials of blocked commands.
+    trial_executor: Executor,
     /// What the connections have done.
     pub counts: Counts,
     /// The first denied command that has not been logged yet, with the reason. The owner takes it out.
@@ -78,8 +77,6 @@ pub struct Shared {
     pub(crate) unit_bytes: Option<usize>,
     /// Reads the figures of the process. A simulated node has none.
     pub(crate) process: Option<fn() -> Process>,
-    /// Whether the cluster ran programs in the last turn.
-    had_programs: bool,
     now: Time,
 }
 
@@ -125,7 +122,7 @@ impl Shared {
             subscribers: self.subscribers.exchange.totals.clone(),
             slow_log: self.slow_log.clone(),
         };
-        self.runner.executor = Executor::new(options.clone());
+        self.trial_executor = Executor::new(options.clone());
         Executor::new(options)
     }
 
@@ -153,12 +150,6 @@ impl Shared {
     /// thrown away. Each connection in the result must get
     /// [`CommandProcessor::on_notice`](super::session::CommandProcessor::on_notice).
     pub fn advance<V: View>(&mut self, state: &State, scratch: impl FnOnce() -> V) -> Vec<u64> {
-        let has_programs = super::has_programs(state.version());
-        if std::mem::replace(&mut self.had_programs, has_programs) != has_programs {
-            // The upgrade brings PUBLISH, and from then on an ordinary channel needs a right (`Channel::judge`).
-            self.check_rights();
-        }
-
         let mut noticed = self.subscribers.advance(state).unwrap_or_else(|Gap| {
             self.end_subscriptions("this node has missed messages");
             Vec::new()
@@ -178,7 +169,7 @@ impl Shared {
         }
 
         if self.must_try_waiters(state) {
-            noticed.extend(self.waiters.advance(state, &mut scratch(), &mut self.runner.executor));
+            noticed.extend(self.waiters.advance(state, &mut scratch(), &mut self.trial_executor));
         }
 
         noticed.extend(self.signals.keys());

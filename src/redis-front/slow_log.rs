@@ -9,7 +9,7 @@ use bytes::Bytes;
 use std::cmp::Reverse;
 use synod_redis::slow_log::{SlowEntry, SlowLog};
 
-/// Begins a line with the address for the entry before it. Older builds skip such a line.
+/// Begins a line with the address for the entry before it.
 const CLIENT: &str = "client ";
 
 /// A subcommand.

@@ -8,7 +8,7 @@
 //!
 //! Not here: writing them to a connection (`session::pubsub`).
 
-use super::channels::{Channel, Topic};
+use super::channels::Topic;
 use super::count_exchange::Exchange;
 use super::notifications::{Choices, Event, Flags};
 use bytes::Bytes;
@@ -61,7 +61,6 @@ pub struct Subscribers {
     by_kind: [BTreeMap<Bytes, Connections>; 3],
     /// The number of channels and patterns on which keyspace notifications may arrive.
     keyspace_channels: usize,
-    lock_channels: BTreeSet<Channel>,
     /// The numbers of subscribers, here and at the peers.
     pub(crate) exchange: Exchange,
     /// Everything up to here was delivered.
@@ -125,9 +124,7 @@ impl Subscribers {
         connections.insert(connection, subscription);
         self.exchange.set(topic, connections.len());
         if connections.len() == 1 && topic.kind != Kind::Shard {
-            let channel = topic.channel();
-            self.keyspace_channels += usize::from(channel.is_keyspace());
-            self.lock_channels.extend(Some(channel).filter(Channel::is_of_locks));
+            self.keyspace_channels += usize::from(topic.channel().is_keyspace());
         }
     }
 
@@ -142,10 +139,9 @@ impl Subscribers {
         self.exchange.set(topic, connections.len());
         if connections.is_empty() && by_name.remove(&topic.name).is_some() && topic.kind != Kind::Shard {
             self.keyspace_channels -= usize::from(topic.channel().is_keyspace());
-            self.lock_channels.remove(&topic.channel());
         }
 
-        let left = self.keyspace_channels + self.lock_channels.len();
+        let left = self.keyspace_channels;
         assert!(!self.is_empty() || left == 0, "totals-match-contents: {left} channels without a subscriber");
     }
 
@@ -183,8 +179,8 @@ impl Subscribers {
             return Ok(Vec::new());
         }
 
-        // Only keyspace and lock channels report changes, so without them the changes need not be read.
-        if self.keyspace_channels == 0 && self.lock_channels.is_empty() {
+        // Only keyspace channels report changes, so without them the changes need not be read.
+        if self.keyspace_channels == 0 {
             self.position.revision = state.revision();
         }
         let lists = (state.notices_after(self.position.slot), state.changes_after(self.position.revision));
@@ -197,7 +193,6 @@ impl Subscribers {
         // or slot.
         let mut notices = notices.peekable();
         let mut changes = changes.peekable();
-        let has_publish = super::has_programs(state.version());
         let mut previous = None;
         self.work = 0;
         loop {
@@ -214,7 +209,7 @@ impl Subscribers {
                     self.position
                 );
                 self.position.revision = change.revision();
-                self.on_change(change, has_publish);
+                self.on_change(change);
             } else if let Some(notice) = notices.next() {
                 if is_work_used_up && notice.slot > self.position.slot {
                     break;
@@ -243,7 +238,7 @@ impl Subscribers {
     }
 
     /// Sends the keyspace notifications for one change of a key. A program's own changes are left to `on_notice`.
-    fn on_change(&mut self, change: &Recorded, has_publish: bool) {
+    fn on_change(&mut self, change: &Recorded) {
         let is_new = |to: &Subscription| change.revision() > to.since.revision;
         self.work += 1;
         let event = if change.has_expired() {
@@ -263,15 +258,6 @@ impl Subscribers {
         }
         let is_default = true;
         self.notify(event, change.key(), is_default, &is_new);
-
-        // In a cluster without PUBLISH, the holder of a lock cannot announce its release, so the removal of the key
-        // does.
-        if !has_publish && event != Event::SET {
-            let release = |lock: &Channel| Some((lock.clone(), lock.release_channel(change.key())?));
-            for (lock, channel) in self.lock_channels.iter().filter_map(release).collect::<Vec<_>>() {
-                self.deliver(&lock.into(), &channel, &Bytes::copy_from_slice(change.key()), &is_new);
-            }
-        }
     }
 
     /// Distributes what a program has emitted: a published message, or a keyspace event. `previous` is the notice
@@ -313,8 +299,8 @@ impl Subscribers {
             }
         };
 
-        // Where neither the user nor the node has a setting, subscribers get the default events, under the few names
-        // that version 0.2.0 had.
+        // Where neither the user nor the node has a setting, subscribers get the default events, under their
+        // simplified names.
         let has_node_setting = choices.of(&None).is_some();
         if is_default && !has_node_setting {
             let no_setting = None;

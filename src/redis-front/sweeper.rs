@@ -12,7 +12,6 @@ use synod_engine::backlog::BacklogGrowth;
 use synod_engine::machine::Machine;
 use synod_paxos::Role;
 use synod_paxos::time::Time;
-use synod_proto::versions::Capability;
 use synod_redis::program::RedisUnit;
 use synod_redis::sweep;
 
@@ -63,7 +62,6 @@ impl Sweeper {
         let state = machine.state();
         state.next_field_expiry().is_some_and(|deadline| deadline <= machine.log_time(now))
             && matches!((&self.phase, machine.replica().role()), (Phase::Idle, Role::Leader(_)))
-            && Capability::Redis8.is_in(state.version())
     }
 
     fn plan(&mut self, machine: &Machine, now: Time) {

@@ -557,7 +557,7 @@ impl CommandContext<'_> {
     pub fn emit(&mut self, effect: Effect<'_>) -> Result<(), Error> {
         self.check()?;
         match effect.changed_key() {
-            Some(b"") => return Err(error::KEY_LENGTH),
+            Some(b"") => return Err(error::KEY_NAME),
             Some(database::LIBRARIES) if self.program.is_confined() && !self.has_opened_libraries => {
                 return Err(error::LIBRARIES_KEY);
             }

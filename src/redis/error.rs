@@ -41,7 +41,7 @@ pub const NO_SCRIPT: Error = fixed("NOSCRIPT No matching script. Please use EVAL
 /// SETRANGE.
 pub const OFFSET_RANGE: Error = fixed("ERR offset is out of range");
 /// A write names a key that its database [cannot hold](crate::database::can_hold).
-pub const KEY_LENGTH: Error = fixed(
+pub const KEY_NAME: Error = fixed(
     "ERR a key must have 1 to 1024 bytes, and in database 0 must not begin with __db1__: to __db15__: (use SELECT)",
 );
 /// An ordinary command would change the key that holds the libraries of functions.

@@ -11,12 +11,10 @@ pub const REPLICATION: &str =
 pub const CLUSTER: &str = "cluster_enabled:0\n";
 
 /// The version of Redis that clients and scripts see. They use the features of that version, and no later ones.
-pub fn redis_version(has_redis_8: bool) -> &'static str {
-    if has_redis_8 { "8.0.0" } else { "7.2.4" }
-}
+pub const REDIS_VERSION: &str = "8.0.0";
 
 /// The first lines of the section `Server`.
-pub fn server(redis_version: &str) -> String {
+pub fn server() -> String {
     // Redisson takes a server without `os` for Windows.
     let system = match std::env::consts::OS {
         "linux" => "Linux",
@@ -24,7 +22,7 @@ pub fn server(redis_version: &str) -> String {
         other => other,
     };
     format!(
-        "redis_version:{redis_version}\nserver_name:synod\nsynod_version:{}\nredis_mode:standalone\nos:{system} {}\narch_bits:64\n",
+        "redis_version:{REDIS_VERSION}\nserver_name:synod\nsynod_version:{}\nredis_mode:standalone\nos:{system} {}\narch_bits:64\n",
         env!("CARGO_PKG_VERSION"),
         std::env::consts::ARCH,
     )

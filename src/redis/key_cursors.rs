@@ -12,7 +12,6 @@
 use crate::scan_credit::ScanCredit;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
-use synod_proto::kv::query::next_key;
 
 const HASH_BITS: u32 = 40;
 /// The number of lanes. The *lane* is the part of a cursor above the hash. It is the same in all cursors of one scan,
@@ -52,10 +51,7 @@ pub struct KeyCursors {
 impl Cursor {
     /// The name at which the page begins, if this is the key of the cursor.
     pub fn start_at(self, name: &[u8]) -> Option<Bytes> {
-        if self == Cursor::of(self.lane(), hash(name)) {
-            return Some(Bytes::copy_from_slice(name));
-        }
-        (self.0 == cursor_after(name)).then(|| next_key(name))
+        (self == Cursor::of(self.lane(), hash(name))).then(|| Bytes::copy_from_slice(name))
     }
 
     fn of(lane: u64, hash: u64) -> Cursor {
@@ -108,11 +104,6 @@ impl KeyCursors {
             }
         }
     }
-}
-
-/// The cursor that releases up to 0.4.0 give for a page with this last key.
-pub fn cursor_after(name: &[u8]) -> u64 {
-    ((hash(name) >> 1) % (1 << 53)).max(1)
 }
 
 fn slot(lane: u64, prefix: &[u8]) -> u32 {

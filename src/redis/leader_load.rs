@@ -1,7 +1,7 @@
 //! *Leader loads*: the steps of `synod import` that depend on what a key holds when the leader runs them.
 //!
 //! A client sends one as a [`Load`] that continues [`VERSION`], and its node turns it into a program. No key ever has that
-//! version. So a node before 0.9.0 changes nothing and answers *exists* or *not found*, and the client can do without.
+//! version.
 //!
 //! The kind of a hash, set or sorted set adds the elements that the key lacks, and that of a list pushes all of them at the
 //! right end. With a TTL, one more reply follows. The other kinds are below.
@@ -24,12 +24,12 @@ pub const VERSION: NonZeroU64 = NonZeroU64::MAX;
 /// Pushes the elements of a list at its left end, one after the other.
 pub const PUSH_LEFT: u8 = 128;
 /// Moves another key to this one, with the load's TTL. The first element has that key, and the version that it must have.
-/// From protocol version 6 on, 0 accepts any version. [`watch_target`] adds a second element.
+/// The version 0 accepts any version. [`watch_target`] adds a second element.
 pub const MOVE: u8 = 129;
 /// Answers with the memory of the key, as the quota counts it.
 pub const MEASURE: u8 = 130;
 /// Replaces the key by a hash whose values come [`with_ttl`], and answers with the number of fields that have not expired.
-/// With `if_absent`, an existing key stays, and the answer is `EXISTS`. This kind and the next two need protocol version 6.
+/// With `if_absent`, an existing key stays, and the answer is `EXISTS`.
 pub const BEGIN_HASH: u8 = 131;
 /// Adds further fields, and sets the key's TTL. The answer is `ABSENT` if the key is gone. The load cannot require a version,
 /// because each field that expires changes it. Instead, the answer is `EXISTS` if the key lacks the load's first field.

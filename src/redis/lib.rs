@@ -57,10 +57,8 @@ pub mod testing;
 mod tests;
 pub mod tracking;
 
-pub use commands::expiry::{DATE_MS_MAX, TimeUnit};
+pub use commands::expiry::DATE_MS_MAX;
 pub use commands::hashes::sweep;
 pub use commands::keyspace::{ScanOptions, check_flush};
 pub use commands::receipts;
-pub use commands::strings::{SetCondition, SetOptions};
 pub use executor::Executor;
-pub use key_cursors::cursor_after;

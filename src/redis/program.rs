@@ -11,8 +11,7 @@
 //! outcomes = 1 | (tag u8 | fields)*
 //! ```
 //!
-//! Lists and byte strings begin with their length as a `u32`. Two kinds of `(hash, text)` are no scripts, though older builds
-//! take them for scripts that are never called:
+//! Lists and byte strings begin with their length as a `u32`. Two kinds of `(hash, text)` are no scripts:
 //!
 //! | hash | text |
 //! |---|---|
@@ -55,8 +54,7 @@ pub struct Program {
     /// Scripts that the executor may not know: their SHA-1 in lower-case hexadecimal, and their text. The entries of
     /// [`Program::receipt_requests`] are among them.
     pub scripts: Vec<(Bytes, Bytes)>,
-    /// The longest reply for which the client's node has reserved memory; `None`: any. Only a leader with
-    /// [`ReplyLimits`](synod_proto::versions::Capability::ReplyLimits) can read a program that has a limit.
+    /// The longest reply for which the client's node has reserved memory; `None`: any.
     pub reply_bytes_max: Option<u32>,
     /// The units, in order.
     pub units: Vec<RedisUnit>,
@@ -510,7 +508,7 @@ mod tests {
             ],
         };
         let unlimited = Program { reply_bytes_max: None, ..program.clone() };
-        assert_eq!(unlimited.encode()[0], FORMAT, "an older leader must be able to read it");
+        assert_eq!(unlimited.encode()[0], FORMAT);
         assert_eq!(Program::decode(&unlimited.encode()), Ok(unlimited));
         let bytes = program.encode();
         assert_eq!(Program::decode(&bytes), Ok(program));

@@ -27,7 +27,7 @@ pub struct SlowEntry {
     pub took_us: u64,
     /// Empty for an admin, and without users.
     pub user: Bytes,
-    /// `None`: the client's node, or the node that ran the unit, is of an older build.
+    /// `None`: the node has made up the commands.
     pub client: Option<SocketAddr>,
     /// The beginning of the command; for a transaction, EXEC and the names of its commands.
     pub words: Vec<Bytes>,

@@ -110,12 +110,12 @@ pub fn is(word: &[u8], option: &str) -> bool {
 impl Spec {
     /// Marks a command that older releases lack. It is refused until the cluster has `gate`, because an old leader would run
     /// the rest of a transaction without it.
-    pub(crate) const fn since(self, gate: Capability) -> Spec {
+    pub const fn since(self, gate: Capability) -> Spec {
         self.option_since(gate, 0)
     }
 
     /// Like [`Spec::since`], for a new option of an old command: only requests of at least `words` words are refused.
-    pub(crate) const fn option_since(self, gate: Capability, words: u8) -> Spec {
+    pub const fn option_since(self, gate: Capability, words: u8) -> Spec {
         Spec { gate, gated_words: words, ..self }
     }
 

@@ -17,8 +17,6 @@ use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::{Frame, FrameType, Outcome, Request, RequestOp};
 use synod_engine::kv::testing::UNIX_MS;
 use synod_lab::cluster::local::REDIS_ADDRESS;
-use synod_redis_front::command::table;
-use synod_redis_front::run;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -89,16 +87,9 @@ fn boundary_values_of_the_redis_port_are_applied_or_refused() {
     let after = "PEXPIRETIME k\nCOPY k copy\nPING";
     for line in redis_lines().iter().flat_map(|line| variants(line)) {
         let alone = format!("{before}\n{line}\n{after}\n");
-        let mut cases = vec![(alone.clone(), 3)];
-        // Before the upgrade, a command is a native write, and in a transaction the node computes its result itself.
-        let words = line.split(' ').map(|word| word.to_string().into()).collect();
-        if matches!(table::parse(words), Ok(table::ParsedCommand::Data(command)) if run::is_supported(&command)) {
-            cases.extend([(alone, 2), (format!("{before}\nMULTI\n{line}\nCOPY k moved\nEXEC\n{after}\n"), 2)]);
-        }
-        for (input, version) in cases {
-            run_case((&input, version), || {
-                assert!(replies(input.as_bytes(), input.len(), version).ends_with(b"PONG\r\n"));
-            });
+        let queued = format!("{before}\nMULTI\n{line}\nCOPY k moved\nEXEC\n{after}\n");
+        for input in [alone, queued] {
+            run_case(&input, || assert!(replies(input.as_bytes(), input.len()).ends_with(b"PONG\r\n")));
         }
     }
 }

@@ -22,22 +22,19 @@ impl Node for Store {
         Position::of(&self.log.state)
     }
 
-    fn has_programs(&self) -> bool {
-        synod_redis_front::has_programs(self.log.state.version())
+    fn version(&self) -> u16 {
+        self.log.state.version()
     }
 
     fn facts(&self) -> Facts {
         Facts { has_had_leader: true, ..Facts::default() }
     }
 
-    fn other_clients(&self) -> Vec<(u64, String)> {
-        vec![]
-    }
 }
 
-/// All replies to input that arrives in pieces of this length, in a cluster of this protocol version.
-pub(super) fn replies(input: &[u8], piece: usize, version: u16) -> Vec<u8> {
-    let mut store = Store::of_version(version);
+/// All replies to input that arrives in pieces of this length.
+pub(super) fn replies(input: &[u8], piece: usize) -> Vec<u8> {
+    let mut store = Store::of_version(synod_proto::wire::hello::PROTOCOL_VERSION_MAX);
     let mut shared = Shared::default();
     let mut session = CommandProcessor::new(1, "client".into(), Time::ZERO);
     let mut unread = BytesMut::new();
@@ -173,17 +170,15 @@ fn fuzzed_redis_requests_have_the_same_replies_however_their_bytes_arrive() {
         "SET k v EX 10\nINCR n\nAPPEND k w\nGET k\nTTL k\nRENAME k l\nMGET k l n\n",
         "WATCH k\nMULTI\nSET k 1\nINCR k\nGET k\nEXEC\nDEL k n\n",
         "HELLO 3 SETNAME me\nMSET a 1 b 2 c 3\nSCAN 0 COUNT 2\nKEYS [ab]\nDBSIZE\nFLUSHALL\n",
-        // These seeds have odd lengths, which selects protocol version 3 below, the one with collections.
         "XADD k * f vv\nGET k\nMGET k n\nGET n\nGET k\nSET k v\nGET k\n",
         "LPUSH k aa\nGET k\nAPPEND k w\nSADD n m\nGETSET n v\nSET n v\nLPOP k\n",
     ];
     let target =
         Target { words: &WORDS, ..Target::new("redis", seeds.map(|seed| seed.as_bytes().to_vec()).into(), 5_000) };
     fuzz(&target, |input| {
-        let version = 2 + (input.len() % 2) as u16;
-        let whole = replies(input, input.len(), version);
+        let whole = replies(input, input.len());
         for piece in [1, 7] {
-            let pieces = replies(input, piece, version);
+            let pieces = replies(input, piece);
             let whole = String::from_utf8_lossy(&whole);
             let pieces = String::from_utf8_lossy(&pieces);
             assert_eq!(pieces, whole, "in pieces of {piece} bytes");

@@ -212,8 +212,10 @@ fn scan_begins_again_if_its_cursor_is_too_far_to_search() {
         let pairs = String::from_iter((first..first + 10).map(|number| format!(" k{number:04} v")));
         assert_eq!(ask(&mut cluster, node, &format!("MSET{pairs}")), "+OK");
     }
-    for (last, next) in [("k0009", "k0010"), ("k0590", "k0000")] {
-        let cursor = synod_redis::key_cursors::cursor_after(last.as_bytes());
+    for (name, next) in [("k0010", "k0010"), ("k0591", "k0000")] {
+        // The cursor comes from another node.
+        let credit = synod_redis::scan_credit::ScanCredit::new(600);
+        let cursor = synod_redis::key_cursors::KeyCursors::default().issue(0, 0, b"k", name.as_bytes(), credit);
         let call = format!("EVAL_RO \"return redis.call('SCAN', ARGV[1], 'MATCH', 'k*')[2][1]\" 0 {cursor}");
         assert_eq!(ask(&mut cluster, node, &call), format!("$5 {next}"));
     }

@@ -183,7 +183,7 @@ const fn spec(
 /// # Errors
 /// The command is unknown, or has too few or too many words. Within MULTI, such an error also makes EXEC fail.
 pub fn parse(mut words: Vec<Bytes>) -> Parsed<ParsedCommand> {
-    // MIGRATE sends this name from a Redis in cluster mode. It is replaced here, because an older leader does not know it.
+    // MIGRATE sends this name from a Redis in cluster mode.
     if is(&words[0], "restore-asking") {
         words[0] = Bytes::from_static(b"restore");
     }

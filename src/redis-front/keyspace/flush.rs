@@ -56,14 +56,14 @@ struct Pace {
 
 impl Flush {
     /// Deletes the keys of one database, or of all if `db` is `None`.
-    pub(super) fn new(db: Option<u8>, must_announce: bool) -> Flush {
+    pub(super) fn new(db: Option<u8>) -> Flush {
         let unread = match db {
             None => Unread::of(vec![Range::default()]),
             Some(0) => Unread::FirstDatabase,
             Some(db) => Unread::of(vec![Range::of_prefix(database::prefix(db))]),
         };
         let pace = Pace { txns: 1, began: Time::ZERO, quickest: Duration::MAX };
-        Flush { unread, txns: VecDeque::new(), held_bytes: 0, pace, must_announce }
+        Flush { unread, txns: VecDeque::new(), held_bytes: 0, pace, must_announce: true }
     }
 
     /// The request at this index of the next round. If there is no first one, the flush has ended.
@@ -216,7 +216,7 @@ mod tests {
 
     /// The transactions of the first rounds, each of which takes a round trip and a time for each transaction.
     fn rounds(round_trip: Duration, per_txn: Duration) -> [usize; 6] {
-        let mut pace = Flush::new(None, false).pace;
+        let mut pace = Flush::new(None).pace;
         std::array::from_fn(|_| {
             let txns = pace.txns;
             pace.adapt(txns, Time::ZERO + round_trip + per_txn * txns as u32, 1_500 * MS);

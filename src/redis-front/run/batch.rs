@@ -13,9 +13,7 @@
 use super::command::CommandRef;
 use super::ends::Ends;
 use super::native::Native;
-use super::runner::Runner;
 use super::units::{Queued, Units, Watched};
-use super::version2;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_gateway::front::Refusal;
@@ -45,8 +43,7 @@ pub struct Batch {
 /// The progress of a batch, and the limits that it has learned from earlier requests.
 #[derive(Debug, Default)]
 struct Run {
-    /// The head of the batch's program. Its scripts are filled in only if they must be sent, and its units only for
-    /// `version2`.
+    /// The head of the batch's program. Its scripts are filled in only if they must be sent, and its units never.
     program: Program,
     /// The number of units in the current request.
     part: usize,
@@ -55,19 +52,16 @@ struct Run {
     /// A limit on `part` for the next request only. It keeps a long batch whose units run one at a time from being
     /// encoded in full for each of them.
     resent_max: Option<usize>,
-    is_one_command: bool,
     /// The executor has asked for a script. The texts can be long, so they are sent only on request.
     sends_scripts: bool,
-    /// The memory that the node can spare for a reply of unknown size. `None`: the leader may not understand a limit.
-    spare_bytes: Option<usize>,
+    /// The memory that the node can spare for a reply of unknown size.
+    spare_bytes: usize,
     /// The memory that the first unit's reply is known to need; 0: unknown.
     needed_bytes: usize,
     /// The size of the last reply. The next request may reserve twice as much, so that a long batch needs few of them.
     last_reply_bytes: usize,
     /// A native request could not answer these commands.
     avoids_native: bool,
-    /// The state for running commands at this node, before the upgrade. It is `None` if the cluster runs programs.
-    version2: Option<version2::State>,
     request: InFlight,
     has_changed_keys: bool,
     /// The names of the units that have ended at a limit, until the session takes them.
@@ -80,7 +74,6 @@ enum InFlight {
     #[default]
     Program,
     Native(Native),
-    Version2,
 }
 
 /// What a batch needs next.
@@ -125,9 +118,6 @@ impl Failure {
                 Error::new(format!("OOM nothing was done: {detail}"))
             }
             Code::NoSpace => Error::new("MISCONF no space left on the disks, nothing was done"),
-            Code::NotSupported if cause == Some(RefusalCause::LargeBeforeUpgrade) => {
-                Error::new(format!("ERR {detail}"))
-            }
             Code::NotSupported => Error::new("ERR the cluster is being upgraded: see synod finish-upgrade"),
             Code::WrongType => error::WRONG_TYPE,
             Code::Forbidden => Error::new(format!("NOPERM {detail}")),
@@ -174,18 +164,11 @@ impl Batch {
         self.units.push_transaction(db, commands, watched);
     }
 
-    /// The units are the steps of one command. Each gets its own request, and a refusal ends them all.
-    pub fn run_singly(&mut self) {
-        self.run.part_max = Some(1);
-        self.run.is_one_command = true;
-    }
-
-    /// Sets the protocol and the user with which the units run. `watched` has the keys of the connection's WATCH if the
-    /// cluster does not run programs yet, and is otherwise `None`.
-    pub fn prepare(&mut self, protocol: Protocol, user: Option<User>, watched: Option<Vec<Watched>>) {
+    /// Sets the protocol and the user with which the units run, and the address of their client.
+    pub(crate) fn prepare(&mut self, protocol: Protocol, user: Option<User>, client: Bytes) {
         self.run.program.protocol = protocol;
         self.run.program.user = user;
-        self.run.version2 = watched.map(version2::State::new);
+        self.run.program.client = Some(client);
     }
 
     /// Sets the entries with which the pop in this batch asks for a receipt.
@@ -193,13 +176,8 @@ impl Batch {
         self.run.program.scripts = requests;
     }
 
-    /// Names the client in the batch's programs.
-    pub(crate) fn set_client(&mut self, address: Bytes) {
-        self.run.program.client = Some(address);
-    }
-
-    /// Sets how much the next request may reserve for a reply of unknown size. `None`: it names no limit.
-    pub(crate) fn set_spare_bytes(&mut self, bytes: Option<usize>) {
+    /// Sets how much the next request may reserve for a reply of unknown size.
+    pub(crate) fn set_spare_bytes(&mut self, bytes: usize) {
         self.run.spare_bytes = bytes;
     }
 
@@ -219,14 +197,9 @@ impl Batch {
         self.run = Run::default();
     }
 
-    /// Whether a command has changed a watched key, or has seen another version of it.
-    pub fn saw_watched_change(&self) -> bool {
-        self.run.version2.as_ref().is_some_and(|state| state.saw_watched_change)
-    }
-
     /// Bytes of values in memory.
     pub fn held_bytes(&self) -> usize {
-        self.units.bytes + self.run.version2.as_ref().map_or(0, |state| state.read_bytes)
+        self.units.bytes
     }
 
     /// Whether units have ended that may have changed keys.
@@ -240,8 +213,8 @@ impl Batch {
     }
 
     /// Builds the request for the next units, of which there is at least one. It takes the cheapest form that can run
-    /// them: a native GET or SET, the requests of `version2` before the upgrade, or else a program.
-    pub(crate) fn ask(&mut self, unix_ms: u64) -> BatchStep {
+    /// them: a native GET or SET, or else a program.
+    pub(crate) fn ask(&mut self) -> BatchStep {
         self.units.seal();
 
         // `part` is the number of units in this request: all of them, unless an earlier attempt has set a limit.
@@ -249,29 +222,17 @@ impl Batch {
         self.run.part = limits.into_iter().flatten().fold(self.units.list.len(), usize::min);
         self.run.program.reply_bytes_max = None;
 
-        // Plain GETs or SETs need no executor. But before the upgrade, a connection with watched keys must go through
-        // `version2`, which reads those keys too, to notice changes.
-        let watches_keys = self.run.version2.as_ref().is_some_and(version2::State::has_watched_keys);
+        // Plain GETs or SETs need no executor.
         if !self.run.avoids_native
-            && !watches_keys
             && let Some(native) = Native::of_all(&self.units, self.run.part)
         {
             self.run.request = InFlight::Native(native);
             return BatchStep::Ask(native.request(&self.units, self.run.part));
         }
 
-        // Script texts can be long, so they go along only if the executor has asked for one, or runs at this node.
-        if self.run.sends_scripts || self.run.version2.is_some() {
+        // Script texts can be long, so they go along only if the executor has asked for one.
+        if self.run.sends_scripts {
             self.run.program.scripts.clone_from(&self.units.scripts.0);
-        }
-        if let Some(state) = &mut self.run.version2 {
-            // The batch holds its units in encoded form, but `version2` runs them at this node and needs them decoded.
-            let encoded = Program::default().encode_with(self.run.part, self.units.first(self.run.part));
-            self.run.program.units = Program::decode(&encoded).expect("this node has encoded it").units;
-            let Some((part, op)) = state.begin(&self.run.program.units, unix_ms) else {
-                return self.refuse(version2::TOO_MUCH);
-            };
-            return self.ask_version2(part, op, unix_ms);
         }
 
         self.run.request = InFlight::Program;
@@ -282,8 +243,8 @@ impl Batch {
         // The node reserves memory for the reply of a write, so the program names a limit. A unit that needs more is
         // undone, and runs again.
         let wanted = FIRST_REPLY_BYTES.max(2 * self.run.last_reply_bytes);
-        let limit = self.run.spare_bytes.map(|spare| wanted.min(spare).max(self.run.needed_bytes));
-        self.run.program.reply_bytes_max = limit.map(|bytes| u32::try_from(bytes).unwrap_or(u32::MAX));
+        let limit = wanted.min(self.run.spare_bytes).max(self.run.needed_bytes);
+        self.run.program.reply_bytes_max = Some(u32::try_from(limit).unwrap_or(u32::MAX));
         BatchStep::Ask(RequestOp::Write(Op::Program(self.encode())))
     }
 
@@ -293,22 +254,21 @@ impl Batch {
     }
 
     /// Handles the outcome of the last request.
-    pub(crate) fn on_outcome(&mut self, outcome: Outcome, runner: &mut Runner, unix_ms: u64) -> BatchStep {
+    pub(crate) fn on_outcome(&mut self, outcome: Outcome) -> BatchStep {
         let request = std::mem::take(&mut self.run.request);
         let answer = match Failure::check(outcome) {
             Ok(done) => done.answer,
-            Err(Failure { code: Code::TooLarge, .. }) => return self.on_too_large(unix_ms),
+            Err(Failure { code: Code::TooLarge, .. }) => return self.on_too_large(),
             Err(Failure { code: Code::WrongType, .. }) if !matches!(request, InFlight::Program) => {
-                // The cluster has collections, so it runs programs, even if this node has not applied the upgrade.
+                // Only a program can tell which of the commands has met a collection.
                 self.run.avoids_native = true;
-                self.run.version2 = None;
-                return self.ask(unix_ms);
+                return self.ask();
             }
-            Err(failure) => return self.on_failure(failure, unix_ms),
+            Err(failure) => return self.on_failure(failure),
         };
 
         match (request, answer) {
-            (InFlight::Program, Answer::Program(reply)) => self.on_reply(reply, unix_ms),
+            (InFlight::Program, Answer::Program(reply)) => self.on_reply(reply),
             // Only the lost reply said how many of the units have run, so the outcome of each is unknown.
             (InFlight::Program, Answer::ReplyLost) if self.run.part > 1 => {
                 BatchStep::Failed(Failure::unexpected(Code::Other))
@@ -320,7 +280,7 @@ impl Batch {
             }
             (InFlight::Native(_), Answer::Page(page)) if page.next.is_some() => {
                 self.run.avoids_native = true; // reading two pages would not be atomic
-                self.ask(unix_ms)
+                self.ask()
             }
             (InFlight::Native(native), answer) => match native.replies(&self.units, self.run.part, answer) {
                 Some(ends) => {
@@ -329,19 +289,15 @@ impl Batch {
                 }
                 None => BatchStep::Failed(Failure::unexpected(Code::Other)),
             },
-            (InFlight::Version2, answer) => self.on_version2(answer, runner, unix_ms),
             (InFlight::Program, _) => BatchStep::Failed(Failure::unexpected(Code::Other)),
         }
     }
 
     /// A final refusal may be due to one unit, so the units of the request are tried in smaller groups.
-    fn on_failure(&mut self, failure: Failure, unix_ms: u64) -> BatchStep {
-        let error = match failure.final_error() {
-            Some(error) if !self.run.is_one_command => error,
-            _ => return BatchStep::Failed(failure),
-        };
+    fn on_failure(&mut self, failure: Failure) -> BatchStep {
+        let Some(error) = failure.final_error() else { return BatchStep::Failed(failure) };
         if self.shrink() {
-            return self.ask(unix_ms);
+            return self.ask();
         }
 
         self.units.list[0].may_write = false; // it has changed no key
@@ -351,7 +307,7 @@ impl Batch {
     }
 
     /// Ends the units that a program has run. A unit that lacked reply space or a script's text is sent again.
-    fn on_reply(&mut self, reply: Bytes, unix_ms: u64) -> BatchStep {
+    fn on_reply(&mut self, reply: Bytes) -> BatchStep {
         let Some((mut count, last)) = self.check_reply(&reply) else {
             return BatchStep::Failed(Failure::unexpected(Code::Other));
         };
@@ -374,7 +330,7 @@ impl Batch {
         }
 
         if count == 0 {
-            return self.ask(unix_ms);
+            return self.ask();
         }
 
         // A blocked unit has changed nothing that a repeat would change again.
@@ -407,42 +363,11 @@ impl Batch {
         }
     }
 
-    fn ask_version2(&mut self, part: usize, op: RequestOp, unix_ms: u64) -> BatchStep {
-        self.run.part = part;
-        self.run.request = InFlight::Version2;
-        if op.is_large() { self.on_too_large(unix_ms) } else { BatchStep::Ask(op) }
-    }
-
-    fn on_version2(&mut self, answer: Answer, runner: &mut Runner, unix_ms: u64) -> BatchStep {
-        let state = self.run.version2.as_mut().expect("it has made the request");
-        match state.receive(answer, &self.run.program, self.run.part, runner) {
-            version2::Step::Ask(part, op) => self.ask_version2(part, op, unix_ms),
-            version2::Step::Ended(outcomes) => {
-                let mut reply = Vec::new();
-                for outcome in &outcomes {
-                    outcome.append_to(&mut reply);
-                }
-                self.on_reply(reply.into(), unix_ms)
-            }
-            version2::Step::Conflict => {
-                self.shrink(); // fewer commands at once meet fewer other writes
-                self.ask(unix_ms)
-            }
-            version2::Step::TooLong if self.shrink() => self.ask(unix_ms),
-            version2::Step::TooLong => self.refuse(error::REPLY_TOO_LONG),
-            version2::Step::Unexpected => BatchStep::Failed(Failure::unexpected(Code::Other)),
-        }
-    }
-
-    fn on_too_large(&mut self, unix_ms: u64) -> BatchStep {
+    fn on_too_large(&mut self) -> BatchStep {
         if self.shrink() {
-            return self.ask(unix_ms);
+            return self.ask();
         }
-        let error = match self.run.version2 {
-            Some(_) => version2::TOO_MUCH,
-            None => Error::new("ERR nothing was done: the request or its reply is too large"),
-        };
-        self.refuse(error)
+        self.refuse(Error::new("ERR nothing was done: the request or its reply is too large"))
     }
 
     /// Lets fewer units run at once. Returns `false` if that is impossible.
@@ -463,9 +388,7 @@ impl Batch {
     fn end(&mut self, ends: Ends) -> BatchStep {
         self.units.remove(ends.count());
         self.run.needed_bytes = 0;
-        if !self.run.is_one_command {
-            self.run.part_max = self.run.part_max.map(|units| (2 * units).min(UNITS_MAX));
-        }
+        self.run.part_max = self.run.part_max.map(|units| (2 * units).min(UNITS_MAX));
         BatchStep::Ended(ends)
     }
 }
@@ -484,15 +407,15 @@ mod tests {
         let script = None;
         let command = RedisCommand { spec, words, script };
         for _ in 0..1_000 {
-            batch.push(0, command.clone());
+            command.lend(|command| batch.add(0, &command));
         }
         let sent = [1, 1, 32, 966].map(|ran| {
-            batch.begin(0);
+            batch.ask();
             let mut reply = Vec::new();
             for _ in 0..ran {
                 program::Outcome::Aborted.append_to(&mut reply);
             }
-            batch.on_reply(reply.into(), 0);
+            batch.on_reply(reply.into());
             batch.part()
         });
         assert_eq!(sent, [1_000, 32, 32, 966]);

@@ -41,10 +41,6 @@ pub(crate) enum Route {
     Paged,
     /// It may wait for a change of its keys.
     Blocking,
-    /// With very many keys, it runs in steps.
-    Divisible,
-    /// PUBLISH or SPUBLISH.
-    Publish,
 }
 
 impl Route {
@@ -54,8 +50,6 @@ impl Route {
             "set" => Route::Set,
             "eval" | "eval_ro" | "evalsha" | "evalsha_ro" => Route::Script,
             "dbsize" | "flushall" | "flushdb" | "keys" | "randomkey" | "scan" => Route::Paged,
-            "mget" | "del" | "unlink" | "exists" | "touch" => Route::Divisible,
-            "publish" | "spublish" => Route::Publish,
             _ if spec.is_blocking() => Route::Blocking,
             _ => Route::Plain,
         }

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use synod_redis::encoded::{OutcomeRef, Outcomes};
-use synod_redis::program::Outcome;
 use synod_redis::reply::Reply;
 
 /// The ends of the first units of a batch.
@@ -16,20 +15,11 @@ pub(crate) enum Ends {
     Program(Bytes, usize),
 }
 
-/// An [`Ended`] that borrows its reply.
+/// How a unit has ended: with a reply of this node, or as an executor reports it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum EndedRef<'a> {
     Reply(&'a Reply),
     Program(OutcomeRef<'a>),
-}
-
-/// How a unit ended.
-#[derive(Debug, PartialEq)]
-pub enum Ended {
-    /// With this reply.
-    Reply(Reply),
-    /// As an executor reports it.
-    Program(Outcome),
 }
 
 impl Ends {
@@ -62,16 +52,6 @@ impl Ends {
                     take(EndedRef::Program(outcome.expect("it has been checked")));
                 }
             }
-        }
-    }
-}
-
-impl EndedRef<'_> {
-    /// A copy.
-    pub(crate) fn keep(self) -> Ended {
-        match self {
-            EndedRef::Reply(reply) => Ended::Reply(reply.clone()),
-            EndedRef::Program(outcome) => Ended::Program(outcome.to_outcome(Bytes::copy_from_slice)),
         }
     }
 }

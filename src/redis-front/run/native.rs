@@ -3,7 +3,6 @@
 use super::command::{CommandRef, Route};
 use super::ends::Ends;
 use super::units::Units;
-use bytes::Bytes;
 use synod_proto::kv::{Action, Answer, Op, Query, Ttl, Txn};
 use synod_proto::wire::RequestOp;
 use synod_redis::reply::{OK, Reply};
@@ -92,9 +91,4 @@ fn arguments(unit: &[u8]) -> (&[u8], &[u8]) {
     let mut words = encoded::words_of(unit);
     words.next();
     (words.next().unwrap_or_default(), words.next().unwrap_or_default())
-}
-
-/// The stored key, if the store can have it.
-pub(super) fn valid_key(db: u8, name: &Bytes) -> Option<Bytes> {
-    database::can_hold(db, name).then(|| database::stored_key(db, name))
 }

@@ -19,8 +19,6 @@ pub struct Watched {
     pub key: Bytes,
     /// The revision of the store when the watch began.
     pub revision: u64,
-    /// The key's version then, if it existed. Only a cluster without programs needs this.
-    pub version: Option<u64>,
 }
 
 /// The units that have not ended.

@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::resp::Reply;
 use crate::session::Facts;
 use bytes::Bytes;
-use synod_redis::info::chosen_sections;
+use synod_redis::info::{REDIS_VERSION, chosen_sections};
 
 /// The reply to SENTINEL. `words` begins with the subcommand.
 pub(super) fn sentinel(words: &[Bytes], view: &View, facts: &Facts) -> Reply {
@@ -48,9 +48,9 @@ pub(super) fn sentinel(words: &[Bytes], view: &View, facts: &Facts) -> Reply {
 }
 
 /// The text of INFO.
-pub(super) fn info(view: &View, facts: &Facts, redis_version: &str, wanted: &[Bytes]) -> Reply {
+pub(super) fn info(view: &View, facts: &Facts, wanted: &[Bytes]) -> Reply {
     let server = format!(
-        "redis_version:{redis_version}\nserver_name:synod\nredis_mode:sentinel\nrun_id:{}\nuptime_in_seconds:{}\n",
+        "redis_version:{REDIS_VERSION}\nserver_name:synod\nredis_mode:sentinel\nrun_id:{}\nuptime_in_seconds:{}\n",
         run_id(facts.run_id),
         facts.uptime.as_secs(),
     );

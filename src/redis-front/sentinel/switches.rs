@@ -9,8 +9,7 @@ use std::collections::BTreeSet;
 pub struct Switches {
     /// The address that subscribers were told last.
     announced: Option<String>,
-    /// The nodes that were usable then. Another Sentinel port may have named any of them: one of an older version, or one
-    /// that was cut off.
+    /// The nodes that were usable then. Another Sentinel port may have named any of them, if it was cut off.
     usable: BTreeSet<String>,
 }
 

@@ -20,8 +20,8 @@ impl Node for TestNode {
         Default::default()
     }
 
-    fn has_programs(&self) -> bool {
-        true
+    fn version(&self) -> u16 {
+        synod_proto::wire::hello::PROTOCOL_VERSION_MAX
     }
 
     fn facts(&self) -> Facts {

@@ -7,8 +7,6 @@ use crate::subscribers::Position;
 use std::time::Duration;
 use synod_gateway::access::{Identity, Users};
 use synod_paxos::time::Time;
-use synod_proto::versions::Capability;
-use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 
 /// The node of a session.
 pub trait Node {
@@ -22,12 +20,8 @@ pub trait Node {
     fn users(&self) -> Option<&Users>;
     /// What the node has applied.
     fn position(&self) -> Position;
-    /// Whether the cluster runs programs, as far as the node knows.
-    fn has_programs(&self) -> bool;
     /// The protocol version in force, as far as the node knows.
-    fn version(&self) -> u16 {
-        if self.has_programs() { PROTOCOL_VERSION_MAX } else { 2 }
-    }
+    fn version(&self) -> u16;
     /// The memory that a write may reserve for a reply of unknown size, bytes.
     fn spare_reply_bytes(&self) -> usize {
         usize::MAX
@@ -41,10 +35,6 @@ pub trait Node {
     /// The other connections of this kind.
     fn other_connections(&self) -> Vec<ClientInfo> {
         Vec::new()
-    }
-    /// Their numbers, and a line for each.
-    fn other_clients(&self) -> Vec<(u64, String)> {
-        self.other_connections().into_iter().map(|other| (other.id, other.line)).collect()
     }
 }
 
@@ -106,25 +96,8 @@ impl ProcessorContext<'_> {
         self.unsent_bytes + self.out.len()
     }
 
-    /// See [`Node::spare_reply_bytes`]. `None`: programs cannot limit their replies yet.
-    pub(super) fn spare_reply_bytes(&self) -> Option<usize> {
-        Capability::ReplyLimits.is_in(self.node.version()).then(|| self.node.spare_reply_bytes())
-    }
-
-    /// The version in HELLO and INFO. Clients ask only once, so a new cluster already reports the version that it will have
-    /// before it runs its first command.
-    pub(crate) fn redis_version(&self) -> &'static str {
-        let version = self.node.version();
-        let is_new = !Capability::Upgrades.is_in(version) && self.node.position().revision == 0;
-        synod_redis::info::redis_version(is_new || Capability::Redis8.is_in(version))
-    }
-
     /// The value of notify-keyspace-events for the connection's user.
     pub(super) fn notifications(&self) -> Flags {
         self.shared.subscribers.flags.of(&self.restricted_user()).unwrap_or(Flags::DEFAULT)
-    }
-
-    pub(super) fn unix_ms(&self) -> u64 {
-        self.node.unix_us() / 1000
     }
 }

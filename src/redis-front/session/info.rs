@@ -43,7 +43,7 @@ fn server(facts: &Facts, process: Option<Process>, context: &ProcessorContext<'_
     format!(
         "{}{process}run_id:{:040x}\ntcp_port:{}\nserver_time_usec:{unix_us}\nuptime_in_seconds:{seconds}\nuptime_in_days:{}\n\
          config_file:\nio_threads_active:0\nsynod_node:{}\n",
-        info::server(context.redis_version()),
+        info::server(),
         facts.run_id,
         facts.port,
         seconds / 86_400,

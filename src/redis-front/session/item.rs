@@ -69,16 +69,15 @@ impl Item<'_> {
         matches!(self, Item::Command(_, Command::Connection(Unsubscribe { .. } | ShardUnsubscribe { .. })))
     }
 
-    pub(super) fn changes_subscriptions(&self) -> bool {
+    /// Whether it is SUBSCRIBE or one of its family.
+    #[inline]
+    pub(super) fn subscribes(&self) -> bool {
         use ConnectionCommand::{ShardSubscribe, Subscribe};
-        self.unsubscribes()
-            || matches!(self, Item::Command(_, Command::Connection(Subscribe { .. } | ShardSubscribe { .. })))
+        matches!(self, Item::Command(_, Command::Connection(Subscribe { .. } | ShardSubscribe { .. })))
     }
 
-    /// Whether clients send it once for each connection, and then rely on it without checking the reply.
-    pub(super) fn sets_up_connection(&self) -> bool {
-        use ConnectionCommand::{Select, ShardSubscribe, Subscribe};
-        matches!(self, Item::Command(_, Command::Connection(Select(_) | Subscribe { .. } | ShardSubscribe { .. })))
+    pub(super) fn changes_subscriptions(&self) -> bool {
+        self.subscribes() || self.unsubscribes()
     }
 
     #[inline]

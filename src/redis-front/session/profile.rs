@@ -85,10 +85,10 @@ impl Profile {
     }
 
     /// The reply to HELLO.
-    pub(super) fn hello(&self, protocol: Protocol, redis_version: &str) -> Reply {
+    pub(super) fn hello(&self, protocol: Protocol) -> Reply {
         let mut facts = vec![
             ("server", Reply::text("redis")),
-            ("version", Reply::text(redis_version)),
+            ("version", Reply::text(synod_redis::info::REDIS_VERSION)),
             ("proto", Reply::Number(protocol.number())),
             ("id", Reply::Number(i64::try_from(self.id()).unwrap_or(i64::MAX))),
             ("mode", Reply::text(if self.is_sentinel { "sentinel" } else { "standalone" })),

@@ -168,8 +168,7 @@ impl Pubsub {
 
     /// Whether the user has lost the right for a subscription.
     pub(super) fn is_denied(&self, context: &ProcessorContext<'_>) -> bool {
-        let is_denied =
-            |topic: &Topic| topic.channel().judge(context.node.has_programs(), |needed| context.judge(needed)).is_err();
+        let is_denied = |topic: &Topic| topic.channel().judge(|needed| context.judge(needed)).is_err();
         context.node.users().is_some() && self.topics.iter().any(is_denied)
     }
 
@@ -267,8 +266,7 @@ impl Pubsub {
         }
     }
 
-    /// Holds back what `change` writes until the peers know of it (`subscription-is-counted`). Before the cluster runs
-    /// programs, it has no PUBLISH, and subscriptions need no leader.
+    /// Holds back what `change` writes until the peers know of it (`subscription-is-counted`).
     fn change_subscriptions(
         &mut self,
         context: &mut ProcessorContext<'_>,
@@ -277,7 +275,7 @@ impl Pubsub {
         let version = context.shared.subscribers.exchange.version();
         let written = context.out.len();
         change(self, context);
-        if context.node.has_programs() && context.shared.subscribers.exchange.version() != version {
+        if context.shared.subscribers.exchange.version() != version {
             let wait = self.wait.take().unwrap_or(Wait::Counted(Vec::new()));
             self.begin_wait(wait, context);
             self.hold_back(written, context);

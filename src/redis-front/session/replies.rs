@@ -2,19 +2,15 @@
 
 use super::context::ProcessorContext;
 use super::transaction::Slot;
-use crate::channels::Topic;
 use crate::command::ReplyMode;
 use crate::error::{self, Error};
 use crate::resp::reply::OK;
 use crate::resp::{Protocol, Reply};
-use crate::run::{CommandRef, Ended, EndedRef, Route, Split};
-use bytes::Bytes;
+use crate::run::EndedRef;
 use std::collections::VecDeque;
 use synod_gateway::front::Refusal;
 use synod_gateway::front::{DropCause, DropReason};
 use synod_redis::encoded::OutcomeRef;
-use synod_redis::program;
-use synod_redis::subscribers::Kind;
 
 /// Maximum number of replies that wait for one batch, including each QUEUED.
 const PENDING_MAX: usize = 8192;
@@ -26,8 +22,6 @@ const WRONG_REPLY: Error = error::fixed("ERR the leader sent the reply to anothe
 pub(super) enum Pending {
     Ready(Reply),
     Command,
-    /// PUBLISH on this channel. See [`receivers`].
-    Publish(Topic),
     /// EXEC, with the source of each reply.
     Transaction(Vec<Slot>),
     /// EXEC with a SELECT, which the connection has followed ahead of the outcome. It was in `previous_db` before.
@@ -40,8 +34,6 @@ pub(super) enum Pending {
         slots: Option<Vec<Slot>>,
         is_cached: bool,
     },
-    /// A command that runs as several units.
-    Split(Box<Split>),
     /// An attempt of the blocked command.
     Attempt,
 }
@@ -113,15 +105,6 @@ impl Replies {
         self.pending.len() < PENDING_MAX
     }
 
-    /// The command that runs in steps, if its reply is the next one.
-    pub(super) fn split(&self) -> Option<&Split> {
-        if let Some(Pending::Split(split)) = self.pending.front() {
-            Some(split)
-        } else {
-            None
-        }
-    }
-
     /// The number of replies that are not written yet.
     pub(super) fn pending(&self) -> usize {
         self.pending.len()
@@ -180,22 +163,6 @@ impl Replies {
             };
             self.write(&reply, context);
         }
-    }
-
-    /// Adds the reply of one step to a command that runs in steps, and writes the whole reply after the last one.
-    pub(super) fn write_step(
-        &mut self,
-        mut split: Box<Split>,
-        ended: EndedRef<'_>,
-        context: &mut ProcessorContext<'_>,
-    ) {
-        match split.add(ended.keep()) {
-            Some(Ended::Reply(reply)) => self.write(&reply, context),
-            Some(Ended::Program(program::Outcome::Reply(error))) => self.write_encoded(&error, context),
-            Some(Ended::Program(_)) => self.write(&WRONG_REPLY.into(), context),
-            None => return self.pending.push_front(Pending::Split(split)),
-        }
-        self.refused.clear(); // the reply has only the first error of the steps
     }
 
     /// Writes the reply of a unit.
@@ -266,21 +233,4 @@ impl Replies {
         }
         mode == ReplyMode::On
     }
-}
-
-/// The channel, if the command is PUBLISH or SPUBLISH.
-#[inline]
-pub(super) fn published(command: &CommandRef<'_>) -> Option<Topic> {
-    (command.route == Route::Publish).then(|| {
-        let kind = if command.spec.name == "publish" { Kind::Channel } else { Kind::Shard };
-        Topic { kind, name: Bytes::copy_from_slice(command.words[1]) }
-    })
-}
-
-/// A corrected reply to PUBLISH, if a peer runs an older build. As the leader, it may have counted only its own
-/// subscribers.
-pub(super) fn receivers(channel: &Topic, reply: &[u8], context: &ProcessorContext<'_>) -> Option<Reply> {
-    let exchange = Some(&context.shared.subscribers.exchange).filter(|exchange| exchange.has_older_peers())?;
-    let at_leader: usize = str::from_utf8(reply.strip_prefix(b":")?).ok()?.trim_end().parse().ok()?;
-    Some(Reply::count(at_leader.max(exchange.totals.receivers(channel.kind, &channel.name))))
 }

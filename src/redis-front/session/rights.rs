@@ -35,13 +35,10 @@ pub(super) fn judge(item: &Item<'_>, db: u8, context: &ProcessorContext<'_>) -> 
             keys.iter().try_for_each(|key| judge(Right::Read(&database::stored_key(db, key))))
         }
         Item::Command(_, Command::Connection(ConnectionCommand::Subscribe { channels })) => {
-            channels.iter().try_for_each(|channel| channel.judge(context.node.has_programs(), judge))
+            channels.iter().try_for_each(|channel| channel.judge(judge))
         }
         Item::Command(_, Command::Connection(ConnectionCommand::ShardSubscribe { names })) => {
-            let has_publish = true;
-            names
-                .iter()
-                .try_for_each(|name| Channel { is_pattern: false, name: name.clone() }.judge(has_publish, judge))
+            names.iter().try_for_each(|name| Channel { is_pattern: false, name: name.clone() }.judge(judge))
         }
         Item::Command(
             _,

@@ -24,28 +24,22 @@ use std::time::Duration;
 use synod_engine::kv::testing::not_done;
 use synod_gateway::access::{Identity, SecretHash};
 use synod_paxos::time::Time;
-use synod_proto::wire::{Code, Outcome, RequestOp};
+use synod_proto::wire::{Code, Outcome};
 
-/// Each line must have this reply, whether the lines come alone, all at once, or in a transaction, and both before
-/// and after `synod finish-upgrade`.
+/// Each line must have this reply, whether the lines come alone, all at once, or in a transaction.
 fn check(script: &[(&str, &str)]) {
-    check_with(Store::new, script);
-    check_with(Store::version2, script);
-}
-
-fn check_with(new_store: fn() -> Store, script: &[(&str, &str)]) {
-    let mut store = new_store();
+    let mut store = Store::new();
     let mut client = Client::new();
     for (line, reply) in script {
         assert_eq!(client.talk(&mut store, line), *reply, "{line}");
     }
     let lines: Vec<&str> = script.iter().map(|(line, _)| *line).collect();
     let replies: Vec<&str> = script.iter().map(|(_, reply)| *reply).collect();
-    assert_eq!(Client::new().talk(&mut new_store(), &lines.join(" | ")), replies.join(" "));
+    assert_eq!(Client::new().talk(&mut Store::new(), &lines.join(" | ")), replies.join(" "));
     let queued = "+QUEUED ".repeat(lines.len());
     let expected = format!("+OK {queued}*{} {}", lines.len(), replies.join(" "));
     let transaction = format!("MULTI | {} | EXEC", lines.join(" | "));
-    assert_eq!(Client::new().talk(&mut new_store(), &transaction), expected);
+    assert_eq!(Client::new().talk(&mut Store::new(), &transaction), expected);
 }
 
 #[test]
@@ -156,7 +150,7 @@ fn ttl_may_exceed_ten_years() {
         ("EXPIRE k 6307200000 GT", ":1"),
         ("TTL k", ":6307200000"),
     ];
-    check_with(Store::new, &script);
+    check(&script);
 }
 
 #[test]
@@ -170,83 +164,82 @@ fn a_key_that_was_set_with_a_time_to_live_is_gone_after_it() {
 
 #[test]
 fn a_transaction_runs_completely_or_not_at_all() {
-    for mut store in [Store::new(), Store::version2()] {
-        let mut client = Client::new();
-        let script = [
-            ("EXEC", "-ERR EXEC without MULTI"),
-            ("DISCARD", "-ERR DISCARD without MULTI"),
-            ("MULTI", "+OK"),
-            ("MULTI", "-ERR MULTI calls can not be nested"),
-            ("WATCH k", "-ERR WATCH inside MULTI is not allowed"),
-            ("INCR k", "+QUEUED"),
-            ("PING", "+QUEUED"),
-            ("APPEND k x", "+QUEUED"),
-            ("INCR k", "+QUEUED"),
-            ("GET k", "+QUEUED"),
-            ("EXEC", "*5 :1 +PONG :2 -ERR value is not an integer or out of range $2 1x"),
-            ("MULTI", "+OK"),
-            ("SET k lost", "+QUEUED"),
-            ("DISCARD", "+OK"),
-            ("MULTI", "+OK"),
-            ("SET k lost", "+QUEUED"),
-            (
-                "NONSENSE",
-                "-ERR unknown command 'NONSENSE', with args beginning with: (COMMAND LIST shows the commands that Synod supports)",
-            ),
-            ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
-            ("GET k", "$2 1x"),
-            ("MULTI", "+OK"),
-            ("EXEC", "*0"),
-        ];
-        for (line, reply) in script {
-            assert_eq!(client.talk(&mut store, line), reply, "{line}");
-        }
+    let mut store = Store::new();
+    let mut client = Client::new();
+    let script = [
+        ("EXEC", "-ERR EXEC without MULTI"),
+        ("DISCARD", "-ERR DISCARD without MULTI"),
+        ("MULTI", "+OK"),
+        ("MULTI", "-ERR MULTI calls can not be nested"),
+        ("WATCH k", "-ERR WATCH inside MULTI is not allowed"),
+        ("INCR k", "+QUEUED"),
+        ("PING", "+QUEUED"),
+        ("APPEND k x", "+QUEUED"),
+        ("INCR k", "+QUEUED"),
+        ("GET k", "+QUEUED"),
+        ("EXEC", "*5 :1 +PONG :2 -ERR value is not an integer or out of range $2 1x"),
+        ("MULTI", "+OK"),
+        ("SET k lost", "+QUEUED"),
+        ("DISCARD", "+OK"),
+        ("MULTI", "+OK"),
+        ("SET k lost", "+QUEUED"),
+        (
+            "NONSENSE",
+            "-ERR unknown command 'NONSENSE', with args beginning with: (COMMAND LIST shows the commands that Synod supports)",
+        ),
+        ("EXEC", "-EXECABORT Transaction discarded because of previous errors."),
+        ("GET k", "$2 1x"),
+        ("MULTI", "+OK"),
+        ("EXEC", "*0"),
+    ];
+    for (line, reply) in script {
+        assert_eq!(client.talk(&mut store, line), reply, "{line}");
     }
 }
 
 #[test]
 fn a_transaction_does_not_run_if_a_watched_key_has_changed() {
-    for mut store in [Store::new(), Store::version2()] {
-        let mut client = Client::new();
-        let mut other = Client::new();
-        for (before, watched, change, expected) in [
-            ("SET k 1", "WATCH k", "GET k", "*1 +OK"),
-            ("SET k 1", "WATCH k", "SET k 1", "*-1"),
-            ("SET k 1", "WATCH k", "DEL k", "*-1"),
-            ("DEL k", "WATCH k", "SET k 1", "*-1"),
-            ("DEL k", "WATCH j k", "DEL k", "*1 +OK"),
-            ("SET k 1", "WATCH k | UNWATCH", "SET k 2", "*1 +OK"),
-            ("SET k 1", "WATCH k | MULTI | DISCARD", "SET k 2", "*1 +OK"),
-        ] {
-            client.talk(&mut store, before);
-            client.talk(&mut store, watched);
-            other.talk(&mut store, change);
-            let replies = client.talk(&mut store, "MULTI | SET l v | EXEC");
-            assert_eq!(replies, format!("+OK +QUEUED {expected}"), "{before}, {watched}, {change}");
-        }
-        // The client has seen a value that is gone again.
-        client.talk(&mut store, "DEL k | WATCH k");
-        other.talk(&mut store, "SET k 1");
-        assert_eq!(client.talk(&mut store, "GET k"), "$1 1");
-        other.talk(&mut store, "DEL k");
-        assert_eq!(client.talk(&mut store, "MULTI | SET l v | EXEC"), "+OK +QUEUED *-1");
-        // A transaction that only reads checks the keys, too.
-        client.talk(&mut store, "WATCH k");
-        other.talk(&mut store, "SET k 1");
-        assert_eq!(client.talk(&mut store, "MULTI | GET l | EXEC"), "+OK +QUEUED *-1");
+    let mut store = Store::new();
+    let mut client = Client::new();
+    let mut other = Client::new();
+    for (before, watched, change, expected) in [
+        ("SET k 1", "WATCH k", "GET k", "*1 +OK"),
+        ("SET k 1", "WATCH k", "SET k 1", "*-1"),
+        ("SET k 1", "WATCH k", "DEL k", "*-1"),
+        ("DEL k", "WATCH k", "SET k 1", "*-1"),
+        ("DEL k", "WATCH j k", "DEL k", "*1 +OK"),
+        ("SET k 1", "WATCH k | UNWATCH", "SET k 2", "*1 +OK"),
+        ("SET k 1", "WATCH k | MULTI | DISCARD", "SET k 2", "*1 +OK"),
+    ] {
+        client.talk(&mut store, before);
+        client.talk(&mut store, watched);
+        other.talk(&mut store, change);
+        let replies = client.talk(&mut store, "MULTI | SET l v | EXEC");
+        assert_eq!(replies, format!("+OK +QUEUED {expected}"), "{before}, {watched}, {change}");
     }
+    // The client has seen a value that is gone again.
+    client.talk(&mut store, "DEL k | WATCH k");
+    other.talk(&mut store, "SET k 1");
+    assert_eq!(client.talk(&mut store, "GET k"), "$1 1");
+    other.talk(&mut store, "DEL k");
+    assert_eq!(client.talk(&mut store, "MULTI | SET l v | EXEC"), "+OK +QUEUED *-1");
+    // A transaction that only reads checks the keys, too.
+    client.talk(&mut store, "WATCH k");
+    other.talk(&mut store, "SET k 1");
+    assert_eq!(client.talk(&mut store, "MULTI | GET l | EXEC"), "+OK +QUEUED *-1");
 }
 
 #[test]
 fn a_transaction_does_not_run_after_a_failed_watch() {
-    let mut store = Store::version2();
+    let mut store = Store::new();
     let mut client = Client::new();
     let transaction = "MULTI | INCR n | EXEC";
-    let many: String = (0..2000).map(|number| format!(" k{number}")).collect();
+    let many: String = (0..1_100).map(|number| format!(" {number:01000}")).collect();
     let no_leader = || [Some(not_done(Code::NoLeader, ""))].into();
     store.plan = no_leader();
-    for watch in ["WATCH k".into(), format!("WATCH{many}")] {
-        assert!(client.talk(&mut store, &watch).starts_with('-'));
+    let too_long = resp(&Vec::from_iter(format!("WATCH{many}").split(' ')));
+    for watch in [b"WATCH k\n", &too_long[..]] {
+        assert!(client.send(&mut store, watch).starts_with(b"-"));
         let replies = client.talk(&mut store, transaction);
         assert!(replies.starts_with("+OK +QUEUED -EXECABORT "), "{replies}");
     }
@@ -256,48 +249,19 @@ fn a_transaction_does_not_run_after_a_failed_watch() {
     assert_eq!(client.talk(&mut store, "WATCH j"), "+OK");
     assert_eq!(client.talk(&mut store, transaction), "+OK +QUEUED *-1");
     assert_eq!(client.talk(&mut store, transaction), "+OK +QUEUED *1 :1");
-    client.talk(&mut store, &format!("WATCH{many} | UNWATCH"));
+    client.send(&mut store, &[&too_long[..], b"UNWATCH\n"].concat());
     assert_eq!(client.talk(&mut store, transaction), "+OK +QUEUED *1 :2");
 }
 
 #[test]
-fn commands_that_read_first_begin_again_if_others_change_their_keys() {
-    let mut store = Store::version2();
-    let mut client = Client::new();
-    client.talk(&mut store, "SET k a");
-    store.intruder = Some("SET k b");
-    assert_eq!(client.talk(&mut store, "RENAME k l"), "+OK");
-    assert_eq!(client.talk(&mut store, "GET l"), "$1 b");
-    store.intruder = Some("APPEND l c");
-    let replies = client.talk(&mut store, "GET l | APPEND l d | GET l | GET k");
-    assert_eq!(replies, "$2 bc :3 $3 bcd $-1");
-}
-
-#[test]
 fn a_pipeline_of_many_commands_takes_few_requests() {
-    for mut store in [Store::new(), Store::version2()] {
-        let mut client = Client::new();
-        let lines: Vec<String> = (0..5000).map(|number| format!("SET k{} {number}", number % 100)).collect();
-        let out = client.send(&mut store, (lines.join("\r\n") + "\r\n").as_bytes());
-        assert_eq!(out, b"+OK\r\n".repeat(5000));
-        assert!(store.requests <= 10, "{}", store.requests);
-        assert_eq!(client.talk(&mut store, "GET k99 | DBSIZE"), "$4 4999 :100");
-    }
-}
-
-#[test]
-fn long_values_fit_into_a_pipeline_but_not_into_one_transaction() {
-    let mut store = Store::version2();
+    let mut store = Store::new();
     let mut client = Client::new();
-    let value = "v".repeat(1 << 20);
-    let sets = ["a", "b", "c"].map(|key| resp(&["SET", key, &value])).concat();
-    assert_eq!(client.send(&mut store, &sets), b"+OK\r\n".repeat(3));
-    let out = client.send(&mut store, b"MGET a b c\r\nRENAME a d\r\nRENAME b e\r\nRENAME c f\r\n");
-    let one = format!("${}\r\n{value}\r\n", value.len());
-    assert!(out == format!("*3\r\n{one}{one}{one}+OK\r\n+OK\r\n+OK\r\n").as_bytes());
-    let replies = client.talk(&mut store, "MULTI | RENAME d a | RENAME e b | RENAME f c | EXEC");
-    assert!(replies.contains("+QUEUED -ERR too much at once"), "{replies}");
-    assert_eq!(client.talk(&mut store, "EXISTS d e f"), ":3");
+    let lines: Vec<String> = (0..5000).map(|number| format!("SET k{} {number}", number % 100)).collect();
+    let out = client.send(&mut store, (lines.join("\r\n") + "\r\n").as_bytes());
+    assert_eq!(out, b"+OK\r\n".repeat(5000));
+    assert!(store.requests <= 10, "{}", store.requests);
+    assert_eq!(client.talk(&mut store, "GET k99 | DBSIZE"), "$4 4999 :100");
 }
 
 #[test]
@@ -329,37 +293,36 @@ fn commands_that_read_much_run_in_small_groups() {
 
 #[test]
 fn scan_returns_every_key_once_also_if_another_node_gave_the_cursor() {
-    for mut store in [Store::new(), Store::version2()] {
-        let mut client = Client::new();
-        let sets: Vec<String> = (0..95).map(|number| format!("SET k{number} v")).collect();
-        client.talk(&mut store, &sets.join(" | "));
-        client.talk(&mut store, "SET other v");
-        for forgets in [false, true] {
-            let mut cursor = "0".to_string();
-            let mut keys = vec![];
-            let mut pages = 0;
-            loop {
-                let reply = client.talk(&mut store, &format!("SCAN {cursor} MATCH k* COUNT 10"));
-                let words: Vec<&str> = reply.split(' ').collect();
-                cursor = words[2].into();
-                assert!(cursor.len() <= 14, "a Lua number keeps it");
-                keys.extend(words[4..].iter().skip(1).step_by(2).map(ToString::to_string));
-                pages += 1;
-                if cursor == "0" {
-                    break;
-                }
-                if forgets {
-                    store.shared = Shared::default();
-                }
+    let mut store = Store::new();
+    let mut client = Client::new();
+    let sets: Vec<String> = (0..95).map(|number| format!("SET k{number} v")).collect();
+    client.talk(&mut store, &sets.join(" | "));
+    client.talk(&mut store, "SET other v");
+    for forgets in [false, true] {
+        let mut cursor = "0".to_string();
+        let mut keys = vec![];
+        let mut pages = 0;
+        loop {
+            let reply = client.talk(&mut store, &format!("SCAN {cursor} MATCH k* COUNT 10"));
+            let words: Vec<&str> = reply.split(' ').collect();
+            cursor = words[2].into();
+            assert!(cursor.len() <= 14, "a Lua number keeps it");
+            keys.extend(words[4..].iter().skip(1).step_by(2).map(ToString::to_string));
+            pages += 1;
+            if cursor == "0" {
+                break;
             }
-            keys.sort();
-            keys.dedup();
-            assert_eq!((keys.len(), pages), (95, 10));
+            if forgets {
+                store.shared = Shared::default();
+            }
         }
-        assert_eq!(client.talk(&mut store, "SCAN 0 TYPE list COUNT 100"), "*2 $1 0 *0");
-        assert_eq!(client.talk(&mut store, "KEYS o*"), "*1 $5 other");
-        assert_eq!(client.talk(&mut store, "FLUSHALL | DBSIZE | RANDOMKEY"), "+OK :0 $-1");
+        keys.sort();
+        keys.dedup();
+        assert_eq!((keys.len(), pages), (95, 10));
     }
+    assert_eq!(client.talk(&mut store, "SCAN 0 TYPE list COUNT 100"), "*2 $1 0 *0");
+    assert_eq!(client.talk(&mut store, "KEYS o*"), "*1 $5 other");
+    assert_eq!(client.talk(&mut store, "FLUSHALL | DBSIZE | RANDOMKEY"), "+OK :0 $-1");
 }
 
 #[test]
@@ -406,13 +369,12 @@ fn a_final_refusal_concerns_only_its_own_command() {
         (Code::NoSpace, "", "-MISCONF no space left on the disks, nothing was done"),
         (Code::Forbidden, "no right", "-NOPERM no right"),
     ] {
-        for mut store in [Store::new(), Store::version2()] {
-            let mut client = Client::new();
-            let refusal = Some(not_done(code, detail));
-            store.plan = [refusal.clone(), None, refusal.clone(), refusal].into();
-            let replies = client.talk(&mut store, "SET a 1 | SET big 1 | SET b 1 | PING | MGET a big b");
-            assert_eq!(replies, format!("+OK {error} +OK +PONG *3 $1 1 $-1 $1 1"));
-        }
+        let mut store = Store::new();
+        let mut client = Client::new();
+        let refusal = Some(not_done(code, detail));
+        store.plan = [refusal.clone(), None, refusal.clone(), refusal].into();
+        let replies = client.talk(&mut store, "SET a 1 | SET big 1 | SET b 1 | PING | MGET a big b");
+        assert_eq!(replies, format!("+OK {error} +OK +PONG *3 $1 1 $-1 $1 1"));
     }
 }
 
@@ -537,47 +499,50 @@ fn a_user_gets_no_further_than_its_rights() {
 
 #[test]
 fn a_lock_is_taken_renewed_and_released_by_scripts() {
-    for mut store in [Store::new(), Store::version2()] {
-        let mut client = Client::new();
-        let renew = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('pexpire',KEYS[1],ARGV[2]) else return 0 end";
-        let release = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end";
-        let name = synod_redis::lua::sha1_hex(release.as_bytes());
-        let script = [
-            ("SET lock me NX PX 1000", "+OK"),
-            ("EVAL RENEW 1 lock other 5000", ":0"),
-            ("EVAL RENEW 1 lock me 5000", ":1"),
-            ("PTTL lock", ":5000"),
-            ("EVALSHA NAME 1 lock me", "-NOSCRIPT No matching script. Please use EVAL."),
-            ("SCRIPT LOAD RELEASE", "$40 NAME"),
-            ("SCRIPT EXISTS NAME x", "*2 :1 :0"),
-            ("EVALSHA NAME 1 lock other", ":0"),
-            ("MULTI | EVALSHA NAME 1 lock me | EXEC", "+OK +QUEUED *1 :1"),
-            ("EXISTS lock", ":0"),
-            ("EVAL 'return 1' 0", ":1"),
-            ("EVAL RENEW 2 lock", "-ERR Number of keys can't be greater than number of args"),
-        ];
-        for (line, reply) in script {
-            let line = line.replace("RENEW", &format!("\"{renew}\"")).replace("RELEASE", &format!("\"{release}\""));
-            let reply = reply.replace("NAME", &name);
-            assert_eq!(client.talk(&mut store, &line.replace("NAME", &name)), reply, "{line}");
-        }
+    let mut store = Store::new();
+    let mut client = Client::new();
+    let renew =
+        "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('pexpire',KEYS[1],ARGV[2]) else return 0 end";
+    let release = "if redis.call('get',KEYS[1]) == ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end";
+    let name = synod_redis::lua::sha1_hex(release.as_bytes());
+    let script = [
+        ("SET lock me NX PX 1000", "+OK"),
+        ("EVAL RENEW 1 lock other 5000", ":0"),
+        ("EVAL RENEW 1 lock me 5000", ":1"),
+        ("PTTL lock", ":5000"),
+        ("EVALSHA NAME 1 lock me", "-NOSCRIPT No matching script. Please use EVAL."),
+        ("SCRIPT LOAD RELEASE", "$40 NAME"),
+        ("SCRIPT EXISTS NAME x", "*2 :1 :0"),
+        ("EVALSHA NAME 1 lock other", ":0"),
+        ("MULTI | EVALSHA NAME 1 lock me | EXEC", "+OK +QUEUED *1 :1"),
+        ("EXISTS lock", ":0"),
+        ("EVAL 'return 1' 0", ":1"),
+        ("EVAL RENEW 2 lock", "-ERR Number of keys can't be greater than number of args"),
+    ];
+    for (line, reply) in script {
+        let line = line.replace("RENEW", &format!("\"{renew}\"")).replace("RELEASE", &format!("\"{release}\""));
+        let reply = reply.replace("NAME", &name);
+        assert_eq!(client.talk(&mut store, &line.replace("NAME", &name)), reply, "{line}");
     }
 }
 
 #[test]
-fn some_commands_take_any_number_of_keys() {
-    let mut store = Store::version2();
+fn command_on_very_many_keys_is_atomic() {
+    let mut store = Store::new();
     let mut client = Client::new();
-    let keys: Vec<String> = (0..3000).map(|number| format!("k{number}")).collect();
-    let keys = keys.join(" ");
-    client.talk(&mut store, "SET k0 a | SET k2999 b");
-    assert_eq!(client.talk(&mut store, &format!("EXISTS {keys} | PING")), ":2 +PONG");
-    let values = client.talk(&mut store, &format!("MGET {keys}"));
-    assert!(values.starts_with("*3000 $1 a $-1") && values.ends_with("$-1 $1 b"));
-    assert!(client.talk(&mut store, &format!("MULTI | DEL {keys} | EXEC")).contains("-ERR too much at once"));
-    store.plan = [None, Some(not_done(Code::NoLeader, ""))].into();
-    assert!(client.talk(&mut store, &format!("DEL {keys}")).starts_with("-UNCERTAIN"), "some keys are gone");
-    assert_eq!(client.talk(&mut store, &format!("DEL {keys}")), ":1");
+    let keys = Vec::from_iter((0..20_000).map(|number| format!("k{number}")));
+    let mut call = |store: &mut Store, name: &str| {
+        let words = Vec::from_iter([name].into_iter().chain(keys.iter().map(String::as_str)));
+        String::from_utf8(client.send(store, &resp(&words))).unwrap()
+    };
+    Client::numbered(2).talk(&mut store, "SET k0 a | SET k19999 b");
+
+    store.requests = 0;
+    assert_eq!(call(&mut store, "EXISTS"), ":2\r\n");
+    let values = call(&mut store, "MGET");
+    assert!(values.starts_with("*20000\r\n$1\r\na\r\n$-1") && values.ends_with("$-1\r\n$1\r\nb\r\n"));
+    assert_eq!(call(&mut store, "DEL"), ":2\r\n");
+    assert_eq!(store.requests, 3);
 }
 
 #[test]

@@ -28,7 +28,6 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use synod_gateway::access::Right;
 use synod_proto::kv::command::KEY_BYTES_MAX;
-use synod_proto::versions::Capability;
 use synod_redis::database;
 use synod_redis::tracking::{Access, OBSERVE, REPORT};
 
@@ -170,12 +169,7 @@ impl Tracking {
     }
 
     /// Whether a unit must be observed. `is_first`: no other unit precedes it in its batch.
-    pub(super) fn must_observe(
-        &self,
-        commands: &[RedisCommand],
-        is_first: bool,
-        context: &ProcessorContext<'_>,
-    ) -> bool {
+    pub(super) fn must_observe(&self, commands: &[RedisCommand], is_first: bool) -> bool {
         let must_report_changes = self.options.is_no_loop || self.has_observed && !is_first;
         let hides_keys = |command: &RedisCommand| {
             if command.spec.is_call() {
@@ -184,7 +178,7 @@ impl Tracking {
                 must_report_changes && command.spec.keys(&command.words).iter().any(|named| named.is_written)
             }
         };
-        Capability::KeyReports.is_in(context.node.version()) && commands.iter().any(hides_keys)
+        commands.iter().any(hides_keys)
     }
 
     /// The transaction that runs the commands of an observed unit, and its place among the replies.

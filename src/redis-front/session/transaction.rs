@@ -3,10 +3,8 @@
 //! Not here: WATCH (`watches`), and running the commands (`processor`).
 
 use super::context::ProcessorContext;
-use super::replies::published;
 use super::scripts;
 use super::tracking::Tracking;
-use crate::channels::Topic;
 use crate::command::{ConnectionCommand, TrackingCommand};
 use crate::error::Error;
 use crate::resp::Reply;
@@ -16,8 +14,6 @@ use crate::run::{Batch, CommandRef, Queued, Route};
 #[derive(Debug)]
 pub(super) enum Slot {
     Data,
-    /// PUBLISH on this channel. See [`receivers`](super::replies::receivers).
-    Publish(Topic),
     /// SELECT or HELLO, which runs both in the unit and in the session.
     Both(Box<ConnectionCommand>),
     /// The node answers it after the unit has run.
@@ -108,7 +104,7 @@ impl Transaction {
 
     /// Keeps a data command of `bytes` for EXEC. Returns the reply to it.
     pub(super) fn queue_data(&mut self, command: &CommandRef<'_>, bytes: usize) -> Reply {
-        self.queue(published(command).map_or(Slot::Data, Slot::Publish), Some(command), bytes)
+        self.queue(Slot::Data, Some(command), bytes)
     }
 
     /// Queues a command that concerns the connection or the node, and returns the reply that the client gets now.
@@ -128,7 +124,7 @@ impl Transaction {
                 return Error::new("ERR Command not allowed inside a transaction").into();
             }
             // SELECT and HELLO affect both the connection and the later commands of the transaction.
-            ConnectionCommand::Select(db) if context.node.has_programs() => {
+            ConnectionCommand::Select(db) => {
                 self.db = Some(db);
                 return self.queue_words(Slot::Both(Box::new(command)), &["select", &db.to_string()], bytes);
             }
@@ -137,7 +133,7 @@ impl Transaction {
                 return self.queue_words(Slot::Both(Box::new(command)), &words, bytes);
             }
             // TIME runs within the unit, so that it agrees with the time that the transaction's scripts see.
-            ConnectionCommand::Time if context.node.has_programs() => {
+            ConnectionCommand::Time => {
                 return self.queue_words(Slot::Data, &["time"], bytes);
             }
             ConnectionCommand::ShardSubscribe { .. } => {

@@ -1,33 +1,22 @@
 //! When the replies to a pipeline of commands that join no batch are written.
 
 use super::bench::Bench;
-use crate::RedisFront;
 use std::time::Duration;
 use synod_gateway::Port;
 use synod_paxos::Slot;
 use synod_proto::kv::{Answer, Done};
-use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_proto::wire::{Outcome, Reply, Served};
-
-/// Spares each command the read with which a new node finds out the cluster's version.
-fn assume_upgraded(bench: &mut Bench) {
-    let front: &mut RedisFront = bench.gateway.front();
-    front.version = PROTOCOL_VERSION_MAX;
-    front.observed_at = Some(bench.now);
-}
 
 /// Sends a pipeline and answers its first SCANs, each after `meanwhile`. Returns which replies have led to a write.
 fn writes<const SCANS: usize>(pipeline: &str, meanwhile: fn(&mut Bench)) -> [bool; SCANS] {
     let mut bench = Bench::new(None);
     let id = bench.connect(Port::Redis, "alice");
-    assume_upgraded(&mut bench);
     bench.send(id, pipeline.as_bytes());
 
     std::array::from_fn(|_| {
         let [(asked, _)] = bench.requests().try_into().expect("one request");
         let before = bench.writes;
         meanwhile(&mut bench);
-        assume_upgraded(&mut bench);
         let done = Done { slot: Slot(1), revision: 1, answer: Answer::Page(Box::default()) };
         bench.reply(asked, Reply { outcome: Outcome::Done(Served::Done(done)), leader: None });
         bench.writes > before

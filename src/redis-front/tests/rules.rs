@@ -121,6 +121,7 @@ fn subscription_without_memory_closes_the_connection() {
         bench.send(id, format!("SUBSCRIBE{channels}\r\n").as_bytes());
         let [(catch_up, _)] = bench.requests().try_into().expect("one request");
         bench.reply(catch_up, found(""));
+        bench.pass(Duration::ZERO);
         assert_eq!(bench.text(id).contains("nearly used up"), is_crowded);
         assert_eq!(bench.is_open(id), !is_crowded);
     }

@@ -8,10 +8,17 @@ use synod_gateway::limits::SLOW_READER_TIMEOUT;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A subscriber that has just stopped reading, with about this many KiB of output. Replies to PING stand for its messages.
-fn stalled(bench: &mut Bench, kibibytes: usize) -> u64 {
+/// A new subscriber. Its subscription is confirmed in the next turn.
+fn subscribed(bench: &mut Bench) -> u64 {
     let id = bench.connect(Port::Redis, "alice");
     bench.watch(id, Port::Redis);
+    bench.pass(Duration::ZERO);
+    id
+}
+
+/// A subscriber that has just stopped reading, with about this many KiB of output. Replies to PING stand for its messages.
+fn stalled(bench: &mut Bench, kibibytes: usize) -> u64 {
+    let id = subscribed(bench);
     for _ in 0..kibibytes / 50 {
         bench.send(id, &resp(&["PING", &"m".repeat(50 << 10)]));
     }
@@ -47,8 +54,7 @@ fn backlog_holds_up_a_large_reply_only_for_a_short_pause() {
 #[test]
 fn limit_spares_a_subscriber_that_holds_almost_nothing() {
     let mut bench = Bench::new(None);
-    let subscriber = bench.connect(Port::Redis, "alice");
-    bench.watch(subscriber, Port::Redis);
+    let subscriber = subscribed(&mut bench);
     bench.send(subscriber, &resp(&["PING", "m"]));
     bench.block(subscriber);
     bench.hold(8 << 20);

@@ -34,7 +34,7 @@ pub(crate) static COMMANDS: &[Spec] = &[
 
 /// How a number states a time, named after the options of SET.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TimeUnit {
+pub(super) enum TimeUnit {
     /// Seconds from now.
     Ex,
     /// Milliseconds from now.
@@ -52,7 +52,7 @@ impl TimeUnit {
     }
 
     /// The time among the options of GETEX. The same option may be repeated, and the last one counts.
-    pub fn of_options(words: &[Bytes]) -> Option<(TimeUnit, &Bytes)> {
+    pub(super) fn of_options(words: &[Bytes]) -> Option<(TimeUnit, &Bytes)> {
         let (pairs @ [.., [last, number]], []) = words.as_chunks::<2>() else {
             return None;
         };
@@ -62,7 +62,7 @@ impl TimeUnit {
     }
 
     /// The TTL of SET or GETEX, which must be positive. `command` is for the error.
-    pub fn positive(self, number: &[u8], command: &str) -> Result<Ttl, Error> {
+    pub(super) fn positive(self, number: &[u8], command: &str) -> Result<Ttl, Error> {
         match integer(number)? {
             ..=0 => Err(Error::expire_time(command)),
             _ => self.ttl(number, command),
@@ -70,7 +70,7 @@ impl TimeUnit {
     }
 
     /// The TTL of EXPIRE, which may be in the past. A date or duration is clamped to [`DATE_MS_MAX`].
-    pub fn ttl(self, number: &[u8], command: &str) -> Result<Ttl, Error> {
+    pub(super) fn ttl(self, number: &[u8], command: &str) -> Result<Ttl, Error> {
         let ms = integer(number)?.checked_mul(self.milliseconds() as i64);
         let ms = ms.filter(|ms| self.is_date() || *ms <= DURATION_MS_MAX);
         let ms = u64::try_from(ms.ok_or_else(|| Error::expire_time(command))?).unwrap_or(0);

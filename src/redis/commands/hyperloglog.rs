@@ -12,7 +12,6 @@ use foldhash::quality::FixedState;
 use std::borrow::Cow;
 use std::hash::BuildHasher;
 use synod_proto::kv::Deadline;
-use synod_proto::versions::Capability::Redis72;
 
 /// Steps for a pass over all registers.
 const PASS_STEPS: u64 = REGISTERS as u64 / 20;
@@ -29,9 +28,9 @@ const PATCHED_ELEMENTS_MAX: usize = 16;
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
-    spec("pfadd key [element...]", -2, WRITE | DENY_OOM, ONE_KEY, pfadd, "Adds elements to a HyperLogLog").since(Redis72),
-    spec("pfcount key...", -2, READ, ALL_KEYS, pfcount, "Estimates the number of distinct elements").since(Redis72),
-    spec("pfmerge target-key [source-key...]", -2, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: -1 }, pfmerge, "Adds HyperLogLogs to another").since(Redis72),
+    spec("pfadd key [element...]", -2, WRITE | DENY_OOM, ONE_KEY, pfadd, "Adds elements to a HyperLogLog"),
+    spec("pfcount key...", -2, READ, ALL_KEYS, pfcount, "Estimates the number of distinct elements"),
+    spec("pfmerge target-key [source-key...]", -2, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: -1 }, pfmerge, "Adds HyperLogLogs to another"),
 ];
 
 /// The string of `key`, cut after one byte more than any sketch has.

@@ -21,8 +21,6 @@ use synod_proto::kv::Effect;
 
 /// Keys that SCAN looks at without COUNT.
 const SCAN_COUNT: u32 = 10;
-/// Cursors have at most 53 bits, because some clients, such as node-redis 4, keep them in a double.
-const CURSOR_MASK: u64 = (1 << 53) - 1;
 /// Maximum number of keys that are read at once, before they are matched.
 const CHUNK_KEYS: usize = 256;
 
@@ -59,8 +57,7 @@ impl ScanOptions {
     /// returns whether the reply has values, which is false only for HSCAN with NOVALUES.
     pub(super) fn parse_for(args: &[Bytes], collection: Option<Kind>) -> Result<(ScanOptions, bool), Error> {
         let cursor = str::from_utf8(&args[0]).ok().and_then(|cursor| cursor.parse::<u64>().ok());
-        // Version 0.2.0 issued longer cursors, with more bits of the same hash. Masking those off keeps them valid.
-        let cursor = cursor.ok_or(Error::new("ERR invalid cursor"))? & CURSOR_MASK;
+        let cursor = cursor.ok_or(Error::new("ERR invalid cursor"))?;
 
         let mut parsed = ScanOptions { cursor, pattern: None, count: SCAN_COUNT, kind: None };
         let mut has_values = true;

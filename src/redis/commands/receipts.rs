@@ -8,7 +8,7 @@
 //! | `ID+` | the element |
 //! | `ID>` | the list to which the element was moved, if it was |
 //!
-//! A program asks for a receipt with a [`ReceiptRequest`], which older builds ignore.
+//! A program asks for a receipt with a [`ReceiptRequest`].
 //!
 //! Not here: when a receipt is confirmed (`synod-redis-front`).
 
@@ -34,7 +34,7 @@ pub fn id(run: u64, number: u64) -> String {
     format!("{run:016x}{number:016x}")
 }
 
-/// The command that deletes a receipt. An older leader can run it too.
+/// The command that deletes a receipt.
 pub fn confirmation(id: &str) -> Body {
     Body::Command([&["HDEL".into(), KEY][..], &fields(id.as_bytes())].concat())
 }

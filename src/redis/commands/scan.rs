@@ -15,7 +15,6 @@ use crate::scan_credit::ScanCredit;
 use bytes::Bytes;
 use std::ops::Range;
 use synod_engine::kv::Tree;
-use synod_proto::versions::Capability;
 
 /// A collection with up to this many elements is returned at once, whatever COUNT says, as in Redis.
 const SMALL_LENGTH_MAX: usize = 128;
@@ -52,9 +51,6 @@ pub(super) fn collection(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind
     }
 
     let (options, has_values) = ScanOptions::parse_for(&args[1..], Some(kind))?;
-    if !has_values {
-        cx.require(Capability::Redis8)?;
-    }
     if options.kind.is_some() {
         return Err(error::SYNTAX);
     }

@@ -14,7 +14,6 @@ use bytes::Bytes;
 use synod_engine::program::{StringRef, Value};
 use synod_proto::kv::typed::EXPIRING_HASH;
 use synod_proto::kv::{Deadline, Effect, Ttl};
-use synod_proto::versions::Capability;
 
 /// Bytes that are written and added to the checksum in one step.
 const BYTES_PER_STEP: u64 = 12;
@@ -108,7 +107,6 @@ fn restore(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> 
     let deadline = expiry::deadline(cx, ttl);
     let mut has_expired = transfer::has_passed(cx, ttl);
     if let Content::ExpiringHash(hash) = &content {
-        cx.require(Capability::Redis8)?;
         // A hash expires with the field that lives longest.
         has_expired |= transfer::has_passed(cx, hash.longest.1);
     }

@@ -9,7 +9,6 @@ use crate::spec::{NO_KEY, NO_SCRIPT, READ, Spec, WRITE, spec};
 use crate::subscribers::Kind::{self, Channel, Shard};
 use bytes::Bytes;
 use synod_proto::kv::Effect;
-use synod_proto::versions::Capability::{Redis8, Redis72};
 
 /// The longest name of a channel, bytes. Every node matches it against the patterns of its subscribers.
 const CHANNEL_BYTES_MAX: usize = 4096;
@@ -25,7 +24,7 @@ pub(crate) static PUBSUB: &[Spec] = &[
     spec("pubsub|numsub [channel...]", -2, READ, NO_KEY, |cx, args| numsub(cx, args, Channel), "Counts the subscribers of channels"),
     spec("pubsub|shardchannels [pattern]", -2, READ, NO_KEY, |cx, args| channels(cx, args, Shard), "Lists the shard channels that have subscribers"),
     spec("pubsub|shardnumsub [channel...]", -2, READ, NO_KEY, |cx, args| numsub(cx, args, Shard), "Counts the subscribers of shard channels"),
-    spec("spublish channel message", 3, WRITE, NO_KEY, |cx, args| publish(cx, args, Shard), "Sends a message to the subscribers of a shard channel").since(Redis72),
+    spec("spublish channel message", 3, WRITE, NO_KEY, |cx, args| publish(cx, args, Shard), "Sends a message to the subscribers of a shard channel"),
 ];
 
 pub(crate) static SERVER: &[Spec] = &[spec("info [section...]", -1, READ, NO_KEY, describe, "Describes the server")];
@@ -94,7 +93,7 @@ fn numsub(cx: &mut CommandContext<'_>, args: &[Bytes], kind: Kind) -> Result<Rep
 /// INFO, without the figures of a node: a script does not choose the node at which it runs.
 fn describe(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let sections = [
-        ("Server", info::server(info::redis_version(cx.has(Redis8)))),
+        ("Server", info::server()),
         ("Memory", "maxmemory_policy:noeviction\n".into()),
         ("Replication", info::REPLICATION.into()),
         ("Cluster", info::CLUSTER.into()),

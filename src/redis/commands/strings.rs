@@ -48,18 +48,18 @@ pub(crate) static COMMANDS: &[Spec] = &[
 
 /// The options of SET.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SetOptions {
+struct SetOptions {
     /// When it takes effect; `None`: always.
-    pub condition: Option<SetCondition>,
+    condition: Option<SetCondition>,
     /// The new TTL.
-    pub ttl: Ttl,
+    ttl: Ttl,
     /// The reply is the previous value (GET).
-    pub returns_previous: bool,
+    returns_previous: bool,
 }
 
 /// When SET takes effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SetCondition {
+enum SetCondition {
     /// If the key does not exist (NX).
     Absent,
     /// If it exists (XX).
@@ -70,10 +70,10 @@ pub enum SetCondition {
 
 impl SetOptions {
     /// A SET without options.
-    pub const PLAIN: SetOptions = SetOptions { condition: None, ttl: Ttl::Never, returns_previous: false };
+    const PLAIN: SetOptions = SetOptions { condition: None, ttl: Ttl::Never, returns_previous: false };
 
     /// Parses the words after the value. An option may be repeated, but must not contradict another.
-    pub fn parse(words: &[Bytes]) -> Result<SetOptions, Error> {
+    fn parse(words: &[Bytes]) -> Result<SetOptions, Error> {
         let mut parsed = SetOptions::PLAIN;
         let mut time = None;
         let mut words = words.iter();

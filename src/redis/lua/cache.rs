@@ -57,13 +57,9 @@ pub(super) struct LogLimit {
 }
 
 impl Scripts {
-    /// The interpreter. Its globals are read-only, so an upgrade of the cluster replaces it.
-    pub(super) fn vm(&mut self, has_redis_8: bool) -> Rc<Vm> {
-        if self.vm.as_ref().is_some_and(|vm| vm.has_redis_8 != has_redis_8) {
-            self.clear();
-            self.vm = None;
-        }
-        let new = || Rc::new(Vm::new(self.clocks, has_redis_8).expect("the sandbox loads"));
+    /// The interpreter, which starts with the first script.
+    pub(super) fn vm(&mut self) -> Rc<Vm> {
+        let new = || Rc::new(Vm::new(self.clocks).expect("the sandbox loads"));
         self.vm.get_or_insert_with(new).clone()
     }
 

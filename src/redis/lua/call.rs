@@ -12,7 +12,6 @@ use crate::error::{self, Error};
 use bytes::Bytes;
 use std::rc::Rc;
 use synod_engine::program::BYTES_PER_STEP;
-use synod_proto::versions::Capability;
 
 /// Maximum bytes of a script.
 const SCRIPT_BYTES_MAX: usize = 1 << 20;
@@ -59,8 +58,7 @@ pub(super) fn interpreter(cx: &mut CommandContext<'_>) -> Result<Rc<Vm>, Error> 
     if cx.options.refuses_scripts {
         return Err(TURNED_OFF);
     }
-    let has_redis_8 = cx.has(Capability::Redis8);
-    Ok(cx.caches.scripts.vm(has_redis_8))
+    Ok(cx.caches.scripts.vm())
 }
 
 /// Compiles the code after a shebang, and caches it under its hash.

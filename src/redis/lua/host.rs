@@ -13,7 +13,6 @@ use crate::table::{self, NoRow};
 use bytes::Bytes;
 use mlua::Value;
 use synod_engine::program::Allowance;
-use synod_proto::versions::Capability;
 
 /// Steps for passing a command from Lua to Rust and back.
 const CALL_STEPS: u64 = 50;
@@ -111,18 +110,7 @@ impl Host<'_, '_> {
         if !spec.is_allowed_in_scripts() {
             return Err(NOT_ALLOWED);
         }
-
-        // Scripts may call the commands of earlier versions at any time, because released builds let them.
-        let needed = spec.needs(words.len());
-        if needed.version() >= Capability::Redis8.version() {
-            self.cx.require(needed)?;
-        }
-
-        // Redis 7.2 refuses BLOCK here, and Redis 8 does not wait.
-        if spec.block_option(words).is_some() && !self.cx.has(Capability::Redis8) {
-            let name = String::from_utf8_lossy(&words[0]);
-            return Err(Error::new(format!("ERR {name} command is not allowed with BLOCK option from scripts")));
-        }
+        self.cx.require(spec.needs(words.len()))?;
         if self.is_read_only && spec.is_write() {
             return Err(Error::new("ERR Write commands are not allowed from read-only scripts."));
         }

@@ -166,7 +166,7 @@ fn find(env: Env<'_>, arguments: &[Value]) -> Result<Vec<Value>, Failure> {
 }
 
 /// A table of all functions, by name.
-pub(super) fn natives(lua: &Lua, meter: &Rc<Meter>, has_redis_8: bool) -> mlua::Result<Table> {
+pub(super) fn natives(lua: &Lua, meter: &Rc<Meter>) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     for (name, native) in NATIVES {
         let meter = meter.clone();
@@ -179,7 +179,6 @@ pub(super) fn natives(lua: &Lua, meter: &Rc<Meter>, has_redis_8: bool) -> mlua::
 
     table.raw_set("flags", FLAGS)?;
     table.raw_set("null", Value::NULL)?;
-    table.raw_set("redis_version", crate::info::redis_version(has_redis_8))?;
-    table.raw_set("has_redis_8", has_redis_8)?;
+    table.raw_set("redis_version", crate::info::REDIS_VERSION)?;
     Ok(table)
 }

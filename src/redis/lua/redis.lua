@@ -16,13 +16,11 @@ local redis = {
   REDIS_VERSION = native.redis_version,
 }
 globals.redis = redis
+globals.server = redis -- Valkey's name
 
-if native.has_redis_8 then
-  globals.server = redis -- Valkey's name
-  globals.os = {}
-  function globals.os.clock()
-    return checked(native.clock())
-  end
+globals.os = {}
+function globals.os.clock()
+  return checked(native.clock())
 end
 
 local major, minor, patch = string.match(redis.REDIS_VERSION, "(%d+)%.(%d+)%.(%d+)")

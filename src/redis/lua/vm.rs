@@ -114,8 +114,6 @@ impl Ended {
 pub(super) struct Vm {
     lua: Lua,
     pub(super) meter: Rc<Meter>,
-    /// Whether scripts see the version and the libraries of Redis 8.
-    pub(super) has_redis_8: bool,
     /// The read-only globals of each kind of [`Chunk`].
     globals: [Table; 2],
     /// Makes a script of a library's top level.
@@ -128,11 +126,11 @@ pub(super) struct Vm {
 }
 
 impl Vm {
-    pub(super) fn new(clocks: Option<Clocks>, has_redis_8: bool) -> mlua::Result<Vm> {
+    pub(super) fn new(clocks: Option<Clocks>) -> mlua::Result<Vm> {
         let libraries = StdLib::STRING | StdLib::TABLE | StdLib::MATH | StdLib::BIT | StdLib::DEBUG;
         let lua = Lua::new_with(libraries, LuaOptions::new().catch_rust_panics(true))?;
         let meter = Rc::new(Meter::new(clocks));
-        let natives = library::natives(&lua, &meter, has_redis_8)?;
+        let natives = library::natives(&lua, &meter)?;
         let shared = lua.create_table()?;
 
         // Luau runs functions such as `type` and `select` without a call only if their environment is marked as safe. Marking
@@ -162,7 +160,7 @@ impl Vm {
 
         let helpers = (shared.get("checkpoint")?, shared.get("digits")?, shared.get("arg")?);
         let library = shared.get("library")?;
-        Ok(Vm { helpers, library, pacing, run: shared.get("run")?, lua, meter, has_redis_8, globals })
+        Ok(Vm { helpers, library, pacing, run: shared.get("run")?, lua, meter, globals })
     }
 
     /// The function of a compiled script.

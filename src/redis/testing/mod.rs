@@ -20,7 +20,6 @@ use bytes::Bytes;
 use synod_engine::kv::testing::Programs;
 
 /// A store on which each program runs and is applied at once.
-#[derive(Default)]
 pub struct Store {
     pub log: Programs,
     pub executor: Executor,
@@ -33,6 +32,15 @@ pub struct Store {
 pub fn words(line: &str) -> Vec<Bytes> {
     let word = |word: &str| Bytes::copy_from_slice(if word == "''" { b"" } else { word.as_bytes() });
     line.split(' ').map(word).collect()
+}
+
+/// It has the oldest protocol version that serves clients.
+impl Default for Store {
+    fn default() -> Store {
+        let mut log = Programs::new();
+        log.upgrade(6);
+        Store { log, executor: Executor::default(), program: Program::default(), db: 0 }
+    }
 }
 
 impl Store {

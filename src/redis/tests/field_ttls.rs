@@ -8,7 +8,6 @@ use bytes::Bytes;
 /// The hash `h` has the lasting fields `b` and `d`, and `due` further ones that have just expired, among them `c0`.
 fn with_due_fields(due: usize) -> Store {
     let mut store = Store::default();
-    store.log.upgrade(6);
     store.ask("HSET h b 1 d 2");
     let pairs = String::from_iter((0..due).map(|field| format!(" c{field} 7")));
     assert_eq!(store.ask(&format!("HSETEX h PX 10 FIELDS {due}{pairs}")), ":1");

@@ -2,7 +2,6 @@
 
 use crate::testing::{Store, words};
 use bytes::Bytes;
-use synod_proto::versions::Capability;
 
 fn restore(store: &mut Store, head: &str, payload: &Bytes, options: &[&str]) -> String {
     let options = options.iter().flat_map(|option| words(option)).collect();
@@ -24,7 +23,6 @@ fn sealed_as(version: u16, value: &[u8]) -> Bytes {
 fn samples() -> (Store, [(&'static str, &'static str); 7]) {
     let mut store = Store::default();
     let long = "x".repeat(200);
-    store.log.upgrade(Capability::Redis8.version());
     for line in [
         "HSETEX e PX 9000 FIELDS 2 a 1 b 2",
         "HPEXPIRE e 7000 FIELDS 1 b",
@@ -133,13 +131,4 @@ fn expired_fields_are_neither_dumped_nor_restored() {
         assert_eq!([store.ask("HPTTL copy FIELDS 2 a b"), store.ask("EXISTS copy")], [ttls, exists]);
         assert_eq!(store.ask("DUMP e"), store.ask("DUMP copy"));
     }
-}
-
-#[test]
-fn restore_of_field_ttls_needs_version_6() {
-    let payload = samples().0.call(words("DUMP e")).strings().remove(0);
-    let mut store = Store::default();
-    store.ask("SET k old");
-    assert!(restore(&mut store, "RESTORE k 0", &payload, &["REPLACE"]).contains("needs protocol version 6"));
-    assert_eq!(store.ask("TYPE k"), "+string");
 }

@@ -39,11 +39,9 @@ fn a_unit_at_a_limit_has_no_effect_and_names_the_limit() {
     assert!(error_of(&outcomes).contains("--redis-steps"));
 
     let large = Bytes::from(vec![b'x'; 1 << 20]);
-    let outcomes = store.run(vec![Body::Command([words("RPUSH l"), vec![large.clone(); 3]].concat())]);
-    assert!(error_of(&outcomes).contains("exceed the limit of 2621440 bytes"));
     // The stream is created before its entry turns out to be too large.
-    let outcomes = store.run(vec![Body::Command([words("XADD l *"), vec![large.clone(); 2]].concat())]);
-    assert!(error_of(&outcomes).contains("at most 1 MiB until synod finish-upgrade"));
+    let outcomes = store.run(vec![Body::Command([words("XADD l *"), vec![large.clone(); 34]].concat())]);
+    assert!(error_of(&outcomes).starts_with("-ERR "), "{}", error_of(&outcomes));
     assert_eq!(store.ask("EXISTS l"), ":0");
 
     store.call([words("HSET h f"), vec![large]].concat());
@@ -144,18 +142,11 @@ fn a_blocked_command_ends_the_program_with_its_position_resolved() {
 
 #[test]
 fn scripts_cannot_ask_to_wait() {
-    for (version, request, reply) in [
-        (5, "BLPOP l 0", "$-1"),
-        (5, "xread BLOCK 0 STREAMS x $", "-ERR xread command is not allowed with BLOCK option from scripts"),
-        (5, "XREAD STREAMS block $", "$-1"),
-        (6, "XREAD BLOCK 0 STREAMS x $", "$-1"),
-        (6, "XREADGROUP GROUP g c BLOCK 0 STREAMS x >", "$-1"),
-    ] {
+    for request in ["BLPOP l 0", "XREAD BLOCK 0 STREAMS x $", "XREADGROUP GROUP g c BLOCK 0 STREAMS x >"] {
         let mut store = Store::default();
-        store.log.upgrade(version);
         store.ask("XGROUP CREATE x g $ MKSTREAM");
         let script = ["EVAL", "return redis.pcall(unpack(ARGV))", "0"].map(Bytes::from);
-        assert_eq!(store.call([&script[..], &words(request)].concat()).to_string(), reply);
+        assert_eq!(store.call([&script[..], &words(request)].concat()).to_string(), "$-1");
     }
 }
 

@@ -63,7 +63,7 @@ impl CommandProcessor {
                 if let Some(name) = &name {
                     self.profile.set_name(name);
                 }
-                self.profile.hello(self.protocol(), context.redis_version())
+                self.profile.hello(self.protocol())
             }
             ConnectionCommand::Auth(login) => {
                 context.log_in(&login)?;

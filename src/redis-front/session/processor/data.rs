@@ -5,10 +5,10 @@ use crate::command::ConnectionCommand;
 use crate::error::{self, Error};
 use crate::keyspace::{self, Task};
 use crate::resp::reply::{OK, Reply};
-use crate::run::{BatchStep, CommandRef, EndedRef, Failure, Queued, Route, Split, Watched};
+use crate::run::{BatchStep, CommandRef, EndedRef, Failure, Queued, Route};
 use crate::session::context::ProcessorContext;
 use crate::session::failure::overload;
-use crate::session::replies::{Pending, published, receivers};
+use crate::session::replies::Pending;
 use crate::session::transaction::Slot;
 use crate::session::{blocking, scripts};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use synod_redis::encoded::{OutcomeRef, Strings};
 /// Whether a command shares its requests with no other.
 #[inline]
 pub(super) fn runs_alone(command: &CommandRef<'_>) -> bool {
-    command.route == Route::Paged || blocking::may_block(command) || Split::may_concern(command)
+    command.route == Route::Paged || blocking::may_block(command)
 }
 
 /// From commands to units.
@@ -52,7 +52,7 @@ impl CommandProcessor {
             return self.run_alone(command, context);
         }
 
-        self.replies.push(published(command).map_or(Pending::Command, Pending::Publish));
+        self.replies.push(Pending::Command);
         self.batch.add(self.db, command);
         None
     }
@@ -61,7 +61,7 @@ impl CommandProcessor {
     #[cold]
     fn track_command(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> bool {
         let kept = [command.keep()];
-        let is_observed = !runs_alone(command) && self.tracking.must_observe(&kept, self.batch.is_empty(), context);
+        let is_observed = !runs_alone(command) && self.tracking.must_observe(&kept, self.batch.is_empty());
         if is_observed {
             let mut commands = Queued::default();
             commands.push(command);
@@ -74,37 +74,26 @@ impl CommandProcessor {
         is_observed
     }
 
-    /// Runs a data command that cannot share a batch with others: one that blocks, reads all keys page by page, or may
-    /// have to be split into steps.
+    /// Runs a data command that cannot share a batch with others: one that blocks, or concerns all keys.
     #[cold]
     fn run_alone(&mut self, command: &CommandRef<'_>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let kept = command.keep();
-        let has_programs = context.node.has_programs();
 
         if command.route == Route::Blocking {
             let is_due = self.blocking.begin(self.profile.connection(), self.db, kept, context);
             return if is_due { self.attempt(context) } else { None };
         }
 
-        if command.route == Route::Paged && !(has_programs && keyspace::is_quick_in_program(&kept)) {
-            match Task::new(&kept, self.db, has_programs, context.shared, context.node.unix_us()) {
+        if command.route == Route::Paged && !keyspace::is_quick_in_program(&kept) {
+            match Task::new(&kept, self.db, context.shared, context.node.unix_us()) {
                 Ok(task) => return self.go_on_keyspace(Box::new(task), context),
                 Err(error) => self.reply(&error.into(), context),
             }
             return None;
         }
 
-        if let Some((split, steps)) = Split::of(&kept, has_programs) {
-            self.replies.push(Pending::Split(Box::new(split)));
-            for step in &steps {
-                step.lend(|step| self.batch.add(self.db, &step));
-            }
-            self.batch.run_singly();
-        } else {
-            self.replies.push(Pending::Command);
-            self.batch.add(self.db, command);
-        }
-
+        self.replies.push(Pending::Command);
+        self.batch.add(self.db, command);
         self.begin_batch(context)
     }
 
@@ -165,7 +154,7 @@ impl CommandProcessor {
 
         let runs_now = is_watching || has_local_commands;
         let tracked = if self.tracking.is_on() { commands.to_commands() } else { Vec::new() };
-        let (commands, pending) = if self.tracking.must_observe(&tracked, self.batch.is_empty(), context) {
+        let (commands, pending) = if self.tracking.must_observe(&tracked, self.batch.is_empty()) {
             self.tracking.observe(commands, Some(slots))
         } else {
             self.tracking.on_unit(&tracked, self.db, context);
@@ -218,12 +207,10 @@ impl CommandProcessor {
 /// From units to replies.
 impl CommandProcessor {
     pub(super) fn begin_batch(&mut self, context: &mut ProcessorContext<'_>) -> Option<Ask> {
-        let watched = self.watches.compared_here(context).map(<[Watched]>::to_vec);
-        self.batch.prepare(self.protocol(), context.grants(), watched);
-        self.batch.set_client(self.profile.shared_address());
-        self.batch.set_spare_bytes(context.spare_reply_bytes());
+        self.batch.prepare(self.protocol(), context.grants(), self.profile.shared_address());
+        self.batch.set_spare_bytes(context.node.spare_reply_bytes());
         self.deadline = context.service_time() + context.shared.timeout();
-        let next = self.batch.ask(context.unix_ms());
+        let next = self.batch.ask();
         self.go_on(next, context)
     }
 
@@ -232,9 +219,8 @@ impl CommandProcessor {
             self.blocking.note_revision(done.revision);
             self.tracking.note_revision(done.revision);
         }
-        self.batch.set_spare_bytes(context.spare_reply_bytes());
-        let unix_ms = context.unix_ms();
-        let next = self.batch.on_outcome(outcome, &mut context.shared.runner, unix_ms);
+        self.batch.set_spare_bytes(context.node.spare_reply_bytes());
+        let next = self.batch.on_outcome(outcome);
         self.go_on(next, context)
     }
 
@@ -244,7 +230,7 @@ impl CommandProcessor {
         let failure = loop {
             let timeout = self.deadline.since(context.service_time());
             match next {
-                // The batch has used up its time on retries, as when its keys keep changing before it can write them.
+                // The batch has used up its time on retries, as when a reply keeps outgrowing its reservation.
                 BatchStep::Ask(_) if timeout.is_zero() => break overload("others change the same keys"),
                 BatchStep::Ask(op) => {
                     let timeout = TIMEOUT_MAX.min(timeout + op.transfer_time());
@@ -254,9 +240,6 @@ impl CommandProcessor {
                 }
                 BatchStep::Failed(failure) => break failure,
                 BatchStep::Ended(ends) => {
-                    if self.batch.saw_watched_change() {
-                        self.watches.note_change();
-                    }
                     while let Some(unit) = self.batch.take_refused() {
                         self.replies.note_refused(unit);
                     }
@@ -269,16 +252,15 @@ impl CommandProcessor {
                 self.batch.clear();
                 return None;
             }
-            // The client is not reading its replies, so refuse the remaining units. The steps of a split command go on,
-            // because they share one reply.
-            if context.unread_bytes() > OUTPUT_BYTES_MAX && self.replies.split().is_none() {
+            // The client is not reading its replies, so refuse the remaining units.
+            if context.unread_bytes() > OUTPUT_BYTES_MAX {
                 self.abandon_batch(0, error::UNREAD, error::UNREAD, context);
                 return None;
             }
 
             // The next request of the batch gets a full timeout again.
             self.deadline = context.service_time() + context.shared.timeout();
-            next = self.batch.ask(context.unix_ms());
+            next = self.batch.ask();
         };
 
         // A blocked command that has found an element, but no memory for its reply, goes on waiting instead of failing.
@@ -289,10 +271,7 @@ impl CommandProcessor {
             return None;
         }
 
-        // If earlier steps of a split command have changed keys, the error must not claim that nothing was done.
-        let is_half_done = self.replies.split().is_some() && self.batch.has_changed_keys();
-        let (error, rest) =
-            self.fail(&Failure { is_unknown: failure.is_unknown || is_half_done, ..failure }, context.now);
+        let (error, rest) = self.fail(&failure, context.now);
         self.abandon_batch(self.batch.part(), error, rest, context);
         None
     }
@@ -320,7 +299,6 @@ impl CommandProcessor {
 
     fn end_other_unit(&mut self, pending: Pending, ended: EndedRef<'_>, context: &mut ProcessorContext<'_>) {
         match (pending, ended) {
-            (Pending::Split(split), ended) => self.replies.write_step(split, ended, context),
             (Pending::Attempt, EndedRef::Program(OutcomeRef::Blocked(words))) => {
                 self.blocking.wait_again(words.map(Bytes::copy_from_slice).collect(), &mut self.replies, context);
             }
@@ -378,12 +356,6 @@ impl CommandProcessor {
                 }
                 self.replies.write_ended(ended, context);
             }
-            (Pending::Publish(channel), EndedRef::Program(OutcomeRef::Reply(reply))) => {
-                match receivers(&channel, reply, context) {
-                    Some(count) => self.replies.write(&count, context),
-                    None => self.replies.write_encoded(reply, context),
-                }
-            }
             (_, ended) => self.replies.write_ended(ended, context),
         }
     }
@@ -403,7 +375,6 @@ impl CommandProcessor {
             // The reply that this node makes itself. `None` means that the cluster's reply is passed on unchanged.
             let local = match slot {
                 Slot::Data => None,
-                Slot::Publish(channel) => encoded.and_then(|reply| receivers(&channel, reply, context)),
                 Slot::Local(_) if items.len() > OUTPUT_BYTES_MAX => Some(error::REPLY_TOO_LONG.into()),
                 Slot::Both(command) | Slot::Local(command) => Some(self.answer(*command, context)),
             };
@@ -419,21 +390,25 @@ impl CommandProcessor {
 
 /// Commands that send requests of their own. Each request gets a full timeout.
 impl CommandProcessor {
-    /// Sends the next read of a WATCH, or writes its reply.
-    pub(super) fn go_on_watching(
-        &mut self,
-        next: Result<Option<Query>, Error>,
-        context: &mut ProcessorContext<'_>,
-    ) -> Option<Ask> {
-        match next {
-            Ok(Some(query)) => return Some(self.ask(Work::Watch, RequestOp::Query(query), context)),
-            Ok(None) => self.reply(&OK, context),
+    /// Runs WATCH. A read of no keys finds the revision from which they are watched.
+    pub(super) fn watch(&mut self, names: &[Bytes], context: &mut ProcessorContext<'_>) -> Option<Ask> {
+        let needs_revision = self.watches.begin(names, self.db);
+        if needs_revision == Ok(true) {
+            return Some(self.ask(Work::Watch, RequestOp::Query(Query::Keys(Vec::new())), context));
+        }
+        self.end_watch(needs_revision.map(drop), context);
+        None
+    }
+
+    /// Writes the reply to WATCH.
+    pub(super) fn end_watch(&mut self, result: Result<(), Error>, context: &mut ProcessorContext<'_>) {
+        match result {
+            Ok(()) => self.reply(&OK, context),
             Err(error) => {
                 self.watches.note_failure();
                 self.reply(&error.into(), context);
             }
         }
-        None
     }
 
     pub(super) fn on_keyspace(

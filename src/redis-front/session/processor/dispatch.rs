@@ -121,7 +121,7 @@ impl CommandProcessor {
             return None;
         }
         if !self.is_upgraded
-            && let Some(error) = upgrade::refusal(item, self.transaction.is_open(), context)
+            && let Some(error) = upgrade::refusal(item, context)
         {
             return Some(error);
         }
@@ -137,10 +137,10 @@ impl CommandProcessor {
         if item.name() == "watch" && !self.transaction.is_open() {
             self.watches.note_failure();
         }
-        // Redis has no transient error for these. The client would stay deaf, or go on in the wrong database.
+        // Redis has no transient error for a subscription, so the client would stay deaf.
         let is_transient = self.pipeline.refusal().is_some() || error == error::UNREAD;
-        if is_transient && item.sets_up_connection() && !self.transaction.is_open() {
-            self.hang_up("its subscription or SELECT cannot be served now");
+        if is_transient && item.subscribes() && !self.transaction.is_open() {
+            self.hang_up("its subscription cannot be served now");
         }
         self.transaction.break_off();
         self.reply(&error.into(), context);
@@ -195,15 +195,12 @@ impl CommandProcessor {
     /// Whether this node must first apply all that is chosen, for a subscription or to learn the cluster's version.
     #[inline]
     fn must_catch_up(&self, item: &Item<'_>, context: &ProcessorContext<'_>) -> bool {
-        match item {
-            // Otherwise a subscriber could get messages from before its subscription.
-            Item::Command(
-                _,
-                Command::Connection(ConnectionCommand::Subscribe { .. } | ConnectionCommand::ShardSubscribe { .. }),
-            ) => !self.transaction.is_open() && (context.node.has_programs() || upgrade::is_unsure(context)),
-            _ if self.ends_subscription(item) => context.node.has_programs(),
-            _ => !self.is_upgraded && upgrade::must_catch_up(item, self.transaction.is_open(), context),
+        // Otherwise a subscriber could get messages from before its subscription, or miss some from before its end.
+        if (item.subscribes() && !self.transaction.is_open()) || self.ends_subscription(item) {
+            return true;
         }
+        // The upgrade may have just finished without this node knowing.
+        !self.is_upgraded && upgrade::refusal(item, context).is_some()
     }
 
     /// Whether a request may end one of the connection's subscriptions now.
@@ -353,10 +350,7 @@ impl CommandProcessor {
                 self.unwatch();
                 OK
             }
-            (TransactionCommand::Watch { keys }, false) => {
-                let first = self.watches.begin(&keys, self.db, context);
-                return self.go_on_watching(first, context);
-            }
+            (TransactionCommand::Watch { keys }, false) => return self.watch(&keys, context),
             // Within MULTI, UNWATCH only needs its OK, because EXEC forgets the watched keys anyway.
             (TransactionCommand::Unwatch, true) => {
                 self.queue(ConnectionCommand::Accepted, context);

@@ -114,9 +114,6 @@ impl CommandProcessor {
 
     /// Runs a command of such a port that concerns only the connection.
     pub(crate) fn run_own(&mut self, words: &[Bytes], context: &mut ProcessorContext<'_>) {
-        // Mark the node as caught up, so that no command asks the cluster. SELECT otherwise would, to find out whether
-        // other databases are supported.
-        self.prepared.note_position(context.node.position());
         OwnedItem::of(words.to_vec()).lend(|item| self.take(item, context));
     }
 

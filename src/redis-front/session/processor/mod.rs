@@ -27,7 +27,7 @@ use crate::questions::Question;
 use crate::request_memory::Reservation;
 use crate::resp::reader::REQUEST_BYTES_MAX;
 use crate::resp::{Protocol, Reader, Reply};
-use crate::run::{Batch, Failure, Split};
+use crate::run::{Batch, Failure};
 use crate::shared::{Shared, Signal};
 use bytes::Bytes;
 use std::time::Duration;
@@ -167,7 +167,6 @@ impl CommandProcessor {
     pub fn held_bytes(&self) -> usize {
         (if let Work::Keyspace(task) = &self.work { task.held_bytes() } else { 0 })
             + self.command_bytes()
-            + self.replies.split().map_or(0, Split::held_bytes)
             + self.prepared.held_bytes()
             + self.pubsub.held_bytes()
             + self.tracking.bytes()
@@ -271,8 +270,9 @@ impl CommandProcessor {
         let ask = match std::mem::take(&mut self.work) {
             Work::Batch => self.on_batch(outcome, context),
             Work::Watch => {
-                let next = self.watches.on_outcome(outcome).map_err(|failure| self.fail(&failure, context.now).0);
-                self.go_on_watching(next, context)
+                let watched = self.watches.on_outcome(outcome).map_err(|failure| self.fail(&failure, context.now).0);
+                self.end_watch(watched, context);
+                None
             }
             Work::Keyspace(task) => self.on_keyspace(task, [outcome], context),
             Work::CatchUp => {

@@ -31,7 +31,7 @@ fn each_database_has_its_own_keys() {
         ("FLUSHALL", "+OK"),
         ("DBSIZE", ":0"),
     ];
-    check_with(Store::new, &script);
+    check(&script);
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn no_name_leads_out_of_database_0() {
     let mut visitor = Client::new();
     owner.talk(&mut store, "SELECT 1 | SET session secret | RPUSH jobs a");
 
-    let refusal = format!("-{}", crate::error::KEY_LENGTH.0);
+    let refusal = format!("-{}", crate::error::KEY_NAME.0);
     for (line, reply) in [
         ("GET __db1__:session", "$-1"),
         ("EVAL \"return redis.call('get', KEYS[1])\" 1 __db1__:session", "$-1"),

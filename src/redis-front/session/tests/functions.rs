@@ -7,22 +7,19 @@ const LOAD: &str = "FUNCTION LOAD \"#!lua name=lib\\nredis.register_function{fun
 
 #[test]
 fn libraries_belong_to_no_database() {
-    check_with(
-        Store::new,
-        &[
-            (LOAD, "$3 lib"),
-            ("RANDOMKEY", "$-1"),
-            ("SET __db__:functions2 v", "+OK"),
-            ("DBSIZE", ":1"),
-            ("KEYS *", "*1 $17 __db__:functions2"),
-            ("SCAN 0 COUNT 1", "*2 $1 0 *1 $17 __db__:functions2"),
-            ("FLUSHDB", "+OK"),
-            ("FLUSHALL", "+OK"),
-            ("DBSIZE", ":0"),
-            ("SELECT 5", "+OK"),
-            ("FCALL has 0", ":0"),
-        ],
-    );
+    check(&[
+        (LOAD, "$3 lib"),
+        ("RANDOMKEY", "$-1"),
+        ("SET __db__:functions2 v", "+OK"),
+        ("DBSIZE", ":1"),
+        ("KEYS *", "*1 $17 __db__:functions2"),
+        ("SCAN 0 COUNT 1", "*2 $1 0 *1 $17 __db__:functions2"),
+        ("FLUSHDB", "+OK"),
+        ("FLUSHALL", "+OK"),
+        ("DBSIZE", ":0"),
+        ("SELECT 5", "+OK"),
+        ("FCALL has 0", ":0"),
+    ]);
     let mut store = Store::new();
     let mut client = Client::new();
     client.talk(&mut store, &format!("{LOAD} | SET k v"));

@@ -7,13 +7,12 @@ fn replies(lines: &str, plan: &[Option<Outcome>]) -> (String, bool) {
     let mut store = Store::new();
     store.plan.extend(plan.iter().cloned());
     let mut client = Client::new();
-    client.node.is_starting = lines.starts_with("SELECT");
     (client.talk(&mut store, lines), client.session.has_ended())
 }
 
 #[test]
 fn failed_setup_closes_the_connection() {
-    for line in ["SUBSCRIBE a", "PSUBSCRIBE a*", "SSUBSCRIBE a", "SELECT 2 | SET k v"] {
+    for line in ["SUBSCRIBE a", "PSUBSCRIBE a*", "SSUBSCRIBE a"] {
         for code in [Code::NoLeader, Code::Busy, Code::Expired] {
             assert_eq!(replies(line, &[Some(not_done(code, ""))]), (String::new(), true), "{line}, {code:?}");
         }

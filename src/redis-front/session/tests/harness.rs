@@ -20,7 +20,7 @@ pub(super) struct TestNode {
     unix_ms: u64,
     position: Position,
     version: u16,
-    /// The node has just started. It finds a leader and the upgrade with its first request.
+    /// The node has just started. It finds a leader with its first request.
     pub(super) is_starting: bool,
     /// `None`: its buffers are empty.
     pub(super) spare_reply_bytes: Option<usize>,
@@ -37,10 +37,6 @@ impl Node for TestNode {
 
     fn position(&self) -> Position {
         self.position
-    }
-
-    fn has_programs(&self) -> bool {
-        crate::has_programs(self.version)
     }
 
     fn version(&self) -> u16 {
@@ -86,16 +82,9 @@ pub(super) struct Store {
 
 impl Store {
     pub(super) fn new() -> Store {
-        let mut store = Store::version2();
-        store.upgrade();
-        store
-    }
-
-    /// Before `synod finish-upgrade`.
-    pub(super) fn version2() -> Store {
         let mut shared = Shared::default();
         let mut log = ClientLog::new();
-        log.upgrade(2);
+        log.upgrade(PROTOCOL_VERSION_MAX);
         Store {
             log,
             executor: shared.executor(None),
@@ -108,10 +97,6 @@ impl Store {
             plan: VecDeque::new(),
             intruder: None,
         }
-    }
-
-    pub(super) fn upgrade(&mut self) {
-        self.log.upgrade(PROTOCOL_VERSION_MAX);
     }
 
     pub(super) fn serve(&mut self, op: RequestOp) -> Outcome {
@@ -165,8 +150,6 @@ pub(super) struct Client {
     pub(super) now: Time,
     pub(super) unsent_bytes: usize,
     pub(super) is_memory_full: bool,
-    /// Its node has not applied the upgrade, and has not heard of it.
-    pub(super) is_behind: bool,
     pub(super) input: BytesMut,
     pub(super) out: Vec<u8>,
 }
@@ -184,7 +167,6 @@ impl Client {
             now: Time::ZERO,
             unsent_bytes: 0,
             is_memory_full: false,
-            is_behind: false,
             input: BytesMut::new(),
             out: Vec::new(),
         }
@@ -197,9 +179,9 @@ impl Client {
         step: impl FnOnce(&mut CommandProcessor, &mut BytesMut, &mut ProcessorContext<'_>) -> T,
     ) -> T {
         self.node.unix_ms = store.log.unix_ms;
+        self.node.version = store.log.state.version();
         if !self.node.is_starting {
             self.node.position = Position::of(&store.log.state);
-            self.node.version = if self.is_behind { 2 } else { store.log.state.version() };
         }
         store.shared.key_counts = *store.log.state.key_counts();
         let mut context = ProcessorContext {

@@ -1,4 +1,4 @@
-//! What programs change for a session, and what it refuses without them.
+//! How a session turns its commands into programs.
 
 use super::*;
 use crate::error;
@@ -72,19 +72,6 @@ fn a_long_pipeline_of_pops_reserves_more_and_more() {
 }
 
 #[test]
-fn before_the_upgrade_a_large_reply_is_delivered_even_at_the_memory_limit() {
-    let mut store = Store::version2();
-    let mut client = Client::new();
-    store.log.upgrade(synod_proto::versions::Capability::LargeValues.version());
-    client.talk(&mut store, "SETRANGE k 2999999 x");
-    client.is_memory_full = true;
-    client.node.spare_reply_bytes = Some(4_096);
-    store.requests = 0;
-    assert!(client.talk(&mut store, "GETDEL k").starts_with("$3000000 "));
-    assert_eq!(store.requests, 1, "an older leader could not read a limit");
-}
-
-#[test]
 fn watch_notices_a_key_that_came_and_went() {
     let mut store = Store::new();
     let mut client = Client::new();
@@ -102,10 +89,8 @@ fn a_command_may_name_thousands_of_keys() {
     assert_eq!(client.send(&mut store, &resp(format!("MSET{}", words(10_000, " v")))), b"+OK\r\n");
     assert_eq!(store.requests, 1);
     assert_eq!(client.send(&mut store, &resp(format!("DEL{}", words(20_000, "")))), b":10000\r\n");
-    for mut store in [Store::new(), Store::version2()] {
-        let replies = client.talk(&mut store, &format!("WATCH{0} | MGET{0} | UNWATCH", words(600, "")));
-        assert!(replies.starts_with("+OK *600 "), "{replies}");
-    }
+    let replies = client.talk(&mut store, &format!("WATCH{0} | MGET{0} | UNWATCH", words(600, "")));
+    assert!(replies.starts_with("+OK *600 "), "{replies}");
 }
 
 #[test]
@@ -151,43 +136,6 @@ fn scripts_can_be_turned_off_at_the_client_and_at_the_leader() {
 }
 
 #[test]
-fn before_the_upgrade_what_needs_programs_says_so_and_locks_outlast_it() {
-    let mut store = Store::version2();
-    let mut client = Client::new();
-    for line in [
-        "LPUSH l x",
-        "BLPOP l 0",
-        "SELECT 1",
-        "PUBLISH news x",
-        "MULTI | KEYS * | DISCARD",
-        "COPY a b DB 1 | SET a 1 | COPY a b DB 1",
-        "EVAL \"return redis.call('get', 'undeclared')\" 0",
-        "EVAL \"return redis.call('sadd', KEYS[1], 1)\" 1 s",
-    ] {
-        assert!(client.talk(&mut store, line).contains("finish-upgrade"), "{line}");
-    }
-    let take = "EVAL \"redis.call('publish', 'c', 1) return redis.call('set', KEYS[1], 'me', 'NX', 'PX', 900)\" 1 lock";
-    assert_eq!(client.talk(&mut store, &format!("{take} | {take} | WATCH lock")), "+OK $-1 +OK");
-    store.upgrade();
-    let replies = client.talk(&mut store, "PTTL lock | MULTI | DELIFEQ lock me | EXEC | DELIFEQ lock me");
-    assert_eq!(replies, ":900 +OK +QUEUED *1 :1 :0");
-}
-
-#[test]
-fn a_command_that_an_older_leader_lacks_is_refused_with_its_transaction() {
-    let mut store = Store::version2();
-    let mut client = Client::new();
-    store.log.upgrade(3);
-    for line in ["PFADD h a", "PFCOUNT h", "PFMERGE h", "ZRANK z a WITHSCORE"] {
-        assert!(client.talk(&mut store, line).contains("version 4: upgrade all nodes, then run synod finish-upgrade"));
-        assert!(client.talk(&mut store, &format!("MULTI | SET k v | {line} | EXEC")).contains("-EXECABORT"), "{line}");
-    }
-    assert_eq!(client.talk(&mut store, "EXISTS k h | ZRANK z a"), ":0 $-1");
-    store.upgrade();
-    assert_eq!(client.talk(&mut store, "PFADD h a | PFCOUNT h"), ":1 :1");
-}
-
-#[test]
 fn wrong_arguments_have_the_errors_of_redis() {
     check(&[
         ("SET a b NX XX", "-ERR syntax error"),
@@ -206,7 +154,7 @@ fn wrong_arguments_have_the_errors_of_redis() {
         ("INCRBYFLOAT a inf", "-ERR increment would produce NaN or Infinity"),
         ("SETRANGE a -1 b", "-ERR offset is out of range"),
         ("COPY a a", "-ERR source and destination objects are the same"),
-        ("SET '' v", &format!("-{}", error::KEY_LENGTH.0)),
+        ("SET '' v", &format!("-{}", error::KEY_NAME.0)),
         ("HELLO 4", "-NOPROTO unsupported protocol version"),
         ("CONFIG SET hash-max-listpack-entries 1 list-max-ziplist-size -2", "+OK"),
     ]);
@@ -226,100 +174,21 @@ fn wrong_arguments_have_the_errors_of_redis() {
 
 #[test]
 fn hello_in_a_transaction_changes_the_encoding_of_the_replies_after_it() {
-    for mut store in [Store::new(), Store::version2()] {
-        let lines =
-            "MULTI | GET k | HELLO 3 AUTH nobody x | GET k | HELLO 3 | GET k | SET l 1 | HELLO 2 | GET k | EXEC";
-        let replies = Client::new().talk(&mut store, lines);
-        let words = replies.split(' ').filter(|word| ["$-1", "_", "%7", "*14", "-WRONGPASS"].contains(word));
-        assert_eq!(words.collect::<Vec<_>>(), ["$-1", "-WRONGPASS", "$-1", "%7", "_", "*14", "$-1"]);
-
-        let requests = store.requests;
-        assert!(Client::new().talk(&mut store, "MULTI | HELLO 3 | EXEC").contains("*1 %7"));
-        assert_eq!(store.requests, requests, "it needs no leader");
-    }
-}
-
-#[test]
-fn a_node_that_has_not_applied_the_upgrade_watches_a_collection() {
-    let cases = [("LLEN l", "*1 :1"), ("RPUSH l b", "*-1"), ("DEL l", "*-1"), ("DEL s", "*-1")];
-    for (between, expected) in cases {
-        let mut store = Store::new();
-        let mut client = Client::new();
-        let mut other = Client::numbered(2);
-        client.is_behind = true;
-        other.talk(&mut store, "RPUSH l a | SET s 1");
-        assert_eq!(client.talk(&mut store, "WATCH l s | GET s"), "+OK $1 1");
-        other.talk(&mut store, between);
-        let replies = client.talk(&mut store, "MULTI | INCR n | EXEC");
-        assert_eq!(replies, format!("+OK +QUEUED {expected}"), "{between}");
-    }
-}
-
-#[test]
-fn such_a_node_gives_the_same_replies_for_a_collection_as_any_other() {
-    let commands = "GET l|MGET l s|GET s | GET l|EXISTS l|TYPE l|STRLEN l|INCR l|APPEND l x|GETSET l x|GETDEL l|SETNX l x|\
-        SET l x XX|SET l x GET|DELIFEQ l x|DELIFEQ l \"\"|DEL l s|PEXPIRE l 5000|PERSIST l|RENAME l s|COPY l m|KEYS *|DBSIZE|\
-        SCAN 0|SETRANGE l 0 \"\"|GETEX l PX 5000|MSETNX l x m y|FLUSHDB";
-    for command in commands.replace(" | ", "\n").split('|') {
-        let [behind, current] = [true, false].map(|is_behind| {
-            let mut store = Store::new();
-            let mut client = Client::new();
-            let mut other = Client::numbered(2);
-            client.is_behind = is_behind;
-            other.talk(&mut store, "RPUSH l a | SET s 1");
-            let reply = client.talk(&mut store, command);
-            (reply, other.talk(&mut store, "TYPE l | TYPE s | TYPE m | PTTL l"))
-        });
-        assert_eq!(behind, current, "{command}");
-    }
-}
-
-#[test]
-fn a_node_that_has_just_started_finds_out_whether_the_cluster_has_programs() {
-    let cases = [
-        ("SCAN 0 TYPE list", "*2 $1 0 *1 $1 l"),
-        ("COPY s t DB 1", ":1"),
-        ("MULTI | COPY s t DB 1 | EXEC", "+OK +QUEUED *1 :1"),
-        ("SUBSCRIBE c", "*3 $9 subscribe $1 c :1"),
-        ("WATCH k", "+OK"),
-    ];
-    for (command, expected) in cases {
-        let mut store = Store::new();
-        let mut client = Client::new();
-        let mut other = Client::numbered(2);
-        client.node.is_starting = true;
-        other.talk(&mut store, "RPUSH l a | SET s 1 | PUBLISH c early");
-        assert_eq!(client.talk(&mut store, command), expected);
-        assert!(!client.node.is_starting, "{command} has asked the cluster");
-    }
-}
-
-#[test]
-fn a_watch_that_finds_no_leader_at_such_a_node_prevents_its_transaction() {
     let mut store = Store::new();
-    let mut client = Client::new();
-    client.node.is_starting = true;
-    store.plan.push_back(Some(not_done(Code::NoLeader, "")));
-    assert!(client.talk(&mut store, "WATCH k").starts_with("-LOADING "));
-    let replies = client.talk(&mut store, "MULTI | INCR k | EXEC");
-    assert!(replies.starts_with("+OK +QUEUED -EXECABORT "), "{replies}");
-}
+    let lines = "MULTI | GET k | HELLO 3 AUTH nobody x | GET k | HELLO 3 | GET k | SET l 1 | HELLO 2 | GET k | EXEC";
+    let replies = Client::new().talk(&mut store, lines);
+    let words = replies.split(' ').filter(|word| ["$-1", "_", "%7", "*14", "-WRONGPASS"].contains(word));
+    assert_eq!(words.collect::<Vec<_>>(), ["$-1", "-WRONGPASS", "$-1", "%7", "_", "*14", "$-1"]);
 
-#[test]
-fn a_node_without_data_asks_for_the_version_because_its_cluster_may_be_new() {
-    let mut store = Store::version2();
-    let mut client = Client::new();
-    let requests = ["EXISTS k", "SET k v", "EXISTS k"].map(|command| {
-        let before = store.requests;
-        client.talk(&mut store, command);
-        store.requests - before
-    });
-    assert_eq!(requests, [2, 1, 1]);
+    let requests = store.requests;
+    assert!(Client::new().talk(&mut store, "MULTI | HELLO 3 | EXEC").contains("*1 %7"));
+    assert_eq!(store.requests, requests, "it needs no leader");
 }
 
 #[test]
 fn a_key_that_cannot_exist_is_absent() {
-    for (mut store, name) in [(Store::new(), "''".into()), (Store::version2(), "k".repeat(2_000))] {
+    for name in ["''".into(), "k".repeat(2_000)] {
+        let mut store = Store::new();
         let lines =
             format!("SET a 1 | GET {name} | EXISTS {name} a | MGET a {name} | TTL {name} | DEL {name} | WATCH {name}");
         assert_eq!(Client::new().talk(&mut store, &lines), "+OK $-1 :1 *2 $1 1 $-1 :-2 :0 +OK");

@@ -1,9 +1,6 @@
 //! Subscriptions.
 
 use super::*;
-use crate::channels::Channel;
-use crate::count_exchange::Link;
-use synod_paxos::NodeId;
 
 fn subscriber(store: &mut Store, id: u64, line: &str) -> Client {
     let mut client = Client::numbered(id);
@@ -70,15 +67,6 @@ fn shard_channels_have_names_of_their_own() {
 }
 
 #[test]
-fn spublish_waits_for_the_upgrade_because_older_nodes_cannot_read_its_entry() {
-    let mut store = Store::version2();
-    store.log.upgrade(3);
-    for line in ["SPUBLISH news a", "EVAL \"return redis.call('spublish', 'news', 'a')\" 0"] {
-        assert!(Client::new().talk(&mut store, line).contains("finish-upgrade"), "{line}");
-    }
-}
-
-#[test]
 fn a_node_that_is_behind_delivers_no_message_from_before_the_subscription() {
     let mut store = Store::new();
     store.plan = [Some(store.forwarded_read(0))].into();
@@ -131,46 +119,6 @@ fn notifications_have_the_names_of_redis_once_they_are_configured() {
         assert_eq!(messages(&mut client, &mut store), events, "{setting}");
     }
     assert_eq!(store.peer.subscribers.flags, store.shared.subscribers.flags);
-}
-
-#[test]
-fn before_the_upgrade_changes_of_keys_are_reported_and_release_the_locks_of_spring() {
-    let mut store = Store::version2();
-    let mut writer = Client::new();
-    let mut client = subscriber(&mut store, 2, "HELLO 3 | SUBSCRIBE __keyevent@0__:set locks-channel:locks:a");
-    writer.talk(&mut store, "SET locks:a 1");
-    writer.talk(&mut store, "DEL locks:a");
-    let expected =
-        ">3 $7 message $18 __keyevent@0__:set $7 locks:a >3 $7 message $21 locks-channel:locks:a $7 locks:a +PONG";
-    assert_eq!(client.talk(&mut store, "PING"), expected);
-    store.upgrade();
-    writer.talk(&mut store, "RPUSH locks:a 1");
-    store.serve(RequestOp::Write(synod_engine::kv::testing::del("locks:a")));
-    assert_eq!(client.listen(&mut store), "", "the script publishes now");
-}
-
-#[test]
-fn beside_an_older_build_pubsub_asks_all_nodes() {
-    let mut store = Store::new();
-    let peers = &mut store.shared.subscribers.exchange.peers;
-    peers.leader = Some(NodeId(2));
-    peers.voters = vec![NodeId(2)];
-    peers.links.insert(NodeId(2), Link::Older);
-    let _own = subscriber(&mut store, 2, "SUBSCRIBE a | PSUBSCRIBE p*");
-    for (name, is_pattern) in [("a", false), ("b", false), ("p*", true), ("q*", true)] {
-        store.peer.subscribers.add(
-            7,
-            &Channel { name: name.into(), is_pattern }.into(),
-            Default::default(),
-            Default::default(),
-        );
-    }
-    let replies =
-        Client::new().talk(&mut store, "PUBSUB NUMSUB a c | PUBSUB CHANNELS | PUBSUB CHANNELS b | PUBSUB NUMPAT");
-    assert_eq!(replies, "*4 $1 a :2 $1 c :0 *2 $1 a $1 b *1 $1 b :2");
-    // A leader of an older build counts only its own subscribers.
-    store.executor = store.peer.executor(None);
-    assert_eq!(Client::new().talk(&mut store, "PUBLISH a 1 | PUBLISH q 1 | PUBLISH c 1"), ":1 :1 :0");
 }
 
 #[test]

@@ -58,8 +58,6 @@ fn a_scan_skips_no_key_if_its_cursor_is_earlier_than_expected_or_its_key_is_gone
         assert_eq!(page(&mut store, &mut client, call, &third).1[0], "k0030");
         assert_eq!(page(&mut store, &mut client, call, &first).1[0], "k0010", "the search wraps around");
         assert_eq!(page(&mut store, &mut client, call, &second).1[0], "k0000", "it starts again");
-        // The cursor that 0.4.0 gives after k0009.
-        assert_eq!(page(&mut store, &mut client, call, "8503743831255074").1[0], "k0010");
     }
 }
 

@@ -20,18 +20,17 @@ fn after(lines: &str, client: &mut Client, store: &mut Store) -> String {
 
 #[test]
 fn each_change_of_a_key_that_was_read_is_reported_once() {
-    for mut store in [Store::new(), Store::version2()] {
-        let mut client = caching(&mut store, "");
-        for (read, change) in [("GET k", "SET k 1"), ("MGET a k", "INCR k"), ("MULTI | PTTL k | EXEC", "DEL k")] {
-            client.talk(&mut store, read);
-            assert_eq!(after("SET other 1", &mut client, &mut store), "");
-            assert_eq!(after(change, &mut client, &mut store), K, "{read}");
-            assert_eq!(after("SET k 2", &mut client, &mut store), "", "the client has not read it again");
-        }
-        client.talk(&mut store, "GET k | CLIENT TRACKING OFF");
-        assert_eq!(after("SET k 3", &mut client, &mut store), "");
-        assert_eq!(client.session.held_bytes(), 0);
+    let mut store = Store::new();
+    let mut client = caching(&mut store, "");
+    for (read, change) in [("GET k", "SET k 1"), ("MGET a k", "INCR k"), ("MULTI | PTTL k | EXEC", "DEL k")] {
+        client.talk(&mut store, read);
+        assert_eq!(after("SET other 1", &mut client, &mut store), "");
+        assert_eq!(after(change, &mut client, &mut store), K, "{read}");
+        assert_eq!(after("SET k 2", &mut client, &mut store), "", "the client has not read it again");
     }
+    client.talk(&mut store, "GET k | CLIENT TRACKING OFF");
+    assert_eq!(after("SET k 3", &mut client, &mut store), "");
+    assert_eq!(client.session.held_bytes(), 0);
 }
 
 #[test]

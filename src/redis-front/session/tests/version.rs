@@ -1,70 +1,21 @@
-//! The Redis version that clients see, and what `synod finish-upgrade` adds with it.
+//! The Redis version that clients see, and commands that came with it.
 
 use super::*;
-use synod_proto::versions::Capability::Redis8;
-
-fn before_redis_8() -> Store {
-    let mut store = Store::version2();
-    store.log.upgrade(Redis8.version() - 1);
-    store
-}
 
 #[test]
-fn reported_version_follows_the_upgrade() {
-    let mut store = before_redis_8();
-    let mut client = Client::new();
-    for (version, number) in [("7.2.4", 0x07_02_04), ("8.0.0", 0x08_00_00)] {
-        for line in ["HELLO", "INFO", "EVAL return(redis.REDIS_VERSION) 0", "EVAL \"return redis.call('info')\" 0"] {
-            assert!(client.talk(&mut store, line).contains(version), "{line}");
-        }
-        assert_eq!(client.talk(&mut store, "EVAL return(redis.REDIS_VERSION_NUM) 0"), format!(":{number}"));
-        store.upgrade();
-    }
-}
-
-#[test]
-fn new_cluster_reports_redis_8_without_a_leader() {
+fn redis_8_is_reported_everywhere() {
     let mut store = Store::new();
     let mut client = Client::new();
-    client.node.is_starting = true;
-    assert_eq!(client.talk(&mut store, "HELLO | INFO").matches("8.0.0").count(), 2);
-    assert_eq!(store.requests, 0);
+    for line in ["HELLO", "INFO", "EVAL return(redis.REDIS_VERSION) 0", "EVAL \"return redis.call('info')\" 0"] {
+        assert!(client.talk(&mut store, line).contains("8.0.0"), "{line}");
+    }
+    assert_eq!(client.talk(&mut store, "EVAL return(redis.REDIS_VERSION_NUM) 0"), format!(":{}", 0x08_00_00));
 }
 
 #[test]
-fn upgrade_adds_globals_to_cached_scripts() {
+fn scripts_have_the_globals_of_redis_8() {
     for script in ["return server.call('incr', 'n')", "local began = os.clock() return os.clock() > began"] {
-        let mut store = before_redis_8();
-        let mut client = Client::new();
-        let line = format!("EVAL \"{script}\" 0");
-        assert!(client.talk(&mut store, &line).contains("nonexistent global variable"));
-        store.upgrade();
-        assert_eq!(client.talk(&mut store, &line), ":1");
-    }
-}
-
-#[test]
-fn scripts_cannot_call_new_commands_before_the_upgrade() {
-    let mut store = before_redis_8();
-    let mut client = Client::new();
-    let new = synod_redis::table::all().filter(|spec| spec.needs(0) == Redis8 && spec.is_allowed_in_scripts());
-    let lines = Vec::from_iter(new.map(|spec| {
-        let arguments = " 1".repeat(usize::from(spec.arity.unsigned_abs()) - 1);
-        format!("EVAL return(redis.call(unpack(ARGV))) 0 {}{arguments}", spec.name)
-    }));
-    assert!(!lines.is_empty());
-    for is_refused in [true, false] {
-        for line in &lines {
-            assert_eq!(client.talk(&mut store, line).contains("finish-upgrade"), is_refused, "{line}");
-        }
-        store.upgrade();
-    }
-}
-
-#[test]
-fn new_requests_need_the_upgrade() {
-    for line in ["XREAD STREAMS s +", "CLIENT KILL MAXAGE 1", "FUNCTION FLUSH", "FCALL f 0"] {
-        assert!(Client::new().talk(&mut before_redis_8(), line).contains("finish-upgrade"), "{line}");
+        assert_eq!(Client::new().talk(&mut Store::new(), &format!("EVAL \"{script}\" 0")), ":1");
     }
 }
 

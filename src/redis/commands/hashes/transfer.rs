@@ -13,7 +13,6 @@ use bytes::Bytes;
 use synod_engine::program::Element;
 use synod_paxos::LogTime;
 use synod_proto::kv::{Deadline, Effect, Ttl};
-use synod_proto::versions::Capability;
 
 /// `key mode [field value]...` adds the fields that a hash lacks, and counts them. No Redis client or script can name it.
 ///
@@ -47,7 +46,6 @@ fn split_ttl(word: &[u8]) -> Result<(Ttl, &[u8]), Error> {
 
 /// Runs `synod.load`, with which `synod import` writes a hash. The table at `LOAD` explains the modes.
 fn load(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
-    cx.require(Capability::Redis8)?;
     let (mut ttl, mode) = split_ttl(&args[1])?;
     let mut fields = Vec::new();
     for [field, value] in args[2..].as_chunks().0 {

@@ -13,7 +13,6 @@ use crate::reply::Reply;
 use crate::spec::{DENY_OOM, ONE_KEY, READ, Run, Spec, WRITE, spec};
 use bytes::Bytes;
 use synod_proto::kv::Deadline;
-use synod_proto::versions::Capability;
 
 /// The replies for a field that is absent, and for one without a TTL.
 const ABSENT: i64 = -2;
@@ -36,7 +35,7 @@ pub(in crate::commands) static COMMANDS: &[Spec] = &[
 ];
 
 const fn row(usage: &'static str, arity: i8, flags: u8, run: Run, summary: &'static str) -> Spec {
-    spec(usage, arity, flags, ONE_KEY, run, summary).since(Capability::Redis8)
+    spec(usage, arity, flags, ONE_KEY, run, summary)
 }
 
 fn expire(cx: &mut CommandContext<'_>, args: &[Bytes], unit: TimeUnit, command: &str) -> Result<Reply, Error> {

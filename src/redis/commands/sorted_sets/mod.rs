@@ -23,7 +23,6 @@ use ranges::By::{Lex, Rank, Score};
 use smallvec::SmallVec;
 use std::ops::Range;
 use synod_engine::kv::Tree;
-use synod_proto::versions::Capability::Redis72;
 
 const ENDS: [&str; 2] = ["min", "max"];
 /// Bytes of two members that are compared in one step.
@@ -53,7 +52,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("zrangebylex key min max [LIMIT offset count]", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Lex, First))), "Returns a lexicographic range"),
     spec("zrangebyscore key min max [WITHSCORES] [LIMIT offset count]", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Score, First))), "Returns a range of scores"),
     spec("zrangestore target-key source-key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]", -5, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: 2 }, ranges::zrangestore, "Stores a range of members"),
-    spec("zrank key member [WITHSCORE]", -3, READ, ONE_KEY, |cx, args| rank(cx, args, First), "Returns the rank of a member").option_since(Redis72, 4),
+    spec("zrank key member [WITHSCORE]", -3, READ, ONE_KEY, |cx, args| rank(cx, args, First), "Returns the rank of a member"),
     spec("zrem key member...", -3, WRITE, ONE_KEY, zrem, "Removes members"),
     spec("zremrangebylex key min max", 4, WRITE, ONE_KEY, |cx, args| ranges::remove(cx, args, Lex, Event::Zremrangebylex), "Removes a lexicographic range"),
     spec("zremrangebyrank key first-index last-index", 4, WRITE, ONE_KEY, |cx, args| ranges::remove(cx, args, Rank, Event::Zremrangebyrank), "Removes a range of ranks"),
@@ -61,7 +60,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     spec("zrevrange key first-index last-index [WITHSCORES]", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Rank, Last))), "Returns a range of ranks in descending order"),
     spec("zrevrangebylex key max min [LIMIT offset count]", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Lex, Last))), "Returns a lexicographic range in descending order"),
     spec("zrevrangebyscore key max min [WITHSCORES] [LIMIT offset count]", -4, READ, ONE_KEY, |cx, args| ranges::range(cx, args, Some((Score, Last))), "Returns a range of scores in descending order"),
-    spec("zrevrank key member [WITHSCORE]", -3, READ, ONE_KEY, |cx, args| rank(cx, args, Last), "Returns the rank of a member in descending order").option_since(Redis72, 4),
+    spec("zrevrank key member [WITHSCORE]", -3, READ, ONE_KEY, |cx, args| rank(cx, args, Last), "Returns the rank of a member in descending order"),
     spec("zscan key cursor [MATCH pattern] [COUNT count]", -3, READ, ONE_KEY, |cx, args| scan::collection(cx, args, SortedSet), "Returns the members page by page"),
     spec("zscore key member", 3, READ, ONE_KEY, zscore, "Returns the score of a member"),
     spec("zunion key-count key... [WEIGHTS weight...] [AGGREGATE (SUM|MIN|MAX)] [WITHSCORES]", -3, READ, Keys::Counted(1), |cx, args| algebra::combine(cx, args, Union), "Returns the union of sorted sets"),

@@ -12,7 +12,6 @@ use crate::number;
 use crate::reply::{Protocol, Reply};
 use crate::spec::is;
 use bytes::Bytes;
-use synod_proto::versions::Capability;
 
 struct Request<'a> {
     /// The group and the consumer.
@@ -108,11 +107,8 @@ pub(super) fn xread(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply
         let key = cx.key(name)?;
         let stream = Stream::of(cx, &key)?;
         let after = match &id[..] {
-            b"+" => {
-                // `+` asks for the last entry. All entries are candidates, and only the last is taken below.
-                cx.require(Capability::Redis8)?;
-                Id::ZERO
-            }
+            // `+` asks for the last entry. All entries are candidates, and only the last is taken below.
+            b"+" => Id::ZERO,
             b"$" => stream.counters().last_id,
             b">" => {
                 let text = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";

@@ -30,7 +30,6 @@ use crate::{number, rdb};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use stored::{Function, Libraries, Library};
-use synod_proto::versions::Capability::Redis8;
 
 /// Bytes of a payload that are copied and added to its checksum in one step.
 const PAYLOAD_BYTES_PER_STEP: u64 = 12;
@@ -39,16 +38,16 @@ const NOT_BUSY: Error = error::fixed("NOTBUSY No scripts in execution right now.
 
 #[rustfmt::skip]
 pub(crate) static COMMANDS: &[Spec] = &[
-    spec("fcall function key-count [key...] [argument...]", -3, WRITE | NO_SCRIPT, Keys::Counted(2), |cx, args| fcall(cx, args, false), "Calls a function").since(Redis8),
-    spec("fcall_ro function key-count [key...] [argument...]", -3, NO_SCRIPT, Keys::Counted(2), |cx, args| fcall(cx, args, true), "Calls a function that only reads").since(Redis8),
-    spec("function|delete library", 3, WRITE | NO_SCRIPT, NO_KEY, delete, "Deletes a library").since(Redis8),
-    spec("function|dump", 2, NO_SCRIPT, NO_KEY, dump, "Returns all libraries in the binary format of Redis").since(Redis8),
-    spec("function|flush [ASYNC|SYNC]", -2, WRITE | NO_SCRIPT, NO_KEY, flush, "Deletes all libraries").since(Redis8),
-    spec("function|kill", 2, NO_SCRIPT, NO_KEY, |_, _| Err(NOT_BUSY), "Has no effect: a function ends within its budget").since(Redis8),
-    spec("function|list [LIBRARYNAME pattern] [WITHCODE]", -2, NO_SCRIPT, NO_KEY, list, "Describes the libraries").since(Redis8),
-    spec("function|load [REPLACE] code", -3, WRITE | DENY_OOM | NO_SCRIPT, NO_KEY, load, "Stores a library").since(Redis8),
-    spec("function|restore payload [APPEND|REPLACE|FLUSH]", -3, WRITE | DENY_OOM | NO_SCRIPT, NO_KEY, restore, "Stores the libraries in a reply of FUNCTION DUMP").since(Redis8),
-    spec("function|stats", 2, NO_SCRIPT, NO_KEY, stats, "Counts the libraries and functions").since(Redis8),
+    spec("fcall function key-count [key...] [argument...]", -3, WRITE | NO_SCRIPT, Keys::Counted(2), |cx, args| fcall(cx, args, false), "Calls a function"),
+    spec("fcall_ro function key-count [key...] [argument...]", -3, NO_SCRIPT, Keys::Counted(2), |cx, args| fcall(cx, args, true), "Calls a function that only reads"),
+    spec("function|delete library", 3, WRITE | NO_SCRIPT, NO_KEY, delete, "Deletes a library"),
+    spec("function|dump", 2, NO_SCRIPT, NO_KEY, dump, "Returns all libraries in the binary format of Redis"),
+    spec("function|flush [ASYNC|SYNC]", -2, WRITE | NO_SCRIPT, NO_KEY, flush, "Deletes all libraries"),
+    spec("function|kill", 2, NO_SCRIPT, NO_KEY, |_, _| Err(NOT_BUSY), "Has no effect: a function ends within its budget"),
+    spec("function|list [LIBRARYNAME pattern] [WITHCODE]", -2, NO_SCRIPT, NO_KEY, list, "Describes the libraries"),
+    spec("function|load [REPLACE] code", -3, WRITE | DENY_OOM | NO_SCRIPT, NO_KEY, load, "Stores a library"),
+    spec("function|restore payload [APPEND|REPLACE|FLUSH]", -3, WRITE | DENY_OOM | NO_SCRIPT, NO_KEY, restore, "Stores the libraries in a reply of FUNCTION DUMP"),
+    spec("function|stats", 2, NO_SCRIPT, NO_KEY, stats, "Counts the libraries and functions"),
 ];
 
 /// What new libraries do to the stored ones.

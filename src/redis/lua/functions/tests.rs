@@ -7,7 +7,6 @@ use crate::program::{Body, Outcome, Program, RedisUnit};
 use crate::rights::User;
 use crate::testing::{Store, words};
 use synod_engine::program::Executor as _;
-use synod_proto::versions::Capability::Redis8;
 
 const RUN: &str = "server.register_function('run', function(_, args) return server.call(unpack(args)) end)";
 const LOADED: &str = "$\"lib\"";
@@ -22,7 +21,6 @@ fn load(store: &mut Store, code: &str) -> String {
 
 fn store_with(code: &str) -> Store {
     let mut store = Store::default();
-    store.log.upgrade(Redis8.version());
     assert_eq!(load(&mut store, code), LOADED);
     store
 }

@@ -13,7 +13,6 @@ use crate::testing::{Comparison, End, Pair, Server, Value, unix_ms, words};
 use fastrand::Rng;
 use sides::{RESP3, Redis, Synod};
 use std::collections::BTreeSet;
-use synod_proto::versions::Capability;
 
 const REQUESTS: usize = 80;
 /// What the recorded sequences of each family begin with, so that few of their answers are empty.
@@ -145,13 +144,15 @@ fn reads_all(request: &str) -> bool {
     starts.iter().any(|start| request.starts_with(start)) || ends.iter().any(|end| request.ends_with(end))
 }
 
-/// The commands on collections that none of these requests has: either those that need Redis 8, or the others.
+/// The commands on collections that none of these requests has: either those that [`redis8`] compares, or the others.
 fn missing_commands(requests: impl IntoIterator<Item = String>, of_redis8: bool) -> Vec<&'static str> {
     let succeeded =
         BTreeSet::from_iter(requests.into_iter().flat_map(|line| table::find(&words(&line)).map(|spec| spec.name)));
     let groups = ["geo", "hash", "hyperloglog", "set", "list", "sorted-set", "stream"];
     let names = table::all()
-        .filter(|spec| groups.contains(&spec.group()) && (spec.needs(0) == Capability::Redis8) == of_redis8)
+        .filter(|spec| {
+            groups.contains(&spec.group()) && (spec.group() == "geo" || spec.syntax.contains("FIELDS")) == of_redis8
+        })
         .map(|spec| spec.name);
     names.filter(|name| !succeeded.contains(name) && !name.ends_with("|help")).collect()
 }

@@ -9,7 +9,6 @@ use crate::table;
 use crate::testing::{Connection, Server, Side, Store, Value, unix_ms, words};
 use bytes::Bytes;
 use synod_engine::kv::NoticeContent;
-use synod_proto::versions::Capability;
 
 pub(super) const RESP3: &str = "HELLO 3";
 
@@ -32,7 +31,6 @@ impl Synod {
         let mut store = Store::default();
         let options = Options::default();
         options.subscribers.want_new_keys(true);
-        store.log.upgrade(Capability::Redis8.version());
         store.executor = Executor::new(options);
         Synod { store }
     }

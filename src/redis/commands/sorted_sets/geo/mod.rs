@@ -15,23 +15,22 @@ use crate::spec::{DENY_OOM, Keys, ONE_KEY, READ, Spec, WRITE, is, spec};
 use bytes::Bytes;
 use grid::Position;
 use search::{georadius, georadiusbymember};
-use synod_proto::versions::Capability::Redis8;
 
 /// Steps for parsing or printing a position.
 const POSITION_STEPS: u64 = 2 * SCORE_STEPS;
 
 #[rustfmt::skip]
 pub(in crate::commands) static COMMANDS: &[Spec] = &[
-    spec("geoadd key [NX|XX] [CH] (longitude latitude member)...", -5, WRITE | DENY_OOM, ONE_KEY, geoadd, "Adds members or changes their positions").since(Redis8),
-    spec("geodist key member other-member [M|KM|FT|MI]", -4, READ, ONE_KEY, geodist, "Returns the distance between two members").since(Redis8),
-    spec("geohash key [member...]", -2, READ, ONE_KEY, geohash, "Returns the positions of members as geohashes").since(Redis8),
-    spec("geopos key [member...]", -2, READ, ONE_KEY, geopos, "Returns the longitudes and latitudes of members").since(Redis8),
-    spec("georadius key longitude latitude radius (M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [ASC|DESC] [COUNT count [ANY]] [STORE target-key|STOREDIST target-key]", -6, WRITE | DENY_OOM, Keys::Radius(6), |cx, args| georadius(cx, args, true), "Returns or stores the members near a position").since(Redis8),
-    spec("georadius_ro key longitude latitude radius (M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [ASC|DESC] [COUNT count [ANY]]", -6, READ, ONE_KEY, |cx, args| georadius(cx, args, false), "Returns the members near a position").since(Redis8),
-    spec("georadiusbymember key member radius (M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [ASC|DESC] [COUNT count [ANY]] [STORE target-key|STOREDIST target-key]", -5, WRITE | DENY_OOM, Keys::Radius(5), |cx, args| georadiusbymember(cx, args, true), "Returns or stores the members near a member").since(Redis8),
-    spec("georadiusbymember_ro key member radius (M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [ASC|DESC] [COUNT count [ANY]]", -5, READ, ONE_KEY, |cx, args| georadiusbymember(cx, args, false), "Returns the members near a member").since(Redis8),
-    spec("geosearch key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius|BYBOX width height) (M|KM|FT|MI) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", -7, READ, ONE_KEY, |cx, args| search::geosearch(cx, args, None), "Returns the members in a circle or box").since(Redis8),
-    spec("geosearchstore target-key source-key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius|BYBOX width height) (M|KM|FT|MI) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]", -8, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: 2 }, |cx, args| search::geosearch(cx, &args[1..], Some(&args[0])), "Stores the members in a circle or box").since(Redis8),
+    spec("geoadd key [NX|XX] [CH] (longitude latitude member)...", -5, WRITE | DENY_OOM, ONE_KEY, geoadd, "Adds members or changes their positions"),
+    spec("geodist key member other-member [M|KM|FT|MI]", -4, READ, ONE_KEY, geodist, "Returns the distance between two members"),
+    spec("geohash key [member...]", -2, READ, ONE_KEY, geohash, "Returns the positions of members as geohashes"),
+    spec("geopos key [member...]", -2, READ, ONE_KEY, geopos, "Returns the longitudes and latitudes of members"),
+    spec("georadius key longitude latitude radius (M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [ASC|DESC] [COUNT count [ANY]] [STORE target-key|STOREDIST target-key]", -6, WRITE | DENY_OOM, Keys::Radius(6), |cx, args| georadius(cx, args, true), "Returns or stores the members near a position"),
+    spec("georadius_ro key longitude latitude radius (M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [ASC|DESC] [COUNT count [ANY]]", -6, READ, ONE_KEY, |cx, args| georadius(cx, args, false), "Returns the members near a position"),
+    spec("georadiusbymember key member radius (M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [ASC|DESC] [COUNT count [ANY]] [STORE target-key|STOREDIST target-key]", -5, WRITE | DENY_OOM, Keys::Radius(5), |cx, args| georadiusbymember(cx, args, true), "Returns or stores the members near a member"),
+    spec("georadiusbymember_ro key member radius (M|KM|FT|MI) [WITHCOORD] [WITHDIST] [WITHHASH] [ASC|DESC] [COUNT count [ANY]]", -5, READ, ONE_KEY, |cx, args| georadiusbymember(cx, args, false), "Returns the members near a member"),
+    spec("geosearch key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius|BYBOX width height) (M|KM|FT|MI) [ASC|DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]", -7, READ, ONE_KEY, |cx, args| search::geosearch(cx, args, None), "Returns the members in a circle or box"),
+    spec("geosearchstore target-key source-key (FROMMEMBER member|FROMLONLAT longitude latitude) (BYRADIUS radius|BYBOX width height) (M|KM|FT|MI) [ASC|DESC] [COUNT count [ANY]] [STOREDIST]", -8, WRITE | DENY_OOM, Keys::Into { target: 1, first: 2, last: 2 }, |cx, args| search::geosearch(cx, &args[1..], Some(&args[0])), "Stores the members in a circle or box"),
 ];
 
 fn geoadd(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {

@@ -5,7 +5,6 @@ use crate::reply::Protocol;
 use crate::testing::{Comparison, Connection, Difference, End, Pair, Server, Side, Store, Value, words};
 use bytes::Bytes;
 use fastrand::Rng;
-use synod_proto::versions::Capability::Redis8;
 
 struct Functions;
 
@@ -94,9 +93,7 @@ impl Comparison for Functions {
     const RECORDED_REQUESTS: usize = 40;
 
     fn synod() -> Subject {
-        let mut store = Store::default();
-        store.log.upgrade(Redis8.version());
-        Subject::Synod(store.into())
+        Subject::Synod(Store::default().into())
     }
 
     fn redis(server: &Server) -> Subject {
