@@ -1,8 +1,8 @@
-//! A session without a socket, which makes the writes of [`deliveries`] and the [sweeps](crate::sweeper). They are all
+//! A session without a socket, which makes the writes of [`deliveries`](crate::deliveries) and the [sweeps](crate::sweeper). They are all
 //! safe to repeat.
 
 use crate::client_group::ClientGroup;
-use crate::deliveries;
+use crate::deliveries::Write;
 use crate::port::RedisFront;
 use bytes::Bytes;
 use std::time::Duration;
@@ -31,12 +31,14 @@ pub(crate) struct BackgroundWriter {
     retry_at: Time,
     /// Whether the open requests, or else the last ones, are a sweep.
     is_sweep: bool,
+    /// For each unit of the last request for receipts, the number of writes that it makes.
+    unit_writes: Vec<usize>,
 }
 
 impl BackgroundWriter {
     pub(crate) fn new() -> BackgroundWriter {
         let clients = ClientGroup::new(Cost { has_memory: true, ..Cost::SMALL });
-        BackgroundWriter { clients, retry_at: Time::ZERO, is_sweep: false }
+        BackgroundWriter { clients, retry_at: Time::ZERO, is_sweep: false, unit_writes: Vec::new() }
     }
 
     /// Goes on if the open requests have ended with these `outcomes`.
@@ -45,7 +47,7 @@ impl BackgroundWriter {
         if self.is_sweep {
             context.front.downcast::<RedisFront>().sweeper.end(outcomes.iter().all(is_committed), context.now);
         } else if let [Outcome::Done(Served::Done(Done { answer: Answer::Program(reply), .. }))] = &outcomes[..] {
-            note_outcomes(context, reply);
+            note_outcomes(context, reply, &self.unit_writes);
         } else {
             self.retry_at = context.now + RETRY_AFTER;
             return;
@@ -69,10 +71,13 @@ impl ProtocolSession for BackgroundWriter {
         let programs: Vec<Program> = match sweep {
             Some(parts) => parts.into_iter().map(|units| Program { units, ..Program::default() }).collect(),
             None if has_receipts => {
-                let units = Vec::from_iter(shared.deliveries.writes.iter().take(WRITES_MAX).cloned());
+                let deliveries = &mut shared.deliveries;
+                let (units, unit_writes) = deliveries.units(WRITES_MAX).into_iter().unzip();
+                self.unit_writes = unit_writes;
                 // A return follows the contents of a receipt, which a client may have forged. So a batch with a return
                 // runs with rights for the queues only, and stays within the receipt's database as a client would.
-                let user = units.iter().any(deliveries::is_return).then(|| user_of(&shared.deliveries.queues));
+                let has_return = deliveries.writes.iter().take(WRITES_MAX).any(Write::is_return);
+                let user = has_return.then(|| user_of(&deliveries.queues));
                 vec![Program { units, user, client: Some(Bytes::new()), ..Program::default() }]
             }
             None => return,
@@ -123,11 +128,11 @@ fn is_committed(outcome: &Outcome) -> bool {
 
 /// Handles the reply to a batch of confirmations and returns: takes the writes that have run off the queue, and counts
 /// the jobs that have returned. A receipt whose write has failed stays in the store, where a later sweep finds it.
-fn note_outcomes(context: &mut Context<'_>, reply: &[u8]) {
+fn note_outcomes(context: &mut Context<'_>, reply: &[u8], unit_writes: &[usize]) {
     let shared = &mut context.front.downcast::<RedisFront>().shared;
     let mut returned = 0;
-    for outcome in Outcomes::of(reply).into_iter().flatten().flatten() {
-        shared.deliveries.writes.pop_front();
+    for (outcome, writes) in Outcomes::of(reply).into_iter().flatten().flatten().zip(unit_writes) {
+        shared.deliveries.writes.drain(..*writes);
         let reply = match outcome {
             // Only a return is a transaction. Its first reply is 1 if the job went back to its queue.
             OutcomeRef::Committed(mut replies) => {

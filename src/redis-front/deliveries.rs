@@ -20,7 +20,7 @@ use synod_gateway::Node;
 use synod_gateway::config::QueuePrefix;
 use synod_gateway::front::Shared;
 use synod_paxos::time::Time;
-use synod_redis::program::{Body, ReceiptRequest, RedisUnit};
+use synod_redis::program::{ReceiptRequest, RedisUnit};
 use synod_redis::{database, receipts};
 
 /// A worker has its job if it stays connected for `--redis-timeout` and this time. By then, the write with which it
@@ -55,12 +55,23 @@ const SWEEP_EVERY: Duration = Duration::from_secs(1);
 const SWEEP_BACKOFF: Duration = Duration::from_secs(10);
 /// Blocked commands wait while more writes than this are due, so that confirmations cannot fall behind the pops.
 const WRITES_MAX: usize = 4_096;
+/// Maximum number of receipts that one command deletes.
+const CONFIRMATIONS_MAX: usize = 128;
 
 /// A receipt that this node has asked for.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Receipt {
     db: u8,
     number: u64,
+}
+
+/// What must be done with a receipt in the store.
+#[derive(Debug)]
+pub(crate) enum Write {
+    /// Delete it, because its job was delivered.
+    Confirm(Receipt),
+    /// Return its job with this unit.
+    Return(RedisUnit),
 }
 
 /// The jobs of one connection that are not confirmed yet.
@@ -81,7 +92,7 @@ pub(crate) struct Deliveries {
     /// By connection.
     unconfirmed: BTreeMap<u64, Unconfirmed>,
     /// The confirmations and returns that the background writer has yet to make.
-    pub(crate) writes: VecDeque<RedisUnit>,
+    pub(crate) writes: VecDeque<Write>,
     /// When a blocked command last took something, with or without a receipt.
     pub(crate) handed_out_at: Option<Time>,
     /// `None`: there are no queues, or the first look is yet to come.
@@ -135,7 +146,7 @@ impl Deliveries {
     /// A connection has asked for another job after it got its last.
     pub(crate) fn confirm(&mut self, connection: u64) {
         for (receipt, _) in self.unconfirmed.remove(&connection).unwrap_or_default().receipts {
-            self.writes.push_back(receipt.confirmation(self.run));
+            self.writes.push_back(Write::Confirm(receipt));
         }
     }
 
@@ -147,6 +158,30 @@ impl Deliveries {
     /// The jobs of a connection may not have reached its client, so they must return.
     pub(crate) fn abandon(&mut self, connection: u64) {
         self.unconfirmed.remove(&connection);
+    }
+
+    /// The units for the first `count` writes, each with the number of writes that it makes. Consecutive confirmations in
+    /// one database share a command, which costs a busy queue much less than a command for each.
+    pub(crate) fn units(&mut self, count: usize) -> Vec<(RedisUnit, usize)> {
+        let writes = self.writes.make_contiguous();
+        let can_share = |one: &Write, other: &Write| matches!((one, other), (Write::Confirm(one), Write::Confirm(other)) if one.db == other.db);
+        let groups = writes[..count.min(writes.len())].chunk_by(can_share);
+
+        let mut units = Vec::new();
+        for group in groups.flat_map(|group| group.chunks(CONFIRMATIONS_MAX)) {
+            let unit = match &group[0] {
+                Write::Return(unit) => unit.clone(),
+                Write::Confirm(first) => {
+                    let ids = group.iter().filter_map(|write| match write {
+                        Write::Confirm(receipt) => Some(receipts::id(self.run, receipt.number)),
+                        Write::Return(_) => None,
+                    });
+                    RedisUnit { db: first.db, body: receipts::confirmation(ids) }
+                }
+            };
+            units.push((unit, group.len()));
+        }
+        units
     }
 
     /// Whether blocked commands must wait, even if there is something to take.
@@ -225,7 +260,7 @@ impl Deliveries {
                 // `unconfirmed-job-returns`: if a failure may explain the close, the receipt stays in the store, and
                 // the job returns.
                 if closed_at.is_none_or(|at| at >= self.suspicious_until && replied_at > self.cut_off_at) {
-                    self.writes.push_back(receipt.confirmation(self.run));
+                    self.writes.push_back(Write::Confirm(receipt));
                 }
             }
             !receipts.is_empty()
@@ -234,24 +269,43 @@ impl Deliveries {
 
     /// Finds the overdue receipts. This node's data may be old, but the leader checks each one again.
     fn sweep(&mut self, node: &Node<'_>, now: Time) {
-        if now < self.sweep_at || self.writes.iter().any(is_return) {
+        if now < self.sweep_at || self.writes.iter().any(Write::is_return) {
             return;
         }
         self.sweep_at = now + SWEEP_EVERY;
         let mut view = node.machine.scratch(now);
         for db in 0..database::COUNT {
-            self.writes.extend(receipts::overdue(&mut view, db).into_iter().map(|body| RedisUnit { db, body }));
+            self.writes
+                .extend(receipts::overdue(&mut view, db).into_iter().map(|body| Write::Return(RedisUnit { db, body })));
         }
     }
 }
 
-impl Receipt {
-    fn confirmation(self, run: u64) -> RedisUnit {
-        RedisUnit { db: self.db, body: receipts::confirmation(&receipts::id(run, self.number)) }
+impl Write {
+    pub(crate) fn is_return(&self) -> bool {
+        matches!(self, Write::Return(_))
     }
 }
 
-/// Whether one of [`Deliveries::writes`] returns a job.
-pub(crate) fn is_return(write: &RedisUnit) -> bool {
-    matches!(write.body, Body::Transaction { .. })
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use synod_redis::program::Body;
+
+    #[test]
+    fn consecutive_confirmations_of_a_database_share_a_command() {
+        let mut deliveries = Deliveries::default();
+        let confirm = |db, count| (0..count).map(move |number| Write::Confirm(Receipt { db, number }));
+        deliveries.writes.extend(confirm(0, 130).chain(confirm(2, 3)));
+        deliveries.writes.push_back(Write::Return(RedisUnit { db: 2, body: Body::Command(Vec::new()) }));
+        deliveries.writes.extend(confirm(2, 9));
+
+        let units = deliveries.units(136);
+        let shapes = Vec::from_iter(units.iter().map(|(unit, writes)| (unit.db, *writes)));
+        assert_eq!(shapes, [(0, 128), (0, 2), (2, 3), (2, 1), (2, 2)]);
+        assert_eq!(
+            units[1].0.body,
+            receipts::confirmation([128, 129].map(|number| receipts::id(0, number)).into_iter())
+        );
+    }
 }

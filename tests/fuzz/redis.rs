@@ -29,7 +29,6 @@ impl Node for Store {
     fn facts(&self) -> Facts {
         Facts { has_had_leader: true, ..Facts::default() }
     }
-
 }
 
 /// All replies to input that arrives in pieces of this length.

@@ -34,9 +34,10 @@ pub fn id(run: u64, number: u64) -> String {
     format!("{run:016x}{number:016x}")
 }
 
-/// The command that deletes a receipt.
-pub fn confirmation(id: &str) -> Body {
-    Body::Command([&["HDEL".into(), KEY][..], &fields(id.as_bytes())].concat())
+/// The command that deletes receipts.
+pub fn confirmation(ids: impl Iterator<Item = String>) -> Body {
+    let fields = ids.flat_map(|id| fields(id.as_bytes()));
+    Body::Command(["HDEL".into(), KEY].into_iter().chain(fields).collect())
 }
 
 /// A [`REQUEUE`] for each overdue receipt of a database. A node's last pop comes first, which restores their order.
