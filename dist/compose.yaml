@@ -15,7 +15,7 @@
 #
 #   SYNOD_IMAGE              the image; the default is `synod`
 #   SYNOD_EVICT              the keys that are a cache (docs/cache.md)
-#   SYNOD_REDIS_REDELIVER    the lists that are job queues (docs/redis-failover.md)
+#   SYNOD_REDIS_REDELIVER    the lists that are job queues (docs/redis-failover.md); the default is celery,queue:,rq:queue:
 #   SYNOD_REDIS_KEYSPACE_EVENTS
 #                            what notify-keyspace-events is in a redis.conf, such as Ex. A value with a dollar sign needs
 #                            single quotes

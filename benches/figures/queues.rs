@@ -13,7 +13,7 @@
 //! and the replica's clients their defaults. Synod runs with `--redis-timeout 10s`. Redis runs with `appendfsync always` and
 //! `down-after-milliseconds 2000`, where the default is 30,000.
 //!
-//! The last rows measure what `--redis-redeliver` costs without a fault.
+//! The last rows measure what receipts cost without a fault.
 
 use crate::conditions::Wrapper;
 use crate::driver::{Bound, Driver, INTERRUPT, Row};
@@ -22,9 +22,7 @@ use crate::redis::ask;
 use crate::redis_server::connect;
 use crate::sentinel::RedisWithSentinel;
 use crate::settings::Settings;
-use crate::support::failover::{
-    Fault, Replica, SUSPICION, VOTERS, documented_queues, start_voters, wait_for_receipts, wait_until_whole,
-};
+use crate::support::failover::{Fault, Replica, SUSPICION, VOTERS, start_voters, wait_for_receipts, wait_until_whole};
 use crate::support::jobs::{Access, Application, Library, PROGRESS_MAX};
 use crate::support::run::Run;
 use crate::support::{TestCluster, now};
@@ -45,8 +43,8 @@ const JOB_BYTES: usize = 1_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Setup {
-    Redeliver,
     Sentinel,
+    NoReceipts,
     Replica,
     Redis,
 }
@@ -62,7 +60,7 @@ impl Store {
         if setup == Setup::Redis {
             return Store::Redis(Box::new(RedisWithSentinel::start(program, fault)));
         }
-        let mut cluster = start_synod(settings, program, setup == Setup::Redeliver);
+        let mut cluster = start_synod(settings, program, setup != Setup::NoReceipts);
         let replica = (setup == Setup::Replica).then(|| Replica::add(&mut cluster, program));
         Store::Synod(Box::new(cluster), replica)
     }
@@ -226,7 +224,7 @@ impl Subject {
 }
 
 fn start_synod(settings: &Settings, synodd: &Path, redelivers: bool) -> TestCluster {
-    let flags: &[&str] = if redelivers { &["--redis-redeliver", documented_queues()] } else { &[] };
+    let flags: &[&str] = if redelivers { &[] } else { &["--redis-redeliver", "none"] };
     start_voters(synodd, &settings.flags(flags))
 }
 
@@ -242,8 +240,8 @@ fn suffer(settings: &Settings, setup: Setup, program: &Path, fault: Fault, turns
 
 fn faults(settings: &Settings, driver: &mut Driver, (fault, turns, name): (Fault, usize, &str)) {
     let setups = [
-        ("Synod, Sentinel, `--redis-redeliver`", Setup::Redeliver),
         ("Synod, Sentinel", Setup::Sentinel),
+        ("Synod, Sentinel, no receipts", Setup::NoReceipts),
         ("Synod, replica", Setup::Replica),
         ("Redis, Sentinel", Setup::Redis),
     ];
@@ -261,7 +259,7 @@ fn faults(settings: &Settings, driver: &mut Driver, (fault, turns, name): (Fault
     let rows = Vec::from_iter(LOADS.into_iter().enumerate().map(row));
     let measured = driver.rows(1, &mut subjects, &rows, |all, load| all[*load].take().expect("there is one round"));
     let lost = measured.iter().map(|row| row.spread("lost").max()).sum();
-    driver.check(format!("jobs and writes lost in {turns} {name}, with --redis-redeliver"), lost, Bound::AtMost(0.0));
+    driver.check(format!("jobs and writes lost in {turns} {name}, through Sentinel"), lost, Bound::AtMost(0.0));
 }
 
 /// Jobs per second of clients that each push a job and pop one, again and again.
@@ -295,9 +293,9 @@ fn job_rate(address: SocketAddr, clients: usize, span: Duration) -> Figures {
 fn rates(settings: &Settings, driver: &mut Driver) {
     for sync in [Duration::ZERO, SLOW_SYNC] {
         let synodd = Wrapper::slow_syncs(&settings.synodd(), sync);
-        let mut subjects = [("with `--redis-redeliver`", true), ("without", false)]
+        let mut subjects = [("with receipts", true), ("without", false)]
             .map(|(name, redelivers)| (name, start_synod(settings, &synodd.path, redelivers)));
-        let targets = &[("without", Bound::AtLeast(0.8))];
+        let targets = &[("without", Bound::AtLeast(0.85))];
         let name = |clients| format!("{} ms syncs, {clients} workers", sync.as_millis());
         let rows = [1, settings.clients_or(16)].map(|load| Row { name: name(load), load, targets });
         driver.rows(settings.rounds_or(5), &mut subjects, &rows, |cluster, clients| {

@@ -95,7 +95,7 @@ pub(crate) struct Deliveries {
     pub(crate) writes: VecDeque<Write>,
     /// When a blocked command last took something, with or without a receipt.
     pub(crate) handed_out_at: Option<Time>,
-    /// `None`: there are no queues, or the first look is yet to come.
+    /// `None`: there are no queues or no Redis port, or the first look is yet to come.
     pub(crate) look_at: Option<Time>,
     sweep_at: Time,
     /// The connections to the other voters at the last look.
@@ -208,6 +208,11 @@ impl Deliveries {
 
     /// Does what is due in a turn of a node that has queues.
     pub(crate) fn on_turn(&mut self, gateway: &Shared, node: &Node<'_>, leaderless_for: Duration, now: Time) {
+        // A node without a Redis port has no workers, and so needs no timer. It still returns the jobs of other nodes.
+        if gateway.config.redis_listen.is_none() {
+            return self.sweep(node, now);
+        }
+
         let due_at = self.look_at.unwrap_or(now);
         if now < due_at {
             return;

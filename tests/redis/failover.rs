@@ -5,8 +5,7 @@
 
 use super::sharding::UNKNOWN_SERVER;
 use crate::support::failover::{
-    Fault, Replica, SUSPICION, VOTERS, ask, ask_on, documented, documented_queues, start_voters, wait_for_receipts,
-    wait_until_whole,
+    Fault, Replica, SUSPICION, VOTERS, ask, ask_on, documented, start_voters, wait_for_receipts, wait_until_whole,
 };
 use crate::support::jobs::{Access, Application, Library, PROGRESS_MAX};
 use crate::support::ports::Ports;
@@ -122,7 +121,7 @@ fn check_no_job_is_lost(cluster: &mut TestCluster, applications: &mut [Applicati
 #[ignore = "needs Celery, Sidekiq, BullMQ and RQ: make test-clients"]
 fn through_sentinel_no_job_is_lost_while_leaders_are_killed() {
     const KILLS: usize = 3;
-    let mut cluster = start_voters(Path::new(SYNODD), &["--redis-redeliver", documented_queues()]);
+    let mut cluster = start_voters(Path::new(SYNODD), &[]);
     let access = Access::Sentinels(VOTERS.map(|id| cluster.sentinel_address(id)));
     let mut applications = LIBRARIES.map(|library| Application::start(library, access));
     for _ in 0..KILLS {
@@ -136,7 +135,7 @@ fn through_sentinel_no_job_is_lost_while_leaders_are_killed() {
 #[ignore = "needs Celery, Sidekiq and RQ: make test-clients"]
 fn through_one_address_no_job_is_lost_while_that_node_is_killed() {
     const KILLS: usize = 3;
-    let mut cluster = start_voters(Path::new(SYNODD), &["--redis-redeliver", documented_queues()]);
+    let mut cluster = start_voters(Path::new(SYNODD), &[]);
     let access = Access::Address(cluster.redis_address(1));
     let mut applications =
         [Library::Celery, Library::Sidekiq, Library::Rq].map(|library| Application::start(library, access));
@@ -214,7 +213,7 @@ impl Proxy {
 #[test]
 #[ignore = "needs HAProxy, Celery, Sidekiq and RQ: make test-clients"]
 fn through_haproxy_no_job_is_lost_while_nodes_are_cut_off_or_killed() {
-    let flags = ["--http-listen", API_ADDRESS, "--redis-redeliver", documented_queues()];
+    let flags = ["--http-listen", API_ADDRESS];
     let mut cluster = start_voters(Path::new(SYNODD), &flags);
     let proxy = Proxy::start(&mut cluster);
     let mut applications = [Library::Celery, Library::Sidekiq, Library::Rq]
@@ -251,7 +250,7 @@ fn maintain(cluster: &mut TestCluster, applications: &mut [Application], step: i
 #[test]
 #[ignore = "needs HAProxy, Celery, Sidekiq and go-redis: make test-clients"]
 fn applications_live_through_a_maintenance_window() {
-    let flags = ["--http-listen", API_ADDRESS, "--redis-redeliver", documented_queues()];
+    let flags = ["--http-listen", API_ADDRESS];
     let mut cluster = start_voters(Path::new(SYNODD), &flags);
     let proxy = Proxy::start(&mut cluster);
     let mut go_redis = Command::new(std::env::var_os("GO_REDIS").expect("make test-clients sets it"));

@@ -121,6 +121,24 @@ fn a_job_that_is_still_being_sent_keeps_its_receipt_in_a_drain() {
     assert_eq!(Redis::connect(cluster.redis_address(1)).ask("EXISTS __popped__"), ":1");
 }
 
+#[test]
+fn default_queues_get_receipts() {
+    let lists = ["celery", "queue:default", "rq:queue:default", "tokens"];
+    for (flags, receipts) in [(&[][..], [true, true, true, false]), (&["--redis-redeliver", "none"], [false; 4])] {
+        let (cluster, mut redis) = start(flags);
+        let mut workers = Vec::new();
+        let has_receipt = lists.map(|list| {
+            redis.must("DEL __popped__");
+            redis.must(&format!("RPUSH {list} job"));
+            let mut worker = Redis::connect(cluster.redis_address(1));
+            assert_eq!(worker.ask(&format!("BRPOP {list} 0")), "*2");
+            workers.push(worker);
+            redis.ask("EXISTS __popped__") == ":1"
+        });
+        assert_eq!(has_receipt, receipts, "{flags:?}");
+    }
+}
+
 /// A socket that is closed with unread input sends a reset. The drain spares the wait for the confirmation.
 #[test]
 fn reset_connection_keeps_its_receipt() {

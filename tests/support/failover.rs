@@ -28,12 +28,6 @@ pub fn documented(comment: &str) -> &'static str {
     rest.split_once("```").expect("the block ends").0
 }
 
-/// The value of `--redis-redeliver` in the Redis guide.
-pub fn documented_queues() -> &'static str {
-    let mut lines = include_str!("../../docs/redis.md").lines();
-    lines.find_map(|line| line.strip_prefix("SYNOD_REDIS_REDELIVER=")).expect("the set-up has it")
-}
-
 /// Waits until no job is in doubt at a node, because all are confirmed or have returned to their queues.
 pub fn wait_for_receipts(cluster: &mut TestCluster, id: u16) {
     let address = cluster.redis_address(id);

@@ -96,7 +96,7 @@ redis:
   # The key of the password in that Secret.
   passwordKey: password
   # The lists that are job queues, whose jobs return if a node fails while a worker fetches them: prefixes or databases.
-  # For Celery, Sidekiq and RQ: [celery, "queue:", "rq:queue:"].
+  # Empty: the default queues of Celery, Sidekiq and RQ, which are [celery, "queue:", "rq:queue:"]. [none]: no job returns.
   redeliver: []
   # The keyspace events that subscribers get, in the letters of Redis' notify-keyspace-events, such as Ex. Empty: every change.
   keyspaceEvents: ""

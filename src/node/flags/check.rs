@@ -105,7 +105,7 @@ impl Arguments {
             redis_steps: self.redis_steps,
             redis_scripts: self.redis_scripts == "on",
             redis_flush: self.redis_flush == "on",
-            redis_redeliver: self.redis_redeliver,
+            redis_redeliver: self.redis_redeliver.into_iter().flatten().collect(),
             redis_keyspace_events: self.redis_keyspace_events,
             redis_plaintext: self.redis_plaintext,
             redis_password,

@@ -78,9 +78,10 @@ pub struct Arguments {
     pub redis_flush: String,
 
     /// Treat the lists with this prefix, or those of the Redis database db=N, as job queues: a job that a worker is fetching
-    /// when its node fails returns to its queue, and may run twice. Can be repeated. Keep it equal on all voters [default: no job returns]
-    #[arg(long, env = "SYNOD_REDIS_REDELIVER", value_name = "PREFIX|db=N", value_delimiter = ',')]
-    pub redis_redeliver: Vec<QueuePrefix>,
+    /// when its node fails returns to its queue, and may run twice. The default covers Celery, Sidekiq and RQ, and `none`
+    /// covers no list. Can be repeated. Keep it equal on all voters
+    #[arg(long, env = "SYNOD_REDIS_REDELIVER", value_name = "PREFIX|db=N|none", value_delimiter = ',', default_value = "celery,queue:,rq:queue:", value_parser = queue_prefix)]
+    pub redis_redeliver: Vec<Option<QueuePrefix>>,
 
     /// The keyspace events that Redis subscribers get until CONFIG SET chooses others, in the letters of Redis'
     /// notify-keyspace-events, such as Ex for expiries. Keep it equal on all nodes [default: every change]
@@ -302,6 +303,11 @@ pub struct Arguments {
     /// Syncs run on the event loop while their median is below this time. For profilers, under which any disk looks slow
     #[arg(long, env = "SYNOD_FAST_SYNC", value_parser = units::parse_positive_duration, hide = true)]
     pub fast_sync: Option<Duration>,
+}
+
+/// `None` covers no list.
+fn queue_prefix(text: &str) -> Result<Option<QueuePrefix>, &'static str> {
+    if text == "none" { Ok(None) } else { text.parse().map(Some) }
 }
 
 fn keyspace_events(text: &str) -> Result<String, &'static str> {
