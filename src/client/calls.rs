@@ -8,8 +8,8 @@ use crate::tasks::page_of;
 use crate::write_id::WriteId;
 use bytes::Bytes;
 use synod_proto::kv::{
-    Action, ActionAnswer, ActionError, Answer, Condition, Details, Done, Entry, Expect, Moment, Op, Query, Range,
-    RangeContent, Ttl, Txn, TxnAnswer, Versioned,
+    Action, ActionAnswer, ActionError, Answer, Condition, Details, Done, Entry, Expect, KeyWrites, Moment, Op, Query,
+    Range, RangeContent, Ttl, Txn, TxnAnswer, Versioned,
 };
 use synod_proto::wire::{Code, RequestOp, Served};
 
@@ -92,8 +92,31 @@ pub(crate) fn cas(key: Bytes, expect: Expect, value: Bytes) -> Call<Cas> {
     })
 }
 
+/// The result belongs to [`check_writes`].
 pub(crate) fn txn(txn: Txn) -> Call<TxnDone> {
     transact(txn, txn_done)
+}
+
+/// Turns the answer of a transaction into an error if one of its `writes` has failed.
+pub(crate) fn check_writes(writes: &KeyWrites, done: TxnDone) -> Result<TxnDone, Error> {
+    let Some(failed) = writes.first_failed(done.held, &done.answers) else { return Ok(done) };
+    let failure = rejection(failed.error, &format!("{} failed; {}", failed.action(), failed.consequence()));
+    Err(if failed.is_partial {
+        Error::Unknown(failure)
+    } else {
+        Error::NotDone(failure)
+    })
+}
+
+/// The answer of a transaction whose actions are not known any more. A rollback is an error.
+pub(crate) fn txn_unless_rolled_back(served: Served) -> Result<TxnDone, Error> {
+    if let Served::Done(Done { answer: Answer::Txn(answer), .. }) = &served
+        && let Some((index, error)) = answer.rollback()
+    {
+        let detail = format!("the action at index {index} failed; the transaction changed nothing");
+        return Err(Error::NotDone(rejection(error, &detail)));
+    }
+    txn_done(served)
 }
 
 pub(crate) fn put_with_ttl(key: Bytes, value: Bytes, ttl: Ttl) -> Call<u64> {
@@ -172,7 +195,7 @@ fn is_written(served: Served) -> Result<bool, Error> {
     Ok(matches!(done(served)?.answer, Answer::Written { .. }))
 }
 
-pub(crate) fn txn_done(served: Served) -> Result<TxnDone, Error> {
+fn txn_done(served: Served) -> Result<TxnDone, Error> {
     let done = done(served)?;
     match done.answer {
         Answer::Txn(TxnAnswer { held, answers }) => Ok(TxnDone { revision: done.revision, held, answers }),
@@ -191,7 +214,11 @@ pub(crate) fn action_done(served: Served) -> Result<(u64, ActionAnswer), Error> 
 }
 
 fn rejected(error: ActionError) -> Error {
-    Error::NotDone(Failure { tries: 1, ..Failure::new(Cause::Rejected(error), "") })
+    Error::NotDone(rejection(error, ""))
+}
+
+fn rejection(error: ActionError, detail: &str) -> Failure {
+    Failure { tries: 1, ..Failure::new(Cause::Rejected(error), detail) }
 }
 
 /// An outcome as a result. `write`: the token for settling it, if it is unknown.

@@ -281,7 +281,9 @@ Each line is a condition or a command:
 
 A VALUE may be quoted as `list` prints it, or span lines within quotes. An unquoted @FILE is the content of that file.
 
-Exit code 1 means that the conditions did not hold. A command that fails prints `failed`, and undoes nothing.";
+If a write of a key fails, the transaction changes nothing. A failed get, or lease grant, keep-alive or revoke only prints `failed`.
+
+Exit code 1 means that the conditions did not hold, or that a write failed.";
 
 const WATCH_HELP: &str = "\
 Each change is printed as REVISION<tab>put<tab>KEY<tab>VALUE or REVISION<tab>del<tab>KEY.

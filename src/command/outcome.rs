@@ -81,6 +81,8 @@ pub enum AnswerKind {
     NoLease,
     LeaseExists,
     LeaseFull,
+    HeldLock,
+    RolledBack,
 }
 
 static NAMES: LazyLock<Vec<PossibleValue>> = LazyLock::new(|| {
@@ -138,6 +140,8 @@ impl AnswerKind {
             ActionError::NoLease => AnswerKind::NoLease,
             ActionError::LeaseExists => AnswerKind::LeaseExists,
             ActionError::LeaseFull => AnswerKind::LeaseFull,
+            ActionError::HeldLock => AnswerKind::HeldLock,
+            ActionError::RolledBack => AnswerKind::RolledBack,
         }
     }
 
@@ -161,6 +165,7 @@ impl AnswerKind {
             Done | Number | Length | Granted | Renewed | Revoked => Class::Yes,
             Exists | NotFound | CasFailed | NotHeld | NotReady => Class::No,
             Failed | NotANumber | NotADecimal | Overflow | TooLarge | NoLease | LeaseExists | LeaseFull => Class::No,
+            HeldLock | RolledBack => Class::No,
             Never | Compacted => Class::NotDone,
         }
     }

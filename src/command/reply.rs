@@ -3,7 +3,9 @@
 use super::outcome::{AnswerKind, is_no};
 use super::request::Form;
 use bytes::Bytes;
-use synod_proto::kv::{ActionAnswer, ActionError, Answer, Done, LeaseInfo, Previous, TxnAnswer, Versioned};
+use synod_proto::kv::{
+    ActionAnswer, ActionError, Answer, Done, FailedWrite, LeaseInfo, Previous, TxnAnswer, Versioned,
+};
 use synod_proto::wire::Served;
 
 /// The answer of a command.
@@ -30,6 +32,8 @@ pub enum Shape {
     Removed,
     /// The sum of an `incr`, or why the command's action failed.
     Action(ActionAnswer),
+    /// The write that has made a `txn` fail, beside the answers of all its actions.
+    FailedWrite(FailedWrite),
     /// The time that a key has to live, in milliseconds; `None`: it does not expire.
     Ttl(Option<u64>),
     /// The result of a `lease` command.
@@ -124,16 +128,18 @@ impl Form {
         Some(Shape::Lease(reply))
     }
 
-    /// Returns the failure of a command that was sent as a transaction, if it has failed. The last action decides that,
-    /// because it is the command's write.
+    /// Returns the failure of a command that was sent as a transaction, if it has failed. Except in a `txn`, the last
+    /// action decides that, because it is the command's write.
     fn failure(&self, answer: &Answer) -> Option<Shape> {
         let Answer::Txn(TxnAnswer { held, answers }) = answer else {
             return None;
         };
 
-        // A transaction that the user has written shows the answer of each action instead.
-        if *self == Form::Plain {
-            return None;
+        match self {
+            Form::Txn(writes) => return writes.first_failed(*held, answers).map(Shape::FailedWrite),
+            // The actions are not known, as after `settle`, so the answer of each is shown.
+            Form::Plain => return None,
+            _ => {}
         }
 
         // If the condition did not hold, the last action is the `get` of the current value. For `put` and `cas`, its
@@ -149,7 +155,7 @@ impl Form {
 
     /// The kind of the answer if it is negative, such as a missing key or a condition that did not hold.
     fn no(&self, served: &Served, shape: &Shape) -> Option<AnswerKind> {
-        if let Shape::Action(ActionAnswer::Failed(error)) = shape {
+        if let Shape::Action(ActionAnswer::Failed(error)) | Shape::FailedWrite(FailedWrite { error, .. }) = shape {
             return Some(AnswerKind::of_action_error(*error));
         }
         let (Served::Done(done) | Served::StaleDone { done, .. }) = served else {
@@ -163,7 +169,10 @@ impl Form {
             (Form::Del, Answer::Txn(answer)) => {
                 answer.answers.contains(&ActionAnswer::Absent).then_some(AnswerKind::NotFound)
             }
-            (_, Answer::Txn(answer)) => (!answer.held).then_some(AnswerKind::NotHeld),
+            (_, Answer::Txn(answer)) => match answer.rollback() {
+                Some((_, error)) => Some(AnswerKind::of_action_error(error)),
+                None => (!answer.held).then_some(AnswerKind::NotHeld),
+            },
             (_, Answer::Never) => Some(AnswerKind::Never),
             _ => is_no(served).then(|| AnswerKind::of(served)),
         }
@@ -175,6 +184,7 @@ impl Reply {
     pub fn kind(&self) -> AnswerKind {
         match &self.shape {
             Shape::Action(answer) => AnswerKind::of_action(answer),
+            Shape::FailedWrite(_) => AnswerKind::Failed,
             Shape::Lease(LeaseReply::Granted(_)) => AnswerKind::Granted,
             Shape::Lease(LeaseReply::Renewed(_)) => AnswerKind::Renewed,
             Shape::Lease(LeaseReply::Revoked(_)) => AnswerKind::Revoked,
@@ -188,6 +198,7 @@ impl Reply {
     pub fn value(&self) -> Option<Bytes> {
         match &self.shape {
             Shape::Action(answer) => return value_of(answer),
+            Shape::FailedWrite(_) => return None,
             Shape::Ttl(ttl_ms) => return Some(ttl_ms.map_or(Bytes::from_static(b"never"), number)),
             Shape::Lease(LeaseReply::Granted(id)) => return Some(id.clone()),
             Shape::Lease(LeaseReply::Renewed(count) | LeaseReply::Revoked(count)) => return Some(number(*count)),

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use std::ffi::OsString;
 use synod_paxos::Slot;
 use synod_proto::kv::query::end_of_prefix;
-use synod_proto::kv::{Action, Condition, Expect, LeaseQuery, Op, Query, Range, RangeContent, Test, Txn};
+use synod_proto::kv::{Action, Condition, Expect, KeyWrites, LeaseQuery, Op, Query, Range, RangeContent, Test, Txn};
 use synod_proto::wire::{Code, RequestOp};
 
 /// What the answer to a command's request means.
@@ -36,6 +36,8 @@ pub enum Form {
     Expire,
     /// `incr`: a transaction of one action.
     Incr,
+    /// `txn`, with its writes.
+    Txn(KeyWrites),
     /// `del` of several keys: a transaction.
     Del,
     /// `get` of this number of keys: a query.
@@ -149,7 +151,11 @@ impl DataCommand {
                 let after = after.unwrap_or_default();
                 (RequestOp::Watch { range, after }, Form::Plain)
             }
-            DataCommand::Txn { lines, .. } => plain(Op::Txn(Box::new(lines.into_txn()?))),
+            DataCommand::Txn { lines, .. } => {
+                let txn = lines.into_txn()?;
+                let form = Form::Txn(KeyWrites::of(&txn));
+                (RequestOp::Write(Op::Txn(Box::new(txn))), form)
+            }
             DataCommand::FinishUpgrade => (RequestOp::FinishUpgrade, Form::Plain),
             DataCommand::Settle { .. } => {
                 let words = "settle resolves another process's write, so a script cannot use it; run it separately";

@@ -341,6 +341,7 @@ fn blue() -> Versioned {
 fn answers_of_transactions_are_shown_as_those_of_their_commands() {
     let found = || ActionAnswer::Found { value: blue(), ttl_ms: None };
     let failed = ActionAnswer::Failed(ActionError::NotANumber);
+    let rolled_back = ActionAnswer::Failed(ActionError::RolledBack);
     // line, answer, name, name of a no, value
     for (line, answer, name, no, value) in [
         ("put k v --ttl 1s", txn_answer(true, vec![ActionAnswer::Done]), "written", None, None),
@@ -360,7 +361,22 @@ fn answers_of_transactions_are_shown_as_those_of_their_commands() {
         ("incr k", txn_answer(true, vec![ActionAnswer::Number(-4)]), "number", None, Some("-4")),
         ("incr k", txn_answer(true, vec![failed.clone()]), "failed", Some("not_a_number"), None),
         ("del a b", txn_answer(true, vec![ActionAnswer::Done, ActionAnswer::Absent]), "txn", Some("not_found"), None),
-        ("txn incr k", txn_answer(true, vec![failed]), "txn", None, None),
+        ("txn incr k", txn_answer(true, vec![failed.clone()]), "failed", Some("not_a_number"), None),
+        (
+            "txn incr j; incr k",
+            txn_answer(true, vec![rolled_back, failed.clone()]),
+            "failed",
+            Some("not_a_number"),
+            None,
+        ),
+        (
+            "txn incr j; incr k",
+            txn_answer(true, vec![ActionAnswer::Number(1), failed]),
+            "failed",
+            Some("not_a_number"),
+            None,
+        ),
+        ("txn get k", txn_answer(true, vec![ActionAnswer::Failed(ActionError::TooLarge)]), "txn", None, None),
         ("txn if a absent; get a", txn_answer(false, vec![]), "txn", Some("not_held"), None),
     ] {
         let reply = reply(line, answer);

@@ -17,6 +17,7 @@ use std::io::{self, BufRead, Write};
 use synod_command::text::escape;
 use synod_proto::kv::Query;
 use synod_proto::kv::TIMELINE_VERSION;
+use synod_proto::versions::Capability;
 
 /// The function of an operation (`f`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -114,12 +115,19 @@ pub struct History {
     pub operations: Vec<Operation>,
     /// From this time on the cluster promises that no key expires early; `None`: the history does not say so.
     pub exact_ttls_from: Option<u64>,
+    /// From this time on a failed write rolls its transaction back; `None`: the history does not say so.
+    pub whole_txns_from: Option<u64>,
 }
 
 impl History {
     /// Whether a TTL that is requested at `time` may not end early.
     pub(crate) fn has_exact_ttls_at(&self, time: u64) -> bool {
         self.exact_ttls_from.is_some_and(|from| from <= time)
+    }
+
+    /// Whether a transaction that is called at `time` changes nothing if one of its writes fails.
+    pub(crate) fn has_whole_txns_at(&self, time: u64) -> bool {
+        self.whole_txns_from.is_some_and(|from| from <= time)
     }
 }
 
@@ -238,6 +246,7 @@ pub(crate) struct HistoryBuilder {
     /// several events may share a line.
     events: u64,
     exact_ttls_from: Option<u64>,
+    whole_txns_from: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -261,6 +270,9 @@ impl HistoryBuilder {
         event.time = time.unwrap_or(self.events);
         if event.protocol >= Some(TIMELINE_VERSION.into()) {
             self.exact_ttls_from.get_or_insert(event.time);
+        }
+        if event.protocol >= Some(Capability::WholeTransactions.version().into()) {
+            self.whole_txns_from.get_or_insert(event.time);
         }
 
         let process = self.processes.entry(event.process).or_insert(Process::Idle);
@@ -306,7 +318,11 @@ impl HistoryBuilder {
 
     /// Returns the history. Operations that are still open are unknown.
     pub(crate) fn finish(self) -> History {
-        History { operations: self.operations, exact_ttls_from: self.exact_ttls_from }
+        History {
+            operations: self.operations,
+            exact_ttls_from: self.exact_ttls_from,
+            whole_txns_from: self.whole_txns_from,
+        }
     }
 }
 

@@ -42,6 +42,7 @@ fn the_server_does_all_that_the_openapi_file_describes_and_nothing_else() {
     history::times(api, connect);
     lists(api);
     transactions(api);
+    failed_writes(api);
     tickets::single_actions(api);
     leases(api);
     watches(api, connect);
@@ -205,19 +206,50 @@ fn transactions(api: &mut Api<'_>) {
         ],
         "then": [
             { "op": "incr", "key": "stock", "by": -1 }, { "op": "append", "key": "sold", "value": "ab" },
-            { "op": "put", "key": "stock", "value_base64": "MA==", "keep_ttl": true }, { "op": "incr", "key": "color" },
+            { "op": "put", "key": "stock", "value_base64": "MA==", "keep_ttl": true }, { "op": "keep_alive", "lease": "gone" },
         ],
         "else": [{ "op": "get", "key": "stock" }, { "op": "delete", "key": "absent" }],
     });
     let first = api.post("/v1/txn", &["Idempotency-Key: sale"], &sale).ok();
     let answers = json!([
         { "answer": "number", "number": 0 }, { "answer": "length", "length": 2 },
-        { "answer": "done" }, { "answer": "failed", "error": "not_a_number" },
+        { "answer": "done" }, { "answer": "failed", "error": "no_lease" },
     ]);
     assert_eq!((&first["held"], &first["answers"]), (&json!(true), &answers));
     assert_eq!(api.post("/v1/txn", &["Idempotency-Key: \"sale\""], &sale).ok(), first);
     let second = api.post("/v1/txn", &[], &sale).ok();
     assert_eq!((&second["held"], &second["answers"][0]["value"]), (&json!(false), &json!("0")));
+}
+
+fn failed_writes(api: &mut Api<'_>) {
+    let removal = json!({ "op": "delete", "key": "stock" });
+    let addition = json!({ "op": "incr", "key": "color" });
+    let transfer = json!({ "then": [removal, addition] });
+    let failed = api.post("/v1/txn", &["Idempotency-Key: transfer"], &transfer);
+    assert_eq!(failed.error(), "409 not_a_number");
+    assert!(failed.headers.contains_key("synod-ticket"));
+
+    let body = failed.json();
+    let message = "then[1] (incr \"color\") failed: the value is not a whole number; the transaction changed nothing";
+    let expected = json!({
+        "error": "not_a_number", "message": message, "outcome": "not_done", "revision": body["revision"], "held": true, "index": 1
+    });
+    assert_eq!(body, expected);
+
+    // A repeat gets the same answer, although the write would now succeed.
+    api.put("/v1/keys/color", "1").ok();
+    assert_eq!(api.post("/v1/txn", &["Idempotency-Key: transfer"], &transfer).json(), expected);
+    api.put("/v1/keys/color", "red").ok();
+
+    let leased = json!({ "op": "put", "key": "job", "value": "1", "lease": "gone" });
+    let claim = json!({ "if": [{ "key": "stock", "exists": false }], "else": [leased, removal] });
+    let failed = api.post("/v1/txn", &[], &claim);
+    assert_eq!(failed.error(), "404 no_lease");
+    assert_eq!((&failed.json()["held"], &failed.json()["index"]), (&json!(false), &json!(0)));
+    assert_eq!(api.get("/v1/keys/stock").ok()["value"], "0");
+
+    let alone = api.post("/v1/txn", &[], &json!({ "then": [addition] })).ok();
+    assert_eq!(alone["answers"], json!([{ "answer": "failed", "error": "not_a_number" }]));
 }
 
 fn leases(api: &mut Api<'_>) {

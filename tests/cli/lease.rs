@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 use synod::client::Cause;
 use synod::client::blocking::{Client, Error};
-use synod::kv::{ActionError, Range};
+use synod::kv::{Action, ActionError, Range, Txn};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -84,4 +84,38 @@ fn a_lease_is_renewed_until_it_is_revoked(cluster: &TestCluster, client: &mut Cl
     let (code, stdout, stderr) = end(keeper);
     assert_eq!((code, stdout.as_str()), (Some(1), "renewed for 3s\n"), "{stderr}");
     assert!(stderr.contains("revoked"), "{stderr}");
+}
+
+#[test]
+fn failed_write_fails_its_transaction() {
+    let cluster = start_cluster(1, &[]);
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    client.put("waiting/7", "invoice").expect("an answer");
+
+    let claim = [Action::del("waiting/7"), Action::put_with_lease("running/7", "invoice", "gone")];
+    let error = client.txn(Txn::default().then(claim)).expect_err("the lease is gone");
+    let cause = Cause::Rejected(ActionError::NoLease);
+    assert!(matches!(&error, Error::NotDone(failure) if failure.cause == cause), "{error}");
+    assert!(error.to_string().contains("then[1] (put_with_lease \"running/7\")"), "{error}");
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("txn");
+    std::fs::write(&file, "put paid yes\nincr waiting/7\n").expect("a file");
+    let message =
+        "then[1] (incr \"waiting/7\") failed: the value is not a whole number; the transaction changed nothing";
+    cluster.synod(["txn", file.to_str().expect("text")]).run().reports(1, message);
+
+    let keys = client.entries(Range::default()).map(|entry| entry.expect("an answer").key);
+    assert_eq!(Vec::from_iter(keys), ["waiting/7"]);
+}
+
+#[test]
+fn expire_refuses_a_held_lock() {
+    let cluster = start_cluster(1, &[]);
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    let id = client.grant_lease("lock/job/", MINUTE).expect("an answer");
+    client.put_with_lease("lock/job", "holder", id.clone()).expect("an answer");
+
+    cluster.synod(["expire", "lock/job", "1h"]).run().reports(1, "the key is a held lock");
+    assert_eq!(client.revoke_lease(id).expect("an answer"), Some(1));
 }

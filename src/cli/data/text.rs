@@ -14,6 +14,13 @@ pub(super) fn reply(reply: &Reply, is_raw: bool) -> Vec<u8> {
             print_error(&error.to_string());
             return Vec::new();
         }
+        Shape::FailedWrite(failed) => {
+            print_error(&failed.to_string());
+            // If other commands have taken effect, their answers say which.
+            if !failed.is_partial {
+                return Vec::new();
+            }
+        }
         Shape::Action(_) => return [&*reply.value().unwrap_or_default(), b"\n"].concat(),
         Shape::Ttl(None) => return b"never\n".to_vec(),
         Shape::Ttl(Some(ttl_ms)) => return format!("{}\n", time(*ttl_ms)).into_bytes(),
@@ -92,8 +99,10 @@ fn answer(reply: &Reply, answer: &Answer, revision: u64, is_raw: bool) -> Vec<u8
             }
 
             let failed = answer.answers.iter().filter(|answer| matches!(answer, ActionAnswer::Failed(_))).count();
-            if failed > 0 {
-                print_error(&format!("{} failed; the others were not undone", counted(failed as u64, "command")));
+            if let Some((_, error)) = answer.rollback() {
+                print_error(&format!("a write failed: {error}; the transaction changed nothing"));
+            } else if failed > 0 && reply.shape == Shape::Plain {
+                print_error(&format!("{} failed; any others have taken effect", counted(failed as u64, "command")));
             }
             answer.answers.iter().flat_map(action_line).collect()
         }

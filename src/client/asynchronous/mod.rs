@@ -42,7 +42,7 @@ use mailbox::{Mailbox, Request};
 use std::io;
 use std::sync::Arc;
 use synod_proto::kv::command::IN_FLIGHT_MAX;
-use synod_proto::kv::{Expect, Ttl, Txn, Versioned};
+use synod_proto::kv::{Expect, KeyWrites, Ttl, Txn, Versioned};
 use synod_proto::wire::{Code, MembersRequest, RequestOp, Served};
 
 mod driver;
@@ -149,9 +149,11 @@ impl Client {
         self.send(calls::cas(key.into(), expect, new.into())).await
     }
 
-    /// Runs a transaction: conditions, and one of two lists of actions. An action that fails undoes nothing.
+    /// Runs a transaction: conditions, and one of two lists of actions. If a write of a key fails, that is an error, as
+    /// in [`blocking::Client::txn`](crate::blocking::Client::txn).
     pub async fn txn(&self, txn: Txn) -> Result<TxnDone, Error> {
-        self.send(calls::txn(txn)).await
+        let writes = KeyWrites::of(&txn);
+        calls::check_writes(&writes, self.send(calls::txn(txn)).await?)
     }
 
     /// Adds `by` to the integer in `key`, and returns the sum. An absent key counts as 0.

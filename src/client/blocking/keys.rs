@@ -4,18 +4,22 @@ use super::{Cas, Client, Error, Settled, TxnDone, protocol_error};
 use crate::tasks::lookup::Lookup;
 use crate::{WriteId, calls};
 use bytes::Bytes;
-use synod_proto::kv::{Answer, Expect, Ttl, Txn, Versioned};
+use synod_proto::kv::{Answer, Expect, KeyWrites, Ttl, Txn, Versioned};
 use synod_proto::wire::{RequestOp, Served};
 
 impl Client {
     /// Runs a transaction: conditions, and one of two lists of actions.
     ///
-    /// An action that fails answers [`Failed`](synod_proto::kv::ActionAnswer::Failed) and undoes nothing.
+    /// A `get` or an action on a lease that fails answers [`Failed`](synod_proto::kv::ActionAnswer::Failed), and the other
+    /// actions still run.
     ///
     /// # Errors
-    /// [`Error`] says whether it may have been done.
+    /// [`Error`] says whether it may have been done. If a write of a key fails, the transaction changes nothing, and the cause
+    /// is [`Rejected`](crate::Cause::Rejected). Before protocol version 8 is in force, its other writes take effect, and the
+    /// error is then [`Error::Unknown`].
     pub fn txn(&mut self, txn: Txn) -> Result<TxnDone, Error> {
-        self.send(calls::txn(txn))
+        let writes = KeyWrites::of(&txn);
+        calls::check_writes(&writes, self.send(calls::txn(txn))?)
     }
 
     /// Sets `key` to `value` until it expires, and returns the key's new version.

@@ -82,9 +82,10 @@ pub struct Ended<T> {
 }
 
 impl<T> Ended<T> {
-    /// The tag of a transaction, and the result that [`Client::txn`] would return.
+    /// The tag of a transaction, and its result. A rollback of several actions is an error. Any other failure of an action is
+    /// among the answers.
     pub fn into_txn(self) -> (T, Result<TxnDone, Error>) {
-        (self.tag, calls::result(self.end, self.write).and_then(calls::txn_done))
+        (self.tag, calls::result(self.end, self.write).and_then(calls::txn_unless_rolled_back))
     }
 }
 

@@ -405,9 +405,14 @@ impl Claim {
 
     /// Handles the answer to a transaction that creates the lock's key, joins the queue, or looks at the waiter ahead.
     fn on_transaction(&mut self, sent: Time, now: Time, served: Served) -> Result<(), Failure> {
-        let Served::Done(Done { revision, answer: Answer::Txn(TxnAnswer { held, mut answers }), .. }) = served else {
+        let Served::Done(Done { revision, answer: Answer::Txn(answer), .. }) = served else {
             return Err(Failure::new(Cause::Protocol, "unexpected reply to a transaction"));
         };
+        if let Some((_, error)) = answer.rollback() {
+            return Err(Failure::new(Cause::Rejected(error), "no key of the lock was written"));
+        }
+
+        let TxnAnswer { held, mut answers } = answer;
         if held && matches!(self.state, State::Creating) {
             if let Some(ActionAnswer::Failed(error)) = answers.last() {
                 return Err(Failure::new(Cause::Rejected(*error), "the lock's key was not written"));

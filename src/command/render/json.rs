@@ -33,6 +33,13 @@ pub fn reply_json(reply: &Reply) -> Value {
 
     match (&reply.shape, answer) {
         (Shape::Action(answer), _) => put_action(&mut object, answer),
+        (Shape::FailedWrite(failed), answer) => {
+            object.insert("error".into(), failed.error.name().into());
+            object.insert("message".into(), failed.to_string().into());
+            object.insert("index".into(), failed.index.into());
+            object.insert("partial".into(), failed.is_partial.into());
+            put_answer(&mut object, answer);
+        }
         (Shape::Ttl(ttl_ms), _) => {
             object.insert("ttl_ms".into(), json!(ttl_ms));
         }

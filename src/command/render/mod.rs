@@ -35,6 +35,7 @@ pub fn reply_lines(reply: &Reply) -> Vec<String> {
 
     let mut lines = match (&reply.shape, answer) {
         (Shape::Action(answer), _) => vec![action_line(answer)],
+        (Shape::FailedWrite(failed), answer) => [answer_lines(answer), vec![format!("message {failed}")]].concat(),
         (Shape::Ttl(None), _) => vec!["ttl_ms none".into()],
         (Shape::Ttl(Some(ttl_ms)), _) => vec![format!("ttl_ms {ttl_ms}")],
         (Shape::Lease(reply), _) => lease_lines(reply),

@@ -3,6 +3,7 @@
 //! A DEBUG frame turns the connection into a debug session, which is how tools on other machines run debug commands.
 
 use super::debug::DebugSession;
+use super::version_7;
 use super::version_zero::VersionZero;
 use crate::access::{Identity, Right, SecretHash};
 use crate::audit;
@@ -23,6 +24,7 @@ use synod_engine::input::TurnInput;
 use synod_engine::snapshots::transfer::Remote;
 use synod_proto::kv::Op;
 use synod_proto::kv::query::PAGE_BYTES_MAX;
+use synod_proto::versions::Capability;
 use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, Header, REQUEST_FRAME_BYTES_MAX};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::transfer::OFFSET_OF_RECEIPT;
@@ -41,6 +43,8 @@ struct BinarySession {
     /// The client has asked for a snapshot, whose frames may come at any time.
     has_transfer: bool,
     version_zero: VersionZero,
+    /// Whether the client can decode the errors of actions that version 8 has added.
+    knows_rollbacks: bool,
     /// Bytes of a refused request that have yet to be dropped.
     unwanted_bytes: usize,
 }
@@ -58,6 +62,7 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn ProtocolSessio
         pages: Vec::new(),
         has_transfer: false,
         version_zero: VersionZero::default(),
+        knows_rollbacks: Capability::WholeTransactions.is_in(hello.version_max),
         unwanted_bytes: 0,
     })
 }
@@ -159,6 +164,9 @@ impl ProtocolSession for BinarySession {
 
         if let Some(place) = self.pages.iter().position(|page| *page == request) {
             self.pages.swap_remove(place);
+        }
+        if !self.knows_rollbacks {
+            version_7::replace_new_errors(&mut reply.outcome);
         }
 
         // If much output is unsent, the reply waits in the backlog. It is not encoded there, so it shares its values

@@ -1,4 +1,5 @@
-//! The keys of locks. Clients implement locks with transactions; a leader recognises those only to admit them at a full quota.
+//! The keys of locks. Clients implement locks with transactions; a leader recognises those to admit them at a full quota.
+//! The store also keeps a held lock attached to its lease.
 
 use super::txn::{Action, Test, Ttl, Txn};
 
@@ -10,6 +11,11 @@ pub const QUEUE_PREFIX: &str = "lock-queue/";
 pub const KEPT_SUFFIX: &str = ",done";
 /// A longer value is data, and no description of a holder.
 const VALUE_BYTES_MAX: usize = 8 << 10;
+
+/// Whether a key that has a lease must keep it when its TTL is set. A lock without its lease would outlive its holder.
+pub fn keeps_its_lease(key: &[u8]) -> bool {
+    key.starts_with(PREFIX.as_bytes())
+}
 
 /// Whether `txn` adds nothing but small, expiring keys of locks and their waiters, and the leases of those.
 pub fn adds_only_locks(txn: &Txn) -> bool {

@@ -14,6 +14,7 @@ pub mod decimal;
 pub mod details;
 pub mod effect;
 pub mod elements;
+mod failed_write;
 pub mod history;
 pub mod lease;
 pub mod lock;
@@ -31,6 +32,7 @@ pub use command::{
 pub use details::{ChangeCause, DetailedTransition, Details, Expires, Provenance};
 pub use effect::{Deadline, Effect, EffectError, Effects};
 pub use elements::{ElementPage, Load};
+pub use failed_write::{FailedWrite, KeyWrites};
 pub use history::Transition;
 pub use lease::{LeaseInfo, LeaseQuery};
 pub use moment::{Moment, Point};

@@ -1,7 +1,8 @@
 //! Transactions: conditions on keys, and actions that run together if the conditions hold.
 //!
-//! A transaction is one command, with one revision. Its actions run in order, and each sees the ones before it. An
-//! action that fails returns an error of its own and undoes nothing.
+//! A transaction is one command, with one revision. Its actions run in order, and each sees the ones before it. If a
+//! write of a key fails, the transaction changes nothing ([`FailedWrite`](super::FailedWrite)). A `get` or an action on a lease
+//! that fails only returns an error of its own.
 //!
 //! Not here: what an action does to the map (`synod_engine::kv::store::txn`).
 
@@ -226,6 +227,10 @@ pub enum ActionError {
     /// The lease would exceed [`LEASE_KEYS_MAX`](super::lease::LEASE_KEYS_MAX) or
     /// [`LEASE_KEY_BYTES_MAX`](super::lease::LEASE_KEY_BYTES_MAX).
     LeaseFull,
+    /// Version 8: the action would detach the key of a lock from its lease.
+    HeldLock,
+    /// Version 8: another action of the transaction, which writes a key, has failed.
+    RolledBack,
 }
 
 /// The answer of a transaction.
@@ -385,6 +390,14 @@ impl<B> Action<B> {
         }
     }
 
+    /// Whether it writes a key, so that its failure rolls its transaction back.
+    pub fn writes_key(&self) -> bool {
+        match self.describe().operation {
+            Operation::WriteValue(_) | Operation::ChangeKey => true,
+            Operation::ReadKey | Operation::CreateLease | Operation::ChangeLease => false,
+        }
+    }
+
     /// The id of the lease that it names, if any.
     pub fn lease(&self) -> Option<&B> {
         self.describe().lease
@@ -476,7 +489,7 @@ impl ActionAnswer {
 
 impl ActionError {
     /// Every error, in the order of its byte on the wire.
-    pub const ALL: [ActionError; 7] = [
+    pub const ALL: [ActionError; 9] = [
         ActionError::NotANumber,
         ActionError::NotADecimal,
         ActionError::Overflow,
@@ -484,6 +497,8 @@ impl ActionError {
         ActionError::NoLease,
         ActionError::LeaseExists,
         ActionError::LeaseFull,
+        ActionError::HeldLock,
+        ActionError::RolledBack,
     ];
 
     /// The error's name in output.
@@ -496,8 +511,11 @@ impl ActionError {
             ActionError::NoLease => "no_lease",
             ActionError::LeaseExists => "lease_exists",
             ActionError::LeaseFull => "lease_full",
+            ActionError::HeldLock => "held_lock",
+            ActionError::RolledBack => "rolled_back",
         }
     }
+
     /// A description for a person.
     pub fn words(self) -> &'static str {
         match self {
@@ -510,6 +528,10 @@ impl ActionError {
             ActionError::NoLease => "the lease has expired, was revoked, or was never granted",
             ActionError::LeaseExists => "a lease with this id exists already",
             ActionError::LeaseFull => "the lease is full: it holds at most 10,000 keys with 1 MiB of names",
+            ActionError::HeldLock => {
+                "the key is a held lock, which ends with its holder's lease and cannot get another TTL; delete the key to break the lock"
+            }
+            ActionError::RolledBack => "another action of the transaction has failed",
         }
     }
 }

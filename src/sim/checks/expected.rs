@@ -69,6 +69,8 @@ pub(super) struct Expected {
     revision: u64,
     log_time: LogTime,
     unix_ms: u64,
+    /// The protocol version in force; 0 stands for the first.
+    version: u16,
     /// The highest ballot that has created an applied entry.
     ballot: Ballot,
     /// The keys whose expiry the last write has changed.
@@ -112,6 +114,9 @@ impl Expected {
         self.log_time = self.log_time.max(stamp.time);
         self.unix_ms = content.unix_ms().unwrap_or(0);
         self.provenances.begin(content);
+        if let EntryContent::Version(version) = content {
+            self.version = self.version.max(*version);
+        }
 
         // The tuples sort in the order of expiry: by time, keys (`false`) before leases (`true`), and then by index.
         let expiries = self.present.iter().chain(&self.flushes.keys).filter_map(|(key, item)| {

@@ -27,9 +27,9 @@ fn is_expectable(kind: AnswerKind) -> bool {
     match kind {
         Found | Written | Exists | NotFound | CasFailed | Page | Txn | NotHeld | Version => true,
         Number | Failed | NotANumber | Overflow => true,
-        Granted | Renewed | Revoked | NoLease | LeaseExists | LeaseFull => true,
+        Granted | Renewed | Revoked | NoLease | LeaseExists | LeaseFull | HeldLock => true,
         Opened | Closed | Never | Status | NotReady | Nodes | Changes | Compacted | Unwatched => false,
-        Done | Length | NotADecimal | TooLarge => false,
+        Done | Length | NotADecimal | TooLarge | RolledBack => false,
     }
 }
 

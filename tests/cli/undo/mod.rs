@@ -250,3 +250,23 @@ fn the_changes_of_one_user_are_found_and_undone_except_for_a_forbidden_key() {
     assert!(undone.stdout.contains("skip\tapp/b\tbob may not"), "{}", undone.stdout);
     assert_eq!(admin("synod list").stdout, "app/a\napp/c\napp/d\n");
 }
+
+#[test]
+fn full_lease_costs_only_the_keys_that_do_not_fit() {
+    let cluster = start_cluster(1, &[]);
+    let mut client = client(&cluster.addresses(), PATIENCE);
+    let name = |prefix: &str, index: usize| format!("{prefix}{index:0>1020}");
+    let leased =
+        |prefix: &'static str, count| (0..count).map(move |at| Action::put_with_lease(name(prefix, at), "1", "l"));
+    let first = [Action::grant("l", Duration::from_secs(3600)), Action::put("app/plain", "1")];
+    client.txn(Txn::default().then(first.into_iter().chain(leased("app/", 3)))).expect("written");
+
+    // The names of a lease's keys have at most 1 MiB, so this leaves space for two of the three.
+    let deletes = (0..3).map(|at| Action::del(name("app/", at))).chain([Action::del("app/plain")]);
+    let revision = client.txn(Txn::default().then(deletes)).expect("deleted").revision;
+    client.txn(Txn::default().then(leased("new/", 1_022))).expect("written");
+
+    let undone = cluster.synod(["undo", &revision.to_string(), "--yes"]).run();
+    assert_eq!(undone.stdout.matches("the lease is full").count(), 1, "{}", undone.stderr);
+    assert_eq!(client.entries(Range::of_prefix("app/")).count(), 3, "{}", undone.stderr);
+}

@@ -1,5 +1,5 @@
-//! The transactions of an undo. A key that has changed since the plan, or that the user may not write, is skipped, and
-//! the other keys of its transaction are still written.
+//! The transactions of an undo. A key that has changed since the plan, that the user may not write, or whose lease is
+//! full, is skipped, and the other keys of its transaction are still written.
 //!
 //! Not here: the writes that restore collections (`loads`).
 
@@ -109,9 +109,10 @@ impl Writer<'_> {
             match result {
                 Ok(done) if done.held => self.on_written(&batch, done),
                 Ok(_) => refused.push(batch),
-                Err(Error::NotDone(Failure { cause: Cause::Code(Code::Forbidden | Code::NotSupported), .. })) => {
-                    refused.push(batch);
-                }
+                Err(Error::NotDone(Failure {
+                    cause: Cause::Code(Code::Forbidden | Code::NotSupported) | Cause::Rejected(_),
+                    ..
+                })) => refused.push(batch),
                 // An unknown outcome matters more than a refusal.
                 Err(error) if failure.is_none() || matches!(error, Error::Unknown(_)) => failure = Some(error),
                 Err(_) => {}
@@ -140,6 +141,8 @@ impl Writer<'_> {
                     why = failure.detail;
                     break;
                 }
+                // One write has failed, and has rolled back the others.
+                Err(Error::NotDone(Failure { cause: Cause::Rejected(_), .. })) => break,
                 // Before version 4 of the protocol, transactions are smaller.
                 Err(Error::NotDone(failure)) if failure.cause == Cause::Code(Code::NotSupported) && batch.len() > 1 => {
                     break;
@@ -169,7 +172,12 @@ impl Writer<'_> {
 
     /// Runs one transaction. Returns whether its conditions held.
     fn attempt(&mut self, batch: &[Write<'_>]) -> Result<bool, Error> {
-        let done = self.client.txn(transaction(batch))?;
+        // Unlike `Client::txn`, a pipeline returns the answers if a write has failed without a rollback.
+        let mut pipeline = Pipeline::new(self.client);
+        pipeline.submit(self.client, RequestOp::Write(Op::Txn(Box::new(transaction(batch)))), ());
+        let ended = pipeline.wait(self.client).map_err(Error::Io)?.expect("one request is open");
+        let done = ended.into_txn().1?;
+
         let held = done.held;
         if held {
             self.on_written(batch, done);

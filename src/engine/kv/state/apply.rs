@@ -151,6 +151,7 @@ impl State {
             unix_ms,
             takes_large_values: self.has(Capability::LargeValues),
             keeps_unread_values: self.has(Capability::UnreadValues),
+            has_whole_txns: self.has(Capability::WholeTransactions),
         };
 
         let mut index = 0;

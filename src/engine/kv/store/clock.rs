@@ -17,6 +17,8 @@ pub(in crate::kv) struct Clock {
     pub takes_large_values: bool,
     /// Whether `unread-values-stay` applies.
     pub keeps_unread_values: bool,
+    /// Whether `transactions-are-whole` applies, and a held lock keeps its lease.
+    pub has_whole_txns: bool,
 }
 
 /// The key would expire in the past, so it is removed.

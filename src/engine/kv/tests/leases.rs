@@ -13,7 +13,10 @@ use std::ops::{Bound, ControlFlow};
 use std::time::Duration;
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::lease::{LEASE_KEY_BYTES_MAX, LEASE_KEYS_MAX};
+use synod_proto::versions::Capability;
 use synod_proto::wire::bytes::Reader;
+
+const WHOLE: u16 = Capability::WholeTransactions.version();
 
 fn grant(lease: impl Into<Bytes>, ttl_ms: u64) -> Action {
     Action::grant(lease, Duration::from_millis(ttl_ms))
@@ -360,5 +363,85 @@ fn two_leases_with_one_id_are_refused_in_a_snapshot() {
         let lease = Item::Lease { id, head };
         assert_eq!(checker.add(&lease), expected);
         assert_eq!(loader.add(lease), expected);
+    }
+}
+
+/// A log of this version with the lease `l`, which has the keys `a` and `lock/job`, and with a key `text` that is no number.
+fn with_lock(version: u16) -> Programs {
+    let mut log = Programs::new();
+    log.upgrade(version);
+    let text = Action::put("text", "x");
+    run(&mut log, [grant("l", 100), attached("a", "l"), attached("lock/job", "l"), text]);
+    log
+}
+
+#[test]
+fn failed_write_rolls_back_keys_and_leases() {
+    let failures = [
+        (Action::incr("text", 1), ActionError::NotANumber),
+        (Action::incr_decimal("text", "1"), ActionError::NotADecimal),
+        (Action::incr("new", i64::MAX), ActionError::Overflow),
+        (Action::set_range("text", 16 << 20, "x"), ActionError::TooLarge),
+        (attached("b", "l"), ActionError::NoLease),
+        (Action::attach("text", "l"), ActionError::NoLease),
+    ];
+    for (failing, error) in failures {
+        let mut log = with_lock(WHOLE);
+        let before = (log.state.revision(), log.state.store().content());
+        log.now.0 += 50;
+
+        let earlier = [grant("m", 100), Action::keep_alive("l"), attached("new", "m"), Action::revoke("l")];
+        let answers = run(&mut log, earlier.into_iter().chain([failing, Action::del("text")]));
+        let mut expected = vec![Failed(ActionError::RolledBack); 6];
+        expected[4] = Failed(error);
+        assert_eq!(answers, expected);
+        assert_eq!((log.state.revision(), log.state.store().content()), before, "{error}");
+    }
+}
+
+#[test]
+fn failed_write_keeps_the_others_before_version_8() {
+    let mut log = with_lock(WHOLE - 1);
+    let answers = run(&mut log, [Action::del("a"), Action::incr("text", 1), Action::incr("new", 1)]);
+    assert_eq!(answers, [Done, Failed(ActionError::NotANumber), Number(1)]);
+    assert!(log.state.get(b"a").is_none() && log.state.get(b"new").is_some());
+}
+
+#[test]
+fn failed_read_or_lease_action_rolls_nothing_back() {
+    let mut log = with_lock(WHOLE);
+    log.write(testing::put_of("large", vec![0; 2 << 20]));
+    let failing = [Action::get("large"), grant("l", 100), Action::keep_alive("m"), Action::revoke("m")];
+    let answers = run(&mut log, failing.into_iter().chain([Action::del("a")]));
+
+    let errors = [ActionError::TooLarge, ActionError::LeaseExists, ActionError::NoLease, ActionError::NoLease];
+    assert_eq!(answers, [&errors.map(Failed)[..], &[Done]].concat());
+    assert!(log.state.get(b"a").is_none());
+}
+
+#[test]
+fn held_lock_keeps_its_lease() {
+    let hour = Ttl::After(3_600_000);
+    for (version, key, ttl, answer) in [
+        (WHOLE, "lock/job", hour, Failed(ActionError::HeldLock)),
+        (WHOLE, "lock/job", Ttl::Never, Failed(ActionError::HeldLock)),
+        (WHOLE, "lock/job", Ttl::Keep, Done),
+        (WHOLE, "lock/job", Ttl::At(1), Done),
+        (WHOLE, "lock/unleased", hour, Done),
+        (WHOLE, "a", hour, Done),
+        (WHOLE - 1, "lock/job", hour, Done),
+    ] {
+        let mut log = with_lock(version);
+        run(&mut log, [Action::put_with_ttl("lock/unleased", "1", Ttl::After(100))]);
+        assert_eq!(run(&mut log, [Action::expire(key, ttl)]), [answer.clone()], "{version} {key} {ttl:?}");
+
+        let deadline = match ttl {
+            Ttl::Never => Deadline::Never,
+            Ttl::Keep => Deadline::Keep,
+            Ttl::After(ms) => Deadline::At(LogTime(log.now.0 + ms)),
+            Ttl::At(_) => continue, // a program removes the key instead
+        };
+        let emitted = with_lock(version).run(|view| view.emit(Effect::SetDeadline { key: key.as_bytes(), deadline }));
+        assert_eq!(emitted.is_ok(), answer == Done, "a program: {version} {key} {ttl:?}");
     }
 }

@@ -88,6 +88,7 @@ async function getKey(key) {
 /** Why an action of a transaction has failed. */
 const ACTION_ERRORS = {
   no_lease: "there is no such lease.", not_a_number: "the value is not a whole number of 64 bits.", overflow: "the sum would not fit into 64 bits.",
+  held_lock: "the key is a held lock, which ends with its holder's lease.",
 };
 
 /** Runs an action on a key if the test holds. Returns the key's new version. Otherwise it throws the error `unmet`. */

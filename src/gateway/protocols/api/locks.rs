@@ -120,10 +120,8 @@ impl Call for Acquire {
             Answer::Txn(txn) => &txn.answers[..],
             _ => &[],
         };
-        for answer in answers {
-            if let ActionAnswer::Failed(error) = answer {
-                return Err(ApiError::of_action(*error).at(done.revision));
-            }
+        if let Some(error) = answers.iter().find_map(ActionAnswer::own_error) {
+            return Err(ApiError::of_action(error).at(done.revision));
         }
 
         // The request has given up its place in the queue, so it ends without the lock.

@@ -10,7 +10,7 @@ use crate::protocols::http::date::DateHeader;
 use crate::protocols::http::head::{HEAD_BYTES_MAX, HEADERS_MAX, NOTHING_RUNS, ResponseHead};
 use bytes::Bytes;
 use synod_client::Cause;
-use synod_proto::kv::ActionError;
+use synod_proto::kv::{ActionError, FailedWrite};
 use synod_proto::wire::Code;
 
 pub(super) const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
@@ -69,6 +69,8 @@ pub(super) struct ApiError {
     /// The store's revision, if its state is the reason.
     revision: Option<u64>,
     oldest_revision: Option<u64>,
+    /// The action that has made a transaction fail.
+    failed_write: Option<Box<FailedWrite>>,
     headers: String,
 }
 
@@ -183,6 +185,7 @@ impl ApiError {
             message: message.into(),
             revision: None,
             oldest_revision: None,
+            failed_write: None,
             headers: String::new(),
         }
     }
@@ -199,9 +202,23 @@ impl ApiError {
     pub(super) fn write(&self, object: &mut Object<'_>) {
         object.value("error", self.code);
         object.value("message", &self.message);
-        object.value("outcome", if self.status == UNKNOWN { "unknown" } else { "not_done" });
+        object.value("outcome", self.outcome());
         object.optional("revision", self.revision);
         object.optional("oldest_revision", self.oldest_revision);
+        if let Some(failed) = &self.failed_write {
+            object.value("held", &failed.held);
+            object.value("index", &(failed.index as u64));
+        }
+    }
+
+    fn outcome(&self) -> &'static str {
+        if self.status == UNKNOWN {
+            "unknown"
+        } else if self.failed_write.as_ref().is_some_and(|failed| failed.is_partial) {
+            "partial"
+        } else {
+            "not_done"
+        }
     }
 
     /// The error for an operation that was refused, or whose outcome is unknown.
@@ -235,6 +252,11 @@ impl ApiError {
             _ => "409 Conflict",
         };
         ApiError::new(status, error.name(), error.words())
+    }
+
+    pub(super) fn of_failed_write(failed: FailedWrite) -> ApiError {
+        let of_action = ApiError::of_action(failed.error);
+        ApiError { message: failed.to_string(), failed_write: Some(Box::new(failed)), ..of_action }
     }
 
     /// An answer does not fit its operation. If that was a write, it may have run.

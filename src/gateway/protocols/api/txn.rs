@@ -9,7 +9,7 @@ use super::ticket::Ticket;
 use bytes::Bytes;
 use serde::Deserialize;
 use synod_command::AnswerKind;
-use synod_proto::kv::{Action, ActionAnswer, Answer, Comparison, Condition, Done, Op, Test, Ttl, Txn};
+use synod_proto::kv::{Action, ActionAnswer, Answer, Comparison, Condition, Done, KeyWrites, Op, Test, Ttl, Txn};
 use synod_proto::wire::RequestOp;
 
 /// When a written key expires.
@@ -212,15 +212,20 @@ fn required<T>(name: &str, field: &mut Option<T>) -> Result<T, String> {
 struct RunTxn {
     /// The ticket for the client's next write. `None`: the request has no idempotency key.
     ticket: Option<Ticket>,
+    /// `None`: no branch has several actions.
+    writes: Option<KeyWrites>,
 }
 
 pub(super) fn txn(_: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
-    Ok(Box::new(RunTxn { ticket: None }))
+    Ok(Box::new(RunTxn { ticket: None, writes: None }))
 }
 
 impl Call for RunTxn {
     fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
         let txn = parse(&body)?;
+        let has_several_actions = txn.then.len() > 1 || txn.otherwise.len() > 1;
+        self.writes = has_several_actions.then(|| KeyWrites::of(&txn));
+
         if let Some(WriteName::Ticketed(write)) = facts.name {
             self.ticket = Some(Ticket::after(write, &facts.cluster));
             return Ok(Progress::Ask(RequestOp::Write(cheapest_op(txn))));
@@ -238,11 +243,15 @@ impl Call for RunTxn {
             _ => return Err(ApiError::unexpected()),
         };
 
-        let response = Response::json(|object| {
-            object.value("held", &held);
-            object.array("answers", answers, write_answer);
-            object.value("revision", &done.revision);
-        });
+        // The failure of a lone action is an ordinary answer, because nothing else can have been written.
+        let response = match self.writes.as_ref().and_then(|writes| writes.first_failed(held, answers)) {
+            Some(failed) if answers.len() > 1 => ApiError::of_failed_write(failed).at(done.revision).into(),
+            _ => Response::json(|object| {
+                object.value("held", &held);
+                object.array("answers", answers, write_answer);
+                object.value("revision", &done.revision);
+            }),
+        };
         Ok(Progress::Respond(response.with_headers(self.ticket.map(Ticket::header).unwrap_or_default())))
     }
 }

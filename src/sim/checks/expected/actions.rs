@@ -5,6 +5,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_paxos::LogTime;
 use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, Txn, TxnAnswer};
+use synod_proto::versions::Capability;
 
 /// Hundredths: the simulated clients add nothing finer.
 const SCALE: i64 = 100;
@@ -17,9 +18,22 @@ impl Expected {
         let held = txn.conditions.iter().all(|condition| self.holds(condition));
         let actions = if held { &txn.then } else { &txn.otherwise };
 
+        let leases_before = self.leases.clone();
         let mut changed = Changed::new();
         let run = |(index, action)| self.action(index, action, &mut changed);
-        let answers = actions.iter().enumerate().map(run).collect();
+        let mut answers: Vec<ActionAnswer> = actions.iter().enumerate().map(run).collect();
+
+        // `transactions-are-whole`
+        let failed = actions.iter().zip(&answers).position(|(action, answer)| is_failed_write(action, answer));
+        if let Some(failed) = failed
+            && Capability::WholeTransactions.is_in(self.version)
+        {
+            changed.clear();
+            self.restore_leases(leases_before);
+            let cause = answers[failed].clone();
+            answers.fill(ActionAnswer::Failed(ActionError::RolledBack));
+            answers[failed] = cause;
+        }
 
         // All changes of a transaction share one revision.
         self.revision += u64::from(!changed.is_empty());
@@ -138,6 +152,12 @@ impl Expected {
             expiry,
         })
     }
+}
+
+fn is_failed_write(action: &Action, answer: &ActionAnswer) -> bool {
+    let is_harmless =
+        matches!(action, Action::Get { .. } | Action::Grant { .. } | Action::KeepAlive { .. } | Action::Revoke { .. });
+    !is_harmless && matches!(answer, ActionAnswer::Failed(_))
 }
 
 fn whole(text: &[u8]) -> Option<i64> {

@@ -52,19 +52,33 @@ impl Expected {
             return GONE;
         };
         lease.deadline = LogTime(self.log_time.0 + lease.ttl_ms);
-        let expiry = Some((lease.deadline, 0));
-        let ttl_ms = lease.ttl_ms;
+        let Lease { deadline, ttl_ms, .. } = *lease;
+        self.copy_deadline(id, deadline, changed);
 
+        self.lease_events.renewals += 1;
+        ActionAnswer::Number(ttl_ms as i64)
+    }
+
+    /// Takes back all that a transaction has done to leases, which were `before`.
+    pub(super) fn restore_leases(&mut self, before: Vec<Lease>) {
+        for lease in &before {
+            if self.lease(&lease.id) != Some(lease) {
+                self.copy_deadline(&lease.id, lease.deadline, &mut Changed::new());
+            }
+        }
+        self.leases = before;
+        self.revoked.clear();
+    }
+
+    /// Gives the keys of a lease its new deadline.
+    fn copy_deadline(&mut self, id: &Bytes, deadline: LogTime, changed: &mut Changed) {
         let items = self.present.values_mut().chain(changed.values_mut().flatten());
         for item in items.filter(|item| item.has_lease(id)) {
-            item.expiry = expiry;
+            item.expiry = Some((deadline, 0));
         }
         for key in self.keys_of(id) {
             self.remember(&key, self.present.get(&key).cloned());
         }
-
-        self.lease_events.renewals += 1;
-        ActionAnswer::Number(ttl_ms as i64)
     }
 
     pub(super) fn revoke(&mut self, id: &Bytes, changed: &mut Changed) -> ActionAnswer {

@@ -5,7 +5,7 @@ use super::steps::{Shown, Step};
 use bytes::Bytes;
 use synod_proto::kv::command::VALUE_BYTES_MAX;
 use synod_proto::kv::decimal;
-use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl};
+use synod_proto::kv::{Action, ActionAnswer, ActionError, Condition, Test, Ttl, lock};
 
 /// How much earlier than its TTL a key may expire before version 3 of the protocol, when nodes restart or the leader
 /// changes.
@@ -47,6 +47,8 @@ pub(super) struct Moment<'a> {
     pub(super) call: u64,
     /// Whether version 3 of the protocol was in force by then.
     pub(super) has_exact_ttls: bool,
+    /// Whether version 8 was.
+    pub(super) has_whole_txns: bool,
     /// The revisions of all operations that were done, ascending.
     pub(super) claimed: &'a [u64],
     pub(super) leases: &'a Leases,
@@ -79,6 +81,10 @@ impl Moment<'_> {
             }
             Step::Revoked { lease, .. } if lease_of(&before) == Some(lease) => vec![before, None],
             Step::Revoked { .. } => vec![before],
+            Step::RolledBack { steps, .. } => {
+                let possible = Moment { has_whole_txns: true, ..*self }.run(&Vec::from_iter(steps), &before);
+                if possible.is_empty() { Vec::new() } else { vec![before] }
+            }
             // Without an answer, it is unknown whether the action found its lease.
             Step::Ran { action, answer: None } if action.lease().is_some() => {
                 let lease = action.lease().and_then(|lease| self.leases.get(lease));
@@ -86,12 +92,24 @@ impl Moment<'_> {
                 let attached = may_exist.then(|| self.act(action, before.clone()).0);
                 attached.into_iter().flatten().chain([before]).collect()
             }
+            // The history may not know yet that version 8 is in force, so the answer says whether the lock was protected.
+            Step::Ran { action, answer: Some(ActionAnswer::Failed(ActionError::HeldLock)) } => {
+                let is_held_lock = lock::keeps_its_lease(action.key()) && lease_of(&before).is_some();
+                if is_held_lock && matches!(action, Action::Expire { .. }) {
+                    vec![before]
+                } else {
+                    Vec::new()
+                }
+            }
             Step::Ran { action, answer } => {
                 let (contents, expected) = self.act(action, before);
-                let is_right = answer.as_ref().is_none_or(|answer| {
+                let is_right = match answer {
                     // The model does not track the space left in the answer, so a `Get` may always fail.
-                    *answer == expected || matches!((action, answer), (Action::Get { .. }, ActionAnswer::Failed(_)))
-                });
+                    Some(ActionAnswer::Failed(_)) if matches!(action, Action::Get { .. }) => true,
+                    Some(answer) => *answer == expected,
+                    // A transaction whose write fails has done nothing, so none of its steps has run.
+                    None => !(self.has_whole_txns && matches!(expected, ActionAnswer::Failed(_))),
+                };
                 if is_right { contents } else { Vec::new() }
             }
         }

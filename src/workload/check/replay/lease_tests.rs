@@ -14,9 +14,11 @@ use synod_proto::kv::{
     Action, Answer, Applied, Command, Comparison, EntryContent, KeyChange, KeyChanges, LeaseQuery, Op, Range, Ttl, Txn,
     Writer,
 };
+use synod_proto::versions::Capability;
 use synod_proto::wire::{RequestOp, Served};
 
 const MILLI: u64 = 1_000_000;
+const WHOLE: u16 = Capability::WholeTransactions.version();
 
 /// A lease of ten seconds with the keys `a` and `b`.
 const BEGINNING: &str = r#"
@@ -28,6 +30,10 @@ const BEGINNING: &str = r#"
 /// Replays [`BEGINNING`] and further lines of the form `SECOND SLOT REVISION | COMMAND | ANSWER`. Slot 0 stands for an
 /// unknown outcome. The answer of a `get` or `lease keys` is the keys found, and that of a watch is its deletions.
 fn outcome(lines: &str) -> Outcome {
+    replay(&history_of(lines), &|| false).0
+}
+
+fn history_of(lines: &str) -> History {
     let mut text = String::new();
     let lines = BEGINNING.lines().chain(lines.lines());
     for (process, line) in lines.filter(|line| !line.trim().is_empty()).enumerate() {
@@ -66,7 +72,28 @@ fn outcome(lines: &str) -> Outcome {
             text += &format!("{event}\n");
         }
     }
-    replay(&history::read(text.as_bytes()).unwrap(), &|| false).0
+    history::read(text.as_bytes()).unwrap()
+}
+
+#[test]
+fn failed_write_must_leave_nothing_from_version_8_on() {
+    let text = r#"1 4 3 | txn put t x | "done""#;
+    let rolled_back = r#"2 5 3 | txn del a; incr t | {"failed": "rolled_back"}, {"failed": "not_a_number"}"#;
+    // Each case says whether it is possible before version 8, and from then on.
+    for (lines, is_possible) in [
+        (format!("{rolled_back}\n3 5 3 | get a b | \"a\", \"b\""), [true, true]),
+        (format!("{rolled_back}\n3 5 3 | get a b | \"b\""), [false, false]),
+        (rolled_back.replace("incr t", "incr b"), [false, false]),
+        (rolled_back.replace("not_a_number", "rolled_back"), [false, false]),
+        (r#"2 5 4 | txn del a; incr t | "done", {"failed": "not_a_number"}"#.into(), [true, false]),
+        ("2 0 0 | txn del a; put a x; incr a; del a |\n3 5 4 | get a b | \"b\"".into(), [true, false]),
+    ] {
+        let outcomes = [None, Some(0)].map(|whole_txns_from| {
+            let history = History { whole_txns_from, ..history_of(&format!("{text}\n{lines}")) };
+            replay(&history, &|| false).0 == Outcome::Explained
+        });
+        assert_eq!(outcomes, is_possible, "{lines}");
+    }
 }
 
 #[test]
@@ -207,8 +234,10 @@ impl Clients {
             reuses_ids: seed.is_multiple_of(3),
             watched: 0,
         };
-        clients.recorder.note_protocol(3);
-        clients.apply(&EntryContent::Version(3));
+        // Every second store rolls transactions back.
+        let version = if seed % 2 == 1 { WHOLE } else { 3 };
+        clients.recorder.note_protocol(version);
+        clients.apply(&EntryContent::Version(version));
         for _ in 0..25 {
             clients.write();
             clients.read();
@@ -350,7 +379,7 @@ fn the_store_passes_whatever_its_clients_do_with_leases() {
         let history = Clients::history(seed);
         let found = replay(&history, &|| false).0;
         assert_eq!(found, Outcome::Explained, "seed {seed}\n{}", tests::text(&history));
-        let deeds = history.operations.iter().filter_map(steps::deed);
+        let deeds = history.operations.iter().filter_map(|operation| steps::deed(operation, false));
         let sightings = deeds.flat_map(|(deed, ..)| deed.sightings);
         revoked_keys +=
             sightings.filter(|sighting| matches!(sighting.event, steps::Event::Revoked { keys: 1.. })).count();

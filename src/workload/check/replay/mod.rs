@@ -75,7 +75,7 @@ pub(super) fn replay(history: &History, out_of_time: &dyn Fn() -> bool) -> (Outc
         if operation.function == Function::Watch {
             continue;
         }
-        if let Some((deed, place, end)) = steps::deed(operation) {
+        if let Some((deed, place, end)) = steps::deed(operation, history.has_whole_txns_at(operation.invoked)) {
             order.push(Ordered { origin, call: operation.invoked, end: Some(end), place, deed });
         } else if operation.end != End::Fail {
             attempts.push((origin, steps::attempt(operation)));
@@ -145,6 +145,7 @@ impl<'h> Replay<'h> {
                 state.add_attempt(Attempt {
                     call: history.operations[origin].invoked,
                     has_exact_ttls: history.has_exact_ttls_at(history.operations[origin].invoked),
+                    has_whole_txns: history.has_whole_txns_at(history.operations[origin].invoked),
                     origin,
                     alternatives,
                 });

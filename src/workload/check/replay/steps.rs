@@ -24,6 +24,8 @@ pub(super) enum Step {
     Revoked { key: Bytes, lease: Bytes },
     /// An action ran. `answer`: `None` if it is not known.
     Ran { action: Action, answer: Option<ActionAnswer> },
+    /// These steps were possible on the key, and were then rolled back.
+    RolledBack { key: Bytes, steps: Vec<Step> },
 }
 
 /// What an answer shows of a key that is present. A field is `None` if the answer does not include it.
@@ -73,6 +75,7 @@ impl Step {
         match self {
             Step::Tested { condition, .. } => &condition.key,
             Step::Saw { key, .. } | Step::Unchanged { key, .. } | Step::Revoked { key, .. } => key,
+            Step::RolledBack { key, .. } => key,
             Step::Ran { action, .. } => action.key(),
         }
     }
@@ -107,6 +110,31 @@ impl Step {
 impl Deed {
     fn see(&mut self, lease: &Bytes, event: Event) {
         self.sightings.push(Sighting { lease: lease.clone(), event, after_steps: self.steps.len() });
+    }
+
+    /// Adds actions that were rolled back. Exactly one of them must have an error of its own, and it must write a key.
+    fn roll_back(&mut self, actions: &[Action], answers: &[ActionAnswer]) {
+        let rolled_back = ActionAnswer::Failed(ActionError::RolledBack);
+        let others = actions.iter().zip(answers).enumerate().filter(|(_, (_, answer))| **answer != rolled_back);
+        let [(index, (action, answer @ ActionAnswer::Failed(_)))] = Vec::from_iter(others)[..] else {
+            self.is_absurd = true;
+            return;
+        };
+        self.is_absurd |= !action.writes_key();
+
+        // The model does not follow leases through actions that were rolled back.
+        if actions[..index].iter().any(|earlier| earlier.lease().is_some()) {
+            return;
+        }
+
+        let mut steps = may_have_run(&actions[..index]);
+        match action.lease() {
+            Some(lease) => self.use_lease(lease, action, answer),
+            None => steps.push(ran(action, answer)),
+        }
+        for (key, steps) in by_key(&steps) {
+            self.steps.push(Step::RolledBack { key: key.clone(), steps: steps.into_iter().cloned().collect() });
+        }
     }
 
     /// Adds an action that names a lease: what its answer shows of the lease, and its step on a key, if it has one. An
@@ -168,8 +196,9 @@ pub(super) fn key_of(operation: &Operation) -> Bytes {
 }
 
 /// The steps of a completed operation, with its place and its end time. `None`: the operation was not completed, or its
-/// result has a form that the checker does not know, so that it counts as unknown.
-pub(super) fn deed(operation: &Operation) -> Option<(Deed, Place, u64)> {
+/// result has a form that the checker does not know, so that it counts as unknown. `has_whole_txns`: a failed write must
+/// roll its transaction back.
+pub(super) fn deed(operation: &Operation, has_whole_txns: bool) -> Option<(Deed, Place, u64)> {
     let End::Ok { value, time, place: Some(place) } = &operation.end else {
         return None;
     };
@@ -181,7 +210,7 @@ pub(super) fn deed(operation: &Operation) -> Option<(Deed, Place, u64)> {
         Function::Cas => cas(operation, value, place.version)?,
         Function::Txn => {
             let answer = forms::txn_answer(value)?;
-            transaction(&forms::txn(&operation.argument)?, answer.held, &answer.answers)
+            transaction(&forms::txn(&operation.argument)?, answer.held, &answer.answers, has_whole_txns)
         }
         Function::Range | Function::Watch => Deed::default(), // see `super::pages` and `super::watches`
     };
@@ -246,7 +275,7 @@ fn cas(operation: &Operation, result: &Value, version: Option<u64>) -> Option<De
 }
 
 /// The steps of a transaction: its conditions, which `held` or not, and then the actions of the branch that ran.
-fn transaction(txn: &Txn, held: bool, answers: &[ActionAnswer]) -> Deed {
+fn transaction(txn: &Txn, held: bool, answers: &[ActionAnswer], has_whole_txns: bool) -> Deed {
     let actions = if held { &txn.then } else { &txn.otherwise };
     let is_absurd = actions.len() != answers.len() || (!held && txn.conditions.is_empty());
     let mut deed = Deed { is_absurd, ..Deed::default() };
@@ -265,7 +294,14 @@ fn transaction(txn: &Txn, held: bool, answers: &[ActionAnswer]) -> Deed {
         deed.not_all.clone_from(&txn.conditions);
     }
 
+    if answers.contains(&ActionAnswer::Failed(ActionError::RolledBack)) {
+        deed.roll_back(actions, answers);
+        return deed;
+    }
+
     for (action, answer) in actions.iter().zip(answers) {
+        let must_roll_back = has_whole_txns && actions.len() > 1 && action.writes_key() && answer.own_error().is_some();
+        deed.is_absurd |= must_roll_back;
         deed.has_changed |= has_changed(action, answer);
         match action.lease() {
             Some(lease) => deed.use_lease(lease, action, answer),

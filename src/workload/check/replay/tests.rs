@@ -8,12 +8,13 @@ use crate::record::Recorder;
 use serde_json::{Value, json};
 use std::time::Duration;
 use synod_engine::kv::State;
-use synod_paxos::LogTime;
 use synod_paxos::time::Time;
+use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::{
     Action, Answer, Applied, Command, Done, EntryContent, Expect, KeyChange, KeyChanges, Op, Query, Range,
     RangeContent, Test, Ttl, Txn, Writer,
 };
+use synod_proto::versions::Capability;
 use synod_proto::wire::{RequestOp, Served};
 
 const MILLI: u64 = 1_000_000;
@@ -44,12 +45,22 @@ struct Clients {
     recorder: Recorder,
 }
 
+/// The store of every second seed rolls transactions back.
+fn empty_store(seed: u64) -> State {
+    let mut state = State::new();
+    if seed % 2 == 1 {
+        let upgrade = EntryContent::<Bytes>::Version(Capability::WholeTransactions.version());
+        state.apply_entry(Slot(1), LogTime(1), &upgrade, &mut Vec::new());
+    }
+    state
+}
+
 impl Clients {
     fn history(seed: u64, shape: Shape) -> History {
         let mut clients = Clients {
             random: fastrand::Rng::with_seed(seed),
             shape,
-            state: State::new(),
+            state: empty_store(seed),
             now_ms: 1,
             open: vec![None; shape.processes],
             lost: Vec::new(),
@@ -57,6 +68,7 @@ impl Clients {
             watched: 0,
             recorder: Recorder::new(None, true).unwrap(),
         };
+        clients.recorder.note_protocol(clients.state.version());
         for _ in 0..shape.steps {
             clients.step();
         }
@@ -413,7 +425,7 @@ fn what_the_replay_passes_the_store_could_have_answered() {
         passed += 1;
         let all: Vec<usize> =
             (0..history.operations.len()).filter(|at| history.operations[*at].end != End::Fail).collect();
-        let is_possible = could_have_happened(&history, &State::new(), &all, 1);
+        let is_possible = could_have_happened(&history, &empty_store(seed), &all, 1);
         assert!(is_possible, "seed {seed}\n{}", text(&history));
     }
     assert!(passed > 300 && found > 300, "{passed} passed, {found} found");

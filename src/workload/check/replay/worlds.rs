@@ -24,6 +24,8 @@ pub(super) struct Attempt {
     pub(super) call: u64,
     /// See [`Moment::has_exact_ttls`].
     pub(super) has_exact_ttls: bool,
+    /// See [`Moment::has_whole_txns`].
+    pub(super) has_whole_txns: bool,
     /// Index of the operation in the history.
     pub(super) origin: usize,
     /// What it may have done here: one of these lists of steps.
@@ -66,6 +68,7 @@ impl<'a> Limits<'a> {
             revision: Some(ordered.place.revision),
             call: ordered.call,
             has_exact_ttls: history.has_exact_ttls_at(ordered.call),
+            has_whole_txns: history.has_whole_txns_at(ordered.call),
             claimed: self.claimed,
             leases: self.leases,
         }
@@ -279,6 +282,7 @@ impl KeyState {
                     revision: None,
                     call: attempt.call,
                     has_exact_ttls: attempt.has_exact_ttls,
+                    has_whole_txns: attempt.has_whole_txns,
                     claimed: limits.claimed,
                     leases: limits.leases,
                 };

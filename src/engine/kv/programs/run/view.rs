@@ -17,8 +17,8 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use synod_paxos::{LogTime, Slot};
-use synod_proto::kv::EffectError;
 use synod_proto::kv::effect::{EFFECTS_BYTES_MAX, Effect};
+use synod_proto::kv::{ActionError, Deadline, EffectError, lock};
 use synod_proto::versions::Capability;
 
 // Costs in steps. Those of effects include the work of every node that applies them.
@@ -212,6 +212,14 @@ impl Run<'_> {
     /// earlier version gets its sum at its next change. If the key is in the overlay, that change has been charged.
     fn has_sum(&self, key: Located<'_>, string: &PagedString) -> bool {
         self.has(Capability::PageDigests) && (string.sum().is_some() || key.place.is_some())
+    }
+
+    /// Whether `effect` would detach the held lock at `key` from its lease.
+    fn detaches_lock(&self, effect: Effect<'_>, key: Located<'_>) -> bool {
+        matches!(effect, Effect::SetDeadline { deadline: Deadline::Never | Deadline::At(_), .. })
+            && lock::keeps_its_lease(key.key)
+            && self.has(Capability::WholeTransactions)
+            && self.keys.find(key).is_some_and(|found| found.lease.is_some())
     }
 
     /// Whether one of the absent keys was removed after its revision. They take one pass over the recent changes.
@@ -489,6 +497,9 @@ impl View for Run<'_> {
         let cost = self.cost(effect, source, is_first);
         let steps = if changes_elements { cost.steps } else { cost.steps.min(STRING_COST_MAX) };
         self.touch(at, steps + if is_first { CHANGED_KEY_COST } else { 0 })?;
+        if self.detaches_lock(effect, at) {
+            return Err(Stop::Unsupported(ActionError::HeldLock.words()));
+        }
         if is_first {
             self.footprint.add_key();
         }

@@ -3,6 +3,10 @@
 //! The actions run against the store and the changes of the actions before them. The store itself changes only at the
 //! end (`Store::commit_all`), after the client's record has reserved space for the answer.
 //!
+//! `transactions-are-whole`: If a write of a key fails, the transaction changes nothing. *Else* a transfer could lose money.
+//! A failed `get`, `grant`, `keep_alive` or `revoke` rolls nothing back, because locks and bulk renewals expect these to fail
+//! harmlessly. Entries from before version 8 keep their other writes, as they did when they ran.
+//!
 //! `unread-values-stay`: A transaction is refused whole if a `get` fails because its value is too large, and a later action
 //! removes or overwrites that value. *Else* "get, then delete" would destroy a value that no client has seen.
 
@@ -21,8 +25,8 @@ use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
 use synod_paxos::ids::LogTime;
 use synod_proto::kv::command::{Refusal, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX, Versioned};
-use synod_proto::kv::decimal;
 use synod_proto::kv::txn::{ANSWER_BYTES_MAX, Action, ActionAnswer, ActionError, TXN_BYTES_MAX, Ttl};
+use synod_proto::kv::{decimal, lock};
 
 /// Upper bound on the encoded size of an action's answer without the value of a `get`.
 const ANSWER_HEAD_BYTES: usize = 64;
@@ -92,6 +96,13 @@ pub(super) fn run<'a, B: AsRef<[u8]>>(
 
             run.index = answers.len();
             let answer = run.action(action);
+            if let Err(error) = answer
+                && clock.has_whole_txns
+                && action.writes_key()
+            {
+                return Ok(run.roll_back(actions.len(), error));
+            }
+
             // A transaction must not destroy a value that one of its `get`s could not return.
             match (action, &answer) {
                 (Action::Get { key }, Err(_)) if clock.keeps_unread_values => {
@@ -110,6 +121,14 @@ pub(super) fn run<'a, B: AsRef<[u8]>>(
 }
 
 impl<'a> Run<'_, 'a> {
+    /// The answers of `count` actions, of which the current one has failed with `error`, and no changes.
+    #[cold]
+    fn roll_back(self, count: usize, error: ActionError) -> (Vec<ActionAnswer>, Changes<'a>) {
+        let mut answers = vec![ActionAnswer::Failed(ActionError::RolledBack); count];
+        answers[self.index] = ActionAnswer::Failed(error);
+        (answers, self.changes.discard(self.store))
+    }
+
     fn reads_collection<B: AsRef<[u8]>>(&self, action: &Action<B>) -> bool {
         let reads_value = match action {
             Action::Get { .. }
@@ -273,6 +292,7 @@ impl<'a> Run<'_, 'a> {
             return Ok(ActionAnswer::Absent);
         }
         match self.expiry(key, ttl) {
+            Ok(_) if self.detaches_lock(key, ttl) => return Err(ActionError::HeldLock),
             Ok(expiry) => {
                 self.reserve(self.string(key).len())?;
                 self.set_expiry(key, expiry);
@@ -280,6 +300,11 @@ impl<'a> Run<'_, 'a> {
             Err(Past) => self.remove(key),
         }
         Ok(ActionAnswer::Done)
+    }
+
+    /// Whether `ttl` would detach a held lock from its lease. Entries from before version 8 did that when they ran.
+    fn detaches_lock(&self, key: &[u8], ttl: Ttl) -> bool {
+        self.clock.has_whole_txns && ttl != Ttl::Keep && lock::keeps_its_lease(key) && self.lease_of(key).is_some()
     }
 
     /// Changes only the expiry and the version of a key. This may copy or hash the value, so the caller must first call

@@ -4,7 +4,7 @@ use super::lease_actions::LeaseDrafts;
 use crate::kv::collection::Collection;
 use crate::kv::data::expiry::{Expiry, LeaseNumber};
 use crate::kv::data::paged::PagedString;
-use crate::kv::data::stored::Content;
+use crate::kv::data::stored::{Content, Stored};
 use crate::kv::data::string_ref::StringRef;
 use crate::kv::store::Store;
 use crate::kv::store::update::{Removal, Succession};
@@ -18,7 +18,7 @@ pub(in crate::kv) struct Changes<'a> {
     /// The new value of each key, or `None` if it is removed. Only a revoke brings keys that no action names.
     pub(in crate::kv) keys: BTreeMap<Cow<'a, [u8]>, Option<NewValue<'a>>>,
     pub(in crate::kv) leases: LeaseDrafts<'a>,
-    /// Bytes of the values that an action has set, and a later one has replaced or removed.
+    /// Bytes of the values that an action has set, and a later one has replaced, removed or rolled back.
     pub(super) replaced_bytes: usize,
 }
 
@@ -38,6 +38,18 @@ pub(super) enum NewContent<'a> {
     Paged(PagedString),
     /// The collection that the key keeps when only its expiry changes.
     Collection(Collection),
+}
+
+impl<'a> Changes<'a> {
+    /// Drops all changes. Building their strings was work all the same.
+    pub(super) fn discard(self, store: &Store) -> Changes<'a> {
+        let built = self.keys.iter().map(|(key, new)| match new.as_ref().map(|new| &new.content) {
+            Some(NewContent::String(value)) => value.len(),
+            Some(NewContent::Paged(string)) => string.page_bytes_not_in(store.get(key).and_then(Stored::paged)),
+            Some(NewContent::Collection(_)) | None => 0,
+        });
+        Changes { replaced_bytes: self.replaced_bytes + built.sum::<usize>(), ..Changes::default() }
+    }
 }
 
 impl NewContent<'_> {
