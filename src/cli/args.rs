@@ -20,7 +20,6 @@ use synod_command::{DataCommand, Verb};
 use synod_engine::version::VERSION;
 use synod_lab::cluster::run::ClusterArgs;
 use synod_node::environment;
-use synod_proto::units::months_warning;
 
 /// The commands as `--help` groups them.
 fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
@@ -235,23 +234,8 @@ fn literal(words: &[OsString]) -> Option<Cli> {
     matches!(cli.command, Command::Data(_)).then_some(cli)
 }
 
-/// A hint for each duration in months, and for each key or value that looks like a mistyped flag. It is only a hint,
-/// since keys may begin with `--`.
+/// A hint for each key or value that looks like a mistyped flag. It is only a hint, since keys may begin with `--`.
 pub(super) fn mistyped_flags(cli: &Cli, words: &[OsString]) -> Vec<String> {
-    // Data commands warn of their own TTLs, and `--from` and `--to` of `list` are keys.
-    let time_flags: &[&str] = match &cli.command {
-        Command::Data(DataCommand::Watch { .. }) => &["--from"],
-        Command::Data(_) => &["--at"],
-        _ => &["--ttl", "--wait", "--keep", "--backup-every", "--at", "--from", "--to"],
-    };
-    let own = words.iter().take_while(|word| *word != "--");
-    let own: Vec<&str> = own.filter_map(|word| word.to_str()).flat_map(|word| word.split('=')).collect();
-    let times = own.windows(2).filter(|pair| time_flags.contains(&pair[0]));
-    let months = times.filter_map(|pair| months_warning(pair[1].trim_end_matches("ago").trim_end()));
-    months.chain(mistyped_words(cli, words)).collect()
-}
-
-fn mistyped_words(cli: &Cli, words: &[OsString]) -> Vec<String> {
     let Command::Data(command) = &cli.command else { return Vec::new() };
     if cli.global.literal || words.iter().any(|word| word == "--") {
         return Vec::new();
@@ -324,16 +308,6 @@ mod tests {
         let hints = |line| mistyped_flags(&parse(&words(line)).expect(line), &words(line)).join("\n");
         assert!(hints("synod put --if-absnt lock").contains("KEY; did you mean --if-absent?"));
         assert!(hints("synod put lock --if-absnt").contains("VALUE; did you mean --if-absent?"));
-        for line in [
-            "synod undo --key k --to 10M",
-            "synod history k --from=10M",
-            "synod export --at 10M",
-            "synod get k --at 10M",
-        ] {
-            assert!(hints(line).contains("M means months"), "{line}");
-        }
-        assert!(hints("synod watch k --from 10M -- true").contains("M means months"));
-        assert_eq!(hints("synod list --from 10M"), "");
         assert!(hints("synod get --stal").contains("--stale"));
         assert!(hints("synod put k --json").contains("VALUE; for JSON, use `--output json`"));
         assert!(hints("synod watch config/").contains("`synod watch --prefix PREFIX`"));

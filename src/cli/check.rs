@@ -29,7 +29,7 @@ pub(super) struct CheckArgs {
     /// The history file; `-` reads standard input
     pub(super) file: PathBuf,
     /// Give up after this time
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = synod_proto::units::parse_duration)]
     pub(super) max_time: Duration,
     /// How to check [default: replay if every reply has a slot, otherwise search]
     #[arg(long, value_enum, value_name = "replay|search", hide_possible_values = true)]

@@ -76,26 +76,18 @@ pub fn parse_size_in_memory(text: &str) -> Result<usize, UnitError> {
 /// Parses a duration with a unit: `50ms`, `5s`, `1m30s`. Zero is allowed.
 ///
 /// # Errors
-/// [`UnitError::Duration`] if the number or its unit is missing or invalid.
+/// [`UnitError::Duration`] if the number or its unit is missing or invalid. `M` is invalid too: it would mean months, and is
+/// easily meant as minutes.
 pub fn parse_duration(text: &str) -> Result<Duration, UnitError> {
-    humantime::parse_duration(text.trim()).map_err(|why| UnitError::Duration {
-        text: text.into(),
-        why: match text.trim().to_lowercase() {
-            lower if humantime::parse_duration(&lower).is_ok() => format!("units are in lower case, as in {lower}"),
-            _ => why.to_string(),
-        },
-    })
-}
-
-/// A warning if a duration has the unit `M`, which means months and is easily meant as minutes.
-pub fn months_warning(text: &str) -> Option<String> {
     let has_months = text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M");
-    if !has_months {
-        return None;
-    }
-
-    let days = parse_duration(text).ok()?.as_secs() / (24 * 60 * 60);
-    Some(format!("{text} is {days} days, since M means months; write m for minutes, or `months` to be sure"))
+    let lower = || text.trim().to_lowercase();
+    let why = match humantime::parse_duration(text.trim()) {
+        Ok(_) if has_months => "write m for minutes, or `months`".into(),
+        Ok(duration) => return Ok(duration),
+        Err(_) if humantime::parse_duration(&lower()).is_ok() => format!("units are in lower case, as in {}", lower()),
+        Err(why) => why.to_string(),
+    };
+    Err(UnitError::Duration { text: text.into(), why })
 }
 
 /// Like [`parse_duration`], but refuses zero.
@@ -200,11 +192,10 @@ mod tests {
     #[test]
     fn units_in_upper_case_are_explained() {
         assert!(parse_duration("1H").unwrap_err().to_string().ends_with("as in 1h"));
-        assert!(months_warning("1M").unwrap().starts_with("1M is 30 days"));
-        assert!(months_warning("1h30M").is_some());
-        for text in ["1m", "1month", "1ms", "M"] {
-            assert_eq!(months_warning(text), None, "{text}");
+        for text in ["1M", "1h30M"] {
+            assert!(parse_duration(text).unwrap_err().to_string().ends_with("m for minutes, or `months`"), "{text}");
         }
+        assert_eq!(parse_duration("1month"), Ok(Duration::from_secs(2_630_016)));
     }
 
     #[test]

@@ -239,7 +239,8 @@ fn input_that_is_easily_misread_does_what_it_says_or_is_explained() {
         ("get --prefix a", 2, "", "list PREFIX --values"),
         ("del --prefix a* --yes", 0, "removed 0 keys\n", "leave out the *"),
         ("get a b c", 0, "a\tcontent\nb\t@value\nc\t\"1\\x0a2\\x0a3\"\n", ""),
-        ("put a 1 --ttl 1M", 0, "OK", "1M is 30 days"),
+        ("put a 1 --ttl 1M", 2, "", "write m for minutes"),
+        ("get a --at 10M", 2, "", "a time ago such as 10m"),
         ("put a 1 --ttl 1H", 2, "", "as in 1h"),
     ] {
         let (_, out, error) =

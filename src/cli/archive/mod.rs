@@ -64,7 +64,12 @@ pub(super) struct ArchiveArgs {
 type Keep = Option<Duration>;
 
 fn parse_keep(text: &str) -> Result<Keep, UnitError> {
-    if text.is_empty() { Ok(None) } else { parse_positive_duration(text).map(Some) }
+    if text.is_empty() {
+        return Ok(None);
+    }
+    // Months are the usual unit here, and whoever has meant minutes loses nothing by them.
+    let text = text.strip_suffix('M').map_or(text.to_owned(), |number| format!("{number}months"));
+    parse_positive_duration(&text).map(Some)
 }
 
 pub(super) fn execute(global: &Global, args: &ArchiveArgs) -> CliResult {

@@ -41,9 +41,8 @@ use std::io::{self, IsTerminal};
 use synod_client::blocking::Client;
 use synod_client::{End, Options};
 use synod_command::console::{print, print_error, report};
-use synod_command::{DataCommand, Form, LeaseCommand, Part, Verb};
+use synod_command::{DataCommand, Form, LeaseCommand, Verb};
 use synod_proto::kv::{ActionAnswer, Answer, Point};
-use synod_proto::units::months_warning;
 use synod_proto::wire::{RequestOp, Served};
 
 /// Runs one command on the data and returns the exit code. For a write, the exit code always reports the outcome of the
@@ -80,14 +79,6 @@ fn prepare(global: &Global, mut command: DataCommand) -> CliResult<DataCommand> 
     files::fetch_transaction(&mut command, global.literal)?;
 
     command.check()?;
-    command.each_word(&mut |part, word| {
-        if part == Part::Time
-            && let Some(warning) = months_warning(&String::from_utf8_lossy(word))
-        {
-            print_error(&warning);
-        }
-        CliResult::Ok(())
-    })?;
     Ok(command)
 }
 
