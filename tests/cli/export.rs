@@ -141,10 +141,13 @@ fn keys_expire_and_the_last_line_of_a_key_counts(cluster: &TestCluster, folder: 
 }
 
 fn exports_of_etcd_and_consul_are_decoded(cluster: &TestCluster, folder: &Path) {
-    let etcd = r#"{"header":{"revision":2},"kvs":[{"key":"by9l","mod_revision":2,"value":"Ymx1ZQ==","lease":7}]}"#;
+    let etcd = r#"{"header":{"revision":2},"kvs":[{"key":"by9l","mod_revision":2,"value":"Ymx1ZQ=="}]}"#;
+    let leased = etcd.replace("\"value", "\"lease\":7,\"value");
+    command(cluster, &["import", "-"]).run_with(&leased).reports(2, "it has a lease or session");
+    command(cluster, &["import", "--skip-unsupported", "-"]).run_with(&leased).reports(0, "left out \"o/e\"");
+    assert_eq!(synod(cluster, &["get", "o/e"]).0, Some(1));
     let (code, output, said) = synod_with(cluster, &["import", "-"], etcd);
     assert_eq!((code, output.as_str()), (Some(0), "imported 1 key\n"), "{said}");
-    assert!(said.contains("1 key had a lease"), "{said}");
 
     let consul = r#"[{"key":"o/a","flags":0,"value":"eA=="},{"key":"o/c","flags":0,"value":"cmVk"}]"#;
     let cut = write(folder, "cut.json", consul.trim_end_matches(']'));

@@ -22,6 +22,7 @@ pub(super) struct Advice {
 impl Advice {
     pub(super) fn new(global: &Global, args: &ImportArgs) -> Advice {
         let skips = args.skip_unsupported.then(|| "--skip-unsupported".to_owned());
+        let allows = args.allow_incomplete.then(|| "--allow-incomplete".to_owned());
         let key_flag = args.key.as_ref().map(|key| flag("--key", key.as_bytes()));
         let write_flags = [
             args.if_absent.then(|| "--if-absent".to_owned()),
@@ -32,7 +33,7 @@ impl Advice {
         ];
 
         Advice {
-            common_flags: cluster_flags(global).into_iter().chain(skips).collect(),
+            common_flags: cluster_flags(global).into_iter().chain(skips).chain(allows).collect(),
             write_flags: write_flags.into_iter().flatten().collect(),
             key_flag,
             merges_lists: args.list_end.is_some(),

@@ -1,6 +1,6 @@
 //! One entry of an export: a key with its value, as a JSON object.
 
-use super::foreign::{self, Foreign, base64};
+use super::foreign::{self, Decoded, Foreign, base64};
 use crate::cli::collection_lines::{self, EXPIRES, milliseconds};
 use crate::cli::collection_writes::entry::{Entry, unix_ms};
 use bytes::Bytes;
@@ -27,7 +27,7 @@ pub(super) struct Unfinished {
 }
 
 impl Entry {
-    /// Reads a line. `None`: it is a part of a collection, which stays in `unfinished` until its last line.
+    /// Reads a line. `None`: it is skipped, or is a part of a collection, which stays in `unfinished` until its last line.
     pub(super) fn parse_line(
         line: &str,
         foreign: &mut Foreign,
@@ -42,11 +42,12 @@ impl Entry {
         let is_collection = object.contains_key("elements");
         let entry = if is_collection || unfinished.is_some() {
             Entry::of_part(object, line, unfinished)?
-        } else if let Some(pair) = foreign.decode(&object) {
-            let (key, value) = pair?;
-            Some(Entry::without_ttl(key, value))
         } else {
-            Some(Entry::of_object(object, line)?)
+            match foreign.decode(&object)? {
+                Decoded::Other => Some(Entry::of_object(object, line)?),
+                Decoded::Pair { key, value } => Some(Entry::without_ttl(key, value)),
+                Decoded::Skipped => None,
+            }
         };
 
         if let Some(entry) = &entry {
@@ -100,18 +101,22 @@ impl Entry {
         Ok(Some(Entry { key: part.key, content, ttl: part.ttl }))
     }
 
-    /// Reads an element of an array of etcd or Consul.
-    pub(super) fn parse_element(text: &[u8], foreign: &mut Foreign) -> Result<Entry, String> {
+    /// Reads an element of an array of etcd or Consul. `None`: it is skipped.
+    pub(super) fn parse_element(text: &[u8], foreign: &mut Foreign) -> Result<Option<Entry>, String> {
         let object = serde_json::from_slice(text).map_err(|error| format!("not a JSON object: {}", cause(&error)))?;
-        // Consul's values are base64 and Synod's are not, so without these names the meaning is unknown.
-        let (key, value) = foreign.decode(&object).ok_or(
-            "an array, but not as etcd or Consul export it; if its values are plain text, import the \
-             lines that `jq -c '.[]'` prints",
-        )??;
+        let entry = match foreign.decode(&object)? {
+            Decoded::Pair { key, value } => Entry::without_ttl(key, value),
+            Decoded::Skipped => return Ok(None),
+            // Consul's values are base64 and Synod's are not, so without these names the meaning is unknown.
+            Decoded::Other => {
+                let why = "an array, but not as etcd or Consul export it; if its values are plain text, import the lines \
+                           that `jq -c '.[]'` prints";
+                return Err(why.into());
+            }
+        };
 
-        let entry = Entry::without_ttl(key, value);
         entry.check()?;
-        Ok(entry)
+        Ok(Some(entry))
     }
 
     fn without_ttl(key: Bytes, value: Bytes) -> Entry {

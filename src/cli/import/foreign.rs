@@ -1,12 +1,14 @@
 //! The formats of other programs. Entries of etcd and Consul are decoded. For other files, the error says
 //! what to import instead.
 
+use super::unsupported::Unsupported;
 use crate::cli::data_file::UNPACK_FIRST;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde_json::{Map, Value};
 use synod_command::console::counted;
+use synod_command::render::quote;
 use synod_engine::storage::snapshot::SNAPSHOT_MAGIC;
 
 const OF_ETCD: &str = "`etcdctl get '' --prefix -w json`";
@@ -18,11 +20,22 @@ const TO_DUMP: &str = "start `redis-server --appendonly yes` on a copy of it, fe
 const CONSUL_NAMES: [&str; 9] =
     ["key", "flags", "value", "namespace", "partition", "session", "lockindex", "createindex", "modifyindex"];
 
+/// What an object of an export is.
+pub(super) enum Decoded {
+    /// It does not have the field names of etcd or Consul.
+    Other,
+    Pair {
+        key: Bytes,
+        value: Bytes,
+    },
+    /// Synod cannot store the key, and `--skip-unsupported` leaves it out.
+    Skipped,
+}
+
 /// Decodes the entries of etcd and Consul, and counts what is lost.
 #[derive(Debug, Default)]
 pub(super) struct Foreign {
-    /// Keys with a lease of etcd or a session of Consul.
-    leased: u64,
+    unsupported: Unsupported,
     /// Keys whose flags in Consul are not 0.
     flagged: u64,
     /// Whether any entry of etcd had a value. `None`: there was no such entry.
@@ -32,8 +45,12 @@ pub(super) struct Foreign {
 }
 
 impl Foreign {
+    pub(super) fn new(skips_unsupported: bool) -> Foreign {
+        Foreign { unsupported: Unsupported::new(skips_unsupported), ..Foreign::default() }
+    }
+
     /// Decodes an object's key and value, if it has the field names of etcd or Consul.
-    pub(super) fn decode(&mut self, object: &Map<String, Value>) -> Option<Result<(Bytes, Bytes), String>> {
+    pub(super) fn decode(&mut self, object: &Map<String, Value>) -> Result<Decoded, String> {
         // The HTTP API of Consul capitalises the names.
         let get = |name: &str| object.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
         let get = |name: &str| get(name).map(|(_, value)| value).filter(|value| !value.is_null());
@@ -42,19 +59,16 @@ impl Foreign {
         let is_known = |name: &String| CONSUL_NAMES.iter().any(|known| name.eq_ignore_ascii_case(known));
         let is_consul = get("flags").is_some() && object.keys().all(is_known);
         if !is_etcd && !is_consul {
-            return None;
+            return Ok(Decoded::Other);
         }
 
-        let is_set = |name| get(name).is_some_and(|value| *value != 0 && value != "0" && value != "");
-        self.leased += u64::from(is_set("lease") || is_set("session"));
-        self.flagged += u64::from(is_set("flags"));
         if is_etcd {
             *self.has_values.get_or_insert_default() |= get("value").is_some();
         } else {
             let namespace = [get("partition").cloned(), get("namespace").cloned()];
             if *self.namespace.get_or_insert_with(|| namespace.clone()) != namespace {
                 let why = "the export has several Consul namespaces, whose keys would mix; export one at a time";
-                return Some(Err(why.into()));
+                return Err(why.into());
             }
         }
 
@@ -65,7 +79,27 @@ impl Foreign {
             Some(Some(text)) => Ok(Bytes::copy_from_slice(text.as_bytes())),
         };
         // Both programs encode values in base64, and etcd also its keys.
-        Some(bytes("key", is_etcd).and_then(|key| Ok((key, bytes("value", true)?))))
+        let key = bytes("key", is_etcd)?;
+        let value = bytes("value", true)?;
+
+        let is_set = |name| get(name).is_some_and(|value| *value != 0 && value != "0" && value != "");
+        let name = || quote(&key[..key.len().min(100)]);
+        // An export does not say when a lease ends, and its owner would not renew it here.
+        if is_set("lease") || is_set("session") {
+            self.unsupported
+                .leave_out(&format!("{}: it has a lease or session, and would never expire here", name()))?;
+            return Ok(Decoded::Skipped);
+        }
+        if is_set("flags") {
+            if !self.unsupported.is_skipped() {
+                return Err(format!(
+                    "{}: Synod has no Consul flags; --skip-unsupported imports the key without them",
+                    name()
+                ));
+            }
+            self.flagged += 1;
+        }
+        Ok(Decoded::Pair { key, value })
     }
 
     /// Whether there were entries of etcd, and none of them had a value.
@@ -75,12 +109,11 @@ impl Foreign {
 
     /// What the entries had that Synod does not keep.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let lost = [
-            (self.leased, "a lease or session, and will not expire here"),
-            (self.flagged, "Consul flags, which are not kept"),
-        ];
-        let lost = lost.into_iter().filter(|(keys, _)| *keys > 0);
-        lost.map(|(keys, what)| format!("{} had {what}", counted(keys, "key"))).collect()
+        let mut warnings = self.unsupported.warnings();
+        if self.flagged > 0 {
+            warnings.push(format!("{} had Consul flags, which are not kept", counted(self.flagged, "key")));
+        }
+        warnings
     }
 }
 

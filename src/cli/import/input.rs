@@ -28,6 +28,15 @@ enum Format {
     Dump(Dump<Reader>),
 }
 
+/// What an input may lack, or lose on its way.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Leniency {
+    /// What Synod cannot store is left out.
+    pub(super) skips_unsupported: bool,
+    /// A Redis dump may be the base of an append-only directory.
+    pub(super) takes_base: bool,
+}
+
 /// The entries of one input.
 pub(super) struct Input {
     format: Format,
@@ -39,11 +48,11 @@ pub(super) struct Input {
 }
 
 impl Input {
-    /// Begins to read. `skips_unsupported`: leaves out the keys of a Redis dump that Synod cannot store.
+    /// Begins to read.
     ///
     /// # Errors
     /// The input cannot be read, or is a file of another kind; the cause.
-    pub(super) fn new(mut file: File, skips_unsupported: bool) -> Result<Input, String> {
+    pub(super) fn new(mut file: File, leniency: Leniency) -> Result<Input, String> {
         let source = file.try_clone().map_err(|error| error.to_string())?.into();
         let mut head = Vec::new();
         let read = file.by_ref().take(HEAD_BYTES).read_to_end(&mut head);
@@ -55,11 +64,11 @@ impl Input {
         let is_dump = rdb::begins_with(&head);
         let input = Cursor::new(head).chain(file);
         let format = if is_dump {
-            Format::Dump(Dump::new(Reader::new(Box::new(input)), unix_ms(), skips_unsupported)?)
+            Format::Dump(Dump::new(Reader::new(Box::new(input)), unix_ms(), leniency)?)
         } else {
             Format::of(input).map_err(|error| error.to_string())?
         };
-        Ok(Input { format, source, foreign: Foreign::default(), held: VecDeque::new() })
+        Ok(Input { format, source, foreign: Foreign::new(leniency.skips_unsupported), held: VecDeque::new() })
     }
 
     /// What the numbers of the entries count: `line` or `key`.
@@ -70,11 +79,10 @@ impl Input {
         }
     }
 
-    /// What the entries so far had that Synod does not keep, and whether their export was incomplete. `is_whole`: as in
-    /// [`Dump::warnings`].
-    pub(super) fn warnings(&self, is_whole: bool) -> Vec<String> {
+    /// What the entries so far had that Synod does not keep, and whether their export was incomplete.
+    pub(super) fn warnings(&self) -> Vec<String> {
         if let Format::Dump(dump) = &self.format {
-            return dump.warnings(is_whole);
+            return dump.warnings();
         }
         let is_cut = matches!(&self.format, Format::Document(document) if document.has_more());
         let cut = is_cut.then(|| "etcd has more keys than this export, which was made with --limit".to_owned());
@@ -136,7 +144,7 @@ impl Input {
             let entry = if is_line {
                 Entry::parse_line(as_text(number, bytes)?, &mut self.foreign, &mut unfinished)
             } else {
-                Entry::parse_element(bytes, &mut self.foreign).map(Some)
+                Entry::parse_element(bytes, &mut self.foreign)
             };
 
             match entry {
@@ -216,16 +224,24 @@ mod tests {
     use std::io::{Seek, Write};
     use synod_redis::dump::Content;
 
-    /// As etcdctl 3.4 prints it. The second key has an empty value, and the third a lease.
-    const ETCD: &str = r#"{"header":{"cluster_id":14841639068965178418,"member_id":10276657743932975437,"revision":4,"raft_term":2},"kvs":[{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1},{"key":"Yg==","create_revision":3,"mod_revision":3,"version":1,"value":"Ymx1ZQ=="},{"key":"/w==","create_revision":4,"mod_revision":4,"version":1,"value":"AAE=","lease":7587}],"count":3}"#;
+    /// As etcdctl 3.4 prints it. The first key has an empty value.
+    const ETCD: &str = r#"{"header":{"cluster_id":14841639068965178418,"member_id":10276657743932975437,"revision":4,"raft_term":2},"kvs":[{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1},{"key":"Yg==","create_revision":3,"mod_revision":3,"version":1,"value":"Ymx1ZQ=="},{"key":"/w==","create_revision":4,"mod_revision":4,"version":1,"value":"AAE="}],"count":3}"#;
     const CONSUL: &str = "[\n\t{\n\t\t\"key\": \"app/\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"\"\n\t},\n\t{\n\t\t\"key\": \"app/]}\\\"\",\n\t\t\"flags\": 42,\n\t\t\"value\": \"Ymx1ZQ==\"\n\t}\n]\n";
 
     /// The entries of a file with these bytes as `number key=value`, and then its warnings; or what is wrong with it.
     fn entries(bytes: impl AsRef<[u8]>) -> Result<Vec<String>, String> {
+        entries_with(bytes, Leniency::default())
+    }
+
+    fn skipping_entries(bytes: impl AsRef<[u8]>) -> Vec<String> {
+        entries_with(bytes, Leniency { skips_unsupported: true, takes_base: false }).unwrap()
+    }
+
+    fn entries_with(bytes: impl AsRef<[u8]>, leniency: Leniency) -> Result<Vec<String>, String> {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(bytes.as_ref()).unwrap();
         file.rewind().unwrap();
-        let mut input = Input::new(file, false)?;
+        let mut input = Input::new(file, leniency)?;
         let mut found = Vec::new();
         while let Some((number, Entry { key, content, .. })) = input.next(1)? {
             let value = match content {
@@ -236,7 +252,7 @@ mod tests {
             found.push(format!("{number} {}={}", key.escape_ascii(), value.escape_ascii()));
         }
         assert!(!input.would_wait(), "a file never waits");
-        Ok([found, input.warnings(false)].concat())
+        Ok([found, input.warnings()].concat())
     }
 
     fn wide(text: &str) -> Vec<u8> {
@@ -265,14 +281,12 @@ mod tests {
             parsed["kvs"].to_string().into_bytes(),
             lines.collect::<String>().into_bytes(),
         ] {
-            let found = entries(bytes).unwrap();
-            assert_eq!(found[..3], ["1 a=", "2 b=blue", "3 \\xff=\\x00\\x01"]);
-            assert!(found[3].starts_with("1 key had a lease"), "{found:?}");
+            assert_eq!(entries(bytes).unwrap(), ["1 a=", "2 b=blue", "3 \\xff=\\x00\\x01"]);
         }
         let pages = entries(format!("{}\n{ETCD}", ETCD.replace("\"count\"", "\"more\":true,\"count\""))).unwrap();
-        assert_eq!((pages[5].as_str(), pages.len()), ("6 \\xff=\\x00\\x01", 7));
+        assert_eq!((pages[5].as_str(), pages.len()), ("6 \\xff=\\x00\\x01", 6));
         let cut = entries(ETCD.replace("\"count\"", "\"more\": true,\"count\"")).unwrap();
-        assert!(cut[4].contains("--limit"), "{cut:?}");
+        assert!(cut[3].contains("--limit"), "{cut:?}");
     }
 
     #[test]
@@ -280,15 +294,32 @@ mod tests {
         let of_api = r#"[{"LockIndex":0,"Key":"app/","Flags":0,"Value":null,"CreateIndex":7,"ModifyIndex":7},
             {"LockIndex":0,"Key":"app/]}\"","Flags":42,"Value":"Ymx1ZQ==","CreateIndex":8,"ModifyIndex":8}]"#;
         for bytes in [CONSUL.as_bytes().to_vec(), wide(CONSUL), of_api.into()] {
-            let found = entries(bytes).unwrap();
+            assert!(entries(&bytes).unwrap_err().contains("Synod has no Consul flags"));
+            let found = skipping_entries(bytes);
             assert_eq!(found[..2], ["1 app/=", "2 app/]}\\\"=blue"]);
             assert!(found[2].starts_with("1 key had Consul flags"), "{found:?}");
         }
     }
 
     #[test]
+    fn leased_keys_are_refused_or_skipped() {
+        let etcd =
+            [r#"{"key":"YQ==","mod_revision":2,"value":"eA==","lease":7}"#, r#"{"key":"Yg==","mod_revision":3}"#];
+        let consul = r#"[{"Key":"a","Flags":0,"Value":"eA==","Session":"adf4"},{"Key":"b","Flags":0,"Value":null}]"#;
+        for text in [etcd.join("\n"), format!("[{}]", etcd.join(",")), consul.into()] {
+            let said = entries(&text).unwrap_err();
+            assert!(
+                said.contains("1: \"a\": it has a lease or session") && said.contains("--skip-unsupported"),
+                "{said}"
+            );
+            let found = skipping_entries(&text);
+            assert_eq!([&found[0], &found[2]], ["2 b=", "left out 1 key that Synod cannot store"], "{found:?}");
+        }
+    }
+
+    #[test]
     fn an_export_that_is_cut_off_anywhere_is_refused() {
-        for export in [ETCD, CONSUL.trim_end()] {
+        for export in [ETCD, CONSUL.replace("42", "0").trim_end()] {
             for length in 1..export.len() {
                 assert!(entries(&export[..length]).is_err(), "{}", &export[..length]);
             }

@@ -7,7 +7,8 @@
 //! In Redis dumps and the JSON documents of etcd and Consul, the number of a key takes the place of a line number.
 //!
 //! * `input`: the entries of a file or stream. `document`: those of a JSON document. `entry`: one of them.
-//! * `foreign`: the formats of other programs. `rdb`: Redis dumps. `writer`: writes in flight.
+//! * `foreign`: the formats of other programs. `rdb`: Redis dumps. `unsupported`: their keys that Synod cannot store.
+//! * `writer`: writes in flight.
 //! * `merge`: adding to collections that exist. `advice`: the commands that the import suggests.
 //! * `cache`: keys that may be evicted.
 //! * `libraries`: the key that holds the libraries of Redis functions. `locks`: the keys of held locks, which are left out.
@@ -26,6 +27,7 @@ mod libraries;
 mod locks;
 mod merge;
 mod rdb;
+mod unsupported;
 mod writer;
 
 use super::data::hints::other_database;
@@ -37,7 +39,7 @@ use advice::Advice;
 use bytes::Bytes;
 use clap::Args;
 use expired::ExpiredKeys;
-use input::Input;
+use input::{Input, Leniency};
 use libraries::LibraryImporter;
 use merge::{ListEnd, Merged, Merger};
 use serde_json::json;
@@ -79,15 +81,23 @@ pub(super) struct ImportArgs {
     /// With --key: import it under this name
     #[arg(long = "as", value_name = "NEW_KEY", requires = "key")]
     new_key: Option<OsString>,
-    /// Leave out the keys of a Redis dump that Synod cannot store, such as values above 16 MiB, and name them
+    /// Leave out the keys that Synod cannot store, such as values above 16 MiB and leased keys of etcd, and name them
     #[arg(long)]
     skip_unsupported: bool,
+    /// Import the base file of a Redis append-only directory alone, although it lacks the later writes
+    #[arg(long)]
+    allow_incomplete: bool,
     /// Resume an interrupted import at this line (for Redis, etcd and Consul, at this key number)
     #[arg(long, value_name = "N", default_value_t = 1, hide_default_value = true, value_parser = clap::value_parser!(u64).range(1..))]
     from_line: u64,
 }
 
 impl ImportArgs {
+    fn leniency(&self) -> Leniency {
+        // A directory yields its base only if that has all the data.
+        Leniency { skips_unsupported: self.skip_unsupported, takes_base: self.allow_incomplete || self.file.is_dir() }
+    }
+
     /// The entry under its new name. `None`: `--key` leaves it out.
     fn select(&self, mut entry: Entry) -> Option<Entry> {
         if self.key.as_ref().is_some_and(|key| key.as_bytes() != entry.key) {
@@ -129,7 +139,7 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
         file.rewind()?;
     }
 
-    let mut input = Input::new(file, args.skip_unsupported).map_err(refuse)?;
+    let mut input = Input::new(file, args.leniency()).map_err(refuse)?;
     let unit = input.unit();
     let mut writer = if args.merge {
         Writer::for_merge(global)?
@@ -153,7 +163,7 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     let stopped = written
         .map_err(|error| CliError::new(Exit::Unknown, format!("unknown, further lines may be written: {error}")))?;
     if writer.written() > 0 || stopped.is_none() {
-        for warning in &input.warnings(args.file.is_dir()) {
+        for warning in &input.warnings() {
             print_error(warning);
         }
         left_out.expired.warn();
@@ -194,7 +204,7 @@ fn open(path: &Path) -> io::Result<File> {
 
 /// Reads a whole file. Returns the number of entries that are to be written.
 fn check(file: File, args: &ImportArgs, progress: &mut Progress) -> Result<u64, String> {
-    let mut input = Input::new(file, args.skip_unsupported)?;
+    let mut input = Input::new(file, args.leniency())?;
     let mut entries = 0;
     while let Some((number, entry)) = input.next(1)? {
         entries += u64::from(number >= args.from_line && args.select(entry).is_some());

@@ -7,8 +7,12 @@ use synod_command::text;
 /// A manifest has a short line for each of a few files.
 const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 
+/// The refusal of a base without its directory.
+pub(super) const LONE_BASE: &str = "this is the base of an append-only directory, and lacks the later writes in its incr.aof \
+    files. Import the directory, or add --allow-incomplete";
+
 /// The way to a dump that includes the later commands.
-pub(super) const REMEDY: &str = "run redis-server with `--appendonly yes` on a copy of its data, fetch a dump with \
+const REMEDY: &str = "run redis-server with `--appendonly yes` on a copy of its data, fetch a dump with \
     `redis-cli --rdb dump.rdb`, and import that";
 
 /// The base of a directory, if it holds all data. The error says what it lacks.

@@ -8,6 +8,8 @@ mod tests;
 
 pub(super) use append_only::whole_base;
 
+use super::input::Leniency;
+use super::unsupported::{NAMED_MAX, Unsupported};
 use crate::cli::collection_writes::entry::Entry;
 use std::io::BufRead;
 use synod_command::console::counted;
@@ -18,8 +20,6 @@ use synod_redis::lua::functions::parse_header;
 use synod_redis::rdb::{self, Source, ValueError};
 use synod_redis::{DATE_MS_MAX, database};
 
-/// Maximum number of unsupported keys, and of libraries, that the warnings name.
-const NAMED_MAX: usize = 1000;
 /// The first format with a checksum.
 const CHECKSUM_VERSION: u32 = 5;
 
@@ -59,18 +59,15 @@ pub(super) struct Dump<R> {
     /// The quoted names of the first libraries of functions, which only a node can load.
     libraries: Vec<String>,
     modules: u64,
-    skips_unsupported: bool,
-    /// The number of keys that were left out as unsupported, and a warning for each of the first ones.
-    skipped: (u64, Vec<String>),
-    /// It is the base of an append-only directory, which may have later commands.
-    is_base: bool,
+    unsupported: Unsupported,
+    /// Whether the dump may be the base of an append-only directory.
+    may_be_base: bool,
     has_ended: bool,
 }
 
 impl<R: BufRead> Dump<R> {
-    /// Begins to read a dump. Keys that have expired at `now_unix_ms` are left out, and with `skips_unsupported` those
-    /// that Synod cannot store.
-    pub(super) fn new(reader: R, now_unix_ms: u64, skips_unsupported: bool) -> Result<Dump<R>, String> {
+    /// Begins to read a dump. Keys that have expired at `now_unix_ms` are left out.
+    pub(super) fn new(reader: R, now_unix_ms: u64, leniency: Leniency) -> Result<Dump<R>, String> {
         let mut source = Source::new(reader, u64::MAX);
         let head: [u8; 9] = source.array()?;
         source.set_valkey(head.starts_with(b"VALKEY"));
@@ -86,9 +83,8 @@ impl<R: BufRead> Dump<R> {
             expired: 0,
             libraries: Vec::new(),
             modules: 0,
-            skips_unsupported,
-            skipped: (0, Vec::new()),
-            is_base: false,
+            unsupported: Unsupported::new(leniency.skips_unsupported),
+            may_be_base: leniency.takes_base,
             has_ended: false,
         })
     }
@@ -102,24 +98,12 @@ impl<R: BufRead> Dump<R> {
         self.has_ended
     }
 
-    /// The warnings about what the import has left out. `is_whole`: the dump is known not to be followed by further
-    /// commands, even if it is the base of an append-only directory.
-    pub(super) fn warnings(&self, is_whole: bool) -> Vec<String> {
-        let left_out = [
-            (self.expired, "key", "had expired"),
-            (self.modules, "record", "Redis modules had saved"),
-            (self.skipped.0, "key", "Synod cannot store"),
-        ];
+    /// The warnings about what the import has left out.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let left_out = [(self.expired, "key", "had expired"), (self.modules, "record", "Redis modules had saved")];
         let left_out = left_out.into_iter().filter(|(count, ..)| *count > 0);
         let left_out = left_out.map(|(count, what, why)| format!("left out {} that {why}", counted(count, what)));
 
-        let later = (self.is_base && !is_whole).then(|| {
-            format!(
-                "this is the base of an append-only directory: left out the later writes in its incr.aof files; for all \
-                 data, {}",
-                append_only::REMEDY
-            )
-        });
         let libraries = (!self.libraries.is_empty()).then(|| {
             let names = self.libraries.join(", ");
             format!(
@@ -127,7 +111,7 @@ impl<R: BufRead> Dump<R> {
             )
         });
 
-        self.skipped.1.iter().cloned().chain(left_out).chain(libraries).chain(later).collect()
+        self.unsupported.warnings().into_iter().chain(left_out).chain(libraries).collect()
     }
 
     /// The next key and its number; `None` at the end, once the checksum is verified.
@@ -155,13 +139,10 @@ impl<R: BufRead> Dump<R> {
 
             match content.and_then(|content| self.entry(&name, content, expires_ms)) {
                 Ok(entry) => return Ok(Some((self.number, entry))),
-                Err(why) if self.skips_unsupported => {
-                    self.skipped.0 += 1;
-                    if self.skipped.1.len() < NAMED_MAX {
-                        self.skipped.1.push(format!("left out {}", failed(why)));
-                    }
+                Err(why) => {
+                    let finding = failed(why);
+                    self.unsupported.leave_out(&finding)?;
                 }
-                Err(why) => return Err(failed(why) + "; --skip-unsupported leaves out such keys"),
             }
         }
         Ok(None)
@@ -198,7 +179,12 @@ impl<R: BufRead> Dump<R> {
                 TABLE_SIZES => source.skip_lengths(2)?,
                 SLOT_INFO => source.skip_lengths(3)?,
                 FREQUENCY => _ = source.byte()?,
-                METADATA => self.is_base |= [source.string()?, source.string()?] == [&b"aof-base"[..], b"1"],
+                METADATA => {
+                    let is_base = [source.string()?, source.string()?] == [&b"aof-base"[..], b"1"];
+                    if is_base && !self.may_be_base {
+                        return Err(append_only::LONE_BASE.into());
+                    }
+                }
                 rdb::LIBRARY => {
                     let text = source.string()?;
                     if self.libraries.len() < NAMED_MAX {

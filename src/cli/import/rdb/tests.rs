@@ -3,6 +3,7 @@
 use super::Dump;
 use crate::cli::collection_lines::Lines;
 use crate::cli::collection_writes::entry::Entry;
+use crate::cli::import::input::Leniency;
 use std::collections::BTreeMap;
 use synod_proto::kv::Ttl;
 use synod_redis::dump::Content;
@@ -11,7 +12,7 @@ const DUMP: &[u8] = include_bytes!("../../../../tests/cli/redis-7.0.rdb");
 const YEAR_2100_MS: u64 = 4_102_444_800_000;
 
 fn entries(bytes: &[u8], now_unix_ms: u64) -> Result<(Vec<Entry>, Vec<String>), String> {
-    read_all(Dump::new(bytes, now_unix_ms, false)?)
+    read_all(Dump::new(bytes, now_unix_ms, Leniency::default())?)
 }
 
 fn read_all(mut dump: Dump<&[u8]>) -> Result<(Vec<Entry>, Vec<String>), String> {
@@ -19,7 +20,7 @@ fn read_all(mut dump: Dump<&[u8]>) -> Result<(Vec<Entry>, Vec<String>), String> 
     while let Some((_, entry)) = dump.next()? {
         entries.push(entry);
     }
-    Ok((entries, dump.warnings(false)))
+    Ok((entries, dump.warnings()))
 }
 
 /// Each key with its string, or with its type and elements as `export` writes them.
@@ -84,10 +85,14 @@ fn hashes_in_rare_encodings_are_read() {
 }
 
 #[test]
-fn the_base_of_an_append_only_directory_says_what_it_lacks() {
-    let warnings = |flag: &[u8]| entries(&dump_of(&[b"\xfa\x08aof-base\xc0", flag].concat()), 0).unwrap().1;
-    assert!(warnings(b"\x00").is_empty());
-    assert!(warnings(b"\x01")[0].contains("left out the later writes"));
+fn lone_base_of_an_append_only_directory_is_refused() {
+    let dump = |flag: &[u8]| dump_of(&[b"\xfa\x08aof-base\xc0", flag, b"\x00\x01k\x01v"].concat());
+    assert_eq!(entries(&dump(b"\x00"), 0).unwrap().0.len(), 1);
+
+    let base = dump(b"\x01");
+    assert!(entries(&base, 0).unwrap_err().contains("lacks the later writes"));
+    let leniency = Leniency { skips_unsupported: false, takes_base: true };
+    assert_eq!(read_all(Dump::new(&base[..], 0, leniency).unwrap()).unwrap().0.len(), 1);
 }
 
 #[test]
@@ -225,7 +230,9 @@ fn keys_that_synod_cannot_store_are_refused_or_skipped() {
         let dump = dump_of(&[key, b"\xfe\x00\x00\x04next\x01v"].concat());
         let said = entries(&dump, 0).unwrap_err();
         assert!(said.contains(expected) && said.contains("--skip-unsupported"), "{said}");
-        let (kept, warnings) = read_all(Dump::new(&dump[..], 0, true).unwrap()).unwrap();
+        let (kept, warnings) =
+            read_all(Dump::new(&dump[..], 0, Leniency { skips_unsupported: true, takes_base: false }).unwrap())
+                .unwrap();
         assert!(kept.len() == 1 && kept[0].key == "next", "{expected}");
         assert!(warnings[0].contains(expected), "{warnings:?}");
         assert_eq!(warnings[1], "left out 1 key that Synod cannot store");
