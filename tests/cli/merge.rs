@@ -35,16 +35,45 @@ fn merge_only_adds() {
     let (cluster, mut redis) = start();
     let lost = "SET lost 1; RPUSH lost-list a b; HSET lost-hash a 1; SET same 1";
     let saved = fill(&cluster, &mut redis, &format!("{lost}; HSET h a 1 b 1; SADD s a b; ZADD z 1 a 1 b; RPUSH l a b"));
-    for (end, list) in [("left", "a b b c"), ("right", "b c a b")] {
+    for (end, list) in [("left", "a b c d"), ("right", "c d a b")] {
         let merged = format!("{lost}; HSET h a 1 b 2 c 2; SADD s a b c; ZADD z 1 a 2 b 2 c; RPUSH l {list}");
         let expected = fill(&cluster, &mut redis, &merged);
-        fill(&cluster, &mut redis, "SET same 1; HSET h b 2 c 2; SADD s b c; ZADD z 2 b 2 c; RPUSH l b c; EXPIRE h 999");
+        fill(&cluster, &mut redis, "SET same 1; HSET h b 2 c 2; SADD s b c; ZADD z 2 b 2 c; RPUSH l c d; EXPIRE h 999");
         let ran = cluster.synod(["import", "--merge", "--list-end", end, "-"]).run_with(&saved);
         let errors = ran.shows(0, "imported 7 lines, kept 1 existing key, merged 7 elements").stderr;
         let named = errors.lines().filter_map(|line| line.split_once("left out 1 saved value of ")?.1.get(..3));
         assert_eq!(Vec::from_iter(named), ["\"h\"", "\"z\""], "{errors}");
         assert_eq!(redis.ask("PERSIST h"), ":1", "the hash has kept its TTL");
         assert_eq!(export(&cluster, ""), expected);
+    }
+}
+
+#[test]
+fn list_that_holds_a_saved_element_is_refused() {
+    let (cluster, mut redis) = start();
+    let saved = fill(&cluster, &mut redis, "RPUSH l a b c");
+    for live in ["RPUSH l a b c new", "RPUSH l b c", "RPUSH l new a"] {
+        let before = fill(&cluster, &mut redis, live);
+        let ran = cluster.synod(["import", "--merge", "--list-end", "left", "-"]).run_with(&saved);
+        ran.reports(1, "already holds saved elements").reports(1, "--as l:saved");
+        assert_eq!(export(&cluster, ""), before);
+    }
+}
+
+#[test]
+fn resumed_list_gets_the_part_in_flight_once() {
+    let (cluster, mut redis) = start();
+    let saved = fill(&cluster, &mut redis, "RPUSH l a b c");
+    for (live, count, code, merged) in [
+        ("RPUSH l new a", "1", 0, "new a b c"),
+        ("RPUSH l new a b c", "1", 0, "new a b c"),
+        ("RPUSH l new a b", "1", 0, "new a b"), // a worker has taken c
+        ("RPUSH l new", "4", 1, "new"),
+    ] {
+        fill(&cluster, &mut redis, live);
+        let words = ["import", "--merge", "--list-end", "right", "--after-element", count, "-"];
+        cluster.synod(words).run_with(&saved).shows(code, "");
+        assert_eq!(elements(&cluster, "l"), Vec::from_iter(merged.split(' ')), "{live}");
     }
 }
 

@@ -1,6 +1,7 @@
 //! The commands that an import suggests: how to continue it, and how to import a key that it has left out.
 
 use super::ImportArgs;
+use super::merge::ListPlace;
 use crate::cli::Global;
 use crate::cli::global::cluster_flags;
 use crate::cli::shell_words::{flag, saved_key, shell_word};
@@ -15,8 +16,6 @@ pub(super) struct Advice {
     /// `--key`, which names the key in the file even if `--as` has renamed it.
     key_flag: Option<String>,
     file: String,
-    /// Whether repeating a line can add the elements of a list twice.
-    pub(super) merges_lists: bool,
 }
 
 impl Advice {
@@ -36,17 +35,22 @@ impl Advice {
             common_flags: cluster_flags(global).into_iter().chain(skips).chain(allows).collect(),
             write_flags: write_flags.into_iter().flatten().collect(),
             key_flag,
-            merges_lists: args.list_end.is_some(),
             file: shell_word(args.file.as_os_str().as_bytes()),
         }
     }
 
-    pub(super) fn to_continue(&self, line: u64) -> String {
-        let flags = [&self.write_flags[..], &[format!("--from-line {line}")]].concat();
+    /// `line`: the first one that may not be written. `list`: the last place in the merge of a list.
+    pub(super) fn to_continue(&self, line: u64, list: Option<ListPlace>) -> String {
+        // All earlier lines are finished before the merge of a list begins.
+        let start = match list.filter(|list| list.line >= line) {
+            Some(list) => format!("--from-line {} --after-element {}", list.line, list.elements),
+            None => format!("--from-line {line}"),
+        };
+        let flags = [&self.write_flags[..], &[start]].concat();
         format!("to continue: {}", self.command(&flags))
     }
 
-    /// The command names the key, because another run over the whole file would double the lists that this run has created.
+    /// The command names the key, because another run over the whole file would refuse the lists that this run has created.
     pub(super) fn to_name_list_end(&self, key: &[u8]) -> String {
         let mut flags = self.write_flags.clone();
         flags.push("--list-end right".into());

@@ -2,7 +2,7 @@
 //!
 //! A regular file is read twice: it is checked whole before the first write. A stream is written as it arrives, up to its
 //! first bad line. To write a line again does no harm, so an import that ended early continues with any line before the
-//! first one that is not written. Only a merged list would get its elements twice, so all earlier lines are finished before it.
+//! first one that is not written. Only a merged list must not be repeated, so all earlier lines are finished before it.
 //!
 //! In Redis dumps and the JSON documents of etcd and Consul, the number of a key takes the place of a line number.
 //!
@@ -41,7 +41,7 @@ use clap::Args;
 use expired::ExpiredKeys;
 use input::{Input, Leniency};
 use libraries::LibraryImporter;
-use merge::{ListEnd, Merged, Merger};
+use merge::{ListEnd, ListProgress, Merged, Merger};
 use serde_json::json;
 use std::ffi::OsString;
 use std::fs::File;
@@ -72,7 +72,8 @@ pub(super) struct ImportArgs {
     /// Add what existing hashes, sets and sorted sets lack; remove and overwrite nothing
     #[arg(long, conflicts_with = "if_absent")]
     merge: bool,
-    /// With --merge: put all saved elements of a list at this end of the existing one, in their saved order
+    /// With --merge: put all saved elements of a list at this end of the existing one, in their saved order. A list
+    /// that already holds one of them is left alone
     #[arg(long, value_name = "END", requires = "merge", conflicts_with = "if_absent")]
     list_end: Option<ListEnd>,
     /// Import only this key, and exit with 1 if the file lacks it
@@ -90,6 +91,9 @@ pub(super) struct ImportArgs {
     /// Resume an interrupted import at this line (for Redis, etcd and Consul, at this key number)
     #[arg(long, value_name = "N", default_value_t = 1, hide_default_value = true, value_parser = clap::value_parser!(u64).range(1..))]
     from_line: u64,
+    /// Resume an interrupted merge of the list at --from-line, which has got N of its saved elements
+    #[arg(long, value_name = "N", requires = "merge")]
+    after_element: Option<usize>,
 }
 
 impl ImportArgs {
@@ -149,7 +153,8 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     let mut merger = args.merge.then(|| Merger::new(global, args)).transpose()?;
     let mut libraries = LibraryImporter::new(global, args);
 
-    let open_line = on_interrupt(Advice::new(global, args), args.from_line, progress.eraser())?;
+    let list_progress = merger.as_ref().map(|merger| merger.merged().list_progress.clone()).unwrap_or_default();
+    let open_line = on_interrupt(Advice::new(global, args), args.from_line, list_progress, progress.eraser())?;
     let mut left_out = LeftOut { namesake: None, expired: ExpiredKeys::new(global) };
     let written = write(&mut input, args, &mut writer, &mut merger, &mut libraries, &mut left_out, |done, line| {
         open_line.store(line, Ordering::SeqCst);
@@ -232,18 +237,15 @@ struct Stopped {
 fn on_interrupt(
     advice: Advice,
     from_line: u64,
+    list_progress: ListProgress,
     erase_progress: impl FnOnce() + Send + 'static,
 ) -> io::Result<Arc<AtomicU64>> {
     let open_line = Arc::new(AtomicU64::new(from_line));
     let line = open_line.clone();
     signals::clean_up_with(move || {
+        let list = list_progress.freeze();
         erase_progress();
-        if advice.merges_lists {
-            print_error(
-                "a list that was being merged may have some of its saved elements, and gets those again if you continue",
-            );
-        }
-        print_error(&format!("interrupted; {}", advice.to_continue(line.load(Ordering::SeqCst))));
+        print_error(&format!("interrupted; {}", advice.to_continue(line.load(Ordering::SeqCst), list)));
     })?;
     Ok(open_line)
 }
@@ -408,10 +410,7 @@ fn conclude(
         print_error(&format!("the collection {} is incomplete{advice}", quote(key)));
     }
     if let Some(key) = &merged.incomplete_list {
-        print_error(&format!(
-            "the list {} may have some of its saved elements, and gets those again if you continue",
-            quote(key)
-        ));
+        print_error(&format!("the list {} may have only some of its saved elements", quote(key)));
     }
 
     let is_changed = written + kept + merged.elements > 0 || writer.incomplete().is_some();
@@ -419,7 +418,7 @@ fn conclude(
     if !may_be_changed {
         print_error("nothing was written");
     } else if let Some(line) = line {
-        print_error(&format!("{words}; {}", Advice::new(global, args).to_continue(line)));
+        print_error(&format!("{words}; {}", Advice::new(global, args).to_continue(line, merged.list_progress.get())));
     } else {
         print_error(&format!("{words} from it; delete what was imported before you import a new dump"));
     }

@@ -95,6 +95,24 @@ fn merge_finishes_beside_a_client_that_never_pauses() {
 }
 
 #[test]
+fn printed_command_finishes_an_interrupted_merge_of_a_list() {
+    let mut site = Site::start(1, &[]);
+    let jobs = Vec::from_iter((0..400).map(|number| format!("{number:010000}")));
+    site.write("saved", &serde_json::json!({ "key": "l", "type": "list", "elements": jobs }).to_string());
+    site.redis().must("RPUSH l live");
+
+    let halted = site.halt_after("exec synod import --merge --list-end left saved", usize::MAX);
+    halted.signal(rustix::process::Signal::TERM);
+    let (_, output) = halted.finish();
+    let (_, command) = output.split_once("to continue: ").unwrap_or_else(|| panic!("{output}"));
+    site.run(command).ok();
+    let expected = jobs.join("\n") + "\nlive\n";
+    assert!(site.run("synod get l --elements").ok().stdout == expected, "{command}");
+
+    site.run(command).reports(1, "already holds saved elements");
+}
+
+#[test]
 fn merge_keeps_the_ttl_of_a_key_that_vanishes() {
     let mut site = Site::start(1, &[]);
     // In one of the runs, the key vanishes between the read and the write.

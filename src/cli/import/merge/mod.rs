@@ -10,10 +10,12 @@
 //! Keys that do not exist go through the [`Writer`], which has many writes in flight. Lists never do, because a resumed import
 //! repeats the lines that were in flight.
 //!
-//! Not here: choosing the elements of a part (`part`).
+//! Not here: choosing the elements of a part (`part`), and where the merge of a list begins (`lists`).
 
+mod lists;
 mod part;
 
+pub(super) use lists::{ListPlace, ListProgress};
 pub(super) use part::ListEnd;
 
 use super::ImportArgs;
@@ -55,6 +57,12 @@ enum Conflict {
     OtherValue,
     Stream,
     NoListEnd,
+    /// The list holds a saved element.
+    HoldsSaved,
+    /// `--after-element` is beyond the end of the saved list.
+    TooFewSaved,
+    /// The node has dropped the version of the list each time that it was read.
+    Unreadable,
     /// Other clients have changed the collection before every attempt, after `added` elements were merged.
     Busy {
         added: u64,
@@ -69,10 +77,13 @@ impl fmt::Display for Conflict {
             Conflict::OtherValue => f.write_str("the key has another value"),
             Conflict::Stream => f.write_str("the key exists, and streams cannot be merged"),
             Conflict::NoListEnd => f.write_str("the list exists, so it needs --list-end left or right"),
+            Conflict::HoldsSaved => f.write_str("the list already holds saved elements, and would get them twice"),
+            Conflict::TooFewSaved => f.write_str("the saved list has fewer elements than --after-element says"),
+            Conflict::Unreadable => f.write_str("the list cannot be read to its end at the moment; try again later"),
             Conflict::Busy { added } => write!(
                 f,
                 "other clients kept changing it for the whole --timeout, so only {added} of its elements were added; \
-                 pause those clients while you merge, but a list would get those elements again"
+                 pause those clients while you merge"
             ),
         }
     }
@@ -92,6 +103,7 @@ pub(super) struct Merged {
     pub(super) differing_count: u64,
     /// The list that a failure may have left with only some of its saved elements.
     pub(super) incomplete_list: Option<Bytes>,
+    pub(super) list_progress: ListProgress,
 }
 
 impl Merged {
@@ -124,6 +136,8 @@ pub(super) struct Merger {
     progress: Progress,
     timeout: Duration,
     list_end: Option<ListEnd>,
+    /// Where an earlier run has stopped in a list.
+    resumed: Option<ListPlace>,
     merged: Merged,
     /// The saved elements of the current key that were left out for another value.
     differing: u64,
@@ -131,13 +145,18 @@ pub(super) struct Merger {
 
 impl Merger {
     pub(super) fn new(global: &Global, args: &ImportArgs) -> io::Result<Merger> {
+        let resumed = args.after_element.map(|elements| ListPlace { line: args.from_line, elements });
+        let merged = Merged::default();
+        merged.list_progress.set(resumed);
+
         Ok(Merger {
             requests: Requests::new(global)?,
             advice: Advice::new(global, args),
             progress: global.progress(),
             timeout: global.timeout,
             list_end: args.list_end,
-            merged: Merged::default(),
+            resumed,
+            merged,
             differing: 0,
         })
     }
@@ -199,8 +218,8 @@ impl Merger {
         let result = match &entry.content {
             Content::String(value) => self.compare_string(&entry.key, value),
             Content::Collection(Kind::Stream, _) => Err(MergeError::Conflict(Conflict::Stream)),
-            Content::Collection(kind, tree) => self.merge_collection(entry, saved(*kind, tree)),
-            Content::ExpiringHash(hash) => self.merge_collection(entry, saved(Kind::Hash, &hash.fields)),
+            Content::Collection(kind, tree) => self.merge_collection(line, entry, saved(*kind, tree)),
+            Content::ExpiringHash(hash) => self.merge_collection(line, entry, saved(Kind::Hash, &hash.fields)),
         };
 
         let has_added = self.merged.elements > elements_before;
@@ -215,6 +234,8 @@ impl Merger {
             Err(MergeError::Stop(Stop::Request(end))) => {
                 if is_list(entry) && (has_added || end.is_maybe_done()) {
                     self.merged.incomplete_list = Some(entry.key.clone());
+                } else if is_list(entry) {
+                    self.merged.list_progress.set(self.resumed); // this run has added nothing to the list
                 }
                 writer.fail_at(line, end);
             }
@@ -252,7 +273,12 @@ impl Merger {
     /// Adds the saved elements to the live collection, part by part. A part is retried if the key changes meanwhile,
     /// until no part has succeeded for the whole timeout.
     #[expect(clippy::disallowed_methods, reason = "a command waits in real time")]
-    fn merge_collection(&mut self, entry: &Entry, mut saved: Saved<'_>) -> Result<(), MergeError> {
+    fn merge_collection(&mut self, line: u64, entry: &Entry, mut saved: Saved<'_>) -> Result<(), MergeError> {
+        if is_list(entry) {
+            let resumed = self.resumed.filter(|place| place.line == line).map(|place| place.elements);
+            lists::find_start(&mut self.requests, &entry.key, &mut saved, resumed)?;
+        }
+
         let elements_before = self.merged.elements;
         let mut rank = 0;
         let mut advanced_at = Instant::now();
@@ -262,6 +288,9 @@ impl Merger {
                 saved.ttl = live.page.ttl_ms.map_or(Ttl::Never, |ms| Ttl::After(ms.clamp(1, TTL_MS_MAX)));
             }
 
+            if is_list(entry) {
+                self.merged.list_progress.set(Some(ListPlace { line, elements: saved.done }));
+            }
             if let Some(count) = self.write_part(entry, &saved, page)? {
                 saved.done += count;
                 advanced_at = Instant::now();
