@@ -5,7 +5,7 @@
 //! It never waits for space in the quota, because the writes of other clients would be refused meanwhile. It waits
 //! for the disks only if they seem to hold it, because a snapshot takes their space for a while.
 //!
-//! Where that is impossible, the loads go to the key itself, with a warning. Other clients then see a valid collection
+//! Where that is impossible, the loads go to the key itself, but over old content only if the user allows it. Other clients then see a valid collection
 //! after each load. If one of them changes it, the next load fails: it could contradict that change, and leave a sorted set
 //! with two scores for one member. An undo never does that ([`Replacer::write_whole`]).
 //!
@@ -67,6 +67,14 @@ pub(in crate::cli) enum Outcome {
     },
 }
 
+/// Which keys may be written in place, if they cannot have a staging key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::cli) enum InPlace {
+    /// Those that lose nothing if the write stops halfway: absent keys, and those in a cache.
+    WithoutLoss,
+    Any,
+}
+
 /// How the attempt with a staging key has ended.
 enum Staged {
     Ended(Outcome),
@@ -89,6 +97,8 @@ pub(in crate::cli) struct Replacer {
     required_version: Option<u64>,
     /// Whether the current staging key has vanished. To a user who may not see `--evict`, only that shows a cache.
     suspects_cache: bool,
+    /// Whether the key of the current collection existed when its write began.
+    has_old_content: bool,
     /// When the write of the current collection began, as a Unix time.
     began_ms: u64,
 }
@@ -103,19 +113,36 @@ impl Replacer {
             is_if_absent: false,
             required_version: None,
             suspects_cache: false,
+            has_old_content: false,
             began_ms: 0,
         })
     }
 
     /// Writes a collection. `is_if_absent`: a key that exists is kept.
-    pub(in crate::cli) fn write(&mut self, entry: &Entry, is_if_absent: bool) -> io::Result<Outcome> {
+    pub(in crate::cli) fn write(
+        &mut self,
+        entry: &Entry,
+        is_if_absent: bool,
+        in_place: InPlace,
+    ) -> io::Result<Outcome> {
         let mut is_incomplete = false;
         self.begin(is_if_absent, None);
 
-        let ended = self.stage_and_move(entry).and_then(|staged| match staged {
-            Staged::Ended(outcome) => Ok(outcome),
-            Staged::Impossible(why) => self.write_in_place(entry, &why, false, &mut is_incomplete),
-            Staged::NoSpaceForBoth => self.write_in_place(entry, NO_SPACE, true, &mut is_incomplete),
+        let ended = self.stage_and_move(entry).and_then(|staged| {
+            let (why, fits_alone) = match staged {
+                Staged::Ended(outcome) => return Ok(outcome),
+                Staged::Impossible(why) => (why, false),
+                Staged::NoSpaceForBoth => (NO_SPACE.into(), true),
+            };
+            if in_place == InPlace::WithoutLoss && self.has_old_content && !self.suspects_cache {
+                let key = quote(&entry.key);
+                let words = format!(
+                    "{why}, so {key} is unchanged. With --allow-incomplete it is overwritten in place, and has neither its \
+                     old nor its new content meanwhile"
+                );
+                return Err(Stop::Request(refusal(Code::Refused, words)));
+            }
+            self.write_in_place(entry, &why, fits_alone, &mut is_incomplete)
         });
         match ended {
             Ok(outcome) => Ok(outcome),
@@ -156,6 +183,7 @@ impl Replacer {
             return Ok(Staged::Ended(Outcome::Exists));
         }
 
+        self.has_old_content = old_bytes.is_some();
         let old_bytes = old_bytes.unwrap_or(0);
         let new_bytes = usage_max(entry);
         let staging_key = staging_key(entry);

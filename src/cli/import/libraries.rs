@@ -173,7 +173,7 @@ impl<'a> LibraryImporter<'a> {
         }
 
         let mut replacer = Replacer::new(self.global).map_err(Stop::Io)?;
-        match replacer.write(&whole, version.is_none()).map_err(Stop::Io)? {
+        match replacer.write(&whole, version.is_none(), large::InPlace::WithoutLoss).map_err(Stop::Io)? {
             large::Outcome::Moved(_) | large::Outcome::Written => Ok(()),
             large::Outcome::Exists | large::Outcome::Interrupted => Err(changed_meanwhile()),
             large::Outcome::Failed { end, .. } => Err(Stop::Request(end)),

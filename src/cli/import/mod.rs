@@ -33,6 +33,7 @@ mod writer;
 use super::data::hints::other_database;
 use super::{CliError, CliResult, Exit, Global, Output};
 use crate::cli::collection_writes::entry::Entry;
+use crate::cli::collection_writes::large::InPlace;
 use crate::cli::data::show::show_failure;
 use crate::cli::data::undo;
 use advice::Advice;
@@ -85,7 +86,8 @@ pub(super) struct ImportArgs {
     /// Leave out the keys that Synod cannot store, such as values above 16 MiB and leased keys of etcd, and name them
     #[arg(long)]
     skip_unsupported: bool,
-    /// Import the base file of a Redis append-only directory alone, although it lacks the later writes
+    /// Overwrite a large collection in place if there is no space for a temporary copy. Also take the base file of a Redis
+    /// append-only directory alone, although it lacks the later writes
     #[arg(long)]
     allow_incomplete: bool,
     /// Resume an interrupted import at this line (for Redis, etcd and Consul, at this key number)
@@ -148,7 +150,8 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     let mut writer = if args.merge {
         Writer::for_merge(global)?
     } else {
-        Writer::new(global, args.if_absent)?
+        let in_place = if args.allow_incomplete { InPlace::Any } else { InPlace::WithoutLoss };
+        Writer::new(global, args.if_absent, in_place)?
     };
     let mut merger = args.merge.then(|| Merger::new(global, args)).transpose()?;
     let mut libraries = LibraryImporter::new(global, args);

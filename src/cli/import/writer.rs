@@ -89,6 +89,7 @@ pub(super) struct Writer {
     /// transaction.
     is_if_absent: bool,
     replacer: Replacer,
+    in_place: large::InPlace,
     pub(super) cache: Cache,
     /// The strings of the next transaction.
     next: Batch,
@@ -173,13 +174,14 @@ impl Batch {
 
 impl Writer {
     /// Creates a writer with its own connection. `is_if_absent`: it keeps keys that exist.
-    pub(super) fn new(global: &Global, is_if_absent: bool) -> io::Result<Writer> {
+    pub(super) fn new(global: &Global, is_if_absent: bool, in_place: large::InPlace) -> io::Result<Writer> {
         let client = global.client()?;
         Ok(Writer {
             open: Pipeline::new(&client),
             client,
             is_if_absent,
             replacer: Replacer::new(global)?,
+            in_place,
             cache: Cache::new(global)?,
             next: Batch::default(),
             open_keys: BTreeSet::new(),
@@ -196,7 +198,7 @@ impl Writer {
 
     /// A writer that leaves the entries whose keys exist to [`Writer::take_existing`].
     pub(super) fn for_merge(global: &Global) -> io::Result<Writer> {
-        Ok(Writer { existing: Some(BTreeMap::new()), ..Writer::new(global, true)? })
+        Ok(Writer { existing: Some(BTreeMap::new()), ..Writer::new(global, true, large::InPlace::WithoutLoss)? })
     }
 
     /// An entry that was not written because its key exists, and its line.
@@ -355,7 +357,7 @@ impl Writer {
     fn write_large(&mut self, batch: Batch) -> io::Result<()> {
         let entry = &batch.entries[0];
         let can_merge = self.existing.is_some() && !matches!(entry.content, Content::Collection(Kind::Stream, _));
-        match self.replacer.write(entry, batch.required_version(self.is_if_absent) == Some(0))? {
+        match self.replacer.write(entry, batch.required_version(self.is_if_absent) == Some(0), self.in_place)? {
             large::Outcome::Moved(revision) => self.on_written(&batch, Some(revision)),
             large::Outcome::Written => self.on_written(&batch, None),
             large::Outcome::Exists => self.on_failed_condition(batch),

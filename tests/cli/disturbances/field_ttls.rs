@@ -169,7 +169,7 @@ fn rights_apply() {
 #[test]
 fn quota_counts_ttls() {
     let site = Site::start(1, &["--quota", "1MiB"]);
-    let import = |lines: String| site.shell("synod import -").run_with(lines);
+    let import = |lines: String| site.shell("synod import --allow-incomplete -").run_with(lines);
     import(line("h", 7000, |_| None)).ok();
     import(line("h", 7000, |_| Some(HOUR_MS))).reports(3, "quota");
     assert_eq!(minutes(&site, "h", 2), [-1, -1]);
@@ -194,7 +194,7 @@ fn import_in_place_notices_a_replaced_key() {
     let mut site = Site::start(1, &["--quota", "1MiB"]);
     site.import(&line("h", 7000, |_| None));
     site.write("new.jsonl", &line("h", MANY, mixed));
-    let halted = site.halt("exec synod import new.jsonl");
+    let halted = site.halt("exec synod import --allow-incomplete new.jsonl");
     site.redis().must_call(&["EVAL", "redis.call('DEL', 'h') redis.call('HSET', 'h', 'x', 'y')", "0"]);
     let (code, output) = halted.finish();
     assert!(code == Some(3) && output.contains("the collection \"h\" is incomplete"), "{output}");

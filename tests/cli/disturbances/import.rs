@@ -155,7 +155,7 @@ fn staging_key_does_not_wait_at_the_quota() {
     for (cache, refusals) in [(&[][..], 0), (&["--evict", "db=1"], 1)] {
         let site = start(&[&["--quota", "1MiB"], cache].concat());
         site.import(&hash_line(600, "o"));
-        site.run(IMPORT).reports(0, "\"k/hash\" is written in place");
+        site.run(&format!("{IMPORT} --allow-incomplete")).reports(0, "\"k/hash\" is written in place");
         assert!(site.keys("synod export") == keys_of(&hash_line(600, "n")));
         assert_eq!(site.redis().ask("DBSIZE"), ":1");
         assert_eq!(quota_refusals(&site), refusals);
@@ -166,7 +166,10 @@ fn staging_key_does_not_wait_at_the_quota() {
 fn collection_shrinks_at_a_full_quota() {
     let site = start(&["--quota", "1MiB"]);
     site.import(&hash_line(950, "o"));
-    site.run(IMPORT).reports(0, "\"k/hash\" is written in place");
+    site.run(IMPORT).reports(3, "\"k/hash\" is unchanged. With --allow-incomplete");
+    assert!(site.keys("synod export") == keys_of(&hash_line(950, "o")));
+
+    site.run(&format!("{IMPORT} --allow-incomplete")).reports(0, "\"k/hash\" is written in place");
     assert!(site.keys("synod export") == keys_of(&hash_line(600, "n")));
 }
 
@@ -200,7 +203,7 @@ mod slow {
             std::fs::write(folder.path().join(name), hash_line(fields, "n")).expect("the folder is writable");
         }
         let imports =
-            "for name in small half half huge; do timeout 30 synod --timeout 10m import $name 2>&1; echo exit $?; done
+            "for name in small half half huge; do timeout 30 synod --timeout 10m import --allow-incomplete $name 2>&1; echo exit $?; done
             synod export | wc -c";
         let line = r#"mkdir disk && mount -t tmpfs -o size=32m none disk && TMPDIR=$PWD/disk exec synod cluster --temporary \
             --nodes 1 --exec "$0" -- --segment-bytes 4MiB --disk-reserve 4MiB"#;
