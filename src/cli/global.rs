@@ -37,9 +37,12 @@ pub(super) struct Global {
     /// Print only the bytes of a value, without a newline
     #[arg(long, global = true)]
     pub(super) raw: bool,
-    /// Take KEY and VALUE literally, including `-` and @FILE. Flags must come before them
+    /// Take KEY and VALUE literally, including `-` and text that begins with @. Flags must come before them
     #[arg(long, global = true)]
     pub(super) literal: bool,
+    /// Take the new value of put or cas as the name of a file, and store that file's contents
+    #[arg(long = "file", id = "file_value", global = true)]
+    pub(super) is_value_file: bool,
     #[command(flatten)]
     pub(super) tls: TlsFlags,
 }

@@ -91,7 +91,7 @@ fn replies_go_to_standard_output_and_a_negative_one_is_exit_code_1() {
 fn oversized_input_is_given_no_wrong_size() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     file.as_file().set_len(20_000_000).expect("it grows");
-    for line in [r#"synod put key "@$0""#, r#"synod put key - <"$0""#, r#"echo "put key @$0" | synod txn -"#] {
+    for line in [r#"synod put key --file "$0""#, r#"synod put key - <"$0""#, r#"echo "put key @$0" | synod txn -"#] {
         let mut shell = run::with_path("sh");
         shell.args(["-c", line]).arg(file.path()).env("SYNOD_ENDPOINTS", Ports::reserve().address(1));
         shell.run().reports(2, ": it is too large: a value has at most 16777216 bytes\n");
@@ -331,12 +331,11 @@ fn values_are_read_from_files_and_json_marks_binary_ones() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("value");
     std::fs::write(&path, "from a file").expect("written");
-    let name = format!("@{}", path.display());
-    synod(&node.endpoint, &["put", "file", &name]).ok();
+    synod(&node.endpoint, &["put", "file", "--file", path.to_str().expect("UTF-8")]).ok();
     assert_eq!(json(&["get", "file"])["value"], "from a file");
     assert_eq!(json(&["get", "nothing"])["answer"], "not_found");
     assert_eq!(json(&["status"])["nodes"][0]["status"]["role"], "leader");
-    synod(&node.endpoint, &["put", "file", "@/nowhere/at/all"]).shows(2, "");
+    synod(&node.endpoint, &["put", "file", "--file", "/nowhere/at/all"]).shows(2, "No such file");
 }
 
 /// Standard output is a full disk. If a completed write ended with exit code 3, its caller would repeat it.
@@ -373,19 +372,23 @@ fn a_completed_write_is_never_reported_as_not_done() {
 fn any_text_can_be_stored_and_compared() {
     let node = start_node(1);
     let ask = |words: &[&str]| synod(&node.endpoint, words).parts();
-    for value in ["-", "@nowhere", "--prev", "-h"] {
+    for value in ["-", "@nowhere", "--prev", "--file", "-h"] {
         assert_eq!(ask(&["put", "--literal", "k", value]).0, Some(0), "{value}");
         assert_eq!(ask(&["get", "k"]).1, format!("{value}\n"));
     }
-    assert!(ask(&["put", "k", "@nowhere"]).2.contains("--literal treats @nowhere as text"));
     assert_eq!(ask(&["put", "k", "-h"]).0, Some(2));
     assert!(ask(&["put", "--if-absnt", "lock"]).2.contains("did you mean --if-absent?"));
 
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("value"), "two\nlines\n").expect("written");
-    let name = format!("@{}", dir.path().join("value").display());
-    assert_eq!(ask(&["put", "file", &name]).0, Some(0));
-    assert_eq!(ask(&["cas", "file", "--old", &name, "new"]).0, Some(0));
+    let path = dir.path().join("value").display().to_string();
+    let text = format!("@{path}");
+    for words in [&["put", "k", &text][..], &["cas", "k", "--old", "-h", &text], &["cas", "k", "--old", &text, "new"]] {
+        synod(&node.endpoint, words).reports(2, "For this text, add --literal");
+    }
+    assert_eq!(ask(&["put", "file", "old"]).0, Some(0));
+    assert_eq!(ask(&["cas", "file", "--old", "old", "--file", &path]).0, Some(0));
+    assert_eq!(ask(&["cas", "file", "--old", "two\nlines\n", "new"]).0, Some(0));
     assert_eq!(ask(&["cas", "file", "--old", "-", "-"]).0, Some(2), "standard input can be read once");
 
     for (line, expected) in [

@@ -128,7 +128,7 @@ mod slow {
         let site = Site::new(20, 6_000_000);
         std::fs::write(site.folder.path().join("file"), "x".repeat(BYTES)).expect("the folder is writable");
 
-        site.far("put value @file").ok();
+        site.far("put value --file file").ok();
         site.expect_one_copy_of(BYTES);
 
         // If a busy node is silent for a second, the client turns to the node's own address, which is not behind the link.

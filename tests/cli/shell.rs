@@ -82,17 +82,18 @@ fn lines_of_standard_input_run_like_command_lines() {
     assert_eq!(run(&["--literal"], "del --dry-run precious").0, Some(2));
     assert_eq!(run(&["--literal"], "get precious"), done("1\n"));
 
-    // Quotes do not turn `@FILE` into text, and the shell says so.
+    // Only an unquoted `@FILE` reads the file.
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, "content").expect("written");
     let name = format!("@{}", file.path().display());
     for (line, value, message) in [
-        (format!("put f \"{name}\""), "content", "even in quotes"),
-        (format!("put --literal f '{name}'"), &name, ""),
+        (format!("put --literal f '{name}'"), &name[..], ""),
+        (format!("put f \"{name}\""), &name, "add --literal"),
         (format!("put f @'{}'", &name[1..]), "content", ""),
         ("put f \"@\\x61\"".into(), "@a", ""),
-        (format!("cas f --old \"@\\x61\" {name}"), "@a", "give --literal"),
-        ("cas f --old=\"@\\x61\" b".into(), "b", ""),
+        (format!("cas f --old=\"@\\x61\" {name}"), "content", ""),
+        (format!("cas f --old {name} b"), "b", ""),
+        (format!("put f --file {}", &name[1..]), "content", ""),
     ] {
         let (_, _, stderr) = run(&[], &line);
         assert!(stderr.contains(message) && stderr.is_empty() == message.is_empty(), "{line}: {stderr}");

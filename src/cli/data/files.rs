@@ -1,13 +1,14 @@
 //! Arguments that name files or standard input. Only the command line has them: a node's debug port must not read the
 //! node's files.
 
-use crate::cli::{CliError, CliResult};
+use crate::cli::{CliError, CliResult, Global};
 use bytes::Bytes;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use synod_command::render::quote;
 use synod_command::text;
 use synod_command::{DataCommand, TxnLines};
 use synod_proto::kv::command::VALUE_BYTES_MAX;
@@ -16,27 +17,43 @@ use synod_proto::kv::txn::TXN_BYTES_MAX;
 /// Longest file with a transaction. Escapes, comments and another encoding make it longer than the transaction.
 const TXN_FILE_BYTES_MAX: u64 = 4 * TXN_BYTES_MAX as u64;
 
-/// Replaces `-` and `@FILE` by the contents they refer to.
-pub(super) fn fetch_values(command: &mut DataCommand) -> CliResult<()> {
+/// Replaces `-`, and with `--file` the value to write, by the contents they refer to.
+pub(super) fn fetch_values(command: &mut DataCommand, global: &Global) -> CliResult<()> {
+    let values = command.values_mut();
+    let count = values.len();
     let mut is_stdin_read = false;
-    for value in command.values_mut() {
+    for (number, value) in (1..).zip(values) {
+        let is_file = global.is_value_file && number == count;
         let fetched = match value.as_ref() {
-            b"-" if is_stdin_read => {
-                return Err(CliError::usage("only one value can come from standard input; use @FILE for the other"));
-            }
-            b"-" => {
+            b"-" if !global.literal => {
+                if is_stdin_read {
+                    return Err(CliError::usage(
+                        "only one value can come from standard input; use --file for the new one",
+                    ));
+                }
                 is_stdin_read = true;
                 read_bounded(io::stdin().lock()).map_err(|error| CliError::usage(format!("standard input: {error}")))?
             }
-            [b'@', path @ ..] if !path.is_empty() => {
-                let hint = format!("--literal treats {} as text", String::from_utf8_lossy(value));
-                read_file(path, &hint).map_err(CliError::usage)?
+            path if is_file => read_file(path, "").map_err(CliError::usage)?,
+            // Reading the file would leak it if the text is a stranger's, and storing the text would surprise whoever has
+            // meant a file, as in `txn` and `shell`.
+            [b'@', _, ..] if !global.literal => {
+                return Err(CliError::usage(format!(
+                    "{} begins with @, so it is unclear whether it names a file. For this text, add --literal. For a \
+                     file's contents, write `--file FILE` or `- <FILE`",
+                    quote(&value[..value.len().min(100)])
+                )));
             }
             _ => continue,
         };
         *value = Bytes::from(fetched);
     }
     Ok(())
+}
+
+/// The contents of the file that an unquoted `@FILE` names in the shell.
+pub(in crate::cli) fn read_named(path: &[u8]) -> Result<Vec<u8>, String> {
+    read_file(path, "; a value that begins with @ names a file; --literal treats it as text")
 }
 
 /// Reads the lines of a `txn`, and unless `is_literal` the files that its values name.
@@ -49,7 +66,7 @@ pub(super) fn fetch_transaction(command: &mut DataCommand, is_literal: bool) -> 
 
     let mut bytes = 0;
     let mut read_value = |path: &[u8]| {
-        let value = read_file(path, "in quotes it is text")?;
+        let value = read_file(path, "; a value that begins with @ names a file; in quotes it is text")?;
         bytes += value.len();
         if bytes > TXN_BYTES_MAX {
             return Err(format!("the files have more than the {TXN_BYTES_MAX} bytes of a transaction"));
@@ -63,13 +80,13 @@ pub(super) fn fetch_transaction(command: &mut DataCommand, is_literal: bool) -> 
     Ok(())
 }
 
-/// `text_hint` says how to write a value that is not meant as a file name.
-fn read_file(path: &[u8], text_hint: &str) -> Result<Vec<u8>, String> {
+/// `hint` follows the error if the file cannot be read.
+fn read_file(path: &[u8], hint: &str) -> Result<Vec<u8>, String> {
     let path = Path::new(OsStr::from_bytes(path));
     let read = File::open(path).and_then(read_bounded);
     read.map_err(|error| match error.kind() {
         io::ErrorKind::FileTooLarge => format!("{}: {error}", path.display()),
-        _ => format!("{}: {error}; a value that begins with @ names a file; {text_hint}", path.display()),
+        _ => format!("{}: {error}{hint}", path.display()),
     })
 }
 

@@ -10,7 +10,7 @@
 
 mod changes;
 pub(super) mod elements;
-mod files;
+pub(super) mod files;
 mod flags;
 pub(super) mod hints;
 pub(super) mod history;
@@ -73,9 +73,7 @@ pub(super) fn run_with(global: &Global, client: &mut Client, command: &DataComma
 
 /// Reads the files that the arguments name, and checks all arguments.
 fn prepare(global: &Global, mut command: DataCommand) -> CliResult<DataCommand> {
-    if !global.literal {
-        files::fetch_values(&mut command)?;
-    }
+    files::fetch_values(&mut command, global)?;
     files::fetch_transaction(&mut command, global.literal)?;
 
     command.check()?;

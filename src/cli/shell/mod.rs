@@ -32,7 +32,6 @@ use synod_client::Security;
 use synod_client::blocking::Client;
 use synod_command::console::{print, print_error};
 use synod_command::lexer::Token;
-use synod_command::render::quote;
 use synod_command::text::stream::{self, Lines};
 use synod_command::{DataCommand, LeaseCommand, Verb, arguments, check_one_command};
 
@@ -290,40 +289,38 @@ fn parse(tokens: &[Token], line: &[OsString]) -> Result<Cli, Exit> {
         return Err(refuse(format!("`synod {first}` cannot run in this shell; run it in a separate terminal")));
     }
     if !cli.global.literal
+        && !cli.global.is_value_file
         && let Command::Data(command) = &mut cli.command
     {
-        cli.global.literal = are_values_literal(command, tokens).map_err(CliError::report)?;
+        cli.global.literal = resolve_values(command, tokens).map_err(CliError::report)?;
     }
     Ok(cli)
 }
 
-/// Whether the values `@FILE` and `-` of a command are text, because they have `\xNN` as `list` prints it.
+/// Replaces each unquoted `@FILE` by the file's contents. Returns whether the values must be taken literally from now on,
+/// because they come from files, or have `\xNN` as `list` prints it.
 ///
-/// Quotes alone do not make them text, as on the command line. They do in a transaction, so such a value gets a warning.
-fn are_values_literal(command: &mut DataCommand, tokens: &[Token]) -> CliResult<bool> {
-    let values = command.values_mut().into_iter();
-    let special = values.filter(|value| matches!(value[..], [b'@', _, ..] | [b'-']));
+/// If a value is `-` or a quoted `@…` without such an escape, all values follow the rules of the command line.
+fn resolve_values(command: &mut DataCommand, tokens: &[Token]) -> CliResult<bool> {
+    let mut files = Vec::new();
     let mut has_text = false;
-    let mut has_source = false;
-
-    for value in special {
-        let is_value = |token: &&Token| *value == token.bytes.strip_prefix(b"--old=").unwrap_or(&token.bytes);
-        let token = tokens.iter().rfind(is_value);
-        let is_text = token.is_some_and(|token| token.has_byte_escape);
-        if !is_text && value.starts_with(b"@") && token.is_some_and(|token| !token.unquoted().contains(&b'@')) {
-            let value = quote(value);
-            print_error(&format!("{value} names a file, even in quotes; --literal treats it as text"));
+    for value in command.values_mut() {
+        if !matches!(value[..], [b'@', _, ..] | [b'-']) {
+            continue;
         }
-        has_text |= is_text;
-        has_source |= !is_text;
+        let is_value = |token: &&Token| *value == token.bytes.strip_prefix(b"--old=").unwrap_or(&token.bytes);
+        match tokens.iter().rfind(is_value) {
+            Some(token) if token.has_byte_escape => has_text = true,
+            Some(token) if token.unquoted().contains(&b'@') => files.push(value),
+            Some(_) | None => return Ok(false),
+        }
     }
 
-    if has_text && has_source {
-        return Err(CliError::usage(
-            "one value is text with \\xNN, and the other is @FILE or `-`; give --literal, or name two files",
-        ));
+    let is_literal = has_text || !files.is_empty();
+    for value in files {
+        *value = data::files::read_named(&value[1..]).map_err(CliError::usage)?.into();
     }
-    Ok(has_text)
+    Ok(is_literal)
 }
 
 /// Whether the lines after an invalid command may be meant as its block, or as its standard input.

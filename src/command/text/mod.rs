@@ -6,7 +6,7 @@
 //!
 //! * [`stream`]: the same for input of any length. [`escape`]: text in JSON output and in XML.
 //!
-//! Not here: values (`put KEY @FILE`), which are bytes and stay unchanged.
+//! Not here: values (`put KEY --file FILE`), which are bytes and stay unchanged.
 
 pub mod escape;
 pub mod stream;

@@ -78,7 +78,7 @@ fn large_put_through_a_stuck_tunnel_names_the_timeout() {
             !is_stuck
         });
 
-        let ran = site.run(&format!("synod --endpoints {tunnel} --timeout 1900ms put k @value"));
+        let ran = site.run(&format!("synod --endpoints {tunnel} --timeout 1900ms put k --file value"));
         println!("{ran:?}");
         ran.code == Some(4) && ran.stderr.contains("a tunnel or proxy may hide a slow upload: try --timeout 60s")
     });
