@@ -89,3 +89,13 @@ pub(super) fn execute(global: &Global, args: &ArchiveArgs) -> CliResult {
 
     archiver::run(global, &args.folder, args.keep.flatten(), args.backup_every, &is_stopped)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keep_takes_m_for_months() {
+        assert_eq!(parse_keep("6M"), parse_positive_duration("6months").map(Some));
+    }
+}
