@@ -33,7 +33,7 @@ pub enum DataCommand {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         key: Bytes,
-        /// At most 16 MiB; on the command line `-` reads standard input and `@FILE` a file
+        /// At most 16 MiB; on the command line, `-` reads standard input, and text that begins with @ needs --literal
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         value: Bytes,
         /// Write only if the key is absent; otherwise exit with 1
@@ -124,13 +124,13 @@ pub enum DataCommand {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         key: Bytes,
-        /// Expected value; `-` and `@FILE` work as for NEW
+        /// Expected value; `-` and @ work as for NEW
         #[arg(long, value_name = "VALUE", value_parser = word(), allow_hyphen_values = true)]
         old: Option<Bytes>,
         /// Expected version: the revision of the key's last change, or 0 for an absent key
         #[arg(long, value_name = "N", value_parser = word())]
         version: Option<Bytes>,
-        /// At most 16 MiB; on the command line `-` reads standard input and `@FILE` a file
+        /// At most 16 MiB; on the command line, `-` reads standard input, and text that begins with @ needs --literal
         #[arg(value_parser = word(), allow_hyphen_values = true)]
         new: Bytes,
         /// Print the previous value
@@ -335,7 +335,7 @@ impl DataCommand {
         }
     }
 
-    /// The values, so that the command line can replace `@FILE` by the file's content. The value to write is the last.
+    /// The values, so that the command line can replace a file's name by its content. The value to write is the last.
     pub fn values_mut(&mut self) -> Vec<&mut Bytes> {
         use DataCommand::*;
         match self {

@@ -369,6 +369,19 @@ fn a_completed_write_is_never_reported_as_not_done() {
 }
 
 #[test]
+fn value_cannot_control_a_terminal() {
+    let node = start_node(1);
+    let shown = |line: &str| run::at_terminal(line).env("SYNOD_ENDPOINTS", &node.endpoint).run().ok().stdout;
+    synod(&node.endpoint, &["put", "text", "a\tb\nc"]).ok();
+    synod(&node.endpoint, &["put", "escape", "\x1b[2J"]).ok();
+
+    assert_eq!(shown("synod get text"), "a\tb\r\nc\r\n");
+    assert_eq!(shown("synod get escape"), "\"\\x1b[2J\"\r\n");
+    assert_eq!(shown("synod get escape --raw"), "\x1b[2J");
+    assert_eq!(synod(&node.endpoint, &["get", "escape"]).stdout, "\x1b[2J\n", "a pipe gets the bytes");
+}
+
+#[test]
 fn any_text_can_be_stored_and_compared() {
     let node = start_node(1);
     let ask = |words: &[&str]| synod(&node.endpoint, words).parts();

@@ -173,6 +173,17 @@ pub(super) fn entry_line(key: &[u8], value: Option<TypedValue>) -> Vec<u8> {
 }
 
 fn value_text(value: &[u8], is_raw: bool) -> Vec<u8> {
-    let end: &[u8] = if is_raw { b"" } else { b"\n" };
-    [value, end].concat()
+    if is_raw {
+        return value.to_vec();
+    }
+    if io::stdout().is_terminal() && can_control_terminal(value) {
+        return format!("{}\n", render::quote(value)).into_bytes();
+    }
+    [value, b"\n"].concat()
+}
+
+/// Whether a value is more than lines of text, so that its author could make a terminal hide text or set the clipboard.
+fn can_control_terminal(value: &[u8]) -> bool {
+    let Ok(text) = str::from_utf8(value) else { return true };
+    text.lines().flat_map(str::chars).any(|character| character.is_control() && character != '\t')
 }
