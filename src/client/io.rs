@@ -68,7 +68,7 @@ pub enum Input {
     },
     /// The time of [`ClientMachine::deadline`](super::ClientMachine::deadline) has come.
     Deadline,
-    /// The caller submits no more operations. The machine finishes the open ones, then closes the session and the
+    /// The caller submits no more operations. The machine finishes the open ones, then closes the
     /// connections.
     Close {
         /// Open operations end at this time at the latest.

@@ -102,7 +102,6 @@ mod security;
 pub mod source;
 #[cfg(feature = "tools")]
 pub mod status;
-mod tags;
 pub mod tasks;
 #[cfg(feature = "tls")]
 pub mod tls;

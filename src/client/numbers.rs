@@ -1,16 +1,14 @@
 //! The numbers of a client's writes: the next one, and the lowest outstanding one.
 
 use std::collections::VecDeque;
-use synod_proto::kv::SessionRef;
 use synod_proto::kv::command::IN_FLIGHT_MAX;
 
-/// The numbers of an open session or, in version 2, of this client.
+/// The numbers of one client id.
 ///
 /// Invariants: `low <= next <= low + IN_FLIGHT_MAX`. `states` has one item for each number from `low` to `next - 1`, and
 /// the first is not `Ended`.
 #[derive(Clone, Debug)]
 pub(super) struct Numbers {
-    session: SessionRef,
     low: u64,
     next: u64,
     states: VecDeque<NumberState>,
@@ -26,14 +24,8 @@ enum NumberState {
 }
 
 impl Numbers {
-    /// A session that was just opened.
-    pub(super) fn new(session: SessionRef) -> Numbers {
-        Numbers { session, low: 1, next: 1, states: VecDeque::new() }
-    }
-
-    /// The name of the session.
-    pub(super) fn name(&self) -> SessionRef {
-        self.session
+    pub(super) fn new() -> Numbers {
+        Numbers { low: 1, next: 1, states: VecDeque::new() }
     }
 
     /// The lowest number whose reply may be needed.
@@ -87,11 +79,6 @@ impl Numbers {
             *known = state;
         }
     }
-
-    /// Whether no write is outstanding.
-    pub(super) fn is_idle(&self) -> bool {
-        self.low == self.next
-    }
 }
 
 #[cfg(test)]
@@ -100,8 +87,8 @@ mod tests {
 
     #[test]
     fn the_lowest_outstanding_number_moves_over_all_that_ended() {
-        let mut numbers = Numbers::new(SessionRef::default());
-        assert!(numbers.is_idle());
+        let mut numbers = Numbers::new();
+        assert!(numbers.states.is_empty());
         assert_eq!([1, 2, 3].map(|_| numbers.take_number()), [Some(1), Some(2), Some(3)]);
         numbers.end(2);
         assert_eq!(numbers.low(), 1);
@@ -109,12 +96,12 @@ mod tests {
         assert_eq!(numbers.low(), 3);
         numbers.end(3);
         assert_eq!(numbers.low(), 4);
-        assert!(numbers.is_idle());
+        assert!(numbers.states.is_empty());
     }
 
     #[test]
-    fn no_more_numbers_are_out_than_the_table_of_sessions_keeps() {
-        let mut numbers = Numbers::new(SessionRef::default());
+    fn no_more_numbers_are_out_than_the_cluster_keeps() {
+        let mut numbers = Numbers::new();
         for number in 1..=IN_FLIGHT_MAX {
             assert_eq!(numbers.take_number(), Some(number));
         }
@@ -126,7 +113,7 @@ mod tests {
 
     #[test]
     fn an_unknown_write_holds_the_mark_until_it_is_in_the_way() {
-        let mut numbers = Numbers::new(SessionRef::default());
+        let mut numbers = Numbers::new();
         numbers.take_number();
         numbers.leave_unknown(1);
         for number in 2..=IN_FLIGHT_MAX {

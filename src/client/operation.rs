@@ -6,12 +6,11 @@
 
 use super::options::HANDOVER_TIME;
 use super::outcome::{Cause, End, Failure};
-use super::tags::Tags;
 use super::write_id::WriteId;
-use super::writes::WriteName;
 use std::time::Duration;
+use synod_paxos::Slot;
 use synod_paxos::time::Time;
-use synod_proto::kv::{KeyChanges, Op};
+use synod_proto::kv::{KeyChanges, Op, SessionRef};
 use synod_proto::wire::{Code, Request, RequestOp};
 
 /// A write in doubt is settled in the last quarter of its time.
@@ -22,25 +21,12 @@ const UPLOAD_RATE_MIN: usize = 128 << 10;
 const ATTEMPT_DOUBLINGS_MAX: u32 = 3;
 
 /// A watch goes on at another node after this time without a reply, even if its node answers PING. Nodes report progress
-/// more than twice as often. This is how a watch leaves a cut-off node of version 0.2.0, which does not end it.
+/// more than twice as often.
 const WATCH_SILENCE_MAX: Duration = Duration::from_secs(25);
-
-/// The purpose of an operation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
-    /// An operation of the caller, with the caller's token.
-    Caller(u64),
-    /// Opens the session.
-    Open,
-    /// Closes the session.
-    Close,
-}
 
 /// What an operation waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Wait {
-    /// The opening of its session.
-    Session,
     /// A connection, or a write number if too many writes are outstanding. The operation is in the send queue.
     Queue,
     /// The end of its backoff.
@@ -65,15 +51,16 @@ pub(super) struct Attempt {
 /// An operation from its submission to its end.
 #[derive(Debug)]
 pub(super) struct Operation {
-    pub(super) purpose: Purpose,
+    /// The caller's token.
+    pub(super) token: u64,
     pub(super) op: RequestOp,
     pub(super) deadline: Time,
     /// How long after its deadline a write may still run, in case that its upload postpones the deadline.
     upload_time: Duration,
     pub(super) wait: Wait,
     /// The name by which the cluster recognizes a retry of this write. It is set for the first attempt, and never
-    /// changed while an attempt may have had an effect (`operation-keeps-session`).
-    pub(super) name: Option<WriteName>,
+    /// changed while an attempt may have had an effect (`operation-keeps-name`).
+    pub(super) name: Option<WriteId>,
     /// From this time on, a write whose outcome is in doubt is settled instead of repeated. `None`: it never is.
     settle_at: Option<Time>,
     /// The number of attempts. For a watch, only those since its last reply.
@@ -91,8 +78,6 @@ pub(super) struct Operation {
     pub(super) compacted: Option<u64>,
     /// Since when the operation has been waiting for a node to serve it. `None`: it is a watch that a node is serving.
     pub(super) unserved_since: Option<Time>,
-    /// The state of the fallback for older nodes. `None`: the operation asks for neither tagged values nor details.
-    pub(super) tags: Option<Tags>,
     /// Whether an attempt that may have reached a log was lost. Never reset.
     fate_open: bool,
     /// The last failure.
@@ -100,10 +85,9 @@ pub(super) struct Operation {
 }
 
 impl Operation {
-    pub(super) fn new(purpose: Purpose, mut op: RequestOp, now: Time, deadline: Time) -> Operation {
+    pub(super) fn new(token: u64, op: RequestOp, now: Time, deadline: Time) -> Operation {
         Operation {
-            tags: Tags::of(&mut op),
-            purpose,
+            token,
             op,
             deadline,
             upload_time: Duration::ZERO,
@@ -125,12 +109,7 @@ impl Operation {
     /// Decides an earlier write whose outcome is unknown.
     pub(super) fn settle(token: u64, write: WriteId, now: Time, deadline: Time) -> Operation {
         let op = RequestOp::Write(Op::Settle);
-        Operation { name: Some(write.into()), ..Operation::new(Purpose::Caller(token), op, now, deadline) }
-    }
-
-    /// Whether it is one of the caller's.
-    pub(super) fn is_caller(&self) -> bool {
-        matches!(self.purpose, Purpose::Caller(_))
+        Operation { name: Some(write), ..Operation::new(token, op, now, deadline) }
     }
 
     /// Whether it decides an earlier write.
@@ -184,35 +163,30 @@ impl Operation {
         changes
     }
 
-    /// Whether it needs a session and a number in it.
-    pub(super) fn needs_number(&self) -> bool {
-        matches!(&self.op, RequestOp::Write(op) if !matches!(op, Op::Open | Op::Close))
+    /// Whether it needs a name.
+    pub(super) fn needs_name(&self) -> bool {
+        matches!(self.op, RequestOp::Write(_))
     }
 
     /// The attempt that is awaited.
     pub(super) fn attempt(&self) -> Option<&Attempt> {
         match &self.wait {
             Wait::Answer(attempt) => Some(attempt),
-            Wait::Session | Wait::Queue | Wait::Backoff(_) => None,
+            Wait::Queue | Wait::Backoff(_) => None,
         }
     }
 
     /// The request of an attempt sent at `now`.
     pub(super) fn request(&self, now: Time, low: u64) -> Request {
-        let (session, number) = self.name.map(|name| (name.session, name.number)).unwrap_or_default();
-        Request {
-            deadline_ms: self.deadline_ms(now),
-            session,
-            number,
-            low: if number == 0 { 0 } else { low },
-            op: self.request_op(now),
-        }
+        let (id, number) = self.name.map(|name| (name.client, name.number)).unwrap_or_default();
+        let session = SessionRef { id, opened: Slot::ZERO };
+        Request { deadline_ms: self.deadline_ms(now), session, number, low, op: self.request_op(now) }
     }
 
     /// The operation to put into the request. Near its deadline, a write that is in doubt is replaced by a `settle`.
     /// That succeeds even where the write itself would be refused, and either answer makes the outcome certain.
     fn request_op(&self, now: Time) -> RequestOp {
-        match (&self.op, self.name.and_then(|name| name.valid_until)) {
+        match (&self.op, self.name.map(|name| name.valid_until)) {
             (RequestOp::Write(op), Some(valid_until)) => RequestOp::WriteOnce {
                 valid_until,
                 op: if self.settles_at().is_some_and(|at| now >= at) {
@@ -242,7 +216,7 @@ impl Operation {
         let doublings = self.slow_tries().saturating_sub(1).min(ATTEMPT_DOUBLINGS_MAX);
         let mut until = progressed + first * (1 << doublings) + self.op.transfer_time();
         let is_write = self.is_write();
-        let can_be_settled = self.name.is_some_and(|name| name.valid_until.is_some());
+        let can_be_settled = self.name.is_some();
         let Wait::Answer(attempt) = &mut self.wait else {
             return false;
         };
@@ -279,7 +253,7 @@ impl Operation {
 
     /// From when the write is settled instead of repeated. `None`: it is not in doubt, or cannot be settled.
     pub(super) fn settles_at(&self) -> Option<Time> {
-        let can_be_settled = self.fate_open && self.name.is_some_and(|name| name.valid_until.is_some());
+        let can_be_settled = self.fate_open && self.name.is_some();
         if can_be_settled { self.settle_at } else { None }
     }
 
@@ -368,7 +342,7 @@ impl Operation {
         End::NotDone(Failure { tries: self.tries, ..failure })
     }
 
-    /// The last failure. For an OPEN, it explains why the session is not open yet.
+    /// The last failure.
     pub(super) fn failure(&self) -> Option<&Failure> {
         self.failure.as_ref()
     }
@@ -386,12 +360,12 @@ mod tests {
 
     fn write() -> Operation {
         let op = Op::Del { key: Bytes::from_static(b"k"), want_previous: false };
-        Operation::new(Purpose::Caller(1), RequestOp::Write(op), Time::ZERO, Time::from_millis(1000))
+        Operation::new(1, RequestOp::Write(op), Time::ZERO, Time::from_millis(1000))
     }
 
     fn read() -> Operation {
         let op = RequestOp::Get { key: Bytes::from_static(b"k") };
-        Operation::new(Purpose::Caller(1), op, Time::ZERO, Time::from_millis(1000))
+        Operation::new(1, op, Time::ZERO, Time::from_millis(1000))
     }
 
     fn code(code: Code) -> Failure {
@@ -406,8 +380,8 @@ mod tests {
 
         let mut lost = write();
         lost.lose_attempt(Failure::new(Cause::ConnectionLost, ""));
-        lost.refuse_attempt(code(Code::SessionExpired));
-        assert_eq!(lost.give_up(Operation::out_of_time()), End::Unknown(code(Code::SessionExpired)));
+        lost.refuse_attempt(code(Code::NumberForgotten));
+        assert_eq!(lost.give_up(Operation::out_of_time()), End::Unknown(code(Code::NumberForgotten)));
     }
 
     #[test]

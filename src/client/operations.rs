@@ -17,14 +17,10 @@ pub(super) struct Operations {
     open: VecDeque<(u64, Box<Operation>)>,
     /// The last serial.
     serial: u64,
-    /// Number of operations of the caller. The others open and close the session.
-    callers: usize,
-    /// Number of watches, which are among those of the caller.
+    /// Number of watches.
     watches: usize,
     /// Serials of operations in [`Wait::Queue`], in order.
     ready: VecDeque<u64>,
-    /// Serials of operations in [`Wait::Session`], in order.
-    waiting: VecDeque<u64>,
     /// No operation has anything to do before this time.
     wake: Option<Time>,
 }
@@ -47,7 +43,6 @@ impl Operations {
     /// Adds the operation with the last serial, but not to the queue.
     pub(super) fn insert(&mut self, serial: u64, operation: Operation) {
         assert_eq!(serial, self.serial, "serials ascend");
-        self.callers += usize::from(operation.is_caller());
         self.watches += usize::from(operation.is_watch());
         self.wake_at(operation.deadline);
         self.open.push_back((serial, Box::new(operation)));
@@ -68,38 +63,29 @@ impl Operations {
     pub(super) fn remove(&mut self, serial: u64) -> Option<Box<Operation>> {
         let place = self.place(serial)?;
         let (_, operation) = self.open.remove(place)?;
-        self.callers -= usize::from(operation.is_caller());
         self.watches -= usize::from(operation.is_watch());
-        match operation.wait {
-            Wait::Queue => self.ready.retain(|ready| *ready != serial),
-            Wait::Session => self.waiting.retain(|waiting| *waiting != serial),
-            Wait::Backoff(_) | Wait::Answer(_) => {}
+        if operation.wait == Wait::Queue {
+            self.ready.retain(|ready| *ready != serial);
         }
         Some(operation)
-    }
-
-    /// Removes all operations.
-    pub(super) fn clear(&mut self) {
-        *self = Operations { serial: self.serial, ..Operations::default() };
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
 
-    /// Number of operations of the caller.
-    pub(super) fn callers(&self) -> usize {
-        self.callers
+    pub(super) fn len(&self) -> usize {
+        self.open.len()
     }
 
-    /// Number of the caller's watches.
+    /// Number of watches.
     pub(super) fn watches(&self) -> usize {
         self.watches
     }
 
-    /// Number of the caller's operations that are no watches.
+    /// Number of operations that are no watches.
     pub(super) fn calls(&self) -> usize {
-        self.callers - self.watches
+        self.len() - self.watches
     }
 
     /// The earliest deadline of an operation.
@@ -115,6 +101,11 @@ impl Operations {
     pub(super) fn find(&self, matches: impl Fn(&Operation) -> bool) -> Vec<u64> {
         let found = self.iter().filter(|(_, operation)| matches(operation));
         found.map(|(serial, _)| serial).collect()
+    }
+
+    /// The serials of all operations, in order.
+    pub(super) fn serials(&self) -> Vec<u64> {
+        self.find(|_| true)
     }
 
     /// Number of operations in the queue.
@@ -143,27 +134,6 @@ impl Operations {
         }
     }
 
-    /// The operation waits for the session.
-    pub(super) fn await_session(&mut self, serial: u64) {
-        if let Some(operation) = self.get_mut(serial) {
-            operation.wait = Wait::Session;
-            self.waiting.push_back(serial);
-        }
-    }
-
-    /// The latest deadline of the operations that wait for the session; `None`: there are none.
-    pub(super) fn session_deadline(&self) -> Option<Time> {
-        let waiting = self.waiting.iter().filter_map(|serial| self.get(*serial));
-        waiting.map(|operation| operation.deadline).max()
-    }
-
-    /// The session is open: the operations that wait for it join the queue.
-    pub(super) fn on_session_opened(&mut self) {
-        while let Some(serial) = self.waiting.pop_front() {
-            self.make_ready(serial);
-        }
-    }
-
     /// When an operation next has something to do.
     pub(super) fn wake(&self) -> Option<Time> {
         self.wake
@@ -179,17 +149,14 @@ impl Operations {
         let moments = self.iter().map(|(_, operation)| match operation.wait {
             Wait::Backoff(until) => until.min(operation.deadline),
             Wait::Answer(attempt) => attempt.until.min(operation.deadline),
-            Wait::Session | Wait::Queue => operation.deadline,
+            Wait::Queue => operation.deadline,
         });
         self.wake = moments.min();
     }
 
-    /// The operations whose deadline has passed. Those of the caller come first, as the session's own have the reason.
+    /// The operations whose deadline has passed.
     pub(super) fn late(&self, now: Time) -> Vec<u64> {
-        let is_late = |operation: &Operation| operation.deadline <= now;
-        let mut late = self.find(|operation| operation.is_caller() && is_late(operation));
-        late.extend(self.find(|operation| !operation.is_caller() && is_late(operation)));
-        late
+        self.find(|operation| operation.deadline <= now)
     }
 
     /// The attempts that have waited too long.
@@ -209,7 +176,6 @@ impl Operations {
 
 #[cfg(test)]
 mod tests {
-    use super::super::operation::Purpose;
     use super::*;
     use synod_proto::wire::RequestOp;
 
@@ -217,7 +183,7 @@ mod tests {
         let mut operations = Operations::default();
         for token in 1..=count {
             let deadline = Time::from_millis(100 * token);
-            let operation = Operation::new(Purpose::Caller(token), RequestOp::Status, Time::ZERO, deadline);
+            let operation = Operation::new(token, RequestOp::Status, Time::ZERO, deadline);
             assert_eq!(operations.push(operation), token);
         }
         operations
@@ -231,13 +197,13 @@ mod tests {
         }
         for (ended, left) in [(5, vec![1, 2, 6, 9]), (1, vec![2, 6, 9]), (9, vec![2, 6])] {
             let operation = operations.remove(ended).expect("it is open");
-            assert_eq!(operation.purpose, Purpose::Caller(ended));
+            assert_eq!(operation.token, ended);
             assert!(operations.remove(ended).is_none() && operations.get(ended).is_none());
-            assert_eq!(operations.find(|_| true), left);
-            assert_eq!((operations.callers(), operations.ready()), (left.len(), left.len()));
+            assert_eq!(operations.serials(), left);
+            assert_eq!((operations.len(), operations.ready()), (left.len(), left.len()));
             for serial in left {
-                let found = operations.get_mut(serial).map(|operation| operation.purpose);
-                assert_eq!(found, Some(Purpose::Caller(serial)));
+                let found = operations.get_mut(serial).map(|operation| operation.token);
+                assert_eq!(found, Some(serial));
             }
         }
     }
@@ -246,15 +212,12 @@ mod tests {
     fn an_operation_waits_for_one_thing_at_a_time() {
         let mut operations = operations(3);
         assert_eq!(operations.next_ready(), Some(1));
-        operations.await_session(1);
-        assert_eq!(operations.session_deadline(), Some(Time::from_millis(100)));
         assert_eq!(operations.next_ready(), Some(2));
         operations.back_off(2, Time::from_millis(50));
         assert_eq!(operations.wake(), Some(Time::from_millis(50)));
         operations.end_backoffs(Time::from_millis(50));
-        operations.on_session_opened();
         let order: Vec<u64> = std::iter::from_fn(|| operations.next_ready()).collect();
-        assert_eq!(order, [3, 2, 1]);
+        assert_eq!(order, [3, 2]);
         operations.set_wake();
         assert_eq!(operations.wake(), Some(Time::from_millis(100)));
         assert_eq!(operations.late(Time::from_millis(200)), [1, 2]);

@@ -4,16 +4,10 @@ use std::str::FromStr;
 use std::time::Duration;
 use std::{fmt, io};
 use synod_paxos::membership::MEMBERS_MAX;
-use synod_proto::kv::command::IDLE_EXPIRY_MS;
 
 /// The addresses of a local cluster. The tools use them by default.
 pub const ENDPOINTS_DEFAULT: &str = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003";
 
-/// A session that was idle for this time may have expired. The next write opens a new one, because the old one might
-/// refuse it.
-///
-/// This is well below the ten minutes of log time after which a session expires, since log time may run a little fast.
-pub const SESSION_IDLE_MAX: Duration = Duration::from_millis(IDLE_EXPIRY_MS / 5 * 4);
 /// Time before a node is dialled again after a wrong version, a wrong cluster or invalid bytes.
 pub const FAULT_RETRY: Duration = Duration::from_secs(5);
 /// Time for a handshake with TLS, after [`Options::connect_timeout`]. A node that restarts gets the handshakes of all its
@@ -21,7 +15,7 @@ pub const FAULT_RETRY: Duration = Duration::from_secs(5);
 pub const TLS_TIMEOUT: Duration = Duration::from_secs(5);
 /// An unused connection is closed after this time, unless it is the current one.
 pub const LINK_IDLE_MAX: Duration = Duration::from_secs(1);
-/// Longest wait for the answer to CLOSE.
+/// How long a client that closes waits for its open operations.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time limit for leaving a lock's queue, and for cleaning up after a seat. Without an answer, the keys expire.
 pub(super) const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -89,13 +83,13 @@ pub struct Options {
     pub cluster_name: String,
     /// Seed of the jitter and of the first endpoint. No two clients may have the same.
     pub seed: u64,
-    /// Random id of the client and of its first session. Later sessions get the following ids. No two client machines may
+    /// Random id of the client, which names its writes. No two client machines may
     /// have the same; [`blocking::Client`](super::blocking::Client) makes sure of that itself.
     pub session_id: u128,
 }
 
 impl Options {
-    /// The defaults, with a random seed and session id from the caller.
+    /// The defaults, with a random seed and client id from the caller.
     pub fn new(seed: u64, session_id: u128) -> Options {
         Options {
             timeout: Duration::from_secs(5),
@@ -114,7 +108,7 @@ impl Options {
         }
     }
 
-    /// The defaults, with a random seed and session id from the system.
+    /// The defaults, with a random seed and client id from the system.
     pub fn random() -> io::Result<Options> {
         let no_randomness = |error| io::Error::other(format!("cannot get random numbers: {error}"));
         let mut session_id = [0; 16];

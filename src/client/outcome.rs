@@ -76,7 +76,7 @@ impl End {
         match self {
             End::Done(_) | End::Unknown(_) => false,
             End::NotDone(failure) => match failure.cause {
-                // The next operation opens a new session, so it can succeed.
+                // The next write has a new name, so it can succeed.
                 Cause::Code(Code::SessionExpired | Code::NumberForgotten) => true,
                 Cause::Code(code) => code.is_retryable(),
                 Cause::NoEndpoint | Cause::ConnectionLost | Cause::Deadline | Cause::TooManyOperations => true,
@@ -208,7 +208,7 @@ fn code_words(code: Code) -> &'static str {
         Code::TooLarge => "the key or the value is over its limit",
         Code::BadRequest => "the request is invalid",
         Code::SessionExpired => "the session has expired",
-        Code::NumberForgotten => "the session has forgotten the request's number",
+        Code::NumberForgotten => "the cluster has forgotten the request's number",
         Code::Expired => "the deadline passed before the cluster started the request",
         Code::NoSpace => "the cluster is out of disk space or memory",
         Code::ShuttingDown => "the node is shutting down",

@@ -37,7 +37,7 @@ pub struct Source {
     pub(super) node: NodeHello,
     /// Name and id.
     pub(super) cluster: (String, u64),
-    pub(super) version_max: u16,
+    version_max: u16,
     features: u64,
     /// Set if the node is not of the cluster that the connection was meant for.
     wrong: Option<WrongCluster>,
@@ -202,7 +202,7 @@ impl Source {
         }
     }
 
-    /// Sends one request that needs no session, and returns its outcome.
+    /// Sends one request that is no write, and returns its outcome.
     ///
     /// # Errors
     /// The error of the socket, invalid bytes (`InvalidData`), or the node does not accept this client

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use synod_paxos::LogTime;
 
-/// What identifies a write of version 2. Its text is the token of `synod settle`.
+/// What identifies a write. Its text is the token of `synod settle`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WriteId {
     /// The cluster that got the write. Another one knows nothing of it, and would answer that it never ran.

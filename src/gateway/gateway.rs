@@ -91,7 +91,7 @@ impl Gateway {
         self.front.downcast()
     }
 
-    /// Changes settings after the start, as simulated scenarios and the released setters of a node do. That has no effect
+    /// Changes settings after the start, as simulated scenarios do. That has no effect
     /// on those which are read only once, such as `--buffer-bytes`.
     pub fn configure(&mut self, change: impl FnOnce(&mut Config)) {
         change(&mut self.shared.config);

@@ -279,7 +279,7 @@ impl LocalClient {
         self.refusal = None;
         let mut final_code = None;
         match &reply.outcome {
-            Outcome::Done(_) => self.lost = None, // the session is open now, or the operation is over
+            Outcome::Done(_) => self.lost = None,
             Outcome::NotDone { code, .. } => {
                 final_code = Some(*code).filter(|code| is_final_here(*code));
                 self.refusal = Some(reply.outcome.clone());
@@ -320,20 +320,6 @@ impl LocalClient {
     /// The request that frees the replies which the cluster keeps for this client, if that is worth it now.
     pub fn release(&mut self, occasion: Occasion) -> Option<Request> {
         self.kept.release(occasion, self.cluster.are_replies_crowded)
-    }
-
-    /// The request that closes the session when the connection ends. Its answer is ignored.
-    pub fn close(&mut self, timeout: Duration) -> Option<(u64, Request)> {
-        self.first = None;
-        let session = self.client.take()?.session()?;
-        let request = Request {
-            deadline_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
-            session,
-            number: 0,
-            low: 0,
-            op: RequestOp::Write(Op::Close),
-        };
-        Some((self.request_id + 1, request))
     }
 
     /// Passes an input to the client library, and returns what that leads to. A write that is too late is withheld.

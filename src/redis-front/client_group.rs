@@ -91,8 +91,8 @@ impl ClientGroup {
 
     /// The session's connection closes.
     pub(crate) fn close(&mut self, context: &mut Context<'_>) {
-        for (index, client) in self.clients.iter_mut().enumerate() {
-            close_client(client, context, first_id(index));
+        for client in &mut self.clients {
+            context.release(client.release(Occasion::ConnectionCloses));
         }
     }
 
@@ -110,14 +110,6 @@ impl ClientGroup {
             return None;
         }
         Some(std::mem::take(&mut self.outcomes))
-    }
-}
-
-/// Frees what the cluster keeps for a client whose connection closes. The ids of its requests count from `first_id`.
-pub(crate) fn close_client(client: &mut LocalClient, context: &mut Context<'_>, first_id: u64) {
-    context.release(client.release(Occasion::ConnectionCloses));
-    if let Some((id, request)) = client.close(context.shared.config.request_timeout) {
-        context.admit(first_id | id, request, Cost::SMALL);
     }
 }
 

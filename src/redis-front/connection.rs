@@ -1,7 +1,7 @@
 //! Connections of the Redis and Sentinel ports. [`crate::session`] understands the commands, and a [`LocalClient`] runs
 //! the requests that they lead to, one at a time. Only a flush has several requests in flight.
 
-use crate::client_group::{ClientGroup, close_client};
+use crate::client_group::ClientGroup;
 use crate::count_exchange::Exchange;
 use crate::deliveries::{Receipt, UNACKNOWLEDGED_MAX};
 use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE};
@@ -428,7 +428,7 @@ impl ProtocolSession for RedisSession {
             deliveries.on_close(context.client.id, context.now);
         }
         self.commands.close(&mut front(context).shared);
-        close_client(&mut self.cluster, context, 0);
+        context.release(self.cluster.release(Occasion::ConnectionCloses));
         if let Some(flushers) = &mut self.flushers {
             flushers.close(context);
         }

@@ -63,7 +63,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
 
     if let Some(problem) = &now.problem {
         let text = format!("sync times, round trips and clocks are missing: {problem}");
-        let advice = "run `synod doctor` with the monitor right; for nodes of an older version, on the machine of one";
+        let advice = "run `synod doctor` with the monitor right";
         findings.push(Finding::hint("debug_port", text, advice));
     }
 
@@ -218,8 +218,8 @@ fn state(node: &Facts) -> Vec<Finding> {
         findings.push(Finding::hint("redis_limits", refusal, advice));
     }
 
-    // `synod init` and changes of members get `busy` while they wait for other nodes. Older builds do not count them apart.
-    let refused = node.counter("reads_writes_busy").or_else(|| node.counter("requests_busy")).unwrap_or(0);
+    // `synod init` and changes of members get `busy` while they wait for other nodes.
+    let refused = node.counter("reads_writes_busy").unwrap_or(0);
     if refused > 0 {
         let text = format!("{refused} requests were refused as busy since its start");
         findings.push(Finding::hint("load", text, "use fewer clients, or faster disks"));

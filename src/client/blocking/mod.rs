@@ -288,10 +288,10 @@ impl Client {
         self.pool.nodes(0)
     }
 
-    /// Closes the session, so that the cluster can forget it, and the connections.
+    /// Closes the connections.
     pub fn close(mut self) -> io::Result<()> {
         if self.process != process::id() {
-            return Ok(()); // the session and the connections belong to the parent process
+            return Ok(()); // the connections belong to the parent process
         }
         self.pool.close(CLOSE_TIMEOUT, &mut Vec::new())
     }
@@ -311,7 +311,6 @@ impl Drop for Client {
     fn drop(&mut self) {
         // In a fork, the connections belong to the parent process.
         if !self.pool.is_closed() && self.process == process::id() {
-            // A session that is not closed expires, so failures do not matter.
             let _ = self.pool.close(CLOSE_TIMEOUT, &mut Vec::new());
         }
     }

@@ -1,7 +1,7 @@
 //! Leases: one TTL for many keys. Pure, without I/O.
 //!
 //! A client grants a lease, writes keys with it, and renews it. When the lease expires or is revoked, all its keys go in
-//! one revision. Leases need protocol version 3.
+//! one revision.
 //!
 //! * This file: ids and requests. [`Renewal`]: when to renew, and for how long the lease is certain to exist.
 //! * `calls`: what the answers mean to a program.

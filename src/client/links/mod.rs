@@ -365,8 +365,8 @@ impl Links {
     /// Binds the client to the cluster of an endpoint that has answered. Returns the endpoints whose connections must be
     /// closed before the answer is used, with the reasons.
     ///
-    /// The answer may open a session, which exists in this cluster only. So no attempt of its writes may reach another
-    /// cluster. If the cluster was founded after the endpoint's HELLO, the endpoint itself is returned, since its next
+    /// The caller relies on the answer, so no later request may reach another cluster.
+    /// If the cluster was founded after the endpoint's HELLO, the endpoint itself is returned, since its next
     /// HELLO names the cluster.
     pub(super) fn bind(&mut self, endpoint: usize) -> Vec<(usize, Trouble)> {
         match ClusterId::new(self.endpoints[endpoint].cluster_id) {

@@ -45,7 +45,7 @@ impl ClientMachine {
 
     /// Whether operations wait for a census.
     pub(crate) fn needs_census(&self) -> bool {
-        self.links.binding() == Binding::Undecided && self.operations.callers() > 0
+        self.links.binding() == Binding::Undecided && !self.operations.is_empty()
     }
 
     /// The configured endpoints.

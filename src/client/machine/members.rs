@@ -3,7 +3,6 @@
 use super::{ClientMachine, Effect};
 use crate::discovery::MemberList;
 use synod_paxos::time::Time;
-use synod_proto::versions::Capability;
 use synod_proto::wire::{Frame, Outcome, Request, RequestOp, Served};
 
 impl ClientMachine {
@@ -28,11 +27,10 @@ impl ClientMachine {
         self
     }
 
-    /// Whether this client may ask `endpoint` for the member list. Older builds are not asked, because their members
-    /// never change.
+    /// Whether this client may ask `endpoint` for the member list.
     fn can_ask(&self, endpoint: usize) -> bool {
         let is_wanted = self.options.follow_leader && self.closing.is_none();
-        is_wanted && self.links.is_up(endpoint) && Capability::Members.is_in(self.links.version_of(endpoint))
+        is_wanted && self.links.is_up(endpoint)
     }
 
     pub(super) fn ask_for_members(&mut self, now: Time, endpoint: usize, effects: &mut Vec<Effect>) {
@@ -47,7 +45,7 @@ impl ClientMachine {
 
     /// When the current endpoint is asked again. An idle client needs no timer: it asks with its next operation.
     pub(super) fn members_due(&self) -> Option<Time> {
-        let is_active = self.operations.callers() > 0 && self.links.up().is_some_and(|current| self.can_ask(current));
+        let is_active = !self.operations.is_empty() && self.links.up().is_some_and(|current| self.can_ask(current));
         if is_active { self.discovery.due() } else { None }
     }
 

@@ -1,17 +1,16 @@
-//! The client as a pure state machine: one session with a cluster. Inputs in, effects out.
+//! The client as a pure state machine: one client of a cluster. Inputs in, effects out.
 //!
 //! The caller passes each event to [`ClientMachine::step`], with the time, and carries out the effects in order and at
 //! once. At [`ClientMachine::deadline`] it passes [`Input::Deadline`]. After [`Effect::Close`] of an endpoint, it must
 //! not pass any event of that connection.
 //!
-//! Each write has a *name* (a client or session id, and a number), by which the cluster recognizes a retry. With
-//! protocol version 2, a write also carries the log time until which it may run, and needs no session. With version 1,
-//! the first write opens a session through the log; the OPEN is repeated with the same id until it is answered. Each
-//! write request also carries the *low mark*: the cluster may drop its cached replies to writes with lower numbers.
+//! Each write has a *name* ([`WriteId`]), by which the cluster recognizes a retry: the client's id, a number, and the log
+//! time until which it may run. Each write request also carries the *low mark*: the cluster may drop its cached replies
+//! to writes with lower numbers.
 //!
 //! Invariants:
-//! * `operation-keeps-session`: An operation keeps the session and number of its first attempt, unless the cluster said
-//!   that it has not run and never will.
+//! * `operation-keeps-name`: A write keeps the name of its first attempt, unless the cluster said that it has not run and
+//!   never will.
 //! * `operation-ends-once`: An operation ends exactly once. It ends as "not done" only if every attempt was answered or
 //!   never sent (`operation`).
 //! * `low-mark-below-open-operations`: The low mark of a request is never above the number of an open operation.
@@ -40,12 +39,12 @@ pub use within_node::FirstAttempt;
 use crate::backoff::{RetryBudget, full_jitter};
 use crate::discovery::Discovery;
 use crate::links::{Links, Trouble};
-use crate::operation::{Operation, Purpose, Wait};
+use crate::operation::Operation;
 use crate::operations::Operations;
-use crate::options::{CLOSE_TIMEOUT, OPERATIONS_MAX, Options};
+use crate::options::{OPERATIONS_MAX, Options};
 use crate::outcome::{Cause, End, Failure, STILL_TRANSFERRING};
 use crate::write_id::WriteId;
-use crate::writes::{WriteName, Writes};
+use crate::writes::Writes;
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
@@ -131,15 +130,15 @@ impl ClientMachine {
         met.map(|(node, debug)| (*node, debug.as_str()))
     }
 
-    /// Number of operations of the caller that have not ended.
+    /// Number of operations that have not ended.
     pub fn open_operations(&self) -> usize {
-        self.operations.callers()
+        self.operations.len()
     }
 
     /// When [`Input::Deadline`] must be passed to the machine. `None`: only another input can change anything.
     pub fn deadline(&self) -> Option<Time> {
         let unreachable = match (self.options.give_up_unreachable, self.links.unreachable_since()) {
-            (Some(grace), Some(since)) if self.operations.callers() > 0 => Some(since + grace),
+            (Some(grace), Some(since)) if !self.operations.is_empty() => Some(since + grace),
             _ => None,
         };
         let closing = if self.closed { None } else { self.closing };
@@ -152,13 +151,13 @@ impl ClientMachine {
     pub fn step(&mut self, now: Time, input: Input, effects: &mut Vec<Effect>) {
         match input {
             Input::Submit { token, op, deadline } => match self.refusal(&op) {
-                None => self.begin(now, Operation::new(Purpose::Caller(token), op, now, deadline)),
+                None => self.begin(Operation::new(token, op, now, deadline)),
                 Some(failure) => refuse(token, failure, effects),
             },
             Input::Settle { token, write, deadline } => match self.refusal_now(self.operations.calls()) {
                 None => {
                     self.writes.on_settle(write);
-                    self.begin(now, Operation::settle(token, write, now, deadline));
+                    self.begin(Operation::settle(token, write, now, deadline));
                 }
                 Some(failure) => refuse(token, failure, effects),
             },
@@ -179,15 +178,14 @@ impl ClientMachine {
     }
 
     /// Begins an operation of the caller.
-    fn begin(&mut self, now: Time, mut operation: Operation) {
-        if self.operations.callers() == 0 {
+    fn begin(&mut self, mut operation: Operation) {
+        if self.operations.is_empty() {
             self.links.forget_unreachable();
         }
         if self.waits_for_transfers {
             operation.allow_for_upload();
         }
         self.operations.push(operation);
-        self.writes.leave_idle_session(now);
     }
 
     /// Why an operation is refused without an attempt.
@@ -201,7 +199,7 @@ impl ClientMachine {
         }
 
         let reason = match op {
-            RequestOp::Write(Op::Open | Op::Close) => "sessions are opened and closed by the client itself",
+            RequestOp::Write(Op::Open | Op::Close) => "the protocol has no sessions",
             RequestOp::Write(Op::Settle) | RequestOp::WriteOnce { .. } => "the client assigns write ids itself",
             RequestOp::Unwatch { .. } => "watches are ended by the client itself",
             _ => {
@@ -331,7 +329,7 @@ impl ClientMachine {
         }
 
         if self.closing.is_some_and(|deadline| deadline <= now) {
-            self.give_up_callers(effects);
+            self.give_up_all(effects);
         }
     }
 
@@ -389,21 +387,21 @@ impl ClientMachine {
         let reason = if self.is_moving(now, serial) {
             Failure::new(Cause::Deadline, STILL_TRANSFERRING)
         } else {
-            self.reason(serial)
+            self.reason()
         };
         self.give_up_because(serial, reason, effects);
     }
 
-    /// Ends all operations of the caller, as their deadlines would.
-    pub(crate) fn time_out_callers(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        for serial in self.operations.find(Operation::is_caller) {
+    /// Ends all operations, as their deadlines would.
+    pub(crate) fn time_out_all(&mut self, now: Time, effects: &mut Vec<Effect>) {
+        for serial in self.operations.serials() {
             self.time_out(now, serial, effects);
         }
     }
 
     /// Ends an operation without an answer. Its attempts determine the outcome.
     fn give_up(&mut self, serial: u64, effects: &mut Vec<Effect>) {
-        self.give_up_because(serial, self.reason(serial), effects);
+        self.give_up_because(serial, self.reason(), effects);
     }
 
     /// `otherwise`: the failure to report if the operation has none of its own.
@@ -419,36 +417,12 @@ impl ClientMachine {
         }
 
         let end = operation.give_up(otherwise);
-        if operation.purpose == Purpose::Open
-            && !matches!(end.failure(), Some(failure) if failure.cause == Cause::Deadline)
-        {
-            // The session was refused for good. The operations that wait for it were never sent, so they end, too.
-            let waiting = self.operations.find(|operation| operation.wait == Wait::Session);
-            for waiting in waiting {
-                self.give_up(waiting, effects);
-            }
-        }
-
         self.finish(serial, end, effects);
     }
 
     /// The failure to report for an operation that is given up without a failure of its own. It comes from the
-    /// session's OPEN, the connections, or the deadline.
-    fn reason(&self, serial: u64) -> Failure {
-        let waits_for_session = self.operations.get(serial).is_some_and(|operation| operation.wait == Wait::Session);
-        if waits_for_session
-            && let Some(open) = self.writes.opening()
-            && let Some(failure) = self.operations.get(open).and_then(Operation::failure)
-            && failure.cause != Cause::ConnectionLost
-        {
-            let words = "while opening its session".to_string();
-            let detail = match failure.detail.as_str() {
-                "" => words,
-                detail => format!("{detail}; {words}"),
-            };
-            return Failure::new(failure.cause, detail);
-        }
-
+    /// connections, or the deadline.
+    fn reason(&self) -> Failure {
         match self.links.trouble() {
             Some(trouble) if trouble.lasting => Failure::new(Cause::Protocol, trouble.detail),
             Some(trouble) if !trouble.detail.is_empty() => Failure::new(Cause::NoEndpoint, trouble.detail),
@@ -456,10 +430,10 @@ impl ClientMachine {
         }
     }
 
-    /// Ends all operations of the caller without another attempt.
+    /// Ends all operations without another attempt.
     #[doc(hidden)]
-    pub fn give_up_callers(&mut self, effects: &mut Vec<Effect>) {
-        for serial in self.operations.find(Operation::is_caller) {
+    pub fn give_up_all(&mut self, effects: &mut Vec<Effect>) {
+        for serial in self.operations.serials() {
             self.give_up(serial, effects);
         }
     }
@@ -475,37 +449,25 @@ impl ClientMachine {
 
         // For an unknown outcome, `writes` remembers the write's name under the caller's token, so that the caller can
         // settle it later.
-        let token_if_unknown = match (operation.purpose, &end) {
-            (Purpose::Caller(token), End::Unknown(_)) => Some(token),
-            _ => None,
-        };
+        let token = operation.token;
         if let Some(name) = &operation.name {
-            self.writes.end(name, token_if_unknown);
+            self.writes.end(name, matches!(end, End::Unknown(_)).then_some(token));
         }
 
-        match operation.purpose {
-            Purpose::Caller(token) => effects.push(Effect::Finished { token, end }),
-            // After a successful OPEN, `on_done` has opened the session already, and this changes nothing.
-            Purpose::Open => self.writes.on_open_failed(),
-            Purpose::Close => self.writes.on_session_closed(),
-        }
+        effects.push(Effect::Finished { token, end });
     }
 
-    /// Continues after any input: opens the session, connects an endpoint, and sends operations.
+    /// Continues after any input: connects an endpoint, and sends operations.
     fn proceed(&mut self, now: Time, effects: &mut Vec<Effect>) {
         self.end_replaced_watches(now, effects);
         self.give_up_unreachable(now, effects);
         self.refresh_members(now, effects);
         self.send_ready(now, effects);
 
-        if let Some(deadline) = self.operations.session_deadline() {
-            self.open_session(now, deadline);
-            self.send_ready(now, effects);
-        }
-
-        if self.closing.is_some() && self.operations.callers() == 0 {
-            self.close_session(now, effects);
-            self.send_ready(now, effects);
+        if self.closing.is_some() && !self.closed && self.operations.is_empty() {
+            self.links.close(effects);
+            self.closed = true;
+            effects.push(Effect::Closed);
         }
 
         if !self.operations.is_empty() {
@@ -523,54 +485,9 @@ impl ClientMachine {
             .give_up_unreachable
             .zip(self.links.unreachable_since())
             .is_some_and(|(grace, since)| now >= since + grace);
-        if self.operations.callers() > 0 && (grace_over || self.links.trouble().is_some_and(|trouble| trouble.lasting))
-        {
-            self.give_up_callers(effects);
+        if !self.operations.is_empty() && (grace_over || self.links.trouble().is_some_and(|trouble| trouble.lasting)) {
+            self.give_up_all(effects);
         }
-    }
-
-    /// Opens the session that operations wait for. OPEN has the latest of their deadlines.
-    fn open_session(&mut self, now: Time, deadline: Time) {
-        if let Some(open) = self.writes.opening() {
-            if let Some(open) = self.operations.get_mut(open) {
-                open.deadline = open.deadline.max(deadline);
-            }
-        } else if self.writes.session().is_none() {
-            let open = Operation::new(Purpose::Open, RequestOp::Write(Op::Open), now, deadline);
-            let serial = self.operations.push(open);
-            let name = self.writes.open_session(serial);
-            self.name(serial, name);
-        }
-    }
-
-    fn name(&mut self, serial: u64, name: WriteName) {
-        if let Some(operation) = self.operations.get_mut(serial) {
-            operation.name = Some(name);
-        }
-    }
-
-    /// Ends cleanly: sends CLOSE if the session is open and an endpoint is connected, then closes the connections.
-    fn close_session(&mut self, now: Time, effects: &mut Vec<Effect>) {
-        let is_close = |operation: &Operation| operation.purpose == Purpose::Close;
-        if self.closed || !self.operations.find(is_close).is_empty() {
-            return;
-        }
-
-        let deadline = self.closing.unwrap_or(now).min(now + CLOSE_TIMEOUT);
-        if let Some(session) = self.writes.session()
-            && self.links.up().is_some()
-            && deadline > now
-        {
-            let close = Operation::new(Purpose::Close, RequestOp::Write(Op::Close), now, deadline);
-            let serial = self.operations.push(close);
-            self.name(serial, WriteName::in_session(session, 0));
-            return;
-        }
-
-        self.operations.clear();
-        self.links.close(effects);
-        self.closed = true;
-        effects.push(Effect::Closed);
     }
 }
 

@@ -1,12 +1,10 @@
 //! What follows from the reply to an attempt: the end of the operation, or another attempt.
 
-use super::watches::end_watch;
 use super::{ClientMachine, Effect, TRY_BITS};
 use crate::links::Trouble;
-use crate::operation::{Operation, Purpose, Wait};
+use crate::operation::Operation;
 use crate::outcome::{Cause, End, Failure};
-use crate::tags;
-use crate::writes::WriteName;
+use crate::write_id::WriteId;
 use std::time::Duration;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
@@ -32,7 +30,7 @@ impl ClientMachine {
         now: Time,
         endpoint: usize,
         request_id: u64,
-        mut reply: Reply,
+        reply: Reply,
         effects: &mut Vec<Effect>,
     ) {
         // The first answer with data binds the client to that node's cluster. Connections to other clusters are closed.
@@ -67,39 +65,12 @@ impl ClientMachine {
             self.links.on_reply(endpoint, attempt.sent, now);
         }
 
-        // The operation asks for values with their types or details, which older nodes cannot supply. If they are
-        // missing, it is sent again at once in a simpler form.
-        if let Some(tags) = &mut operation.tags {
-            // Ignore a reply to an earlier attempt, which may have asked for values in a different form.
-            if !is_awaited {
-                return;
-            }
-            let are_missing = match &mut reply.outcome {
-                Outcome::Done(served) => {
-                    tags.add(served);
-                    tags::are_missing(served)
-                }
-                Outcome::NotDone { code, .. } => *code == Code::NotSupported,
-                Outcome::Unknown { .. } => false,
-            };
-            if are_missing && tags.do_without(endpoint) {
-                if is_watch {
-                    effects.extend(operation.attempt().map(end_watch));
-                }
-                operation.wait = Wait::Queue;
-                self.links.answered(endpoint);
-                return self.operations.make_ready(serial);
-            }
-        }
-
         match reply.outcome {
             // A watch goes on from its own position with each attempt, so replies to earlier ones do not count.
             Outcome::Done(Served::Changes(_) | Served::Compacted { .. }) if needs_history && !is_awaited => {}
             Outcome::Done(Served::Changes(changes)) if is_watch => {
                 self.links.served(endpoint);
-                let Purpose::Caller(token) = operation.purpose else {
-                    return;
-                };
+                let token = operation.token;
                 let changes = operation.take_changes(now, changes);
                 let end = End::Done(Served::Changes(changes));
                 effects.push(Effect::Finished { token, end });
@@ -111,7 +82,7 @@ impl ClientMachine {
                 operation.passed_over += 1;
                 if operation.passed_over >= self.links.all().count() {
                     self.links.served(endpoint);
-                    return self.on_done(now, serial, Served::Compacted { after }, effects);
+                    return self.on_done(serial, Served::Compacted { after }, effects);
                 }
 
                 operation.compacted = Some(after);
@@ -124,12 +95,12 @@ impl ClientMachine {
             // one.
             Outcome::Done(Served::Members(view)) if view.leader.is_none() => {
                 self.links.cannot_serve(endpoint);
-                self.on_done(now, serial, Served::Members(view), effects);
+                self.on_done(serial, Served::Members(view), effects);
             }
             // A result belongs to the operation, whichever attempt it answers.
             Outcome::Done(served) => {
                 self.links.served(endpoint);
-                self.on_done(now, serial, served, effects);
+                self.on_done(serial, served, effects);
             }
             // Any other outcome belongs to its attempt. An attempt that is no longer awaited was counted as lost.
             Outcome::NotDone { .. } | Outcome::Unknown { .. } if !is_awaited => {}
@@ -189,8 +160,8 @@ impl ClientMachine {
         }
     }
 
-    /// Ends an operation that a node has answered. If it was the session's OPEN, the writes that wait for it can go on.
-    fn on_done(&mut self, now: Time, serial: u64, served: Served, effects: &mut Vec<Effect>) {
+    /// Ends an operation that a node has answered.
+    fn on_done(&mut self, serial: u64, served: Served, effects: &mut Vec<Effect>) {
         let Some(operation) = self.operations.get(serial) else {
             return;
         };
@@ -204,13 +175,6 @@ impl ClientMachine {
             End::Done(served)
         };
 
-        if operation.purpose == Purpose::Open
-            && let End::Done(Served::Done(done)) = &end
-            && let Answer::Opened { opened } = done.answer
-        {
-            self.writes.on_session_opened(opened, now);
-            self.operations.on_session_opened();
-        }
         self.finish(serial, end, effects);
     }
 
@@ -221,13 +185,10 @@ impl ClientMachine {
         };
 
         let code = refusal.code;
-        if let Some(name) = name {
-            if name.valid_until.is_some() && matches!(code, Code::TooLate | Code::TooEarly | Code::NumberReused) {
-                return self.on_refused_name(now, serial, name, &refusal, effects);
-            }
-            if code == Code::SessionExpired {
-                self.writes.on_session_expired(name.session);
-            }
+        if let Some(name) = name
+            && matches!(code, Code::TooLate | Code::TooEarly | Code::NumberReused)
+        {
+            return self.on_refused_name(now, serial, name, &refusal, effects);
         }
 
         // These refusals mean that another node should be tried. `Other` is a code from a newer version, which says
@@ -275,23 +236,16 @@ impl ClientMachine {
         }
     }
 
-    /// Handles the refusal of a write's name in protocol version 2: its number was used before, or its time limit has
+    /// Handles the refusal of a write's name: its number was used before, or its time limit has
     /// passed or is too far from the leader's clock.
-    fn on_refused_name(
-        &mut self,
-        now: Time,
-        serial: u64,
-        name: WriteName,
-        refusal: &Refusal,
-        effects: &mut Vec<Effect>,
-    ) {
+    fn on_refused_name(&mut self, now: Time, serial: u64, name: WriteId, refusal: &Refusal, effects: &mut Vec<Effect>) {
         let Some(operation) = self.operations.get_mut(serial) else {
             return;
         };
         match refusal.code {
             Code::NumberReused => {
                 // Another process, perhaps a fork, writes with this client's id. Later writes get a new id.
-                if name.session == self.writes.client() {
+                if self.writes.is_own(&name) {
                     self.writes.change_id();
                 }
                 self.give_up(serial, effects);

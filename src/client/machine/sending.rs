@@ -5,10 +5,10 @@ use super::{ClientMachine, Effect, TRY_BITS};
 use crate::links::Links;
 use crate::operation::{Attempt, Operation, Wait};
 use crate::outcome::{Cause, End, Failure};
-use crate::writes::{WriteName, Writes};
+use crate::write_id::WriteId;
+use crate::writes::Writes;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Frame, Request, Served};
 
 /// Whether an operation can be sent to a connected endpoint.
@@ -16,7 +16,6 @@ pub(super) enum Readiness {
     Ready,
     /// Too many writes are outstanding.
     Later,
-    NeedsSession,
     /// This endpoint cannot serve it.
     Unfit(Failure),
 }
@@ -50,7 +49,6 @@ impl ClientMachine {
             match prepare(now, operation, endpoint, &mut self.links, &mut self.writes) {
                 Readiness::Ready => self.send(now, serial, endpoint, effects),
                 Readiness::Later => self.operations.make_ready(serial),
-                Readiness::NeedsSession => self.operations.await_session(serial),
                 Readiness::Unfit(failure) => self.pass_over(now, serial, endpoint, failure, effects),
             }
         }
@@ -82,7 +80,7 @@ impl ClientMachine {
     fn send(&mut self, now: Time, serial: u64, endpoint: usize, effects: &mut Vec<Effect>) {
         let operation = self.operations.get_mut(serial).expect("taken from the queue, still there");
         let timeout = self.options.attempt_timeout;
-        let (attempt, request) = begin_attempt(now, serial, operation, endpoint, timeout, &mut self.writes);
+        let (attempt, request) = begin_attempt(now, serial, operation, endpoint, timeout, &self.writes);
         if operation.is_watch() {
             self.links.start_keepalive(endpoint, now);
         }
@@ -99,7 +97,7 @@ pub(super) fn begin_attempt(
     operation: &mut Operation,
     endpoint: usize,
     timeout: Duration,
-    writes: &mut Writes,
+    writes: &Writes,
 ) -> (Attempt, Request) {
     let low = operation.name.map_or(0, |name| writes.low(&name));
     let until = operation.attempt_until(now, timeout);
@@ -114,9 +112,6 @@ pub(super) fn begin_attempt(
     };
 
     operation.wait = Wait::Answer(attempt);
-    if operation.name.is_some() {
-        writes.on_sent(now);
-    }
     (attempt, operation.request(now, low))
 }
 
@@ -129,18 +124,13 @@ pub(super) fn prepare(
     links: &mut Links,
     writes: &mut Writes,
 ) -> Readiness {
-    if let Some(tags) = &mut operation.tags {
-        tags.prepare(&mut operation.op, endpoint, links.version_of(endpoint));
-    }
-
-    let needs = operation.op.version();
-    if links.version_of(endpoint) < needs {
+    if links.version_of(endpoint) < operation.op.version() {
         // The node would close the connection if it got a request that it does not know.
         let address = &links.get(endpoint).address;
         let detail = format!("{address} runs an older build, which does not know this request");
         return Readiness::Unfit(Failure::new(Cause::Code(Code::NotSupported), detail));
     }
-    if !operation.needs_number() {
+    if !operation.needs_name() {
         return Readiness::Ready;
     }
 
@@ -150,31 +140,24 @@ pub(super) fn prepare(
     // the limit is outdated and the write cannot have run, give it a new name.
     if !must_keep_name
         && let Some(name) = operation.name
-        && name.valid_until.is_some_and(|limit| clock.is_outdated(limit, now, operation.runs_until()))
+        && clock.is_outdated(name.valid_until, now, operation.runs_until())
     {
         operation.forget_name();
         writes.end(&name, None);
     }
 
     if operation.name.is_none() {
-        operation.name = if Capability::WritesWithoutSession.is_in(needs.max(clock.version())) {
-            writes.name(clock.valid_until(now, operation.runs_until()))
-        } else if writes.session().is_some() {
-            writes.name_in_session()
-        } else {
-            return Readiness::NeedsSession;
-        };
+        operation.name = writes.name(clock.valid_until(now, operation.runs_until()));
     }
 
     match &mut operation.name {
-        None => Readiness::Later,                                     // no write number is free yet
-        Some(name) if name.valid_until.is_none() => Readiness::Ready, // its session belongs to one cluster
+        None => Readiness::Later, // no write number is free yet
         Some(name) => check_cluster(name, must_keep_name, endpoint, links),
     }
 }
 
-/// A write of version 2 that may have reached a cluster goes to no other one (`write-stays-in-cluster`).
-fn check_cluster(name: &mut WriteName, is_bound: bool, endpoint: usize, links: &Links) -> Readiness {
+/// A write that may have reached a cluster goes to no other one (`write-stays-in-cluster`).
+fn check_cluster(name: &mut WriteId, is_bound: bool, endpoint: usize, links: &Links) -> Readiness {
     let cluster = match links.cluster_of(endpoint) {
         0 => name.cluster, // the node does not know its cluster yet
         cluster => cluster,

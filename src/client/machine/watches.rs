@@ -5,7 +5,7 @@
 use super::{ClientMachine, Effect};
 use crate::keepalive::Keepalive;
 use crate::links::Trouble;
-use crate::operation::{Attempt, Operation, Purpose};
+use crate::operation::{Attempt, Operation};
 use crate::options::REPLACED_AFTER;
 use crate::outcome::{Cause, End, Failure, Outage};
 use synod_paxos::time::Time;
@@ -38,7 +38,7 @@ impl ClientMachine {
 
         // Without any connection, the connection failures explain more than the watch's last refusal.
         let refusal = if self.links.trouble().is_none() { operation.failure() } else { None };
-        let Failure { cause, detail, .. } = refusal.cloned().unwrap_or_else(|| self.reason(serial));
+        let Failure { cause, detail, .. } = refusal.cloned().unwrap_or_else(|| self.reason());
         Some(Outage { duration, cause, detail })
     }
 
@@ -48,7 +48,7 @@ impl ClientMachine {
     }
 
     fn watches_of(&self, token: u64) -> Vec<u64> {
-        let is_it = |operation: &Operation| operation.purpose == Purpose::Caller(token) && operation.is_watch();
+        let is_it = |operation: &Operation| operation.token == token && operation.is_watch();
         self.operations.find(is_it)
     }
 

@@ -1,12 +1,11 @@
 //! A client that runs inside a node and sends requests only to that node. It serves the debug, Redis and HTTP ports.
 
+use super::ClientMachine;
 use super::sending::{Readiness, begin_attempt, prepare};
-use super::{ClientMachine, Effect};
-use crate::operation::{Operation, Purpose};
+use crate::operation::Operation;
 use crate::options::Options;
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
-use synod_proto::kv::SessionRef;
 use synod_proto::wire::{Request, RequestOp};
 
 /// The node itself.
@@ -56,15 +55,14 @@ impl ClientMachine {
             return Err(op);
         }
 
-        self.writes.leave_idle_session(now);
-        let mut operation = Operation::new(Purpose::Caller(token), op, now, deadline);
+        let mut operation = Operation::new(token, op, now, deadline);
         let Readiness::Ready = prepare(now, &mut operation, ENDPOINT, &mut self.links, &mut self.writes) else {
             return Err(operation.op);
         };
 
         let serial = self.operations.next_serial();
         let timeout = self.options.attempt_timeout;
-        let (attempt, request) = begin_attempt(now, serial, &mut operation, ENDPOINT, timeout, &mut self.writes);
+        let (attempt, request) = begin_attempt(now, serial, &mut operation, ENDPOINT, timeout, &self.writes);
         let first =
             FirstAttempt { serial, operation, request_id: attempt.request_id, deadline: attempt.until.min(deadline) };
         Ok((first, request))
@@ -84,23 +82,16 @@ impl ClientMachine {
         self.links.sent(ENDPOINT, now);
     }
 
-    /// Ends the caller's operations without another attempt, and the OPEN that they have waited for.
-    pub fn give_up_all(&mut self, effects: &mut Vec<Effect>) {
-        for serial in self.operations.find(|_| true) {
-            self.give_up(serial, effects);
-        }
-    }
-
     /// Stops repeating a write that is in doubt, and settles it. Returns `false` if there is none.
     pub fn settle_doubtful_write(&mut self, now: Time) -> bool {
-        let serial = self.operations.find(Operation::is_caller).pop();
+        let serial = self.operations.serials().pop();
         let operation = serial.and_then(|serial| self.operations.get_mut(serial));
         operation.is_some_and(|operation| operation.settle_from(now))
     }
 
     /// Stops repeating a write that is in doubt, and settles it by `deadline`. Returns `false` if there is none.
     pub fn settle_doubtful_write_by(&mut self, now: Time, deadline: Time) -> bool {
-        let serial = self.operations.find(Operation::is_caller).pop();
+        let serial = self.operations.serials().pop();
         let operation = serial.and_then(|serial| self.operations.get_mut(serial));
         let Some(operation) = operation.filter(|operation| operation.settles_at().is_some()) else { return false };
         operation.deadline = deadline;
@@ -109,7 +100,7 @@ impl ClientMachine {
 
     /// Lets the current write be repeated until its deadline, and end as unknown if it is still in doubt then.
     pub fn never_settle(&mut self) {
-        let serial = self.operations.find(Operation::is_caller).pop();
+        let serial = self.operations.serials().pop();
         if let Some(operation) = serial.and_then(|serial| self.operations.get_mut(serial)) {
             operation.never_settle();
         }
@@ -117,7 +108,7 @@ impl ClientMachine {
 
     /// From when a write that is in doubt is settled instead of repeated. `None`: there is no such write.
     pub fn settles_at(&self) -> Option<Time> {
-        let serial = self.operations.find(Operation::is_caller).pop()?;
+        let serial = self.operations.serials().pop()?;
         self.operations.get(serial)?.settles_at()
     }
 
@@ -125,10 +116,5 @@ impl ClientMachine {
     /// cluster drop the cached replies to those writes.
     pub fn release_unknown_writes(&mut self) {
         self.writes.release_unknown();
-    }
-
-    /// The session, if one is open.
-    pub fn session(&self) -> Option<SessionRef> {
-        self.writes.session()
     }
 }

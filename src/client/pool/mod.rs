@@ -203,7 +203,7 @@ impl Pool {
     /// Ends all operations of a client, as their deadlines would.
     pub(super) fn time_out(&mut self, client: usize) {
         let now = self.now();
-        self.members[client].machine.time_out_callers(now, &mut self.effects);
+        self.members[client].machine.time_out_all(now, &mut self.effects);
         self.step(client, now, Input::Deadline);
     }
 
@@ -268,7 +268,7 @@ impl Pool {
         Ok(())
     }
 
-    /// Closes all sessions and connections. Open operations have `timeout` to end.
+    /// Closes all connections. Open operations have `timeout` to end.
     pub fn close(&mut self, timeout: Duration, completions: &mut Vec<Completion>) -> io::Result<()> {
         let now = self.now();
         let deadline = now + timeout;

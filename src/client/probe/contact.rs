@@ -15,7 +15,6 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::Duration;
 use synod_paxos::NodeId;
-use synod_proto::versions::Capability;
 use synod_proto::wire::hello::NodeHello;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::nodes::NodeList;
@@ -100,7 +99,6 @@ impl fmt::Display for Cluster {
 pub(super) struct Contact {
     pub(super) hello: NodeHello,
     pub(super) cluster: Cluster,
-    pub(super) version_max: u16,
     /// The first failure ends the connection, so a late reply is never taken for that of the next request.
     pub(super) source: Result<Source, ContactError>,
 }
@@ -130,16 +128,7 @@ impl Contact {
 
     fn of(source: Source) -> Contact {
         let (name, id) = source.cluster.clone();
-        Contact {
-            hello: source.node.clone(),
-            cluster: Cluster { name, id },
-            version_max: source.version_max,
-            source: Ok(source),
-        }
-    }
-
-    pub(super) fn has_debug_sessions(&self) -> bool {
-        Capability::DebugSessions.is_in(self.version_max)
+        Contact { hello: source.node.clone(), cluster: Cluster { name, id }, source: Ok(source) }
     }
 
     /// The members according to the HELLO, and the number of their configuration if it has one.
@@ -160,9 +149,9 @@ impl Contact {
         }
     }
 
-    /// `None`: the node is too old, refuses this client, or did not answer.
+    /// `None`: the node refuses this client, or did not answer.
     pub(super) fn node_list(&mut self) -> Option<NodeList> {
-        match Capability::NodeList.is_in(self.version_max).then(|| self.request(RequestOp::Nodes))? {
+        match self.request(RequestOp::Nodes) {
             Ok(Served::Nodes(list)) => Some(list),
             _ => None,
         }
@@ -170,11 +159,6 @@ impl Contact {
 
     /// Switches the connection to the text protocol of the debug port.
     pub(super) fn into_debug_session(mut self) -> Result<Stream, ContactError> {
-        if !self.has_debug_sessions() {
-            let reason = "it runs an older version, which takes commands only at its debug port";
-            return Err(ContactError::new(ErrorKind::Unsupported, reason));
-        }
-
         let end = match self.call(&Frame::Debug { line: Bytes::new() })? {
             Frame::DebugReply { text } => ReplyEnd::parse(&text),
             _ => None,

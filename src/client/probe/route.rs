@@ -1,8 +1,8 @@
 //! Opens a debug session with one particular node. The ways are tried in this order:
 //!
 //! 1. Its client port.
-//! 2. The debug port that it announces, if the client port opens no session: the node is an older version, is full, or
-//!    wants TLS. That address is usually on loopback, where any node of this machine may answer.
+//! 2. The debug port that it announces, if the client port opens no session: the node is full, or wants TLS.
+//!    That address is usually on loopback, where any node of this machine may answer.
 //! 3. Another node, which relays each command.
 //!
 //! On each, the node's id and cluster id are checked on the connection that then carries the commands.
@@ -119,10 +119,7 @@ impl Routes {
             }
         };
 
-        open().map_err(|error: ContactError| match refusal.kind {
-            ErrorKind::Unsupported => ContactError::new(error.kind, format!("{refusal}; {address}: {error}")),
-            _ => refusal,
-        })
+        open().map_err(|_: ContactError| refusal)
     }
 }
 

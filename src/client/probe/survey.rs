@@ -485,7 +485,7 @@ impl Survey {
         let entry =
             |(probe, contact): (&Probe, &Contact)| Entry { address: probe.place(), cluster: contact.cluster.clone() };
         let direct = self.own().find(|(_, contact)| contact.hello.node == node);
-        let can_relay = |(_, contact): &(_, &Contact)| contact.hello.node != node && contact.has_debug_sessions();
+        let can_relay = |(_, contact): &(_, &Contact)| contact.hello.node != node;
         Routes {
             node,
             direct: direct.map(entry).ok_or_else(|| self.why_unreached(node)),

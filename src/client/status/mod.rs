@@ -4,9 +4,8 @@
 //! The names and their order are stable, and `make debug-fields` copies their comments to the manual. A tool that
 //! passes a status on keeps the JSON, because a newer node may send fields that this build does not know.
 //!
-//! [`older`] finds the code for the words of a node that sends none. No other code matches the words of a reason.
+//! Tools decide by [`VoterCode`], and never by the words of a reason.
 
-pub mod older;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -281,12 +280,10 @@ impl StatusView {
         };
         let fields = json.as_object().into_iter().flatten();
         let mut fields = Vec::from_iter(fields.map(|(name, value)| (name.as_str(), value)));
-        let mut status = decode(&fields).unwrap_or_else(|_| {
+        decode(&fields).unwrap_or_else(|_| {
             fields.retain(|field| decode(&[*field]).is_ok());
             decode(&fields).expect("each field decodes alone")
-        });
-        status.voter_code = status.voter_code.or_else(|| older::voter_code(&status.voter_reason));
-        status
+        })
     }
 
     /// The JSON object, with all fields in their order. `None` is `null`.

@@ -12,23 +12,6 @@ fn each_code_is_read_as_it_was_written_whatever_the_words_are() {
 }
 
 #[test]
-fn without_a_known_code_the_words_decide() {
-    for (reason, code) in [
-        ("founded, and remembers its promises", None),
-        ("not confirmed yet: 1 more peers must show that they know this data directory", Some(VoterCode::Unconfirmed)),
-        ("a member with its id runs at old:1: give this node a new id", Some(VoterCode::IdInUse)),
-        ("lost its memory: n1 remembers this node with incarnation 1:a, not 1:b", Some(VoterCode::LostState)),
-        ("lost its memory: its log was damaged, and is set aside; remembered by n1", Some(VoterCode::LogSetAside)),
-        ("lost its memory: n1 knows a newer life: another process runs under this id", Some(VoterCode::Superseded)),
-        ("recovers, answered by nobody, needs 2 peers with intact data", Some(VoterCode::Recovering)),
-    ] {
-        for status in [json!({ "voter_reason": reason }), json!({ "voter_reason": reason, "voter_code": "future" })] {
-            assert_eq!(StatusView::from_json(&status).voter_code, code, "{status}");
-        }
-    }
-}
-
-#[test]
 fn a_field_of_a_newer_node_hides_no_other() {
     let newer = json!({
         "id": 2, "future": { "a": [1] }, "keys": "many", "voter_code": 7, "faults": [{ "name": "isolate" }],

@@ -1,6 +1,6 @@
 //! The async client against nodes without agreement, and without a runtime.
 
-use super::blocking::{PATIENCE, cluster_of_version, options, wait_until};
+use super::blocking::{PATIENCE, cluster, options, wait_until};
 use super::node::FakeNode;
 use crate::asynchronous::{BACKLOG_BYTES_MAX, CALLS_MAX, Cas, Client, Entries, Error, Lease, Lock, Settled, Watch};
 use crate::blocking::{self, LockOptions};
@@ -47,7 +47,7 @@ fn start<F: Future>(future: F) -> Pin<Box<F>> {
 }
 
 fn connect(options: Options) -> (FakeNode, Client) {
-    let (mut nodes, addresses) = cluster_of_version(2, 1);
+    let (mut nodes, addresses) = cluster(1);
     (nodes.remove(0), Client::connect(&addresses, options).unwrap())
 }
 
@@ -241,12 +241,12 @@ fn closing_ends_the_watches_and_later_calls_of_all_clones() {
 }
 
 #[test]
-fn dropping_the_last_handle_closes_the_session() {
-    let (nodes, addresses) = cluster_of_version(1, 1);
-    let sessions = || nodes[0].state.lock().unwrap().state.sessions();
+fn dropping_the_last_handle_closes_the_connection() {
+    let (nodes, addresses) = cluster(1);
+    let connections = || nodes[0].conduct.connections.load(SeqCst);
     let client = Client::connect(&addresses, options()).unwrap();
     block_on(client.clone().put("k", "v")).unwrap();
-    assert_eq!(sessions(), 1);
+    assert!(connections() > 0);
     drop(client);
-    wait_until("the session was closed", || sessions() == 0);
+    wait_until("the connection was closed", || connections() == 0);
 }

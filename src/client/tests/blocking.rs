@@ -15,6 +15,7 @@ use std::time::Duration;
 use synod_proto::kv::command::IN_FLIGHT_MAX;
 use synod_proto::kv::{Action, ActionAnswer, Answer, Condition, Expect, Op, Range, Ttl, Txn};
 use synod_proto::wire::RequestOp;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_proto::wire::message::ErrorCode;
 
 /// Time limit for whatever must happen in the end. `make test` runs these tests at the lowest priority.
@@ -39,12 +40,8 @@ pub(super) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
     }
 }
 
-fn cluster(count: u16) -> (Vec<FakeNode>, Vec<String>) {
-    cluster_of_version(1, count)
-}
-
-pub(super) fn cluster_of_version(version: u16, count: u16) -> (Vec<FakeNode>, Vec<String>) {
-    let state = Arc::new(Mutex::new(store::state(version)));
+pub(super) fn cluster(count: u16) -> (Vec<FakeNode>, Vec<String>) {
+    let state = Arc::new(Mutex::new(store::state()));
     let nodes: Vec<FakeNode> = (1..=count).map(|node| FakeNode::start(node, state.clone())).collect();
     let addresses = nodes.iter().map(|node| node.address.clone()).collect();
     (nodes, addresses)
@@ -52,7 +49,7 @@ pub(super) fn cluster_of_version(version: u16, count: u16) -> (Vec<FakeNode>, Ve
 
 #[test]
 fn a_program_puts_gets_compares_and_deletes() {
-    let (nodes, addresses) = cluster(1);
+    let (_nodes, addresses) = cluster(1);
     let mut client = Client::connect(&addresses, options()).expect("a client");
     assert_eq!(client.get("k").expect("read"), None);
     let version = client.put("k", "a").expect("put");
@@ -64,27 +61,23 @@ fn a_program_puts_gets_compares_and_deletes() {
     assert!(client.del("k").expect("del"));
     assert!(!client.del("k").expect("del"));
     client.close().expect("closes");
-    wait_until("the session is closed", || nodes[0].state.lock().expect("state").state.sessions() == 0);
 }
 
 #[test]
 fn a_write_of_a_new_process_is_one_log_entry() {
-    // version, entries of a client that writes once
-    for (version, entries) in [(1, 3), (2, 1)] {
-        let (nodes, addresses) = cluster_of_version(version, 1);
-        let applied = || nodes[0].state.lock().expect("state").state.applied().0;
-        let before = applied();
-        let mut client = Client::connect(&addresses, options()).expect("a client");
-        client.put("k", "v").expect("put");
-        client.close().expect("closes");
-        wait_until("the node has read all", || nodes[0].conduct.connections.load(Ordering::SeqCst) == 0);
-        assert_eq!(applied() - before, entries, "version {version}");
-    }
+    let (nodes, addresses) = cluster(1);
+    let applied = || nodes[0].state.lock().expect("state").state.applied().0;
+    let before = applied();
+    let mut client = Client::connect(&addresses, options()).expect("a client");
+    client.put("k", "v").expect("put");
+    client.close().expect("closes");
+    wait_until("the node has read all", || nodes[0].conduct.connections.load(Ordering::SeqCst) == 0);
+    assert_eq!(applied() - before, 1);
 }
 
 #[test]
 fn pipeline_has_no_space_for_a_write_without_a_number() {
-    let (nodes, addresses) = cluster_of_version(2, 1);
+    let (nodes, addresses) = cluster(1);
     let conduct = &nodes[0].conduct;
     let mut client = Client::connect(&addresses, options()).expect("a client");
     let mut pipeline = Pipeline::new(&client);
@@ -110,7 +103,7 @@ fn pipeline_has_no_space_for_a_write_without_a_number() {
 
 #[test]
 fn a_program_watches_keys_until_the_nodes_have_forgotten_changes() {
-    let (nodes, addresses) = cluster_of_version(2, 1);
+    let (nodes, addresses) = cluster(1);
     let mut client = Client::connect(&addresses, options()).expect("a client");
     for (key, value) in [("a/1", "x"), ("b", "y"), ("a/2", "z")] {
         client.put(key, value).expect("put");
@@ -137,7 +130,7 @@ fn a_program_watches_keys_until_the_nodes_have_forgotten_changes() {
 
 #[test]
 fn a_program_uses_times_to_live_and_counters() {
-    let (_nodes, addresses) = cluster_of_version(2, 1);
+    let (_nodes, addresses) = cluster(1);
     let mut client = Client::connect(&addresses, options()).expect("a client");
     let half_minute = Duration::from_secs(30);
     let version = client.put_with_ttl("k", "a", half_minute).expect("put");
@@ -160,12 +153,12 @@ fn a_program_uses_times_to_live_and_counters() {
     assert!(!error.is_maybe_done() && !error.is_retryable());
     let error = client.put_with_ttl("k", "v", Duration::ZERO).expect_err("no time at all");
     assert!(error.to_string().contains("a TTL must be above zero"), "{error}");
-    assert_eq!(client.finish_upgrade().expect("it is finished"), 2);
+    assert_eq!(client.finish_upgrade().expect("it is finished"), PROTOCOL_VERSION_MAX);
 }
 
 #[test]
 fn a_program_changes_two_keys_together() {
-    let (_nodes, addresses) = cluster_of_version(2, 1);
+    let (_nodes, addresses) = cluster(1);
     let mut client = Client::connect(&addresses, options()).expect("a client");
     let version = client.put("from", "10").expect("put");
     let transfer = Txn::when([Condition::version("from", version), Condition::absent("to")])
@@ -181,7 +174,7 @@ fn a_program_changes_two_keys_together() {
 
 #[test]
 fn a_program_reads_counts_and_deletes_ranges() {
-    let (_nodes, addresses) = cluster_of_version(2, 1);
+    let (_nodes, addresses) = cluster(1);
     let mut client = Client::connect(&addresses, options()).expect("a client");
     let value = "v".repeat(600 << 10);
     for key in ["a/1", "a/2", "a/3", "a/4", "b"] {
@@ -206,7 +199,7 @@ fn a_program_reads_counts_and_deletes_ranges() {
 #[test]
 fn an_unknown_write_is_named_and_another_client_settles_it() {
     for applied in [true, false] {
-        let (nodes, addresses) = cluster_of_version(2, 1);
+        let (nodes, addresses) = cluster(1);
         let mut other = Client::connect(&addresses, options()).expect("a client");
         other.put("k", "0").expect("put");
         let timeout = Duration::from_millis(300);
@@ -235,7 +228,7 @@ fn an_unknown_write_is_named_and_another_client_settles_it() {
 
 #[test]
 fn clients_with_the_same_options_write_under_names_of_their_own() {
-    let (nodes, addresses) = cluster_of_version(2, 1);
+    let (nodes, addresses) = cluster(1);
     let options = options();
     for value in ["one", "two"] {
         let mut client = Client::connect(&addresses, options.clone()).expect("a client");
@@ -248,7 +241,7 @@ fn clients_with_the_same_options_write_under_names_of_their_own() {
 
 #[test]
 fn a_forked_process_does_not_use_the_connections_of_its_parent() {
-    let (nodes, addresses) = cluster_of_version(2, 1);
+    let (nodes, addresses) = cluster(1);
     let mut client = Client::connect(&addresses, options()).expect("a client");
     client.put("k", "parent").expect("put");
     client.pretend_to_be_forked();
@@ -258,7 +251,7 @@ fn a_forked_process_does_not_use_the_connections_of_its_parent() {
 
 #[test]
 fn an_operation_is_interrupted_and_the_client_goes_on() {
-    let (nodes, addresses) = cluster_of_version(2, 1);
+    let (nodes, addresses) = cluster(1);
     let mut client = Client::connect(&addresses, options()).expect("a client");
     let interrupt = Arc::new(AtomicBool::new(false));
     client.interrupt_by(interrupt.clone());
@@ -375,13 +368,12 @@ fn many_clients_share_one_loop_and_every_operation_ends_once() {
     pool.close(PATIENCE, &mut completions).expect("closes");
     let log = || nodes[0].state.lock().expect("state");
     assert_eq!(log().state.revision(), CLIENTS as u64 * EACH);
-    wait_until("the sessions are closed", || log().state.sessions() == 0);
 }
 
 #[test]
 fn a_write_of_a_client_that_is_turned_away_is_not_done() {
     for code in [ErrorCode::NotAllowed, ErrorCode::TooManyConnections, ErrorCode::ShuttingDown] {
-        let (nodes, addresses) = cluster_of_version(2, 1);
+        let (nodes, addresses) = cluster(1);
         *nodes[0].conduct.turns_away.lock().expect("no thread panicked") = Some(code);
         let timeout = Duration::from_millis(300);
         let mut client = Client::connect(&addresses, Options { timeout, ..options() }).expect("a client");

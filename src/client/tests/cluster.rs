@@ -99,7 +99,7 @@ fn a_bound_client_sends_nothing_to_an_unfounded_node_and_waits_for_it() {
         assert_eq!(script.did(), "connect a; a< HELLO; close a");
         script.wait_until_it_acts();
         script.greets("a", CLUSTER);
-        assert_eq!(script.did(), "connect a; a< HELLO; a< open");
+        assert_eq!(script.did(), "connect a; a< HELLO; a< put!1 low=1");
     }
 }
 
@@ -206,7 +206,7 @@ fn a_census_leaves_a_hasty_operation_half_of_its_time() {
 /// A node of each of these clusters.
 fn nodes<const COUNT: usize>(clusters: [u64; COUNT]) -> [FakeNode; COUNT] {
     clusters.map(|cluster| {
-        let node = FakeNode::start(1, Arc::new(Mutex::new(store::state(2))));
+        let node = FakeNode::start(1, Arc::new(Mutex::new(store::state())));
         node.conduct.cluster_id.store(cluster, SeqCst);
         node
     })
@@ -295,9 +295,9 @@ fn a_pool_leaves_a_pinned_machine_with_its_cluster() {
 #[test]
 fn a_survey_shows_every_cluster_behind_a_name() {
     let start = |(node, cluster)| {
-        let node = FakeNode::start(node, Arc::new(Mutex::new(store::state(2))));
+        let node = FakeNode::start(node, Arc::new(Mutex::new(store::state())));
         node.conduct.cluster_id.store(cluster, SeqCst);
-        node.conduct.is_of_first_release.store(true, SeqCst);
+        node.conduct.refuses_tools.store(true, SeqCst);
         node
     };
     let nodes = [(1, CLUSTER), (2, CLUSTER), (1, OTHER)].map(start);

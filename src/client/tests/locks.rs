@@ -1,7 +1,7 @@
 //! The locks of both clients at a node that is short of something.
 
 use super::asynchronous::block_on;
-use super::blocking::{PATIENCE, cluster_of_version, options, wait_until};
+use super::blocking::{PATIENCE, cluster, options, wait_until};
 use super::node::Conduct;
 use crate::blocking::{Error, LockOptions};
 use crate::lock::QUEUE_PREFIX;
@@ -16,7 +16,7 @@ use synod_proto::kv::Range;
 
 #[test]
 fn holder_watches_on_the_connection_of_its_renewals() {
-    let (nodes, addresses) = cluster_of_version(2, 1);
+    let (nodes, addresses) = cluster(1);
     let conduct = &nodes[0].conduct;
     let long = LockOptions { ttl: 10 * PATIENCE, ..LockOptions::default() };
 
@@ -33,7 +33,7 @@ fn holder_watches_on_the_connection_of_its_renewals() {
 
 #[test]
 fn loss_names_a_full_disk() {
-    let (nodes, addresses) = cluster_of_version(2, 1);
+    let (nodes, addresses) = cluster(1);
     let short = LockOptions { ttl: Duration::from_secs(6), ..LockOptions::default() };
     let tasks = asynchronous::Client::connect(&addresses, options()).unwrap();
     let first = block_on(tasks.lock("first", &short)).unwrap().unwrap();
@@ -51,7 +51,7 @@ fn loss_names_a_full_disk() {
 /// The lock is free, but the claim never gets to it, and never has anybody to wait for.
 #[test]
 fn claim_that_keeps_losing_its_place_gives_up() {
-    let (nodes, addresses) = cluster_of_version(2, 1);
+    let (nodes, addresses) = cluster(1);
     let brief = LockOptions { wait: Duration::from_millis(1), ..LockOptions::default() };
     let tasks = asynchronous::Client::connect(&addresses, options()).unwrap();
     assert!(block_on(tasks.lock("free", &brief)).unwrap().is_some());
@@ -76,7 +76,7 @@ fn require_empty_queue(fault: fn(&Conduct) -> &AtomicBool, is_expected: fn(&Erro
     let brief = LockOptions { wait: Duration::from_millis(1), ..LockOptions::default() };
     for is_async in [true, false] {
         wait_until("the claim leaves the queue", || {
-            let (nodes, addresses) = cluster_of_version(2, 1);
+            let (nodes, addresses) = cluster(1);
             let hasty = Options { timeout: Duration::from_millis(200), ..options() };
             fault(&nodes[0].conduct).store(true, SeqCst);
             let error = if is_async {
@@ -108,7 +108,7 @@ fn unanswered_claim_leaves_the_queue() {
 /// Asks for a free lock with this wait, at a node that falls silent when it has created the lock. Requires that the
 /// claim ends as unknown, and leaves no lock behind. The node's log time stands still, so no lock expires.
 fn require_freed_lock(is_async: bool, wait: Duration) {
-    let (nodes, addresses) = cluster_of_version(3, 1);
+    let (nodes, addresses) = cluster(1);
     let conduct = &nodes[0].conduct;
     conduct.falls_silent_at_lock.store(true, SeqCst);
     let wanted = LockOptions { wait, ..LockOptions::default() };
@@ -144,7 +144,7 @@ fn unanswered_creation_leaves_no_lock() {
 
 #[test]
 fn interrupted_creation_leaves_no_lock() {
-    let (nodes, addresses) = cluster_of_version(3, 1);
+    let (nodes, addresses) = cluster(1);
     let conduct = &nodes[0].conduct;
     conduct.falls_silent_at_lock.store(true, SeqCst);
     let interrupt = Arc::new(AtomicBool::new(false));

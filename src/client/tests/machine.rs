@@ -1,71 +1,16 @@
-//! Scenarios of the client machine in a cluster of version 1, and of everything that is the same in both versions.
+//! Scenarios of the client machine: endpoints, attempts and outcomes.
 
 use super::script::*;
 use crate::machine::Input;
-use crate::options::{ReadsFrom, SESSION_IDLE_MAX};
+use crate::options::ReadsFrom;
 use crate::outcome::{Cause, End};
 use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Answer, Op, SessionRef};
+use synod_proto::kv::{Answer, Op};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Frame, HelloKind, Outcome, Reply, RequestOp};
-
-#[test]
-fn a_write_opens_its_session_first_and_names_it() {
-    let mut script = Script::new(&["a", "b", "c"]);
-    script.put(1);
-    assert_eq!(script.did(), "connect a");
-    script.connected("a");
-    assert_eq!(script.did(), "a< HELLO");
-    script.hello("a", 1);
-    assert_eq!(script.did(), "a< open");
-    script.answer("a", opened(7));
-    assert_eq!(script.did(), "a< put#1 low=1");
-    let (.., request) = script.requests.last().expect("sent");
-    let session = SessionRef { id: 0x5e55, opened: Slot(7) };
-    assert_eq!(request.session, session);
-    script.answer("a", written(8));
-    assert_eq!(script.did(), "1: done");
-    script.put(2);
-    assert_eq!(script.did(), "a< put#2 low=2");
-}
-
-#[test]
-fn a_node_of_an_older_build_gets_no_request_that_it_does_not_know() {
-    let txn = RequestOp::Write(Op::Txn(Box::default()));
-    for op in [RequestOp::FinishUpgrade, txn] {
-        let mut script = Script::new(&["a"]);
-        script.put(1);
-        script.submit(2, op);
-        script.connected("a");
-        let mut hello = node_hello(1);
-        hello.version_max = 1;
-        script.frame("a", 0, Frame::Hello(hello));
-        assert_eq!(script.did(), "connect a; a< HELLO; 2: not_done not_supported; a< open");
-        let detail = &script.ends[0].1.failure().expect("a failure").detail;
-        assert_eq!(detail, "a runs an older build, which does not know this request");
-    }
-}
-
-/// The node lost its power and came back with a newer build. An idle connection shows nothing of that.
-#[test]
-fn a_node_is_asked_for_its_version_again_after_an_idle_time() {
-    let mut script = Script::new(&["a"]);
-    script.submit(1, RequestOp::FinishUpgrade);
-    script.connected("a");
-    let mut hello = node_hello(1);
-    hello.version_max = 1;
-    script.frame("a", 0, Frame::Hello(hello));
-    assert_eq!(script.did(), "connect a; a< HELLO; 1: not_done not_supported");
-    script.wait(2_000);
-    script.submit(2, RequestOp::FinishUpgrade);
-    assert_eq!(script.did(), "close a; 2: not_done not_supported");
-    script.submit(3, RequestOp::FinishUpgrade);
-    script.up("a", 1);
-    assert_eq!(script.did(), "connect a; a< HELLO; a< finish_upgrade");
-}
 
 #[test]
 fn the_outcome_of_a_change_of_the_version_is_unknown_without_an_answer() {
@@ -78,7 +23,7 @@ fn the_outcome_of_a_change_of_the_version_is_unknown_without_an_answer() {
 }
 
 #[test]
-fn a_read_needs_no_session() {
+fn a_read_is_sent_after_the_handshake() {
     let mut script = Script::new(&["a", "b", "c"]);
     script.submit(1, get());
     script.up("a", 1);
@@ -86,16 +31,16 @@ fn a_read_needs_no_session() {
 }
 
 #[test]
-fn a_lost_reply_is_asked_for_again_under_the_same_session_and_number() {
-    let mut script = Script::with_session();
+fn a_lost_reply_is_asked_for_again_under_the_same_name() {
+    let mut script = Script::after_a_write();
     script.put(2);
     let first = script.requests.last().expect("sent").2.clone();
     script.lost("a");
-    assert_eq!(script.did(), "a< put#2 low=2; connect b");
+    assert_eq!(script.did(), "a< put!2 low=2; connect b");
     script.up("b", 2);
     assert_eq!(script.did(), "b< HELLO");
     script.wait_until_it_acts();
-    assert_eq!(script.did(), "b< put#2 low=2");
+    assert_eq!(script.did(), "b< put!2 low=2");
     let second = script.requests.last().expect("sent").2.clone();
     assert_eq!((first.session, first.number), (second.session, second.number));
     script.answer("b", written(9));
@@ -104,14 +49,14 @@ fn a_lost_reply_is_asked_for_again_under_the_same_session_and_number() {
 
 #[test]
 fn a_refusal_after_an_attempt_without_a_word_leaves_the_operation_unknown() {
-    for (code, ends_at_once) in [(Code::SessionExpired, true), (Code::Busy, false), (Code::NoLeader, false)] {
-        let mut script = Script::with_session();
+    for (code, ends_at_once) in [(Code::Forbidden, true), (Code::Busy, false), (Code::NoLeader, false)] {
+        let mut script = Script::after_a_write();
         script.put(2);
         script.lost("a");
         script.up("b", 2);
         script.did();
         script.wait_until_it_acts();
-        assert_eq!(script.did(), "b< put#2 low=2", "{code:?}");
+        assert_eq!(script.did(), "b< put!2 low=2", "{code:?}");
         script.answer("b", not_done(code));
         if ends_at_once {
             assert_eq!(script.did(), format!("2: unknown {code}", code = code.name()));
@@ -124,49 +69,28 @@ fn a_refusal_after_an_attempt_without_a_word_leaves_the_operation_unknown() {
 }
 
 #[test]
-fn an_unknown_reply_is_settled_by_the_table_of_sessions() {
-    let mut script = Script::with_session();
+fn an_unknown_reply_is_followed_by_another_attempt() {
+    let mut script = Script::after_a_write();
     script.put(2);
     let code = Code::LeaderLost;
     script.answer("a", Outcome::Unknown { code });
     script.did();
     script.wait_until_it_acts();
-    assert_eq!(script.did(), "a< put#2 low=2");
+    assert_eq!(script.did(), "a< put!2 low=2");
     script.answer("a", written(9));
     assert_eq!(script.did(), "2: done");
 }
 
 #[test]
-fn a_refusal_alone_means_not_done_and_the_next_write_opens_a_new_session() {
-    let mut script = Script::with_session();
-    script.put(2);
-    script.answer("a", not_done(Code::SessionExpired));
-    assert_eq!(script.did(), "a< put#2 low=2; 2: not_done session_expired");
-    script.put(3);
-    assert_eq!(script.did(), "a< open");
-    assert_eq!(script.requests.last().expect("sent").2.session.id, 0x5e56);
-    script.answer("a", opened(20));
-    assert_eq!(script.did(), "a< put#1 low=1");
-}
-
-#[test]
-fn a_session_that_was_idle_for_long_is_not_used_again() {
-    let mut script = Script::with_session();
-    script.now = script.now + SESSION_IDLE_MAX;
-    script.put(2);
-    assert_eq!(script.did(), "a< open");
-}
-
-#[test]
 fn a_refused_attempt_is_made_again_and_then_done() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.put(2);
     script.answer("a", Outcome::NotDone { code: Code::Busy, retry_after_ms: 100, detail: String::new() });
     script.did();
     script.wait(99);
     assert_eq!(script.did(), "");
     script.wait(1);
-    assert_eq!(script.did(), "a< put#2 low=2");
+    assert_eq!(script.did(), "a< put!2 low=2");
     script.answer("a", written(9));
     assert_eq!(script.did(), "2: done");
 }
@@ -175,27 +99,27 @@ fn a_refused_attempt_is_made_again_and_then_done() {
 /// until the deadline.
 #[test]
 fn a_node_that_cannot_serve_is_left_for_one_that_is_not_connected_yet() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.put(2);
     script.answer("a", not_done(Code::NoQuorum));
-    assert_eq!(script.did(), "a< put#2 low=2; connect b");
+    assert_eq!(script.did(), "a< put!2 low=2; connect b");
     script.up("b", 2);
     script.did();
     script.wait_until_it_acts();
-    assert_eq!(script.did(), "b< put#2 low=2");
+    assert_eq!(script.did(), "b< put!2 low=2");
     // There is no other endpoint to dial, so this one is asked again.
     script.answer("b", not_done(Code::NoLeader));
     assert_eq!(script.did(), "connect c");
     script.refused("c");
     script.did();
     script.wait_until_it_acts();
-    assert_eq!(script.did(), "a< put#2 low=2");
+    assert_eq!(script.did(), "a< put!2 low=2");
 }
 
 /// A node that is cut off never catches up.
 #[test]
 fn a_stale_read_leaves_a_node_that_is_behind() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.submit(2, RequestOp::GetStale { key: "k".into(), at_least: Slot(9) });
     script.did();
     script.answer("a", not_done(Code::NotCaughtUp));
@@ -210,69 +134,44 @@ fn a_stale_read_leaves_a_node_that_is_behind() {
 /// operation.
 #[test]
 fn what_waits_for_a_dial_goes_to_who_is_connected_when_the_dial_fails() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.put(2);
     script.answer("a", not_done(Code::NoQuorum));
     script.refused("b");
-    assert_eq!(script.did(), "a< put#2 low=2; connect b; connect c");
+    assert_eq!(script.did(), "a< put!2 low=2; connect b; connect c");
     script.put(3);
     assert_eq!(script.did(), "");
     script.refused("c");
-    assert!(script.did().contains("a< put#3"));
-}
-
-#[test]
-fn the_same_open_is_repeated_until_it_is_answered() {
-    let mut script = Script::new(&["a", "b", "c"]);
-    script.put(1);
-    script.up("a", 1);
-    script.lost("a");
-    script.up("b", 2);
-    script.did();
-    script.wait_until_it_acts();
-    assert_eq!(script.did(), "b< open");
-    let ids: Vec<u128> = script.requests.iter().map(|(.., request)| request.session.id).collect();
-    assert_eq!(ids, [0x5e55, 0x5e55]);
-}
-
-#[test]
-fn a_write_that_waits_for_its_session_was_certainly_not_done() {
-    let mut script = Script::new(&["a"]);
-    script.put(1);
-    script.up("a", 1);
-    script.answer("a", Outcome::Unknown { code: Code::LeaderLost });
-    script.did();
-    script.wait(DEADLINE_MS);
-    assert!(script.did().contains("1: not_done"));
+    assert!(script.did().contains("a< put!3"));
 }
 
 /// Two nodes that lost their state are cut off from the others, and one names the other as the last leader. The client
 /// must ask further nodes.
 #[test]
 fn a_hint_to_a_node_that_has_just_said_that_it_cannot_serve_is_not_followed() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.put(2);
     script.answer("a", not_done(Code::NoQuorum));
-    assert_eq!(script.did(), "a< put#2 low=2; connect b");
+    assert_eq!(script.did(), "a< put!2 low=2; connect b");
     script.up("b", 2);
     script.did();
     script.wait_until_it_acts();
-    assert_eq!(script.did(), "b< put#2 low=2");
+    assert_eq!(script.did(), "b< put!2 low=2");
     script.answer_with_hint("b", not_done(Code::NoLeader), Some((1, "a")));
     assert_eq!(script.did(), "connect c");
 }
 
 #[test]
 fn a_leader_hint_is_followed_once_the_leader_greets() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.put(2);
     script.answer_with_hint("a", written(9), Some((2, "b")));
-    assert_eq!(script.did(), "a< put#2 low=2; connect b; 2: done");
+    assert_eq!(script.did(), "a< put!2 low=2; connect b; 2: done");
     script.put(3);
-    assert_eq!(script.did(), "a< put#3 low=3");
+    assert_eq!(script.did(), "a< put!3 low=3");
     script.up("b", 2);
     script.put(4);
-    assert_eq!(script.did(), "b< HELLO; b< put#4 low=3");
+    assert_eq!(script.did(), "b< HELLO; b< put!4 low=3");
     script.answer("a", written(10));
     script.wait(1_500);
     script.answer("b", written(11));
@@ -289,7 +188,7 @@ fn reads_from_any_node_stay_at_their_own_while_writes_go_to_the_leader() {
     script.up("b", 2);
     script.submit(2, get());
     script.put(3);
-    assert_eq!(script.did(), "connect b; 1: done; b< HELLO; a< get; b< open", "the hint moves writes alone");
+    assert_eq!(script.did(), "connect b; 1: done; b< HELLO; a< get; b< put!1 low=1", "the hint moves writes alone");
     // If a node can no longer serve reads, the next one gets them.
     script.answer("a", not_done(Code::NoLeader));
     script.wait_until_it_acts();
@@ -298,7 +197,7 @@ fn reads_from_any_node_stay_at_their_own_while_writes_go_to_the_leader() {
 
 #[test]
 fn a_leader_is_known_by_the_id_in_its_hello_before_its_address() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.lost("a");
     script.submit(2, get());
     script.up("b", 2);
@@ -314,23 +213,23 @@ fn a_leader_is_known_by_the_id_in_its_hello_before_its_address() {
 
 #[test]
 fn a_hint_that_leads_nowhere_costs_nothing() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.put(2);
     script.answer_with_hint("a", written(9), Some((9, "z")));
-    assert_eq!(script.did(), "a< put#2 low=2; connect z; 2: done");
+    assert_eq!(script.did(), "a< put!2 low=2; connect z; 2: done");
     script.refused("z");
     script.put(3);
-    assert_eq!(script.did(), "a< put#3 low=3");
+    assert_eq!(script.did(), "a< put!3 low=3");
 }
 
 #[test]
 fn not_leader_with_a_hint_is_sent_to_the_leader_without_a_pause() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.put(2);
     script.answer_with_hint("a", not_done(Code::NotLeader), Some((3, "c")));
-    assert_eq!(script.did(), "a< put#2 low=2; connect c");
+    assert_eq!(script.did(), "a< put!2 low=2; connect c");
     script.up("c", 3);
-    assert_eq!(script.did(), "c< HELLO; c< put#2 low=2");
+    assert_eq!(script.did(), "c< HELLO; c< put!2 low=2");
 }
 
 #[test]
@@ -376,7 +275,7 @@ fn a_hasty_caller_gives_up_when_nobody_is_there() {
 #[test]
 fn a_deadline_that_passes_in_flight_is_unknown_for_writes_and_not_done_for_reads() {
     for (op, expected) in [(put(), "2: unknown deadline_passed"), (get(), "2: not_done deadline_passed")] {
-        let mut script = Script::with_session();
+        let mut script = Script::after_a_write();
         let deadline = script.now + Duration::from_millis(500);
         script.step(Input::Submit { token: 2, op, deadline });
         script.did();
@@ -387,7 +286,7 @@ fn a_deadline_that_passes_in_flight_is_unknown_for_writes_and_not_done_for_reads
 
 #[test]
 fn a_silent_connection_is_given_up_and_the_next_node_is_asked() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.wait(10);
     script.put(2);
     script.did();
@@ -399,14 +298,14 @@ fn a_silent_connection_is_given_up_and_the_next_node_is_asked() {
 
 #[test]
 fn a_slow_answer_still_counts_while_its_connection_lives() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.put(2);
     let first = script.requests.last().expect("sent").1;
     script.wait(500);
     script.frame("a", 0, Frame::Ping { nonce: 1 });
-    assert_eq!(script.did(), "a< put#2 low=2; a< PONG");
+    assert_eq!(script.did(), "a< put!2 low=2; a< PONG");
     script.wait(600);
-    assert_eq!(script.did(), "a< put#2 low=2");
+    assert_eq!(script.did(), "a< put!2 low=2");
     let reply = Reply { outcome: written(9), leader: None };
     script.frame("a", first, Frame::Reply(reply));
     assert_eq!(script.did(), "2: done");
@@ -432,7 +331,8 @@ fn a_node_that_has_served_and_allows_no_more_is_dialled_again() {
     let mut script = Script::new(&["a"]);
     script.put(1);
     script.up("a", 1);
-    script.answer("a", opened(7));
+    script.answer("a", written(7));
+    script.put(2);
     script.did();
     let refuse = |script: &mut Script| {
         let code = ErrorCode::NotAllowed;
@@ -444,12 +344,12 @@ fn a_node_that_has_served_and_allows_no_more_is_dialled_again() {
     script.wait_until_it_acts();
     script.up("a", 1);
     refuse(&mut script);
-    assert!(script.did().ends_with("1: unknown protocol"));
+    assert!(script.did().ends_with("2: unknown protocol"));
 }
 
 #[test]
 fn a_node_of_another_cluster_is_refused() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.lost("a");
     script.submit(2, get());
     script.connected("b");
@@ -465,25 +365,27 @@ fn a_client_belongs_to_the_cluster_that_serves_it_not_to_the_first_that_greets()
     script.put(1);
     script.connected("a");
     script.frame("a", 0, Frame::Hello(hello_of(1, CLUSTER + 1)));
-    assert_eq!(script.did(), "connect a; a< HELLO; a< open");
+    assert_eq!(script.did(), "connect a; a< HELLO; a< put!1 low=1");
     script.answer("a", not_done(Code::NoLeader));
     assert_eq!(script.did(), "connect b");
     script.up("b", 2);
     script.did();
     script.wait_until_it_acts();
-    assert_eq!(script.did(), "b< open");
-    script.answer("b", opened(7));
-    assert_eq!(script.did(), "close a; b< put#1 low=1", "no attempt of the write can reach it");
+    assert_eq!(script.did(), "b< put!1 low=1");
+    script.answer("b", written(7));
+    assert_eq!(script.did(), "close a; 1: done", "no later write can reach it");
+    script.put(2);
+    script.did();
     script.lost("b");
     assert_eq!(script.did(), "connect c");
     script.up("c", 3);
     script.did();
     script.wait_until_it_acts();
-    assert_eq!(script.did(), "c< put#1 low=1");
+    assert_eq!(script.did(), "c< put!2 low=2");
 }
 
 #[test]
-fn the_session_of_a_cluster_that_was_founded_after_the_handshake_is_opened_once_its_id_is_known() {
+fn an_answer_of_a_cluster_that_was_founded_after_the_handshake_counts_once_its_id_is_known() {
     let mut script = Script::new(&["a"]);
     script.put(1);
     script.connected("a");
@@ -493,13 +395,13 @@ fn the_session_of_a_cluster_that_was_founded_after_the_handshake_is_opened_once_
     }
     script.frame("a", 0, Frame::Hello(hello));
     script.did();
-    script.answer("a", opened(7));
+    script.answer("a", written(7));
     assert_eq!(script.did(), "close a");
     script.wait_until_it_acts();
     assert_eq!(script.did(), "connect a");
     script.up("a", 1);
     script.wait(100);
-    assert_eq!(script.did(), "a< HELLO; a< open");
+    assert_eq!(script.did(), "a< HELLO; a< put!1 low=1");
 }
 
 #[test]
@@ -531,36 +433,22 @@ fn the_time_for_a_hello_doubles_while_none_arrives_in_time() {
 
 #[test]
 fn no_more_than_256_writes_are_in_flight_behind_the_lowest() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     for token in 2..=300 {
         script.put(token);
     }
     let sent = script.requests.iter().filter(|(.., request)| request.number > 1).count();
     assert_eq!(sent, 256);
-    assert!(script.did().ends_with("a< put#257 low=2"));
-    let (.., lowest, _) = script.requests[2].clone();
+    assert!(script.did().ends_with("a< put!257 low=2"));
+    let (.., lowest, _) = script.requests[1].clone();
     let reply = Reply { outcome: written(9), leader: None };
     script.frame("a", lowest, Frame::Reply(reply));
-    assert_eq!(script.did(), "2: done; a< put#258 low=3");
-}
-
-#[test]
-fn a_clean_end_closes_the_session_and_the_connection() {
-    let mut script = Script::with_session();
-    let deadline = script.now + Duration::from_secs(1);
-    script.step(Input::Close { deadline });
-    assert_eq!(script.did(), "a< close");
-    let request = script.requests.last().expect("sent").2.clone();
-    assert_eq!((request.session.opened, request.number), (Slot(7), 0));
-    script.answer("a", done(9, Answer::Closed));
-    assert_eq!(script.did(), "close a; closed");
-    script.put(5);
-    assert_eq!(script.did(), "5: not_done closed");
+    assert_eq!(script.did(), "2: done; a< put!258 low=3");
 }
 
 #[test]
 fn an_end_with_nobody_there_does_not_wait() {
-    let mut script = Script::with_session();
+    let mut script = Script::after_a_write();
     script.lost("a");
     let deadline = script.now + Duration::from_secs(1);
     script.step(Input::Close { deadline });

@@ -1,6 +1,6 @@
 //! A client follows the members of its cluster.
 
-use super::script::{Script, done, get, hello_of, node_hello, not_done};
+use super::script::{Script, done, get, hello_of, not_done};
 use crate::machine::ClientMachine;
 use crate::options::{HANDOVER_TIME, LEARNED_MAX, Options};
 use synod_paxos::{LogTime, NodeId};
@@ -69,20 +69,15 @@ fn the_list_is_requested_after_connecting_and_every_30_seconds() {
 }
 
 #[test]
-fn older_builds_are_not_asked_and_neither_is_the_node_of_a_client_that_stays_there() {
-    for (version_max, follow_leader) in [(1, true), (2, true), (3, false)] {
-        let mut script = Script::with(&["a"], |options| options.follow_leader = follow_leader);
-        script.shows_nodes = true;
-        script.submit(1, get());
-        script.connected("a");
-        let mut hello = node_hello(1);
-        hello.version_max = version_max;
-        script.frame("a", 0, Frame::Hello(hello));
-        script.answer("a", done(1, Answer::NotFound));
-        script.wait(60_000);
-        script.submit(2, get());
-        assert_eq!(script.did(), "connect a; a< HELLO; a< get; 1: done; a< get");
-    }
+fn a_client_that_stays_at_its_node_asks_for_no_members() {
+    let mut script = Script::with(&["a"], |options| options.follow_leader = false);
+    script.shows_nodes = true;
+    script.submit(1, get());
+    script.up("a", 1);
+    script.answer("a", done(1, Answer::NotFound));
+    script.wait(60_000);
+    script.submit(2, get());
+    assert_eq!(script.did(), "connect a; a< HELLO; a< get; 1: done; a< get");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `machine`, `version_2`, `watch`: scenarios of the client machine. `random`: the machine with random faults.
+//! `machine`, `writes`, `watch`: scenarios of the client machine. `random`: the machine with random faults.
 //! `cluster`: staying with one cluster. `progress`: attempts on a slow link.
 //! `blocking`, `asynchronous`, `locks`, `tls`: the clients with sockets, against `node`. Its answers, and those in `random`, are from `store`: the
 //! state machine without agreement.
@@ -15,5 +15,5 @@ mod random;
 mod script;
 mod store;
 mod tls;
-mod version_2;
 mod watch;
+mod writes;

@@ -37,8 +37,8 @@ pub(crate) struct Conduct {
     pub(crate) turns_away: Mutex<Option<ErrorCode>>,
     /// The cluster id in later HELLOs; 0: the usual one.
     pub(crate) cluster_id: AtomicU64,
-    /// Its HELLO has only the first protocol version, so tools ask for no member list and no debug session.
-    pub(crate) is_of_first_release: AtomicBool,
+    /// The node refuses to list the members and to open a debug session.
+    pub(crate) refuses_tools: AtomicBool,
     /// The node refuses every write with `no_space`.
     pub(crate) is_full: AtomicBool,
     /// The node deletes the newest place in the queues of locks before each request.
@@ -135,13 +135,9 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<ClientLog>, conduct: &Cond
         while let Some((header, body)) = frame::next_frame(&mut inbox, FRAME_BYTES_MAX).expect("a client's frame") {
             match frame::decode(header, body).expect("a client's body") {
                 Frame::Hello(_) => {
-                    let version = state.lock().expect("no thread panicked").state.version();
-                    let mut hello = store::hello(node, version, NOW);
+                    let mut hello = store::hello(node, NOW);
                     if let cluster_id @ 1.. = conduct.cluster_id.load(Ordering::SeqCst) {
                         hello.cluster_id = cluster_id;
-                    }
-                    if conduct.is_of_first_release.load(Ordering::SeqCst) {
-                        hello.version_max = 1;
                     }
                     frame::encode(&Frame::Hello(hello), 0, &mut out);
                     if let Some(code) = *conduct.turns_away.lock().expect("no thread panicked") {
@@ -149,6 +145,13 @@ fn serve(mut stream: Stream, node: u16, state: &Mutex<ClientLog>, conduct: &Cond
                         frame::encode(&Frame::Error { code, detail }, 0, &mut out);
                     }
                 }
+                Frame::Request(Request { op: RequestOp::Nodes, .. })
+                    if conduct.refuses_tools.load(Ordering::SeqCst) =>
+                {
+                    let reply = Reply { outcome: not_done(Code::Forbidden, ""), leader: None };
+                    frame::encode(&Frame::Reply(reply), header.request_id, &mut out);
+                }
+                Frame::Debug { .. } if conduct.refuses_tools.load(Ordering::SeqCst) => return,
                 // The client must do without the member list.
                 Frame::Request(request) if request.op == RequestOp::Nodes => {}
                 Frame::Request(request) if matches!(request.op, RequestOp::Unwatch { .. }) => {

@@ -34,7 +34,7 @@ impl Script {
 
 #[test]
 fn read_is_not_repeated_while_its_reply_arrives() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     script.submit(2, get());
     script.transfer(4_000);
     assert_eq!(script.did(), "a< get");
@@ -42,7 +42,7 @@ fn read_is_not_repeated_while_its_reply_arrives() {
 
 #[test]
 fn stalled_transfer_moves_to_another_node() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     script.submit(2, get());
     script.transfer(2_000);
     script.wait(999);
@@ -53,7 +53,7 @@ fn stalled_transfer_moves_to_another_node() {
 
 #[test]
 fn write_is_not_repeated_while_earlier_ones_are_answered() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     for request_id in script.three_puts() {
         script.wait(900);
         script.answer_put(request_id);
@@ -63,7 +63,7 @@ fn write_is_not_repeated_while_earlier_ones_are_answered() {
 
 #[test]
 fn overtaken_write_is_repeated() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     let [first, _, third] = script.three_puts();
     script.wait(900);
     script.answer_put(first);
@@ -74,7 +74,7 @@ fn overtaken_write_is_repeated() {
 
 #[test]
 fn slow_write_is_settled_behind_itself() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     script.put(2);
     script.transfer(3_700);
     assert_eq!(script.did(), "a< put!2 low=2");
@@ -85,7 +85,7 @@ fn slow_write_is_settled_behind_itself() {
 #[test]
 fn deadline_blames_only_a_link_that_moves() {
     for (moving_ms, is_blamed) in [(4_900, true), (500, false)] {
-        let mut script = Script::in_version_2();
+        let mut script = Script::after_a_write();
         script.submit(2, get());
         script.transfer(moving_ms);
         script.wait(DEADLINE_MS);
@@ -96,7 +96,7 @@ fn deadline_blames_only_a_link_that_moves() {
 
 /// A client that waits for transfers, and has begun to upload 1 MiB.
 fn uploading() -> Script {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     script.client.waits_for_transfers = true;
     let put = Op::Put { key: "k".into(), value: vec![0; 1 << 20].into(), if_absent: false, want_previous: false };
     script.submit(2, RequestOp::Write(put));
@@ -137,7 +137,7 @@ fn refused_uploads_do_not_postpone_the_deadline_for_ever() {
 
 #[test]
 fn watch_waits_while_its_reply_arrives() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     let op = RequestOp::Watch { range: Range::of_key("k"), after: 5 };
     script.step(Input::Submit { token: 2, op, deadline: Time(u64::MAX) });
     for _ in 0..60 {

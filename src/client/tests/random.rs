@@ -28,17 +28,6 @@ enum Event {
     /// A request reaches the log. Its reply returns on the connection, unless that is lost.
     Reaches(usize, u64, u64, Box<Request>, bool),
     Cut(usize, u64),
-    /// The cluster changes to version 2 of the protocol.
-    Upgrade,
-}
-
-/// The version of the protocol that the cluster uses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Version {
-    Old,
-    New,
-    /// Version 1 at first, then version 2.
-    Changes,
 }
 
 struct World {
@@ -58,25 +47,20 @@ fn key(token: u64) -> Bytes {
 }
 
 impl World {
-    fn new(seed: u64, version: Version) -> World {
+    fn new(seed: u64) -> World {
         let addresses = (1..=NODES).map(|node| format!("node{node}")).collect();
         let mut options = Options::new(seed, u128::from(seed) + 1);
         options.attempt_timeout = Duration::from_millis(200);
-        let mut world = World {
+        World {
             rng: Rng::with_seed(seed ^ 0xdead_beef),
             client: ClientMachine::new(addresses, options),
             now: Time::ZERO,
             events: BTreeMap::new(),
             sequence: 0,
             lives: [0; NODES],
-            log: store::state(if version == Version::New { 2 } else { 1 }),
+            log: store::state(),
             ends: BTreeMap::new(),
-        };
-        if version == Version::Changes {
-            let ms = world.rng.u64(1_000..20_000);
-            world.after(ms, Event::Upgrade);
         }
-        world
     }
 
     fn after(&mut self, ms: u64, event: Event) {
@@ -123,7 +107,7 @@ impl World {
                 let input = Input::Frame {
                     endpoint,
                     request_id: 0,
-                    frame: Frame::Hello(store::hello(endpoint as u16 + 1, self.log.state.version(), self.log_time())),
+                    frame: Frame::Hello(store::hello(endpoint as u16 + 1, self.log_time())),
                 };
                 self.after(1, Event::Arrives(endpoint, self.lives[endpoint], Box::new(input)));
             }
@@ -212,11 +196,6 @@ impl World {
                     self.reply(endpoint, life, request_id, outcome);
                 }
             }
-            Event::Upgrade => {
-                let now = self.log_time();
-                self.log.now = now;
-                self.log.upgrade(2);
-            }
             Event::Cut(endpoint, life) => {
                 if self.lives[endpoint] == life {
                     self.lives[endpoint] = 0;
@@ -276,37 +255,33 @@ impl World {
 
 #[test]
 fn every_operation_keeps_its_word_whatever_happens_to_its_attempts() {
-    for version in [Version::Old, Version::New, Version::Changes] {
-        let mut done = 0;
-        let mut not_done = 0;
-        let mut unknown = 0;
-        for seed in 0..150 {
-            let mut world = World::new(seed, version);
-            world.run(120);
-            world.check(120, seed);
-            for end in world.ends.values() {
-                match end {
-                    End::Done(_) => done += 1,
-                    End::NotDone(_) => not_done += 1,
-                    End::Unknown(_) => unknown += 1,
-                }
+    let mut done = 0;
+    let mut not_done = 0;
+    let mut unknown = 0;
+    for seed in 0..150 {
+        let mut world = World::new(seed);
+        world.run(120);
+        world.check(120, seed);
+        for end in world.ends.values() {
+            match end {
+                End::Done(_) => done += 1,
+                End::NotDone(_) => not_done += 1,
+                End::Unknown(_) => unknown += 1,
             }
         }
-        // There must be enough faults to matter, and few enough that some operations succeed.
-        let counts = format!("{version:?}: done={done} not_done={not_done} unknown={unknown}");
-        assert!(unknown > 10 && not_done > 2 && done > 150 * 60, "{counts}");
     }
+    // There must be enough faults to matter, and few enough that some operations succeed.
+    let counts = format!("done={done} not_done={not_done} unknown={unknown}");
+    assert!(unknown > 10 && not_done > 2 && done > 150 * 60, "{counts}");
 }
 
 #[test]
 fn once_the_faults_stop_everything_is_done() {
     for seed in 1_000..1_050 {
-        for version in [Version::Old, Version::New] {
-            let mut world = World::new(seed, version);
-            world.now = FAULTS_END;
-            world.run(100);
-            let done = world.ends.values().filter(|end| matches!(end, End::Done(_))).count();
-            assert_eq!(done, 100, "seed {seed}");
-        }
+        let mut world = World::new(seed);
+        world.now = FAULTS_END;
+        world.run(100);
+        let done = world.ends.values().filter(|end| matches!(end, End::Done(_))).count();
+        assert_eq!(done, 100, "seed {seed}");
     }
 }

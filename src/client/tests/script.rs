@@ -1,7 +1,7 @@
 //! A client machine, and its effects as text.
 //!
-//! Endpoints are `a`, `b`, `c` with nodes 1, 2, 3. `a< put#1 low=1` is a request to `a` in a session, `a< put!1 low=1` one
-//! of version 2; `7: done` is the end of operation 7.
+//! Endpoints are `a`, `b`, `c` with nodes 1, 2, 3. `a< put!1 low=1` is a write to `a` with its number and low mark;
+//! `7: done` is the end of operation 7.
 
 use crate::machine::{ClientMachine, Effect, Input};
 use crate::options::Options;
@@ -11,11 +11,13 @@ use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Incarnation, NodeId, Slot, Start};
 use synod_proto::kv::{Answer, Done, Op, Previous};
-use synod_proto::wire::hello::{Base, NodeHello, PROTOCOL_VERSION_MAX};
+use synod_proto::wire::hello::{Base, NodeHello, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, RequestOp, Served};
 
 pub(super) const CLUSTER: u64 = 0xc1;
 pub(super) const DEADLINE_MS: u64 = 5_000;
+/// The log clock of every node in its HELLO.
+pub(super) const LOG_TIME: u64 = 70_000;
 
 /// A client, its clock, and its effects since the last call of [`Script::did`].
 pub(super) struct Script {
@@ -79,8 +81,6 @@ impl Script {
                     }
                     Frame::Request(request) => {
                         let text = match &request.op {
-                            RequestOp::Write(op) if request.number == 0 => op.name().to_string(),
-                            RequestOp::Write(op) => format!("{}#{} low={}", op.name(), request.number, request.low),
                             RequestOp::Get { .. } => "get".into(),
                             RequestOp::GetStale { .. } => "get-stale".into(),
                             RequestOp::Status => "status".into(),
@@ -199,12 +199,11 @@ impl Script {
         self.frame(name, request_id, Frame::Reply(Reply { outcome, leader }));
     }
 
-    /// A client whose session is open through `a`.
-    pub(super) fn with_session() -> Script {
+    /// A client that is connected to `a`, and has written once.
+    pub(super) fn after_a_write() -> Script {
         let mut script = Script::new(&["a", "b", "c"]);
         script.put(1);
         script.up("a", 1);
-        script.answer("a", opened(7));
         script.answer("a", written(8));
         assert!(script.did().ends_with("1: done"));
         script
@@ -230,7 +229,7 @@ pub(super) fn node_hello(node: u16) -> Hello {
 
 pub(super) fn hello_of(node: u16, cluster_id: u64) -> Hello {
     Hello {
-        version_min: 1,
+        version_min: PROTOCOL_VERSION_MIN,
         version_max: PROTOCOL_VERSION_MAX,
         features: 0,
         kind: HelloKind::Node(Box::new(NodeHello {
@@ -247,8 +246,8 @@ pub(super) fn hello_of(node: u16, cluster_id: u64) -> Hello {
             base: Base::default(),
             roster: Vec::new(),
             lease_ms: 0,
-            version: 1,
-            log_time: synod_paxos::LogTime(0),
+            version: PROTOCOL_VERSION_MAX,
+            log_time: synod_paxos::LogTime(LOG_TIME),
             redis: Default::default(),
         })),
         cluster_name: "synod".into(),
@@ -258,10 +257,6 @@ pub(super) fn hello_of(node: u16, cluster_id: u64) -> Hello {
 
 pub(super) fn done(slot: u64, answer: Answer) -> Outcome {
     Outcome::Done(Served::Done(Done { slot: Slot(slot), revision: slot, answer }))
-}
-
-pub(super) fn opened(slot: u64) -> Outcome {
-    done(slot, Answer::Opened { opened: Slot(slot) })
 }
 
 pub(super) fn written(slot: u64) -> Outcome {

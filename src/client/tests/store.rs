@@ -5,16 +5,14 @@ use synod_engine::kv::State;
 use synod_engine::kv::testing::ClientLog;
 use synod_paxos::{Incarnation, LogTime, NodeId, Start};
 use synod_proto::kv::{Answer, KeyChange, KeyChanges, Range};
-use synod_proto::wire::hello::{Base, NodeHello};
+use synod_proto::wire::hello::{Base, NodeHello, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use synod_proto::wire::{Hello, HelloKind, Outcome, Request, RequestOp, Served};
 
-/// A store whose cluster uses this version of the protocol.
-pub(crate) fn state(version: u16) -> ClientLog {
+/// A store whose cluster uses the newest version of the protocol.
+pub(crate) fn state() -> ClientLog {
     let mut log = ClientLog::new();
     log.now = LogTime(1);
-    if version > 1 {
-        log.upgrade(version);
-    }
+    log.upgrade(PROTOCOL_VERSION_MAX);
     log
 }
 
@@ -45,11 +43,11 @@ pub(crate) fn changes(state: &State, range: &Range, after: u64) -> Outcome {
     }))
 }
 
-/// The HELLO of a node whose cluster uses this version of the protocol, and whose log clock shows `log_time`.
-pub(crate) fn hello(node: u16, version: u16, log_time: LogTime) -> Hello {
+/// The HELLO of a node whose log clock shows `log_time`.
+pub(crate) fn hello(node: u16, log_time: LogTime) -> Hello {
     Hello {
-        version_min: 1,
-        version_max: version,
+        version_min: PROTOCOL_VERSION_MIN,
+        version_max: PROTOCOL_VERSION_MAX,
         features: 0,
         kind: HelloKind::Node(Box::new(NodeHello {
             config: None,
@@ -65,7 +63,7 @@ pub(crate) fn hello(node: u16, version: u16, log_time: LogTime) -> Hello {
             base: Base::default(),
             roster: Vec::new(),
             lease_ms: 0,
-            version,
+            version: PROTOCOL_VERSION_MAX,
             log_time,
             redis: Default::default(),
         })),

@@ -35,7 +35,7 @@ fn security(files: Files) -> Security {
 }
 
 fn node(credentials: Credentials) -> FakeNode {
-    FakeNode::start_with(1, Arc::new(Mutex::new(store::state(2))), Some(credentials))
+    FakeNode::start_with(1, Arc::new(Mutex::new(store::state())), Some(credentials))
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::options::OPERATIONS_MAX;
 use crate::outcome::{Cause, End};
 use bytes::Bytes;
 use synod_paxos::time::Time;
-use synod_proto::kv::{KeyChange, KeyChanges, Range, RangeContent, TypedValue};
+use synod_proto::kv::{KeyChange, KeyChanges, Range};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Frame, HelloKind, Outcome, Reply, RequestOp, Served};
 
@@ -253,20 +253,6 @@ fn a_node_that_is_no_member_does_not_hide_that_the_members_have_forgotten_the_ch
 }
 
 #[test]
-fn nodes_of_an_older_build_do_not_hide_that_the_others_have_forgotten_the_changes() {
-    let mut script = Script::watching();
-    script.answer("a", compacted(90));
-    for (name, node) in [("b", 2), ("c", 3)] {
-        let mut hello = node_hello(node);
-        hello.version_max = 1;
-        script.connected(name);
-        script.frame(name, 0, Frame::Hello(hello));
-        script.wait(200);
-    }
-    assert_eq!(script.ends, [(1, End::Done(Served::Compacted { after: 90 }))]);
-}
-
-#[test]
 fn what_one_node_has_forgotten_another_may_remember() {
     let mut script = Script::watching();
     script.answer("a", compacted(90));
@@ -317,47 +303,6 @@ fn a_cluster_that_has_not_finished_its_upgrade_refuses_a_watch() {
     script.answer("a", not_done(Code::NotSupported));
     let (_, end) = script.ends.pop().expect("it has ended");
     assert_eq!(end.failure().map(|failure| failure.cause), Some(Cause::Code(Code::NotSupported)));
-}
-
-#[test]
-fn a_watch_with_types_takes_plain_values_only_from_a_node_that_sends_no_tags() {
-    let put = |revision, value: &'static str| {
-        let key = "k".into();
-        let value = Some(value.into());
-        Outcome::Done(Served::Changes(KeyChanges {
-            revision,
-            age_ms: 1,
-            changes: vec![KeyChange { revision, key, value }],
-        }))
-    };
-    let asked = |script: &Script| match &script.requests.last().expect("a request was sent").2.op {
-        RequestOp::Watch { range, after } => (range.content, *after),
-        other => panic!("{other:?}"),
-    };
-    let mut script = Script::new(&["a", "b"]);
-    let range = Range::of_key("k").with_types();
-    script.step(Input::Submit { token: 1, op: RequestOp::Watch { range, after: 5 }, deadline: Time(u64::MAX) });
-    script.up("a", 1);
-    let first = script.id_of_last_request();
-    script.answer("a", put(6, ""));
-    assert_eq!(script.did(), "connect a; a< HELLO; a< watch; a< unwatch; a< watch");
-    assert_eq!(asked(&script), (RangeContent::Values, 5));
-    let outcome = put(7, "");
-    let leader = None;
-    script.frame("a", first, Frame::Reply(Reply { outcome, leader }));
-    script.answer("a", put(6, "\x01\x01"));
-    script.answer("a", put(7, ""));
-    script.lost("a");
-    script.wait_until_it_acts();
-    script.goes_on_at("b", 2);
-    assert_eq!(asked(&script), (RangeContent::Tagged, 7));
-    script.answer("b", put(8, "\x01\x01"));
-    let values = script.ends.iter().flat_map(|(_, end)| match end {
-        End::Done(Served::Changes(list)) => list.changes[0].typed_value(),
-        other => panic!("{other:?}"),
-    });
-    let string = |value: &'static str| TypedValue::String(value.into());
-    assert!(values.eq([string("\x01\x01"), string(""), TypedValue::Collection("hash")]));
 }
 
 #[test]

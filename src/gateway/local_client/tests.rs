@@ -33,10 +33,6 @@ fn done(answer: Answer) -> Reply {
     reply(Outcome::Done(Served::Done(Done { slot: Slot(9), revision: 1, answer })))
 }
 
-fn opened() -> Reply {
-    done(Answer::Opened { opened: Slot(7) })
-}
-
 fn written() -> Reply {
     done(Answer::Written { previous: Previous::NotAsked })
 }
@@ -63,11 +59,10 @@ fn ended(next: LocalStep) -> Outcome {
     }
 }
 
-/// A client whose session is open, with a write on its way under the returned id.
+/// A client with a write on its way under the returned id.
 fn writing() -> (LocalClient, u64, Request) {
     let mut client = LocalClient::default();
-    let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
-    let (id, request) = asked(client.on_reply(unpaused(at(1)), id, opened()));
+    let (id, request) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
     (client, id, request)
 }
 
@@ -99,22 +94,6 @@ fn end_after(client: &mut LocalClient, now: Time, id: u64, reply: Reply) -> Outc
 }
 
 #[test]
-fn the_first_write_opens_the_session_and_the_end_closes_it() {
-    let mut client = LocalClient::default();
-    assert!(client.close(TIMEOUT).is_none());
-    let (id, open) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
-    assert_eq!((open.op, open.session.id, open.number), (RequestOp::Write(Op::Open), ID, 0));
-    let (id, write) = asked(client.on_reply(unpaused(at(1)), id, opened()));
-    assert_eq!((write.session.opened, write.number, write.low), (Slot(7), 1, 1));
-    assert!(matches!(ended(client.on_reply(unpaused(at(2)), id, written())), Outcome::Done(_)));
-    let (_, second) = asked(client.begin(unpaused(at(3)), del(), TIMEOUT, || 1));
-    assert_eq!((second.session.id, second.number, second.low), (ID, 2, 2));
-    let (_, close) = client.close(TIMEOUT).unwrap();
-    assert_eq!((close.op, close.session.id), (RequestOp::Write(Op::Close), ID));
-    assert!(!client.is_busy());
-}
-
-#[test]
 fn an_attempt_is_repeated_under_the_same_number_while_the_node_finds_a_leader() {
     let (mut client, id, first) = writing();
     assert!(matches!(client.on_reply(unpaused(at(2)), id, refused(Code::NoLeader)), LocalStep::Wait));
@@ -127,9 +106,6 @@ fn an_attempt_is_repeated_under_the_same_number_while_the_node_finds_a_leader() 
 fn without_a_leader_until_the_deadline_nothing_was_done_and_the_node_says_why() {
     let refusal = refused(Code::NoLeader);
     let (mut client, id, _) = writing();
-    assert_eq!(end_of(&mut client, id, &refusal), (at(5000), refusal.outcome.clone()));
-    let mut client = LocalClient::default();
-    let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
     assert_eq!(end_of(&mut client, id, &refusal), (at(5000), refusal.outcome));
 }
 
@@ -138,7 +114,7 @@ fn a_refusal_after_a_lost_attempt_leaves_the_outcome_unknown() {
     let (mut client, id, _) = writing();
     assert!(matches!(client.on_reply(unpaused(at(2)), id, lost()), LocalStep::Wait));
     let (id, _) = asked(client.on_deadline(unpaused(client.deadline().unwrap())));
-    let end = ended(client.on_reply(unpaused(at(20)), id, refused(Code::SessionExpired)));
+    let end = ended(client.on_reply(unpaused(at(20)), id, refused(Code::NumberForgotten)));
     assert_eq!(end, Outcome::Unknown { code: Code::LeaderLost });
 }
 
@@ -148,14 +124,7 @@ fn a_refusal_that_only_another_node_could_lift_ends_the_operation_at_once() {
         let refusal = refused(code);
         let (mut client, id, _) = writing();
         assert_eq!(ended(client.on_reply(unpaused(at(2)), id, refusal.clone())), refusal.outcome);
-        assert!(client.close(TIMEOUT).is_some(), "the session is still open");
-        let mut client = LocalClient::default();
-        let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
-        assert_eq!(ended(client.on_reply(unpaused(at(2)), id, refusal.clone())), refusal.outcome);
-        assert_eq!(client.deadline(), None, "no session is opened for nobody");
-        let (id, _) = asked(client.begin(unpaused(at(3)), del(), TIMEOUT, || ID));
-        let (_, write) = asked(client.on_reply(unpaused(at(4)), id, opened()));
-        assert_eq!((write.session.opened, write.number), (Slot(7), 1));
+        assert_eq!(client.deadline(), None);
     }
 }
 
@@ -365,14 +334,7 @@ fn a_first_attempt_keeps_its_name_and_its_doubt_when_the_client_takes_over() {
 }
 
 #[test]
-fn an_open_that_is_lost_never_leaves_the_write_in_doubt() {
-    let mut client = LocalClient::default();
-    let (id, _) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
-    assert_eq!(end_of(&mut client, id, &lost()), (at(5000), not_done(Code::Expired, String::new())));
-}
-
-#[test]
-fn in_a_cluster_of_version_2_a_write_needs_no_session_and_can_be_settled() {
+fn an_unknown_write_has_a_name_and_can_be_settled() {
     let mut client = LocalClient::default();
     client.keep_unknown_writes();
     client.set_cluster(cluster(70_000, at(0)));
@@ -390,5 +352,4 @@ fn in_a_cluster_of_version_2_a_write_needs_no_session_and_can_be_settled() {
     let (_, settle) = asked(another.begin(unpaused(at(0)), Task::Settle(unknown), TIMEOUT, || 1));
     assert_eq!((settle.session.id, settle.number), (ID, 1));
     assert_eq!(settle.op, RequestOp::WriteOnce { valid_until, op: Op::Settle });
-    assert!(another.close(TIMEOUT).is_none(), "there is no session to close");
 }

@@ -10,7 +10,6 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use synod_client::status::{StatusView, VoterCode, older};
 
 /// The keys that every cluster gets, and must have in the end.
 const DATA: &str =
@@ -200,7 +199,7 @@ impl Site {
         let advice = |shown: &str| {
             let status: Value = serde_json::from_str(shown.lines().next()?).ok()?;
             for node_status in status["nodes"].as_array()?.iter().filter_map(|node| node.get("status")) {
-                check_words(node_status);
+                assert!(node_status["voter_code"].is_string(), "{node_status}");
             }
 
             let found = &status["diagnosis"];
@@ -241,14 +240,4 @@ impl Drop for Site {
             eprintln!("{}", fs::read_to_string(self.path("nodes.log")).unwrap_or_default());
         }
     }
-}
-
-/// Command lines up to 0.5.0 know no codes. They must find in the words of a reason what its code says.
-fn check_words(status: &Value) {
-    let view = StatusView::from_json(status);
-    let has_words =
-        view.has_lost_state() || matches!(view.voter_code, Some(VoterCode::IdInUse | VoterCode::Unconfirmed));
-    assert!(status["voter_code"].is_string(), "{status}");
-    let expected = if has_words { view.voter_code } else { None };
-    assert_eq!(older::voter_code(&view.voter_reason), expected, "{status}");
 }

@@ -30,7 +30,6 @@ fn survey(answers: &[Answer]) -> Survey {
             receiver: None,
         },
         cluster: Cluster { name: "synod".into(), id },
-        version_max: 3,
         source: Err(refused()),
     };
     survey.probes.extend(answers.iter().map(|&(address, is_endpoint, answer)| Probe {

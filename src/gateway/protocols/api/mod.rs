@@ -248,9 +248,6 @@ impl ProtocolSession for ApiSession {
 
     fn on_close(&mut self, context: &mut Context<'_>) {
         context.release(self.cluster.release(Occasion::ShortConnectionCloses));
-        if let Some((id, request)) = self.cluster.close(context.shared.config.request_timeout) {
-            context.admit(id, request, Cost::SMALL);
-        }
     }
 
     fn limits(&self) -> Limits {

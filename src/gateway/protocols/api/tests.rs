@@ -28,7 +28,7 @@ fn chunked(chunks: &str) -> String {
     format!("PUT /v1/keys/k HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n{chunks}")
 }
 
-/// A request under an idempotency key. Unlike others, it needs no session on a node that has applied nothing.
+/// A request under an idempotency key.
 fn keyed_put(headers: &str, value: &str) -> String {
     request("PUT /v1/keys/k", &format!("Idempotency-Key: 1\r\n{headers}"), value)
 }

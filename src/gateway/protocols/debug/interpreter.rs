@@ -95,12 +95,9 @@ impl Interpreter {
         }
     }
 
-    /// Closes the client session that the commands have opened in the cluster, if there is one.
+    /// Frees the replies that the cluster keeps for the commands of this connection.
     pub(crate) fn close(&mut self, context: &mut Context<'_>) {
         context.release(self.data.release(Occasion::ShortConnectionCloses));
-        if let Some((id, request)) = self.data.close(context.shared.config.request_timeout) {
-            context.admit(id, request, Cost::SMALL);
-        }
     }
 
     /// Executes one line, which has no line end. The previous command must have ended.

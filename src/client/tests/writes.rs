@@ -1,4 +1,4 @@
-//! Scenarios of the client machine in a cluster of version 2.
+//! Scenarios of the client machine about the names of writes, and about watches.
 
 use super::script::*;
 use super::store;
@@ -8,34 +8,13 @@ use std::time::Duration;
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
 use synod_proto::kv::command::IN_FLIGHT_MAX;
-use synod_proto::kv::{Action, Answer, KeyChange, KeyChanges, Op, Query, Range, Txn};
+use synod_proto::kv::{Answer, KeyChange, KeyChanges, Op, Range};
 use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served};
 
-/// The log clock of every node in its HELLO.
-const LOG_TIME: u64 = 70_000;
-
 impl Script {
-    /// The dial and the handshake with a node of a cluster of version 2 succeed.
-    fn up_2(&mut self, name: &str, node: u16) {
-        self.up_in(name, node, CLUSTER);
-    }
-
     fn up_in(&mut self, name: &str, node: u16, cluster_id: u64) {
         self.connected(name);
-        let mut hello = store::hello(node, 2, LogTime(LOG_TIME));
-        hello.cluster_id = cluster_id;
-        self.frame(name, 0, Frame::Hello(hello));
-    }
-
-    /// A client that is connected to `a`, and has written once.
-    pub(super) fn in_version_2() -> Script {
-        let mut script = Script::new(&["a", "b", "c"]);
-        script.put(1);
-        script.up_2("a", 1);
-        assert_eq!(script.did(), "connect a; a< HELLO; a< put!1 low=1");
-        script.answer("a", written(8));
-        assert_eq!(script.did(), "1: done");
-        script
+        self.frame(name, 0, Frame::Hello(hello_of(node, cluster_id)));
     }
 
     /// The name of the last request.
@@ -43,7 +22,7 @@ impl Script {
         let (.., request) = self.requests.last().expect("sent");
         match request.op {
             RequestOp::WriteOnce { valid_until, .. } => (request.session.id, request.number, valid_until),
-            _ => panic!("not a write of version 2: {request:?}"),
+            _ => panic!("not a write: {request:?}"),
         }
     }
 
@@ -53,13 +32,9 @@ impl Script {
     }
 }
 
-fn txn() -> RequestOp {
-    RequestOp::Write(Op::Txn(Box::new(Txn::of(Action::incr("n", 1)))))
-}
-
 #[test]
-fn one_write_is_one_request_and_nothing_is_opened_or_closed() {
-    let mut script = Script::in_version_2();
+fn a_write_is_named_by_its_client_number_and_time_limit() {
+    let mut script = Script::after_a_write();
     let (client, number, valid_until) = script.last_name();
     assert_eq!((client, number), (0x5e55, 1));
     assert_eq!(valid_until, LogTime(LOG_TIME + DEADLINE_MS + 1_000));
@@ -70,11 +45,11 @@ fn one_write_is_one_request_and_nothing_is_opened_or_closed() {
 
 #[test]
 fn every_attempt_of_a_write_has_the_same_name() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     script.put(2);
     let name = script.last_name();
     script.lost("a");
-    script.up_2("b", 2);
+    script.up("b", 2);
     script.did();
     script.wait_until_it_acts();
     assert_eq!(script.did(), "b< put!2 low=2");
@@ -83,16 +58,16 @@ fn every_attempt_of_a_write_has_the_same_name() {
 
 #[test]
 fn a_write_that_came_too_late_is_made_again_under_another_number() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     script.put(2);
     script.lost("a"); // the outcome is in doubt
-    script.up_2("b", 2);
+    script.up("b", 2);
     script.did();
     script.wait_until_it_acts();
     script.answer("b", not_done(Code::TooLate));
     // This client's reading of log time is wrong, and a HELLO has a new one.
     assert_eq!(script.did(), "b< put!2 low=2; close b; connect c");
-    script.up_2("c", 3);
+    script.up("c", 3);
     script.did();
     script.wait_until_it_acts();
     assert_eq!(script.did(), "c< put!3 low=3");
@@ -106,7 +81,7 @@ fn a_write_drops_the_time_limit_from_a_node_without_data_unless_it_may_have_run(
         let mut script = Script::new(&["a", "b"]);
         script.put(1);
         script.connected("a");
-        let mut hello = store::hello(1, 2, LogTime(0));
+        let mut hello = store::hello(1, LogTime(0));
         hello.cluster_id = CLUSTER;
         script.frame("a", 0, Frame::Hello(hello));
         if is_lost {
@@ -114,7 +89,7 @@ fn a_write_drops_the_time_limit_from_a_node_without_data_unless_it_may_have_run(
         } else {
             script.answer("a", not_done(Code::NotFounded));
         }
-        script.up_2("b", 2);
+        script.up("b", 2);
         script.wait(200);
         let did = script.did();
         assert!(did.contains("b< put!"), "{did}");
@@ -128,7 +103,7 @@ fn a_write_in_doubt_is_settled_in_the_last_quarter_of_its_time() {
     // answer to the settle, outcome
     let table = [(done(9, Answer::Never), "2: not_done leader_lost"), (written(9), "2: done")];
     for (answer, expected) in table {
-        let mut script = Script::in_version_2();
+        let mut script = Script::after_a_write();
         script.put(2);
         script.answer("a", Outcome::Unknown { code: Code::LeaderLost });
         script.did();
@@ -152,7 +127,7 @@ fn a_write_in_doubt_is_settled_in_the_last_quarter_of_its_time() {
 /// No node answers a request. The third attempt would wait beyond the deadline.
 #[test]
 fn a_silent_node_does_not_take_the_time_to_settle_a_write() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     script.wait(10);
     script.put(2);
     let begun = script.now;
@@ -162,7 +137,7 @@ fn a_silent_node_does_not_take_the_time_to_settle_a_write() {
         let did = script.did();
         for (name, node) in [("a", 1), ("b", 2), ("c", 3)] {
             if did.contains(&format!("connect {name}")) {
-                script.up_2(name, node);
+                script.up(name, node);
             }
         }
         if did.contains("!2") {
@@ -176,7 +151,7 @@ fn a_silent_node_does_not_take_the_time_to_settle_a_write() {
 
 #[test]
 fn a_refusal_that_only_a_later_version_knows_leads_to_another_node() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     script.put(2);
     script.answer("a", not_done(Code::Other));
     assert_eq!(script.did(), "a< put!2 low=2; connect b");
@@ -184,7 +159,7 @@ fn a_refusal_that_only_a_later_version_knows_leads_to_another_node() {
 
 #[test]
 fn a_write_without_any_answer_is_unknown_and_has_a_name() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     script.put(2);
     let (client, number, valid_until) = script.last_name();
     script.lost("a");
@@ -205,7 +180,7 @@ fn settling_ends_with_the_answer_or_with_never() {
         (not_done(Code::TooLate), "never"),
         (not_done(Code::NumberForgotten), "not_done number_forgotten"),
     ] {
-        let mut script = Script::in_version_2();
+        let mut script = Script::after_a_write();
         script.settle(2, write);
         // The low mark is that of another client, so it must not rise.
         assert_eq!(script.did(), "a< settle!7 low=1");
@@ -223,7 +198,7 @@ fn a_write_is_settled_in_its_own_cluster_only() {
     let write = WriteId { cluster: CLUSTER + 1, client: 0xabc, number: 7, valid_until: LogTime(5) };
     let mut script = Script::new(&["a"]);
     script.settle(1, write);
-    script.up_2("a", 1);
+    script.up("a", 1);
     assert_eq!(script.did(), "connect a; a< HELLO; 1: not_done protocol");
 }
 
@@ -232,14 +207,14 @@ fn a_write_is_settled_in_its_own_cluster_only() {
 fn a_write_in_doubt_is_not_sent_to_another_cluster() {
     let mut script = Script::new(&["a", "b"]);
     script.put(1);
-    script.up_2("a", 1);
+    script.up("a", 1);
     assert_eq!(script.did(), "connect a; a< HELLO; a< put!1 low=1");
     script.lost("a");
     script.up_in("b", 2, CLUSTER + 1);
     while !script.did().contains("connect a") {
         script.wait_until_it_acts();
     }
-    script.up_2("a", 1);
+    script.up("a", 1);
     script.did();
     script.wait_until_it_acts();
     assert_eq!(script.did(), "a< put!1 low=1");
@@ -248,7 +223,7 @@ fn a_write_in_doubt_is_not_sent_to_another_cluster() {
 
 #[test]
 fn a_forked_client_gets_another_id_and_its_write_did_not_run() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     script.put(2);
     script.answer("a", not_done(Code::NumberReused));
     assert_eq!(script.did(), "a< put!2 low=2; 2: not_done number_reused");
@@ -257,38 +232,9 @@ fn a_forked_client_gets_another_id_and_its_write_did_not_run() {
     assert_eq!(script.last_name().0, 0x5e56);
 }
 
-/// While nodes are replaced one by one, some know a query and others do not.
-#[test]
-fn a_query_passes_over_an_old_node() {
-    let mut script = Script::new(&["a", "b"]);
-    script.submit(1, RequestOp::Query(Query::Range(Range::default())));
-    script.connected("a");
-    script.frame("a", 0, Frame::Hello(store::hello(1, 1, LogTime(0))));
-    assert_eq!(script.did(), "connect a; a< HELLO; connect b");
-    script.up("b", 2);
-    script.did();
-    script.wait_until_it_acts();
-    assert_eq!(script.did(), "b< query");
-}
-
-/// A new build runs on the node, and the cluster still uses version 1.
-#[test]
-fn a_cluster_that_has_not_changed_yet_gets_sessions() {
-    let mut script = Script::new(&["a"]);
-    script.put(1);
-    script.up("a", 1);
-    assert_eq!(script.did(), "connect a; a< HELLO; a< open");
-    script.answer("a", opened(7));
-    assert_eq!(script.did(), "a< put#1 low=1");
-    script.submit(2, txn());
-    assert_eq!(script.did(), "a< txn!1 low=1", "the cluster itself refuses it, and says why");
-    script.answer("a", not_done(Code::NotSupported));
-    assert_eq!(script.did(), "2: not_done not_supported");
-}
-
 #[test]
 fn the_caller_names_no_writes() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     let valid_until = LogTime(LOG_TIME);
     script.submit(2, RequestOp::Write(Op::Settle));
     script.submit(3, RequestOp::WriteOnce { valid_until, op: Op::Settle });
@@ -303,7 +249,7 @@ fn changes(revision: u64, of: &[u64]) -> Outcome {
 impl Script {
     /// A watch after revision 5 at `a`, by a client that has another operation now and then.
     fn with_watch() -> Script {
-        let mut script = Script::in_version_2();
+        let mut script = Script::after_a_write();
         let range = Range::of_key("k");
         let op = RequestOp::Watch { range, after: 5 };
         let deadline = Time::from_millis(1 << 40);
@@ -340,7 +286,7 @@ fn a_silent_watch_goes_on_at_another_node() {
     assert_eq!(script.did(), "a< PING");
     script.wait(1_000);
     assert_eq!(script.did(), "close a; connect b");
-    script.up_2("b", 2);
+    script.up("b", 2);
     script.did();
     assert_eq!(script.watched_after(), 7);
     script.answer("b", changes(9, &[8]));
@@ -374,37 +320,8 @@ fn lists_for_an_earlier_attempt_of_a_watch_do_not_count() {
 }
 
 #[test]
-fn a_list_with_types_asks_for_plain_values_if_the_node_or_its_leader_has_no_tags() {
-    use synod_proto::kv::{Entry, Page, Query, RangeContent, TypedValue, Versioned};
-    for version_max in [2, 3] {
-        let mut script = Script::new(&["a"]);
-        let mut hello = node_hello(1);
-        script.submit(1, RequestOp::Query(Query::Range(Range::default().with_types())));
-        script.connected("a");
-        hello.version_max = version_max;
-        script.frame("a", 0, Frame::Hello(hello));
-        if version_max == 3 {
-            script.answer("a", not_done(Code::NotSupported));
-        }
-        let (.., request) = script.requests.last().expect("a request was sent");
-        assert!(matches!(&request.op, RequestOp::Query(Query::Range(range)) if range.content == RangeContent::Values));
-        let key = "k".into();
-        let value = "v".into();
-        let created = 1;
-        let version = 1;
-        let ttl_ms = None;
-        let value = Versioned { value, created, version };
-        let entries = vec![Entry { key, value, ttl_ms }];
-        script.answer("a", done(1, Answer::Page(Box::new(Page { entries, ..Page::default() }))));
-        let [(_, End::Done(served))] = &script.ends[..] else { panic!("{:?}", script.ends) };
-        let (_, page) = crate::tasks::page_of(served.clone()).expect("a page");
-        assert_eq!(page.entries[0].typed_value(), TypedValue::String("v".into()));
-    }
-}
-
-#[test]
 fn low_mark_stays_below_a_write_that_is_being_settled() {
-    let mut script = Script::in_version_2();
+    let mut script = Script::after_a_write();
     script.put(2);
     script.transfer(DEADLINE_MS);
     let write = script.client.unknown_write(2).expect("its outcome is unknown");
