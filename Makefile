@@ -49,7 +49,7 @@
 ## Other checks
 ##   make mutants [SAMPLE=n] [SEED=n] [SINCE=commit]    plant bugs in src/paxos, and fail if its tests miss one
 ##   make check-rustdoc                                 build the documentation of all Rust code, and fail on a broken link
-##   make test-interface                                compare the public Rust interface with that of the last release; needs Python
+##   make test-interface                                compare synod::client and synod::kv with the last release; needs Python
 ##   make test-released-libraries                       one workload with the last release's libraries and with today's
 ##   make test-oldest-python                            the Python library on its oldest version, from `.ci/install oldest-python`
 ##   make test-model                                    the model checker's small worlds; both searches must notice broken rules
@@ -138,7 +138,7 @@ PLAIN_PATH = $(if $(word 2,$(CURDIR)),$(error this target needs a clone at a pat
 c++-compiler:
 	@:$(NEEDS_CXX)
 
-install deb release lint-rust bench test-interface: c++-compiler
+install deb release lint-rust bench: c++-compiler
 
 help:
 	@sed -n 's/^#   //p; s/^#$$//p' Makefile | tail -n +2
