@@ -110,6 +110,19 @@ fn expired_line_spares_the_live_key() {
 
 #[test]
 #[cfg(target_os = "linux")]
+fn slow_clock_of_an_import_spares_the_live_key() {
+    let place = directory();
+    let cluster = start_cluster(1, &[]);
+    run(&cluster, "put token live").ok();
+    let line = json!({ "key": "token", "value": "old", "expires_unix_ms": unix_ms() - HOUR_MS / 2 });
+    let mut command = cluster.synod(["import", "--timeout=30s", "-"]);
+    let imported = crate::support::run::with_slow_clock(&mut command, place.path()).run_with(line.to_string());
+    imported.reports(0, "left out 1 key that had expired");
+    assert_eq!(run(&cluster, "get token").ok().stdout, "live\n");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
 fn export_has_the_dates_of_the_cluster() {
     let place = directory();
     let cluster = start_cluster(1, &[]);

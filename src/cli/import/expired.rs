@@ -10,7 +10,7 @@ use synod_redis::dump::Content;
 
 pub(super) struct ExpiredKeys<'a> {
     global: &'a Global,
-    /// Read once a key seems to have expired. `None`: no node has answered.
+    /// Read at the first key that has a date. `None`: no node has answered.
     clock: OnceCell<Option<Clock>>,
     count: u64,
 }
@@ -20,11 +20,11 @@ impl ExpiredKeys<'_> {
         ExpiredKeys { global, clock: OnceCell::new(), count: 0 }
     }
 
-    /// Counts the entry if it has expired. The cluster's clock must agree, so that a fast clock here loses no key.
+    /// Counts the entry if it has expired. The cluster's clock decides, because this machine's clock may be wrong.
     pub(super) fn leaves_out(&mut self, entry: &Entry) -> bool {
-        let Some(date) = date_of_expiry(entry).filter(|date| *date <= unix_ms()) else { return false };
+        let Some(date) = date_of_expiry(entry) else { return false };
         let clock = self.clock.get_or_init(|| Clock::read(&mut self.global.client().ok()?).ok());
-        let has_expired = clock.is_none_or(|clock| date <= clock.unix_ms());
+        let has_expired = date <= clock.map_or_else(unix_ms, Clock::unix_ms);
         self.count += u64::from(has_expired);
         has_expired
     }
