@@ -1,6 +1,6 @@
 //! Log lines that say who has deleted a range of keys, and who has stored a backup.
 //!
-//! The protocol has no request that deletes a range. `del --prefix`, the library and FLUSHDB list the keys and delete
+//! The protocol has no request that deletes a range. `del --prefix` and the library list the keys and delete
 //! them in transactions, possibly through another node, so such a transaction is recognised by its form.
 
 use crate::context::Context;
@@ -13,13 +13,19 @@ use synod_proto::wire::RequestOp;
 const KEY_BYTES_SHOWN: usize = 100;
 
 /// Logs a request if it deletes a range of keys and the client may do that.
-pub fn deletion(context: &mut Context<'_>, op: &RequestOp) {
+pub(crate) fn deletion(context: &mut Context<'_>, op: &RequestOp) {
     if let Some(keys) = deleted_range(op)
         && context.authorize_request(op).is_ok()
     {
         let line = format!("{} asks to delete {keys}", who(context));
         context.shared.monitor.log(log::Level::Info, "deletion", context.now, &line);
     }
+}
+
+/// Logs that the client flushes `databases`, such as "database 3". Only this node knows its address.
+pub fn flush(context: &mut Context<'_>, databases: &str) {
+    let line = format!("{} asks to delete all keys of {databases}", who(context));
+    context.shared.monitor.log(log::Level::Info, "deletion", context.now, &line);
 }
 
 /// Records a client's receipt for the snapshot of `slot`.

@@ -4,7 +4,7 @@
 //! and keeps the state that those sessions share. Its sessions obey the same rules as the gateway's own, because they too
 //! reach the machine only through [`Context::admit`]. This module exports all that they may use.
 
-pub use crate::audit::deletion as audit_deletion;
+pub use crate::audit::flush as audit_flush;
 pub use crate::budget::Pressure;
 pub use crate::client::{Client, Limits};
 pub use crate::cluster::collector::{Answer, NoAnswer, Purpose};

@@ -18,7 +18,7 @@ use synod_gateway::access::Users;
 use synod_gateway::config::REDIS_TIMEOUT;
 use synod_gateway::front::{
     Answer, Client, Connection, Context, Cost, DropCause, DropReason, LocalClient, LocalStep, NoAnswer, Occasion,
-    Pressure, ProtocolSession, Purpose, Shared, Step, Table, Task, audit_deletion,
+    Pressure, ProtocolSession, Purpose, Shared, Step, Table, Task, audit_flush,
 };
 use synod_gateway::limits::{FRAME_TIMEOUT, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX};
 use synod_gateway::{Action, Node};
@@ -96,8 +96,10 @@ impl RedisSession {
                 }
             };
 
+            if let Some(databases) = self.commands.unlogged_flush.take() {
+                audit_flush(context, &databases);
+            }
             if self.commands.is_flushing() {
-                audit_deletion(context, &op);
                 let further = self.commands.further_ops();
                 if !further.is_empty() {
                     ask = self.begin_round(context, op, further, timeout);
@@ -143,10 +145,7 @@ impl RedisSession {
         timeout: Duration,
     ) -> Option<Ask> {
         let mut ops = vec![first];
-        for op in further {
-            audit_deletion(context, &op);
-            ops.push(op);
-        }
+        ops.extend(further);
 
         let flushers = self.flushers.get_or_insert_with(|| Box::new(ClientGroup::new(Cost::SMALL)));
         let outcomes = flushers.begin(context, ops, timeout)?;

@@ -18,6 +18,7 @@ use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::{PAGE_KEYS_MAX, end_of_prefix, next_key};
 use synod_proto::kv::{Answer, Done, Page, Query, Range, RangeContent};
+use synod_proto::versions::Capability;
 use synod_proto::wire::RequestOp;
 use synod_redis::key_cursors::{Cursor, KeyCursors, Resume};
 use synod_redis::program::{Body, Outcome, Program, RedisUnit};
@@ -84,8 +85,21 @@ pub struct Cursors(KeyCursors);
 pub struct Unexpected;
 
 /// Whether a program answers such a command without reading all keys, so that it needs no [`Task`].
-pub(super) fn is_quick_in_program(command: &RedisCommand) -> bool {
-    matches!(command.spec.name, "dbsize" | "randomkey")
+pub(super) fn is_quick_in_program(command: &RedisCommand, version: u16) -> bool {
+    match command.spec.name {
+        "flushall" | "flushdb" => Capability::Flushes.is_in(version),
+        name => matches!(name, "dbsize" | "randomkey"),
+    }
+}
+
+/// What a command in database `db` flushes, in words for the log. `None`: it is no valid flush.
+pub(super) fn flushed_databases(command: &RedisCommand, db: u8) -> Option<String> {
+    let words = match command.spec.name {
+        "flushall" => "all databases".into(),
+        "flushdb" => format!("database {db}"),
+        _ => return None,
+    };
+    check_flush(&command.words[1..]).is_ok().then_some(words)
 }
 
 /// Calls `judge` for the right that such a command needs.
@@ -169,6 +183,11 @@ impl Task {
     /// Whether all keys are deleted, so that the command has succeeded even if its last request fails.
     pub(crate) fn is_announcing(&self) -> bool {
         matches!(&self.0, Kind::Flush(flush) if flush.is_announcing())
+    }
+
+    /// Whether keys are known to be deleted, so that a failure cannot say that nothing was done.
+    pub(crate) fn is_half_done(&self) -> bool {
+        matches!(&self.0, Kind::Flush(flush) if flush.has_deleted())
     }
 
     /// Bytes of the keys in memory.

@@ -68,6 +68,8 @@ pub struct CommandContext<'a> {
     halt: Option<Halt>,
     /// Whether the current command has emitted an effect.
     has_emitted: bool,
+    /// Whether the current command is the whole unit, and not a part of a transaction or script.
+    pub(crate) is_alone: bool,
     /// Whether the current command has opened the libraries of functions, which only such commands may change.
     pub(crate) has_opened_libraries: bool,
     /// Whether any command of the unit has emitted an effect.
@@ -166,6 +168,7 @@ impl<'a> CommandContext<'a> {
             protocol: program.protocol,
             halt: None,
             has_emitted: false,
+            is_alone: false,
             has_opened_libraries: false,
             has_effects: false,
             reply_bytes: 0,

@@ -289,6 +289,7 @@ fn run_command(cx: &mut CommandContext<'_>, words: &[Bytes], out: &mut OutcomeWr
         Ok(spec) => spec,
         Err(error) => return fail(error, out),
     };
+    cx.is_alone = !spec.is_call();
     let reply = cx.run(spec, words).unwrap_or_else(Reply::Error);
     cx.blocked.take_if(|_| !spec.is_blocking());
     match &cx.blocked {

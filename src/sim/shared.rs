@@ -58,6 +58,7 @@ pub(super) fn counter_of(note: &Note) -> &'static str {
         Note::MemoryAvailable => "has enough memory again",
         Note::LostMemory { .. } => "knows that memory is lost",
         Note::CountedDowntime { .. } => "counts downtime",
+        Note::Flushed { .. } => "applies a flush",
         Note::SlowPeer { .. } => "finds a peer slow",
         Note::SnapshotTaken { .. } => "takes a snapshot",
         Note::SnapshotPutOff { .. } => "puts a snapshot off",

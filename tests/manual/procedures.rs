@@ -203,7 +203,8 @@ fn the_log_says_who_flushed_the_keys_and_omits_other_deletes_of_redis_clients() 
     redis.write_all(commands).expect("the node reads");
     redis.read_to_end(&mut Vec::new()).expect("the node answers");
     let client = format!("the client at {}", redis.local_addr().expect("it has an address"));
-    cluster.wait_for_line(&[&client, "asks to delete 3 keys, from \"c\" to \"e\""]);
+    cluster.wait_for_line(&[&client, "asks to delete all keys of all databases"]);
+    cluster.wait_for_line(&["database 0 was flushed after revision ", "keys=3"]);
     assert!(!cluster.log().iter().any(|line| line.contains("delete 2 keys")));
 }
 

@@ -1,11 +1,13 @@
 //! A flush or a mass expiry leaves time for other clients, and still needs few round trips between distant nodes.
 
 use super::pubsub::{ask, talk};
-use super::sweeps::near_nodes;
+use super::sweeps::near_nodes_with;
 use std::time::Duration;
 use synod::paxos::NodeId;
 use synod_engine::kv::State;
+use synod_engine::machine::{Quota, Settings};
 use synod_gateway::Port;
+use synod_proto::versions::Capability;
 use synod_redis::sweep::PART_FIELDS_MAX;
 use synod_sim::Scenario;
 
@@ -32,7 +34,11 @@ struct Wait {
 
 impl Store {
     fn new(nodes: usize) -> Store {
-        let (mut cluster, leader) = near_nodes(nodes);
+        Store::with_settings(nodes, |_| {})
+    }
+
+    fn with_settings(nodes: usize, change: impl Fn(&mut Settings)) -> Store {
+        let (mut cluster, leader) = near_nodes_with(nodes, change);
         cluster.set_latency(NEAR / 2, NEAR / 2);
         let deadline_unix_ms = cluster.unix_ms() + TTL.as_millis() as u64;
         Store { cluster, leader, deadline_unix_ms }
@@ -135,13 +141,18 @@ fn copy_of_a_set_does_not_hurry_the_sweep() {
     assert!(freed <= 2 * PART_FIELDS_MAX, "a write waits for {freed} fields");
 }
 
-/// The keys that a flush of database 0 has yet to delete.
+/// The keys that a flush of database 0 has yet to remove.
 fn unflushed(state: &State) -> usize {
-    state.key_counts()[0].keys as usize
+    (state.key_counts()[0].keys + state.flushed_keys()) as usize
 }
 
-fn with_lasting_keys(nodes: usize, keys: usize) -> Store {
-    let mut store = Store::new(nodes);
+/// Before this version, a flush deletes its keys page by page.
+fn before_atomic_flushes(settings: &mut Settings) {
+    settings.version = Capability::Flushes.version() - 1;
+}
+
+fn with_lasting_keys(nodes: usize, keys: usize, change: impl Fn(&mut Settings)) -> Store {
+    let mut store = Store::with_settings(nodes, change);
     for first in (0..keys).step_by(1_000) {
         let pairs = String::from_iter((first..first + 1_000).map(|number| format!(" k{number} 1")));
         assert_eq!(ask(&mut store.cluster, store.leader, &format!("MSET{pairs}")), "+OK");
@@ -152,7 +163,52 @@ fn with_lasting_keys(nodes: usize, keys: usize) -> Store {
 #[test]
 fn flush_leaves_time_for_writes() {
     for nodes in [1, 3] {
-        let mut store = with_lasting_keys(nodes, 30_000);
+        let mut store = with_lasting_keys(nodes, 30_000, |_| {});
+        let campaigns = store.cluster.campaigns();
+        let flusher = store.cluster.connect(store.leader, Port::Redis);
+        store.cluster.send(flusher, b"FLUSHDB\r\n");
+
+        // As in a mass expiry. All keys take 77 ms to remove.
+        let waited = store.longest_wait(unflushed).time;
+        assert!(waited <= 25 * MS, "{nodes} nodes: a write waits for {waited:?}");
+        assert_eq!(store.cluster.campaigns(), campaigns);
+    }
+}
+
+#[test]
+fn flush_between_distant_nodes_takes_one_round_trip() {
+    let mut store = with_lasting_keys(3, 45_000, |_| {});
+    store.cluster.set_latency(FAR / 2, FAR / 2);
+
+    let began = store.cluster.unix_ms();
+    assert_eq!(ask(&mut store.cluster, store.leader, "FLUSHALL"), "+OK");
+    let took = Duration::from_millis(store.cluster.unix_ms() - began);
+    assert!(took < FAR + 10 * MS, "{took:?}");
+    assert!(store.state().has_flushed_keys());
+    assert_eq!(store.cluster.status(store.leader).keys, 0);
+
+    // Three full windows remove the keys, although no request follows.
+    let leader = store.leader;
+    let is_empty = |cluster: &Scenario| cluster.machine(leader).expect("it runs").state().keys() == 0;
+    let took = store.cluster.run_until(PATIENCE, is_empty).expect("the keys are removed");
+    assert!(took <= 5 * FAR, "{took:?}");
+}
+
+#[test]
+fn write_waits_for_the_space_of_flushed_keys() {
+    let quota = Quota { bytes: 3_000_000, is_explicit: true };
+    let mut store = with_lasting_keys(3, 30_000, |settings| settings.quota = quota);
+    let write = "SETRANGE large 2000000 x";
+    assert!(ask(&mut store.cluster, store.leader, write).starts_with("-OOM"));
+
+    let follower = store.follower();
+    assert_eq!(ask(&mut store.cluster, follower, &format!("FLUSHDB | {write}")), "+OK :2000001");
+}
+
+#[test]
+fn paged_flush_leaves_time_for_writes() {
+    for nodes in [1, 3] {
+        let mut store = with_lasting_keys(nodes, 30_000, before_atomic_flushes);
         let flusher = store.cluster.connect(store.leader, Port::Redis);
         store.cluster.send(flusher, b"FLUSHDB\r\n");
         // The largest round takes 26 ms to apply.
@@ -162,8 +218,8 @@ fn flush_leaves_time_for_writes() {
 }
 
 #[test]
-fn flush_between_distant_nodes_takes_few_round_trips() {
-    let mut store = with_lasting_keys(3, 45_000);
+fn paged_flush_between_distant_nodes_takes_few_round_trips() {
+    let mut store = with_lasting_keys(3, 45_000, before_atomic_flushes);
     store.cluster.set_latency(FAR / 2, FAR / 2);
 
     let began = store.cluster.unix_ms();
@@ -174,8 +230,8 @@ fn flush_between_distant_nodes_takes_few_round_trips() {
 }
 
 #[test]
-fn flush_outlasts_its_leader() {
-    let mut store = with_lasting_keys(3, 30_000);
+fn paged_flush_outlasts_its_leader() {
+    let mut store = with_lasting_keys(3, 30_000, before_atomic_flushes);
     store.cluster.set_latency(10 * MS, 10 * MS);
     let follower = store.follower();
     let flusher = store.cluster.connect(follower, Port::Redis);
@@ -191,8 +247,8 @@ fn flush_outlasts_its_leader() {
 }
 
 #[test]
-fn connection_serves_after_a_failed_flush() {
-    let mut store = with_lasting_keys(3, 30_000);
+fn paged_flush_that_fails_halfway_is_uncertain() {
+    let mut store = with_lasting_keys(3, 30_000, before_atomic_flushes);
     store.cluster.set_latency(10 * MS, 10 * MS);
     let flusher = store.cluster.connect(store.leader, Port::Redis);
     store.cluster.send(flusher, b"FLUSHDB\r\n");
@@ -205,7 +261,7 @@ fn connection_serves_after_a_failed_flush() {
     }
     store.cluster.run_for(PATIENCE);
     let reply = String::from_utf8(store.cluster.receive(flusher)).expect("text");
-    assert!(reply.starts_with('-') && reply.lines().count() == 1, "{reply}");
+    assert!(reply.starts_with("-UNCERTAIN") && reply.lines().count() == 1, "{reply}");
 
     for node in store.cluster.ids() {
         store.cluster.set_free_bytes(node, 1 << 30);

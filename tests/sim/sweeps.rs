@@ -3,6 +3,7 @@
 use super::pubsub::ask;
 use std::time::Duration;
 use synod::paxos::NodeId;
+use synod_engine::machine::Settings;
 use synod_gateway::Port;
 use synod_sim::Scenario;
 use synod_sim::scenario::Socket;
@@ -14,8 +15,13 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Nodes with the real limits. The checker is off, because it would run every command again.
 pub(super) fn near_nodes(count: usize) -> (Scenario, NodeId) {
+    near_nodes_with(count, |_| {})
+}
+
+pub(super) fn near_nodes_with(count: usize, change: impl Fn(&mut Settings)) -> (Scenario, NodeId) {
     eprintln!("seed {SEED}");
     let mut cluster = Scenario::unchecked(count, SEED);
+    cluster.change_settings(change);
     cluster.set_segment_bytes(64 << 20);
     cluster.set_redis_timeout(PATIENCE);
     for node in cluster.ids() {

@@ -7,9 +7,10 @@
 
 use super::clients::{Clients, ProposedBatch, Results, Writes};
 use super::consensus::Consensus;
-use super::io::Directive;
+use super::io::{Directive, Note};
 use super::work::WorkMeter;
 use super::{apply_guard, chains, translate};
+use crate::kv::item::Flush;
 use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{Applied, Command, EntryContent, OpenLength, ReplacedKeys, Stamp, State};
 use std::cell::LazyCell;
@@ -192,7 +193,9 @@ impl Applier {
         self.applied_bytes += entry.body.len() as u64;
         let counted_bytes = state.snapshot_bytes_max() + whole.body.len() as u64;
         let decoded = DecodedEntry { slot, entry: whole, stamp, content: &content };
+        let revision = state.revision();
         let applied = self.apply_entry(decoded, state, consensus, &mut clients.writes)?;
+        note_flushes_after(revision, state, directives);
 
         // `next-snapshot-fits`: small keys, `COPY` and `SETRANGE` take more in a snapshot than in the log.
         consensus.replica.use_disk_space(state.snapshot_bytes_max().saturating_sub(counted_bytes));
@@ -268,6 +271,15 @@ impl Applier {
         }
         consensus.replica.note_digest(slot, state.digest());
         Ok((!is_void).then_some(applied))
+    }
+}
+
+/// Tells the operator of each flush since the store had `revision`, because an undo must know where it began.
+#[inline]
+fn note_flushes_after(revision: u64, state: &State, directives: &mut Vec<Directive>) {
+    for Flush { db, revision, keys, mark, .. } in state.last_flushes().filter(|flush| flush.revision >= revision) {
+        let user = state.users().name(mark.user()).map(String::from);
+        directives.push(Directive::Note(Note::Flushed { db, revision, keys, user }));
     }
 }
 

@@ -265,6 +265,8 @@ pub enum Note {
     LostMemory { reason: String },
     /// A new leader has advanced log time by the time in which no leader did.
     CountedDowntime { span: Duration },
+    /// A flush was applied. `user` is `None` if the cluster has no users.
+    Flushed { db: u8, revision: u64, keys: u64, user: Option<String> },
     /// A snapshot is durable.
     SnapshotTaken { slot: Slot, bytes: u64, took: Duration },
     /// The log before the snapshot was removed.
@@ -502,6 +504,7 @@ impl Note {
             | Note::WaitsFor { .. }
             | Note::HasNoCluster { .. }
             | Note::CountedDowntime { .. }
+            | Note::Flushed { .. }
             | Note::SnapshotTaken { .. }
             | Note::LogTruncated { .. }
             | Note::OffersSnapshot { .. }
@@ -546,6 +549,10 @@ impl fmt::Display for Note {
             Note::MemoryAvailable => write!(f, "no longer short of memory"),
             Note::LostMemory { reason } => write!(f, "must not vote: {reason}"),
             Note::CountedDowntime { span } => write!(f, "downtime counts towards TTLs, ms={}", span.as_millis()),
+            Note::Flushed { db, revision, keys, user } => {
+                write!(f, "database {db} was flushed after revision {revision}, keys={keys}")?;
+                user.as_ref().map_or(Ok(()), |user| write!(f, " user={user}"))
+            }
             Note::SnapshotTaken { slot, bytes, took } => {
                 write!(f, "snapshot taken, slot={slot} bytes={bytes} took={}ms", took.as_millis())
             }

@@ -1,4 +1,6 @@
-//! FLUSHDB and FLUSHALL outside a transaction: read the keys page by page, and delete them in transactions.
+//! FLUSHDB and FLUSHALL during an upgrade to version 8: read the keys page by page, and delete them in transactions.
+//!
+//! The atomic flush is not available then, and one program that removes every key could stall the leader until it is replaced.
 //!
 //! A flush works in *rounds*. The requests of a round are independent, so they may run together and in any order. The next
 //! round begins when all of them have ended. A driver may also send only the first request of each round.
@@ -32,6 +34,7 @@ pub(super) struct Flush {
     pace: Pace,
     /// Whether the flush must still be announced to tracking clients. That is done by its last request.
     must_announce: bool,
+    has_deleted: bool,
 }
 
 /// The keys that have not been read yet.
@@ -63,7 +66,7 @@ impl Flush {
             Some(db) => Unread::of(vec![Range::of_prefix(database::prefix(db))]),
         };
         let pace = Pace { txns: 1, began: Time::ZERO, quickest: Duration::MAX };
-        Flush { unread, txns: VecDeque::new(), held_bytes: 0, pace, must_announce: true }
+        Flush { unread, txns: VecDeque::new(), held_bytes: 0, pace, must_announce: true, has_deleted: false }
     }
 
     /// The request at this index of the next round. If there is no first one, the flush has ended.
@@ -106,6 +109,7 @@ impl Flush {
         if let Answer::Txn(_) = done.answer {
             let keys = self.txns.pop_front().ok_or(Unexpected)?;
             self.held_bytes -= bytes_of(&keys);
+            self.has_deleted = true;
             return Ok(());
         }
 
@@ -126,6 +130,11 @@ impl Flush {
     pub(super) fn is_announcing(&self) -> bool {
         let is_read = matches!(&self.unread, Unread::Ranges(queries) if queries.is_empty());
         is_read && self.txns.is_empty() && self.must_announce
+    }
+
+    /// Whether one of its transactions has run.
+    pub(super) fn has_deleted(&self) -> bool {
+        self.has_deleted
     }
 
     /// Bytes of the keys in memory.

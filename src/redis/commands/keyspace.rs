@@ -1,6 +1,6 @@
 //! Commands on all keys of a database, as transactions and scripts run them: at once, and within the budget.
 //!
-//! Not here: KEYS, SCAN and the flushes on their own, which the Redis front runs page by page without a limit.
+//! Not here: KEYS and SCAN on their own, which the Redis front runs page by page without a limit.
 
 use crate::context::CommandContext;
 use crate::error::{self, Error};
@@ -18,6 +18,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 use synod_engine::program::STEP_NANOS_MAX;
 use synod_proto::kv::Effect;
+use synod_proto::versions::Capability;
 
 /// Keys that SCAN looks at without COUNT.
 const SCAN_COUNT: u32 = 10;
@@ -217,6 +218,12 @@ fn flush(cx: &mut CommandContext<'_>, args: &[Bytes], databases: std::ops::Range
         user.may_write(database::prefix(databases.start))?;
     }
 
+    if cx.is_alone && cx.has(Capability::Flushes) {
+        cx.emit(Effect::Flush { databases: databases.map(|db| 1 << db).sum() })?;
+        return crate::tracking::announce_flush(cx);
+    }
+
+    // That effect applies after all others, but the later commands of a transaction or script must see the flush.
     for db in databases {
         let mut from = Vec::new();
         while let names @ [_, ..] = &chunk(cx, db, b"", &mut from, CHUNK_KEYS)?[..] {

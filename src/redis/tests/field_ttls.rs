@@ -77,6 +77,15 @@ fn sweep_follows_moved_keys() {
 }
 
 #[test]
+fn flushed_hash_takes_one_sweep() {
+    let mut store = with_due_fields(1);
+    store.log.upgrade(8);
+    let pairs = String::from_iter((0..5_000).map(|key| format!(" a{key} 1")));
+    assert_eq!([&format!("MSET{pairs}"), "FLUSHDB"].map(|line| store.ask(line)), ["+OK", "+OK"]);
+    assert_eq!(sweep_all(&mut store), 1);
+}
+
+#[test]
 fn last_live_field_takes_the_key() {
     let mut store = with_due_fields(3);
     assert_eq!(["HDEL h b d", "EXISTS h"].map(|line| store.ask(line)), [":2", ":0"]);

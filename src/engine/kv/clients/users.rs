@@ -33,7 +33,7 @@ impl Users {
         self.content
     }
 
-    pub(in crate::kv) fn name(&self, number: UserNumber) -> Option<&str> {
+    pub(crate) fn name(&self, number: UserNumber) -> Option<&str> {
         self.names.get(usize::from(number.0).checked_sub(1)?).map(|name| &**name)
     }
 

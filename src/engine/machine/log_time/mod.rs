@@ -8,6 +8,7 @@
 //!   stamped entry. A single voter does not while a lock may be held: it has no second wall clock.
 //! * `expire-without-writes`: While keys are due, the leader keeps some entries open to remove them (`expiry_window`). If
 //!   writers outrun that, it opens more, and these take the writers' slots. The same holds for leases and client records.
+//!   Flushed keys count as due.
 //! * `forward-is-recent`: A leader takes a forwarded write only if the forwarder had a recent heartbeat of this ballot.
 //! * `reads-wait-for-old-writes`: A read waits for the writes that have been open for an election timeout.
 //! * `unit-times-increase`: Each unit that may write sees a later Unix time than those before it. None is beyond the latest

@@ -84,7 +84,8 @@ impl CommandProcessor {
             return if is_due { self.attempt(context) } else { None };
         }
 
-        if command.route == Route::Paged && !keyspace::is_quick_in_program(&kept) {
+        self.unlogged_flush = keyspace::flushed_databases(&kept, self.db);
+        if command.route == Route::Paged && !keyspace::is_quick_in_program(&kept, context.node.version()) {
             match Task::new(&kept, self.db, context.shared, context.node.unix_us()) {
                 Ok(task) => return self.go_on_keyspace(Box::new(task), context),
                 Err(error) => self.reply(&error.into(), context),
@@ -437,7 +438,10 @@ impl CommandProcessor {
             // Only the announcement of the flush has failed. Tracking clients still get an invalidation for each
             // deleted key.
             Some(_) if task.is_announcing() => OK,
-            Some(failure) => self.fail(&failure, context.now).0.into(),
+            Some(failure) => {
+                let is_unknown = failure.is_unknown || task.is_half_done();
+                self.fail(&Failure { is_unknown, ..failure }, context.now).0.into()
+            }
         };
         self.reply(&reply, context);
         None

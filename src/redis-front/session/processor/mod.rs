@@ -64,6 +64,8 @@ pub struct CommandProcessor {
     receipt: Option<Receipt>,
     /// The receipt of the job that the last step has written. The owner takes it out.
     pub(crate) delivered: Option<Receipt>,
+    /// The databases of a flush that has just begun, in words. The owner takes them out, and logs who has asked.
+    pub(crate) unlogged_flush: Option<String>,
 
     profile: Profile,
     replies: Replies,
@@ -186,7 +188,7 @@ impl CommandProcessor {
         self.pubsub.is_subscriber() || self.tracking.is_on()
     }
 
-    /// Whether FLUSHDB or FLUSHALL is running.
+    /// Whether FLUSHDB or FLUSHALL is running page by page.
     pub(crate) fn is_flushing(&self) -> bool {
         matches!(&self.work, Work::Keyspace(task) if task.has_changed_keys())
     }

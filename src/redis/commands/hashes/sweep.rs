@@ -16,6 +16,7 @@ use std::collections::VecDeque;
 use synod_engine::kv::State;
 use synod_engine::kv::field_ttls::{FieldTtls, by_field};
 use synod_paxos::LogTime;
+use synod_proto::kv::Effect;
 
 /// A unit ends after this many fields or bytes, so that it is no slow command.
 const UNIT_FIELDS_MAX: usize = 64;
@@ -102,7 +103,12 @@ fn mean_field_bytes(FieldTtls(elements): FieldTtls<'_>) -> usize {
 /// `finish_removal` deletes the whole hash instead.
 fn sweep(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Error> {
     let key = cx.key(&args[0])?;
-    let Some(hash) = cx.get(&key)?.and_then(|found| Hash::of(found.value)) else { return Ok(OK) };
+    let Some(found) = cx.get(&key)? else {
+        // A flushed or expired hash stays among the due ones while it is stored, and would keep the sweeps from all others.
+        cx.emit(Effect::Remove { key: &key })?;
+        return Ok(OK);
+    };
+    let Some(hash) = Hash::of(found.value) else { return Ok(OK) };
     let Some(ttls) = hash.ttls() else { return Ok(OK) };
 
     let due = hash.due(cx)?;
