@@ -297,8 +297,8 @@ fn from_backup(file: File, name: &str, prefix: &[u8], mut wanted: BTreeSet<Vec<u
             let read = block.for_each(|item| {
                 // Counts the key and returns its TTL if it is exported. A key that was asked for leaves `wanted`, so
                 // only the missing ones remain at the end.
-                let mut select = |key: &[u8], expiry: Option<Expiry>| {
-                    let ttl_ms = ttls.ttl_ms(expiry);
+                let mut select = |key: &[u8], version: u64, expiry: Option<Expiry>| {
+                    let ttl_ms = ttls.ttl_ms(key, version, expiry);
                     let is_wanted = ttl_ms != Some(0) && key.starts_with(prefix) && (wants_all || wanted.remove(key));
                     keys += u64::from(is_wanted);
 
@@ -317,15 +317,16 @@ fn from_backup(file: File, name: &str, prefix: &[u8], mut wanted: BTreeSet<Vec<u
                 match (item, &mut collection) {
                     (Item::Element { subkey, value }, Some(collection)) => collection.push(&subkey, &value, &mut lines),
                     (Item::Lease { head, .. }, _) => ttls.add_lease(head),
+                    (Item::Flush(flush), _) => ttls.add_flush(flush),
                     (Item::Key { key, value, expiry }, _) => {
                         lines.extend(
-                            select(&key, expiry)
+                            select(&key, value.version, expiry)
                                 .into_iter()
                                 .flat_map(|ttl_ms| line(&key, &value.value, ttl_ms, unix_ms)),
                         );
                     }
                     (Item::Collection { key, head }, _) => {
-                        let selected = select(&key, head.expiry);
+                        let selected = select(&key, head.version, head.expiry);
                         collection = selected
                             .map(|ttl_ms| SavedCollection::new(&key, head.kind, ttl_ms, unix_ms))
                             .transpose()?;

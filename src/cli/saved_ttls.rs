@@ -4,34 +4,45 @@ use super::collection_writes::entry::unix_ms;
 use std::collections::BTreeMap;
 use std::fs::File;
 use synod_engine::kv::field_ttls::FieldTtls;
-use synod_engine::kv::item::{Item, LeaseHead, Summary};
-use synod_engine::kv::{Expiry, LeaseNumber, Lifetime, Tree};
+use synod_engine::kv::item::{Flush, Item, LeaseHead, Summary};
+use synod_engine::kv::{Expiry, LeaseNumber, Lifetime, Tree, databases};
 use synod_engine::storage::snapshot::SnapshotReader;
 use synod_engine::storage::{OpenError, backup};
 use synod_paxos::LogTime;
 use synod_proto::kv::typed::EXPIRING_HASH;
 
-/// Finds the deadlines of a backup's keys. The leases come before the keys.
+/// Finds the deadlines of a backup's keys. The flushes and the leases come before the keys.
 pub(super) struct SavedTtls {
     /// The log time of the backup.
     log_time: LogTime,
     /// The date of `log_time`. `None`: the backup has none.
     pub(super) unix_ms: Option<u64>,
     leases: BTreeMap<LeaseNumber, LogTime>,
+    /// The revision before the last flush of each database.
+    flushes: BTreeMap<u8, u64>,
 }
 
 impl SavedTtls {
     pub(super) fn new(summary: &Summary) -> SavedTtls {
         let unix_ms = Some(summary.timeline.unix_ms).filter(|unix_ms| *unix_ms > 0);
-        SavedTtls { log_time: summary.log_time, unix_ms, leases: BTreeMap::new() }
+        SavedTtls { log_time: summary.log_time, unix_ms, leases: BTreeMap::new(), flushes: BTreeMap::new() }
     }
 
     pub(super) fn add_lease(&mut self, head: LeaseHead) {
         self.leases.insert(head.number, head.deadline);
     }
 
-    /// The time that a key had left in the backup. `None`: it never expires.
-    pub(super) fn ttl_ms(&self, expiry: Option<Expiry>) -> Option<u64> {
+    pub(super) fn add_flush(&mut self, flush: Flush) {
+        self.flushes.insert(flush.db, flush.revision);
+    }
+
+    /// The time that a key had left in the backup, which is none if it was flushed. `None`: it never expires.
+    pub(super) fn ttl_ms(&self, key: &[u8], version: u64, expiry: Option<Expiry>) -> Option<u64> {
+        let flushed_upto = databases::owner(key).and_then(|db| self.flushes.get(&db));
+        if flushed_upto.is_some_and(|revision| version <= *revision) {
+            return Some(0);
+        }
+
         let deadline = match expiry?.lifetime() {
             Lifetime::Until(time) => time,
             Lifetime::Leased(number) => *self.leases.get(&number)?,
@@ -52,7 +63,7 @@ impl SavedTtls {
 /// What has become of the keys of a backup that have a TTL or a lease, or whose fields all have TTLs.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Expiries {
-    /// The keys whose date has passed, by this machine's clock.
+    /// The keys whose date has passed, by this machine's clock, and those that were flushed.
     pub(super) expired: u64,
     /// The keys whose date is unknown, because the backup has none.
     pub(super) undated: u64,
@@ -81,11 +92,16 @@ impl Expiries {
                 match (item, &mut hash) {
                     (Item::Element { subkey, value }, Some((_, elements))) => _ = elements.insert(&subkey, &value),
                     (Item::Lease { head, .. }, _) => ttls.add_lease(head),
-                    (Item::Key { expiry, .. }, _) => expiries.add(ttls.ttl_ms(expiry), age_ms),
-                    (Item::Collection { head, .. }, _) if head.kind == EXPIRING_HASH => {
-                        hash = Some((ttls.ttl_ms(head.expiry), Tree::default()));
+                    (Item::Flush(flush), _) => ttls.add_flush(flush),
+                    (Item::Key { key, value, expiry }, _) => {
+                        expiries.add(ttls.ttl_ms(&key, value.version, expiry), age_ms)
                     }
-                    (Item::Collection { head, .. }, _) => expiries.add(ttls.ttl_ms(head.expiry), age_ms),
+                    (Item::Collection { key, head }, _) if head.kind == EXPIRING_HASH => {
+                        hash = Some((ttls.ttl_ms(&key, head.version, head.expiry), Tree::default()));
+                    }
+                    (Item::Collection { key, head }, _) => {
+                        expiries.add(ttls.ttl_ms(&key, head.version, head.expiry), age_ms)
+                    }
                     _ => {}
                 }
                 Ok(())

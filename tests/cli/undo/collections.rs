@@ -447,3 +447,35 @@ fn manual_finds_a_flush_beside_live_writers() {
     assert_eq!(native.count(Range::of_prefix("live:")).expect("read"), rounds.into_inner());
     assert_eq!(site.items("saved"), "a b");
 }
+
+/// Flushes 20,000 strings and a list, which comes last in the removal. Returns the revision before the flush.
+fn flush_many_keys(site: &mut Site) -> u64 {
+    for first in (0..20_000).step_by(1_000) {
+        site.redis.must(&format!("MSET{}", String::from_iter((first..first + 1_000).map(|key| format!(" k{key} 1")))));
+    }
+    let before = site.write(&["RPUSH queue a b"]);
+    site.redis.must("FLUSHALL");
+    before
+}
+
+#[test]
+fn undo_waits_for_the_deletes_of_a_flush() {
+    let mut site = Site::start(&[]);
+    let before = flush_many_keys(&mut site);
+    site.run(&format!("synod undo --prefix q --to {before} --yes")).reports(0, "changed 1 key");
+    assert_eq!(site.items("queue"), "a b");
+}
+
+#[test]
+fn backup_from_within_a_removal_exports_no_flushed_key() {
+    let mut site = Site::start(&[]);
+    let before = flush_many_keys(&mut site);
+    site.cluster.nodes.kill_node(1);
+
+    let data = site.cluster.nodes.data_dir(1).display().to_string();
+    let exported_keys = |revision: u64| {
+        let line = format!("synod salvage - --force --data-dir {data} --at {revision} | synod export --backup -");
+        site.run(&line).ok().stdout.lines().count()
+    };
+    assert_eq!([before, before + 1].map(exported_keys), [20_001, 0]);
+}
