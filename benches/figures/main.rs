@@ -30,6 +30,7 @@ mod event_loops;
 mod every_command;
 mod failover;
 mod figure;
+mod flush;
 mod generator;
 mod instructions;
 mod large_store;
@@ -84,6 +85,7 @@ const TABLES: &[Table] = &[
     ("cache", "hit rate with --evict beside Redis, and the write rate; needs redis-benchmark", cache::cache),
     ("memory", "memory of keys and elements, beside Redis", size::memory),
     ("mass-expiry", "how long writes wait while a million keys or hash fields expire", mass_expiry::mass_expiry),
+    ("flush", "the reply time of FLUSHDB with millions of keys, and how long other writes wait", flush::flush),
     ("growth", "CPU time of commands on ten times the data; needs redis-benchmark", size::growth),
     ("large-store", "memory, rates, pauses and restarts with ten million keys; needs 12 GiB", large_store::large_store),
     ("instructions", "instructions and system calls per operation; needs valgrind, strace", instructions::instructions),

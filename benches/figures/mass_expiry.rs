@@ -91,7 +91,7 @@ fn fill(socket: &TcpStream, (_, head, item): Load, count: usize, ttl: Duration) 
 
 /// The wait of the write that was open at each millisecond of `span`. If each write counted once, the many quick ones at the
 /// edges of the span would hide the slow ones.
-fn waits_during(writes: &[Range<Instant>], span: Range<Instant>) -> Latencies {
+pub(crate) fn waits_during(writes: &[Range<Instant>], span: Range<Instant>) -> Latencies {
     let mut waits = Latencies::new();
     let mut moment = span.start;
     for write in writes {
@@ -104,7 +104,7 @@ fn waits_during(writes: &[Range<Instant>], span: Range<Instant>) -> Latencies {
 }
 
 /// Returns when each write began and ended.
-fn keep_writing(socket: &TcpStream, work: &Work) -> Vec<Range<Instant>> {
+pub(crate) fn keep_writing(socket: &TcpStream, work: &Work) -> Vec<Range<Instant>> {
     let mut writes = Vec::new();
     while work.lasts() {
         let begun = now();

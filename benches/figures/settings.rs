@@ -42,7 +42,7 @@ pub(crate) struct Settings {
     /// Bytes of a value. Tables other than matrix take the first. every-command: elements of a key
     #[arg(long, env = "SIZES", value_delimiter = ' ')]
     pub(crate) sizes: Vec<usize>,
-    /// redis, three-copies, memory, mass-expiry, growth: number of keys or elements
+    /// redis, three-copies, memory, mass-expiry, flush, growth: number of keys or elements
     #[arg(long, env = "KEYS")]
     keys: Option<usize>,
     /// matrix: presets of `synod bench`
@@ -51,7 +51,7 @@ pub(crate) struct Settings {
     /// matrix: operations in flight per client
     #[arg(long, env = "PIPELINES", value_delimiter = ' ', default_value = "1")]
     pub(crate) pipelines: Vec<usize>,
-    /// matrix: numbers of nodes. mass-expiry takes the first
+    /// matrix: numbers of nodes. mass-expiry and flush take the first
     #[arg(long, env = "NODES", value_delimiter = ' ', default_value = "3")]
     pub(crate) nodes: Vec<u16>,
     /// matrix: clients read from any node, and not only from the leader
