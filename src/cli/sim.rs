@@ -30,7 +30,7 @@ use synod_sim::{self as sim, Fault, FaultSet, Report, Transcript, Violation};
 #[derive(Args, Clone, Debug)]
 #[command(mut_args(search::refuse_other_flags))]
 pub(super) struct SimArgs {
-    /// Instead of random faults, run this search: harm, sickness, full-disks or fields
+    /// Instead of random faults, run this search: harm, sickness, full-disks, fields or flushes
     #[arg(long, value_name = "NAME", value_parser = Search::named)]
     search: Option<Search>,
     /// Run only this seed

@@ -6,6 +6,7 @@
 //! Every node has a client of its own that reaches no other node, so its writes show whether the node serves.
 
 pub mod fields;
+pub mod flushes;
 pub mod full_disks;
 pub mod jobs;
 pub mod leadership;

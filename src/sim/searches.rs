@@ -2,7 +2,7 @@
 //! serves in it. `synod sim --search NAME` runs them.
 
 use crate::report::Violation;
-use crate::scenario::{fields, full_disks, leadership};
+use crate::scenario::{fields, flushes, full_disks, leadership};
 use crate::{PANIC, text_of};
 use std::panic;
 
@@ -22,11 +22,13 @@ pub enum Search {
     FullDisks,
     /// [`fields`]: the TTL of a hash field has the guarantees of a key's.
     Fields,
+    /// [`flushes`]: a flush is atomic, whatever meets the removal of its keys.
+    Flushes,
 }
 
 impl Search {
     /// Every search.
-    pub const ALL: &[Search] = &[Search::Harm, Search::Sickness, Search::FullDisks, Search::Fields];
+    pub const ALL: &[Search] = &[Search::Harm, Search::Sickness, Search::FullDisks, Search::Fields, Search::Flushes];
 
     /// The value of `--search`.
     pub fn name(self) -> &'static str {
@@ -35,6 +37,7 @@ impl Search {
             Search::Sickness => "sickness",
             Search::FullDisks => "full-disks",
             Search::Fields => "fields",
+            Search::Flushes => "flushes",
         }
     }
 
@@ -70,6 +73,7 @@ impl Search {
             Search::Sickness => leadership::run_sick(seed),
             Search::FullDisks => full_disks::run(seed).map(|reached| format!("{reached:?}")),
             Search::Fields => fields::run(seed).map(|reached| format!("{reached:?}")),
+            Search::Flushes => flushes::run(seed).map(|reached| format!("{reached:?}")),
         });
         ran.unwrap_or_else(|panicked| Err(Violation { rule: PANIC, text: text_of(panicked.as_ref()) }))
     }

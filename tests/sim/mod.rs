@@ -5,6 +5,7 @@ mod cache;
 mod catch_up;
 mod expiry;
 mod fields;
+mod flushes;
 mod full_disks;
 mod jobs;
 mod large_strings;

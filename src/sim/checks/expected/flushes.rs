@@ -1,6 +1,7 @@
 //! What a flush does in the plain store. Its keys leave `present` at once, and wait in a map of their own for their deletes.
 
 use super::{Expected, Item};
+use crate::checks::Checks;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_proto::kv::{Action, Command, Op};
@@ -29,6 +30,12 @@ pub(crate) struct Meetings {
     pub(crate) leaders: u64,
     /// Flushed keys that a write has used.
     pub(crate) writes: u64,
+}
+
+impl Checks {
+    pub(crate) fn meetings_with_flushed_keys(&self) -> Meetings {
+        self.expected.flushes.meetings
+    }
 }
 
 impl Flushes {
