@@ -233,7 +233,7 @@ fn input_that_is_easily_misread_does_what_it_says_or_is_explained() {
         ("txn --literal literal", 0, "done\nvalue @value\n", ""),
         ("txn missing", 2, "", "line 2: none: No such file"),
         ("txn many", 2, "", "line 33: the files have more than"),
-        ("txn failing", 0, "number 1\nfailed", "1 command failed"),
+        ("txn failing", 1, "", "the transaction changed nothing"),
         ("del --dry-run a", 2, "", "del has no flag \"--dry-run\""),
         ("del -recurse a", 2, "", "del --prefix PREFIX"),
         ("get --prefix a", 2, "", "list PREFIX --values"),
