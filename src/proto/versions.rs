@@ -3,6 +3,8 @@
 //! This is the only place that gives version numbers a meaning. Other code names a [`Capability`], and asks whether a version
 //! has it: the version in force for what goes into the log, and that of a peer or client for what is sent to it.
 //!
+//! Nodes serve only from version 6 on. The earlier rows remain for stored data, which must replay and open as it was written.
+//!
 //! Not here: what a request needs ([`Request::needs`](crate::wire::Request::needs)), and the feature bits of HELLO, which
 //! describe a single node.
 
@@ -45,7 +47,6 @@ macro_rules! capabilities {
 capabilities! {
     1 Basics "get, put, del and cas in a session",
 
-    2 Users "secrets, and the codes `forbidden` and `wrong_type`",
     2 NodeList "the list of nodes",
     2 Upgrades "changes of the version",
     2 DatedEntries "dates in entries",

@@ -2,7 +2,7 @@
 
 use super::{Writers, verify};
 use crate::support::run::{self, Ran, Run};
-use crate::support::{self, PATIENCE, RawClient, TLS, TestCluster, client, start_cluster, wait_for};
+use crate::support::{self, PATIENCE, TLS, TestCluster, client, start_cluster, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -10,9 +10,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
-use synod::kv::{Answer, Done, Op, SessionRef};
 use synod::paxos::Slot;
-use synod::wire::{Code, Outcome, RequestOp, Served};
 use synod_engine::storage::{Disk, Files};
 
 /// The Unix time at the beginning of 2020, in microseconds.
@@ -52,17 +50,6 @@ fn flip(file: &Path, offset: usize) {
     std::fs::write(file, bytes).expect("it can be written");
 }
 
-/// Opens a session whose requests the test can repeat later.
-fn open_session(address: &str) -> SessionRef {
-    let unnamed = SessionRef { id: 0xc0ffee, opened: Slot::ZERO };
-    match RawClient::connect(address).request(unnamed, 0, RequestOp::Write(Op::Open)) {
-        Some(Outcome::Done(Served::Done(Done { answer: Answer::Opened { opened }, .. }))) => {
-            SessionRef { opened, ..unnamed }
-        }
-        other => panic!("{other:?}"),
-    }
-}
-
 #[test]
 fn a_backup_taken_under_load_starts_a_new_cluster() {
     let place = tempfile::tempdir().expect("the system has room for a directory");
@@ -74,7 +61,6 @@ fn a_backup_taken_under_load_starts_a_new_cluster() {
     for number in 0..100 {
         writer.put(format!("key-{number}"), vec![number; 10_000]).expect("writes are served");
     }
-    let session = open_session(&old.addresses()[0]);
     let writers = Writers::start(&old, 2);
     writers.wait_for_more(&mut old, 20);
     let before = writer.put("last", "before").expect("writes are served");
@@ -93,7 +79,7 @@ fn a_backup_taken_under_load_starts_a_new_cluster() {
     drop(old);
 
     damage_is_refused_by_name(place.path(), &second);
-    check_restored_cluster((&first, &second), &shown, &old_id, session);
+    check_restored_cluster((&first, &second), &shown, &old_id);
 }
 
 /// The bytes of a backup of protocol version 2.
@@ -243,7 +229,7 @@ fn damage_is_refused_by_name(place: &Path, backup: &Path) {
 
 /// Nodes restored from different backups do not found a cluster. With one backup for all they do, with a new cluster
 /// id.
-fn check_restored_cluster((first, second): (&Path, &Path), shown: &Value, old_id: &Value, session: SessionRef) {
+fn check_restored_cluster((first, second): (&Path, &Path), shown: &Value, old_id: &Value) {
     let place = tempfile::tempdir().expect("the system has room for a directory");
     let directories = [1, 2, 3].map(|id: u16| place.path().join(id.to_string()));
     let [a, b, c] = &directories;
@@ -269,12 +255,6 @@ fn check_restored_cluster((first, second): (&Path, &Path), shown: &Value, old_id
     assert_eq!(&reader.get("last").expect("reads are served").expect("it was backed up").value[..], b"before");
     let above = reader.put("new", "value").expect("writes are served");
     assert!(above > MICROS_OF_2020, "revision {above} is no date in microseconds");
-    // A late request from a client of the old cluster is refused.
-    let late = Op::Del { key: "new".into(), want_previous: false };
-
-    let outcome = RawClient::connect(&new.addresses()[0]).request(session, 1, RequestOp::Write(late));
-    let is_refused = matches!(outcome, Some(Outcome::NotDone { code: Code::SessionExpired, .. }));
-    assert!(is_refused, "{outcome:?}");
     check_restart_and_damage(&mut new, reader);
 }
 

@@ -125,14 +125,6 @@ fn a_cas_of_a_released_client_is_never_answered_as_a_put(cluster: &TestCluster) 
     for op in [cas("g", 0), cas("g", 0), Op::Settle] {
         assert!(matches!(answer(client, 2, once(op)), Ok(Answer::CasFailed { current: Some(_) })));
     }
-    // This build turned the cas of version 0 into a put, but an older node would propose a retry as a cas. A cas of
-    // version 1 stands in for that retry, which must be refused rather than get the put's answer.
+    // The node has turned the cas of version 0 into a put. Another cas under its number must not get the put's answer.
     assert_eq!(answer(client, 2, once(cas("g", 1))), Err(Code::NumberReused));
-
-    let Ok(Answer::Opened { opened }) = answer(client, 0, RequestOp::Write(Op::Open)) else {
-        panic!("no session");
-    };
-    let mut in_session = |number| answer(SessionRef { opened, ..client }, number, RequestOp::Write(cas("h", 0)));
-    assert!(matches!([1, 1].map(&mut in_session), [Ok(Answer::Written { .. }), Ok(Answer::Written { .. })]));
-    assert!(matches!(in_session(2), Ok(Answer::CasFailed { current: Some(_) })));
 }

@@ -11,8 +11,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 use synod::kv::command::VALUE_BYTES_MAX;
 use synod::kv::txn::TTL_MS_MAX;
-use synod::kv::{Op, SessionRef};
-use synod::paxos::Slot;
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
 use synod::wire::{Frame, FrameType, Outcome, Request, RequestOp};
 use synod_engine::kv::testing::UNIX_MS;
@@ -161,19 +159,10 @@ fn boundary_values_of_the_binary_port_are_applied_or_refused() {
     assert!(applied > 1_000, "only {applied} writes were applied");
 }
 
-/// Returns whether `request` was a write that ran. The session and the time of the example become valid ones, unless
-/// the boundary changed them.
+/// Returns whether `request` was a write that ran. The time of the example becomes a valid one, unless the boundary
+/// changed it.
 fn serve_binary(mut request: Request, original: &Request) -> bool {
     let mut store = Store::of_version(2);
-    let id = request.session.id;
-    let opened = Slot::ZERO;
-    store.request(Request {
-        session: SessionRef { id, opened },
-        ..Request::without_session(RequestOp::Write(Op::Open))
-    });
-    if request.session.opened == original.session.opened && request.session.opened != Slot::ZERO {
-        request.session.opened = store.log.state.applied();
-    }
     if let (RequestOp::WriteOnce { valid_until, .. }, RequestOp::WriteOnce { valid_until: old, .. }) =
         (&mut request.op, &original.op)
         && valid_until == old

@@ -10,7 +10,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use synod::kv::{Op, SessionRef};
-use synod::paxos::Slot;
+use synod::paxos::{LogTime, Slot};
 use synod::wire::{Code, Frame, Outcome, RequestOp, frame};
 
 #[test]
@@ -29,20 +29,21 @@ fn requests_over_their_limits_are_refused_before_they_are_proposed() {
     let cluster = start_cluster(1, &[]);
     let mut raw = RawClient::connect(&cluster.addresses()[0]);
     let get = |key: Vec<u8>| RequestOp::Get { key: Bytes::from(key) };
-    let session = SessionRef { id: 9, opened: Slot(1) };
+    let session = SessionRef { id: 9, opened: Slot::ZERO };
     let put = |key: Vec<u8>, bytes: usize| {
         let key = Bytes::from(key);
         let value = Bytes::from(vec![b'v'; bytes]);
-        RequestOp::Write(Op::Put { key, value, if_absent: false, want_previous: false })
+        let op = Op::Put { key, value, if_absent: false, want_previous: false };
+        RequestOp::WriteOnce { valid_until: LogTime(60_000), op }
     };
     // Each request, and the code with which it must be refused.
     let table = [
         ("an empty key", SessionRef::default(), 0, get(Vec::new()), Code::BadRequest),
         ("a key too long", SessionRef::default(), 0, get(vec![b'k'; 1025]), Code::TooLarge),
         ("a value too long", session, 1, put(vec![b'k'], (16 << 20) + 1), Code::TooLarge),
-        ("a write without a session", SessionRef::default(), 1, put(vec![b'k'], 1), Code::BadRequest),
+        ("a write without a client id", SessionRef::default(), 1, put(vec![b'k'], 1), Code::BadRequest),
         ("a write without a number", session, 0, put(vec![b'k'], 1), Code::BadRequest),
-        ("a session that was never opened", session, 1, put(vec![b'k'], 1), Code::SessionExpired),
+        ("a session of version 1", session, 0, RequestOp::Write(Op::Open), Code::NotSupported),
     ];
     for (what, session, number, op, code) in table {
         let outcome = raw.request(session, number, op);

@@ -11,8 +11,8 @@ use crate::support::{RawClient, TestCluster, connect, start_cluster, wait_for};
 use serde_json::Value;
 use std::io::{BufReader, IoSlice, Write};
 use std::net::TcpStream;
-use synod::kv::{Op, SessionRef};
-use synod::paxos::{NodeId, Slot};
+use synod::kv::SessionRef;
+use synod::paxos::{LogTime, NodeId, Slot};
 use synod::tls::{Credentials, Expected, Files, Session};
 use synod::wire::{Outcome, RequestOp, Served};
 use synod_engine::kv::testing::put_of;
@@ -34,11 +34,8 @@ impl App {
     fn connect(cluster: &TestCluster, port: &str) -> App {
         match port {
             "binary" => {
-                let mut client = RawClient::connect(&cluster.addresses()[0]);
-                let session = SessionRef { id: fastrand::u128(1..), opened: Slot::ZERO };
-                let outcome = client.request(session, 0, RequestOp::Write(Op::Open));
-                let Some(Outcome::Done(Served::Done(done))) = outcome else { panic!("{outcome:?}") };
-                App::Binary(client, SessionRef { opened: done.slot, ..session }, 0)
+                let id = SessionRef { id: fastrand::u128(1..), opened: Slot::ZERO };
+                App::Binary(RawClient::connect(&cluster.addresses()[0]), id, 0)
             }
             "http" => App::Http(BufReader::new(connect(cluster.api_address(1)))),
             _ => App::Redis(Redis::connect(cluster.redis_address(1))),
@@ -51,7 +48,10 @@ impl App {
         match self {
             App::Binary(client, session, number) => {
                 *number += 1;
-                let put = RequestOp::Write(put_of(key.to_owned(), value));
+                let nodes = client.request(SessionRef::default(), 0, RequestOp::Nodes);
+                let Some(Outcome::Done(Served::Nodes(nodes))) = nodes else { panic!("{nodes:?}") };
+                let valid_until = LogTime(nodes.log_time.0 + 60_000);
+                let put = RequestOp::WriteOnce { valid_until, op: put_of(key.to_owned(), value) };
                 matches!(client.request(*session, *number, put), Some(Outcome::Done(_)))
             }
             App::Http(stream) => succeeds(stream, &Request::new(&format!("PUT /v1/keys/{key}")).body(value)),

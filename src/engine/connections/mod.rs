@@ -322,7 +322,6 @@ impl Connections {
         actions: &mut Vec<Action>,
     ) {
         let ReceivedHello { id, state, hello } = received;
-        let features = hello.features & identity.hello_to(None).features;
         if let Err((code, detail)) = self.check_dialled(peer, &hello, state, identity) {
             actions.push(Action::Refuse(id, Refusal::of(Some(peer), code, detail)));
 
@@ -344,7 +343,7 @@ impl Connections {
         // Even if an ERROR follows and closes the connection, the machine needs what the HELLO reports.
         actions.push(Action::Deliver(Input::Hello { from: peer, hello, dialled: false }));
         if !is_refused {
-            self.came_up(now, state, peer, features);
+            self.came_up(now, state, peer);
             actions.push(Action::Deliver(Input::LinkUp { peer }));
         }
     }
@@ -454,23 +453,22 @@ impl Connections {
 
         self.fresh.remove(&id);
         state.become_role(Role::From(from), now);
-        let features = hello.features & own.features;
         actions.push(Action::Write(id, Frame::Hello(own)));
         actions.push(Action::Deliver(Input::Hello { from, hello, dialled: true }));
 
         // The peer may be a member of a newer configuration than this node knows. It is then dialled only after the
         // machine has handled its HELLO.
         let peer = self.peers.entry(from).or_insert_with(|| Peer::unwanted(from, now));
-        if let Some(older) = peer.accepted(id, features) {
+        if let Some(older) = peer.accepted(id) {
             let detail = "replaced by a newer connection from the same node".to_string();
             actions.push(Action::Refuse(older, Refusal::of(Some(from), ErrorCode::Replaced, detail)));
         }
     }
 
-    fn came_up(&mut self, now: Time, state: &mut State, peer: NodeId, features: u64) {
+    fn came_up(&mut self, now: Time, state: &mut State, peer: NodeId) {
         state.become_role(Role::To(peer), now);
         if let Some(peer) = self.peers.get_mut(&peer) {
-            peer.came_up(now, features);
+            peer.came_up(now);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The two links between this node and one peer: when to dial, and which link carries a frame.
 //!
 //! Each node dials every peer and sends on the connection that it dialled. It receives on the connection that the peer
-//! dialled, and sends short answers there, too, if the peer accepts them ([`Peer::link_for`]). So there is no tie to
+//! dialled, and sends short answers there, too ([`Peer::link_for`]). So there is no tie to
 //! break: two connections exist, and a peer's newer connection replaces its older one. When a connection closes, both
 //! sides dial at once. Only a dial that is refused after such a close shows that the peer's process has ended. A
 //! refusal before the first contact, a timeout or silence shows nothing.
@@ -16,7 +16,6 @@ use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::Frame;
 use synod_proto::wire::frame::FrameType;
-use synod_proto::wire::hello::{FEATURE_ANSWERS, FEATURE_DEBUG};
 
 /// The links with one peer.
 #[derive(Debug)]
@@ -25,14 +24,10 @@ pub struct Peer {
     pub node: NodeId,
     /// The connection that the peer dialled, after its handshake.
     pub incoming: Option<ConnectionId>,
-    /// Whether the peer accepts short answers on `incoming`.
-    takes_answers: bool,
     /// The connection that this node dialled, in any state.
     pub outgoing: Option<ConnectionId>,
     /// When the handshake on `outgoing` was completed.
     pub up_since: Option<Time>,
-    /// The feature bits that both sides have on `outgoing`.
-    features: u64,
     /// Whether the last dial was refused.
     was_refused: bool,
     /// Whether this node dials it. Otherwise the peer is forgotten once its connections have closed.
@@ -62,10 +57,8 @@ impl Peer {
         Peer {
             node,
             incoming: None,
-            takes_answers: false,
             outgoing: None,
             up_since: None,
-            features: 0,
             was_refused: false,
             is_wanted: true,
             dial_at: Some(now),
@@ -95,11 +88,6 @@ impl Peer {
         self.up_since.is_some()
     }
 
-    /// Whether both sides have a feature, while the peer [is up](Peer::is_up).
-    pub fn knows(&self, feature: u64) -> bool {
-        self.features & feature != 0
-    }
-
     /// Whether the peer's address refuses connections, and the peer has none with this node.
     pub fn is_absent(&self) -> bool {
         self.was_refused && self.incoming.is_none()
@@ -112,7 +100,7 @@ impl Peer {
     /// would keep supporting a leader to which it cannot forward requests.
     pub fn link_for(&self, frame: &Frame) -> Option<ConnectionId> {
         let own = self.own_link()?;
-        let is_answer = self.takes_answers && FrameType::of(frame).is_short_answer();
+        let is_answer = FrameType::of(frame).is_short_answer();
         match self.incoming {
             Some(incoming) if is_answer => Some(incoming),
             _ => Some(own),
@@ -124,20 +112,14 @@ impl Peer {
         if self.is_up() { self.outgoing } else { None }
     }
 
-    /// The connection for a DEBUG to the peer, or the reason why there is none. An older build would close the connection
-    /// when it reads one.
+    /// The connection for a DEBUG to the peer, or the reason why there is none.
     pub fn debug_link(&self) -> Result<ConnectionId, &'static str> {
-        match self.own_link() {
-            None => Err("no connection"),
-            Some(_) if !self.knows(FEATURE_DEBUG) => Err("an older build, which does not answer"),
-            Some(connection) => Ok(connection),
-        }
+        self.own_link().ok_or("no connection")
     }
 
-    /// The peer completed a handshake on a connection that it dialled, with these feature bits. Returns the connection
+    /// The peer completed a handshake on a connection that it dialled. Returns the connection
     /// that this one replaces.
-    pub(super) fn accepted(&mut self, connection: ConnectionId, features: u64) -> Option<ConnectionId> {
-        self.takes_answers = features & FEATURE_ANSWERS != 0;
+    pub(super) fn accepted(&mut self, connection: ConnectionId) -> Option<ConnectionId> {
         self.was_refused = false;
         self.incoming.replace(connection)
     }
@@ -147,10 +129,9 @@ impl Peer {
         self.dial_at = None;
     }
 
-    /// The handshake on the dialled connection succeeded. Both sides have these feature bits.
-    pub(super) fn came_up(&mut self, now: Time, features: u64) {
+    /// The handshake on the dialled connection succeeded.
+    pub(super) fn came_up(&mut self, now: Time) {
         self.up_since = Some(now);
-        self.features = features;
         self.was_refused = false;
         self.failed_dials = 0;
         self.has_closed = false;
@@ -215,7 +196,7 @@ mod tests {
         let (mut peer, mut rng) = peer();
         assert!(!peer.dial_failed(Time::ZERO, DialFailure::Refused, &mut rng), "never met");
         peer.dialled(7);
-        peer.came_up(Time::from_millis(10), 0);
+        peer.came_up(Time::from_millis(10));
         peer.outgoing_closed(Time::from_millis(5000), &mut rng);
         assert_eq!(peer.dial_at(), Some(Time::from_millis(5000)), "at once");
         assert!(!peer.dial_failed(Time::from_millis(5001), DialFailure::Other, &mut rng));
@@ -224,46 +205,22 @@ mod tests {
     }
 
     #[test]
-    fn short_answers_leave_on_the_accepted_connection_of_a_peer_that_takes_them_there() {
+    fn short_answers_leave_on_the_accepted_connection() {
         let (mut peer, _) = peer();
         let (ballot, promised) = Default::default();
         let answer = Frame::Paxos(Message::Nack { ballot, promised });
         let question = Frame::Paxos(Message::Fetch { from: Slot(1), to: Slot(1) });
         assert_eq!(peer.link_for(&answer), None);
-        assert_eq!(peer.accepted(1, FEATURE_ANSWERS), None);
+        assert_eq!(peer.accepted(1), None);
         peer.dialled(2);
         assert_eq!(peer.link_for(&question), None, "not before its handshake");
         assert_eq!(peer.link_for(&answer), None, "no answer to a peer that cannot be dialled");
-        peer.came_up(Time::ZERO, 0);
+        peer.came_up(Time::ZERO);
         assert_eq!((peer.link_for(&answer), peer.link_for(&question)), (Some(1), Some(2)));
-        assert_eq!(peer.accepted(3, FEATURE_ANSWERS), Some(1));
+        assert_eq!(peer.accepted(3), Some(1));
         assert_eq!(peer.link_for(&answer), Some(3), "the newer one");
-        assert_eq!(peer.accepted(4, !FEATURE_ANSWERS), Some(3));
-        assert_eq!(
-            peer.link_for(&answer),
-            Some(2),
-            "an older build reads no answers on the connection that it dialled"
-        );
-        peer.accepted(5, FEATURE_ANSWERS);
         peer.incoming_closed(Time::ZERO);
         assert_eq!(peer.link_for(&answer), Some(2), "the question's connection is closed");
-    }
-
-    #[test]
-    fn a_peer_is_asked_by_debug_only_while_its_present_build_knows_that() {
-        let (mut peer, mut rng) = peer();
-        assert_eq!(peer.debug_link(), Err("no connection"));
-        peer.accepted(1, !0);
-        peer.dialled(2);
-        assert_eq!(peer.debug_link(), Err("no connection"));
-        peer.came_up(Time::ZERO, FEATURE_DEBUG);
-        assert_eq!(peer.debug_link(), Ok(2));
-        peer.outgoing_closed(Time::ZERO, &mut rng);
-        assert_eq!(peer.debug_link(), Err("no connection"));
-        peer.dialled(3);
-        peer.came_up(Time::ZERO, !FEATURE_DEBUG);
-        let refused = peer.debug_link().expect_err("it is an older build");
-        assert!(refused.contains("older build"), "{refused}");
     }
 
     #[test]
@@ -272,7 +229,7 @@ mod tests {
         for _ in 0..20 {
             peer.dial_failed(Time::ZERO, DialFailure::Other, &mut rng);
         }
-        peer.accepted(3, 0);
+        peer.accepted(3);
         peer.incoming_closed(Time::from_millis(1));
         assert_eq!(peer.dial_at(), Some(Time::from_millis(1)));
         assert!(peer.dial_failed(Time::from_millis(2), DialFailure::Refused, &mut rng));
@@ -289,7 +246,7 @@ mod tests {
         assert!(longest > DIAL_BACKOFF_MAX / 2 && longest <= DIAL_BACKOFF_MAX, "{longest:?}");
         for _ in 0..20 {
             peer.dialled(1);
-            peer.came_up(Time::from_millis(50), 0);
+            peer.came_up(Time::from_millis(50));
             peer.outgoing_closed(Time::from_millis(60), &mut rng);
         }
         assert!(peer.dial_at() > Some(Time::from_millis(60)), "{:?}", peer.dial_at());

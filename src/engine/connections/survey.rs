@@ -1,8 +1,7 @@
 //! Probes: how a node with `--join` finds out who is at its addresses.
 //!
 //! A probe is a short connection to whichever node answers. It sends a client's HELLO with [`FEATURE_PROBE`], and gets the
-//! node's HELLO and the addresses of its peers. It changes nothing there, and older builds answer it with their HELLO, as
-//! they answer every client. A survey is one probe of each address. The machine gets it whole, as [`Input::Survey`].
+//! node's HELLO and the addresses of its peers. It changes nothing there.
 //!
 //! Not here: what the answers mean (`machine::identity::join`), and resolving names (the owner of the sockets).
 

@@ -19,7 +19,6 @@ use std::cell::Cell;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{EntryKind, NodeId, Replica};
-use synod_proto::versions::Capability;
 use synod_proto::wire::QuotaLimit;
 
 /// Decides when a leader proposes its next batch, based on how long votes and syncs take.
@@ -30,7 +29,6 @@ pub(super) struct Batcher {
     /// Writes that were refused at the quota since the start.
     pub(super) quota_refusals: u64,
     /// See [`Settings`].
-    version_max: u16,
     disk_reserve: u64,
     fast_sync: Duration,
     heartbeat: Duration,
@@ -56,7 +54,6 @@ impl Batcher {
             batch_wait: BatchWait::default(),
             sync_times: SyncTimes::default(),
             quota_refusals: 0,
-            version_max: settings.version,
             disk_reserve: settings.disk_reserve,
             fast_sync: settings.fast_sync,
             heartbeat: settings.heartbeat,
@@ -111,7 +108,7 @@ impl Batcher {
         leadership: &Leadership,
     ) -> Option<Stamps> {
         // `changes-name-their-author`: a batch after the upgrade must have the format of the new version.
-        let is_upgrading = clients.writes.awaits(EntryKind::Version) && Capability::Details.is_in(self.version_max);
+        let is_upgrading = clients.writes.awaits(EntryKind::Version);
         if is_upgrading || leadership.holds_writes() || !consensus.replica.has_window() {
             return None;
         }
@@ -154,8 +151,7 @@ impl Batcher {
             return false;
         };
 
-        let slot =
-            chains::propose(now, terms.stamps.0.ballot, &mut batch, terms.entry_bytes, state, consensus, clients);
+        let slot = chains::propose(now, terms.stamps.0.ballot, &mut batch, terms.entry_bytes, consensus, clients);
         consensus.time.on_write_proposed(now, slot, state);
         clients.writes.on_proposed(slot, batch);
         true
@@ -189,7 +185,7 @@ impl Batcher {
             is_fast: self.is_disk_fast(),
             is_syncing: !consensus.is_synced(consensus.last_record()),
         };
-        let slot = chains::propose(now, stamps.0.ballot, &mut batch, entry_bytes, state, consensus, clients);
+        let slot = chains::propose(now, stamps.0.ballot, &mut batch, entry_bytes, consensus, clients);
         consensus.time.on_write_proposed(now, slot, state);
 
         self.batch_wait.on_proposed(now, slot, batch.writes(), disk);
@@ -206,7 +202,7 @@ impl Batcher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::testing::{OWN, Parts, open_session};
+    use crate::machine::testing::{OWN, Parts, small_write};
     use synod_proto::wire::Outcome;
 
     fn stamps(batcher: &Batcher, parts: &Parts, leadership: &Leadership) -> Option<Stamps> {
@@ -220,7 +216,7 @@ mod tests {
         let leadership = Leadership::new(&parts.settings);
         assert!(stamps(&batcher, &parts, &leadership).is_none(), "nothing waits");
         for id in 1..=3 {
-            parts.queue(open_session(id));
+            parts.queue(small_write(id));
         }
         let quota = QuotaLimit::configured(u64::MAX);
         let terms = BatchTerms {
@@ -250,7 +246,7 @@ mod tests {
         let mut parts = Parts::leading();
         let batcher = Batcher::new(&parts.settings);
         let mut leadership = Leadership::new(&parts.settings);
-        parts.queue(open_session(1));
+        parts.queue(small_write(1));
         assert!(stamps(&batcher, &parts, &leadership).is_some());
         leadership.hand_over_to(parts.now, NodeId(2), crate::machine::leadership::Cause::Preference);
         assert!(stamps(&batcher, &parts, &leadership).is_none());

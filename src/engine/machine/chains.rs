@@ -11,13 +11,10 @@
 
 use super::clients::{Clients, ProposedBatch};
 use super::consensus::Consensus;
-use crate::kv::State;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, Entry, Slot};
-use synod_proto::versions::Capability;
 use synod_proto::wire::body;
-use synod_proto::wire::body::BODY_BYTES_MAX;
 
 /// A part has this fraction of the largest entry, 1 MiB, so that no heartbeat waits for long behind one.
 const PARTS_PER_ENTRY: usize = 3;
@@ -33,13 +30,11 @@ pub(super) fn propose(
     ballot: Ballot,
     batch: &mut ProposedBatch,
     entry_bytes: usize,
-    state: &State,
     consensus: &mut Consensus,
     clients: &mut Clients,
 ) -> Slot {
     let bytes = batch.entry.body.len();
-    if bytes <= entry_bytes || !state.has(Capability::Chains) {
-        assert!(bytes <= BODY_BYTES_MAX, "entries-decode: a batch of {bytes} bytes, and no chains");
+    if bytes <= entry_bytes {
         return propose_entry(now, consensus, batch.entry.clone());
     }
 

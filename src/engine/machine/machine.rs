@@ -165,7 +165,6 @@ impl Machine {
             own: self.own_progress(now),
             started: self.standing.started,
             quota: self.limits().quota(),
-            state: &self.state,
             reserve_bytes: self.disk.reserve_bytes,
         };
         let is_occupied =

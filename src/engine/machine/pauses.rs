@@ -16,7 +16,6 @@ use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::replica::PAUSE_MAX;
 use synod_paxos::time::Time;
-use synod_proto::wire::hello::FEATURE_PAUSE;
 
 /// This node's own pause, and those of its peers.
 #[derive(Debug, Default)]
@@ -26,8 +25,6 @@ pub(super) struct Pauses {
     phase: Phase,
     /// The announced time that no work has taken yet.
     left: Duration,
-    /// Whether all connected voters have understood the last announcement.
-    is_understood: bool,
     /// When the announced pauses end at the latest. At most one for each node.
     ends: BTreeMap<NodeId, Time>,
     clock: ServiceClock,
@@ -86,11 +83,6 @@ impl Pauses {
         is_granted
     }
 
-    /// Whether the peers will wait for the pause that [`Pauses::ask`] has granted. Older builds do not.
-    pub(super) fn is_understood(&self) -> bool {
-        self.is_understood
-    }
-
     /// Whether the next turn should follow at once.
     pub(super) fn is_pending(&self) -> bool {
         self.phase != Phase::None || !self.wanted.is_zero()
@@ -107,12 +99,11 @@ impl Pauses {
     }
 
     /// A turn's inputs have ended. Returns the length of the pause to announce.
-    fn on_gathered(&mut self, is_understood: impl FnOnce() -> bool) -> Option<Duration> {
+    fn on_gathered(&mut self) -> Option<Duration> {
         match self.phase {
             Phase::None if !self.wanted.is_zero() => {
                 self.left = std::mem::take(&mut self.wanted);
                 self.phase = Phase::Announced;
-                self.is_understood = is_understood();
                 return Some(self.left);
             }
             Phase::Gathering => self.phase = Phase::Ending,
@@ -157,12 +148,8 @@ impl Pauses {
     /// A turn's inputs have ended. Announces the pause that work has asked for, if there is one.
     #[inline]
     pub(super) fn announce_wanted(&mut self, now: Time, consensus: &mut Consensus) {
-        let identity = &consensus.identity;
-        let members = consensus.replica.membership();
-        let understands = |peer: &NodeId| !members.contains(*peer) || identity.both_know(*peer, FEATURE_PAUSE);
-        if let Some(length) = self.on_gathered(|| identity.links.connected().iter().all(understands)) {
-            // An older build does not understand the announcement, but a heartbeat at least restarts its election
-            // timer.
+        if let Some(length) = self.on_gathered() {
+            // The heartbeat also brings the followers the latest watermark before the pause.
             consensus.replica.begin_round(now, &mut consensus.out);
             self.announce(now, length, consensus);
         }
@@ -189,13 +176,13 @@ mod tests {
     fn work_runs_only_in_the_turn_after_its_announcement_and_within_the_announced_time() {
         let mut pauses = Pauses::default();
         assert!(!pauses.ask(SECOND));
-        assert_eq!(pauses.on_gathered(|| true), Some(SECOND));
+        assert_eq!(pauses.on_gathered(), Some(SECOND));
         assert!(!pauses.on_turn() && !pauses.on_turn());
         assert!(pauses.ask(SECOND));
-        assert_eq!(pauses.on_gathered(|| true), None);
+        assert_eq!(pauses.on_gathered(), None);
         assert!(!pauses.ask(SECOND / 2), "the time is taken");
         assert!(pauses.on_turn());
-        assert_eq!(pauses.on_gathered(|| true), Some(SECOND / 2));
+        assert_eq!(pauses.on_gathered(), Some(SECOND / 2));
     }
 
     #[test]

@@ -3,8 +3,7 @@
 //! Not here: the reasons to refuse (`admission`).
 
 use synod_paxos::NodeId;
-use synod_proto::versions::Capability;
-use synod_proto::wire::{Code, Outcome, RefusalCause, Request};
+use synod_proto::wire::{Code, Outcome, RefusalCause};
 
 /// The wait after an ordinary `busy`. The slow queue names other waits.
 pub(super) const BUSY_RETRY_AFTER_MS: u32 = 20;
@@ -23,7 +22,7 @@ pub(super) fn refuse_for(cause: RefusalCause, words: String) -> Outcome {
     refuse(cause.code(), cause.explain(words))
 }
 
-/// Refuses at a node that was removed. Clients of every version then try another node.
+/// Refuses at a node that was removed. Clients then try another node.
 pub(super) fn not_member() -> Outcome {
     refuse(Code::ShuttingDown, "this node is not a member of the cluster".into())
 }
@@ -35,12 +34,8 @@ pub(super) fn not_supported(detail: String) -> Outcome {
 }
 
 /// Refuses a request that the version of the cluster or of its leader lacks.
-pub(super) fn needs_upgrade(request: &Request, words: String) -> Outcome {
-    if request.op.is_large() && request.needs() <= Capability::LargeValues {
-        refuse_for(RefusalCause::LargeBeforeUpgrade, words)
-    } else {
-        refuse_for(RefusalCause::UpgradeUnfinished, words)
-    }
+pub(super) fn needs_upgrade(words: String) -> Outcome {
+    refuse_for(RefusalCause::UpgradeUnfinished, words)
 }
 
 pub(super) fn refuse(code: Code, detail: String) -> Outcome {

@@ -16,7 +16,6 @@ use synod_paxos::NodeId;
 use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::Time;
 use synod_proto::kv::{Moment, Query};
-use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 
 /// Returns the request that a peer forwards, once it is whole. `forward-is-recent`: a write in parts is as old as its last part.
@@ -58,7 +57,6 @@ pub(super) fn resolve_date(request: &mut Request, state: &State, consensus: &Con
     if let RequestOp::Query(Query::RevisionAt(moment)) = &mut request.op
         && let Moment::Ago(ms) = *moment
         && consensus.replica.role().keeps_clients()
-        && state.has(Capability::Details)
     {
         let unix_ms = consensus.time.date_of_next_change(state);
         let unix_ms = unix_ms.ok_or_else(|| not_yet("the leader does not know the date yet"))?;
@@ -124,7 +122,7 @@ pub(super) fn follow_agreement(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::machine::testing::{Parts, open_session};
+    use crate::machine::testing::{Parts, small_write};
 
     #[test]
     fn a_forwarded_write_must_name_a_recent_heartbeat_but_a_read_need_not() {
@@ -133,8 +131,8 @@ mod tests {
             take_forwarded(parts.now, NodeId(2), request, heartbeat, &parts.state, &parts.consensus, &mut parts.clients)
         };
         let unknown = Some(HeartbeatId::default());
-        assert!(matches!(take(open_session(1), unknown), Err(Outcome::NotDone { code: Code::Busy, .. })));
-        assert!(take(open_session(1), None).is_ok(), "an older build names none");
+        assert!(matches!(take(small_write(1), unknown), Err(Outcome::NotDone { code: Code::Busy, .. })));
+        assert!(take(small_write(1), None).is_ok(), "it names no heartbeat");
         assert!(take(Request::without_session(RequestOp::Get { key: "k".into() }), unknown).is_ok());
     }
 

@@ -302,14 +302,7 @@ impl Machine {
             op => {
                 let is_stale = op.is_stale_read();
                 agreement.heartbeat = self.consensus.time.last_heartbeat();
-                self.clients.on_request(
-                    now,
-                    Caller { requester, author },
-                    request,
-                    &agreement,
-                    &self.state,
-                    directives,
-                );
+                self.clients.on_request(now, Caller { requester, author }, request, &agreement, directives);
                 if is_stale {
                     self.read_path().answer_stale(now, directives);
                 }

@@ -31,7 +31,7 @@ pub struct Probe {
 pub struct Answer {
     /// Always of the node kind.
     pub hello: Hello,
-    /// Where it reaches its peers. Empty from an older build.
+    /// Where it reaches its peers.
     pub addresses: Vec<(NodeId, String)>,
     /// Those of them to which it has a link.
     pub connected: Vec<NodeId>,

@@ -4,9 +4,10 @@ use super::applying::{Applier, Step};
 use super::clients::{Caller, Clients, Requester};
 use super::consensus::Consensus;
 use super::io::{Directive, RequestId, Settings};
-use crate::kv::{Op, SessionRef, State};
+use crate::kv::testing::del;
+use crate::kv::{SessionRef, State};
 use synod_paxos::time::{Boottime, Time};
-use synod_paxos::{Entry, NodeId, Slot};
+use synod_paxos::{Entry, LogTime, NodeId, Slot};
 use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::{Outcome, Request, RequestOp};
 
@@ -99,14 +100,7 @@ impl Parts {
     /// Queues a request of [`CLIENT`].
     pub(super) fn queue(&mut self, request: Request) {
         let agreement = self.consensus.agreement();
-        self.clients.on_request(
-            self.now,
-            Caller::anonymous(CLIENT),
-            request,
-            &agreement,
-            &self.state,
-            &mut self.directives,
-        );
+        self.clients.on_request(self.now, Caller::anonymous(CLIENT), request, &agreement, &mut self.directives);
     }
 
     /// Takes the directives, and returns the outcomes of the replies among them.
@@ -119,8 +113,9 @@ impl Parts {
     }
 }
 
-/// A write that needs nothing before it.
-pub(super) fn open_session(id: u8) -> Request {
-    let session = SessionRef { id: id.into(), opened: Slot::ZERO };
-    Request { deadline_ms: 1_000, session, number: 0, low: 0, op: RequestOp::Write(Op::Open) }
+/// The first write of a client. It changes no key.
+pub(super) fn small_write(client: u8) -> Request {
+    let session = SessionRef { id: client.into(), opened: Slot::ZERO };
+    let op = RequestOp::WriteOnce { valid_until: LogTime(60_000), op: del("absent") };
+    Request { deadline_ms: 1_000, session, number: 1, low: 1, op }
 }

@@ -22,11 +22,10 @@ mod under_load;
 mod uploads;
 
 use super::*;
-use crate::kv::session::SESSIONS_MAX;
-use crate::kv::{Command, Op, SessionRef};
+use crate::kv::{Op, SessionRef};
 use bytes::Bytes;
 use std::time::Duration;
-use synod_paxos::time::Time;
+use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Ballot, LogTime, Message, NodeId, Slot};
 use synod_proto::wire::{Code, HelloKind, Outcome, Record, Reply, Request, RequestOp};
 
@@ -46,14 +45,13 @@ impl Alone {
     fn leading_with(change: impl FnOnce(&mut Settings)) -> Alone {
         let node = NodeId(1);
         let mut settings = Settings::new(node, vec![node]);
-        settings.version = 1; // the slot after the barrier is that of the first command
         change(&mut settings);
         let mut alone =
             Alone { machine: Machine::new(settings), now: Time::from_millis(1), appended: 0, replies: Vec::new() };
         let mut directives = Vec::new();
         alone.machine.start(alone.now, &mut directives);
         alone.take(directives);
-        while alone.machine.status(alone.now).role != "leader" {
+        while alone.machine.status(alone.now).role != "leader" || alone.machine.upgrade_view().is_below_floor() {
             alone.sync();
             alone.wait_for_deadline();
         }
@@ -63,6 +61,8 @@ impl Alone {
 
     fn step(&mut self, input: Input) {
         let mut directives = Vec::new();
+        let clock = Input::Clock { clock: Boottime(self.now.0), unix_ms: cluster::FIRST_UNIX_MS };
+        self.machine.step(self.now, clock, &mut directives);
         self.machine.step(self.now, input, &mut directives);
         self.machine.apply(self.now, &mut directives);
         self.take(directives);
@@ -83,18 +83,7 @@ impl Alone {
         self.step(Input::Synced { up_to });
     }
 
-    /// Opens the session that the other requests use.
-    fn open_session(&mut self) {
-        let session = SessionRef { id: 1, opened: Slot::ZERO };
-        let request = Request { deadline_ms: 1_000, session, number: 0, low: 0, op: RequestOp::Write(Op::Open) };
-        let id = RequestId { connection: 7, request: 0 };
-        self.step(Input::Client { id, request });
-        self.step(Input::Gathered);
-        self.sync();
-        assert!(self.machine.state.session(SessionRef { id: 1, opened: Slot(2) }).is_some());
-    }
-
-    /// Sends a write in that session, and ends the turn.
+    /// Sends a write, and ends the turn.
     fn ask(&mut self, number: u64, deadline_ms: u32) -> RequestId {
         let op = RequestOp::Write(Op::Del { key: Bytes::from_static(b"k"), want_previous: false });
         let id = self.take_request(number, deadline_ms, op);
@@ -104,7 +93,11 @@ impl Alone {
 
     /// Sends a request without ending the turn.
     fn take_request(&mut self, number: u64, deadline_ms: u32, op: RequestOp) -> RequestId {
-        let request = Request { deadline_ms, session: SessionRef { id: 1, opened: Slot(2) }, number, low: 1, op };
+        let op = match op {
+            RequestOp::Write(op) => RequestOp::WriteOnce { valid_until: LogTime(60_000), op },
+            read => read,
+        };
+        let request = Request { deadline_ms, session: SessionRef { id: 1, opened: Slot::ZERO }, number, low: 1, op };
         let id = RequestId { connection: 7, request: number };
         self.step(Input::Client { id, request });
         id
@@ -231,10 +224,9 @@ fn a_newer_start_is_remembered_by_what_comes_behind_its_hello_and_not_by_what_th
     }
 }
 
-/// The code and detail of the last reply, which must be a refusal.
 #[test]
 fn a_forwarded_write_does_not_wait_for_its_deadline_once_the_leader_has_dialled_again() {
-    let mut cluster = cluster::Cluster::start(&[5; 3]);
+    let mut cluster = cluster::Cluster::start(&[cluster::NEWEST; 3]);
     let leader = cluster.leader();
     let [follower, other] = cluster::others(leader);
     cluster.run(Duration::from_millis(200));
@@ -249,6 +241,7 @@ fn a_forwarded_write_does_not_wait_for_its_deadline_once_the_leader_has_dialled_
     }
 }
 
+/// The code and detail of the last reply, which must be a refusal.
 fn refusal(alone: &Alone) -> (Code, &str) {
     match &alone.replies.last().expect("a reply").1.outcome {
         Outcome::NotDone { code, detail, .. } => (*code, detail),
@@ -259,7 +252,6 @@ fn refusal(alone: &Alone) -> (Code, &str) {
 #[test]
 fn a_refusal_by_the_state_machine_names_its_cause() {
     let mut alone = Alone::leading();
-    alone.open_session();
     let mut answer = |number| {
         alone.ask(number, 1_000);
         alone.sync();
@@ -269,24 +261,16 @@ fn a_refusal_by_the_state_machine_names_its_cause() {
     // Each write has the low mark 1: the client still awaits the reply to number 1.
     let (code, detail) = answer(257);
     assert_eq!(code, Code::Busy);
-    assert!(detail.contains("256 or more above the session's low mark, 1"), "{detail}");
+    assert!(detail.contains("256 or more above the lowest whose reply is awaited, 1"), "{detail}");
 }
 
 #[test]
 fn a_write_under_a_used_number_is_refused_while_the_first_is_in_flight_too() {
     let mut alone = Alone::leading();
-    alone.open_session();
-    let put = |value: &'static [u8]| {
-        RequestOp::Write(Op::Put {
-            key: Bytes::from_static(b"k"),
-            value: Bytes::from_static(value),
-            if_absent: false,
-            want_previous: false,
-        })
-    };
-    alone.take_request(1, 1_000, put(b"parent"));
-    alone.take_request(1, 1_000, put(b"child"));
-    alone.take_request(1, 1_000, put(b"parent"));
+    for (value, valid_until) in [("parent", 5_000), ("child", 5_001), ("parent", 5_000)] {
+        let op = crate::kv::testing::put("k", value);
+        alone.take_request(1, 1_000, RequestOp::WriteOnce { valid_until: LogTime(valid_until), op });
+    }
     alone.step(Input::Gathered);
     alone.sync();
     let outcomes: Vec<&Outcome> = alone.replies.iter().rev().take(3).map(|(_, reply)| &reply.outcome).collect();
@@ -294,37 +278,6 @@ fn a_write_under_a_used_number_is_refused_while_the_first_is_in_flight_too() {
     let Outcome::NotDone { code, detail, .. } = outcomes[1] else {
         panic!("{outcomes:?}");
     };
-    assert_eq!(*code, Code::SessionExpired);
+    assert_eq!(*code, Code::NumberReused);
     assert!(detail.contains("number 1 was used for another write"), "{detail}");
-}
-
-#[test]
-fn a_client_that_closes_no_session_ends_nobody_elses() {
-    let mut alone = Alone::leading();
-    let opens = (1..SESSIONS_MAX as u128).map(|id| Command::<Bytes> {
-        writer: SessionRef { id, opened: Slot::ZERO }.into(),
-        number: 0,
-        low: 0,
-        op: Op::Open,
-    });
-    let state = &mut alone.machine.state;
-    let slot = state.applied().next();
-    state.apply(slot, LogTime(0), &opens.collect::<Vec<_>>(), &mut Vec::new());
-    let mut open = |id| {
-        let request = Request {
-            deadline_ms: 1_000,
-            session: SessionRef { id, opened: Slot::ZERO },
-            number: 0,
-            low: 0,
-            op: RequestOp::Write(Op::Open),
-        };
-        let id = RequestId { connection: 7, request: 1 };
-        alone.step(Input::Client { id, request });
-        alone.replies.len()
-    };
-    assert_eq!(open(5), 0, "an OPEN that is repeated needs no place");
-    assert_eq!(open(u128::MAX), 1);
-    let (code, detail) = refusal(&alone);
-    assert_eq!(code, Code::Busy);
-    assert!(detail.contains("too many sessions"), "{detail}");
 }

@@ -4,9 +4,8 @@ use super::identity::Identity;
 use super::io::{Directive, Note};
 use crate::kv::{EntryContent, Stamp, State};
 use synod_paxos::{Entry, EntryKind, Output, Slot, Write};
-use synod_proto::versions::Capability;
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Record, body, frame};
+use synod_proto::wire::{Record, body};
 
 /// The record that the replica wants written.
 pub(super) fn record(write: Write) -> Record {
@@ -55,16 +54,12 @@ pub(super) fn parts(record: Record) -> impl Iterator<Item = Record> {
     parts.into_iter().flatten()
 }
 
-/// What the loop has to do for an output of the replica; `None` for a message that its receiver would not understand,
-/// or that must not leave yet. `bytes_max` bounds what is read for a peer at once.
+/// What the loop has to do for an output of the replica; `None` for a message that must not leave yet. `bytes_max` bounds what is read for a peer at once.
 pub(super) fn directive(output: Output, identity: &Identity, bytes_max: usize) -> Option<Directive> {
     Some(match output {
         Output::Write(write) => Directive::Append(record(write)),
-        Output::Send { to, message } if identity.may_send(to, &message) => Directive::Send {
-            to,
-            message: frame::without_unknown_fields(message, |features| identity.both_know(to, features)),
-        },
-        Output::Send { .. } => return None,
+        Output::Send { .. } if identity.is_silent() => return None,
+        Output::Send { to, message } => Directive::Send { to, message },
         Output::ReadChosen { to, first, last } => Directive::ReadChosen { to, first, last, bytes_max },
         Output::Refuse { peer, fault } => {
             Directive::Refuse { peer, code: ErrorCode::Contradiction, detail: fault.to_string() }
@@ -88,14 +83,7 @@ pub(crate) fn completed_batch(slot: Slot, entry: &Entry, state: &mut State) -> R
 /// # Errors
 /// A message that says why this version cannot apply the entry.
 pub(crate) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<(Stamp, EntryContent<&[u8]>), String> {
-    let is_known = match entry.kind {
-        EntryKind::Batch | EntryKind::Noop => true,
-        EntryKind::Version => Capability::Upgrades.is_in(version_max),
-        EntryKind::Config => Capability::Members.is_in(version_max),
-        EntryKind::Part => Capability::Chains.is_in(version_max),
-        EntryKind::Unknown(_) => false,
-    };
-    if !is_known {
+    if let EntryKind::Unknown(_) = entry.kind {
         return Err(format!(
             "slot {slot}: {entry} is of a kind that this version cannot apply; a newer version is needed"
         ));

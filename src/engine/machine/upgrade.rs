@@ -121,10 +121,7 @@ impl<'a> Upgrade<'a> {
 
         let version = self.state.version();
         let needs = request.version();
-        Some(needs_upgrade(
-            request,
-            format!("the cluster uses version {version} of the protocol, and this needs {needs}"),
-        ))
+        Some(needs_upgrade(format!("the cluster uses version {version} of the protocol, and this needs {needs}")))
     }
 
     /// A follower leaves the decision to its leader, unless that one would serve below the floor. Even then it passes on

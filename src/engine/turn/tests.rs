@@ -5,7 +5,8 @@ mod unreadable;
 
 use super::*;
 use crate::env::Synced;
-use crate::kv::{Answer, Done, Op, SessionRef};
+use crate::kv::testing::del;
+use crate::kv::{Op, SessionRef};
 use crate::machine::{RequestId, Settings};
 use crate::storage::File;
 use crate::storage::Options;
@@ -17,7 +18,7 @@ use std::io;
 use synod_paxos::time::Boottime;
 use synod_paxos::{Ballot, Entry, LogTime, Message, NodeId, Slot};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Outcome, Record, Reply, Request, RequestOp, Served, Transfer, body};
+use synod_proto::wire::{Outcome, Record, Reply, Request, RequestOp, Transfer, body};
 
 mod disk_faults;
 mod full_disk;
@@ -42,8 +43,6 @@ struct RecordingEnvironment {
     lines: Vec<String>,
     /// Offers and pieces of snapshots for clients.
     handed: Vec<Transfer>,
-    /// The slot that opened the last session.
-    opened: Slot,
     waits: Vec<Option<Duration>>,
     /// The time that each sync reports.
     sync_time: Duration,
@@ -98,10 +97,6 @@ impl Environment<SimFile> for RecordingEnvironment {
 
     fn reply(&mut self, id: RequestId, reply: Reply) {
         let class = match reply.outcome {
-            Outcome::Done(Served::Done(Done { answer: Answer::Opened { opened }, .. })) => {
-                self.opened = opened;
-                "done".to_string()
-            }
             Outcome::Done(_) => "done".to_string(),
             Outcome::NotDone { code, .. } => format!("not done: {}", code.name()),
             Outcome::Unknown { code } => format!("unknown: {}", code.name()),
@@ -170,18 +165,6 @@ fn node(
     nodes: Vec<NodeId>,
     known: Option<Record>,
 ) -> (Turn<SimDisk>, RecordingEnvironment) {
-    // A lone node would begin with a change of the version. Here the first command follows the barrier.
-    let version = if nodes.len() == 1 { 1 } else { 2 };
-    node_of_version(version, disk, id, nodes, known)
-}
-
-fn node_of_version(
-    version: u16,
-    disk: &SimDisk,
-    id: NodeId,
-    nodes: Vec<NodeId>,
-    known: Option<Record>,
-) -> (Turn<SimDisk>, RecordingEnvironment) {
     let options = Options { segment_bytes: 4 << 20, ..Options::new(id, "test", 7) };
     let (mut storage, identity) = Storage::open(disk.clone(), &options).unwrap();
     let founder = |node: &NodeId| synod_proto::wire::RosterEntry {
@@ -196,7 +179,6 @@ fn node_of_version(
         past_starts: identity.past_starts().to_vec(),
         cluster_name: "test".into(),
         disk_reserve: 1 << 20,
-        version,
         ..Settings::new(id, nodes)
     };
     let proposal_bytes = settings.window_bytes as u64;
@@ -215,7 +197,7 @@ fn node_of_version(
 fn one_leader(disk: &SimDisk) -> (Turn<SimDisk>, RecordingEnvironment) {
     let (mut turn, mut env) = one_node(disk);
     let now = |env: &RecordingEnvironment| env.now;
-    while turn.machine().status(now(&env)).role != "leader" || !turn.records.is_empty() {
+    while turn.machine().status(now(&env)).role != "leader" || !turn.records.is_empty() || is_starting(&turn) {
         turn.run(&mut env).unwrap();
         assert!(env.now < Time::from_millis(5000), "no leader: {:#?}", env.lines);
     }
@@ -223,13 +205,28 @@ fn one_leader(disk: &SimDisk) -> (Turn<SimDisk>, RecordingEnvironment) {
     (turn, env)
 }
 
-fn open(request: u64) -> Input {
-    let session = SessionRef { id: u128::from(request), opened: Slot::ZERO };
-    from_client(request, session, 0, RequestOp::Write(Op::Open))
+/// Whether a new cluster has yet to take its version.
+fn is_starting(turn: &Turn<SimDisk>) -> bool {
+    turn.machine().state().version() < turn.machine().settings().version
 }
 
-/// A request of a client, with `number` in its session. Earlier ones are complete.
-fn from_client(request: u64, session: SessionRef, number: u64, op: RequestOp) -> Input {
+/// The first write of a client of its own. It changes no key.
+fn small_write(request: u64) -> Input {
+    from_client(request, u128::from(request) + 1, 1, RequestOp::Write(del("absent")))
+}
+
+/// A request of the client that most tests use. The number is also its id.
+fn numbered(number: u64, op: RequestOp) -> Input {
+    from_client(number, 1, number, op)
+}
+
+/// A request of a client, whose earlier writes are complete. A write may run for longer than any test lasts.
+fn from_client(request: u64, client: u128, number: u64, op: RequestOp) -> Input {
+    let session = SessionRef { id: client, opened: Slot::ZERO };
+    let op = match op {
+        RequestOp::Write(op) => RequestOp::WriteOnce { valid_until: LogTime(85_000), op },
+        other => other,
+    };
     Input::Client {
         id: RequestId { connection: 1, request },
         request: Request { deadline_ms: 1000, session, number, low: number, op },
@@ -238,9 +235,8 @@ fn from_client(request: u64, session: SessionRef, number: u64, op: RequestOp) ->
 
 /// A read of this node's own state once it has applied a slot.
 fn stale_read(request: u64, at_least: Slot) -> Input {
-    let session = SessionRef { id: 0, opened: Slot(0) };
     let key = Bytes::from_static(b"k");
-    from_client(request, session, 0, RequestOp::GetStale { key, at_least })
+    from_client(request, 0, 0, RequestOp::GetStale { key, at_least })
 }
 
 fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> RequestOp {
@@ -251,7 +247,7 @@ fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> RequestOp {
 fn what_claims_durability_leaves_after_the_sync() {
     let disk = SimDisk::new(1);
     let (mut turn, mut env) = one_leader(&disk);
-    env.arrivals.push_back(vec![open(1), open(2)]);
+    env.arrivals.push_back(vec![small_write(1), small_write(2)]);
     turn.run(&mut env).unwrap();
     assert_eq!(env.lines, ["sync", "synced", "reply 1 done", "reply 2 done"], "one batch, one sync");
 }
@@ -261,7 +257,7 @@ fn after_a_failed_sync_nothing_leaves() {
     let disk = SimDisk::new(2);
     let (mut turn, mut env) = one_leader(&disk);
     disk.fail(DiskOp::Sync, 1, Fault::Io);
-    env.arrivals.push_back(vec![open(1)]);
+    env.arrivals.push_back(vec![small_write(1)]);
     let error = turn.run(&mut env).unwrap_err();
     assert!(matches!(error, Fatal::Storage(_)), "{error}");
     assert_eq!(env.lines, ["sync"], "neither an answer nor a vote");
@@ -376,15 +372,15 @@ fn what_the_answered_ask_next_joins_the_turn() {
     let disk = SimDisk::new(10);
     let (mut turn, mut env) = one_leader(&disk);
     env.lines.clear();
-    env.arrivals.push_back([many_stale_reads(), vec![open(1)]].concat());
-    env.late_arrivals.push_back(vec![open(2)]);
+    env.arrivals.push_back([many_stale_reads(), vec![small_write(1)]].concat());
+    env.late_arrivals.push_back(vec![small_write(2)]);
     turn.run(&mut env).unwrap();
     let both = ["more", "sync", "synced", "reply 1 done", "reply 2 done"];
     assert_eq!(env.lines[GATHER_AGAIN_MIN..], both, "the reads are answered, and one sync serves both writes");
 
     // After few answers the turn does not gather again.
     env.lines.clear();
-    env.arrivals.push_back(vec![stale_read(3, Slot::ZERO), open(4)]);
+    env.arrivals.push_back(vec![stale_read(3, Slot::ZERO), small_write(4)]);
     turn.run(&mut env).unwrap();
     assert_eq!(env.lines, ["reply 3 done", "sync", "synced", "reply 4 done"]);
 }
@@ -396,7 +392,7 @@ fn postponed_clients_are_read_after_the_answers_and_join_the_batch() {
     env.lines.clear();
     env.postpones = true;
     env.arrivals.push_back(vec![stale_read(1, Slot::ZERO)]);
-    env.late_arrivals.push_back(vec![open(2)]);
+    env.late_arrivals.push_back(vec![small_write(2)]);
     turn.run(&mut env).unwrap();
     assert_eq!(env.lines, ["reply 1 done", "more", "sync", "synced", "reply 2 done"]);
 }
@@ -419,9 +415,8 @@ fn a_turn_ends_however_much_comes_while_it_answers() {
 fn an_acceptor_that_fails_while_it_rereads_begins_anew() {
     let disk = SimDisk::new(6);
     let (mut turn, mut env) = one_leader(&disk);
-    env.arrivals.push_back(vec![open(1)]);
-    let session = SessionRef { id: 1, opened: Slot(2) };
-    let write = |number| from_client(number, session, number, put("key", vec![b'v'; 1 << 20]));
+    env.arrivals.push_back(vec![small_write(1)]);
+    let write = |number| numbered(number, put("key", vec![b'v'; 1 << 20]));
     env.arrivals.extend((1..=3).map(|number| vec![write(number)]));
     for _ in 0..4 {
         turn.run(&mut env).unwrap();
@@ -453,13 +448,13 @@ fn an_acceptor_that_fails_while_it_rereads_begins_anew() {
 fn what_was_answered_survives_the_crash_of_the_machine() {
     let disk = SimDisk::new(5);
     let (mut turn, mut env) = one_leader(&disk);
-    env.arrivals.push_back(vec![open(1)]);
+    env.arrivals.push_back(vec![small_write(1)]);
     turn.run(&mut env).unwrap();
     assert!(env.lines.contains(&"reply 1 done".to_string()));
     drop(turn);
     disk.crash();
     let (turn, env) = one_leader(&disk);
-    assert_eq!(turn.machine().status(env.now).sessions, 1);
+    assert_eq!(turn.machine().status(env.now).client_records, 1);
 }
 
 /// On a full disk, the records that still wait and the new entries must fit together. Otherwise the log would have no
@@ -532,14 +527,13 @@ fn what_does_not_fit_a_segment_is_no_full_disk() {
 fn a_log_that_has_no_room_to_be_written_waits_for_it_and_claims_nothing_meanwhile() {
     let disk = SimDisk::new(13);
     let (mut turn, mut env) = one_leader(&disk);
-    env.arrivals.push_back(vec![open(1)]);
+    env.arrivals.push_back(vec![small_write(1)]);
     turn.run(&mut env).unwrap();
     env.lines.clear();
     for nth in 1..=5 {
         disk.fail(DiskOp::Write, nth, Fault::NoSpace);
     }
-    let session = SessionRef { id: 1, opened: env.opened };
-    env.arrivals.push_back(vec![from_client(1, session, 1, put("k", "v"))]);
+    env.arrivals.push_back(vec![numbered(1, put("k", "v"))]);
     turn.run(&mut env).unwrap();
     assert!(env.lines.is_empty(), "it is neither done nor refused");
     assert!(turn.wait(env.now).is_some_and(|wait| !wait.is_zero()), "it does not spin");
@@ -569,9 +563,8 @@ fn try_ask(
     number: u64,
     op: RequestOp,
 ) -> Result<String, Fatal> {
-    let session = SessionRef { id: 1, opened: env.opened };
     env.lines.clear();
-    env.arrivals.push_back(vec![from_client(number, session, number, op)]);
+    env.arrivals.push_back(vec![numbered(number, op)]);
     for _ in 0..100 {
         turn.run(env)?;
         if let Some(line) = env.lines.iter().find(|line| line.starts_with("reply")) {
@@ -586,7 +579,7 @@ fn try_ask(
 fn on_a_full_disk_writes_are_refused_before_they_are_proposed_and_all_else_goes_on_until_there_is_room() {
     let disk = SimDisk::new(9);
     let (mut turn, mut env) = one_leader(&disk);
-    env.arrivals.push_back(vec![open(1)]);
+    env.arrivals.push_back(vec![small_write(1)]);
     turn.run(&mut env).unwrap();
     disk.set_capacity(disk.used_bytes());
     let put = |number: u64| put(number.to_string(), vec![7; 200_000]);

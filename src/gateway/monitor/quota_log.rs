@@ -99,7 +99,7 @@ mod tests {
             (100, 10, 100, Some(Level::Warn)), // one huge write
             (110, 10, 200, Some(Level::Info)),
         ] {
-            let quota = QuotaView { usage, own: 1000, lowest: (1000, NodeId(1)), is_enforced: true };
+            let quota = QuotaView { usage, own: 1000, lowest: (1000, NodeId(1)) };
             let line = log.line(refusals, quota, usage, Time::from_millis(second * 1000));
             assert_eq!(line.map(|(level, _)| level), expected, "at {second} s");
         }

@@ -182,7 +182,7 @@ fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.quota_bytes = Some(quota.lowest.0);
     view.quota_node = Some(quota.lowest.1.0);
     view.quota_lowered = quota.lowest_limit().is_lowered();
-    view.quota_enforced = quota.is_enforced;
+    view.quota_enforced = true; // `synod` of 0.13.0 reads it
     view.own_quota_bytes = Some(quota.own);
 
     view.evict = machine.evictor().prefixes().iter().map(ToString::to_string).collect();

@@ -3,8 +3,8 @@
 //! In the log, no key has version 0. So a cas of that version is proposed as a put if absent, and its answer *exists* goes
 //! back as *cas failed*. The log keeps the first of these, which released clients take for the success of a cas.
 //!
-//! `translated-cas-is-marked`: so the put must not answer any request that is not translated, such as a retry at an older
-//! node. In a session its fingerprint differs. Otherwise it is valid for one millisecond less, and the log refuses other
+//! `translated-cas-is-marked`: so the put must not answer any request that is not translated.
+//! It is valid for one millisecond less, and the log refuses other
 //! copies with `number_reused`, which leaves their outcome unknown. A client's record still lasts through the grace of the
 //! original time, because records are kept until the end of a group of milliseconds.
 
@@ -26,7 +26,7 @@ enum Awaited {
 
 impl VersionZero {
     pub(super) fn on_request(&mut self, id: u64, request: &mut Request) {
-        let (RequestOp::Write(op) | RequestOp::WriteOnce { op, .. }) = &mut request.op else {
+        let RequestOp::WriteOnce { op, .. } = &mut request.op else {
             return;
         };
         if op.translate_version_zero() {

@@ -12,7 +12,7 @@
 use super::body::{BODY_BYTES_MAX, BODY_HEAD_BYTES};
 use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::error::ErrorCode;
-use super::hello::{self, put_hello, put_roster, take_hello, take_roster};
+use super::hello::{put_hello, put_roster, take_hello, take_roster};
 use super::limits::WORDS_BYTES_MAX;
 use super::{Frame, agreement, answer, command, progress, transfer};
 use byteorder::{BigEndian, ByteOrder};
@@ -70,32 +70,6 @@ pub struct Header {
     /// In REQUEST and REPLY, the client's id of the request; in FORWARD and FORWARD_REPLY, the forwarder's relay
     /// number; otherwise 0.
     pub request_id: u64,
-}
-
-/// The feature bits that the receiver of `frame` must have: those of its type and of its optional fields.
-pub fn needs(frame: &Frame) -> u64 {
-    let fields = match frame {
-        Frame::Paxos(Message::Heartbeat(heartbeat)) if heartbeat.log_time.is_some() => hello::FEATURE_LOG_TIME,
-        Frame::Paxos(Message::HeartbeatAck(ack)) if ack.unix_ms.is_some() => hello::FEATURE_CLOCKS,
-        Frame::Paxos(Message::ReadPositionAnswer { log_time: Some(_), .. })
-        | Frame::Forward { heartbeat: Some(_), .. } => hello::FEATURE_CLOCKS,
-        Frame::Paxos(Message::ReadPosition { confirmation: Some(_), .. }) => hello::FEATURE_READ_CONFIRMATION,
-        _ => 0,
-    };
-    FrameType::of(frame).needs() | fields
-}
-
-/// Removes optional fields that a peer does not know, since it would refuse them as trailing bytes. `knows` returns
-/// whether both the peer and this node have these feature bits.
-pub fn without_unknown_fields(mut message: Message, knows: impl Fn(u64) -> bool) -> Message {
-    match &mut message {
-        Message::Heartbeat(heartbeat) if !knows(hello::FEATURE_LOG_TIME) => heartbeat.log_time = None,
-        Message::HeartbeatAck(ack) if !knows(hello::FEATURE_CLOCKS) => ack.unix_ms = None,
-        Message::ReadPositionAnswer { log_time, .. } if !knows(hello::FEATURE_CLOCKS) => *log_time = None,
-        Message::ReadPosition { confirmation, .. } if !knows(hello::FEATURE_READ_CONFIRMATION) => *confirmation = None,
-        _ => {}
-    }
-    message
 }
 
 /// Appends `frame`, including its header, to `out`.

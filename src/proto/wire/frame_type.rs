@@ -1,7 +1,6 @@
 //! The type byte of a frame: who may send each type, and which feature bits its receiver needs.
 
 use super::error::FrameError;
-use super::hello;
 use synod_paxos::Message;
 
 /// The type of a frame.
@@ -153,23 +152,6 @@ impl FrameType {
     /// the ACCEPTs of earlier slots.
     pub fn is_short_answer(self) -> bool {
         matches!(self, FrameType::Accepted | FrameType::Nack | FrameType::PreVoteAnswer | FrameType::HeartbeatAck)
-    }
-
-    /// The feature bits of nodes that know this type; others would close the connection.
-    /// [`FEATURE_ANSWERS`](super::hello::FEATURE_ANSWERS) is not included: it selects the connection, not the frame.
-    pub fn needs(self) -> u64 {
-        match self {
-            FrameType::Recover | FrameType::RecoverAnswer | FrameType::Forgotten => hello::FEATURE_RECOVERY,
-            FrameType::SnapshotOffer | FrameType::SnapshotAsk | FrameType::SnapshotChunk => hello::FEATURE_SNAPSHOTS,
-            FrameType::Release => hello::FEATURE_READ_LEASES,
-            FrameType::ReadPosition | FrameType::ReadPositionAnswer => hello::FEATURE_READ_POSITIONS,
-            FrameType::Debug | FrameType::DebugReply => hello::FEATURE_DEBUG,
-            FrameType::Progress => hello::FEATURE_PROGRESS,
-            FrameType::FreeMemory => hello::FEATURE_FREE_MEMORY,
-            FrameType::Subscribers => hello::FEATURE_SUBSCRIBERS,
-            FrameType::Pause => hello::FEATURE_PAUSE,
-            _ => 0,
-        }
     }
 
     /// Whether a node may send it to a node.

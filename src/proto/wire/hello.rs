@@ -17,40 +17,17 @@ pub const ADDRESS_BYTES_MAX: usize = 255;
 pub const PROTOCOL_VERSION_MIN: u16 = 6;
 /// Highest protocol version that this build supports.
 pub const PROTOCOL_VERSION_MAX: u16 = 8;
-/// Feature bit: the node knows RECOVER, RECOVER_ANSWER and FORGOTTEN.
-pub const FEATURE_RECOVERY: u64 = 1;
-/// Feature bit: the node can fetch a snapshot. Others are offered none.
-pub const FEATURE_SNAPSHOTS: u64 = 2;
 /// Feature bit: the node's cluster uses read leases, and its HELLO has their length after the roster. The bit is
-/// offered only in such clusters. It keeps builds without read leases out of them, because those would not wait for a
-/// lease to expire.
+/// offered only in such clusters.
 pub const FEATURE_READ_LEASES: u64 = 4;
-/// Feature bit: the node answers READ_POSITION. If the leader lacks it, reads are forwarded to the leader instead.
-pub const FEATURE_READ_POSITIONS: u64 = 8;
-/// Feature bit: the node accepts short answers on the connections that it opened. Other nodes are answered on a
-/// connection that the answering node opened.
-pub const FEATURE_ANSWERS: u64 = 16;
-/// Feature bit: the node reads the log time at the end of a HEARTBEAT. Others are sent none.
-pub const FEATURE_LOG_TIME: u64 = 32;
-/// Feature bit: the node answers DEBUG.
-pub const FEATURE_DEBUG: u64 = 64;
-/// Feature bit: the node reads the optional last fields of HEARTBEAT_ACK, READ_POSITION_ANSWER and FORWARD. Every build
-/// that knows version 3 has it.
-pub const FEATURE_CLOCKS: u64 = 128;
-/// Feature bit: the node reads the confirmation at the end of a READ_POSITION. Others are sent none.
-pub const FEATURE_READ_CONFIRMATION: u64 = 256;
-/// Feature bit: the node reads PROGRESS.
+/// Feature bit: the node sends and reads PROGRESS. Only the stage of the playground clears it.
 pub const FEATURE_PROGRESS: u64 = 1024;
-/// Feature bit: the next two bits describe the node. Without this one, its security is unknown.
+/// Feature bit: the next two bits describe the node. Only nodes of 0.11.0 to 0.13.0 read it.
 pub const FEATURE_SECURITY: u64 = 4096;
 /// Feature bit: the node accepts only TLS connections.
 pub const FEATURE_TLS_REQUIRED: u64 = 8192;
 /// Feature bit: the node has a users file.
 pub const FEATURE_USERS: u64 = 16384;
-/// Feature bit: the node reads PAUSE.
-pub const FEATURE_PAUSE: u64 = 1 << 16;
-/// Feature bit: the node reads FREE_MEMORY.
-pub const FEATURE_FREE_MEMORY: u64 = 1 << 19;
 /// Feature bit: the node was started with `--join`. It understands the request of `synod init`, and founds a cluster
 /// only when it gets one.
 pub const FEATURE_JOIN: u64 = 2048;
@@ -60,24 +37,9 @@ pub const FEATURE_PROBE: u64 = 1 << 20;
 /// Feature bit: the node has lost its durable state. It was a member of a cluster, even if `founded` is false in its
 /// HELLO.
 pub const FEATURE_LOST_STATE: u64 = 1 << 21;
-/// Feature bit: the node reads and answers SUBSCRIBERS.
-pub const FEATURE_SUBSCRIBERS: u64 = 1 << 23;
-/// Feature bit: the node counts 80 bytes of its quota for a key and 48 more for a collection, instead of 160 and 192.
-pub const FEATURE_COMPACT: u64 = 1 << 24;
-/// Feature bits that every node of this build offers.
-pub const FEATURES: u64 = FEATURE_RECOVERY
-    | FEATURE_SNAPSHOTS
-    | FEATURE_READ_POSITIONS
-    | FEATURE_ANSWERS
-    | FEATURE_LOG_TIME
-    | FEATURE_DEBUG
-    | FEATURE_CLOCKS
-    | FEATURE_READ_CONFIRMATION
-    | FEATURE_PROGRESS
-    | FEATURE_FREE_MEMORY
-    | FEATURE_SUBSCRIBERS
-    | FEATURE_COMPACT
-    | FEATURE_PAUSE;
+/// Feature bits that every node sends. Each announced a frame or field that all builds of version 6 have, so this build never
+/// reads those of a peer. Nodes of 0.11.0 to 0.13.0 do, during an upgrade.
+pub const FEATURES: u64 = 0x0189_05fb;
 
 /// Longest lease: after the loss of a leader, the cluster may be unavailable for this time.
 pub const LEASE_MS_MAX: u32 = 60_000;

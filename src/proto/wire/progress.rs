@@ -38,16 +38,6 @@ impl QuotaLimit {
         QuotaLimit(bytes)
     }
 
-    /// A limit with the same cause that is lower by `bytes`, or by up to 255 more. No limit stays none.
-    #[must_use]
-    pub fn less(self, bytes: u64) -> QuotaLimit {
-        if self.0 == u64::MAX {
-            self
-        } else {
-            QuotaLimit(self.0.saturating_sub(bytes.next_multiple_of(256)))
-        }
-    }
-
     /// The highest usage.
     pub fn bytes(self) -> u64 {
         self.0

@@ -21,15 +21,17 @@ use synod_paxos::{LogTime, NodeId, Slot};
 pub use super::cause::{Detail, LARGE_DETAIL, QUOTA_DETAIL, REPLIES_DETAIL, UPGRADE_DETAIL};
 pub use super::code::Code;
 
+/// The refusal of the ops 1 to 5. Only old logs have such writes.
+const NO_SESSIONS: &str = "the sessions of protocol version 1 are no longer served: write with the ops 131 to 133";
+
 /// A client's request. Its id is in the frame's header and is repeated in every reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     /// Time until the client gives up, in milliseconds from sending; 0: the node uses its default.
     pub deadline_ms: u32,
-    /// The session of a write. It is zero for reads and status, and its slot is zero for OPEN. For
-    /// [`RequestOp::WriteOnce`], it holds the id of the client, and no slot.
+    /// The id of the client of a write, and no slot. It is zero in other requests.
     pub session: SessionRef,
-    /// The write's number in its session; 0 for reads, OPEN and CLOSE.
+    /// The number that the client has given its write; 0 in other requests.
     pub number: u64,
     /// Lowest number whose reply the client still awaits.
     pub low: u64,
@@ -41,7 +43,7 @@ pub struct Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum RequestOp {
-    /// Goes through the log.
+    /// A write that has no name yet. A client turns it into [`RequestOp::WriteOnce`], and a node refuses it.
     Write(Op),
     /// Linearizable read.
     Get { key: Bytes },
@@ -53,7 +55,7 @@ pub enum RequestOp {
     },
     /// Status of the replying node: the JSON text of `json status`. Never forwarded.
     Status,
-    /// Version 2: as `Write`, by a client without a session.
+    /// A write, which goes through the log.
     WriteOnce {
         /// The write never runs after this log time. All attempts have the same.
         valid_until: LogTime,
@@ -317,7 +319,7 @@ impl Request {
         self.low == 0 && matches!(self.op, RequestOp::WriteOnce { .. })
     }
 
-    /// Checks the request by itself: sizes, and whether the op has the session and number that it needs. Clients check
+    /// Checks the request by itself: sizes, and whether a write has the id and number that it needs. Clients check
     /// before sending, nodes before proposing. Unless it [is large](RequestOp::is_large), a request that passes fits one
     /// frame and one entry.
     ///
@@ -325,63 +327,29 @@ impl Request {
     /// [`Code::TooLarge`] or [`Code::BadRequest`], with an explanation for a person.
     pub fn check(&self) -> Result<(), (Code, String)> {
         match &self.op {
-            RequestOp::Write(op) => self.check_session(op)?,
+            RequestOp::Write(_) => return Err((Code::NotSupported, NO_SESSIONS.into())),
             RequestOp::WriteOnce { valid_until, op } => self.check_client(*valid_until, op)?,
             _ => {}
         }
         self.op.check()
     }
 
-    /// Checks the fields that identify a write without a session.
+    /// Checks the fields that identify a write.
     fn check_client(&self, valid_until: LogTime, op: &Op) -> Result<(), (Code, String)> {
         let is_named = self.session.id != 0 && valid_until.0 > 0;
         let has_valid_number = op.is_numbered() && self.number >= 1 && self.low <= self.number;
         if !is_named || !has_valid_number {
-            let words = "a client without a session must send its id, a number, a low mark up to it, and a time limit";
+            let words = "a client must send its id, a number, a low mark up to it, and a time limit";
             return Err((Code::BadRequest, format!("{}: {words}", op.name())));
         }
 
         check_counter("write number", self.number)?;
         check_counter("time", valid_until.0)
     }
-
-    /// Checks the fields that identify a write within a session.
-    fn check_session(&self, op: &Op) -> Result<(), (Code, String)> {
-        let bad = |words: &str| Err((Code::BadRequest, format!("{}: {words}", op.name())));
-        if self.session.id == 0 {
-            return bad("no session id");
-        }
-
-        // `Open` creates the session, so it is the only op that cannot name the slot that opened it.
-        let is_open = matches!(op, Op::Open);
-        if is_open != (self.session.opened == Slot::ZERO) {
-            return bad(if is_open {
-                "names the slot that only its answer tells"
-            } else {
-                "names no slot that opened the session"
-            });
-        }
-
-        let is_numbered = op.is_numbered();
-        if is_numbered != (self.number != 0) {
-            return bad(if is_numbered { "no number" } else { "has a number" });
-        }
-
-        // `low` is the lowest number whose reply the client still awaits, so it cannot be above this request's own.
-        let low_range = if is_numbered { 1..=self.number } else { 0..=0 };
-        if !low_range.contains(&self.low) {
-            return bad(if is_numbered {
-                "the low mark is not between 1 and the request number"
-            } else {
-                "has a low mark"
-            });
-        }
-        Ok(())
-    }
 }
 
 impl RequestOp {
-    /// Checks only sizes and ranges, before there is a session.
+    /// Checks only sizes and ranges, before a write has its number.
     pub fn check(&self) -> Result<(), (Code, String)> {
         match self {
             RequestOp::Status
@@ -583,37 +551,29 @@ mod tests {
 
     #[test]
     fn an_invalid_request_is_refused_before_it_is_proposed() {
-        let session = SessionRef { id: 1, opened: Slot(1) };
-        let unopened = SessionRef { id: 1, opened: Slot::ZERO };
+        let client = SessionRef { id: 1, opened: Slot::ZERO };
         let put = |key: usize, value: usize| Op::Put {
             key: vec![b'k'; key].into(),
             value: vec![b'v'; value].into(),
             if_absent: false,
             want_previous: false,
         };
-        // session, number, low, op, error
+        // client, number, low, op, error
         let table = [
-            (session, 1, 1, put(1, 0), None),
-            (session, 2, 1, put(KEY_BYTES_MAX, VALUE_BYTES_MAX), None),
-            (session, 2, 0, put(1, 1), Some(Code::BadRequest)),
-            (session, 1, 1, put(0, 1), Some(Code::BadRequest)),
-            (session, 1, 1, put(KEY_BYTES_MAX + 1, 1), Some(Code::TooLarge)),
-            (session, 1, 1, put(1, VALUE_BYTES_MAX + 1), Some(Code::TooLarge)),
-            (session, 0, 0, put(1, 1), Some(Code::BadRequest)),
-            (session, 1, 2, put(1, 1), Some(Code::BadRequest)),
-            (unopened, 1, 1, put(1, 1), Some(Code::BadRequest)),
+            (client, 1, 1, put(1, 0), None),
+            (client, 2, 1, put(KEY_BYTES_MAX, VALUE_BYTES_MAX), None),
+            (client, 1, 1, put(0, 1), Some(Code::BadRequest)),
+            (client, 1, 1, put(KEY_BYTES_MAX + 1, 1), Some(Code::TooLarge)),
+            (client, 1, 1, put(1, VALUE_BYTES_MAX + 1), Some(Code::TooLarge)),
+            (client, 0, 0, put(1, 1), Some(Code::BadRequest)),
+            (client, 1, 2, put(1, 1), Some(Code::BadRequest)),
             (SessionRef::default(), 1, 1, put(1, 1), Some(Code::BadRequest)),
-            (unopened, 0, 0, Op::Open, None),
-            (session, 0, 0, Op::Open, Some(Code::BadRequest)),
-            (unopened, 1, 0, Op::Open, Some(Code::BadRequest)),
-            (unopened, 0, 1, Op::Open, Some(Code::BadRequest)),
-            (session, 0, 0, Op::Close, None),
-            (unopened, 0, 0, Op::Close, Some(Code::BadRequest)),
+            (client, 1, 1, Op::Open, Some(Code::BadRequest)),
         ];
         for (session, number, low, op, refused) in table {
-            let request = Request { deadline_ms: 1, session, number, low, op: RequestOp::Write(op) };
-            let got = request.check().err().map(|(code, _)| code);
-            assert_eq!(got, refused, "{:?} number {number} low {low}", (session.id, session.opened));
+            let op = RequestOp::WriteOnce { valid_until: LogTime(1), op };
+            let got = Request { deadline_ms: 1, session, number, low, op }.check().err().map(|(code, _)| code);
+            assert_eq!(got, refused, "client {} number {number} low {low}", session.id);
         }
     }
 }

@@ -6,14 +6,11 @@
 mod connection;
 mod fields;
 
-use crate::support::{PATIENCE, RawClient, SHORT_ELECTION_TIMEOUT, TestCluster, prepare, start_cluster, wait_for};
+use crate::support::{PATIENCE, SHORT_ELECTION_TIMEOUT, TestCluster, prepare, start_cluster, wait_for};
 use connection::{Nc, is_end, value_of};
 use serde_json::Value;
 use std::io::Read;
 use std::time::{Duration, Instant};
-use synod::kv::{Op, SessionRef};
-use synod::paxos::Slot;
-use synod::wire::{Outcome, RequestOp};
 
 fn leader_of(cluster: &TestCluster) -> u16 {
     let mut leader = None;
@@ -82,17 +79,8 @@ fn peers_ballots_and_slots_show_agreement() {
 
 #[test]
 fn sessions_timers_config_and_metrics_are_shown() {
-    let (cluster, _, mut nc) = at_leader_with_a_key();
-    let mut client = RawClient::connect(&cluster.addresses()[0]);
-    let name = SessionRef { id: 7, opened: Slot::ZERO };
-    let opened = client.request(name, 0, RequestOp::Write(Op::Open));
-    assert!(matches!(opened, Some(Outcome::Done(_))), "{opened:?}");
-    let sessions = nc.json("sessions");
-    let session = &sessions["sessions"][0];
-    assert_eq!(session["id"].as_str().map(str::len), Some(32), "{sessions}");
-    assert!(sessions["living"].as_u64() >= Some(1) && session["low"].is_u64(), "{sessions}");
-    let text = nc.ok("sessions 1");
-    assert!(text[0].starts_with("living ") && text[1].starts_with("session "), "{text:?}");
+    let (_cluster, _, mut nc) = at_leader_with_a_key();
+    assert_eq!(nc.json("sessions")["living"], 0, "only an old log opens one");
 
     let timers = nc.json("timers");
     let names: Vec<&Value> = timers["timers"].as_array().unwrap().iter().map(|row| &row["name"]).collect();

@@ -37,8 +37,6 @@ use synod_proto::kv::command::{Answer, Command, Done, Refusal, SessionRef, Write
 /// Maximum number of sessions at once. A new one beyond that evicts the session whose last command is earliest in the
 /// log.
 pub(crate) const SESSIONS_MAX: usize = 65_536;
-/// Places that a leader does not give to new sessions (see [`Sessions::has_place_for`]).
-const SESSIONS_RESERVE: usize = 1024;
 
 /// One session.
 #[derive(Clone, Debug)]
@@ -134,11 +132,6 @@ impl Sessions {
 
     pub(in crate::kv) fn replies_of(&self, id: u128) -> Option<&Replies> {
         self.records.get(id).map(Record::replies)
-    }
-
-    /// Whether an OPEN of `id` evicts no other session. Keeps some places free for OPENs that are already proposed.
-    pub(crate) fn has_place_for(&self, id: u128) -> bool {
-        self.records.len() < SESSIONS_MAX - SESSIONS_RESERVE || self.records.get(id).is_some()
     }
 
     /// All open sessions, the next one to expire first.

@@ -221,6 +221,7 @@ pub(in crate::kv) fn content_of(sum: u64, summary: &Summary) -> u64 {
     digest.word(summary.revision);
     digest.word(summary.log_time.0);
 
+    // Stored snapshots of older versions must keep their digest.
     if Capability::Upgrades.is_in(summary.version) {
         digest.word(summary.version.into());
     }

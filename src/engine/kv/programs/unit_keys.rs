@@ -8,7 +8,7 @@
 use super::journal::{Changed, Replaced};
 use super::overlay::{Overlay, Pending, Undo};
 use crate::kv::collection::tree::{Element, PATH_BYTES, Touched, Tree};
-use crate::kv::cost::usage::KeysUsage;
+use crate::kv::cost::usage::key_usage;
 use crate::kv::data::found::{Found, Value};
 use crate::kv::data::stored::Stored;
 use crate::kv::state::State;
@@ -44,13 +44,13 @@ pub(in crate::kv) struct UnitKeys<'a> {
     pub(in crate::kv) absent_by: LogTime,
     slot: Slot,
     /// The usage of the changed keys before the unit.
-    usage_before: KeysUsage,
+    usage_before: u64,
 }
 
 impl<'a> UnitKeys<'a> {
     /// For units whose effects go into the entry of `slot`.
     pub(in crate::kv) fn new(state: &'a State, overlay: Box<Overlay>, slot: Slot, absent_by: LogTime) -> UnitKeys<'a> {
-        UnitKeys { state, overlay, absent_by, slot, usage_before: KeysUsage::default() }
+        UnitKeys { state, overlay, absent_by, slot, usage_before: 0 }
     }
 
     #[inline]
@@ -140,23 +140,23 @@ impl<'a> UnitKeys<'a> {
 
     /// By how many bytes this unit has raised the usage. A key that it leaves due counts, because it is stored until it expires.
     pub(super) fn growth(&self) -> u64 {
-        let mut after = KeysUsage::default();
+        let mut after: u64 = 0;
         for changed in &self.overlay.journal.keys {
             let (key, pending) = self.overlay.keys.at(changed.place);
-            after.add(key, pending.draft.as_ref().map(Draft::value));
+            after += pending.draft.as_ref().map_or(0, |draft| key_usage(key, draft.value()));
         }
-        after.growth_since(self.usage_before)
+        after.saturating_sub(self.usage_before)
     }
 
     /// The usage that the changed keys had before this unit, bytes.
     pub(in crate::kv) fn usage_before(&self) -> u64 {
-        self.usage_before.own
+        self.usage_before
     }
 
     /// Ends the unit, and keeps its changes.
     pub(in crate::kv) fn commit(&mut self) {
         self.overlay.commit(self.slot);
-        self.usage_before = KeysUsage::default();
+        self.usage_before = 0;
     }
 
     /// Ends the unit, and takes its changes back.
@@ -197,7 +197,7 @@ impl<'a> UnitKeys<'a> {
 
         resting.retain(|place| *place < removed_from);
         journal.clear(garbage);
-        self.usage_before = KeysUsage::default();
+        self.usage_before = 0;
     }
 
     /// Must precede every change of a key. `is_replaced`: the change does not need the stored value.
@@ -205,7 +205,7 @@ impl<'a> UnitKeys<'a> {
         let store = self.state.store();
         let mut count = |found: Option<Found<'_>>| {
             let found = found.filter(|found| !found.is_due(self.absent_by));
-            self.usage_before.add(key, found.map(|found| found.value));
+            self.usage_before += found.map_or(0, |found| key_usage(key, found.value));
         };
         if let Some(place) = place {
             let pending = self.overlay.keys.at_mut(place);

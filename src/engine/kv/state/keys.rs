@@ -74,6 +74,7 @@ impl State {
 
     /// Whether a key that is still stored counts as absent (`due-keys-are-absent`).
     pub(in crate::kv) fn hides(&self, stored: &Stored) -> bool {
+        // A stored log from before version 3 replays with due keys visible.
         self.store.is_due(stored, self.log_time) && self.has(Capability::Timeline)
     }
 
@@ -124,6 +125,7 @@ impl State {
 
     /// Whether keys count as absent that are not removed yet (`due-keys-are-absent`).
     pub(crate) fn has_expiry_backlog(&self) -> bool {
+        // Stored data from before version 3 hides no due keys.
         self.has(Capability::Timeline) && self.next_expiry().is_some_and(|expiry| expiry <= self.log_time)
     }
 

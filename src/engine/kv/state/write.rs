@@ -73,6 +73,7 @@ impl State {
 
         // With a stamp below log time, the program may have used a key that has expired since.
         let is_expected = effects.base >= self.timeline.floor && clock.stamp == clock.log_time;
+        // The version counts here and below only for stored logs, which must replay to the same digest.
         let is_valid = self.has(Capability::Timeline) && (is_expected || !self.rules.effects_need_their_base);
         let answer = match effects.kept_reply() {
             Some(reply) => Answer::Program(shared_copy(reply)),
@@ -118,6 +119,7 @@ impl State {
             self.notices.push(at.slot, *effect);
         });
 
+        // A stored log from before version 6 replays without this guard.
         let guards_fields = effects.is_conditional && Capability::Redis8.is_in(self.version);
         let latest = self.store.apply_effects(noted, clock.log_time, guards_fields);
         // The program is conditional, so a key that it gives a TTL may be a lock. The timeline must know that deadline.
@@ -136,6 +138,7 @@ impl State {
         client.keep(command.number, &done).expect("there is space for the reply");
         self.notices.end_program(done.revision);
         // Published messages are not part of the content digest, so the command itself is hashed.
+        // In a stored log from before version 5, every command is hashed anyway.
         if has_messages && self.has(Capability::ContentDigest) {
             self.digest.command(command);
         }
@@ -155,6 +158,7 @@ impl State {
             self.expired_keys += expire_keys_of(&command.op, &mut self.store, self.log_time, &mut self.digest);
         }
 
+        // A stored log from before version 3 replays without the timeline.
         let has_timeline = self.has(Capability::Timeline);
         let client = match admit(&mut self.sessions, &mut self.clients, command, author, at, clock, self.rules) {
             Ok(client) => client,

@@ -30,11 +30,6 @@ impl State {
         self.sessions.get(session)
     }
 
-    /// Whether an OPEN of `id` evicts no other session.
-    pub(crate) fn has_place_for_session(&self, id: u128) -> bool {
-        self.sessions.has_place_for(id)
-    }
-
     /// Bytes of the replies that are cached for sessions and clients.
     pub fn kept_reply_bytes(&self) -> u64 {
         self.sessions.holdings().bytes() + self.clients.bytes()

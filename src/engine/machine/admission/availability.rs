@@ -90,7 +90,7 @@ pub(in crate::machine) fn not_yet(words: impl Into<String>) -> Outcome {
 }
 
 /// The refusal of a node that has no cluster, with what it waits for. A node that knows that it has lost its data
-/// answers `no_quorum` instead of `not_founded`, which older clients would report as a new cluster.
+/// answers `no_quorum` instead of `not_founded`, which clients would report as a new cluster.
 fn not_founded(identity: &Identity) -> Outcome {
     if identity.lost_state().is_some() {
         let detail = "it has lost its data, and waits for its peers: run `synod status`";

@@ -10,7 +10,7 @@
 //!
 //! * If the voter reports its free memory, the leader subtracts the data that was added since that report, and allows
 //!   half of the rest. It always allows 8 MiB, so that deletes go on.
-//! * A build without FREE_MEMORY or a node on macOS does not report it. The leader then allows the voter's unused quota plus an
+//! * A node on macOS does not report it. The leader then allows the voter's unused quota plus an
 //!   eighth of its quota, and at least 32 MiB. This limit applies only to Redis commands and scripts.
 //! * If the voter is disconnected, the leader computes both amounts, and allows the larger one. Otherwise a voter that
 //!   reported little free memory just before it died would block large writes until it returned.
@@ -32,10 +32,8 @@ use crate::machine::health::reports::Reports;
 use crate::machine::identity::Identity;
 use crate::machine::io::{Note, Settings};
 use synod_paxos::{Membership, NodeId, Replica};
-use synod_proto::versions::Capability;
 use synod_proto::wire::QuotaLimit;
 use synod_proto::wire::body::BODY_BYTES_MAX;
-use synod_proto::wire::hello::FEATURE_FREE_MEMORY;
 
 /// Whatever the quota, one write may use a member's free memory divided by this number. The rest covers what the
 /// write's estimate leaves out: the request, the caches that it fills, and gaps in the heap that are too small for it.
@@ -207,48 +205,33 @@ impl Capacity {
     /// The part of `--log-cache-bytes` that the node can afford. The default quota leaves no margin, so the cache shrinks, down
     /// to a quarter, in two cases:
     ///
-    /// * The keys fit that quota only by the compact counts. Small keys take more than they count, and the entries that bring
+    /// * The keys fit that quota only without a margin. Small keys take more than they count, and the entries that bring
     ///   them leave gaps in the heap, so a measurement would come too late.
     /// * The measured memory runs short, as when a flood fills every buffer while a snapshot holds a copy of the data.
     pub(in crate::machine) fn log_cache_bytes(&self, setting: usize, state: &State) -> usize {
         if self.quota.is_explicit {
             return setting;
         }
-        let excess = (state.usage() + state.surplus()).saturating_sub(self.quota.bytes);
+        let excess = (state.usage() + state.small_key_margin()).saturating_sub(self.quota.bytes);
         let shortfall = self.memory.last().map_or(0, Memory::shortfall_bytes);
         setting - excess.max(shortfall).min(setting as u64 / 4 * 3) as usize
     }
 }
 
 impl Limits<'_> {
-    /// The usage, and the quotas that this node knows of. The quota of a node on 0.9.0 or older is converted to the way
-    /// this node counts usage.
+    /// The usage, and the quotas that this node knows of.
     pub fn quota(&self) -> QuotaView {
         let own = (self.capacity.own_quota_bytes(), self.capacity.node);
         let voters = self.members.voters().iter();
-        let reported = voters.filter_map(|node| {
-            let quota = self.reports.of(*node)?.quota().less(self.reports.surplus(*node, self.state));
-            Some((quota.bytes(), *node))
-        });
+        let reported = voters.filter_map(|node| Some((self.reports.of(*node)?.quota_bytes, *node)));
 
-        QuotaView {
-            usage: self.state.usage(),
-            own: self.capacity.quota.bytes,
-            lowest: reported.fold(own, Ord::min),
-            // The lowest quota is enforced only after the upgrade, so that a new build refuses no write that an old one
-            // took.
-            is_enforced: self.state.has(Capability::SharedQuota),
-        }
+        QuotaView { usage: self.state.usage(), own: self.capacity.quota.bytes, lowest: reported.fold(own, Ord::min) }
     }
 
     /// The quota by which this node refuses writes while it leads, and the node whose quota it is.
     pub(in crate::machine) fn quota_limit(&self) -> (QuotaLimit, NodeId) {
         let view = self.quota();
-        match (view.is_enforced, self.capacity.quota.is_explicit) {
-            (true, _) => (view.lowest_limit(), view.lowest.1),
-            (false, true) => (QuotaLimit::configured(view.own), self.capacity.node),
-            (false, false) => (QuotaLimit::configured(Quota::NONE.bytes), self.capacity.node),
-        }
+        (view.lowest_limit(), view.lowest.1)
     }
 
     /// `units-fit-memory`. As with the quota, only voters count: a small read replica must not limit everybody's writes.
@@ -269,19 +252,13 @@ impl Limits<'_> {
     /// The memory that a unit may use at a member. It follows from the quota only if the member's free memory is
     /// unknown, because a full quota may leave too little to pop even one element (`accepted-data-comes-out`).
     fn unit_memory_at(&self, node: NodeId, quota_bytes: u64) -> UnitMemory {
-        let usage = self.state.usage() + self.reports.surplus(node, self.state);
+        let usage = self.state.usage();
         let scaled =
             |bytes: u64| (bytes * self.capacity.entry_bytes as u64 / BODY_BYTES_MAX as u64).max(SCALED_UNIT_BYTES_MIN);
         let unused = quota_bytes.saturating_sub(usage).saturating_add(quota_bytes / QUOTA_PER_UNIT_RESERVE);
         let by_quota = UnitMemory { bytes: unused.max(scaled(UNMEASURED_UNIT_BYTES_MIN)), node, is_measured: false };
 
         let is_connected = self.identity.links.connected().contains(&node);
-        // A member that was rolled back to an older build no longer reports its free memory. Its last report would
-        // stay forever, so it is ignored.
-        let is_outdated = is_connected && !self.identity.both_know(node, FEATURE_FREE_MEMORY);
-        if is_outdated {
-            return by_quota;
-        }
         let Some(free) = self.reports.free_memory(node, usage) else { return by_quota };
         let bytes = (free / FREE_MEMORY_PER_UNIT).max(scaled(MEASURED_UNIT_BYTES_MIN));
         let measured = UnitMemory { bytes, node, is_measured: true };
@@ -323,7 +300,7 @@ mod tests {
     use synod_paxos::{Configuration, Member, MemberRole};
 
     #[test]
-    fn the_lowest_quota_of_a_voter_counts_once_the_version_shares_it() {
+    fn lowest_quota_of_a_voter_counts() {
         let mut parts = Parts::of(3);
         parts.settings.quota = Quota { bytes: 900 << 20, is_explicit: true };
         let capacity = Capacity::new(&parts.settings);
@@ -332,8 +309,6 @@ mod tests {
             own_progress(parts.now, &parts.consensus, Default::default(), 500 << 20, Default::default(), false);
         reports.on_progress(parts.now, NodeId(3), report, &mut parts.consensus);
         let limit = |parts: &Parts| capacity.limits(&parts.state, &parts.consensus, &reports).quota_limit();
-        assert_eq!(limit(&parts), (QuotaLimit::configured(900 << 20), OWN));
-        parts.state.raise_version(parts.settings.version);
         assert_eq!(limit(&parts), (QuotaLimit::configured(500 << 20), NodeId(3)));
     }
 

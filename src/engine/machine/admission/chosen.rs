@@ -1,11 +1,10 @@
 //! The error codes and messages for a write that the state machine has refused after it was chosen.
 //!
-//! Not here: the decision to refuse. Every node must decide alike, so it belongs to the state (`kv::clients`,
-//! `kv::session`).
+//! Not here: the decision to refuse. Every node must decide alike, so it belongs to the state (`kv::clients`).
 
 use super::places::no_place_for_client;
-use crate::kv::session::{IN_FLIGHT_MAX, KEPT_BYTES_MAX, SessionView};
-use crate::kv::{Command, Op, Refusal, State, Writer};
+use crate::kv::session::IN_FLIGHT_MAX;
+use crate::kv::{Command, Op, Refusal, State};
 use crate::machine::refusals::{WRONG_TYPE, refuse, refuse_for};
 use synod_proto::wire::{Code, Outcome, RefusalCause};
 
@@ -15,16 +14,8 @@ const LARGE_PREVIOUS: &str =
 const UNREAD_VALUE: &str = "the transaction would delete or replace a value that is too large for its reply: \
                             read the key, then write with a condition on its version";
 
-/// A refusal by the state machine, as an outcome.
+/// Turns the state machine's refusal of a write into the error that its client gets.
 pub(in crate::machine) fn refused<B>(refusal: Refusal, command: &Command<B>, state: &State) -> Outcome {
-    match command.writer {
-        Writer::Session(session) => refused_in_session(refusal, command.number, state.session(session)),
-        Writer::Client { .. } => refused_to_client(refusal, command, state),
-    }
-}
-
-/// Turns the state machine's refusal of a write without a session into the error that its client gets.
-fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -> Outcome {
     let number = command.number;
     let low = command.low;
     let (code, detail) = match refusal {
@@ -55,40 +46,6 @@ fn refused_to_client<B>(refusal: Refusal, command: &Command<B>, state: &State) -
             );
         }
         Refusal::Busy | Refusal::SessionExpired => return no_place_for_client(),
-    };
-
-    refuse(code, detail)
-}
-
-/// The outcome of a refused write in a session. `session` is the session that the write names, or `None` if that is not
-/// open.
-fn refused_in_session(refusal: Refusal, number: u64, session: Option<SessionView>) -> Outcome {
-    let low = session.map_or(0, |session| session.low);
-    let (code, detail) = match refusal {
-        Refusal::WrongType => (Code::WrongType, WRONG_TYPE.into()),
-        Refusal::TooLarge => (Code::TooLarge, LARGE_PREVIOUS.into()),
-        // The session is still open, so it has not expired. In a session, this refusal also stands for a reused number.
-        Refusal::SessionExpired if session.is_some() => (
-            Code::SessionExpired,
-            format!("number {number} was used for another write: does a forked process use its parent's session?"),
-        ),
-        Refusal::SessionExpired | Refusal::NumberReused | Refusal::TooLate => (Code::SessionExpired, String::new()),
-        Refusal::NumberForgotten => {
-            (Code::NumberForgotten, format!("number {number} is below the session's low mark, {low}"))
-        }
-        Refusal::Busy if number.saturating_sub(low) >= IN_FLIGHT_MAX => (
-            Code::Busy,
-            format!(
-                "number {number} is {IN_FLIGHT_MAX} or more above the session's low mark, {low}: \
-                 each write must name the lowest number whose reply is still awaited"
-            ),
-        ),
-        Refusal::Busy => (
-            Code::Busy,
-            format!(
-                "the session's replies fill their {KEPT_BYTES_MAX} bytes: they are kept from its low mark, {low}, on"
-            ),
-        ),
     };
 
     refuse(code, detail)

@@ -11,7 +11,6 @@
 //! | | the queues are full | `queues` |
 //! | the leader, on arrival | it was delayed on its way, or the queue has stalled | `delays` |
 //! | | the protocol version in force lacks what it needs | `machine::upgrade` |
-//! | | it opens one session too many | `places` |
 //! | the leader, in a batch | its client may have given up, or its reading of log time is wrong | `delays`, `validity` |
 //! | | it is a program, and there are too many client records | `places` |
 //! | | it needs the slow queue, which has no place or no time for it | `queues`, `delays` |

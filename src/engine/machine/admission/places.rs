@@ -1,10 +1,9 @@
-//! Limits on what a node holds outside its queues: sessions, client records, watches, reads at old revisions, and
+//! Limits on what a node holds outside its queues: client records, watches, reads at old revisions, and
 //! requesters that wait for a change.
 //!
-//! Not here: the tables themselves (`kv::session`, `kv::clients`, `clients`, `watches`).
+//! Not here: the tables themselves (`kv::clients`, `clients`, `watches`).
 
 use crate::kv::State;
-use crate::kv::session::IDLE_EXPIRY_MS;
 use crate::machine::refusals::{not_done, refuse, refuse_for};
 use crate::memory_shares::Share;
 use synod_proto::wire::{Code, Outcome, RefusalCause};
@@ -13,16 +12,6 @@ use synod_proto::wire::{Code, Outcome, RefusalCause};
 const OLD_READS_MAX: usize = 64;
 /// Maximum number of requesters waiting for one change of version or members.
 const CHANGE_WAITERS_MAX: usize = 1_000;
-
-/// Whether an OPEN of `id` ends no other session that may still be in use.
-pub(in crate::machine) fn check_session(state: &State, id: u128) -> Result<(), Outcome> {
-    if state.has_place_for_session(id) {
-        return Ok(());
-    }
-    let minutes = IDLE_EXPIRY_MS / 60_000;
-    let words = format!("too many sessions are open; one ends by CLOSE, or after {minutes} minutes without a write");
-    Err(refuse(Code::Busy, words))
-}
 
 /// Whether the client `id` has a record, or can get one.
 #[inline]

@@ -39,8 +39,6 @@ pub struct QuotaView {
     pub own: u64,
     /// The lowest quota of a voter in bytes, and that voter. See also [`QuotaView::lowest_limit`].
     pub lowest: (u64, NodeId),
-    /// Whether the cluster's version of the protocol enforces `lowest`.
-    pub is_enforced: bool,
 }
 
 /// The quota that a leader applies to its next batch.

@@ -15,7 +15,6 @@ use bytes::Bytes;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use synod_paxos::Slot;
-use synod_proto::versions::Capability;
 use synod_proto::wire::body::{Batch, command_bytes};
 use synod_proto::wire::{Code, DecodeError, Outcome};
 
@@ -311,7 +310,7 @@ impl<'e> Forming<'e> {
     #[inline]
     fn named_author(&self, author: &Author) -> Option<Author> {
         let state = self.next.state;
-        if author.is_nobody() || !state.has(Capability::Authors) {
+        if author.is_nobody() {
             return None;
         }
         Some(state.users().shortened(author)).filter(|author| !author.is_nobody())

@@ -103,15 +103,15 @@ mod tests {
 
     /// One write stays in flight. In each round, ten more are sent, and the leader refuses them after `wait_ms`.
     fn after_refusals(rounds: u32, wait_ms: u64) -> (ForwardWindow, Relays, Time) {
-        let mut relays = Relays::new(Start::default(), usize::MAX);
+        let mut relays = Relays::new(Start::default(), 1 << 20);
         let mut window = ForwardWindow::new(SLACK);
         let mut now = Time::ZERO;
         let id = RequestId { connection: 1, request: 1 };
         let to = NodeId(2);
         let write = Request::without_session(RequestOp::Write(put("key", "value")));
-        relays.add(id, to, now, now, write.clone(), false);
+        relays.add(id, to, now, now, write.clone());
         for _ in 0..rounds {
-            let numbers: [_; 10] = std::array::from_fn(|_| relays.add(id, to, now, now, write.clone(), false).0);
+            let numbers: [_; 10] = std::array::from_fn(|_| relays.add(id, to, now, now, write.clone()).0);
             now = now + Duration::from_millis(wait_ms);
             for number in numbers {
                 let refused = relays.take(NodeId(2), number);

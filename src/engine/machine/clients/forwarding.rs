@@ -15,13 +15,13 @@ use crate::machine::refusals::{needs_upgrade, not_done};
 use synod_paxos::message::{Confirmation, HeartbeatId};
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Outbox};
-use synod_proto::versions::Capability;
-use synod_proto::wire::hello::{FEATURE_CLOCKS, FEATURE_READ_POSITIONS};
+use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 
 impl Clients {
-    /// Handles a request at a node that does not lead. A read waits for a read index, if the leader sends any. Every
-    /// other request is forwarded to the leader, with the client's own session and number.
+    /// Handles a request at a node that does not lead. A read waits for a read index, unless this node is backlogged: it
+    /// takes no entries then, and would never reach the index. Every other request is forwarded to the leader, with the
+    /// client's own id and number.
     pub(super) fn forward(
         &mut self,
         now: Time,
@@ -46,7 +46,7 @@ impl Clients {
         // A read at a relative time must be, because only the leader can turn that time into a date.
         let is_local = matches!(&request.op, RequestOp::ReadProgram(program) if program.is_empty());
         let needs_date = matches!(request.op, RequestOp::Query(Query::RevisionAt(Moment::Ago(_))));
-        if (has_read_index(to, agreement) && !needs_date) || (is_local && agreement.is_backlogged) {
+        if is_local || !(agreement.is_backlogged || needs_date) {
             match self.push_read(requester, request, deadline) {
                 // The request was a read, and is queued here. Any other request is handed back, and is forwarded below.
                 None => return Ok(()),
@@ -56,26 +56,24 @@ impl Clients {
 
         // A leader closes the connection on a request that its build does not know. That would lose all other requests
         // on the connection, so refuse this one here.
-        let version = agreement.identity.links.version_of(to).unwrap_or(1);
+        let version = agreement.identity.links.version_of(to).unwrap_or(PROTOCOL_VERSION_MIN);
         if !request.needs().is_in(version) {
             let words = format!(
                 "the leader, {to}, runs an older build, which does not know this request: upgrade all nodes, and run \
                  `synod finish-upgrade`"
             );
-            return Err(needs_upgrade(&request, words));
+            return Err(needs_upgrade(words));
         }
         check_forwarded_read(&request.op)?;
 
         let service_now = self.runner.service_time(now);
         self.forward_window.check(service_now, bytes, &self.relays)?;
-        let takes_parts = Capability::LongForwards.is_in(version);
-        let (relay, request) = self.relays.add(id, to, service_now, deadline, request, takes_parts);
-        let heartbeat = agreement.identity.both_know(to, FEATURE_CLOCKS).then_some(agreement.heartbeat);
-        if !author.is_nobody() && Capability::Authors.is_in(version) {
+        let (relay, request) = self.relays.add(id, to, service_now, deadline, request);
+        if !author.is_nobody() {
             self.relays.set_author(relay, &author);
             directives.push(Directive::AuthorOfForward(author));
         }
-        directives.push(Directive::Forward { id, to, relay, request, heartbeat });
+        directives.push(Directive::Forward { id, to, relay, request, heartbeat: Some(agreement.heartbeat) });
         Ok(())
     }
 
@@ -122,7 +120,7 @@ impl Clients {
     }
 
     /// The end of a turn at a node that does not lead: one read index request for all reads that arrived, or that have
-    /// waited for too long. Reads are forwarded if the leader's build sends no read index.
+    /// waited for too long. Reads are forwarded if this node is backlogged.
     pub(in crate::machine) fn request_read_index(
         &mut self,
         now: Time,
@@ -140,7 +138,7 @@ impl Clients {
             // a node that is cut off, and its clients would get `busy` instead of trying another node.
             None => self.reads.refuse_all(agreement.why_no_leader(), agreement, directives),
             Some(_) if !self.reads.need_index(now) => {}
-            Some(leader) if has_read_index(leader, agreement) => {
+            Some(leader) if !agreement.is_backlogged => {
                 self.reads.request_index(now, leader, confirmation(), out);
             }
             Some(_) => self.forward_reads(now, agreement, directives),
@@ -223,10 +221,4 @@ impl Clients {
             }
         }
     }
-}
-
-/// Whether `leader` answers read index requests, and this node may use them. A backlogged node takes no entries, and
-/// would never reach the index.
-fn has_read_index(leader: NodeId, agreement: &Agreement<'_>) -> bool {
-    agreement.identity.both_know(leader, FEATURE_READ_POSITIONS) && !agreement.is_backlogged
 }

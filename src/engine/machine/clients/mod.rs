@@ -47,11 +47,11 @@ pub(super) use reply::{Caller, Requester, reply};
 
 pub(super) use writes::{Results, Writes};
 
+use super::admission::QueueLimits;
 use super::admission::capacity::UnitMemories;
-use super::admission::{QueueLimits, places};
 use super::agreement::Agreement;
 use super::io::{Directive, RequestId, Settings};
-use crate::kv::{Author, Command, Op, State, UnitMemory};
+use crate::kv::{Author, Command, UnitMemory};
 use crate::limits::SWEEP;
 use attempt::Attempt;
 use forward_window::ForwardWindow;
@@ -180,7 +180,7 @@ impl Clients {
         self.reads.is_pausing() || self.runner.is_pausing()
     }
 
-    /// See [`State::free_garbage`].
+    /// See [`crate::kv::State::free_garbage`].
     pub(super) fn free_garbage(&mut self) -> bool {
         self.reads.free_garbage() | self.writes.programs.free_garbage()
     }
@@ -202,14 +202,13 @@ impl Clients {
         caller: Caller,
         request: Request,
         agreement: &Agreement<'_>,
-        state: &State,
         directives: &mut Vec<Directive>,
     ) {
         let requester = caller.requester;
         let deadline = self.deadline_of(now, &request);
         let is_stale = request.op.is_stale_read();
         let result = if is_stale || agreement.role.keeps_clients() {
-            self.queue(now, caller, request, deadline, agreement, state)
+            self.queue(now, caller, request, deadline, agreement)
         } else {
             self.forward(now, caller, request, deadline, agreement, directives)
         };
@@ -259,7 +258,6 @@ impl Clients {
         request: Request,
         deadline: Time,
         agreement: &Agreement<'_>,
-        state: &State,
     ) -> Result<(), Outcome> {
         let Caller { requester, author } = caller;
         let bytes = request_bytes(&request);
@@ -267,9 +265,6 @@ impl Clients {
             self.queue_limits.check_stale_read(self.waiting().reads)?;
         } else {
             self.check_queues(bytes)?;
-        }
-        if let RequestOp::Write(Op::Open) = request.op {
-            places::check_session(state, request.session.id)?;
         }
 
         match request.op {

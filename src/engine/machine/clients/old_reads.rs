@@ -11,7 +11,6 @@ use crate::machine::refusals::refuse;
 use std::collections::VecDeque;
 use synod_paxos::time::Time;
 use synod_proto::kv::details::format_date;
-use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, Served};
 
 /// Records that one turn examines. A simulation with smaller pages gets fewer in proportion.
@@ -89,16 +88,10 @@ impl OldReads {
     fn revision_at(&self, moment: Moment, state: &State) -> Result<u64, Outcome> {
         let unix_ms = match moment {
             Moment::Date(unix_ms) => unix_ms,
-            // Only a stale read still has a relative time here. For any other, the leader has turned it into a date,
-            // unless the protocol version has no times, which is refused below.
+            // Only a stale read still has a relative time here. For any other, the leader has turned it into a date.
             Moment::Ago(ms) => self.unix_ms.max(state.last_change_ms()).saturating_sub(ms),
         };
 
-        if !state.has(Capability::Details) {
-            let words =
-                format!("changes have no times in version {} of the protocol, so name a revision", state.version());
-            return Err(refuse(Code::NotSupported, words));
-        }
         // After clocks were set back, all changes get the date of the last one, so their dates tell nothing.
         if state.last_change_ms() > self.unix_ms.saturating_add(SKEW_MS_MAX) {
             let words = format!(

@@ -81,8 +81,7 @@ impl Relays {
         self.bytes
     }
 
-    /// Adds a relay. Returns its number, and the first request to send. `takes_parts`: whether the leader `to` accepts
-    /// a write in parts.
+    /// Adds a relay. Returns its number, and the first request to send.
     pub(super) fn add(
         &mut self,
         id: RequestId,
@@ -90,14 +89,12 @@ impl Relays {
         now: Time,
         deadline: Time,
         mut request: Request,
-        takes_parts: bool,
     ) -> (u64, Request) {
         let has_effect = request.op.has_effect();
         let bytes = request_bytes(&request);
 
         let mut upload = None;
-        if takes_parts
-            && request.op.payload_bytes() > 2 * self.part_bytes
+        if request.op.payload_bytes() > 2 * self.part_bytes
             && let Some((body, bytes)) = WriteBody::of(&request.op)
         {
             // A long write is sent in parts. The first request is an empty part at the end of the body, which asks the
@@ -252,8 +249,8 @@ impl Relay {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kv::SessionRef;
     use crate::kv::testing::put;
-    use crate::kv::{Op, SessionRef};
 
     fn request(op: RequestOp) -> Request {
         Request { deadline_ms: 0, session: SessionRef::default(), number: 1, low: 1, op }
@@ -264,7 +261,7 @@ mod tests {
         let mut relays = Relays::new(Start { counter: 1, token: 80 }, 100);
         let id = RequestId { connection: 1, request: 9 };
         let leader = NodeId(2);
-        let (number, _) = relays.add(id, leader, Time::ZERO, Time::ZERO, request(RequestOp::Write(Op::Open)), true);
+        let (number, _) = relays.add(id, leader, Time::ZERO, Time::ZERO, request(RequestOp::Write(put("k", "v"))));
         assert_eq!(number, 41, "numbers begin at half of the start's token");
         assert!(relays.take(NodeId(3), number).is_none(), "another node");
         assert!(relays.take(leader, number - 1).is_none(), "a number of an earlier process");
@@ -279,7 +276,7 @@ mod tests {
         let ms = Time::from_millis;
         let id = RequestId { connection: 1, request: 1 };
         let write = RequestOp::Write(put("k", &"v".repeat(500)));
-        let (number, _) = relays.add(id, NodeId(2), Time::ZERO, ms(100), request(write), true);
+        let (number, _) = relays.add(id, NodeId(2), Time::ZERO, ms(100), request(write));
         relays.extend_writes(ms(2_000));
         assert!(relays.next_part(ms(150), NodeId(2), number, 0).is_none());
         let ended = relays.take_if(|relay| relay.deadline <= ms(150));
@@ -291,8 +288,8 @@ mod tests {
         let mut relays = Relays::new(Start::default(), 100);
         let id = RequestId { connection: 1, request: 1 };
         let get = RequestOp::Get { key: Bytes::from_static(b"k") };
-        for op in [RequestOp::Write(Op::Open), get] {
-            relays.add(id, NodeId(2), Time::ZERO, Time::from_millis(5), request(op), true);
+        for op in [RequestOp::Write(put("k", "v")), get] {
+            relays.add(id, NodeId(2), Time::ZERO, Time::from_millis(5), request(op));
         }
         let lost = relays.take_if(|relay| relay.deadline <= Time::from_millis(5));
         let outcomes: Vec<Outcome> = lost.iter().map(|relay| relay.lost(Code::DeadlinePassed)).collect();

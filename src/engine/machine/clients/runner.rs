@@ -198,7 +198,7 @@ impl Runner {
 
         let mut run = Run::over(state, overlay, Terms { turn_steps, ..terms });
         run.limit_attempt(attempt_steps);
-        let is_timed = call.attempt.is_full() && self.pauses.is_understood();
+        let is_timed = call.attempt.is_full();
         let timed_call = is_timed.then(|| self.origin(call.program).call);
         if let Some(timed_call) = timed_call {
             let clocks = self.executor.as_ref().and_then(|executor| executor.clocks());
@@ -220,7 +220,7 @@ impl Runner {
 
         let is_stopped = !matches!(end, End::Reply(_)) || run.is_cut_short() || run.reached_limit().is_some();
         let ran = run.end();
-        // Without a time limit, a full attempt ends at its steps.
+        // Without a time limit, an attempt ends at its steps.
         let is_undone = is_stopped || (!is_timed && ran.steps >= self.unit_steps);
         let steps = ran.steps + (call.program.len() / PROGRAM_BYTES_PER_STEP) as u64;
 

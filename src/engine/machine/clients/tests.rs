@@ -4,6 +4,7 @@ use super::proposed_batch::ProposedBatch;
 use super::*;
 use crate::kv::SessionRef;
 use crate::kv::{Applied, EntryContent};
+use crate::kv::{Op, State};
 use crate::machine::RequestId;
 use crate::machine::admission::quota::QuotaCheck;
 use crate::machine::admission::reply_room::ReplyRoom;
@@ -14,7 +15,6 @@ use bytes::Bytes;
 use synod_paxos::Outbox;
 use synod_paxos::message::ReadPositionId;
 use synod_paxos::{Ballot, LogTime, Membership, Message, Output, Replica};
-use synod_proto::wire::hello::FEATURE_READ_POSITIONS;
 use synod_proto::wire::{Code, Reply};
 use synod_proto::wire::{QuotaLimit, Served, body};
 
@@ -38,15 +38,11 @@ struct Node {
 }
 
 impl Node {
-    /// Connected to node 2, which sends read indexes if `has_read_index`.
-    fn new(role: Role, leader: NodeId, has_read_index: bool) -> Node {
+    /// Connected to node 2.
+    fn new(role: Role, leader: NodeId) -> Node {
         let settings = |node| Settings::new(node, vec![OWN, PEER, NodeId(3)]);
         let mut identity = Identity::new(&settings(OWN));
-        let mut peer = settings(PEER);
-        if !has_read_index {
-            peer.features &= !FEATURE_READ_POSITIONS;
-        }
-        let hello = Identity::new(&peer).hello_to(Some(OWN));
+        let hello = Identity::new(&settings(PEER)).hello_to(Some(OWN));
         identity.on_hello(PEER, &hello, true, 0);
         identity.links.on_link_up(PEER);
         Node {
@@ -64,7 +60,7 @@ impl Node {
     }
 
     fn leading() -> Node {
-        let mut node = Node::new(Role::Leader(AT_OWN), OWN, true);
+        let mut node = Node::new(Role::Leader(AT_OWN), OWN);
         node.with(|clients, agreement, directives| clients.on_agreement(NOW, agreement, |_, _| true, directives));
         node
     }
@@ -88,9 +84,8 @@ impl Node {
     fn request(&mut self, requester: Requester, op: RequestOp) {
         self.requests += 1;
         let request = Request { deadline_ms: 1_000, session: SessionRef::default(), number: self.requests, low: 1, op };
-        let state = State::under(synod_paxos::rules::Rules::KEPT, 1);
         self.with(|clients, agreement, directives| {
-            clients.on_request(NOW, Caller::anonymous(requester), request, agreement, &state, directives);
+            clients.on_request(NOW, Caller::anonymous(requester), request, agreement, directives);
         });
     }
 
@@ -157,7 +152,7 @@ fn delete() -> RequestOp {
 
 #[test]
 fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
-    let mut node = Node::new(Role::Follower, PEER, true);
+    let mut node = Node::new(Role::Follower, PEER);
     node.request(client(1), delete());
     let directives = std::mem::take(&mut node.directives);
     assert!(matches!(directives[..], [Directive::Forward { to: PEER, .. }]), "{directives:?}");
@@ -182,7 +177,7 @@ fn a_follower_forwards_a_write_and_reads_at_the_index_that_the_leader_sends() {
 
 #[test]
 fn a_backlogged_follower_forwards_reads() {
-    let mut node = Node::new(Role::Follower, PEER, true);
+    let mut node = Node::new(Role::Follower, PEER);
     node.is_backlogged = true;
     node.request(client(1), get());
     assert!(matches!(node.directives[..], [Directive::Forward { to: PEER, .. }]), "{:?}", node.directives);
@@ -190,7 +185,7 @@ fn a_backlogged_follower_forwards_reads() {
 
 #[test]
 fn reads_that_have_waited_are_forwarded_within_the_bound_of_relays() {
-    let mut node = Node::new(Role::Follower, PEER, true);
+    let mut node = Node::new(Role::Follower, PEER);
     node.clients.queue_limits.requests = 3;
     for (request, op) in (1..).zip([get(), get(), delete(), delete()]) {
         node.request(client(request), op);
@@ -207,23 +202,15 @@ fn reads_that_have_waited_are_forwarded_within_the_bound_of_relays() {
 
 #[test]
 fn a_backlogged_follower_keeps_a_program_that_waits_for_its_own_state() {
-    let mut node = Node::new(Role::Follower, PEER, true);
+    let mut node = Node::new(Role::Follower, PEER);
     node.is_backlogged = true;
     node.request(client(1), RequestOp::ReadProgram(Bytes::new()));
     assert_eq!((node.directives.len(), node.clients.waiting().reads), (0, 1));
 }
 
 #[test]
-fn a_read_is_forwarded_to_a_leader_that_sends_no_read_index() {
-    let mut node = Node::new(Role::Follower, PEER, false);
-    node.request(client(1), get());
-    let directives = std::mem::take(&mut node.directives);
-    assert!(matches!(directives[..], [Directive::Forward { to: PEER, .. }]), "{directives:?}");
-}
-
-#[test]
 fn a_forwarded_request_is_never_forwarded_again() {
-    let mut node = Node::new(Role::Follower, PEER, true);
+    let mut node = Node::new(Role::Follower, PEER);
     let requester = Requester::Peer { node: NodeId(3), relay: 5 };
     node.request(requester, delete());
     assert_eq!(node.outcomes(), [not_done(Code::NotLeader)]);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use synod_paxos::read_lease::BlockingReadLease;
 use synod_paxos::time::Time;
 use synod_paxos::{Health, NodeId, Role, Slot};
-use synod_proto::wire::hello::{FEATURE_SNAPSHOTS, RedisAddresses};
+use synod_proto::wire::hello::RedisAddresses;
 
 impl Consensus {
     #[inline]
@@ -109,7 +109,7 @@ impl Consensus {
 
     /// Whether a peer that needs entries that no log contains may be offered a snapshot of this node.
     pub(crate) fn may_offer_snapshot(&self, to: NodeId) -> bool {
-        self.is_sound() && self.identity.both_know(to, FEATURE_SNAPSHOTS)
+        self.is_sound() && self.identity.is_connected(to)
     }
 
     /// Whether this node lost its durable state and has not recovered it from its peers.

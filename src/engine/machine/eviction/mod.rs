@@ -29,7 +29,7 @@ use crate::kv::{
 use crate::program::Allowance;
 use std::collections::VecDeque;
 use synod_paxos::{Ballot, LogTime, Slot};
-use synod_proto::versions::Capability;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 use victims::{Cache, Goal, Victims};
 
 /// Evictions that may be open, unless it takes more to keep up with the open writes. This bounds the work of a turn.
@@ -154,9 +154,8 @@ impl Evictor {
             return;
         }
 
-        // Without a timeline, an entry of an earlier leader may take effect after the barrier. This leader then cannot
-        // know which keys have a lease (`evicts-only-the-cache`), so it does not evict.
-        self.relief = if state.has(Capability::Timeline) {
+        // No write is proposed below the floor (`serve-from-the-floor`).
+        self.relief = if state.version() >= PROTOCOL_VERSION_MIN {
             Relief::Below(u64::MAX)
         } else {
             Relief::Off

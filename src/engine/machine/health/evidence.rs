@@ -4,7 +4,6 @@
 
 use super::peer_delays::{MEMORY, PeerDelays};
 use super::reports::Reports;
-use crate::kv::State;
 use crate::machine::admission::quota::QuotaView;
 use crate::machine::identity::Identity;
 use crate::machine::io::Settings;
@@ -27,7 +26,6 @@ pub(in crate::machine) struct Evidence<'a> {
     pub(in crate::machine) own: Progress,
     pub(in crate::machine) started: Time,
     pub(in crate::machine) quota: QuotaView,
-    pub(in crate::machine) state: &'a State,
     /// The free disk space below which this node takes no new data.
     pub(in crate::machine) reserve_bytes: u64,
 }
@@ -65,7 +63,7 @@ impl Evidence<'_> {
         let report = if is_own { Some(&self.own) } else { reports.of(node) };
         let answers = self.replica.peer_progress();
         let answer = answers.iter().find_map(|(peer, answer)| (*peer == node).then_some(answer));
-        let needed_bytes = self.quota.usage.min(self.quota.lowest.0) + reports.surplus(node, self.state);
+        let needed_bytes = self.quota.usage.min(self.quota.lowest.0);
 
         Health {
             is_connected: is_own || self.identity.links.connected().contains(&node),

@@ -10,7 +10,6 @@ use super::evidence::Evidence;
 use crate::machine::refusals::names;
 use std::time::Duration;
 use synod_paxos::{Member, NodeId};
-use synod_proto::versions::Capability;
 use synod_proto::wire::Progress;
 use synod_proto::wire::members::PROBLEM_RECOVERING;
 
@@ -40,12 +39,10 @@ impl Fitness<'_> {
     /// # Errors
     /// Why it is not current among these `voters`, as the rest of a sentence that begins with its name.
     pub(in crate::machine) fn current_for(&self, node: NodeId, voters: &[NodeId]) -> Result<Duration, String> {
-        let Evidence { now, settings, identity, reports, delays, .. } = *self.evidence;
+        let Evidence { now, settings, reports, delays, .. } = *self.evidence;
         let health = self.evidence.health(node);
-        let is_older = identity.links.version_of(node).is_some_and(|known| !Capability::Members.is_in(known));
         let report = health.current_report().ok_or_else(|| match reports.weakness(node, now) {
             Some(weakness) => weakness.problem(),
-            None if is_older => "runs an older build".into(),
             None => NOT_CONNECTED.into(),
         })?;
 

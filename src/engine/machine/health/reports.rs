@@ -5,17 +5,16 @@
 //!
 //! Not here: what follows from the reports (`capacity`, `views`, `members`).
 
-use crate::kv::State;
 use crate::limits::DIAL_BACKOFF_MAX;
 use crate::machine::consensus::Consensus;
 use crate::machine::identity::{Identity, Weakness};
 use crate::machine::io::{Directive, Settings};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Membership, NodeId, Replica, Slot};
 use synod_proto::wire::Progress;
-use synod_proto::wire::hello::{FEATURE_COMPACT, FEATURE_FREE_MEMORY, FEATURE_PROGRESS};
+use synod_proto::wire::hello::FEATURE_PROGRESS;
 
 /// A lowered quota lapses after this time without a report. Its node has probably ended, and will start with a compact
 /// heap. Until then it could not raise the quota again, however much is deleted.
@@ -26,6 +25,7 @@ const LOWERED_QUOTA_LASTS: Duration = Duration::from_secs(10);
 pub(in crate::machine) struct Reports {
     /// See [`Settings`].
     node: NodeId,
+    sends_reports: bool,
     progress_every: Duration,
     election_timeout: Duration,
     /// How long a report counts as recent.
@@ -38,7 +38,7 @@ pub(in crate::machine) struct Reports {
     weaknesses: BTreeMap<NodeId, (Time, Weakness)>,
     /// The end of the chosen prefix at recent times, oldest first. One is kept that is older than an election timeout.
     chosen: VecDeque<(Time, Slot)>,
-    /// When the next report is due; `None` while no connected peer reads reports, and there is no learner.
+    /// When the next report is due; `None` while no peer is connected, and there is no learner.
     due: Option<Time>,
 }
 
@@ -48,8 +48,6 @@ struct Report {
     at: Time,
     /// The last reported quota that was not lowered; `u64::MAX`: none.
     configured_quota_bytes: u64,
-    /// Whether the peer counts its usage as this node does.
-    is_compact: bool,
     /// Since when the peer is connected, healthy and keeps up with the log; `None`: it does not.
     keeps_up_since: Option<Time>,
 }
@@ -58,6 +56,7 @@ impl Reports {
     pub(in crate::machine) fn new(settings: &Settings) -> Reports {
         Reports {
             node: settings.node,
+            sends_reports: settings.features & FEATURE_PROGRESS != 0,
             progress_every: settings.progress_every,
             election_timeout: settings.election_timeout,
             age_max: settings.election_timeout.max(3 * settings.progress_every),
@@ -69,7 +68,7 @@ impl Reports {
         }
     }
 
-    /// Reports to all peers that read reports, and schedules the next report.
+    /// Reports to all connected peers, and schedules the next report.
     pub(in crate::machine) fn send(
         &mut self,
         now: Time,
@@ -77,9 +76,8 @@ impl Reports {
         identity: &Identity,
         directives: &mut Vec<Directive>,
     ) {
-        let connected = identity.links.connected().iter().copied();
-        let readers = Vec::from_iter(connected.filter(|peer| identity.both_know(*peer, FEATURE_PROGRESS)));
-        // Reports stay scheduled while there are learners, even if no peer reads them. A leader advances a change of
+        let readers = if self.sends_reports { identity.links.connected() } else { &BTreeSet::new() };
+        // Reports stay scheduled while there are learners, even if no peer is connected. A leader advances a change of
         // members whenever it reports, and a sole voter must still remove a leaving member that has died.
         let has_learners = progress.config.as_ref().is_some_and(|config| !config.learners.is_empty());
         self.due = (has_learners || !readers.is_empty()).then(|| now + self.progress_every);
@@ -89,11 +87,9 @@ impl Reports {
         }
 
         let measured = self.measured_memory(self.node);
-        for to in readers {
+        for &to in readers {
             directives.push(Directive::SendProgress { to, progress: progress.clone() });
-            if let Some((bytes, usage)) = measured
-                && identity.both_know(to, FEATURE_FREE_MEMORY)
-            {
+            if let Some((bytes, usage)) = measured {
                 directives.push(Directive::SendFreeMemory { to, bytes, usage });
             }
         }
@@ -107,7 +103,7 @@ impl Reports {
         progress: Progress,
         consensus: &mut Consensus,
     ) {
-        let Consensus { replica, identity, .. } = consensus;
+        let replica = &mut consensus.replica;
         let members = replica.membership();
         if !members.is_member(from) {
             return;
@@ -122,13 +118,7 @@ impl Reports {
         replica.note_stalled(from, progress.is_stalled || progress.connected.contains(&from));
         self.note_chosen(now, replica.learner().chosen_upto());
 
-        // A report can arrive after this node's own connection has closed, which makes it forget the peer's features.
-        let is_compact = if identity.links.features().contains_key(&from) {
-            identity.both_know(from, FEATURE_COMPACT)
-        } else {
-            self.last.get(&from).is_none_or(|report| report.is_compact)
-        };
-        self.insert(now, from, progress, is_compact);
+        self.insert(now, from, progress);
     }
 
     /// Whether a quorum has `bytes` free on disk, by the last reports. A peer that has not reported is no reason to
@@ -155,15 +145,6 @@ impl Reports {
     pub(in crate::machine) fn recent(&self, peer: NodeId, now: Time, age_max: Duration) -> Option<&Progress> {
         let report = self.last.get(&peer)?;
         (now.since(report.at) < age_max).then_some(&report.progress)
-    }
-
-    /// How much more than this node a peer counts for `state`, bytes.
-    pub(in crate::machine) fn surplus(&self, peer: NodeId, state: &State) -> u64 {
-        if self.last.get(&peer).is_some_and(|report| !report.is_compact) {
-            state.surplus()
-        } else {
-            0
-        }
     }
 
     /// Since when all reports of a peer show it healthy, with everything applied that was chosen an election timeout
@@ -244,7 +225,7 @@ impl Reports {
     }
 
     /// Replaces the report of a peer. If the previous one is older than `age_max`, the peer has not kept up in between.
-    fn insert(&mut self, now: Time, from: NodeId, progress: Progress, is_compact: bool) {
+    fn insert(&mut self, now: Time, from: NodeId, progress: Progress) {
         let is_healthy =
             !progress.is_recovering && !progress.is_diverged && !progress.is_stopping && !progress.is_stalled;
         let keeps_up = is_healthy && self.chosen.front().is_some_and(|(_, upto)| progress.applied >= *upto);
@@ -258,8 +239,7 @@ impl Reports {
             progress.quota_bytes
         };
 
-        let report =
-            Report { configured_quota_bytes, is_compact, progress, at: now, keeps_up_since: keeps_up.then_some(since) };
+        let report = Report { configured_quota_bytes, progress, at: now, keeps_up_since: keeps_up.then_some(since) };
         self.last.insert(from, report);
         self.weaknesses.remove(&from);
     }
@@ -309,17 +289,6 @@ mod tests {
             assert_eq!(reports.of(node).map(|report| report.applied), is_member.then_some(Slot(7)));
         }
         assert!(reports.recent(NodeId(2), now + reports.age_max, reports.age_max).is_none());
-    }
-
-    #[test]
-    fn peer_of_unknown_features_is_no_older_build() {
-        let mut parts = Parts::of(3);
-        let mut reports = Reports::new(&parts.settings);
-        let progress = own_progress(parts.now, &parts.consensus, Slot(0), 0, Duration::ZERO, false);
-        let peer = NodeId(3);
-        parts.consensus.identity.links.on_link_down(peer);
-        reports.on_progress(parts.now, peer, progress, &mut parts.consensus);
-        assert!(reports.last[&peer].is_compact);
     }
 
     #[test]

@@ -72,8 +72,7 @@ pub(in crate::machine) fn is_confirmed_voter(consensus: &Consensus) -> bool {
     consensus.replica.votes() && consensus.identity.unconfirmed_by() == 0 && consensus.identity.check_belongs().is_ok()
 }
 
-/// Why this node votes or not, for tools and for people. The command lines up to 0.5.0 know no codes, and look for the
-/// words in `synod_client::status::older`.
+/// Why this node votes or not, for tools and for people.
 pub(in crate::machine) fn voter_reason(consensus: &Consensus) -> (VoterCode, String) {
     let own = consensus.replica.membership();
     let newest = consensus.identity.members.newest().number;

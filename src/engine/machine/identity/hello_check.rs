@@ -5,11 +5,9 @@
 use super::Identity;
 use super::founding::ids;
 use super::members::config_of;
-use super::origin::Origin;
 use std::collections::BTreeSet;
-use synod_paxos::NodeId;
 use synod_proto::wire::Hello;
-use synod_proto::wire::hello::{Base, HelloKind, NodeHello};
+use synod_proto::wire::hello::{HelloKind, NodeHello};
 use synod_proto::wire::message::ErrorCode;
 
 impl Identity {
@@ -39,7 +37,8 @@ fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode, String)> 
     }
 
     if !identity.is_stranger(hello, peer) {
-        if let Some(meant) = meant_receiver(identity, peer).filter(|meant| *meant != identity.info.node) {
+        // This node must not take what is remembered of another one as proof that it has lost its own state.
+        if let Some(meant) = peer.receiver.filter(|meant| *meant != identity.info.node) {
             let words = format!("{} answers at the address that {node} has for {meant}", identity.info.node);
             return refuse(ErrorCode::UnknownNode, words);
         }
@@ -61,18 +60,7 @@ fn check(identity: &Identity, hello: &Hello) -> Result<(), (ErrorCode, String)> 
     }
 }
 
-/// The node that a HELLO is for. Another node must not take what is remembered of that one as proof that it has lost its
-/// own state. Older builds name no receiver, but the incarnation that they remember may be known here.
-fn meant_receiver(identity: &Identity, peer: &NodeHello) -> Option<NodeId> {
-    peer.receiver.or_else(|| {
-        let (remembered, _) = peer.remembered.filter(|(remembered, _)| *remembered != identity.info.incarnation)?;
-        let founders = peer.roster.iter().map(|entry| (entry.node, entry.incarnation));
-        let met = identity.peers.known_peers().into_iter().map(|(node, known)| (node, known.incarnation));
-        founders.chain(met).find_map(|(node, known)| (known == remembered).then_some(node))
-    })
-}
-
-/// The reasons for which a founded node refuses a peer: it has another cluster, other initial data, or an unexpected
+/// The reasons for which a founded node refuses a peer: it has another cluster or an unexpected
 /// incarnation.
 fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result<(), (ErrorCode, String)> {
     if identity.is_stranger(hello, peer) {
@@ -83,14 +71,6 @@ fn check_founded(identity: &Identity, hello: &Hello, peer: &NodeHello) -> Result
             peer.node, hello.cluster_id, identity.info.node
         );
         return Err((ErrorCode::WrongCluster, words));
-    }
-
-    // An older build does not compare its own data with the roster, and would join with whatever backup it holds. So
-    // this node checks for it. A peer that was not restored from a backup passes this check.
-    if identity.checks_origin && peer.base != Base::default() {
-        let origin = Origin::Backup(peer.base);
-        let fits = origin.check(&identity.info.cluster_name, identity.founding.roster(), peer.node);
-        fits.map_err(|words| (ErrorCode::WrongRoster, words))?;
     }
 
     match identity.incarnation_of(peer.node) {

@@ -104,7 +104,7 @@ impl Identity {
     /// The ids that HELLO lists: the cluster that this node is about to found, or would found with an empty directory.
     pub(super) fn announced_list(&self) -> Vec<NodeId> {
         match &self.join {
-            // For a leader of 0.3.0, which changes the voters only if each lists a majority of them.
+            // The leader changes the voters only if each lists a majority of them (`list-has-majority`).
             Some(_) if self.is_founded() => BTreeSet::from_iter(self.members.own().members()).into_iter().collect(),
             Some(Join { requested: Some(founders), .. }) => founders.clone(),
             _ => self.founding.listed().iter().copied().collect(),

@@ -69,11 +69,6 @@ impl Links {
         (!is_quorum).then(|| self.strangers.iter().copied().collect())
     }
 
-    /// The feature bits of a peer; none before its HELLO.
-    pub(super) fn features_of(&self, peer: NodeId) -> u64 {
-        self.features.get(&peer).copied().unwrap_or_default()
-    }
-
     /// The feature bits of all peers that have sent a HELLO on their current connection.
     pub(in crate::machine) fn features(&self) -> &BTreeMap<NodeId, u64> {
         &self.features

@@ -54,8 +54,7 @@ use state_loss::StateLoss;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use synod_paxos::{Announcement, Configuration, Incarnation, LogTime, Message, NodeId, PeerIdentity, Slot, Start};
-use synod_proto::wire::frame::FrameType;
+use synod_paxos::{Announcement, Configuration, Incarnation, LogTime, NodeId, PeerIdentity, Slot, Start};
 use synod_proto::wire::{Code, Record, RosterEntry};
 
 /// The identity of this node, the founding of its cluster, and what it knows of its peers.
@@ -292,17 +291,6 @@ impl Identity {
     /// Whether nothing may be sent to peers before the next sync (see [`StateLoss::is_silent`]).
     pub(super) fn is_silent(&self) -> bool {
         self.state_loss.is_silent(self.synced)
-    }
-
-    /// Whether a message may be sent to a peer. A peer closes the connection if it does not know the message. See also
-    /// [`StateLoss::is_silent`].
-    pub(super) fn may_send(&self, peer: NodeId, message: &Message) -> bool {
-        self.both_know(peer, FrameType::of_message(message).needs()) && !self.is_silent()
-    }
-
-    /// Whether this node and a peer both have the feature bits `needed`.
-    pub(super) fn both_know(&self, peer: NodeId, needed: u64) -> bool {
-        self.info.own_features() & self.links.features_of(peer) & needed == needed
     }
 
     /// What prevents a version of the protocol from being used: the members that are not connected, and those that do

@@ -10,7 +10,7 @@ use super::Identity;
 use super::candidates::is_founder;
 use super::members::config_of;
 use synod_paxos::NodeId;
-use synod_proto::wire::hello::{FEATURE_SECURITY, FEATURE_TLS_REQUIRED, FEATURE_USERS, Hello, HelloKind, NodeHello};
+use synod_proto::wire::hello::{FEATURE_TLS_REQUIRED, FEATURE_USERS, Hello, HelloKind, NodeHello};
 use synod_proto::wire::members::PROBLEM_LESS_SECURE;
 
 /// What a peer lacks.
@@ -19,8 +19,6 @@ pub(in crate::machine) enum Weakness {
     NoTls,
     TlsOptional,
     NoUsers,
-    /// Its build does not report its security.
-    Unknown,
 }
 
 impl Weakness {
@@ -28,7 +26,6 @@ impl Weakness {
     fn of(weak: u64, strong: u64) -> Option<Weakness> {
         match strong & !weak & (FEATURE_TLS_REQUIRED | FEATURE_USERS) {
             0 => None,
-            _ if weak & FEATURE_SECURITY == 0 => Some(Weakness::Unknown),
             FEATURE_USERS => Some(Weakness::NoUsers),
             _ => Some(Weakness::TlsOptional),
         }
@@ -42,7 +39,6 @@ impl Weakness {
                 "it does not require TLS. Restart it with the TLS and users flags of the other nodes"
             }
             Weakness::NoUsers => "it has no users file. Restart it with --users",
-            Weakness::Unknown => "its older build cannot show that it has the same TLS mode and users. Upgrade it",
         };
         format!("{PROBLEM_LESS_SECURE}: {words}")
     }
@@ -71,9 +67,7 @@ impl Identity {
             return None;
         };
         let weakness = Weakness::of(hello.features, self.info.features)?;
-        // A voter may lose its disk before it is upgraded. It was accepted when it was added.
-        let is_trusted = weakness == Weakness::Unknown && self.members.own().voters.contains(&peer.node);
-        (self.founding.has_founded() && self.is_new(peer) && !is_trusted).then_some((peer.node, weakness))
+        (self.founding.has_founded() && self.is_new(peer)).then_some((peer.node, weakness))
     }
 
     /// Whether a peer has yet to apply the configuration that added it. A founder was never added.
@@ -104,10 +98,9 @@ mod tests {
     use super::*;
     use crate::machine::Settings;
     use synod_paxos::{Configuration, Member, MemberRole, Slot};
-    use synod_proto::wire::hello::{Base, FEATURES};
+    use synod_proto::wire::hello::{Base, FEATURE_SECURITY, FEATURES};
     use synod_proto::wire::{Record, RosterEntry};
 
-    const OLDER: u64 = 0;
     const OPEN: u64 = FEATURE_SECURITY;
     const TLS: u64 = OPEN | FEATURE_TLS_REQUIRED;
     const USERS: u64 = TLS | FEATURE_USERS;
@@ -160,10 +153,6 @@ mod tests {
             (USERS, node(2, TLS, 0), Some("no users file"), "a voter on a new disk"),
             (USERS, node(4, TLS, 2), None, "a member in a rolling restart"),
             (USERS, node(2, OPEN, 1), None, "a founder that is behind"),
-            (TLS, node(4, OLDER, 0), Some("older build"), "a new node of an older build"),
-            (OPEN, node(4, OLDER, 0), None, "the same without TLS"),
-            (USERS, node(4, OLDER, 4), None, "a member in a rolling upgrade"),
-            (USERS, node(2, OLDER, 0), None, "an older voter on a new disk"),
         ] {
             let found = refusal(&node(1, own, 4), &peer);
             assert_eq!(found.is_some(), lacks.is_some(), "{case}: {found:?}");

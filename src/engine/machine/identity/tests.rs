@@ -59,7 +59,7 @@ fn a_checkpoint_between_the_length_of_leases_and_the_roster_carries_the_length()
 }
 
 #[test]
-fn a_hello_that_was_meant_for_another_node_is_refused_with_or_without_its_receiver() {
+fn a_hello_that_was_meant_for_another_node_is_refused() {
     let HelloKind::Node(founded) = hello_of_founded_peer().kind else { unreachable!("it is of a node") };
     let meant = NodeId(3);
     let incarnation = founded.roster[2].incarnation;
@@ -70,14 +70,8 @@ fn a_hello_that_was_meant_for_another_node_is_refused_with_or_without_its_receiv
     for record in records.iter().cloned().chain([met]) {
         peer.recover(record);
     }
-    for receiver in [Some(meant), None] {
-        let mut hello = peer.hello_to(Some(meant));
-        if let HelloKind::Node(node) = &mut hello.kind {
-            node.receiver = receiver;
-        }
-        let refusal = (ErrorCode::UnknownNode, "n1 answers at the address that n2 has for n3".into());
-        assert_eq!(recovered(records.clone()).check_hello(&hello), Err(refusal));
-    }
+    let refusal = (ErrorCode::UnknownNode, "n1 answers at the address that n2 has for n3".into());
+    assert_eq!(recovered(records).check_hello(&peer.hello_to(Some(meant))), Err(refusal));
 }
 
 #[test]

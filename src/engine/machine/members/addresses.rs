@@ -18,7 +18,7 @@ use synod_paxos::{Configurations, Member, MemberRole, NodeId};
 use synod_proto::wire::members::{NewMember, PROBLEM_ELSEWHERE, PROBLEM_MOVED, split_port};
 
 /// How long a new configuration keeps its addresses, and how long a member that has moved must keep up before its new
-/// address is stored. A client of release 0.3.0 expects the completed change to show the addresses that it requested.
+/// address is stored. So a completed change first shows the addresses that were requested.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 /// The addresses that this node knows of now.

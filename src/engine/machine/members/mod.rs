@@ -305,7 +305,6 @@ mod tests {
             own: own_progress(*now, consensus, state.applied(), u64::MAX, Duration::ZERO, false),
             started: *now,
             quota: Capacity::new(settings).limits(state, consensus, &reports).quota(),
-            state,
             reserve_bytes: settings.disk_reserve,
         };
         let upgrade = Upgrade::of(settings, consensus, state, &clients.writes);

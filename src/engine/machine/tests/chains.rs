@@ -1,6 +1,6 @@
 //! Changes that exceed one entry.
 
-use super::cluster::{Cluster, others};
+use super::cluster::{Cluster, NEWEST, others};
 use super::programs::{answer, hold_votes, program, reply, write};
 use crate::kv::testing::put_of;
 use crate::kv::{Action, Op, SessionRef, Ttl, Txn};
@@ -11,13 +11,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use synod_paxos::{LogTime, Message, NodeId};
-use synod_proto::wire::hello::FEATURE_FREE_MEMORY;
 use synod_proto::wire::{Code, Outcome, Request, RequestOp};
 
 const SOON: Duration = Duration::from_millis(200);
 
 fn started() -> (Cluster, NodeId) {
-    let mut cluster = Cluster::start(&[4; 3]);
+    let mut cluster = Cluster::start(&[NEWEST; 3]);
     let leader = cluster.leader();
     cluster.run(SOON);
     (cluster, leader)
@@ -52,7 +51,7 @@ fn a_chain_runs_once_wherever_its_leader_dies() {
         cluster.run(SOON);
         assert_eq!(write(&mut cluster, new, "get k"), if received == 4 { "a;" } else { ";" }, "{received} parts");
         let repeat = cluster.submit(new, None, request("append k a"));
-        cluster.start_node(leader, 4);
+        cluster.start_node(leader, NEWEST);
         cluster.run(SOON);
         assert_eq!((reply(&cluster, repeat), write(&mut cluster, new, "get k")), (";".into(), "a;".into()));
         assert_eq!(cluster.machine(leader).state().get(b"k").unwrap().value, "a");
@@ -257,7 +256,7 @@ fn a_unit_is_stopped_before_it_fills_the_memory_of_the_smallest_member() {
     let small = others(leader)[0];
     cluster.quotas.insert(small, Quota { bytes: 30 << 20, is_explicit: true });
     cluster.stop_node(small);
-    cluster.start_node(small, 4);
+    cluster.start_node(small, NEWEST);
     cluster.run(SOON);
     // The results would fit the quota.
     for unit in ["spread k 150", "stretch k 25"] {
@@ -275,7 +274,7 @@ fn a_unit_is_limited_by_the_least_free_memory() {
     let memory = |free_mebibytes: u64| Memory { limit: 1 << 30, used: (1024 - free_mebibytes) << 20 };
     cluster.quotas.insert(small, Quota { bytes: 30 << 20, is_explicit: true });
     cluster.stop_node(small);
-    cluster.start_node(small, 4);
+    cluster.start_node(small, NEWEST);
     for id in 1..=3 {
         cluster.measure_memory(NodeId(id), memory(900));
     }
@@ -299,12 +298,6 @@ fn a_unit_is_limited_by_the_least_free_memory() {
     cluster.run(SOON);
     let refusal = write(&mut cluster, leader, "take l 1200000");
     assert!(refusal.contains(&format!("32 MiB that {small} can spare")), "its last report has lapsed: {refusal}");
-
-    cluster.adjust = |settings| settings.features &= !FEATURE_FREE_MEMORY;
-    cluster.start_node(small, 4);
-    cluster.run(SOON);
-    let refusal = write(&mut cluster, leader, "take l 1200000");
-    assert!(refusal.contains(&format!("32 MiB that {small} can spare")), "it was rolled back: {refusal}");
 }
 
 #[test]

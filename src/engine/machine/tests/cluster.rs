@@ -10,6 +10,9 @@ use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Entry, LogTime, NodeId, Slot, Start};
 use synod_proto::wire::{Record, Reply, Request, RequestOp};
 
+/// The build that nodes run, unless a test is about an upgrade.
+pub(super) const NEWEST: u16 = synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
+
 /// The true Unix time when a test begins, in milliseconds.
 pub(super) const FIRST_UNIX_MS: u64 = 1_800_000_000_000;
 

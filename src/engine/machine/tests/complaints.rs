@@ -1,6 +1,6 @@
 //! Nodes that are sick but not dead, and the choice of a successor.
 
-use super::cluster::{Cluster, others};
+use super::cluster::{Cluster, NEWEST, others};
 use crate::kv::testing::put_of;
 use crate::machine::Input;
 use std::time::Duration;
@@ -16,7 +16,7 @@ struct Pong {
 }
 
 fn start() -> (Cluster, NodeId) {
-    let mut cluster = Cluster::start(&[5; 3]);
+    let mut cluster = Cluster::start(&[NEWEST; 3]);
     let leader = cluster.leader();
     cluster.run(Duration::from_secs(1));
     (cluster, leader)

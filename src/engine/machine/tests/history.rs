@@ -1,17 +1,17 @@
 //! The bounds of reads at an old revision, and the author of a write during an upgrade.
 
-use super::cluster::{Cluster, others};
+use super::cluster::{Cluster, NEWEST, others};
 use crate::kv::testing::put_of;
-use crate::kv::{Action, Op, Query, Range, SessionRef, Txn};
+use crate::kv::{Action, Op, Query, Range, Txn};
 use crate::machine::{Adjustment, Memory};
 use std::time::Duration;
-use synod_paxos::{LogTime, NodeId, Slot};
-use synod_proto::wire::{Outcome, Request, RequestOp, Served};
+use synod_paxos::{NodeId, Slot};
+use synod_proto::wire::{Outcome, RequestOp, Served};
 
 const SOON: Duration = Duration::from_millis(100);
 
 fn after_writes(count: usize, op: &Op) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::start(&[4; 3]);
+    let mut cluster = Cluster::start(&[NEWEST; 3]);
     let leader = cluster.leader();
     for _ in 0..count {
         cluster.run(SOON);
@@ -67,27 +67,4 @@ fn long_searches_span_turns_and_only_a_bounded_number_wait() {
     }
     cluster.connection += 1;
     assert_eq!(ask(&mut cluster, node, &[0; 8], true), ["at 0"; 8], "one connection leaves places for others");
-}
-
-#[test]
-fn a_write_right_behind_the_upgrade_has_its_author() {
-    let (mut cluster, _) = after_writes(1, &put_of("old", ""));
-    for id in [1, 2, 3].map(NodeId) {
-        cluster.stop_node(id);
-        cluster.start_node(id, 5);
-    }
-    let leader = cluster.leader();
-    cluster.run(10 * SOON);
-    assert_eq!(cluster.machine(leader).state().version(), 4);
-    cluster.request(leader, RequestOp::FinishUpgrade);
-    let valid_until = LogTime(cluster.machine(leader).state().log_time().0 + 10_000);
-    let write = Request::without_session(RequestOp::WriteOnce { valid_until, op: put_of("k", "") });
-    cluster.submit(
-        leader,
-        Some(7),
-        Request { session: SessionRef { id: 99, opened: Slot::ZERO }, number: 1, low: 1, ..write },
-    );
-    cluster.run(10 * SOON);
-    let page = cluster.machine(leader).state().query(&Query::Range(Range::of_key("k").with_details()), valid_until);
-    assert_eq!(page.entries[0].split_details().unwrap().0.provenance.unwrap().user.as_deref(), Some("7"));
 }

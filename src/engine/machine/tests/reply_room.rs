@@ -45,16 +45,12 @@ fn started() -> (Cluster, NodeId) {
 }
 
 fn started_with(quota_bytes: u64) -> (Cluster, NodeId) {
-    started_in(PROTOCOL_VERSION_MAX, quota_bytes)
-}
-
-fn started_in(version: u16, quota_bytes: u64) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::start(&[version; 3]);
+    let mut cluster = Cluster::start(&[PROTOCOL_VERSION_MAX; 3]);
     let bytes = quota_bytes;
     let is_explicit = true;
     cluster.quotas.insert(ALL[0], Quota { bytes, is_explicit });
     cluster.stop_node(ALL[0]);
-    cluster.start_node(ALL[0], version);
+    cluster.start_node(ALL[0], PROTOCOL_VERSION_MAX);
     let leader = cluster.leader();
     cluster.run(SOON);
     cluster.write(leader, txn([Action::put("big", vec![0; VALUE_BYTES])]));
@@ -199,18 +195,6 @@ fn a_reply_too_large_to_cache_may_exceed_the_space_for_cached_ones_and_takes_non
     };
     assert_eq!(done.answer.payload_bytes(), 10_000_001);
     assert_eq!(burst(&mut cluster, at, 0..20, FIRST, fetch()), 6);
-}
-
-#[test]
-fn there_are_no_shares_before_writes_name_their_user() {
-    let (mut cluster, leader) = started_in(4, QUOTA_BYTES);
-    for node in ALL {
-        cluster.stop_node(node);
-        cluster.start_node(node, PROTOCOL_VERSION_MAX);
-    }
-    cluster.run(Duration::from_secs(5));
-    assert_eq!(burst(&mut cluster, via(leader, Some(1)), 0..20, FIRST, fetch()), 9);
-    assert_eq!(cluster.machine(leader).state().author("1"), Author::Name("1".into()));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //!
 //! Not here: collections, leases and every kind of native write (`kv::tests::serial`).
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, NEWEST};
 use crate::kv::testing::put_of;
 use crate::kv::{Answer, Done, Op};
 use crate::machine::Input;
@@ -37,7 +37,7 @@ fn a_leader_with_open_slots_gives_the_replies_of_a_serial_run() {
     for seed in 0..SEEDS {
         println!("seed {seed}");
         let mut rng = Rng::with_seed(seed);
-        let mut cluster = Cluster::start(&[3; 3]);
+        let mut cluster = Cluster::start(&[NEWEST; 3]);
         let mut writes = Vec::new();
         let leader = cluster.leader();
         cluster.run(Duration::from_millis(200));

@@ -1,6 +1,6 @@
 //! Clients beside faulty programs. The cluster's clock advances by the steps that programs take.
 
-use super::cluster::{Cluster, others};
+use super::cluster::{Cluster, NEWEST, others};
 use super::programs::{answer, hold_votes, program, reply, started};
 use crate::kv::testing::put;
 use crate::kv::{Answer, Op};
@@ -10,7 +10,6 @@ use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Message, NodeId};
-use synod_proto::wire::hello::FEATURE_PAUSE;
 use synod_proto::wire::{Code, RequestOp};
 
 const MS: Duration = Duration::from_millis(1);
@@ -214,7 +213,7 @@ fn a_rest_lasts_as_long_as_the_unit_up_to_a_bound_and_three_times_as_long_if_it_
 
 /// A cluster whose votes take 50 ms, with connections that keep repeating a long write.
 fn uploads(connections: u64, op: &Op) -> Flood {
-    let mut cluster = Cluster::start(&[4; 3]);
+    let mut cluster = Cluster::start(&[NEWEST; 3]);
     let leader = cluster.leader();
     cluster.run(200 * MS);
     let ask = Ask::Write(op.clone());
@@ -359,16 +358,6 @@ fn a_call_that_used_up_its_time_gets_a_tenth_for_a_minute() {
     assert!(reply_to(&mut cluster, leader, &same).starts_with("it exceeds the time limit of 100ms for a call that"));
     cluster.run(5_000 * MS);
     assert_eq!(reply_to(&mut cluster, leader, &same), ";");
-}
-
-#[test]
-fn beside_a_voter_that_would_not_wait_a_unit_gets_only_its_steps() {
-    let (mut cluster, leader) = started();
-    cluster.stop_node(others(leader)[0]);
-    cluster.adjust = |settings| settings.features &= !FEATURE_PAUSE;
-    cluster.start_node(others(leader)[0], 3);
-    let at_limit = "it exceeds the limit of 10000000 steps (--redis-steps);";
-    assert_eq!(reply_to(&mut cluster, leader, &write("loop k 20000")), at_limit);
 }
 
 #[test]

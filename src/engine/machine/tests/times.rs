@@ -1,6 +1,6 @@
 //! Reads at a time.
 
-use super::cluster::{Cluster, others};
+use super::cluster::{Cluster, NEWEST, others};
 use crate::kv::testing::put_of;
 use crate::kv::{Moment, Query};
 use std::time::Duration;
@@ -11,7 +11,7 @@ const HOUR_MS: i64 = 3_600_000;
 
 #[test]
 fn one_wrong_clock_does_not_move_a_time_ago() {
-    let mut cluster = Cluster::start(&[5; 3]);
+    let mut cluster = Cluster::start(&[NEWEST; 3]);
     let leader = cluster.leader();
     for _ in 0..2 {
         cluster.run(Duration::from_secs(2));
@@ -30,7 +30,7 @@ fn one_wrong_clock_does_not_move_a_time_ago() {
 
 #[test]
 fn times_are_refused_until_corrected_clocks_reach_the_last_change() {
-    let mut cluster = Cluster::start(&[5; 3]);
+    let mut cluster = Cluster::start(&[NEWEST; 3]);
     let leader = cluster.leader();
     let [follower, other] = others(leader);
     cluster.wall_clock_errors = [leader, follower, other].map(|node| (node, 20_000)).into();

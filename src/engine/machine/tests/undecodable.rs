@@ -1,11 +1,11 @@
 //! Commands that the leader refuses while it builds their batch.
 
+use super::cluster::NEWEST;
 use super::*;
 
 #[test]
 fn a_command_that_cannot_be_decoded_is_refused_and_its_batch_goes_on() {
     let mut alone = Alone::leading();
-    alone.open_session();
     let del = || RequestOp::Write(Op::Del { key: Bytes::from_static(b"k"), want_previous: false });
     let ids = [1, u64::MAX, 2].map(|number| alone.take_request(number, 1_000, del()));
     alone.step(Input::Gathered);
@@ -18,12 +18,12 @@ fn a_command_that_cannot_be_decoded_is_refused_and_its_batch_goes_on() {
         panic!("{outcomes:?}")
     };
     assert_eq!(*code, Code::BadRequest, "{detail}");
-    assert!(detail.contains("number cannot be"), "{detail}");
+    assert!(detail.contains("above the limit"), "{detail}");
 }
 
 #[test]
 fn a_write_that_is_refused_as_too_early_stays_out_of_its_batch() {
-    let mut cluster = cluster::Cluster::start(&[3, 3, 3]);
+    let mut cluster = cluster::Cluster::start(&[NEWEST; 3]);
     let leader = cluster.leader();
     cluster.run(Duration::from_millis(200));
     let valid_until = LogTime(1 << 40);

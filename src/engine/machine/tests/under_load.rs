@@ -1,7 +1,7 @@
 //! The messages that a busy leader saves, and what happens then if a follower is silent.
 
-use super::cluster::Cluster;
-use crate::kv::Op;
+use super::cluster::{Cluster, NEWEST};
+use crate::kv::testing::del;
 use crate::machine::batch_wait::WRITES_MIN;
 use std::time::Duration;
 use synod_paxos::NodeId;
@@ -13,7 +13,7 @@ const SYNC: Duration = Duration::from_millis(3);
 
 /// A quiet cluster, between two heartbeats.
 fn cluster_of(nodes: usize) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::start(&vec![1; nodes]);
+    let mut cluster = Cluster::start(&vec![NEWEST; nodes]);
     let leader = cluster.leader();
     for _ in 0..2 {
         read(&mut cluster, leader);
@@ -33,7 +33,7 @@ fn read(cluster: &mut Cluster, leader: NodeId) -> (u64, Vec<NodeId>) {
 /// Writes arrive together. Returns the number of open slots after that turn.
 fn write(cluster: &mut Cluster, leader: NodeId, writes: usize, sync: Duration) -> usize {
     for _ in 0..writes {
-        cluster.request(leader, RequestOp::Write(Op::Open));
+        cluster.write(leader, del("absent"));
     }
     cluster.turn_with_all(leader, sync);
     open_slots(cluster, leader)

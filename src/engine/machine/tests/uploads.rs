@@ -1,6 +1,6 @@
 //! Writes that a follower forwards in parts, and large values.
 
-use super::cluster::{Cluster, others};
+use super::cluster::{Cluster, NEWEST, others};
 use super::programs::{answer, program, reply};
 use crate::kv::command::SMALL_VALUE_BYTES_MAX;
 use crate::kv::testing::{del, put};
@@ -14,6 +14,7 @@ use synod_paxos::time::Time;
 use synod_paxos::{LogTime, Message, NodeId, Slot};
 use synod_proto::kv::Ttl;
 use synod_proto::versions::Capability;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 use synod_proto::wire::{Code, Request, RequestOp};
 
 const PART_BYTES: usize = 100;
@@ -26,7 +27,7 @@ fn started(versions: &[u16]) -> (Cluster, NodeId, NodeId) {
     let leader = cluster.leader();
     let [follower, _] = others(leader);
     cluster.stop_node(follower);
-    cluster.start_node(follower, 4);
+    cluster.start_node(follower, NEWEST);
     cluster.run(SOON);
     (cluster, leader, follower)
 }
@@ -56,7 +57,7 @@ fn long_put() -> Op {
 
 #[test]
 fn a_repeat_runs_once_and_sends_no_part_again() {
-    let (mut cluster, leader, follower) = started(&[4; 3]);
+    let (mut cluster, leader, follower) = started(&[NEWEST; 3]);
     let sent = count_parts(&mut cluster);
     let text = format!("append k {}", "x".repeat(1_000));
     let valid_until = LogTime(cluster.machine(leader).state().log_time().0 + 5_000);
@@ -74,7 +75,7 @@ fn a_repeat_runs_once_and_sends_no_part_again() {
 #[test]
 fn other_writes_pass_a_slow_upload_whose_age_counts_from_its_last_part() {
     for (pause_ms, code) in [(300, None), (1_100, Some(Code::Busy))] {
-        let (mut cluster, _, follower) = started(&[4; 3]);
+        let (mut cluster, _, follower) = started(&[NEWEST; 3]);
         cluster.deadline_ms = 60_000;
         cluster.holds = Some(Box::new(|_, input| part_bytes(input).is_some()));
         let long = cluster.write(follower, put("k", &"v".repeat(250)));
@@ -95,32 +96,12 @@ fn other_writes_pass_a_slow_upload_whose_age_counts_from_its_last_part() {
 #[test]
 fn a_write_whose_last_part_was_not_sent_is_not_done() {
     for (held_bytes, code) in [(PART_BYTES, Code::Expired), (9, Code::DeadlinePassed)] {
-        let (mut cluster, _, follower) = started(&[4; 3]);
+        let (mut cluster, _, follower) = started(&[NEWEST; 3]);
         cluster.holds = Some(Box::new(move |_, input| part_bytes(input) == Some(held_bytes)));
         let write = cluster.write(follower, long_put());
         cluster.run(Duration::from_millis(1_200));
         assert_eq!(answer(&cluster, write).err(), Some(code));
     }
-}
-
-#[test]
-fn an_older_leader_gets_the_write_whole() {
-    let (mut cluster, _, follower) = started(&[3; 3]);
-    let sent = count_parts(&mut cluster);
-    let write = cluster.write(follower, long_put());
-    cluster.run(SOON);
-    assert!(answer(&cluster, write).is_ok() && sent.get() == 0);
-}
-
-#[test]
-fn an_older_leader_gets_no_large_write_under_an_idempotency_key() {
-    let (mut cluster, _, follower) = started(&[3; 3]);
-    let op = Op::Put { key: "k".into(), value: vec![0; 5 << 20].into(), if_absent: false, want_previous: false };
-    let session = SessionRef { id: 9, opened: Slot::ZERO };
-    let op = RequestOp::WriteOnce { valid_until: LogTime(5_000), op };
-    let write = cluster.submit(follower, None, Request { deadline_ms: 1_000, session, number: 1, low: 0, op });
-    cluster.run(SOON);
-    assert_eq!(answer(&cluster, write).err(), Some(Code::NotSupported));
 }
 
 fn txn(then: impl IntoIterator<Item = Action>) -> Op {
@@ -155,19 +136,9 @@ fn grow(bytes: usize) -> Action {
 }
 
 #[test]
-fn no_write_makes_a_value_large_before_version_4() {
-    let mut write = writer(3);
-    let bytes = SMALL_VALUE_BYTES_MAX + 1;
-    assert_eq!(write(put("k", &"v".repeat(bytes))), Err(Code::NotSupported));
-    assert_eq!(lengths(write(txn([grow(bytes), grow(bytes - 1)]))), [None, Some(bytes - 1)]);
-    let Ok(Answer::Program(reply)) = write(program(&format!("fill k {bytes}"))) else { panic!("it has not run") };
-    assert_eq!(reply, "a value has at most 1 MiB until synod finish-upgrade has run;");
-}
-
-#[test]
 fn a_write_answers_with_a_large_value_only_if_it_changes_nothing() {
     const BYTES: usize = 9 << 20;
-    let mut write = writer(4);
+    let mut write = writer(NEWEST);
     let key = || Bytes::from("k");
     let get = || Action::Get { key: key() };
     assert_eq!(lengths(write(txn(vec![grow(BYTES); 4]))), [Some(BYTES), Some(BYTES), Some(BYTES), None]);
@@ -179,12 +150,12 @@ fn a_write_answers_with_a_large_value_only_if_it_changes_nothing() {
     assert_eq!(lengths(write(Op::Txn(Box::new(guarded)))), [Some(BYTES)]);
 
     assert_eq!(write(Op::Del { key: key(), want_previous: true }), Err(Code::TooLarge));
-    assert_eq!(lengths(write(txn([get(), Action::Del { key: key() }]))), [None, Some(0)]);
+    assert_eq!(write(txn([get(), Action::Del { key: key() }])), Err(Code::TooLarge));
 }
 
 #[test]
 fn a_write_whose_body_the_leader_has_dropped_ends_at_once() {
-    let (mut cluster, _, follower) = started(&[4; 3]);
+    let (mut cluster, _, follower) = started(&[NEWEST; 3]);
     cluster.deadline_ms = 60_000;
     cluster.holds = Some(Box::new(
         |_, input| matches!(input, Input::Forward { request: Request { op: RequestOp::WritePart(part), .. }, .. } if part.offset as usize == PART_BYTES),
@@ -199,7 +170,7 @@ fn a_write_whose_body_the_leader_has_dropped_ends_at_once() {
 #[test]
 fn a_change_of_expiry_counts_as_rebuilding_a_large_value() {
     const BYTES: usize = 9 << 20;
-    let mut write = writer(4);
+    let mut write = writer(NEWEST);
     let expire = || Action::Expire { key: "k".into(), ttl: Ttl::After(60_000) };
     let attach = Action::Attach { key: "k".into(), lease: "l".into() };
     let grant = Action::Grant { lease: "l".into(), ttl_ms: 60_000 };
@@ -207,9 +178,10 @@ fn a_change_of_expiry_counts_as_rebuilding_a_large_value() {
     assert_eq!(answers, [Some(0), Some(BYTES), Some(0), Some(0), None, None]);
 }
 
-/// The answers and slots of writes that reach the leader in one turn, while `k` has a value of `bytes`.
+/// The answers and slots of writes that reach the leader in one turn, while `k` has a value of `bytes`. In the oldest version,
+/// each edit rebuilds that value.
 fn together<const N: usize>(bytes: usize, ops: [Op; N]) -> [Result<(Answer, Slot), Code>; N] {
-    let mut cluster = Cluster::start(&[4; 3]);
+    let mut cluster = Cluster::start(&[PROTOCOL_VERSION_MIN; 3]);
     let leader = cluster.leader();
     cluster.run(SOON);
     cluster.write(leader, txn([grow(bytes)]));
@@ -229,7 +201,7 @@ fn a_batch_ends_before_it_rebuilds_too_much() {
 
 #[test]
 fn a_turn_applies_ten_milliseconds_of_copying_and_announces_a_longer_entry() {
-    let mut cluster = Cluster::start(&[4]);
+    let mut cluster = Cluster::start(&[NEWEST]);
     let leader = cluster.leader();
     cluster.run(SOON);
     cluster.machine_mut(leader).adjust(Adjustment::ByteScale(1_000));
@@ -340,7 +312,7 @@ fn no_answer_has_a_note_in_place_of_a_value() {
 fn a_write_outlasts_its_deadline_while_its_chain_or_its_reply_advances() {
     // The chain or the reply gets this number of parts further, each 600 ms after the last.
     for (holds_chain, parts, is_done) in [(true, 40, true), (false, 40, true), (true, 1, false), (false, 1, false)] {
-        let mut cluster = Cluster::start(&[4; 3]);
+        let mut cluster = Cluster::start(&[NEWEST; 3]);
         let leader = cluster.leader();
         let [follower, absent] = others(leader);
         cluster.run(SOON);

@@ -36,7 +36,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeInclusive};
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, Reply, Served};
 use window::Window;
 
@@ -45,9 +44,7 @@ pub use progress::PROGRESS_EVERY;
 /// About the memory of a watch without the bounds of its range.
 const WATCH_BYTES: usize = 512;
 /// Maximum size in bytes of the changes of one revision. A watch cannot report more at once.
-const REVISION_BYTES_MAX: usize = 5 << 19;
-/// The same once values can be large.
-const LARGE_REVISION_BYTES_MAX: usize = crate::kv::txn::TXN_BYTES_MAX + (1 << 19);
+const REVISION_BYTES_MAX: usize = crate::kv::txn::TXN_BYTES_MAX + (1 << 19);
 /// A turn reports no further changes after this many bytes.
 const TURN_BYTES_MAX: usize = 8 << 20;
 /// The maximum number of changes that one turn examines for watches that are behind, and the same again in their shared
@@ -585,11 +582,6 @@ impl Watch {
         reports.changes_left = reports.changes_left.saturating_sub(1);
         let mut found = Vec::new();
         let mut bytes = 0;
-        let revision_bytes_max = if state.has(Capability::LargeValues) {
-            LARGE_REVISION_BYTES_MAX
-        } else {
-            REVISION_BYTES_MAX
-        };
 
         // The revision that is being read, the number of changes found in earlier revisions, and the bytes of this one.
         let mut revision = position;
@@ -623,7 +615,7 @@ impl Watch {
             revision_bytes += change_bytes;
             // This revision is too large for one report. Earlier revisions are reported first. If there are none, the
             // watch ends, and its client can begin again after this revision.
-            if revision_bytes > revision_bytes_max {
+            if revision_bytes > REVISION_BYTES_MAX {
                 if earlier_changes == 0 {
                     return Next::Compacted { after: revision };
                 }

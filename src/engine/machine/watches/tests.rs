@@ -281,17 +281,19 @@ fn a_revision_that_fits_no_frame_ends_the_watch_after_those_before_it() {
     let mut log = ClientLog::new();
     let mut watches = new_watches();
     let range = Range::of_prefix("");
-    log.write(put_of("k1", vec![b'v'; 1 << 20]));
-    log.write(put_of("k2", vec![b'v'; 1 << 20]));
-    log.write(put_of("k3", vec![b'v'; 1 << 20]));
-    let append = |key: &str| Action::Append { key: Bytes::copy_from_slice(key.as_bytes()), suffix: Bytes::new() };
-    transact(&mut log, vec![append("k1"), append("k2"), append("k3")]);
-    watches.begin(Time::ZERO, id(1, 1), range, 2, &log.state).expect("there is room");
+    let keys = Vec::from_iter((0..33).map(|number| Bytes::from(format!("k{number}"))));
+    let value = Bytes::from(vec![b'v'; 1 << 20]);
+    for key in &keys {
+        log.write(put_of(key.clone(), value.clone()));
+    }
+    transact(&mut log, Vec::from_iter(keys.into_iter().map(|key| Action::Append { key, suffix: Bytes::new() })));
+
+    watches.begin(Time::ZERO, id(1, 1), range, 32, &log.state).expect("there is room");
     let first = report(&mut watches, Time::ZERO, &log.state, None);
-    assert!(matches!(&first[..], [(1, Served::Changes(changes))] if changes.revision == 3), "{first:?}");
+    assert!(matches!(&first[..], [(1, Served::Changes(changes))] if changes.revision == 33), "no list of revision 33");
     assert!(watches.has_more());
     let second = report(&mut watches, Time::ZERO, &log.state, None);
-    assert_eq!(second, [(1, Served::Compacted { after: 4 })]);
+    assert!(second == [(1, Served::Compacted { after: 34 })], "the watch goes on");
 }
 
 /// A watch of a range that begins after `after`.

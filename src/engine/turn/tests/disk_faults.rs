@@ -50,7 +50,7 @@ fn work(disk: &SimDisk, life: &mut Life) -> Result<(), String> {
     let (mut turn, mut env) = lead(disk, Pace::default())?;
     life.has_served = true;
     let words = |fatal: Fatal| fatal.to_string();
-    env.arrivals.push_back(vec![open(1)]);
+    env.arrivals.push_back(vec![small_write(1)]);
     turn.run(&mut env).map_err(words)?;
     for number in 1..=WRITES {
         let op = put(key(number), vec![number as u8; VALUE_BYTES]);

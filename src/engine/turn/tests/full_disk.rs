@@ -53,7 +53,7 @@ impl Node {
         disk.set_capacity(segments * SEGMENT_BYTES);
         let (turn, env) = lead(open_directory(&disk).unwrap());
         let mut node = Node { disk, turn, env, number: 0, keys: BTreeMap::new(), files: None };
-        assert!(node.ask(open(1)));
+        assert!(node.ask(small_write(1)));
         node
     }
 
@@ -104,7 +104,7 @@ impl Node {
 
     fn write(&mut self, op: RequestOp) -> bool {
         self.number += 1;
-        self.ask(from_client(self.number, SessionRef { id: 1, opened: self.env.opened }, self.number, op))
+        self.ask(numbered(self.number, op))
     }
 
     fn put(&mut self, key: String) -> bool {
@@ -226,9 +226,7 @@ fn only_a_store_that_starts_beyond_its_limit_takes_more() {
         if is_beyond {
             node.disk.set_capacity(node.disk.used_bytes().max(30 * SEGMENT_BYTES) + 2 * SEGMENT_BYTES);
         }
-        let opened = node.env.opened;
         (node.turn, node.env) = lead(open_directory(&node.disk).unwrap());
-        node.env.opened = opened;
         node.rest();
         assert_eq!(node.put_new(), is_beyond);
     }
@@ -299,7 +297,7 @@ fn a_log_without_space_ends_the_snapshot_that_holds_it() {
     }
     node.disk.set_copy_on_write(true);
     node.disk.set_capacity(2 * node.disk.used_bytes() - used); // what is not synced counts twice
-    node.env.arrivals.push_back(vec![open(2)]);
+    node.env.arrivals.push_back(vec![small_write(2)]);
     node.rest();
     assert!(node.turn.records.is_empty(), "the log still waits: {:?}", node.disk.list());
     assert_eq!(node.snapshots(), []);

@@ -1,9 +1,9 @@
 //! The memory of a large collection is freed over many turns.
 
 use super::*;
+use crate::kv::Ttl;
 use crate::kv::elements::Load;
 use crate::kv::testing::del;
-use crate::kv::{TIMELINE_VERSION, Ttl};
 use crate::machine::Adjustment;
 use std::num::NonZeroU64;
 
@@ -12,8 +12,7 @@ const PART_ELEMENTS: u32 = 4_000;
 /// Runs turns until the write is applied.
 fn write(turn: &mut Turn<SimDisk>, env: &mut RecordingEnvironment, number: u64, op: Op) {
     let valid_until = LogTime(turn.machine().log_time(env.now).0 + 5_000);
-    let client = SessionRef { id: 1, opened: Slot(0) };
-    let request = from_client(number, client, number, RequestOp::WriteOnce { valid_until, op });
+    let request = numbered(number, RequestOp::WriteOnce { valid_until, op });
     env.arrivals.push_back(vec![request]);
     let reply = format!("reply {number} done");
     let until = env.now + Duration::from_secs(1);
@@ -25,11 +24,7 @@ fn write(turn: &mut Turn<SimDisk>, env: &mut RecordingEnvironment, number: u64, 
 
 #[test]
 fn each_turn_frees_for_a_limited_time_and_an_idle_node_pauses_in_between() {
-    let (mut turn, mut env) = node_of_version(TIMELINE_VERSION, &SimDisk::new(1), NodeId(1), vec![NodeId(1)], None);
-    while turn.machine().state().version() < TIMELINE_VERSION {
-        turn.run(&mut env).unwrap();
-        assert!(env.now < Time::from_millis(5000), "{:#?}", env.lines);
-    }
+    let (mut turn, mut env) = one_leader(&SimDisk::new(1));
     for part in 0..50 {
         let numbers = part * PART_ELEMENTS..(part + 1) * PART_ELEMENTS;
         let load = Load {

@@ -92,7 +92,7 @@ fn with_snapshots() -> SimDisk {
     let disk = SimDisk::new(1);
     let (mut turn, mut env) = with_values(&disk);
     for kept in 1..=2 {
-        env.arrivals.push_back(vec![open(10 + kept)]);
+        env.arrivals.push_back(vec![small_write(10 + kept)]);
         turn.run(&mut env).unwrap();
         turn.snapshots.request();
         while turn.snapshots.kept_slots().len() < kept as usize || turn.snapshots.is_busy() {

@@ -25,7 +25,7 @@ impl Node {
     fn with_writes(count: usize) -> Node {
         let disk = SimDisk::new(1);
         let (mut turn, mut env) = start(&disk).unwrap();
-        env.arrivals.push_back(vec![open(1)]);
+        env.arrivals.push_back(vec![small_write(1)]);
         turn.run(&mut env).unwrap();
         let mut node = Node { disk, turn, env, requests: 0, acknowledged: Vec::new() };
         for _ in 0..count {

@@ -22,7 +22,7 @@ fn with_rot(disk: &SimDisk, flip: impl Fn(&SimDisk)) -> (Turn<SimDisk>, Recordin
 /// A leader whose log contains some values.
 pub(super) fn with_values(disk: &SimDisk) -> (Turn<SimDisk>, RecordingEnvironment) {
     let (mut turn, mut env) = lead(disk);
-    env.arrivals.push_back(vec![open(1)]);
+    env.arrivals.push_back(vec![small_write(1)]);
     turn.run(&mut env).unwrap();
     let before = turn.machine().state().applied().0;
     for key in 1..=5 {

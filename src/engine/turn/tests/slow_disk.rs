@@ -43,8 +43,8 @@ fn slow_follower(disk: &SimDisk) -> (Turn<SimDisk>, RecordingEnvironment) {
 fn a_long_sync_moves_the_next_ones_off_the_loop() {
     let (mut turn, mut env) = one_leader(&SimDisk::new(1));
     env.sync_time = Duration::from_millis(50);
-    assert_eq!(run(&mut turn, &mut env, vec![open(1)], false), ["sync", "synced", "reply 1 done"]);
-    assert_eq!(run(&mut turn, &mut env, vec![open(2)], false), ["sync"]);
+    assert_eq!(run(&mut turn, &mut env, vec![small_write(1)], false), ["sync", "synced", "reply 1 done"]);
+    assert_eq!(run(&mut turn, &mut env, vec![small_write(2)], false), ["sync"]);
     assert_eq!(run(&mut turn, &mut env, vec![], true), ["synced", "reply 2 done"]);
 }
 
@@ -52,10 +52,10 @@ fn a_long_sync_moves_the_next_ones_off_the_loop() {
 fn a_lone_node_answers_a_write_after_its_own_sync_and_reads_meanwhile() {
     let disk = SimDisk::new(2);
     let (mut turn, mut env) = slow_leader(&disk);
-    assert_eq!(run(&mut turn, &mut env, vec![open(1)], false), ["sync"]);
+    assert_eq!(run(&mut turn, &mut env, vec![small_write(1)], false), ["sync"]);
     let calls = disk.calls();
     env.requests = vec![TurnInput::TakeSnapshot, TurnInput::Scrub];
-    let inputs = vec![open(2), stale_read(3, Slot::ZERO)];
+    let inputs = vec![small_write(2), stale_read(3, Slot::ZERO)];
     assert_eq!(run(&mut turn, &mut env, inputs, false), ["reply 3 done"]);
     assert_eq!(disk.calls(), calls, "files-between-syncs");
     assert_ne!(turn.wait(env.now), Some(Duration::ZERO), "the poll sleeps");
@@ -78,8 +78,8 @@ fn a_failed_background_sync_ends_the_loop_before_any_vote_leaves() {
 fn a_clean_end_waits_for_all_records() {
     let disk = SimDisk::new(4);
     let (mut turn, mut env) = slow_leader(&disk);
-    run(&mut turn, &mut env, vec![open(1)], false);
-    run(&mut turn, &mut env, vec![open(2)], false);
+    run(&mut turn, &mut env, vec![small_write(1)], false);
+    run(&mut turn, &mut env, vec![small_write(2)], false);
     turn.finish(&mut env).unwrap();
     assert!(turn.records.is_empty() && disk.is_synced(".log"));
 }
@@ -125,7 +125,7 @@ fn the_log_is_read_for_a_peer_after_the_chosen_entry_is_in_it() {
 fn a_snapshot_gets_its_name_after_its_watermark_is_synced() {
     let disk = SimDisk::new(7);
     let (mut turn, mut env) = slow_leader(&disk);
-    run(&mut turn, &mut env, vec![open(1)], false);
+    run(&mut turn, &mut env, vec![small_write(1)], false);
     run(&mut turn, &mut env, vec![], true);
     let is_named = || disk.list().unwrap().iter().any(|name| snapshot_of(name).is_some());
     // Steps without a sync between them, as behind a backlog of many units.

@@ -98,19 +98,18 @@ impl Writer {
             run_while_powered(turn, env)?;
         }
         self.check(turn);
-        self.ask(turn, env, open(1))?;
+        self.ask(turn, env, small_write(1))?;
         self.write(turn, env, puts)
     }
 
     fn write(&mut self, turn: &mut Turn<SimDisk>, env: &mut RecordingEnvironment, puts: u64) -> Result<(), Fatal> {
         for _ in 0..puts {
-            let view = turn.machine().state().session_views().next().expect("it is open");
             let key = format!("key-{}", self.number % KEYS);
             let number = self.number + 1;
             self.open = Some((key.clone(), number));
             self.number = number;
             let op = put(key.clone(), value(number));
-            self.ask(turn, env, from_client(number, view.session, number, op))?;
+            self.ask(turn, env, numbered(number, op))?;
             self.done.insert(key, number);
             self.open = None;
         }

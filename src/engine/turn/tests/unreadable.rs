@@ -286,10 +286,9 @@ fn a_running_node_on_a_full_copy_on_write_disk_waits_and_then_writes_and_repairs
     leader.disk.set_capacity(0);
     leader.disk.flip_bit("IDENTITY", 20, 0);
     leader.scrub();
-    let session = SessionRef { id: 1, opened: leader.env.opened };
     let delete = RequestOp::Write(Op::Del { key: "absent".into(), want_previous: false });
     leader.env.lines.clear();
-    leader.env.arrivals.push_back(vec![from_client(99, session, 99, delete)]);
+    leader.env.arrivals.push_back(vec![numbered(99, delete)]);
     leader.run_for(2);
     let is_done = |leader: &Leader| leader.turn.machine().state().applied() > leader.slot;
     assert!(!is_done(&leader) && leader.turn.records.retry_at().is_some());

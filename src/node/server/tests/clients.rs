@@ -12,7 +12,7 @@ fn a_client_says_hello_and_is_served() {
 fn replies_come_in_any_order_under_their_ids_also_after_the_end_of_input() {
     let node = OneNode::start(100);
     let mut client = node.client();
-    let session = client.open();
+    let session = client.new_writer();
     for id in 100..110 {
         client.send(id, &Frame::Request(put(session, id - 99, b"key", b"value")));
     }
@@ -183,7 +183,7 @@ fn who_says_no_hello_or_finishes_no_frame_is_closed_in_time() {
 fn a_client_that_does_not_read_is_not_read_and_then_closed() {
     let node = OneNode::start(100);
     let mut client = node.client();
-    let session = client.open();
+    let session = client.new_writer();
     let value = vec![7; 1 << 20];
     client.ask(1, put(session, 1, b"big", &value));
     for id in 2..40 {
@@ -207,7 +207,7 @@ fn a_client_that_does_not_read_is_not_read_and_then_closed() {
 fn a_client_that_reads_at_last_gets_every_answer() {
     let node = OneNode::start(100);
     let mut client = node.client();
-    let session = client.open();
+    let session = client.new_writer();
     let value = vec![7; 1 << 20];
     client.ask(1, put(session, 1, b"big", &value));
     let mut writer = client.stream.try_clone().unwrap();
@@ -238,7 +238,7 @@ fn when_all_connections_together_hold_too_much_clients_wait_and_each_gets_its_an
     let mut writers = Vec::new();
     for _ in 0..=BUFFER_BYTES >> 20 {
         let mut client = node.client();
-        let session = client.open();
+        let session = client.new_writer();
         let request = Frame::Request(put(session, 1, b"key", &vec![7; 1 << 20]));
         let mut stream = client.stream.try_clone().unwrap();
         let bytes = frame::encode_to_bytes(&request, 9);
@@ -279,7 +279,7 @@ fn when_all_connections_together_hold_too_much_clients_wait_and_each_gets_its_an
 fn node_with_a_large_value() -> OneNode {
     let node = OneNode::start(1000);
     let mut client = node.client();
-    let session = client.open();
+    let session = client.new_writer();
     client.ask(1, put(session, 1, b"big", &vec![7; 1 << 20]));
     node
 }
@@ -467,7 +467,7 @@ fn a_slow_reader_receives_every_change_and_an_ended_watch_leaves_nothing_in_flig
     let node = OneNode::start(8);
     let mut writer = node.client();
     let mut watcher = node.client();
-    let session = writer.open();
+    let session = writer.new_writer();
     let range = Range::of_prefix("");
     let watch = || Frame::Request(Request::without_session(RequestOp::Watch { range: range.clone(), after: 0 }));
     watcher.send(1, &watch());

@@ -174,7 +174,7 @@ impl OneNode {
     /// Checks that a client that follows the protocol can write and read.
     fn assert_serves(&self) {
         let mut client = self.client();
-        let session = client.open();
+        let session = client.new_writer();
         let put = client.ask(1, put(session, 1, b"key", b"value"));
         assert!(
             matches!(
@@ -224,11 +224,14 @@ impl Client {
         }
     }
 
-    /// The next frame; `None` at the end of the stream.
+    /// The next frame, except for the regular reports to a peer; `None` at the end of the stream.
     fn receive(&mut self) -> Option<(u64, Frame)> {
         loop {
             if let Some((header, body)) = frame::next_frame(&mut self.input, FRAME_BYTES_MAX).unwrap() {
-                return Some((header.request_id, frame::decode(header, body).unwrap()));
+                match frame::decode(header, body).unwrap() {
+                    Frame::Progress(_) | Frame::FreeMemory { .. } | Frame::Subscribers(_) => continue,
+                    frame => return Some((header.request_id, frame)),
+                }
             }
             let mut chunk = [0; 4096];
             let read = match &mut self.tls {
@@ -260,20 +263,11 @@ impl Client {
         }
     }
 
-    /// Opens a session. Repeats the request while the node is not the leader yet.
-    fn open(&mut self) -> SessionRef {
-        let id = fastrand::u128(1..);
-        let mut session = None;
-        wait_for("the node leads", || {
-            let request =
-                Request { session: SessionRef { id, opened: Slot::ZERO }, op: RequestOp::Write(Op::Open), ..get(b"") };
-            let reply = self.ask(7, request);
-            if let Outcome::Done(Served::Done(Done { answer: Answer::Opened { opened }, .. })) = reply.outcome {
-                session = Some(SessionRef { id, opened });
-            }
-            session.is_some()
-        });
-        session.unwrap()
+    /// Waits until the node takes writes, and returns a new client id.
+    fn new_writer(&mut self) -> SessionRef {
+        let client = || SessionRef { id: fastrand::u128(1..), opened: Slot::ZERO };
+        wait_for("the node leads", || matches!(self.ask(7, write(client(), 1, Op::Settle)).outcome, Outcome::Done(_)));
+        client()
     }
 
     /// Reads to the end of the stream. Returns the last error that the node sent.
@@ -315,5 +309,11 @@ fn put(session: SessionRef, number: u64, key: &'static [u8], value: &[u8]) -> Re
         if_absent: false,
         want_previous: false,
     };
-    Request { session, number, low: number, op: RequestOp::Write(op), ..get(b"") }
+    write(session, number, op)
+}
+
+/// A write that may run for longer than any test lasts.
+fn write(session: SessionRef, number: u64, op: Op) -> Request {
+    let op = RequestOp::WriteOnce { valid_until: synod_paxos::LogTime(85_000), op };
+    Request { session, number, low: number, op, ..get(b"") }
 }

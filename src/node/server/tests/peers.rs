@@ -9,9 +9,6 @@ use synod_paxos::message::{AcceptedEntry, Promise};
 use synod_paxos::{Ballot, Entry, EntryKind, Incarnation, LogTime, Message, Voter};
 use synod_proto::wire::Transfer;
 
-/// The features of a played peer. Regular reports would come between the frames that a test expects.
-const FEATURES: u64 = hello::FEATURES & !hello::FEATURE_PROGRESS & !hello::FEATURE_SUBSCRIBERS;
-
 /// Starts node 1 of three. The test plays node 2 and listens at its address. Nothing listens at the address of node 3.
 fn node_with_a_played_peer() -> (OneNode, std::net::TcpListener) {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -22,14 +19,9 @@ fn node_with_a_played_peer() -> (OneNode, std::net::TcpListener) {
 
 /// Accepts the connection that the node opens to node 2, and completes its handshake.
 fn take_dialled(node: &OneNode, listener: &std::net::TcpListener) -> Client {
-    take_dialled_with(node, listener, FEATURES)
-}
-
-/// The same for a build of node 2 with these features.
-fn take_dialled_with(node: &OneNode, listener: &std::net::TcpListener, features: u64) -> Client {
     let mut link = Client::new(listener.accept().unwrap().0);
     assert!(matches!(link.receive(), Some((_, Frame::Hello(_)))), "the dialler speaks first");
-    link.send(0, &Frame::Hello(Hello { features, ..node.hello_of(2) }));
+    link.send(0, &Frame::Hello(node.hello_of(2)));
     wait_for("the link is up", || node.ask(|node| node.server().connections.peers()[&NodeId(2)].is_up()));
     link
 }
@@ -91,13 +83,11 @@ fn a_short_answer_goes_back_where_the_question_came_from_if_the_peer_takes_it_th
         let [ballot, promised] = [1, round].map(|round| Ballot { round, node: NodeId(2) });
         Frame::Paxos(Message::Nack { ballot, promised })
     };
-    for (features, round) in [(FEATURES, 7), (FEATURES & !hello::FEATURE_ANSWERS, 8)] {
-        let mut accepted = node.greet(Hello { features, ..node.hello_of(2) });
-        let answer = promised(round);
-        node.ask(move |node| node.server_mut().send(NodeId(2), 0, answer));
-        let asked_on = if round == 7 { &mut accepted } else { &mut dialled };
-        assert_eq!(asked_on.receive_past_pings(), Some((0, promised(round))));
-    }
+    let mut accepted = node.greet(node.hello_of(2));
+    let answer = promised(7);
+    node.ask(move |node| node.server_mut().send(NodeId(2), 0, answer));
+    assert_eq!(accepted.receive_past_pings(), Some((0, promised(7))));
+
     // On a connection that the node opened, the peer may send answers, but no requests.
     let answer = promised(9);
     let question = Frame::Paxos(Message::Fetch { from: Slot(1), to: Slot(1) });
@@ -388,19 +378,11 @@ fn next_question(link: &mut Client) -> (u64, Bytes) {
 }
 
 #[test]
-fn a_trace_asks_no_older_build_and_names_who_did_not_report() {
+fn trace_names_who_did_not_report() {
     let (node, listener) = node_with_a_played_peer();
     let debug = node.debug;
     let trace = || std::thread::spawn(move || clients::say(debug, &[b"json trace 5\n"]));
     let no_connection = || Some("no connection".to_string());
-    let older = take_dialled_with(&node, &listener, FEATURES & !hello::FEATURE_DEBUG);
-    let found = problems(&trace().join().unwrap());
-    assert!(found[0].as_ref().is_some_and(|why| why.contains("older build")), "{found:?}");
-    assert_eq!(found[1], no_connection());
-    older.stream.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
-    let unread = (&older.stream).read(&mut [0; 1]).map_err(|error| error.kind());
-    assert_eq!(unread, Err(ErrorKind::WouldBlock), "it was sent something");
-    drop(older);
 
     let mut link = take_dialled(&node, &listener);
     let asked = trace();

@@ -185,7 +185,7 @@ fn a_changed_users_file_ends_what_it_no_longer_permits() {
     let mut reader = guarded.client(1);
     let mut writer = guarded.client(2);
     let mut admin = guarded.client(3);
-    let session = writer.open();
+    let session = writer.new_writer();
     let watch = |client: &mut Client| {
         let range = Range::of_prefix("app/");
         client.send(7, &Frame::Request(op(RequestOp::Watch { range, after: 0 })));
