@@ -2,7 +2,7 @@
 
 const PAGE: &str = include_str!("../../../protocol.md");
 
-/// The anchors that the page had in release 0.10.0.
+/// The anchors that the page had in the last release, except for those of deleted sections.
 const RELEASED: &str = "
     the-synod-protocol a-robust-client frames tls hello ping-and-pong request reply operations reads writes
     transactions queries watches leases collections recent-history large-values status nodes members finish-upgrade
@@ -10,7 +10,7 @@ const RELEASED: &str = "
     which-address-a-node-dials node-features founding joining prepare promise accept accepted nack prevote heartbeat
     fetch-and-chosen hand_over-and-release pause forward long-writes-and-replies read_position progress free_memory
     subscribers debug snapshots-between-nodes lost-state recover forgotten changing-members read-leases log-time
-    timers versions glossary appendix-version-1";
+    timers versions glossary";
 
 #[test]
 fn released_anchors_lead_to_their_sections() {

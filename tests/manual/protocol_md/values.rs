@@ -237,7 +237,7 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
     let offer = Transfer::Offer { slot, bytes: 1_400_347, content: 0x4d4d_5f0a_b6d9_bbd6 };
     let ask = Transfer::Ask { slot, offset: 262_144, length: 262_144 };
     let chunk = Transfer::chunk(slot, 0, Bytes::from_static(b"SYNODSNP"));
-    let forwarded = Request { deadline_ms: 4900, ..write(7, 4, 3, put(false)) };
+    let forwarded = Request { deadline_ms: 4900, ..write(4, 3, put(false)) };
     vec![
         ("ping", 0, Frame::Ping { nonce: 7 }),
         ("pong", 0, Frame::Pong { nonce: 7 }),
@@ -285,8 +285,9 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
     ]
 }
 
-fn write(opened: u64, number: u64, low: u64, op: Op) -> Request {
-    Request { deadline_ms: 5000, session: session(opened), number, low, op: RequestOp::Write(op) }
+fn write(number: u64, low: u64, op: Op) -> Request {
+    let op = RequestOp::WriteOnce { valid_until: version_2::VALID_UNTIL, op };
+    Request { deadline_ms: 5000, session: session(0), number, low, op }
 }
 
 pub(super) fn read(op: RequestOp) -> Request {
@@ -297,21 +298,17 @@ fn requests() -> Vec<(&'static str, u64, Frame)> {
     let key = Bytes::from_static(b"color");
     let stale = RequestOp::GetStale { key: key.clone(), at_least: Slot(8) };
     let requests = vec![
-        ("request-open", write(0, 0, 0, Op::Open)),
-        ("request-put", write(7, 4, 3, put(false))),
-        ("request-del", write(7, 5, 4, del())),
-        ("request-cas", write(7, 6, 4, cas_by_value())),
-        ("request-cas-version", write(7, 7, 4, cas_by_version())),
-        ("request-close", write(7, 0, 0, Op::Close)),
-        ("request-get", read(RequestOp::Get { key })),
-        ("request-get-stale", read(stale)),
-        ("request-status", read(RequestOp::Status)),
+        ("request-del", 3, write(5, 4, del())),
+        ("request-cas", 4, write(6, 4, cas_by_value())),
+        ("request-cas-version", 5, write(7, 4, cas_by_version())),
+        ("request-get", 7, read(RequestOp::Get { key })),
+        ("request-get-stale", 8, read(stale)),
+        ("request-status", 9, read(RequestOp::Status)),
     ];
-    for (name, request) in &requests {
+    for (name, _, request) in &requests {
         assert_eq!(request.check(), Ok(()), "{name} is an example of what a node takes");
     }
-    let numbered = requests.into_iter().zip(1..);
-    numbered.map(|((name, request), id)| (name, id, Frame::Request(request))).collect()
+    requests.into_iter().map(|(name, id, request)| (name, id, Frame::Request(request))).collect()
 }
 
 pub(super) fn versioned(value: &'static str, created: u64, version: u64) -> Versioned {
@@ -338,7 +335,6 @@ fn replies() -> Vec<(&'static str, u64, Frame)> {
     let lost = Reply { outcome: Outcome::Unknown { code: Code::LeaderLost }, leader: None };
     let status = Served::Status(r#"{"id":1,"role":"leader"}"#.into());
     let replies = vec![
-        ("reply-opened", 1, done(7, 12, Answer::Opened { opened: Slot(7) })),
         ("reply-written", 2, done(8, 13, written(Previous::NotAsked))),
         ("reply-written-previous", 3, done(9, 14, written(Previous::Was(blue())))),
         ("reply-written-absent", 10, done(9, 14, written(Previous::Absent))),
@@ -346,7 +342,6 @@ fn replies() -> Vec<(&'static str, u64, Frame)> {
         ("reply-not-found", 12, done(10, 14, Answer::NotFound)),
         ("reply-cas-failed", 4, done(10, 14, Answer::CasFailed { current: Some(red()) })),
         ("reply-found", 7, done(10, 14, Answer::Found(red()))),
-        ("reply-closed", 6, done(11, 14, Answer::Closed)),
         ("reply-stale", 8, from_leader(Outcome::Done(stale))),
         ("reply-status", 9, from_leader(Outcome::Done(status))),
         ("reply-not-done", 13, from_leader(busy)),

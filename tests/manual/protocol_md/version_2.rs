@@ -12,7 +12,7 @@ use synod::wire::nodes::{NodeList, NodeRecord, NodeRole};
 use synod::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, Served, body};
 use synod_engine::kv::State;
 
-const VALID_UNTIL: LogTime = LogTime(66_250);
+pub(super) const VALID_UNTIL: LogTime = LogTime(66_250);
 pub(super) const UNIX_MS: u64 = 1_767_225_600_000; // 2026-01-01
 
 fn color() -> Bytes {
@@ -127,7 +127,7 @@ fn replies() -> Vec<(&'static str, u64, Reply)> {
         redis: format!("127.0.0.1:720{node}"),
     };
     let nodes = NodeList {
-        version: 2,
+        version: 8,
         log_time: LogTime(61_250),
         config: 1,
         nodes: vec![node(1, NodeRole::Leader), node(2, NodeRole::Follower)],
@@ -146,7 +146,7 @@ fn replies() -> Vec<(&'static str, u64, Reply)> {
         ("reply-never", 22, served(Served::Done(done(13, Answer::Never)))),
         ("reply-page", 24, served(Served::Done(done(12, Answer::Page(page.into()))))),
         ("reply-changes", 25, served(stale)),
-        ("reply-version", 26, served(Served::Done(done(14, Answer::Version(2))))),
+        ("reply-version", 26, served(Served::Done(done(14, Answer::Version(8))))),
         ("reply-nodes", 27, served(Served::Nodes(nodes))),
         ("reply-too-late", 20, from_leader(too_late)),
         ("reply-watched", 29, to_watch(Served::Changes(watched))),
