@@ -1,7 +1,7 @@
 //! A backup or a node's file as input of `restore` and `inspect`: a regular file, a pipe, or standard input.
 //!
 //! The readers of these files seek, and `restore` reads a backup once for each directory. So a pipe is copied to a
-//! temporary file. Its first bytes are examined before that: a foreign file is named, and never copied.
+//! temporary file. Its first bytes are examined before that: a foreign file is never copied.
 //!
 //! Not here: the formats (`storage`), and the input of `import`.
 
@@ -11,60 +11,15 @@ use std::os::fd::AsFd;
 use std::path::Path;
 use synod_engine::storage::snapshot::SNAPSHOT_MAGIC;
 
-/// Bytes that are examined. The signature of a tar archive is the last among them.
-const HEAD_BYTES: u64 = 512;
+/// Bytes that are examined.
+const HEAD_BYTES: u64 = SNAPSHOT_MAGIC.len() as u64;
 /// The common beginning of all magic numbers of Synod's files.
 const OWN_MAGIC: &[u8] = b"SYNOD";
 /// A file whose magic number differs from a backup's in at most this many bytes is a damaged backup, not a foreign file.
 const DAMAGED_MAGIC_BYTES_MAX: usize = 2;
 
-/// Formats that may contain a backup: offset and bytes of the signature, a description, and the command that unpacks.
-const CONTAINERS: [(usize, &[u8], &str, &str); 11] = [
-    (0, b"\x1f\x8b", "compressed with gzip", "gzip -dc FILE"),
-    (0, b"\x28\xb5\x2f\xfd", "compressed with zstd", "zstd -dc FILE"),
-    (0, b"\xfd7zXZ\0", "compressed with xz", "xz -dc FILE"),
-    (0, b"BZh", "compressed with bzip2", "bzip2 -dc FILE"),
-    (0, b"\x04\x22\x4d\x18", "compressed with lz4", "lz4 -dc FILE"),
-    (0, b"PK\x03\x04", "a ZIP archive", "unzip -p FILE MEMBER"),
-    (257, b"ustar", "a tar archive", "tar -xOf FILE MEMBER"),
-    (0, b"U1lOT0RTTl", "encoded in Base64", "base64 -d <FILE"),
-    (0, b"age-encryption.org/", "encrypted with age", "age -d -i KEY FILE"),
-    (0, b"-----BEGIN AGE ", "encrypted with age", "age -d -i KEY FILE"),
-    (0, b"-----BEGIN PGP MESSAGE", "encrypted with OpenPGP", "gpg -d FILE"),
-];
-
-/// Offset and bytes of the magic number of a bbolt database, which an etcd snapshot is.
-const ETCD_MAGIC: (usize, &[u8]) = (16, b"\xed\xda\x0c\xed");
-
-const REENCODED: &str = "a backup that was converted to text, as by `>` in Windows PowerShell, and cannot be converted \
-    back; take a new one with `synod backup FILE`";
-
-/// Other formats that are mistaken for a backup: offset and bytes of the signature, and a description.
-const OTHER_FORMATS: [(usize, &[u8], &str); 6] = [
-    (0, b"\xff\xfeS\0Y\0N\0O\0D\0", REENCODED),
-    (0, b"\xfe\xff\0S\0Y\0N\0O\0D", REENCODED),
-    (0, b"\xef\xbb\xbfSYNOD", REENCODED),
-    (0, b"Salted__", "encrypted with `openssl enc`; decrypt it first"),
-    (0, b"REDIS0", "a Redis dump (RDB), not a Synod backup; `synod import` reads it"),
-    (
-        ETCD_MAGIC.0,
-        ETCD_MAGIC.1,
-        "an etcd snapshot, not a Synod backup; `synod import` reads the output of `etcdctl get --prefix '' -w json`",
-    ),
-];
-
 /// The advice for a file that Synod has not written as it is.
 pub(super) const UNPACK_FIRST: &str = "if it is compressed, archived or encrypted, unpack or decrypt it first";
-
-/// If a file with these first bytes is compressed, archived or encrypted: a description, and the command that unpacks.
-fn container(head: &[u8]) -> Option<(&'static str, &'static str)> {
-    let found = CONTAINERS.iter().find(|(at, signature, ..)| has(head, *at, signature));
-    found.map(|(.., what, unpack)| (*what, *unpack))
-}
-
-fn has(head: &[u8], offset: usize, signature: &[u8]) -> bool {
-    head.get(offset..).is_some_and(|rest| rest.starts_with(signature))
-}
 
 /// An open input whose first bytes were read.
 pub(super) struct DataFile {
@@ -117,30 +72,6 @@ impl DataFile {
         self.is_backup() || self.head.starts_with(OWN_MAGIC)
     }
 
-    /// A message that names the format, if it is a known foreign one. `command`: the command line that reads a backup
-    /// from standard input.
-    pub(super) fn foreign_format(&self, command: &str) -> Option<String> {
-        let name = &self.name;
-        let head = &self.head;
-        if self.is_own() {
-            return None; // a value in it may look like a signature
-        }
-
-        if let Some((what, unpack)) = container(head) {
-            return Some(format!("{name} is {what}; use `{unpack} | {command}`"));
-        }
-        if let Some((.., what)) = OTHER_FORMATS.iter().find(|(at, signature, _)| has(head, *at, signature)) {
-            return Some(format!("{name} is {what}"));
-        }
-
-        // JSON in any encoding: skip a byte order mark, white space, and the zero bytes of UTF-16.
-        let mut text = head.iter().filter(|byte| byte.is_ascii_graphic());
-        let is_json = matches!((text.next(), text.next()), (Some(b'{'), Some(b'"')) | (Some(b'['), Some(b'{')));
-        is_json.then(|| {
-            format!("{name} is JSON, not a backup; `synod import` loads the output of `synod export` into a cluster")
-        })
-    }
-
     /// Whether the file has no bytes.
     pub(super) fn is_empty(&self) -> bool {
         self.head.is_empty()
@@ -190,33 +121,9 @@ mod tests {
     }
 
     #[test]
-    fn foreign_formats_are_named() {
-        let tar = [&b"monday.snap"[..], &[0; 246], b"ustar  \0"].concat();
-        let etcd = [&[0; 16][..], b"\xed\xda\x0c\xed\x02\0\0\0"].concat();
-        let cases: [(&[u8], &str); 9] = [
-            (b"\x1f\x8b\x08\0", "`gzip -dc FILE | synod inspect -`"),
-            (b"\x28\xb5\x2f\xfd\x04", "compressed with zstd"),
-            (&tar, "tar archive"),
-            (&etcd, "etcd snapshot"),
-            (b"REDIS0010\xfa", "Redis dump"),
-            (b"\xff\xfeS\0Y\0N\0O\0D\0S\0", "converted to text"),
-            (b"{\"key\":\"a\",\"value\":\"b\"}\n", "synod import"),
-            (b"\xff\xfe{\0\"\0k\0", "synod import"),
-            (b"[\r\n\t{\r\n\t\t\"key\"", "synod import"),
-        ];
-        for (bytes, expected) in cases {
-            let file = file_with(bytes);
-            let message = file.foreign_format("synod inspect -").unwrap_or_default();
-            assert!(message.contains(expected) && !file.is_own(), "{bytes:?}: {message}");
-        }
-    }
-
-    #[test]
     fn a_damaged_or_truncated_backup_is_not_foreign() {
-        let with_signature = [&b"SYNODSNP"[..], &[0; 249], b"ustar"].concat();
-        for bytes in [&b"SYN"[..], b"RYNODSNP\0\0", &with_signature] {
-            let file = file_with(bytes);
-            assert!(file.is_backup() && file.foreign_format("").is_none(), "{bytes:?}");
+        for bytes in [&b"SYN"[..], b"RYNODSNP\0\0", b"SYNODSNP"] {
+            assert!(file_with(bytes).is_backup(), "{bytes:?}");
         }
         for bytes in [&b""[..], b"SYNODWAL\0\0", b"hello, world"] {
             assert!(!file_with(bytes).is_backup(), "{bytes:?}");

@@ -95,14 +95,12 @@ pub(super) fn open(path: &Path, command: &str) -> CliResult<(File, String)> {
     let input = DataFile::open(path).map_err(CliError::not_done)?;
     let name = input.name.clone();
     if !input.is_backup() {
-        let message = if let Some(message) = input.foreign_format(command) {
-            message
-        } else if input.is_empty() {
+        let message = if input.is_empty() {
             format!("{name} is empty; check the command that wrote it")
         } else if input.is_own() {
             format!("{name} is a file of a data directory, not a backup; `synod backup` writes one")
         } else {
-            format!("{name} is not a backup: it does not begin like a file that `synod backup` writes")
+            format!("{name} is not a backup; {}. `synod import` reads exports and Redis dumps", data_file::UNPACK_FIRST)
         };
         return Err(CliError::new(Exit::DAMAGED, message));
     }

@@ -162,8 +162,8 @@ fn restore_and_inspect_tell_foreign_files_from_damaged_backups() {
     let backup = golden_backup();
     let bad_magic = [b"R", &backup[1..]].concat();
     let cases: [(&[u8], &str, i32); 6] = [
-        (b"\x1f\x8b\x08\0\0\0\0\0\0\x03", "gzip -dc FILE | synod", 2),
-        (b"{\"key\":\"a\",\"value\":\"b\"}\n", "synod import", 2),
+        (b"\x1f\x8b\x08\0\0\0\0\0\0\x03", "unpack or decrypt it first", 2),
+        (b"{\"key\":\"a\",\"value\":\"b\"}\n", "is not", 2),
         (b"\x89PNG\r\n\x1a\n\0\0", "a backup", 2),
         (b"", "is empty", 2),
         (&backup[..backup.len() - 40], "is damaged", 6),

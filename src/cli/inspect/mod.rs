@@ -97,14 +97,10 @@ fn show_path(path: &Path, printer: &mut Printer) -> CliResult<()> {
     };
 
     let name = input.name.clone();
-    if let Some(message) = input.foreign_format("synod inspect -") {
-        return Err(CliError::usage(message));
-    }
-
     let unknown = CliError::usage(if input.is_empty() {
         format!("{name} is empty")
     } else {
-        format!("{name} is not a backup, a snapshot, a log segment or an IDENTITY file")
+        format!("{name} is not a backup, a snapshot, a log segment or an IDENTITY file; {}", data_file::UNPACK_FIRST)
     });
     if !input.is_own() {
         if data_file::is_stdin(path) && !input.is_empty() {
@@ -130,7 +126,9 @@ fn read_text(input: DataFile) -> CliResult<String> {
         Ok(length) if length as u64 > HEX_BYTES_MAX => Err(TextFault::TooLong { bytes_max: HEX_BYTES_MAX }),
         Ok(_) => synod_command::text::decode(bytes),
     };
-    text.map_err(|cause| CliError::usage(format!("{name} is neither a backup nor hex: {cause}")))
+    text.map_err(|cause| {
+        CliError::usage(format!("{name} is neither a backup nor hex: {cause}; {}", data_file::UNPACK_FIRST))
+    })
 }
 
 /// Opens a file read-only and determines its kind.
