@@ -56,8 +56,6 @@ capabilities! {
     2 Transactions "transactions and TTLs",
 
     3 Timeline "ballots and log time across restores",
-    3 SharedQuota "quotas that hold for all members",
-    3 DebugSessions "debug commands on the client port",
     3 Members "changes of members",
     3 Leases "leases",
     3 NumericConditions "numeric conditions",
@@ -71,8 +69,6 @@ capabilities! {
     4 LongForwards "writes that nodes forward in parts",
     4 LargeValues "values above 1 MiB, transactions above 2 MiB and Redis requests above 3.5 MiB",
 
-    5 ReplyLimits "Redis commands that name the longest reply that their node can take",
-    5 KeyReports "reports of the keys that a Redis script has used",
     5 Authors "writes that name their user",
     5 Details "the time and author of each change",
     5 UnreadValues "the refusal of a transaction that would destroy a value which it could not return",

@@ -7,14 +7,11 @@ use super::code::Code;
 use std::fmt::Display;
 
 /// The detail of [`RefusalCause::OverQuota`] begins with this.
-pub const QUOTA_DETAIL: &str = "memory quota";
+const QUOTA_DETAIL: &str = "memory quota";
 /// The detail of [`RefusalCause::UpgradeUnfinished`] contains this command.
-pub const UPGRADE_DETAIL: &str = "synod finish-upgrade";
-/// The detail of [`RefusalCause::LargeBeforeUpgrade`] begins with this.
-pub const LARGE_DETAIL: &str =
-    "before version 4 of the protocol, a value has at most 1 MiB, a transaction 2 MiB and a Redis request 3.5 MiB";
+const UPGRADE_DETAIL: &str = "synod finish-upgrade";
 /// The detail of [`RefusalCause::OwnReplies`] begins with this.
-pub const REPLIES_DETAIL: &str = "too many replies are kept for this client";
+const REPLIES_DETAIL: &str = "too many replies are kept for this client";
 const OTHER_REPLIES_DETAIL: &str = "too many replies are kept for clients";
 const UNKNOWN_SECRET_DETAIL: &str = "no user of this node has";
 const UNKNOWN_CERTIFICATE_DETAIL: &str = "the client's certificate names";
@@ -31,8 +28,6 @@ pub enum RefusalCause {
     OtherReplies,
     /// The cluster or its leader still uses an older protocol version.
     UpgradeUnfinished,
-    /// The same, for a request that exceeds the sizes of that version.
-    LargeBeforeUpgrade,
     /// The node's users file lacks the client's secret. Other nodes may have a newer file.
     UnknownSecret,
     /// The node's users file lacks the user of the client's certificate. Other nodes may have a newer file.
@@ -46,7 +41,6 @@ impl RefusalCause {
             Code::NoSpace if detail.starts_with(QUOTA_DETAIL) => RefusalCause::OverQuota,
             Code::Busy if detail.starts_with(REPLIES_DETAIL) => RefusalCause::OwnReplies,
             Code::Busy if detail.starts_with(OTHER_REPLIES_DETAIL) => RefusalCause::OtherReplies,
-            Code::NotSupported if detail.starts_with(LARGE_DETAIL) => RefusalCause::LargeBeforeUpgrade,
             Code::NotSupported if detail.contains(UPGRADE_DETAIL) => RefusalCause::UpgradeUnfinished,
             Code::Forbidden if detail.starts_with(UNKNOWN_SECRET_DETAIL) => RefusalCause::UnknownSecret,
             Code::Forbidden if detail.starts_with(UNKNOWN_CERTIFICATE_DETAIL) => RefusalCause::UnknownCertificate,
@@ -59,7 +53,7 @@ impl RefusalCause {
         match self {
             RefusalCause::OverQuota => Code::NoSpace,
             RefusalCause::OwnReplies | RefusalCause::OtherReplies => Code::Busy,
-            RefusalCause::UpgradeUnfinished | RefusalCause::LargeBeforeUpgrade => Code::NotSupported,
+            RefusalCause::UpgradeUnfinished => Code::NotSupported,
             RefusalCause::UnknownSecret | RefusalCause::UnknownCertificate => Code::Forbidden,
         }
     }
@@ -77,34 +71,6 @@ impl RefusalCause {
             RefusalCause::UpgradeUnfinished => {
                 format!("{words}: run `{UPGRADE_DETAIL}` once all nodes run the new build")
             }
-            RefusalCause::LargeBeforeUpgrade => {
-                format!("{LARGE_DETAIL}; {}", RefusalCause::UpgradeUnfinished.explain(words))
-            }
-        }
-    }
-}
-
-/// The causes that release 0.4.0 told apart. [`RefusalCause`] has all of them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Detail {
-    /// The memory quota is used up.
-    OverQuota,
-    /// The cluster still uses an older protocol version.
-    UpgradeUnfinished,
-    /// Any other cause.
-    Other,
-    /// The client's own cached replies leave no space for another.
-    RepliesFull,
-}
-
-impl Detail {
-    /// Classifies the detail of a refusal.
-    pub fn of(code: Code, detail: &str) -> Detail {
-        match RefusalCause::of(code, detail) {
-            Some(RefusalCause::OverQuota) => Detail::OverQuota,
-            Some(RefusalCause::UpgradeUnfinished | RefusalCause::LargeBeforeUpgrade) => Detail::UpgradeUnfinished,
-            Some(RefusalCause::OwnReplies) => Detail::RepliesFull,
-            _ => Detail::Other,
         }
     }
 }
@@ -120,7 +86,6 @@ mod tests {
             (RefusalCause::OwnReplies, "too many replies are kept for this client"),
             (RefusalCause::OtherReplies, "too many replies are kept for clients"),
             (RefusalCause::UpgradeUnfinished, ": run `synod finish-upgrade`"),
-            (RefusalCause::LargeBeforeUpgrade, "before version 4 of the protocol, a value has at most 1 MiB"),
             (RefusalCause::UnknownSecret, "no user of this node has "),
             (RefusalCause::UnknownCertificate, "the client's certificate names "),
         ] {

@@ -1,4 +1,4 @@
-//! The type byte of a frame: who may send each type, and which feature bits its receiver needs.
+//! The type byte of a frame: what each type is, and who may send it.
 
 use super::error::FrameError;
 use synod_paxos::Message;

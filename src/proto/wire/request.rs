@@ -18,7 +18,6 @@ use bytes::Bytes;
 use std::sync::Arc;
 use synod_paxos::{LogTime, NodeId, Slot};
 
-pub use super::cause::{Detail, LARGE_DETAIL, QUOTA_DETAIL, REPLIES_DETAIL, UPGRADE_DETAIL};
 pub use super::code::Code;
 
 /// The refusal of the ops 1 to 5. Only old logs have such writes.
