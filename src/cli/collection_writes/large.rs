@@ -485,7 +485,7 @@ fn ttl_usage(field: &[u8]) -> u64 {
     2 * (by_time(LogTime(0), field).len() as u64 + Tree::ELEMENT_OVERHEAD_BYTES)
 }
 
-/// What a node of 0.9.0 counts for a collection beyond [`key_usage`]. Newer nodes admit a load by that count too.
+/// What a leader of 0.11.0 to 0.13.0 adds to [`key_usage`] when it admits a load.
 const SURPLUS_BYTES: u64 = 224;
 
 /// The space that writing the collection needs. The quota admits each load as if it created the key.
