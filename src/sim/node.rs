@@ -10,7 +10,6 @@ pub(super) mod env;
 mod exits;
 mod gateway;
 mod heap;
-mod receipts;
 mod shortages;
 pub(super) mod sockets;
 pub(super) mod syncs;
@@ -78,9 +77,8 @@ pub(super) struct SimNode {
     pub redis_timeout: Duration,
     /// Its `--evict`, which only the newest build has.
     pub evict: Vec<CachePrefix>,
-    /// Its `--redis-redeliver`, and whether its build is too old for that although it has the newest protocol.
+    /// Its `--redis-redeliver`.
     pub queues: Vec<QueuePrefix>,
-    pub is_before_receipts: bool,
     /// As a leader, it cuts a longer batch into a chain.
     pub entry_bytes: usize,
     /// As a leader, it sends a heartbeat soon after a chosen entry.
@@ -191,7 +189,6 @@ impl SimNode {
             redis_timeout: synod_redis_front::session::TIMEOUT,
             evict: Vec::new(),
             queues: Vec::new(),
-            is_before_receipts: false,
             process: None,
             has_power: true,
             is_full: false,
@@ -407,7 +404,7 @@ impl SimNode {
         process.turn.limit_reply_room(shared.checks.borrow().reply_room.bytes);
         process.turn.set_byte_scale(self.byte_scale);
         process.turn.set_executor(process.env.executor());
-        self.set_up_queues(&mut process);
+        process.env.gateway().configure(|config| config.redis_redeliver.clone_from(&self.queues));
 
         let started = process.turn.start(&mut process.env);
         self.process = Some(process);

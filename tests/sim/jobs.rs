@@ -39,7 +39,7 @@ fn faults_lose_no_job() {
 }
 
 #[test]
-fn only_older_builds_lose_jobs() {
+fn mixed_builds_lose_no_job() {
     run(0..2, Trouble::MixedBuilds, true);
 }
 

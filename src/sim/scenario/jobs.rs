@@ -1,8 +1,7 @@
 //! Runs in which a producer and workers use a job queue, and the check of what becomes of each job.
 //!
-//! `unconfirmed-job-returns`: every job that was pushed must run in the end. Only a fetch in which a build without receipts
-//! took part may lose one. A job may run again only under faults, and only if it was among the last of a connection that
-//! has ended.
+//! `unconfirmed-job-returns`: every job that was pushed must run in the end. A job may run again only under faults, and only if
+//! it was among the last of a connection that has ended.
 //!
 //! The plan of faults rarely hits the millisecond in which a job is fetched, so some pushes and fetches bring a kill or a stop.
 
@@ -21,8 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_gateway::Port;
 use synod_gateway::config::QueuePrefix;
+use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_paxos::{NodeId, Role};
 use synod_redis::receipts;
 use synod_redis_front::RedisFront;
 
@@ -55,7 +54,7 @@ pub enum Trouble {
     Stops,
     /// The faults that the seed draws.
     Faults,
-    /// The same, and they restart as builds with and without receipts.
+    /// The same, and they restart as builds of different releases.
     MixedBuilds,
 }
 
@@ -97,8 +96,6 @@ struct Client {
     socket: Option<Socket>,
     /// The jobs that it has run since it connected.
     jobs: Vec<u64>,
-    /// A build without receipts may have taken part in its fetch.
-    is_unprotected: bool,
 }
 
 struct Run {
@@ -110,7 +107,6 @@ struct Run {
     /// How often each job has run, and how often it may run again.
     runs: BTreeMap<u64, usize>,
     repeats_allowed: BTreeMap<u64, usize>,
-    losses_allowed: usize,
     /// The node that drains, and until when.
     draining: Option<(NodeId, Time)>,
     /// The earliest time of the next clean stop.
@@ -132,7 +128,7 @@ pub fn run_jobs(seed: u64, trouble: Trouble, has_receipts: bool) -> Result<JobCo
         kinds.push(Kind::Shell);
     }
     let state = State::RestsUntil(Time::ZERO);
-    let client = |kind| Client { kind, state, socket: None, jobs: Vec::new(), is_unprotected: false };
+    let client = |kind| Client { kind, state, socket: None, jobs: Vec::new() };
     let mut clients = Vec::from_iter(kinds.into_iter().map(client));
 
     while run.is_stormy() {
@@ -187,7 +183,6 @@ impl Run {
             pushed: BTreeSet::new(),
             runs: BTreeMap::new(),
             repeats_allowed: BTreeMap::new(),
-            losses_allowed: 0,
             draining: None,
             next_stop_at: Time::ZERO,
         }
@@ -219,17 +214,12 @@ impl Run {
         &mut self.scenario.world.cluster.nodes
     }
 
-    /// Ends a drain, and chooses the builds of the nodes that are down.
+    /// Stops the node whose drain is over.
     fn disturb(&mut self) {
         let now = self.now();
         if let Some((node, _)) = self.draining.take_if(|(_, until)| *until <= now) {
             self.scenario.stop(node);
             self.next_stop_at = now + Duration::from_millis(700);
-        }
-        if self.trouble == Trouble::MixedBuilds {
-            for node in self.scenario.world.cluster.nodes.iter_mut().filter(|node| !node.is_up()) {
-                node.is_before_receipts = self.rng.u8(..3) == 0;
-            }
         }
     }
 
@@ -240,9 +230,8 @@ impl Run {
             let node = &mut self.nodes()[super::place(id)];
             node.repair();
             node.paused_until = Time::ZERO;
-            if !node.knows_receipts() {
+            if !node.has_newest_build() {
                 node.upgrade();
-                node.is_before_receipts = false;
                 self.scenario.kill(id);
             }
             self.scenario.start(id);
@@ -250,15 +239,8 @@ impl Run {
     }
 
     fn step(&mut self, clients: &mut [Client]) {
-        let older = self.scenario.world.cluster.nodes.iter().filter(|node| !node.knows_receipts());
-        let older = Vec::from_iter(older.map(|node| node.id));
-        let leads = |id: &NodeId| {
-            self.scenario.machine(*id).is_some_and(|machine| matches!(machine.replica().role(), Role::Leader(_)))
-        };
-        let has_older_leader = older.iter().any(leads);
         for client in clients {
             self.advance(client);
-            client.is_unprotected |= has_older_leader || client.socket.is_some_and(|own| older.contains(&own.node));
         }
         self.scenario.run_for(STEP);
     }
@@ -329,7 +311,6 @@ impl Run {
             _ => ("BRPOP other jobs 0\n".into(), State::Fetches),
         };
         client.state = state;
-        client.is_unprotected = false;
         self.scenario.send(socket, line.as_bytes());
 
         if client.kind == Kind::Producer {
@@ -373,7 +354,6 @@ impl Run {
 
     /// The client closes its connection without the reply that it needs.
     fn give_up(&mut self, client: &mut Client) {
-        self.losses_allowed += usize::from(client.is_unprotected && client.kind != Kind::Producer);
         self.disconnect(client);
         self.rest(client, 150);
     }
@@ -413,8 +393,8 @@ impl Run {
 
     fn check(&self) -> Result<JobCounts, Violation> {
         let lost = Vec::from_iter(self.pushed.iter().filter(|job| !self.runs.contains_key(job)));
-        if lost.len() > self.losses_allowed {
-            return Err(violation(format!("the jobs {lost:?} are lost, and only {} may be", self.losses_allowed)));
+        if !lost.is_empty() {
+            return Err(violation(format!("the jobs {lost:?} are lost")));
         }
         for (job, runs) in &self.runs {
             if *runs > 1 + self.repeats_allowed.get(job).unwrap_or(&0) {
