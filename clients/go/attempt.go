@@ -21,9 +21,8 @@ type response struct {
 	ticket ticket
 
 	// The response to a watch has these fields instead of a reply. The receiver closes the connection.
-	conn    *connection
-	stream  io.Reader
-	cluster string // empty if the node does not name it
+	conn   *connection
+	stream io.Reader
 }
 
 // attempt sends a request once. The kind of its error says whether this copy may have run.
@@ -63,17 +62,21 @@ func (c *Client) roundTrip(
 	}
 	conn.SetDeadline(deadline)
 	detach := conn.closeWith(ctx)
-	r.write(&conn.buffer, pool.url, used.secret)
+	r.write(&conn.buffer, pool.url, used.secret, c.binding.cluster())
 	answer, err := conn.exchange()
 	if err == nil {
 		pool.silentSince.Store(nil)
 		pool.streams.onHeard()
+		if foreign := c.binding.check(answer.status, answer.cluster); foreign != nil {
+			detach()
+			conn.socket.Close()
+			return nil, r.wrongCluster(pool.url, foreign)
+		}
 	}
 	if err == nil && r.isStream && answer.status == http.StatusOK {
 		detach()
 		result.conn = conn
 		result.stream = answer.body
-		result.cluster = answer.cluster
 		return result, nil
 	}
 	if err == nil && answer.isWhole {
@@ -120,7 +123,7 @@ func (b *arrivingBody) Read(out []byte) (int, error) {
 }
 
 // write encodes the request. No part can contain a line break: paths are escaped, and the secret is checked.
-func (r *request) write(out *bytes.Buffer, node *url.URL, secret string) {
+func (r *request) write(out *bytes.Buffer, node *url.URL, secret, cluster string) {
 	add := func(parts ...string) {
 		for _, part := range parts {
 			out.WriteString(part)
@@ -138,6 +141,9 @@ func (r *request) write(out *bytes.Buffer, node *url.URL, secret string) {
 	if secret != "" {
 		add("Authorization: Bearer ", secret, "\r\n")
 	}
+	if cluster != "" {
+		add("Synod-Cluster: ", cluster, "\r\n")
+	}
 	if r.once {
 		add("Idempotency-Key: ", r.key, "\r\n")
 	}
@@ -149,6 +155,15 @@ func (r *request) write(out *bytes.Buffer, node *url.URL, secret string) {
 	}
 	add("\r\n")
 	out.Write(r.body)
+}
+
+// wrongCluster is the error of an attempt that another cluster has served.
+func (r *request) wrongCluster(node *url.URL, cause error) *Error {
+	kind := ErrNotDone
+	if r.once {
+		kind = ErrUnknownOutcome
+	}
+	return newError(kind, "wrong_cluster", fmt.Sprintf("%s: %v", node, cause))
 }
 
 // broken is the error of an attempt without a response.

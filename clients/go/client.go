@@ -19,6 +19,7 @@ type Client struct {
 	node        atomic.Int32      // the index of the pool to try first
 	paths       map[string]string // the files of the credentials, by the name of the variable
 	credentials atomic.Pointer[credentials]
+	binding     binding
 	tickets     tickets
 	calls       turns // of the ordinary calls
 	window      window

@@ -37,6 +37,8 @@ type Config struct {
 	CallsMax int
 	// TurnTimeout is how long a call may wait for its turn. By default, it waits while other calls get answers.
 	TurnTimeout time.Duration
+	// ClusterID is the only cluster to use. The default is SYNOD_CLUSTER_ID, or else the first cluster that answers.
+	ClusterID string
 }
 
 // New returns a client, which connects at its first request.
@@ -68,6 +70,9 @@ func New(config Config) (*Client, error) {
 			return nil, fmt.Errorf("synod: %w", err)
 		}
 		c.pools = append(c.pools, newPool(address, config.CallsMax))
+	}
+	if err := c.binding.pin(config.ClusterID); err != nil {
+		return nil, fmt.Errorf("synod: %w", err)
 	}
 	c.paths = c.credentialPaths()
 	if err := c.loadCredentials(); err != nil {

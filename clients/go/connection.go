@@ -102,7 +102,9 @@ func readUsualHead(reader *bufio.Reader) (head, bool) {
 			length = bytes.TrimSpace(value)
 		case is("Synod-Ticket"):
 			usual.ticket = string(bytes.TrimSpace(value))
-		case is("Transfer-Encoding"), is("Connection"), is("Synod-Cluster"):
+		case is("Synod-Cluster"):
+			usual.cluster = string(bytes.TrimSpace(value))
+		case is("Transfer-Encoding"), is("Connection"):
 			ok = false
 		}
 	}

@@ -12,10 +12,10 @@ import (
 // from a dead node, but a program also cancels calls that a healthy node is about to answer.
 const silenceMin = 250 * time.Millisecond
 
-// isMisconfigured reports whether a refusal can come from one node's own files. Such a refusal is final only when every
-// node has refused.
+// isMisconfigured reports whether a refusal can come from one node's own files or address. Such a refusal is final only
+// when every node has refused.
 func isMisconfigured(err *Error) bool {
-	return err.Code == "tls" || err.Code == "unauthorized"
+	return err.Code == "tls" || err.Code == "unauthorized" || err.Code == "wrong_cluster"
 }
 
 // form is what an attempt sends.

@@ -29,7 +29,6 @@ type watch struct {
 	present       map[string]Change // those that the current stream has sent so far
 	hasPosition   bool
 	after         int64
-	cluster       string // the one whose revision after is; empty if unknown
 }
 
 // WithPrefix watches all keys that begin with the given one.
@@ -125,10 +124,6 @@ func (c *Client) events(ctx context.Context, w *watch, handle func(name string, 
 	}
 	defer result.conn.socket.Close()
 	defer result.conn.closeWith(ctx)()
-	if w.hasPosition && w.cluster != "" && result.cluster != "" && w.cluster != result.cluster {
-		return false, newError(ErrCompacted, "compacted", "the cluster was created again, with other revisions")
-	}
-	w.cluster = cmp.Or(result.cluster, w.cluster)
 
 	streams := &c.pools[result.node].streams
 	streams.add(result.conn)

@@ -13,9 +13,10 @@ Seen = namedtuple("Seen", "path key ticket body")
 LOST = b""
 
 
-def response(fields, status=200, ticket=None):
+def response(fields, status=200, ticket=None, cluster=None):
     body = json.dumps(fields)
     header = f"Synod-Ticket: {ticket}\r\n" if ticket else ""
+    header += f"Synod-Cluster: {cluster}\r\n" if cluster else ""
     return f"HTTP/1.1 {status} -\r\n{header}Content-Length: {len(body)}\r\n\r\n{body}".encode()
 
 

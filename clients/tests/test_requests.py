@@ -1,13 +1,11 @@
 """What each client sends, above all its tickets, and what it makes of rare responses."""
 
 import os
-import shutil
-import signal
 import time
 from collections.abc import Callable
 
 import pytest
-from harness import Cluster, Driver, Link, failure, in_background, unhexed, wait_for
+from harness import Driver, Link, failure, in_background, wait_for
 from scripted import LOST, done, refusal, response, scripted
 
 BAD_REQUEST = refusal(400, "bad_request")
@@ -93,25 +91,6 @@ def test_partly_deleted_prefix_is_unknown(start):
     page = response({"entries": [{"key": "k1", "version": 1}], "next": "k2", "revision": 1})
     with scripted(page, done(), refusal(403, "forbidden")) as (url, _):
         assert start(url)("delete_prefix", "k") == failure("unknown", "forbidden")
-
-
-def test_cluster_created_again(start, tmp_path):
-    with Cluster(tmp_path, size=1) as cluster:
-        cluster.start_all()
-        revision = cluster.write({"op": "put", "key": "k/old", "value": ""})
-        follower, watcher = start(cluster.urls()), start(cluster.urls())
-        assert follower("follow", "k/")[0] == watcher("watch", "k/", "prefix", revision - 1)[0] == revision
-        for each in (follower, watcher):
-            each.process.send_signal(signal.SIGSTOP)
-        cluster.kill(0)
-        shutil.rmtree(tmp_path / "0")
-        cluster.start_all()
-        while cluster.write({"op": "put", "key": "k/new", "value": ""}) <= revision:
-            pass
-        for each in (follower, watcher):
-            each.process.send_signal(signal.SIGCONT)
-        assert unhexed(follower.receive()[1]) == {"k/new": ""}
-        assert watcher.receive() == failure("compacted", "compacted")
 
 
 @pytest.mark.parametrize("are_done", [False, True])

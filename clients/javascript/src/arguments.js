@@ -7,6 +7,7 @@ const TYPES = {
   at: ['Number'],
   attemptTimeoutMs: ['Number', 'String'],
   callsMax: ['Number'],
+  clusterId: ['String'],
   holder: ['String'],
   initial: ['Boolean'],
   limit: ['Number'],

@@ -5,6 +5,7 @@ import { onAbort } from './abort.js';
 import { isTls } from './credentials.js';
 import { CompactedError, NotDoneError, UnavailableError, UnknownOutcomeError } from './errors.js';
 
+/** @import { Binding } from './binding.js' */
 /** @import { SynodError } from './errors.js' */
 
 /**
@@ -19,7 +20,7 @@ import { CompactedError, NotDoneError, UnavailableError, UnknownOutcomeError } f
  */
 
 /** @typedef {{ result: any, sent: number, node: number, ticket?: string }} Reply `sent` is when the attempt began. */
-/** @typedef {{ node: number, url: URL, agent: http.Agent, secret: string }} Target */
+/** @typedef {{ node: number, url: URL, agent: http.Agent, secret: string, binding: Binding }} Target */
 
 // The beginning of a response in plain text.
 const EXPLANATION = /^\w[ -~]{0,300}/;
@@ -61,6 +62,13 @@ export async function attempt(target, message, patienceMs, deadline) {
     });
     bytesSeen = outgoing.socket?.bytesRead ?? Infinity;
     const status = response.statusCode ?? 0;
+    const foreign = target.binding.check(status, response.headers['synod-cluster']?.toString());
+    if (foreign) {
+      outgoing.destroy();
+      const Kind = message.key ? UnknownOutcomeError : NotDoneError;
+      return new Kind('wrong_cluster', `${url.host}: ${foreign}`, { status });
+    }
+
     let result;
     if (status < 300) {
       result = message.read ? await message.read(response) : JSON.parse(await readText(response));
@@ -83,10 +91,11 @@ export async function attempt(target, message, patienceMs, deadline) {
 }
 
 /** @type {(target: Target, message: Message) => http.ClientRequest} */
-function open({ url, agent, secret }, { path, body, method = body ? 'POST' : 'GET', key, ticket }) {
+function open({ url, agent, secret, binding }, { path, body, method = body ? 'POST' : 'GET', key, ticket }) {
   /** @type {http.OutgoingHttpHeaders} */
   const headers = {};
   if (secret) headers.Authorization = `Bearer ${secret}`;
+  if (binding.cluster) headers['Synod-Cluster'] = binding.cluster;
   if (body) headers['Content-Type'] = 'application/json';
   if (key) headers['Idempotency-Key'] = key;
   if (ticket) headers['Synod-Ticket'] = ticket.text;

@@ -39,8 +39,8 @@ import { CompactedError, UnavailableError, UnknownOutcomeError } from './errors.
 // A cancellation counts against a node that has been silent for so long. Callers with short deadlines must get away
 // from a dead node, but a program also cancels calls that a healthy node is about to answer.
 export const SILENCE_MS_MIN = 250;
-// These refusals can come from one node's own files, so they are final only when every node has refused.
-const MISCONFIGURED = ['tls', 'unauthorized'];
+// These refusals can come from one node's own files or address, so they are final only when every node has refused.
+const MISCONFIGURED = ['tls', 'unauthorized', 'wrong_cluster'];
 
 /** @type {(call: Pick<State, 'nodes' | 'node' | 'isWrite' | 'form' | 'mayFetch'>) => State} */
 export function firstState({ nodes, node, isWrite, form, mayFetch }) {

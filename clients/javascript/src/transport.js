@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { pause } from './abort.js';
 import { checked } from './arguments.js';
 import { attempt } from './attempt.js';
+import { Binding } from './binding.js';
 import { Credentials, closeIdle } from './credentials.js';
 import { CompactedError, NotDoneError, SynodError, UnknownOutcomeError, isOutage } from './errors.js';
 import { firstState, nextStep, patience, transient, verdict } from './retry.js';
@@ -27,6 +28,7 @@ import { SMALL_BYTES_MAX, THIN_LINK_BYTES, Window } from './window.js';
  * @property {(error: SynodError) => void} [onRetry] Gets each failure after which the client tries another node.
  * @property {number} [callsMax] How many calls run at once: 64 by default. Further ones wait for their turn.
  * @property {number} [turnTimeoutMs] How long a call may wait for its turn: by default, while other calls get answers.
+ * @property {string} [clusterId] The only cluster to use: by default `SYNOD_CLUSTER_ID`, or the first that answers.
  */
 
 /**
@@ -50,7 +52,9 @@ import { SMALL_BYTES_MAX, THIN_LINK_BYTES, Window } from './window.js';
  * @property {number} waitedMs For turns.
  */
 
-const OPTIONS = ['urls', 'secret', 'tls', 'timeoutMs', 'attemptTimeoutMs', 'onRetry', 'callsMax', 'turnTimeoutMs'];
+const OPTIONS = [
+  'urls', 'secret', 'tls', 'timeoutMs', 'attemptTimeoutMs', 'onRetry', 'callsMax', 'turnTimeoutMs', 'clusterId',
+];
 const DEFAULT_URLS = 'http://127.0.0.1:7501,http://127.0.0.1:7502,http://127.0.0.1:7503';
 // The cluster remembers an idempotency key for 60 s. A later retry could run the write again.
 const TIMEOUT_MS_MAX = 55_000;
@@ -59,6 +63,7 @@ const TICKET_AGE_MS_MAX = 30_000;
 
 export class Transport {
   #credentials;
+  #binding;
   #onRetry;
   #node = 0;
   /**
@@ -95,6 +100,7 @@ export class Transport {
     this.urls = (Array.isArray(urls) ? urls.map(String) : String(urls).split(',')).map(parseUrl);
     if (this.urls.length === 0) throw new TypeError('the list of URLs is empty');
     this.#credentials = new Credentials(this.urls, secret, tls, callsMax);
+    this.#binding = new Binding(options.clusterId);
     this.#silentSince = this.urls.map(() => -Infinity);
     this.#calls = new Semaphore(callsMax);
     this.#window = new Window(attemptTimeoutMs);
@@ -229,7 +235,7 @@ export class Transport {
   async #attempt(node, message, patienceMs, deadline) {
     const used = this.#credentials.current;
     const agent = used.agents[node];
-    const target = { node, url: this.urls[node], agent, secret: used.secret };
+    const target = { node, url: this.urls[node], agent, secret: used.secret, binding: this.#binding };
     const reply = await attempt(target, message, patienceMs, deadline);
     if (!(reply instanceof SynodError) || reply.status) {
       this.#silentSince[node] = undefined;

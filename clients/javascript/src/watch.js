@@ -1,7 +1,7 @@
 // Watch streams, which go on at another node when one ends.
 import { onAbort, pause } from './abort.js';
 import { changesOf, escape } from './data.js';
-import { CompactedError, UnavailableError } from './errors.js';
+import { UnavailableError } from './errors.js';
 
 /** @import { IncomingMessage } from 'node:http' */
 /** @import { Change, Json, WatchEvent } from './data.js' */
@@ -11,7 +11,6 @@ import { CompactedError, UnavailableError } from './errors.js';
  * @typedef {object} Position What one stream passes on to the next.
  * @property {number} [after] The last revision.
  * @property {boolean} [needsInitial] The present keys must be read first.
- * @property {string} [cluster] The cluster of that revision, if it is known.
  */
 
 // A healthy node sends an event at least every 10 s.
@@ -59,7 +58,7 @@ function collect(present, changes) {
  * The events of one watch stream. They just end if the stream breaks, or if no node can serve it now.
  * @param {Transport} transport
  * @param {string} path
- * @param {Position} position This function sets its cluster.
+ * @param {Position} position
  * @param {AbortSignal} [signal]
  * @returns {AsyncGenerator<[string, Json], void, void>}
  */
@@ -74,13 +73,6 @@ async function* events(transport, path, position, signal) {
   }
   /** @type {IncomingMessage} */
   const stream = reply.result;
-  const cluster = stream.headers['synod-cluster']?.toString() ?? position.cluster;
-  if (after && position.cluster && position.cluster !== cluster) {
-    stream.destroy();
-    throw new CompactedError('compacted', 'the cluster was created again, with other revisions');
-  }
-  position.cluster = cluster;
-
   transport.streams.add(reply.node, stream);
   const detach = onAbort(signal, () => stream.destroy());
   let name = '';

@@ -34,6 +34,7 @@ class Client:
         on_retry: Gets each failure after which the client tries another node. It must not block or raise.
         calls_max: How many calls run at once. Further ones wait for their turn.
         turn_timeout: How long a call may wait for its turn. By default, it waits while other calls get answers.
+        cluster_id: The only cluster to use. The default is `SYNOD_CLUSTER_ID`, or else the first cluster that answers.
 
     A forked child may use its parent's client, and gets connections of its own. Locks and leases stay with the parent:
     in the child, `held` is false, and releasing them does nothing.
@@ -50,8 +51,9 @@ class Client:
         on_retry: Callable[[SynodError], None] | None = None,
         calls_max: int = 64,
         turn_timeout: float | None = None,
+        cluster_id: str | None = None,
     ) -> None:
-        settings = Settings(urls, secret, tls, timeout, attempt_timeout, on_retry, calls_max, turn_timeout)
+        settings = Settings(urls, secret, tls, timeout, attempt_timeout, on_retry, calls_max, turn_timeout, cluster_id)
         self._transport = Transport(settings, ThreadRuntime)
         self._keys = Keys(self._transport)
 

@@ -9,8 +9,8 @@ from ._errors import CompactedError, SynodError, UnavailableError, UnknownOutcom
 # A cancellation counts against a node that has been silent for so many seconds. Callers with short deadlines must get
 # away from a dead node, but a program also cancels calls that a healthy node is about to answer.
 SILENCE_MIN = 0.25
-# These refusals can come from one node's own files, so they are final only when every node has refused.
-MISCONFIGURED = ("tls", "unauthorized")
+# These refusals can come from one node's own files or address, so they are final only when every node has refused.
+MISCONFIGURED = ("tls", "unauthorized", "wrong_cluster")
 
 Form = Literal["plain", "ticketed", "fetch"]
 """What an attempt sends: the request, the request with a ticket, or an empty transaction that fetches a ticket."""

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from ._binding import Binding
 from ._data import whole_number
 from ._errors import SynodError
 
@@ -59,6 +60,7 @@ class Settings:
         on_retry: Callable[[SynodError], None] | None,
         calls_max: int,
         turn_timeout: float | None,
+        cluster_id: str | None,
     ) -> None:
         if not (0 < timeout <= TIMEOUT_MAX and attempt_timeout > 0 and (turn_timeout is None or turn_timeout > 0)):
             raise ValueError(f"timeouts must be positive, and timeout at most {TIMEOUT_MAX:g} s")
@@ -81,6 +83,7 @@ class Settings:
         self.on_retry = on_retry
         self.calls_max = whole_number("calls_max", calls_max, 1)
         self.turn_timeout = turn_timeout or math.inf
+        self.binding = Binding(cluster_id)
 
         self._secret = (os.environ.get("SYNOD_SECRET") or None) if secret is None else secret
         self._secret_file = file_of("SYNOD_SECRET_FILE") if self._secret is None else None

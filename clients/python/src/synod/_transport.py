@@ -289,8 +289,8 @@ class Transport:
             # A node cannot answer before it has the whole request. Time must remain for another node.
             patience += min(len(message.body) / THIN_LINK_BYTES, self.settings.timeout / 2)
         credentials = self.settings.credentials
-        if credentials.headers:
-            message = Message(message.method, message.path, message.headers + credentials.headers, message.body)
+        headers = message.headers + credentials.headers + self.settings.binding.header()
+        message = Message(message.method, message.path, headers, message.body)
         sent = time.monotonic()
         if not request.is_long_poll:
             self._silent_since.setdefault(node, sent)
@@ -298,6 +298,10 @@ class Transport:
             response = await self.runtime.request(address, credentials.tls, message, patience, deadline)
             self._silent_since.pop(node, None)
             self._streams.heard[node] = time.monotonic()
+            if foreign := self.settings.binding.check(response.status, response.header("synod-cluster")):
+                response.close()
+                kind = UnknownOutcomeError if request.once else NotDoneError
+                return kind("wrong_cluster", f"{address.authority}: {foreign}")
             if request.is_stream and response.status == 200:
                 return Reply({}, sent, node, response)
             body = await read_body(response, request.bytes_max, patience, deadline)

@@ -29,7 +29,6 @@ class Stream:
         self._transport = transport
         self._path = "/v1/watch?" + query
         self._reply: Reply | None = None
-        self._cluster: str | None = None
         self._pid = 0  # of the process that has last opened the stream
         self._buffer = bytearray()
         self._name = ""
@@ -58,12 +57,6 @@ class Stream:
             raise
         self._is_frozen = False
         self._transport.streams().add(self._reply.node, self._interrupt)
-
-        earlier = self._cluster
-        self._cluster = self._reply.response.header("synod-cluster") or earlier
-        if earlier and earlier != self._cluster:
-            self.close()
-            raise CompactedError("compacted", "the cluster was created again, so its revisions are new")
 
     async def next(self, timeout: float) -> tuple[str, Json] | None:
         """The next event's name and fields. None: the stream has closed, or the timeout is 0 and no event is there."""

@@ -50,8 +50,9 @@ class Client(Keys):
         on_retry: Callable[[SynodError], None] | None = None,
         calls_max: int = 64,
         turn_timeout: float | None = None,
+        cluster_id: str | None = None,
     ) -> None:
-        settings = Settings(urls, secret, tls, timeout, attempt_timeout, on_retry, calls_max, turn_timeout)
+        settings = Settings(urls, secret, tls, timeout, attempt_timeout, on_retry, calls_max, turn_timeout, cluster_id)
         super().__init__(Transport(settings, TaskRuntime))
         self._gets = Gets(self._transport)
 
