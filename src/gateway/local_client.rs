@@ -144,11 +144,6 @@ impl LocalClient {
         self.cluster = cluster;
     }
 
-    /// The id of the cluster in the last view; 0 if the node did not know it.
-    pub(crate) fn cluster_id(&self) -> u64 {
-        self.cluster.id
-    }
-
     /// The last write, if its outcome is unknown and can be decided with [`Task::Settle`].
     pub(crate) fn unknown_write(&self) -> Option<WriteId> {
         let write = self.client.as_ref()?.unknown_write(self.operations)?;

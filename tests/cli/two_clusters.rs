@@ -1,14 +1,16 @@
 //! Endpoints that lead to two clusters, as after a move or a restore, and the id that tells them apart.
 
+use crate::support::http::{Request, Response};
 use crate::support::run::{self, Ran, Run};
-use crate::support::{PATIENCE, TestCluster, client, prepare, start_cluster, wait_for};
+use crate::support::{PATIENCE, TestCluster, client, connect, prepare, start_cluster, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
-use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
-use synod::client::Options;
+use std::{env, fs};
 use synod::client::blocking::Client;
+use synod::client::{Options, asynchronous};
+use synod_lab::cluster::local::API_ADDRESS;
 
 fn command(endpoints: &str, pin: &str, arguments: &str) -> Command {
     let mut command = run::synod(arguments.split(' '));
@@ -211,4 +213,55 @@ fn old_majority_of_the_answers_gets_no_command() {
     // Nothing listens on these ports: most nodes of the new cluster are away.
     let (code, text) = synod(&format!("{reachable},127.0.0.1:1,127.0.0.1:2"), "", "put side x");
     assert!(code == 6 && text.contains("lead to 2 clusters"), "{code}: {text}");
+}
+
+/// A test must not change its own environment, so it runs itself as a child.
+#[test]
+fn rust_clients_obey_the_variable() {
+    if let Ok(address) = env::var("CHILD_ENDPOINT") {
+        let options = || Options::random().expect("randomness");
+        let blocking = Client::connect(&[&address], options()).map(|client| client.cluster_id());
+        let tasks = asynchronous::Client::connect(&[&address], options()).map(|client| client.cluster_id());
+        for pin in [blocking, tasks] {
+            println!(
+                "pin: {}",
+                pin.map_or_else(|why| why.to_string(), |id| id.map_or("none".into(), |id| id.to_string()))
+            );
+        }
+        return;
+    }
+
+    let id = "00000000000000c1";
+    for (pin, found, expected) in [
+        (id, "", id),
+        ("", "", "none"),
+        (id, "00000000000000c1@elsewhere:1", "none"),
+        ("production", "", "SYNOD_CLUSTER_ID is \"production\""),
+    ] {
+        let mut child = Command::new(env::current_exe().expect("this test"));
+        child.args(["two_clusters::rust_clients_obey_the_variable", "--nocapture"]);
+        child.envs([("CHILD_ENDPOINT", "127.0.0.1:1"), ("SYNOD_CLUSTER_ID", pin), ("SYNOD_CLUSTER_FOUND", found)]);
+        let text = child.run().text();
+        assert_eq!(text.matches(&format!("pin: {expected}")).count(), 2, "{text}");
+    }
+}
+
+#[test]
+fn http_request_reaches_only_the_cluster_that_it_names() {
+    let cluster = start_cluster(1, &["--api-listen", API_ADDRESS]);
+    let send = |line: &str, headers: &[&str]| {
+        let mut stream = BufReader::new(connect(cluster.api_address(1)));
+        stream.get_mut().write_all(&Request::new(line).headers(headers).body("").encode()).expect("written");
+        Response::read(&mut stream).expect("a response")
+    };
+    let id = send("GET /v1/keys/k", &[]).headers["synod-cluster"].clone();
+    assert!(synod(&cluster.endpoints(), "", "status").1.contains(&format!("cluster id: {id}")));
+
+    let refused = send("PUT /v1/keys/k", &["Synod-Cluster: 00000000000000c1"]);
+    assert_eq!((refused.status, &refused.json()["error"]), (421, &"wrong_cluster".into()));
+    assert_eq!(send("PUT /v1/keys/k", &["Synod-Cluster: production"]).status, 400);
+
+    let own = format!("Synod-Cluster: {id}");
+    assert_eq!(send("GET /v1/keys/k", &[&own]).status, 404, "the refused writes have not run");
+    assert_eq!(send("PUT /v1/keys/k", &[&own]).headers["synod-cluster"], id);
 }

@@ -102,7 +102,7 @@ impl Client {
     /// As [`Client::connect`], with TLS, a user or a pinned cluster.
     pub fn connect_with<E: AsRef<str>>(endpoints: &[E], options: Options, security: Security) -> io::Result<Client> {
         // Calls, watches and locks have connections of their own.
-        let security = security.with_shared_cluster();
+        let security = security.with_environment()?.with_shared_cluster();
         let mailbox = driver::spawn(&endpoint_list(endpoints)?, &options, security.clone())?;
         let handle = Arc::new(Handle(mailbox, security));
         Ok(Client { handle })

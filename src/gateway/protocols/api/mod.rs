@@ -66,6 +66,7 @@ use request::Head;
 use response::{ApiError, Delivery, Response};
 use routes::Received;
 use std::time::Duration;
+use synod_client::ClusterId;
 use synod_paxos::time::Time;
 use synod_proto::kv::{KeyChange, Range, RangeContent};
 use synod_proto::wire::message::ErrorCode;
@@ -220,6 +221,9 @@ impl ProtocolSession for ApiSession {
     }
 
     fn on_deadline(&mut self, context: &mut Context<'_>, node: &Node<'_>) {
+        // The request may have waited for this node to get its cluster.
+        self.delivery.cluster = cluster_of(node);
+
         match &mut self.phase {
             Phase::Running(_) => {
                 self.cluster.set_cluster(ClusterView::of(node.machine, context.now));
@@ -228,7 +232,7 @@ impl ProtocolSession for ApiSession {
             }
             Phase::Waiting(_) => self.wake(context, Ok(None)),
             Phase::Watching(stream) if self.cluster.is_busy() => {
-                stream.cluster_id = node.machine.identity().cluster_id();
+                stream.delivery.cluster = self.delivery.cluster;
                 let next = self.cluster.on_deadline(context.clocks());
                 self.follow(context, next);
             }
@@ -285,6 +289,12 @@ pub(super) fn open(
     (if is_surplus { Port::Http } else { Port::Api }, Box::new(session))
 }
 
+/// The node's cluster. `None`: it is not founded, so its id may still change.
+fn cluster_of(node: &Node<'_>) -> Option<ClusterId> {
+    let identity = node.machine.identity();
+    if identity.is_founded() { ClusterId::new(identity.cluster_id()) } else { None }
+}
+
 /// Refuses a request of `bytes` bytes before its body has arrived, if the node cannot take one so long now.
 /// `is_named`: the request has an idempotency key.
 fn check_long_body(node: &Node<'_>, bytes: usize, is_named: bool) -> Result<(), ApiError> {
@@ -320,7 +330,7 @@ impl ApiSession {
                 context.client.buffers.input = input;
                 return Step::Become(Port::Http, Box::new(HttpSession::new(true, context.now)));
             }
-            Ok(Some(head)) => self.accept(context, &head, input.len()).map(Some),
+            Ok(Some(head)) => self.accept(context, node, &head, input.len()).map(Some),
             Err(error) => {
                 // The head is malformed, so the start of the next request cannot be found. The connection closes after
                 // the response.
@@ -349,17 +359,22 @@ impl ApiSession {
     fn accept(
         &mut self,
         context: &mut Context<'_>,
+        node: &Node<'_>,
         head: &Head<'_>,
         input_bytes: usize,
     ) -> Result<Received, (ApiError, usize)> {
         self.delivery = head.delivery;
         self.delivery.is_last |= self.is_on_debug_port;
+        self.delivery.cluster = cluster_of(node);
         if self.is_surplus {
             self.delivery.is_last = true;
             return Err((ApiError::too_many_connections(), head.bytes));
         }
 
-        let accepted = self.authenticate(context, head, input_bytes).and_then(|()| routes::resolve(head));
+        let accepted = head
+            .check_cluster(self.delivery.cluster)
+            .and_then(|()| self.authenticate(context, head, input_bytes))
+            .and_then(|()| routes::resolve(head));
         match &accepted {
             Ok(_) if head.expects_continue => context.client.buffers.output.push_copy(response::CONTINUE),
             Ok(_) => {}
@@ -500,7 +515,7 @@ impl ApiSession {
                 context.admit(WAIT_ID, Request::without_session(RequestOp::Watch { range, after }), Cost::SMALL);
             }
             Ok(Progress::Watch { range, after }) => {
-                self.phase = Phase::Watching(Stream::new(range, after, self.delivery, self.cluster.cluster_id()));
+                self.phase = Phase::Watching(Stream::new(range, after, self.delivery));
                 self.until = context.now + context.shared.config.request_timeout;
                 self.continue_stream(context);
             }

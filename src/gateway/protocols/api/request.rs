@@ -9,6 +9,8 @@ use crate::access::{Identity, SecretHash};
 use crate::protocols::http::head::{self, HeadError, Hosts, NO_HEADERS, Target};
 use httparse::Header;
 use std::borrow::Cow;
+use synod_client::ClusterId;
+use synod_proto::wire::Code;
 
 /// A complete head.
 #[derive(Debug)]
@@ -36,6 +38,7 @@ pub(super) struct Headers<'a> {
     fetch_site: Option<&'a str>,
     content_range: Option<&'a str>,
     upload_complete: Option<&'a str>,
+    cluster: Option<&'a str>,
     wants_close: bool,
     accepts_events: bool,
     pub(super) content_type: Option<&'a str>,
@@ -92,6 +95,7 @@ pub(super) fn parse<'a>(input: &'a [u8], hosts: &Hosts) -> Result<Option<Head<'a
             is_http_1_1,
             event_source: (headers.accepts_events && path == "/v1/watch")
                 .then(|| EventSource { last_id: headers.last_event_id.and_then(|id| decimal(id.as_bytes())) }),
+            cluster: None,
         },
         expects_continue: expects_continue && is_http_1_1,
         headers,
@@ -127,6 +131,7 @@ impl<'a> Headers<'a> {
                 }
                 () if is("idempotency-key") => &mut headers.idempotency_key,
                 () if is("synod-ticket") => &mut headers.ticket,
+                () if is("synod-cluster") => &mut headers.cluster,
                 () if is("last-event-id") => &mut headers.last_event_id,
                 () if is("connection") => {
                     let mut options = value.split(|byte| *byte == b',');
@@ -168,6 +173,17 @@ impl<'a> Headers<'a> {
 impl Head<'_> {
     pub(super) fn has_body(&self) -> bool {
         self.framing != Framing::Length(0)
+    }
+
+    /// Refuses a request that names another cluster than `own`. A node without a cluster might still join any.
+    pub(super) fn check_cluster(&self, own: Option<ClusterId>) -> Result<(), ApiError> {
+        let Some(text) = self.headers.cluster else { return Ok(()) };
+        let expected = text.parse().map_err(|why| ApiError::bad_request(format!("Synod-Cluster is wrong: {why}")))?;
+        match own {
+            Some(own) if own == expected => Ok(()),
+            Some(own) => Err(ApiError::wrong_cluster(own, expected)),
+            None => Err(ApiError::of_code(Code::NotFounded, String::new())),
+        }
     }
 
     /// Whether the body is only a part of what its client uploads.

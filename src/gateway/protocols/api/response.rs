@@ -9,7 +9,8 @@ use crate::limits::FRAME_TIMEOUT;
 use crate::protocols::http::date::DateHeader;
 use crate::protocols::http::head::{HEAD_BYTES_MAX, HEADERS_MAX, NOTHING_RUNS, ResponseHead};
 use bytes::Bytes;
-use synod_client::Cause;
+use std::io::Write;
+use synod_client::{Cause, ClusterId};
 use synod_proto::kv::{ActionError, FailedWrite};
 use synod_proto::wire::Code;
 
@@ -36,6 +37,8 @@ pub(super) struct Delivery {
     pub(super) is_http_1_1: bool,
     /// `None`: the request is no watch, or does not ask for `text/event-stream`.
     pub(super) event_source: Option<EventSource>,
+    /// The cluster that the response names. `None`: this node belongs to none yet.
+    pub(super) cluster: Option<ClusterId>,
 }
 
 /// A client of server-sent events. It reconnects when a stream ends, but gives up for good after any status other than 200.
@@ -47,7 +50,14 @@ pub(super) struct EventSource {
 
 impl Delivery {
     pub(super) const LAST: Delivery =
-        Delivery { is_head: false, is_last: true, is_http_1_1: false, event_source: None };
+        Delivery { is_head: false, is_last: true, is_http_1_1: false, event_source: None, cluster: None };
+
+    /// The parts of the header `Synod-Cluster`, with its line end. They are empty if there is no cluster to name.
+    pub(super) fn cluster_header(self, digits: &mut [u8; 16]) -> [&str; 3] {
+        let Some(cluster) = self.cluster else { return [""; 3] };
+        write!(&mut digits[..], "{cluster}").expect("an id has 16 digits");
+        ["Synod-Cluster: ", str::from_utf8(digits).expect("digits are ASCII"), "\r\n"]
+    }
 }
 
 #[derive(Debug)]
@@ -157,10 +167,12 @@ impl Response {
     }
 
     fn write_head(&self, out: &mut Vec<u8>, delivery: Delivery, date: Option<DateHeader>) {
+        let mut digits = [0; 16];
+        let [name, cluster, line_end] = delivery.cluster_header(&mut digits);
         let head = ResponseHead {
             status: self.status,
             date,
-            headers: &[&self.headers, NO_EMBEDDING],
+            headers: &[&self.headers, NO_EMBEDDING, name, cluster, line_end],
             content_type: self.content_type,
             content_length: self.content_type.map(|_| self.body.len()),
             policy: NOTHING_RUNS,
@@ -288,6 +300,14 @@ impl ApiError {
 
     pub(super) fn foreign_site(message: &str) -> ApiError {
         ApiError::new("403 Forbidden", "foreign_site", message)
+    }
+
+    pub(super) fn wrong_cluster(own: ClusterId, expected: ClusterId) -> ApiError {
+        let message = format!(
+            "this node belongs to cluster {own}, but the client uses {expected}: check its URLs; if the cluster was \
+             restored, it has a new id, so update any pin and restart the client"
+        );
+        ApiError::new("421 Misdirected Request", "wrong_cluster", message)
     }
 
     pub(super) fn not_found() -> ApiError {

@@ -101,24 +101,21 @@ pub(super) struct Stream {
     range: Range,
     /// Reads the current values. `None`: they are sent, or not wanted.
     scan: Option<Box<Scan>>,
-    delivery: Delivery,
+    pub(super) delivery: Delivery,
     /// The id of the last event, or the revision at which the stream begins.
     position: u64,
     /// Whether the head is sent. It waits for the first reply, so that a refusal has a status of its own.
     has_begun: bool,
-    /// The cluster whose revisions the ids are; 0: this node does not know it yet.
-    pub(super) cluster_id: u64,
 }
 
 impl Stream {
-    pub(super) fn new(range: Range, after: Option<u64>, delivery: Delivery, cluster_id: u64) -> Stream {
+    pub(super) fn new(range: Range, after: Option<u64>, delivery: Delivery) -> Stream {
         Stream {
             scan: after.is_none().then(|| Box::new(Scan::new(range.clone()))),
             range,
             delivery: Delivery { is_last: true, ..delivery },
             position: after.unwrap_or(0),
             has_begun: false,
-            cluster_id,
         }
     }
 
@@ -295,15 +292,13 @@ impl Stream {
     fn send_head(&self, context: &mut Context<'_>) {
         context.shared.monitor.metrics.http += 1;
         let chunked = if self.delivery.is_http_1_1 { "Transfer-Encoding: chunked\r\n" } else { "" };
-        let cluster = match self.cluster_id {
-            0 => String::new(),
-            id => format!("Synod-Cluster: {id:016x}\r\n"),
-        };
+        let mut digits = [0; 16];
+        let [name, cluster, line_end] = self.delivery.cluster_header(&mut digits);
 
         let head = ResponseHead {
             status: "200 OK",
             date: Some(DateHeader(context.unix_us())),
-            headers: &[NO_EMBEDDING, chunked, &cluster, "X-Accel-Buffering: no\r\n"],
+            headers: &[NO_EMBEDDING, chunked, name, cluster, line_end, "X-Accel-Buffering: no\r\n"],
             content_type: Some("text/event-stream"),
             content_length: None,
             policy: NOTHING_RUNS,
