@@ -146,9 +146,10 @@ impl Census {
         }
 
         // A name without addresses stands for one node that is away.
-        let listed = self.answers.len() + self.unresolved + self.unknown;
+        let addresses = self.answers.iter().map(|(address, (endpoint, _))| (*endpoint, *address));
+        let listed = count_nodes(addresses) + self.unresolved + self.unknown;
         let is_unrivalled = awaited == 0 && clusters.len() == 1;
-        match clusters.iter().find(|(_, nodes)| is_unrivalled || 2 * nodes.len() > listed) {
+        match clusters.iter().find(|(_, nodes)| is_unrivalled || 2 * count_nodes(nodes.iter().copied()) > listed) {
             Some((id, nodes)) => Some(Verdict::Cluster(*id, nodes.clone())),
             None if awaited > 0 => None,
             None if clusters.is_empty() && self.unresolved > 0 => Some(Verdict::Unresolved),
@@ -168,6 +169,16 @@ impl Census {
     fn set(&mut self, address: SocketAddr, answer: Answer) {
         self.answers.entry(address).and_modify(|(_, known)| *known = answer);
     }
+}
+
+/// How many nodes these addresses of endpoints stand for. A name such as `localhost` has each node once for IPv4 and once
+/// for IPv6, although the node may listen on only one of them.
+fn count_nodes(addresses: impl Iterator<Item = (usize, SocketAddr)>) -> usize {
+    let mut families: BTreeMap<usize, [usize; 2]> = BTreeMap::new();
+    for (endpoint, address) in addresses {
+        families.entry(endpoint).or_default()[usize::from(address.is_ipv6())] += 1;
+    }
+    families.values().map(|[v4, v6]| *v4.max(v6)).sum()
 }
 
 /// The error for endpoints that lead to these clusters, each with its addresses.
@@ -275,6 +286,26 @@ mod tests {
             panic!("one node each");
         };
         assert!(words.contains("(000000000000000a at 127.0.0.1:1; 000000000000000b at 127.0.0.1:2)"));
+    }
+
+    /// The third node is silent, or belongs to another cluster.
+    #[test]
+    fn dual_stack_name_counts_once() {
+        for third in [None, ClusterId::new(0xb)] {
+            let mut census = Census::new(Time::ZERO, 3, PATIENCE, TIMEOUT);
+            for node in 0..3 {
+                let refused = SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, address(node).port()));
+                census.on_resolved(Time::ZERO, node, vec![address(node), refused]);
+                census.on_failed(refused);
+            }
+
+            census.on_hello(Time::ZERO, address(0), ClusterId::new(0xa));
+            census.on_hello(Time::ZERO, address(1), ClusterId::new(0xa));
+            if third.is_some() {
+                census.on_hello(Time::ZERO, address(2), third);
+            }
+            assert!(matches!(census.verdict(Time::ZERO), Some(Verdict::Cluster(id, _)) if id.get() == 0xa));
+        }
     }
 
     #[test]
