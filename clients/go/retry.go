@@ -38,6 +38,7 @@ type retryState struct {
 	failures   int
 	timeouts   int
 	refused    []int  // the nodes that lack the revision, or are misconfigured
+	isAccepted bool   // a node has answered without refusing the client
 	err        *Error // the failure that best explains why the call has no result
 }
 
@@ -110,6 +111,9 @@ func moveOn(s retryState, err *Error, isLate bool) step {
 	if err.Code == "timeout" {
 		s.timeouts++
 	}
+	if err.Code != "network" && err.Code != "timeout" && !isMisconfigured(err) {
+		s.isAccepted = true
+	}
 	if s.err == nil || !explainsBetter(s.err, err, isLate) {
 		s.err = err
 	}
@@ -143,6 +147,12 @@ func (s retryState) verdict() *Error {
 	err := cmp.Or(s.err, newError(ErrUnavailable, "timeout", "no time was left for a request"))
 	if s.mayHaveRun {
 		return err.withKind(ErrUnknownOutcome)
+	}
+
+	// Watches and locks retry an outage for ever, so a node that is down must not hide a wrong secret or cluster.
+	isRefusedByAll := len(s.refused) > 0 && s.failures >= s.nodes && !s.isAccepted
+	if isRefusedByAll && (err.Code == "unauthorized" || err.Code == "wrong_cluster") {
+		return err.withKind(ErrNotDone)
 	}
 	return err
 }

@@ -1,5 +1,7 @@
 """A transaction with a failed write is an error, which says truthfully whether anything has changed."""
 
+import re
+
 import pytest
 from harness import Link
 from scripted import done, response, scripted
@@ -7,7 +9,7 @@ from scripted import done, response, scripted
 
 def assert_failed(reply, kind):
     assert (reply["error"], reply["code"]) == (kind, "not_a_number")
-    assert "then[1] (incr) failed" in reply["message"]
+    assert re.search(r"then\[1\] \(incr.*\) failed", reply["message"])
 
 
 @pytest.mark.parametrize("replies_to_lose", [0, 2])

@@ -106,3 +106,10 @@ def test_only_answered_writes_widen_the_window(start: Callable[..., Driver], are
         time.sleep(0.3)
         under_way = len({it.key for it in seen[puts:]})
     assert under_way > at_first if are_done else under_way == at_first
+
+
+@pytest.mark.parametrize(("status", "code"), [(401, "unauthorized"), (421, "wrong_cluster")])
+def test_dead_node_hides_no_refusal_from_a_wait(start, status, code):
+    with scripted(refusal(status, code)) as (url, _), scripted(LOST) as (dead, _):
+        call = start(f"{url},{dead}", timeout_ms=1000)
+        assert [call(op, "k", "", 5000) for op in ("watch", "follow", "lock")] == [failure("not_done", code)] * 3

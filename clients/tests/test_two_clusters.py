@@ -27,8 +27,7 @@ def test_outage_leads_to_no_other_cluster(start, cluster, other, key):
         version = call("put", key, "paid")
 
         link.cut()
-        assert call("get", key) == failure("unavailable", "wrong_cluster")
-        assert call("try_lock", key, "", 5000) == failure("unavailable", "wrong_cluster")
+        assert [call("get", key), call("try_lock", key, "", 5000)] == [WRONG_CLUSTER] * 2
         assert call("put", key)["code"] == "wrong_cluster"
         assert other.read(key) == {}
 

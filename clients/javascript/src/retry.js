@@ -1,5 +1,5 @@
 // The rule for retries, without I/O. `clients/tests/retries.json` has its cases, for every language.
-import { CompactedError, UnavailableError, UnknownOutcomeError } from './errors.js';
+import { CompactedError, NotDoneError, UnavailableError, UnknownOutcomeError } from './errors.js';
 
 /** @import { SynodError } from './errors.js' */
 
@@ -19,6 +19,7 @@ import { CompactedError, UnavailableError, UnknownOutcomeError } from './errors.
  * @property {number} failures
  * @property {number} timeouts
  * @property {number[]} refused The nodes that lack the revision, or are misconfigured.
+ * @property {boolean} [isAccepted] A node has answered without refusing the client.
  * @property {SynodError} [error] The failure that best explains why the call has no result.
  */
 
@@ -79,6 +80,7 @@ export function nextStep(state, { error, hasTicket, isLate = false, isCancelled,
 /** @type {(state: State, error: SynodError, isLate: boolean) => Step} */
 function moveOn(state, error, isLate) {
   const isTimeout = error.code === 'timeout';
+  if (!['network', 'timeout', ...MISCONFIGURED].includes(error.code)) state = { ...state, isAccepted: true };
   if (state.error && explainsBetter(state.error, error, isLate)) error = state.error;
   const node = (state.node + 1) % state.nodes;
   state = { ...state, node, failures: state.failures + 1, timeouts: state.timeouts + Number(isTimeout), error };
@@ -108,7 +110,14 @@ export function patience({ timeouts, nodes }) {
  * @type {(state: State, signal?: AbortSignal) => unknown}
  */
 export function verdict(state, signal) {
-  const error = state.error ?? new UnavailableError('timeout', 'no time was left for a request');
+  let error = state.error ?? new UnavailableError('timeout', 'no time was left for a request');
+
+  // Watches and locks retry an outage for ever, so a node that is down must not hide a wrong secret or cluster.
+  const isRefusedByAll = state.refused.length > 0 && state.failures >= state.nodes && !state.isAccepted;
+  if (isRefusedByAll && ['unauthorized', 'wrong_cluster'].includes(error.code)) {
+    error = new NotDoneError(error.code, error.message, { status: error.status });
+  }
+
   const cause = signal?.aborted ? signal.reason : error;
   if (!state.mayHaveRun) return cause;
   return new UnknownOutcomeError(error.code, `the write may have run: ${error.message}`, { cause });

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal, NamedTuple
 
-from ._errors import CompactedError, SynodError, UnavailableError, UnknownOutcomeError
+from ._errors import CompactedError, NotDoneError, SynodError, UnavailableError, UnknownOutcomeError
 
 # A cancellation counts against a node that has been silent for so many seconds. Callers with short deadlines must get
 # away from a dead node, but a program also cancels calls that a healthy node is about to answer.
@@ -29,6 +29,8 @@ class State(NamedTuple):
     timeouts: int = 0
     refused: frozenset[int] = frozenset()
     """The nodes that lack the revision, or are misconfigured."""
+    is_accepted: bool = False
+    """A node has answered without refusing the client."""
     error: SynodError | None = None
     """The failure that best explains why the call has no result."""
 
@@ -41,6 +43,11 @@ class State(NamedTuple):
         error = self.error or UnavailableError("timeout", "no time was left for a request")
         if self.may_have_run:
             return UnknownOutcomeError(error.code, f"the write may have run: {error.message}")
+
+        # Watches and locks retry an outage for ever, so a node that is down must not hide a wrong secret or cluster.
+        is_refused_by_all = self.refused and self.failures >= self.nodes and not self.is_accepted
+        if is_refused_by_all and error.code in ("unauthorized", "wrong_cluster"):
+            return NotDoneError(error.code, error.message)
         return error
 
 
@@ -93,6 +100,8 @@ def next_step(state: State, result: Result) -> Step:
 
 def move_on(state: State, error: SynodError, is_late: bool) -> Step:
     is_timeout = error.code == "timeout"
+    if error.code not in ("network", "timeout", *MISCONFIGURED):
+        state = state._replace(is_accepted=True)
     if state.error and explains_better(state.error, error, is_late):
         error = state.error
     node = (state.node + 1) % state.nodes
