@@ -198,6 +198,6 @@ def broken(release: Interface, current: Interface, modules: Sequence[str]) -> li
 
 
 def unannounced(statements: Sequence[str], changelog: str, modules: Sequence[str]) -> list[str]:
-    """The statements whose items `changelog` does not name by their paths. Naming one of `modules` announces nothing."""
+    """The statements whose items `changelog` does not name by path. Naming one of `modules` announces nothing."""
     named = set(re.findall(r"`(\w+(?:::\w+)+)`", changelog)) - set(modules)
     return [text for text in statements if not any(is_within(text.replace(".", "::"), path) for path in named)]
