@@ -218,6 +218,10 @@ impl Expected {
     /// Sets or removes a key at the current revision, and records the change for the checks of reads and watches.
     fn set(&mut self, key: &Bytes, item: Option<Item>) {
         self.note_provenance(key, item.as_ref());
+        if self.flushes.keys.contains_key(key) {
+            self.flushes.deletes.insert((self.revision, key.clone()));
+        }
+
         let expiry_of = |item: Option<&Item>| Some(item?.expiry?.0);
         if expiry_of(item.as_ref()) != expiry_of(self.present.get(key)) {
             self.new_ttls.insert(key.clone());

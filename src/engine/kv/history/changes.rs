@@ -36,6 +36,7 @@ pub struct Recorded {
     collection: Option<u8>,
     is_removal: bool,
     has_expired: bool,
+    was_flushed: bool,
     is_by_program: bool,
     is_creation: bool,
 }
@@ -126,6 +127,11 @@ impl Recorded {
         self.has_expired
     }
 
+    /// Whether it removed a key that a flush had already made absent.
+    pub(in crate::kv) fn was_flushed(&self) -> bool {
+        self.was_flushed
+    }
+
     /// Whether it is the effect of a program, which reports its own events.
     pub fn is_by_program(&self) -> bool {
         self.is_by_program
@@ -212,6 +218,7 @@ impl Changes {
             collection: None,
             is_removal,
             has_expired: false,
+            was_flushed: false,
             is_by_program: false,
             is_creation: false,
         };
@@ -280,6 +287,13 @@ impl Changes {
     pub(in crate::kv) fn note_expiry(&mut self) {
         if let Some(last) = self.recent.back_mut() {
             last.has_expired = true;
+        }
+    }
+
+    /// The last change removed a flushed key.
+    pub(in crate::kv) fn note_flushed(&mut self) {
+        if let Some(last) = self.recent.back_mut() {
+            last.was_flushed = true;
         }
     }
 

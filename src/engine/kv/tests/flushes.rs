@@ -234,10 +234,17 @@ fn watch_sees_only_a_later_flush() {
     let mut log = with_keys(3_000);
     let before = log.state.revision();
     flush(&mut log, 1);
+    let after = log.state.revision();
 
-    let has_changed = |revision| log.view().any_changed(&[("k2999".into(), revision)]).unwrap();
-    assert!(has_changed(before));
-    assert!(!has_changed(log.state.revision()));
+    let has_changed =
+        |log: &Programs| [before, after].map(|revision| log.view().any_changed(&[("k2999".into(), revision)]).unwrap());
+    assert_eq!(has_changed(&log), [true, false]);
+    finish_removal(&mut log);
+    assert_eq!(has_changed(&log), [true, false], "the delete of the flushed key is no change");
+
+    log.write(put("k2999", "new"));
+    log.write(del("k2999"));
+    assert_eq!(has_changed(&log), [true, true]);
 }
 
 #[test]

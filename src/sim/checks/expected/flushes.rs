@@ -18,6 +18,8 @@ pub(in crate::checks) struct Flushes {
     users: BTreeMap<u8, Option<String>>,
     /// For each flush, the revision before it and the keys that it has made absent.
     past: Vec<(u64, BTreeSet<Bytes>)>,
+    /// The revision and key of each delete of a flushed key.
+    pub(super) deletes: BTreeSet<(u64, Bytes)>,
     pub(in crate::checks) meetings: Meetings,
 }
 

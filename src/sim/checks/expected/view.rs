@@ -96,7 +96,8 @@ impl View for PlainView<'_> {
             let mut flushed = self.store.flushes.keys_between(*revision, u64::MAX);
             self.changed.contains_key(key)
                 || flushed.any(|flushed| flushed == key)
-                || later.any(|(_, changed, _)| changed == key)
+                || later
+                    .any(|(at, changed, _)| changed == key && !self.store.flushes.deletes.contains(&(*at, key.clone())))
         }))
     }
 

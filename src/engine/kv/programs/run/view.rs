@@ -231,7 +231,16 @@ impl Run<'_> {
             return Ok(true);
         };
         self.meter.spend(2 * changes.len() as u64)?;
-        Ok(changes.any(|change| absent.get(change.key()).is_some_and(|after| change.revision() > *after)))
+
+        // The delete of a key that was flushed before it was watched changes nothing that the client could see.
+        let state = self.keys.state;
+        let has_flush_since = |key: &[u8], revision| {
+            state.last_flushes().any(|flush| Some(flush.db) == databases::owner(key) && flush.revision >= revision)
+        };
+        Ok(changes.any(|change| {
+            let Some(&after) = absent.get(change.key()) else { return false };
+            change.revision() > after && (!change.was_flushed() || has_flush_since(change.key(), after))
+        }))
     }
 }
 
