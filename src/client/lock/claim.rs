@@ -169,6 +169,16 @@ impl Claim {
         self
     }
 
+    /// The same claim, whose keys have TTLs like those with the longest names. For lessons and tests.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_lease(mut self) -> Claim {
+        for key in self.place.iter_mut().chain([&mut self.lock]) {
+            key.lease = None;
+        }
+        self
+    }
+
     /// The same claim, which looks for the waiter ahead among these first.
     #[doc(hidden)]
     #[must_use]
@@ -342,7 +352,12 @@ impl Claim {
                 self.is_answered = true;
                 self.on_answer(sent, now, end).map_err(End::Unknown)
             }
-            End::NotDone(failure) if self.does_without(failure.cause) => Ok(()),
+            // The user may not write the queue, so the claim competes without it.
+            End::NotDone(failure) if failure.cause == Cause::Code(Code::Forbidden) && self.place.is_some() => {
+                self.place = None;
+                self.begin();
+                Ok(())
+            }
             end if self.is_answered && (end.is_retryable() || end.is_maybe_done()) => {
                 self.wait = Some(Wait { after: None, until: now + PAUSE });
                 Ok(())
@@ -352,22 +367,6 @@ impl Claim {
 
         self.attempts += 1;
         received
-    }
-
-    /// Starts again without what the cluster has refused, if the lock works without it: leases, or the queue.
-    fn does_without(&mut self, cause: Cause) -> bool {
-        let is_possible = match cause {
-            Cause::Code(Code::NotSupported) if self.seats.is_none() => {
-                let of_place = self.place.as_mut().and_then(|place| place.lease.take());
-                self.lock.lease.take().or(of_place).is_some()
-            }
-            Cause::Code(Code::Forbidden) => self.place.take().is_some(),
-            _ => false,
-        };
-        if is_possible {
-            self.begin();
-        }
-        is_possible
     }
 
     fn begin(&mut self) {

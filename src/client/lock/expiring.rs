@@ -1,7 +1,7 @@
 //! A key that expires unless its owner renews it: that of a lock, or of a waiter.
 //!
-//! From protocol version 3 it has a lease of its own, whose renewals take no revision and wake no watcher. Before, it has
-//! a TTL.
+//! It has a lease of its own, whose renewals take no revision and wake no watcher. If the key is too long for the id of a
+//! lease, it has a TTL.
 
 use bytes::Bytes;
 use std::time::Duration;

@@ -13,7 +13,7 @@
 //!
 //! * [`claim`]: getting a lock. `queue`: who is ahead. [`hold`]: keeping it, and for how long it is certain.
 //! * `seats`: locks with several holders.
-//! * `expiring`: a key with a lease, or with a TTL where the cluster has no leases.
+//! * `expiring`: a key with a lease, or with a TTL if its name is too long for one.
 //!
 //! Not here: sockets and clocks ([`super::blocking`]), and the command `synod lock`.
 

@@ -6,10 +6,10 @@ use super::records::Tone;
 use super::{Stage, StageResult};
 use std::time::Duration;
 use synod_client::lock::claim::{Claim, Step};
-use synod_client::{Cause, End, Failure};
+use synod_client::End;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_proto::wire::{Code, Outcome, Reply, Served};
+use synod_proto::wire::{Outcome, Reply, Served};
 
 /// The lock's key.
 const KEY: &str = "job";
@@ -36,11 +36,8 @@ impl Stage {
 
         let node = &self.nodes[&id];
         let request = self.requests.len();
-        let mut claim = Claim::new(KEY.into(), name, request as u64, ttl).under(node.settings.rules);
-        // Pretend that the cluster has refused the lease, so that the claim gives its key a TTL instead. That is easier
-        // to read, and works in a plain cluster.
-        let refusal = End::NotDone(Failure { cause: Cause::Code(Code::NotSupported), tries: 1, detail: String::new() });
-        claim.receive(node.now, node.now, refusal).expect("a claim does without its lease");
+        // A key with a TTL is easier to read than one with a lease, and works in a plain cluster.
+        let mut claim = Claim::new(KEY.into(), name, request as u64, ttl).without_lease().under(node.settings.rules);
 
         let Step::Run(op) = claim.next(node.now) else { unreachable!("a claim begins with a request") };
         self.contenders.insert(name.into(), Contender { claim, node: id, request, sent: node.now, answer: None });

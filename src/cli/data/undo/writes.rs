@@ -143,10 +143,6 @@ impl Writer<'_> {
                 }
                 // One write has failed, and has rolled back the others.
                 Err(Error::NotDone(Failure { cause: Cause::Rejected(_), .. })) => break,
-                // Before version 4 of the protocol, transactions are smaller.
-                Err(Error::NotDone(failure)) if failure.cause == Cause::Code(Code::NotSupported) && batch.len() > 1 => {
-                    break;
-                }
                 Err(error) => return Err(error),
             }
 

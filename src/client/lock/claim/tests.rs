@@ -83,14 +83,13 @@ const FAILURES: &str = "
     cause         | New    Joining Searching Following Creating Plain Confirming
     temporary     | ends   pause   pause     pause     pause    pause pause
     final         | ends   ends    ends      ends      ends     ends  ends
-    not_supported | join   join    join      join      join     ends  join
     forbidden     | create create  create    create    create   ends  create
     unknown       | ends   pause   pause     pause     pause    pause pause";
 const TEMPORARY: &str = "not_leader no_leader no_quorum not_founded busy session_expired number_forgotten expired \
     no_space shutting_down not_caught_up leader_lost deadline_passed diverged too_early other no_endpoint connection_lost \
     too_many_operations";
 const FINAL: &str = "too_large bad_request too_late number_reused refused wrong_type protocol closed compacted \
-    no_lease lock_lost cluster_replaced lease_lost";
+    not_supported no_lease lock_lost cluster_replaced lease_lost";
 
 /// What happens during a wait. A change is of the watched key and after the wait began, unless it is `other` or `old`.
 const EVENTS: &str = "
@@ -117,7 +116,7 @@ impl Case {
     fn new(start: Start) -> Case {
         let claim = Claim::new(key_of("job"), "me", 1, TTL);
         let mut case = Case {
-            claim: if start == Start::Plain { claim } else { claim.queued() },
+            claim: if start == Start::Plain { claim.without_lease() } else { claim.queued() },
             log: ClientLog::new(),
             sent: Time::ZERO,
             now: Time::from_millis(1_000),
@@ -130,7 +129,7 @@ impl Case {
             Start::Searching => "run",
             Start::Following => "run run",
             Start::Creating => "advance run run",
-            Start::Plain => "refuse run",
+            Start::Plain => "run",
             Start::Confirming => "advance run run free lose run",
         }
         .split_whitespace()
@@ -141,7 +140,7 @@ impl Case {
                 "advance" => case.set(AHEAD, None),
                 "free" => case.set(LOCK, None),
                 "lose" => drop(case.serve()),
-                _ => case.receive(not_done(Cause::Code(Code::NotSupported))).unwrap(),
+                _ => unreachable!("no step {step}"),
             }
             case.claim.retry();
         }
@@ -166,13 +165,13 @@ impl Case {
     fn set(&mut self, key: &'static str, value: Option<&str>) {
         let put = value.map(|value| Action::put_with_ttl(key, value.to_string(), OTHER_TTL));
         for action in [Action::del(key)].into_iter().chain(put) {
-            serve(&mut self.log, 3, write(Txn::of(action)));
+            serve(&mut self.log, write(Txn::of(action)));
         }
     }
 
     fn remove_place(&mut self) {
         if let Some(place) = &self.claim.place {
-            serve(&mut self.log, 3, write(Txn::default().then(place.remove())));
+            serve(&mut self.log, write(Txn::default().then(place.remove())));
         }
     }
 
@@ -181,7 +180,7 @@ impl Case {
         let Step::Run(op) = self.claim.next(self.now) else {
             panic!("a request is expected: {:?}", self.claim);
         };
-        serve(&mut self.log, 3, op)
+        serve(&mut self.log, op)
     }
 
     fn receive(&mut self, end: End) -> Result<(), End> {
@@ -376,7 +375,7 @@ fn each_event_in_each_wait_of_a_claim() {
 fn a_waiter_renews_its_place_before_the_watched_key_expires() {
     for (start, key) in [(Start::Following, AHEAD), (Start::Creating, LOCK)] {
         let mut case = Case::new(start);
-        serve(&mut case.log, 3, write(Txn::of(Action::expire(key, TTL))));
+        serve(&mut case.log, write(Txn::of(Action::expire(key, TTL))));
         case.run();
         let step = case.claim.next(case.now);
         assert!(matches!(step, Step::Wait { until, .. } if until == case.sent + TTL / 3), "{step:?}");

@@ -14,7 +14,7 @@ use std::time::Duration;
 use synod_engine::kv::testing::{ClientLog, del, put};
 use synod_paxos::time::Time;
 use synod_proto::kv::{Answer, KeyChange, Query, Range};
-use synod_proto::wire::{Code, RequestOp, Served};
+use synod_proto::wire::{RequestOp, Served};
 
 const TTL: Duration = Duration::from_secs(10);
 
@@ -26,14 +26,9 @@ fn no_answer() -> End {
     End::Unknown(Failure::new(Cause::Deadline, ""))
 }
 
-fn refusal(code: Code) -> End {
-    End::NotDone(Failure::new(Cause::Code(code), ""))
-}
-
-/// Runs a request as a cluster with this protocol version does.
-pub(super) fn serve(log: &mut ClientLog, version: u16, op: RequestOp) -> End {
+/// Runs a request as a cluster does.
+pub(super) fn serve(log: &mut ClientLog, op: RequestOp) -> End {
     End::Done(Served::Done(match op {
-        op if op.version() > version => return refusal(Code::NotSupported),
         RequestOp::Write(op) => log.write(op),
         RequestOp::Query(query) => log.state.done(Answer::Page(log.state.query(&query, log.now).into())),
         op => panic!("a lock sends no {}", op.name()),
@@ -69,7 +64,7 @@ impl Script {
     }
 
     fn run(&mut self, op: RequestOp) -> End {
-        serve(&mut self.log, 3, op)
+        serve(&mut self.log, op)
     }
 
     /// Runs the next operation of the claim. Its answer arrives, or not.

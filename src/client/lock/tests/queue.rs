@@ -1,9 +1,10 @@
 //! The order of waiters, and what it costs.
 
-use super::{TTL, key, refusal, removals, serve};
+use super::{TTL, key, removals, serve};
 use crate::lock::claim::{Claim, Step};
 use crate::lock::hold::Hold;
 use crate::lock::{QUEUE_PREFIX, Shortlist, key_of};
+use crate::outcome::{Cause, End, Failure};
 use std::time::Duration;
 use synod_engine::kv::testing::{ClientLog, del, put, put_if_absent};
 use synod_paxos::time::Time;
@@ -14,7 +15,7 @@ use synod_proto::wire::{Code, RequestOp};
 /// Claims whose requests and watches have no delay.
 struct Line {
     log: ClientLog,
-    version: u16,
+    has_leases: bool,
     now: Time,
     /// `None`: the process has ended, or stands still.
     claims: Vec<Option<Claim>>,
@@ -24,11 +25,15 @@ struct Line {
     scans: usize,
 }
 
+fn refusal(code: Code) -> End {
+    End::NotDone(Failure::new(Cause::Code(code), ""))
+}
+
 impl Line {
-    fn of(count: u64, version: u16) -> Line {
+    fn of(count: u64, has_leases: bool) -> Line {
         let mut line = Line {
             log: ClientLog::new(),
-            version,
+            has_leases,
             now: Time::ZERO,
             claims: Vec::new(),
             holder: None,
@@ -43,6 +48,7 @@ impl Line {
     }
 
     fn add(&mut self, claim: Claim) {
+        let claim = if self.has_leases { claim } else { claim.without_lease() };
         self.claims.push(Some(claim));
         self.settle(self.log.state.revision());
     }
@@ -62,7 +68,7 @@ impl Line {
                 while let Step::Run(op) = claim.next(self.now) {
                     self.requests += 1;
                     self.scans += usize::from(matches!(op, RequestOp::Query(Query::Range(_))));
-                    let end = serve(&mut self.log, self.version, op);
+                    let end = serve(&mut self.log, op);
                     claim.receive(self.now, self.now, end).expect("it goes on");
                 }
                 if let Step::Done(hold) = claim.next(self.now) {
@@ -78,7 +84,7 @@ impl Line {
 
     fn run(&mut self, op: RequestOp) {
         let seen = self.log.state.revision();
-        serve(&mut self.log, self.version, op);
+        serve(&mut self.log, op);
         self.settle(seen);
     }
 
@@ -90,7 +96,7 @@ impl Line {
             self.log.now.0 += 1_000;
             self.log.entry(&[]);
             if let Some((_, hold)) = &self.holder {
-                serve(&mut self.log, self.version, hold.renewal());
+                serve(&mut self.log, hold.renewal());
             }
             self.settle(seen);
         }
@@ -121,8 +127,8 @@ impl Line {
 
 #[test]
 fn waiters_get_the_lock_in_order_with_three_requests_each() {
-    for version in [2, 3] {
-        let mut line = Line::of(30, version);
+    for has_leases in [false, true] {
+        let mut line = Line::of(30, has_leases);
         line.pass(3 * TTL);
         line.requests = 0;
         assert_eq!(line.drain(), Vec::from_iter(0..30));
@@ -133,7 +139,7 @@ fn waiters_get_the_lock_in_order_with_three_requests_each() {
 
 #[test]
 fn with_leases_no_renewal_takes_a_revision() {
-    let mut line = Line::of(3, 3);
+    let mut line = Line::of(3, true);
     let revision = line.log.state.revision();
     line.pass(3 * TTL);
     assert_eq!((line.log.state.revision(), line.log.state.keys()), (revision, 3));
@@ -141,8 +147,8 @@ fn with_leases_no_renewal_takes_a_revision() {
 
 #[test]
 fn a_waiter_that_leaves_delays_nobody_and_a_silent_one_loses_its_place() {
-    for version in [2, 3] {
-        let mut line = Line::of(5, version);
+    for has_leases in [false, true] {
+        let mut line = Line::of(5, has_leases);
         let leaving = line.claims[1].take().unwrap();
         line.run(leaving.leave().unwrap());
         let silent = line.claims[3].take();
@@ -157,8 +163,8 @@ fn a_waiter_that_leaves_delays_nobody_and_a_silent_one_loses_its_place() {
 
 #[test]
 fn a_dead_waiter_with_a_long_ttl_blocks_the_lock_for_half_a_minute() {
-    for version in [2, 3] {
-        let mut line = Line::of(0, version);
+    for has_leases in [false, true] {
+        let mut line = Line::of(0, has_leases);
         for id in 0..3 {
             line.add(Claim::new(key(), "", id, Duration::from_secs(3_600)).queued());
         }
@@ -172,7 +178,7 @@ fn a_dead_waiter_with_a_long_ttl_blocks_the_lock_for_half_a_minute() {
 
 #[test]
 fn a_first_waiter_whose_place_has_expired_does_not_overtake() {
-    let mut line = Line::of(3, 3);
+    let mut line = Line::of(3, true);
     let silent = line.claims[1].take();
     line.pass(TTL);
     let next = line.claims[2].take();
@@ -185,7 +191,7 @@ fn a_first_waiter_whose_place_has_expired_does_not_overtake() {
 
 #[test]
 fn the_queue_waits_for_a_holder_that_ignores_it_and_moves_when_the_lock_is_broken() {
-    let mut line = Line::of(0, 3);
+    let mut line = Line::of(0, true);
     line.log.write(put_if_absent("lock/job", "other"));
     for id in 0..3 {
         line.add(Claim::new(key(), "", id, TTL).queued());
@@ -199,7 +205,7 @@ fn the_queue_waits_for_a_holder_that_ignores_it_and_moves_when_the_lock_is_broke
 
 #[test]
 fn waiters_of_deeper_names_and_foreign_keys_are_not_in_the_queue() {
-    let mut line = Line::of(0, 3);
+    let mut line = Line::of(0, true);
     line.log.write(put("lock-queue/job/0123456789abcdef", "never expires"));
     line.log.write(put("lock/job/a", "other"));
     line.add(Claim::new(key_of("job/a"), "", 1, TTL).queued());
@@ -216,7 +222,7 @@ fn a_claim_competes_without_the_queue_if_its_user_or_its_name_rules_that_out() {
     assert!(!format!("{op:?}").contains(QUEUE_PREFIX) && claim.leave().is_none());
     assert!(claim.clone().receive(now, now, refusal(Code::Forbidden)).is_err());
 
-    let mut line = Line::of(0, 3);
+    let mut line = Line::of(0, true);
     line.add(claim);
     assert_eq!(line.drain(), [0]);
     let mut longest = Claim::new(key_of(vec![b'x'; KEY_BYTES_MAX - 5]), "", 2, TTL).queued();
@@ -225,8 +231,8 @@ fn a_claim_competes_without_the_queue_if_its_user_or_its_name_rules_that_out() {
 
 #[test]
 fn a_kept_lock_outlives_its_lease_and_every_waiter_learns_of_it() {
-    for version in [2, 3] {
-        let mut line = Line::of(3, version);
+    for has_leases in [false, true] {
+        let mut line = Line::of(3, has_leases);
         let (_, hold) = line.holder.take().unwrap();
         line.run(hold.keep_for(3 * TTL));
         line.pass(TTL / 2);
@@ -240,7 +246,7 @@ fn a_kept_lock_outlives_its_lease_and_every_waiter_learns_of_it() {
 
 #[test]
 fn long_queue_is_not_scanned() {
-    let mut line = Line::of(60, 3);
+    let mut line = Line::of(60, true);
     line.scans = 0;
     line.add(line.request(99));
     line.claims.fill(None);
@@ -255,7 +261,7 @@ fn long_queue_is_not_scanned() {
 fn outdated_shortlist_passes_nobody() {
     // The waiters on the shortlist leave, or the claim loses the place for which the list was complete.
     for (index, leaving) in [(39, 10..39), (1, 1..2)] {
-        let mut line = Line::of(40, 3);
+        let mut line = Line::of(40, true);
         let request = line.request(40 - index as u64);
         line.claims[index] = None;
         for gone in leaving.clone() {

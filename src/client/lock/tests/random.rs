@@ -82,8 +82,6 @@ struct World {
     winners: Vec<Winner>,
     /// The most processes that have counted the lock as held at one moment.
     overlap_max: usize,
-    /// Whether the cluster has leases.
-    version: u16,
 }
 
 /// The rate of a clock that is wrong by up to three percent.
@@ -104,7 +102,8 @@ fn claim(rng: &mut Rng, limits: &[u32]) -> (Claim, u32) {
     let holders = limits[rng.usize(..limits.len())];
     let ttl = if holders > 1 && rng.bool() { 3 * TTL } else { TTL };
     let claim = Claim::with_holders(key(), holders, "test", rng.u64(..), ttl);
-    (if rng.u8(0..4) == 0 { claim } else { claim.queued() }, holders)
+    let claim = if rng.u8(0..4) == 0 { claim } else { claim.queued() };
+    (if limits == [1] && rng.bool() { claim.without_lease() } else { claim }, holders)
 }
 
 impl Process {
@@ -133,7 +132,6 @@ impl World {
             limits,
             winners: Vec::new(),
             overlap_max: 0,
-            version: if limits == [1] && rng.bool() { 2 } else { 3 },
             rng,
         }
     }
@@ -209,8 +207,7 @@ impl World {
             return;
         }
         let mut end = None;
-        let version = self.version;
-        self.change(|log| end = Some(serve(log, version, message.op)));
+        self.change(|log| end = Some(serve(log, message.op)));
         let arrives_at = self.now_ms + delay(&mut self.rng);
         let is_lost = self.rng.u8(0..20) == 0;
         let pending = self.processes[message.from].pending.as_mut();

@@ -1,6 +1,6 @@
 //! Locks with several holders, one step at a time.
 
-use super::{TTL, key, refusal, serve};
+use super::{TTL, key, serve};
 use crate::lease::was_there;
 use crate::lock::claim::{Claim, Step};
 use crate::lock::hold::Hold;
@@ -11,7 +11,7 @@ use synod_engine::kv::testing::{ClientLog, del};
 use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::{LeaseQuery, Range};
-use synod_proto::wire::{Code, RequestOp};
+use synod_proto::wire::RequestOp;
 
 struct Store(ClientLog);
 
@@ -151,9 +151,6 @@ fn seats_have_limits() {
     let mut log = ClientLog::new();
     while let Step::Run(op) = largest.next(Time::ZERO) {
         assert_eq!(op.check(), Ok(()));
-        largest.receive(Time::ZERO, Time::ZERO, serve(&mut log, 3, op)).unwrap();
+        largest.receive(Time::ZERO, Time::ZERO, serve(&mut log, op)).unwrap();
     }
-
-    let without_leases = claim(2, 1).receive(Time::ZERO, Time::ZERO, refusal(Code::NotSupported));
-    assert!(without_leases.is_err());
 }
