@@ -4,7 +4,7 @@
 //! Not here: the layout of the help (`help`), and hints for wrong lines (`mistakes`).
 
 use super::check::CheckArgs;
-use super::data::{self, MoreFlags, history, stat, sync, undo};
+use super::data::{self, history, stat, sync, undo};
 use super::global::Global;
 use super::mistakes::{self, LITERAL};
 use super::{
@@ -38,19 +38,16 @@ fn command_groups() -> [(&'static str, Vec<&'static str>); 5] {
 /// Command-line client and tools for Synod, a replicated key-value store
 #[derive(Debug, Parser)]
 #[command(name = "synod", version = VERSION.as_str(), after_help = exit::HELP, max_term_width = 120)]
-#[command(mut_subcommands(MoreFlags::define))]
 pub struct Cli {
     #[command(flatten)]
     pub(super) global: Global,
     #[command(subcommand)]
     pub(super) command: Command,
-    #[arg(skip)]
-    pub(super) more: MoreFlags,
 }
 
 /// The data commands alone. Scripts start a process for each, and the whole definition takes a millisecond to build.
 #[derive(Debug, Parser)]
-#[command(name = "synod", mut_subcommands(MoreFlags::define))]
+#[command(name = "synod")]
 struct DataCli {
     #[command(flatten)]
     global: Global,
@@ -168,10 +165,9 @@ pub(super) fn check_flags(cli: &Cli, words: &[OsString]) -> Result<(), clap::Err
 
 fn parse_words(words: &[OsString]) -> Result<Cli, clap::Error> {
     if words.iter().skip(1).any(|word| Verb::parse(word.as_bytes()).is_some())
-        && let Ok(matches) = DataCli::command().try_get_matches_from(words)
-        && let Ok(DataCli { global, command }) = DataCli::from_arg_matches(&matches)
+        && let Ok(DataCli { global, command }) = DataCli::try_parse_from(words)
     {
-        return Ok(Cli { global, command: Command::Data(command), more: MoreFlags::of(&matches) });
+        return Ok(Cli { global, command: Command::Data(command) });
     }
     try_parse(words).or_else(|error| literal(words).ok_or(error))
 }
@@ -190,7 +186,7 @@ fn try_parse(words: &[OsString]) -> Result<Cli, clap::Error> {
         }
         _ => {}
     }
-    Ok(Cli { more: MoreFlags::of(&matches), ..cli })
+    Ok(cli)
 }
 
 /// The definition for help, manual pages and completion, in which each command shows only the flags that apply to it.

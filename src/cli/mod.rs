@@ -128,7 +128,7 @@ fn run(cli: &Cli) -> CliResult {
     }
 
     match &cli.command {
-        Command::Data(command) => run_data(&cli.global, command, &cli.more),
+        Command::Data(command) => run_data(&cli.global, command),
         Command::Stat(args) => data::stat::execute(&cli.global, args),
         Command::History(args) => data::history::execute(&cli.global, args),
         Command::Undo(args) => data::undo::execute(&cli.global, args),
@@ -169,9 +169,9 @@ fn run(cli: &Cli) -> CliResult {
 }
 
 /// Runs a data command with a client of its own.
-fn run_data(global: &Global, command: &DataCommand, more: &data::MoreFlags) -> CliResult {
+fn run_data(global: &Global, command: &DataCommand) -> CliResult {
     let mut client = global.client()?;
-    let exit = data::run_with(global, &mut client, command, more).or_else(CliError::report_unless_io)?;
+    let exit = data::run(global, &mut client, command).or_else(CliError::report_unless_io)?;
     if let Err(error) = client.close() {
         print_error(&format!("the session could not be closed, and will expire: {error}"));
     }

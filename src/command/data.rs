@@ -9,18 +9,8 @@ use super::lease::LeaseCommand;
 use super::part::{Part, word};
 use super::verb::Verb;
 use bytes::Bytes;
-use clap::{Arg, ArgAction, ArgGroup, Subcommand};
-use synod_proto::kv::Comparison;
-
-/// The value that `--keep-ttl` puts into the `ttl` field of a `put` or `cas`. The flag has no field of its own, because
-/// adding one to these released enum variants would break the public API.
-pub(super) const KEEP: &str = "keep";
-const KEEP_TTL: &str = "keep-ttl";
-
-fn keep_ttl() -> Arg {
-    let flag = Arg::new(KEEP_TTL).long(KEEP_TTL).action(ArgAction::SetTrue).conflicts_with_all(["ttl", "lease"]);
-    flag.help("Keep the key's TTL or lease, which a write otherwise removes")
-}
+use clap::{ArgGroup, Subcommand};
+use synod_proto::kv::{Comparison, Point};
 
 /// A data command.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
@@ -28,7 +18,6 @@ pub enum DataCommand {
     /// Set KEY to VALUE
     ///
     /// This also replaces a Redis collection.
-    #[command(arg = keep_ttl())]
     Put {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
@@ -43,11 +32,14 @@ pub enum DataCommand {
         #[arg(long)]
         prev: bool,
         /// Expire the key after this time, such as 30s, 5m or 7days [default: never]
-        #[arg(long, value_name = "TIME", value_parser = word(), default_value_if(KEEP_TTL, "true", KEEP))]
+        #[arg(long, value_name = "TIME", value_parser = word())]
         ttl: Option<Bytes>,
         /// Delete the key when this lease ends; if it has ended or is full, write nothing and exit with 1
         #[arg(long, value_name = "ID", value_parser = word(), allow_hyphen_values = true, conflicts_with = "ttl")]
         lease: Option<Bytes>,
+        /// Keep the key's TTL or lease, which a write otherwise removes
+        #[arg(long, conflicts_with_all = ["ttl", "lease"])]
+        keep_ttl: bool,
     },
     /// Print the value of KEY, or KEY<tab>VALUE lines for several keys
     ///
@@ -65,6 +57,12 @@ pub enum DataCommand {
         /// With --stale: wait until the node has applied this slot
         #[arg(long, value_name = "SLOT", requires = "stale", value_parser = word())]
         at_least: Option<Bytes>,
+        /// Read as of a recent revision or time: 1041, 10m (ago) or 2026-01-31T12:00:00Z
+        #[arg(long, value_name = "REV|TIME")]
+        at: Option<Point>,
+        /// Print the elements of a hash, list, set, sorted set or stream, one on each line
+        #[arg(long, conflicts_with_all = ["more", "stale"])]
+        elements: bool,
     },
     /// List keys in order, from one consistent snapshot
     ///
@@ -95,6 +93,13 @@ pub enum DataCommand {
         /// Print only the number of keys
         #[arg(long, conflicts_with = "values")]
         count: bool,
+        /// Read as of a recent revision or time: 1041, 10m (ago) or 2026-01-31T12:00:00Z
+        #[arg(long, value_name = "REV|TIME")]
+        at: Option<Point>,
+        /// List one level: keys with TEXT after the prefix are shown once, up to and including TEXT
+        #[arg(long, value_name = "TEXT", value_parser = word(), allow_hyphen_values = true)]
+        #[arg(conflicts_with_all = ["reverse", "count"])]
+        delimiter: Option<Bytes>,
     },
     /// Delete keys
     ///
@@ -119,7 +124,7 @@ pub enum DataCommand {
         yes: bool,
     },
     /// Compare and swap: set KEY to NEW if it has the expected value or version
-    #[command(group(ArgGroup::new("expected").required(true).args(["old", "version"])), arg = keep_ttl())]
+    #[command(group(ArgGroup::new("expected").required(true).args(["old", "version"])))]
     Cas {
         /// 1 to 1024 bytes
         #[arg(value_parser = word(), allow_hyphen_values = true)]
@@ -137,11 +142,14 @@ pub enum DataCommand {
         #[arg(long)]
         prev: bool,
         /// Expire the key after this time, such as 30s, 5m or 7days [default: never]
-        #[arg(long, value_name = "TIME", value_parser = word(), default_value_if(KEEP_TTL, "true", KEEP))]
+        #[arg(long, value_name = "TIME", value_parser = word())]
         ttl: Option<Bytes>,
         /// Delete the key when this lease ends; if it has ended or is full, write nothing and exit with 1
         #[arg(long, value_name = "ID", value_parser = word(), allow_hyphen_values = true, conflicts_with = "ttl")]
         lease: Option<Bytes>,
+        /// Keep the key's TTL or lease, which a write otherwise removes
+        #[arg(long, conflicts_with_all = ["ttl", "lease"])]
+        keep_ttl: bool,
     },
     /// Add N to the integer in KEY and print the result
     ///
@@ -199,6 +207,12 @@ pub enum DataCommand {
         /// Run COMMAND once for a burst of changes: after none has come for this time, such as 200ms
         #[arg(long, value_name = "TIME", value_parser = word(), requires = "command")]
         debounce: Option<Bytes>,
+        /// Also print what each change replaced; COMMAND gets SYNOD_PREVIOUS_VERSION
+        #[arg(long, conflicts_with = "initial")]
+        prev: bool,
+        /// Print the time and user of each change after its revision
+        #[arg(long)]
+        long: bool,
         /// Run this command for each change instead of printing it
         #[arg(last = true, value_parser = word())]
         command: Vec<Bytes>,
@@ -343,6 +357,33 @@ impl DataCommand {
             Cas { old, new, .. } => old.iter_mut().chain([new]).collect(),
             Get { .. } | List { .. } | Del { .. } | Incr { .. } | Expire { .. } | Ttl { .. } => Vec::new(),
             Lease { .. } | Watch { .. } | Txn { .. } | Settle { .. } | FinishUpgrade => Vec::new(),
+        }
+    }
+
+    /// A `watch` of a key or a prefix, without other flags.
+    pub fn watch_of(key: Option<Bytes>, prefix: Option<Bytes>) -> DataCommand {
+        let command = Vec::new();
+        DataCommand::Watch {
+            key,
+            prefix,
+            from: None,
+            initial: false,
+            debounce: None,
+            prev: false,
+            long: false,
+            command,
+        }
+    }
+
+    /// The name of a given flag that only the command line implements, and that the command's request would ignore.
+    pub(super) fn flag_of_command_line(&self) -> Option<&'static str> {
+        match self {
+            DataCommand::Get { at: Some(_), .. } | DataCommand::List { at: Some(_), .. } => Some("--at"),
+            DataCommand::Get { elements: true, .. } => Some("--elements"),
+            DataCommand::List { delimiter: Some(_), .. } => Some("--delimiter"),
+            DataCommand::Watch { prev: true, .. } => Some("--prev"),
+            DataCommand::Watch { long: true, .. } => Some("--long"),
+            _ => None,
         }
     }
 

@@ -8,6 +8,10 @@ use super::part::{Part, word};
 use bytes::Bytes;
 use clap::Subcommand;
 
+/// The help text of `--single-child`, which `synod lock` has too.
+pub const SINGLE_CHILD_HELP: &str =
+    "Send signals only to the command, which then stops its children by itself. SIGKILL still reaches all of them";
+
 /// A command on leases.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum LeaseCommand {
@@ -83,6 +87,9 @@ pub enum LeaseCommand {
         /// Begin the id with this prefix; rights apply to the id as to a key
         #[arg(long, value_name = "PREFIX", value_parser = word(), allow_hyphen_values = true)]
         prefix: Option<Bytes>,
+        /// Whether signals reach only the command itself.
+        #[arg(long, help = SINGLE_CHILD_HELP)]
+        single_child: bool,
         /// The command; it is terminated if the lease is lost
         #[arg(last = true, required = true, value_parser = word())]
         command: Vec<Bytes>,

@@ -29,8 +29,8 @@
 //! | `cli/help.txt`, `habits.rs` | its examples, and its names in other tools |
 //! | `cli/shell/mod.rs` | whether the shell runs it in its own process |
 //!
-//! Released variants keep their fields, so a new flag goes into `cli/data/flags.rs`. A new kind of answer is a variant
-//! of `AnswerKind` in `outcome.rs`, whose `class` determines the exit code of `synod debug`.
+//! A flag that only the command line implements also goes into `flag_of_command_line`. A new kind of answer is a
+//! variant of `AnswerKind` in `outcome.rs`, whose `class` determines the exit code of `synod debug`.
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
@@ -59,7 +59,7 @@ mod words;
 pub use data::{DataCommand, TxnLines};
 pub use error::ParseError;
 pub use fault::{AcceptorFailures, FaultCommand, parse_node};
-pub use lease::LeaseCommand;
+pub use lease::{LeaseCommand, SINGLE_CHILD_HELP};
 pub use numbers::lease_ttl;
 pub use outcome::{AnswerKind, Class};
 pub use part::Part;

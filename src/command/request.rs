@@ -1,7 +1,7 @@
 //! The request that each command becomes.
 //!
-//! What version 1 of the protocol has is sent in its form, so that it works with every cluster. The other commands are
-//! transactions or queries; [`Form`] says how their answers are read.
+//! A plain `get`, `put`, `del` or `cas` has an operation of its own. The other commands are transactions or queries;
+//! [`Form`] says how their answers are read.
 
 use super::data::DataCommand;
 use super::error::ParseError;
@@ -97,14 +97,14 @@ impl DataCommand {
         self.each_word(&mut |part, word| part.check(word))?;
 
         let (op, form) = match self {
-            DataCommand::Put { key, value, if_absent, prev, ttl: None, lease: None } => {
+            DataCommand::Put { key, value, if_absent, prev, ttl: None, lease: None, keep_ttl: false } => {
                 plain(Op::Put { key, value, if_absent, want_previous: prev })
             }
-            DataCommand::Put { key, value, if_absent, prev, ttl, lease } => {
+            DataCommand::Put { key, value, if_absent, prev, ttl, lease, keep_ttl } => {
                 let test = if_absent.then_some(Test::Absent);
-                (put_for_a_time(put_action(key, value, ttl, lease)?, test, prev), Form::Put { prev })
+                (put_for_a_time(put_action(key, value, ttl, lease, keep_ttl)?, test, prev), Form::Put { prev })
             }
-            DataCommand::Get { key, more, stale, at_least } => get(key, more, stale, at_least)?,
+            DataCommand::Get { key, more, stale, at_least, .. } => get(key, more, stale, at_least)?,
             DataCommand::Del { key: Some(key), more, prev, .. } if more.is_empty() => {
                 plain(Op::Del { key, want_previous: prev })
             }
@@ -114,17 +114,17 @@ impl DataCommand {
                     "del --prefix takes several transactions, which only the command line runs; name the keys here";
                 return Err(ParseError::usage(words));
             }
-            DataCommand::Cas { key, old, version, new, prev, ttl: None, lease: None } => {
+            DataCommand::Cas { key, old, version, new, prev, ttl: None, lease: None, keep_ttl: false } => {
                 let mut op = Op::Cas { key, expect: expected(old, version)?, value: new, want_previous: prev };
                 let form = if op.translate_version_zero() { Form::Cas { prev } } else { Form::Plain };
                 (RequestOp::Write(op), form)
             }
-            DataCommand::Cas { key, old, version, new, prev, ttl, lease } => {
+            DataCommand::Cas { key, old, version, new, prev, ttl, lease, keep_ttl } => {
                 let test = match expected(old, version)? {
                     Expect::Value(old) => Test::Value(old),
                     Expect::Version(version) => Test::of_version(version),
                 };
-                (put_for_a_time(put_action(key, new, ttl, lease)?, Some(test), prev), Form::Cas { prev })
+                (put_for_a_time(put_action(key, new, ttl, lease, keep_ttl)?, Some(test), prev), Form::Cas { prev })
             }
             DataCommand::Incr { .. } => (transaction(self)?, Form::Incr),
             DataCommand::Expire { .. } => (transaction(self)?, Form::Expire),
@@ -282,7 +282,7 @@ fn get(key: Bytes, more: Vec<Bytes>, stale: bool, at_least: Option<Bytes>) -> Re
 /// # Errors
 /// [`ParseError`] if a bound or the limit is not valid.
 pub fn range_of(list: DataCommand) -> Result<Range, ParseError> {
-    let DataCommand::List { prefix, from, to, values, limit, reverse, count } = list else {
+    let DataCommand::List { prefix, from, to, values, limit, reverse, count, .. } = list else {
         return Err(ParseError::usage("only list has a range"));
     };
 

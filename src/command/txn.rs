@@ -2,7 +2,7 @@
 //!
 //! In a file, each line is one clause. On a line of the debug port, semicolons separate them.
 
-use super::data::{DataCommand, If, IfTest, KEEP, TxnLines};
+use super::data::{DataCommand, If, IfTest, TxnLines};
 use super::error::ParseError;
 use super::lease::LeaseCommand;
 use super::lexer::{self, Token};
@@ -233,7 +233,9 @@ fn check_form(command: &DataCommand) -> Result<(), ParseError> {
 pub(super) fn actions_of(mut command: DataCommand) -> Result<Vec<Action>, ParseError> {
     command.each_word(&mut |part, word| part.check(word))?;
     Ok(match command {
-        DataCommand::Put { key, value, ttl, lease, .. } => vec![put_action(key, value, ttl, lease)?],
+        DataCommand::Put { key, value, ttl, lease, keep_ttl, .. } => {
+            vec![put_action(key, value, ttl, lease, keep_ttl)?]
+        }
         DataCommand::Lease { command: LeaseCommand::Grant { ttl, id: Some(id), .. } } => {
             vec![Action::grant(id, lease_ttl(&ttl)?)]
         }
@@ -277,11 +279,12 @@ pub(super) fn put_action(
     value: Bytes,
     ttl: Option<Bytes>,
     lease: Option<Bytes>,
+    keep_ttl: bool,
 ) -> Result<Action, ParseError> {
     Ok(match (ttl, lease) {
         (_, Some(lease)) => Action::put_with_lease(key, value, lease),
-        (Some(ttl), None) if ttl == KEEP => Action::put_with_ttl(key, value, Ttl::Keep),
         (Some(ttl), None) => Action::put_with_ttl(key, value, time_to_live(&ttl)?),
+        (None, None) if keep_ttl => Action::put_with_ttl(key, value, Ttl::Keep),
         (None, None) => Action::put(key, value),
     })
 }

@@ -73,7 +73,8 @@ thread_local! {
 }
 
 impl DataCommand {
-    /// Parses words as a command. Its arguments are checked by [`DataCommand::into_request`].
+    /// Parses words of the debug port, a script or a transaction as a command. Its arguments are checked by
+    /// [`DataCommand::into_request`].
     pub fn parse(words: &[OsString]) -> Result<DataCommand, ParseError> {
         let verb = words.first().ok_or(ParseError::Empty)?;
         if Verb::parse(verb.as_bytes()).is_none() {
@@ -82,6 +83,9 @@ impl DataCommand {
         let mut matches = DEFINITION.with_borrow_mut(|definition| definition.try_get_matches_from_mut(words))?;
         let command = Line::from_arg_matches_mut(&mut matches)?.command;
         command.check_flags(words)?;
+        if let Some(flag) = command.flag_of_command_line() {
+            return Err(ParseError::usage(format!("{} has {flag} only on the command line", command.verb())));
+        }
         Ok(command)
     }
 
@@ -137,6 +141,21 @@ mod tests {
             let words = split_line(line.as_bytes()).unwrap();
             let first = Line::try_parse_from(&words).map(|line| line.command).map_err(ParseError::from);
             assert_eq!(format!("{:?}", DataCommand::parse(&words)), format!("{first:?}"), "{line}");
+        }
+    }
+
+    #[test]
+    fn flags_of_the_command_line_are_refused_elsewhere() {
+        for line in [
+            "get k --at 1",
+            "get k --elements",
+            "list --at 1m",
+            "list --delimiter /",
+            "watch k --prev",
+            "watch k --long",
+        ] {
+            let error = DataCommand::parse(&split_line(line.as_bytes()).unwrap()).expect_err(line);
+            assert!(error.to_string().contains("only on the command line"), "{line}: {error}");
         }
     }
 

@@ -65,7 +65,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &HistoryArgs) -> CliResult 
     let hint = prefix.as_deref().and_then(pattern_hint);
     let hint = hint.or_else(|| key_hint(key.as_deref()?, "history --prefix PREFIX"));
     let prefix = prefix.or(key.is_none().then(Bytes::new));
-    let watch = DataCommand::Watch { key, prefix, from: None, initial: false, debounce: None, command: Vec::new() };
+    let watch = DataCommand::watch_of(key, prefix);
     let (range, _) = watched(watch)?;
 
     if args.archive.is_some() || !args.data_dirs.is_empty() {

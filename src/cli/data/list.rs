@@ -1,6 +1,5 @@
 //! `synod list`: the keys of a range as of one revision, whatever their number. Or one level of them.
 
-use super::flags::MoreFlags;
 use super::hints::explain_no_key;
 use super::requests::run_all;
 use super::show::{fail, line};
@@ -10,7 +9,6 @@ use crate::cli::{CliResult, Exit, Global, Output};
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
 use std::io::{self, Write};
-use std::os::unix::ffi::OsStrExt;
 use synod_client::blocking::Client;
 use synod_client::tasks::Task;
 use synod_client::tasks::count::Count;
@@ -27,19 +25,17 @@ use synod_proto::kv::{Range, RangeContent};
 ///
 /// # Errors
 /// The operating system failed this process, or the list cannot be written.
-pub(super) fn run(
-    global: &Global,
-    client: &mut Client,
-    command: DataCommand,
-    more: &MoreFlags,
-    at: Option<u64>,
-) -> CliResult {
+pub(super) fn run(global: &Global, client: &mut Client, command: DataCommand, at: Option<u64>) -> CliResult {
     let prefix = prefix_of(&command);
+    let delimiter = match &command {
+        DataCommand::List { delimiter, .. } => delimiter.clone(),
+        _ => None,
+    };
     let range = range_of(command)?.with_types();
     let mut lines = Lines::new(&range, global.output);
-    let read = match (&more.delimiter, range.limit) {
+    let read = match (delimiter, range.limit) {
         (Some(delimiter), _) => {
-            let folders = Folders::new(prefix.len(), Bytes::copy_from_slice(delimiter.as_bytes()));
+            let folders = Folders::new(prefix.len(), delimiter);
             read_level(client, Level::new(range, folders), at, &mut lines)?
         }
         // A limit of 0 means all keys, which may be too many for memory.

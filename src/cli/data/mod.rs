@@ -1,6 +1,6 @@
 //! The data commands: each runs operations, prints the reply, and maps the outcome to an exit code.
 //!
-//! * `files`: arguments that name files. `flags`: those that only the command line has. `text`: replies as text.
+//! * `files`: arguments that name files. `text`: replies as text.
 //! * `requests`: operations in several pages. `show`: replies and failures. `hints`: advice on a mistaken key.
 //! * `list`: ranges of keys. `spool`: their text, until all of it is exact. `removal`: `del --prefix`. `settle`: writes
 //!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on. `stat`: facts of a key.
@@ -11,7 +11,6 @@
 mod changes;
 pub(super) mod elements;
 pub(super) mod files;
-mod flags;
 pub(super) mod hints;
 pub(super) mod history;
 mod lease;
@@ -30,8 +29,7 @@ pub(super) mod undo;
 mod upgrade;
 mod watch;
 
-pub(super) use flags::MoreFlags;
-
+use super::job::Reach;
 use super::{CliError, CliResult, Exit, Global};
 use bytes::Bytes;
 use hints::prefix_hint;
@@ -47,7 +45,7 @@ use synod_proto::wire::{RequestOp, Served};
 
 /// Runs one command on the data and returns the exit code. For a write, the exit code always reports the outcome of the
 /// write, even if printing fails. The caller closes the client afterwards, so that closing does not delay the output.
-pub(super) fn run_with(global: &Global, client: &mut Client, command: &DataCommand, more: &MoreFlags) -> CliResult {
+pub(super) fn run(global: &Global, client: &mut Client, command: &DataCommand) -> CliResult {
     let mut command = command.clone();
     // `DataCommand` accepts only a revision for `--from`. So a time is taken out here, and put back once it has been
     // resolved to a revision.
@@ -65,8 +63,12 @@ pub(super) fn run_with(global: &Global, client: &mut Client, command: &DataComma
 
     let command = prepare(global, command)?;
     let is_stale = matches!(command, DataCommand::Get { stale: true, .. });
-    match more.at.or(since).map(|point| history::revision_of(client, point, is_stale)).transpose() {
-        Ok(at) => run_prepared(global, client, command, more, at),
+    let point = match command {
+        DataCommand::Get { at, .. } | DataCommand::List { at, .. } => at,
+        _ => since,
+    };
+    match point.map(|point| history::revision_of(client, point, is_stale)).transpose() {
+        Ok(at) => run_prepared(global, client, command, at),
         Err(error) => show_error(global, error),
     }
 }
@@ -82,13 +84,7 @@ fn prepare(global: &Global, mut command: DataCommand) -> CliResult<DataCommand> 
 
 /// Runs a command whose arguments are checked and whose files are read. `at`: the revision of `--at`, or of a watch's
 /// `--from` with a time.
-fn run_prepared(
-    global: &Global,
-    client: &mut Client,
-    mut command: DataCommand,
-    more: &MoreFlags,
-    at: Option<u64>,
-) -> CliResult {
+fn run_prepared(global: &Global, client: &mut Client, mut command: DataCommand, at: Option<u64>) -> CliResult {
     if let (DataCommand::Watch { from, .. }, Some(revision)) = (&mut command, at) {
         *from = Some(revision.to_string().into());
     }
@@ -97,8 +93,7 @@ fn run_prepared(
         command.name_lease(|| random);
     }
 
-    if let DataCommand::Get { key, .. } = &command
-        && more.elements
+    if let DataCommand::Get { key, elements: true, .. } = &command
         && let Some(code) = elements::run(global, client, key, at)?
     {
         return Ok(code);
@@ -106,13 +101,13 @@ fn run_prepared(
 
     match command {
         DataCommand::List { count: true, .. } => list::count(global, client, command, at),
-        DataCommand::List { .. } => list::run(global, client, command, more, at),
+        DataCommand::List { .. } => list::run(global, client, command, at),
         DataCommand::Del { prefix: Some(prefix), yes, .. } => removal::run(global, client, prefix, yes),
         DataCommand::Settle { token } => settle::run(global, client, &token),
-        DataCommand::Watch { .. } => watch::run(global, client, command, more),
+        DataCommand::Watch { .. } => watch::run(global, client, command),
         DataCommand::Lease { command: LeaseCommand::KeepAlive { id, once: false } } => lease::keep(global, client, &id),
-        DataCommand::Lease { command: LeaseCommand::Run { ttl, prefix, command } } => {
-            lease::run(global, client, &ttl, &prefix.unwrap_or_default(), &command, more.reach)
+        DataCommand::Lease { command: LeaseCommand::Run { ttl, prefix, single_child, command } } => {
+            lease::run(global, client, &ttl, &prefix.unwrap_or_default(), &command, Reach::of_flag(single_child))
         }
         command => run_single(global, client, command, at),
     }

@@ -52,14 +52,9 @@ pub(super) const SIGNALS: [i32; 6] = [
     Signal::USR2.as_raw(),
 ];
 
-/// The help of `--single-child`.
-pub(super) const SINGLE_CHILD_HELP: &str =
-    "Send signals only to the command, which then stops its children by itself. SIGKILL still reaches all of them";
-
 /// The processes that a forwarded signal and the SIGTERM of a [`Limit`] reach. SIGKILL always reaches the whole job.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reach {
-    #[default]
     Job,
     Command,
 }

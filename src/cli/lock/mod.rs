@@ -5,7 +5,7 @@
 mod owner;
 mod reminder;
 
-use super::job::{Guarded, Reach, SINGLE_CHILD_HELP};
+use super::job::{Guarded, Reach};
 use super::{CliResult, Exit, Global, data};
 use clap::Args;
 use reminder::Reminder;
@@ -17,6 +17,7 @@ use std::time::Duration;
 use synod_client::blocking::{Client, Error, Lock, LockOptions, Once};
 use synod_client::lock::{HOLDERS_MAX, TTL_MIN};
 use synod_client::{Cause, End};
+use synod_command::SINGLE_CHILD_HELP;
 use synod_command::console::{Notes, print_error};
 use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::units::{format_duration, parse_duration};

@@ -187,11 +187,11 @@ impl Shell<'_> {
         };
 
         let code = match &cli.command {
-            Command::Data(command) if is_one_request(command) && !cli.more.elements && input.is_none() => {
+            Command::Data(command) if is_one_request(command) && input.is_none() => {
                 for hint in &args::mistyped_flags(cli, line) {
                     print_error(hint);
                 }
-                data::run_with(&cli.global, self.client(&cli.global)?, command, &cli.more)
+                data::run(&cli.global, self.client(&cli.global)?, command)
             }
             _ => self.run_process(&line[1..], input, self.shared_security(&cli.global)),
         };
@@ -359,7 +359,8 @@ fn help() -> String {
 /// wants to wait for.
 fn is_one_request(command: &DataCommand) -> bool {
     match command.verb() {
-        Verb::Put | Verb::Get | Verb::Cas | Verb::Incr | Verb::Expire | Verb::Ttl | Verb::Txn => true,
+        Verb::Put | Verb::Cas | Verb::Incr | Verb::Expire | Verb::Ttl | Verb::Txn => true,
+        Verb::Get => !matches!(command, DataCommand::Get { elements: true, .. }),
         Verb::Settle | Verb::FinishUpgrade => true,
         Verb::Del => command.key().is_some(),
         Verb::Lease => !matches!(

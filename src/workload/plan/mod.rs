@@ -412,6 +412,7 @@ impl Plan {
             prev: false,
             ttl: None,
             lease: None,
+            keep_ttl: false,
         };
         let client = worker.client;
         let op = self.request(program, id, command)?;

@@ -339,13 +339,14 @@ impl Worker {
         let expects_absent = self.expects_absent(template);
         let mut command = match &template.pattern {
             // A `cas` that expects an absent key becomes a `put` if absent, which has no word for the old value.
-            DataCommand::Cas { key, new, prev, ttl, lease, .. } if expects_absent => DataCommand::Put {
+            DataCommand::Cas { key, new, prev, ttl, lease, keep_ttl, .. } if expects_absent => DataCommand::Put {
                 key: key.clone(),
                 value: new.clone(),
                 if_absent: true,
                 prev: *prev,
                 ttl: ttl.clone(),
                 lease: lease.clone(),
+                keep_ttl: *keep_ttl,
             },
             pattern => pattern.clone(),
         };

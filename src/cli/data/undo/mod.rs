@@ -92,7 +92,7 @@ pub(in crate::cli) struct UndoArgs {
 pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     let [key, prefix] = [&args.key, &args.prefix].map(|word| word.clone().map(|word| Bytes::from(word.into_vec())));
     let prefix = prefix.or(key.is_none().then(Bytes::new));
-    let watch = DataCommand::Watch { key, prefix, from: None, initial: false, debounce: None, command: Vec::new() };
+    let watch = DataCommand::watch_of(key, prefix);
     let (range, _) = watched(watch)?;
 
     // A relative time means a later point on each run, so a second run could delete what the first has restored.

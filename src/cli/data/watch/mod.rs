@@ -10,7 +10,6 @@ mod burst;
 mod hook;
 mod present;
 
-use super::MoreFlags;
 use super::changes::Change;
 use crate::cli::data::show::show_error;
 use crate::cli::{CliError, CliResult, Exit, Global, Output, inherit};
@@ -62,11 +61,13 @@ enum Action<'a> {
 ///
 /// # Errors
 /// The operating system failed this process, or a change cannot be written.
-pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand, more: &MoreFlags) -> CliResult {
-    let DataCommand::Watch { initial, debounce, command: words, .. } = &mut command else {
+pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand) -> CliResult {
+    let DataCommand::Watch { initial, debounce, prev, long, command: words, .. } = &mut command else {
         return Err(CliError::usage("this command is not a watch"));
     };
     let has_present = *initial;
+    let has_previous = *prev;
+    let is_long = *long;
     let words = std::mem::take(words);
     let quiet = debounce.as_deref().map(parse_quiet).transpose()?;
     let action = Hook::new(words, global)?.map_or(Action::Print(global.output), |hook| Action::Run(hook, quiet));
@@ -78,8 +79,8 @@ pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand
         None => Start::Now,
     };
 
-    let sink = Sink { action, has_previous: more.prev, is_long: more.long };
-    let range = if more.prev { range.with_previous() } else { range };
+    let sink = Sink { action, has_previous, is_long };
+    let range = if has_previous { range.with_previous() } else { range };
     match begin(client, range.with_details(), start) {
         Ok(begun) => {
             let (present, watch) = begun?;
