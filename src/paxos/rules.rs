@@ -5,22 +5,16 @@
 //! `docs/internals/invariants.md`. The code that keeps the rule asks the switch, so a lesson breaks the very lines that
 //! a node runs. To find them, search for the name of the field.
 //!
-//! [`Rules`] is released with all its fields, so every further rule is a field of [`Switches`].
-//!
 //! A node keeps all rules: no flag, message or record can break one.
 //!
 //! Not here: the worlds that show a broken rule (`synod_sim::lessons`), and rules that could only be broken by
 //! additional code.
 
-mod released;
-
-pub use released::Basics;
-
 use std::fmt;
 
 /// The rules. `true`: the rule is kept.
 ///
-/// Frozen: programs may construct it, so it cannot get another field. Add a new rule to [`Switches`].
+/// The last three are what Paxos adds to a vote by majority. The playground's story adds them one at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
     /// A promise is sent after it is synced. Otherwise an acceptor that loses power forgets its promise and votes for
@@ -115,14 +109,6 @@ pub struct Rules {
     /// A node that hears no leader asks its peers before it takes a new ballot. Otherwise a node that returns from a
     /// partition deposes a leader that served everybody else. (Liveness.)
     pub pre_vote: bool,
-}
-
-/// The rules that are not in [`Rules`]. `true`, the default: the rule is kept.
-///
-/// The first three are what Paxos adds to a vote by majority. The playground's story adds them one at a time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Switches {
     /// A higher ballot replaces a vote. Otherwise an acceptor keeps its first vote, and a tie lasts for ever.
     pub ballots: bool,
     /// A proposer collects promises before it proposes. Otherwise an older ballot can still reach a quorum after a newer
@@ -130,35 +116,6 @@ pub struct Switches {
     pub promises: bool,
     /// A new leader proposes the entries that its promises report. Otherwise it overwrites chosen entries with its own.
     pub adoption: bool,
-}
-
-/// All fields of [`Switches`] by name.
-const SWITCH_FIELDS: &[(&str, Field<Switches>)] = &[
-    ("ballots", |switches| &mut switches.ballots),
-    ("promises", |switches| &mut switches.promises),
-    ("adoption", |switches| &mut switches.adoption),
-];
-
-impl Default for Switches {
-    fn default() -> Switches {
-        Switches { ballots: true, promises: true, adoption: true }
-    }
-}
-
-impl Switches {
-    /// The names of these rules.
-    pub fn names() -> impl Iterator<Item = &'static str> {
-        SWITCH_FIELDS.iter().map(|(name, _)| *name)
-    }
-
-    /// Keeps every rule but those whose names `is_broken` accepts.
-    pub fn breaking(mut is_broken: impl FnMut(&str) -> bool) -> Switches {
-        let mut switches = Switches::default();
-        for (name, field) in SWITCH_FIELDS {
-            *field(&mut switches) = !is_broken(name);
-        }
-        switches
-    }
 }
 
 /// No rule has this name.
@@ -169,11 +126,11 @@ pub struct UnknownRule {
 }
 
 /// The field of a rule.
-type Field<T> = fn(&mut T) -> &mut bool;
+type Field = fn(&mut Rules) -> &mut bool;
 
 /// All rules by name, in the order of lessons: promises, votes, learning, reads, clients, lost state, members,
-/// liveness.
-const RULE_FIELDS: &[(&str, Field<Rules>)] = &[
+/// liveness, and the steps of the story.
+const RULE_FIELDS: &[(&str, Field)] = &[
     ("sync-before-promise", |rules| &mut rules.sync_before_promise),
     ("sync-before-own-vote", |rules| &mut rules.sync_before_own_vote),
     ("sync-covers-its-unit", |rules| &mut rules.sync_covers_its_unit),
@@ -205,6 +162,9 @@ const RULE_FIELDS: &[(&str, Field<Rules>)] = &[
     ("more-than-majority", |rules| &mut rules.more_than_majority),
     ("backoff", |rules| &mut rules.backoff),
     ("pre-vote", |rules| &mut rules.pre_vote),
+    ("ballots", |rules| &mut rules.ballots),
+    ("promises", |rules| &mut rules.promises),
+    ("adoption", |rules| &mut rules.adoption),
 ];
 
 impl Rules {
@@ -241,6 +201,9 @@ impl Rules {
         more_than_majority: true,
         backoff: true,
         pre_vote: true,
+        ballots: true,
+        promises: true,
+        adoption: true,
     };
 
     /// The names of all rules.
@@ -274,7 +237,7 @@ impl Default for Rules {
 
 impl fmt::Display for UnknownRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<&str> = Rules::names().chain(Switches::names()).collect();
+        let names: Vec<&str> = Rules::names().collect();
         write!(f, "there is no rule {:?}; rules are: {}", self.name, names.join(", "))
     }
 }
@@ -295,23 +258,5 @@ mod tests {
         let all = Rules::names().try_fold(Rules::KEPT, Rules::without);
         assert_eq!(all.expect("all are rules").broken().len(), RULE_FIELDS.len());
         assert!(Rules::KEPT.without("golden").is_err());
-    }
-
-    #[test]
-    fn each_switch_has_its_own_field() {
-        assert_eq!(Switches::breaking(|_| false), Switches::default());
-        assert!(Switches::names().any(|name| name == "adoption"));
-        for name in Switches::names() {
-            let fields = format!("{:?}", Switches::breaking(|other| other == name)).replace('_', "-");
-            assert!(fields.contains(&format!(" {name}: false")), "{name}: {fields}");
-            assert_eq!(fields.matches("false").count(), 1, "{name}: {fields}");
-            assert!(Rules::KEPT.without(name).is_err(), "{name} is also a field of Rules");
-        }
-    }
-
-    #[test]
-    fn basics_convert_to_switches() {
-        let basics = Basics { promises: false, ..Basics::default() };
-        assert_eq!(Switches::from(basics), Switches::breaking(|name| name == "promises"));
     }
 }

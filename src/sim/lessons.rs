@@ -10,9 +10,8 @@
 //!
 //! To add a lesson:
 //!
-//! 1. In `src/paxos/rules.rs`, add a field to `Switches`, and the name of its invariant to `SWITCH_FIELDS`.
-//! 2. Branch on it at the line that enforces the rule. A replica has `self.switches`, and the engine asks
-//!    `replica.switches()`. A simulated node gets its switches after it has read its log.
+//! 1. In `src/paxos/rules.rs`, add a field to `Rules`, and the name of its invariant to `RULE_FIELDS`.
+//! 2. Branch on it at the line that enforces the rule. A replica has `config.rules`, and the engine `settings.rules`.
 //! 3. Add an entry to `catalog`, beside those of its topic. Find a configuration that fails quickly with
 //!    `synod sim --break NAME --only FAULTS --nodes 3 --storm 5s --seeds 300`, and record its seed.
 //! 4. Write a script that begins with `cluster 3 FIELD=off`, and list it in `src/lab/playground/catalog.rs`.
@@ -134,13 +133,13 @@ pub fn list() -> String {
 mod tests {
     use super::*;
     use crate::report::narrate;
-    use synod_paxos::rules::{Rules, Switches};
+    use synod_paxos::rules::Rules;
 
     #[test]
     fn every_rule_has_one_lesson_unless_a_script_shows_it() {
         let mut names: Vec<&str> = LESSONS.iter().map(|lesson| lesson.name).collect();
         names.extend(["lease-from-sending", "effects-need-their-base", "ballots", "promises", "adoption"]);
-        let mut rules: Vec<&str> = Rules::names().chain(Switches::names()).collect();
+        let mut rules: Vec<&str> = Rules::names().collect();
         names.sort_unstable();
         rules.sort_unstable();
         assert_eq!(names, rules);
@@ -149,7 +148,7 @@ mod tests {
             for rule in judged {
                 assert!(narrate::rules().any(|(name, _)| name == rule), "{}: {rule}", lesson.name);
             }
-            assert_eq!(lesson.options(1).broken(), [lesson.name]);
+            assert_eq!(lesson.options(1).rules.broken(), [lesson.name]);
             assert!(lesson.kept(1).keeps_all_rules());
         }
     }

@@ -42,7 +42,6 @@ use synod_engine::storage::{DamageKind, Options};
 use synod_engine::thresholds::Thresholds;
 use synod_engine::turn::{Flow, Turn};
 use synod_gateway::config::QueuePrefix;
-use synod_paxos::rules::Switches;
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Role, Start};
 
@@ -85,8 +84,6 @@ pub(super) struct SimNode {
     pub has_early_heartbeats: bool,
     /// Whether it has the adaptive rules that [`Adjustment::NoSafeguards`] turns off.
     pub has_safeguards: bool,
-    /// The rules that it keeps, beside those in its settings.
-    pub switches: Switches,
     /// The real memory of its next processes; `None`: they do not measure it.
     pub(super) memory_bytes: Option<u64>,
     /// The scale of its data: copying one byte takes it as long as copying this many bytes takes a real node.
@@ -182,7 +179,6 @@ impl SimNode {
             entry_bytes: usize::MAX,
             has_early_heartbeats: true,
             has_safeguards: true,
-            switches: Switches::default(),
             memory_bytes: None,
             byte_scale: 1,
             may_pause: false,
@@ -399,7 +395,6 @@ impl SimNode {
         if self.has_newest_build() {
             process.turn.set_cache(self.evict.clone());
         }
-        process.turn.adjust(Adjustment::Switches(self.switches));
         process.turn.set_entry_bytes(self.entry_bytes);
         process.turn.limit_reply_room(shared.checks.borrow().reply_room.bytes);
         process.turn.set_byte_scale(self.byte_scale);

@@ -6,19 +6,13 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
-use synod_paxos::rules::{Rules, Switches, UnknownRule};
+use synod_paxos::rules::{Rules, UnknownRule};
 use synod_proto::units::format_duration;
 
 /// Default duration of the faults.
 pub const FAULT_DURATION: Duration = Duration::from_secs(30);
 
-/// Begins an element of [`Options::overlook`] that names a broken rule of [`Switches`]. No other field can hold one.
-const BROKEN: &str = "break:";
-
 /// The options of a run. The same options make the same run.
-///
-/// Frozen: programs may construct it, so it cannot get another field. Draw a new choice from the seed, as `cache` does,
-/// or make it a [`Fault`](super::Fault).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Everything else is drawn from it.
@@ -66,7 +60,6 @@ pub struct Options {
     /// The rules that the nodes keep. The checker always keeps all of them.
     pub rules: Rules,
     /// Rules of the checker that are ignored, so that a run continues to the consequences.
-    /// [`Options::breaking`] also notes the broken [`Switches`] here.
     pub overlook: BTreeSet<String>,
 }
 
@@ -110,25 +103,14 @@ impl Options {
         }
     }
 
-    /// These options, with nodes that also break the rule of this name, from [`Rules`] or [`Switches`].
+    /// These options, with nodes that also break the rule of this name.
     pub fn breaking(mut self, name: &str) -> Result<Options, UnknownRule> {
-        if Switches::names().any(|known| known == name) {
-            self.overlook.insert(format!("{BROKEN}{name}"));
-        } else {
-            self.rules = self.rules.without(name)?;
-        }
+        self.rules = self.rules.without(name)?;
         Ok(self)
     }
 
-    /// The names of all rules that the nodes break.
-    pub(crate) fn broken(&self) -> Vec<&str> {
-        let mut broken: Vec<&str> = self.rules.broken();
-        broken.extend(self.overlook.iter().filter_map(|name| name.strip_prefix(BROKEN)));
-        broken
-    }
-
     pub(crate) fn keeps_all_rules(&self) -> bool {
-        self.broken().is_empty()
+        self.rules == Rules::KEPT
     }
 
     /// Size of the cluster.
@@ -180,13 +162,12 @@ impl Options {
             flags.push(format!("--only {}", self.faults));
         }
 
-        let broken = self.broken();
+        let broken = self.rules.broken();
         if !broken.is_empty() {
             flags.push(format!("--break {}", broken.join(",")));
         }
-        let overlooked: BTreeSet<&String> = self.overlook.iter().filter(|name| !name.starts_with(BROKEN)).collect();
-        if !overlooked.is_empty() {
-            flags.push(format!("--overlook {}", list(&overlooked)));
+        if !self.overlook.is_empty() {
+            flags.push(format!("--overlook {}", list(&self.overlook)));
         }
 
         if self.fault_duration != FAULT_DURATION {

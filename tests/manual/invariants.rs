@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use synod::rules::Rules;
-use synod_paxos::rules::Switches;
 use synod_sim::lessons::LESSONS;
 use synod_sim::narrate;
 
@@ -153,7 +152,8 @@ fn every_invariant_that_the_code_names_is_in_the_register() {
     let known: BTreeSet<&str> = rows.iter().map(|row| row.name.as_str()).collect();
     assert_eq!(known.len(), rows.len(), "each invariant has one row");
     let in_code = names_in_code().into_iter();
-    let elsewhere = checks().into_iter().chain(Rules::names()).chain(Switches::names().skip(3)); // after the story's
+    let steps_of_the_story = ["ballots", "promises", "adoption"];
+    let elsewhere = checks().into_iter().chain(Rules::names().filter(|name| !steps_of_the_story.contains(name)));
     let named = in_code.chain(elsewhere.map(|name| (name.to_string(), "synod sim".into())));
     let safety = read("docs/internals/safety.md");
     let in_arguments = quoted(&safety).filter(|text| is_name(text));

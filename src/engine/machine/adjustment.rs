@@ -3,7 +3,6 @@
 use super::eviction::CachePrefix;
 use crate::program::Executor;
 use synod_paxos::replica::Thresholds;
-use synod_paxos::rules::Switches;
 
 /// A change to one setting.
 #[derive(Debug)]
@@ -26,8 +25,6 @@ pub enum Adjustment {
     /// at once, and a new leader serves without a barrier. Agreement does not depend on either entry, but the
     /// guarantees of log time do. For the playground.
     NoHousekeeping,
-    /// See [`synod_paxos::Replica::set_switches`].
-    Switches(Switches),
     /// See [`synod_paxos::Replica::omit_early_heartbeats`].
     NoEarlyHeartbeats,
     /// See [`synod_paxos::Replica::set_thresholds`].

@@ -56,7 +56,6 @@ impl Machine {
                 self.state.raise_version(self.settings.version);
                 self.consensus.time.omit_barriers();
             }
-            Adjustment::Switches(switches) => self.consensus.replica.set_switches(switches),
             Adjustment::NoEarlyHeartbeats => self.consensus.replica.omit_early_heartbeats(),
             Adjustment::Thresholds(thresholds) => self.consensus.replica.set_thresholds(thresholds),
             Adjustment::NoSafeguards => {

@@ -18,7 +18,7 @@ use crate::stage::roles::{FIRST_SLOT, Progress, Roles};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::Ballot;
-use synod_paxos::rules::Switches;
+use synod_paxos::rules::Rules;
 
 /// The customers, and the nodes that they ask.
 const CUSTOMERS: [(&str, u16); 2] = [("Ann", 1), ("Bob", 3)];
@@ -38,8 +38,7 @@ pub(super) enum View {
 
 /// The rules that a chapter has, and how it is shown.
 struct Terms {
-    majority: bool,
-    switches: Switches,
+    rules: Rules,
     view: View,
 }
 
@@ -61,7 +60,7 @@ pub(super) fn chapter(script: &Script, view: View) -> Value {
     let mut chapter = script.outline();
     chapter["pictures"] = recording::as_changes(&pictures);
     chapter["ends"] = ends.into();
-    chapter["has_votes"] = Terms::of(&stage, view).majority.into();
+    chapter["has_votes"] = Terms::of(&stage, view).rules.majority.into();
     chapter
 }
 
@@ -132,14 +131,13 @@ fn name(value: &str) -> Option<&str> {
 
 impl Terms {
     fn of(stage: &Stage, view: View) -> Terms {
-        let (majority, switches) = stage.switches();
-        Terms { majority, switches, view }
+        Terms { rules: stage.rules(), view }
     }
 
     /// A proposal in words, such as `Ann at 1.1`.
     fn proposal(&self, value: &str, ballot: impl std::fmt::Display) -> String {
         let name = name(value).unwrap_or_default();
-        if self.switches.ballots { format!("{name} at {ballot}") } else { name.into() }
+        if self.rules.ballots { format!("{name} at {ballot}") } else { name.into() }
     }
 
     /// The lines that the picture shows for a node's proposer, acceptor and learner.
@@ -147,7 +145,7 @@ impl Terms {
         let proposer = match &node.attempt {
             None if node.has_campaigned && node.is_up => vec!["gave up".into()],
             None => Vec::new(),
-            Some((_, Progress::Promises(_))) if !self.switches.promises => Vec::new(),
+            Some((_, Progress::Promises(_))) if !self.rules.promises => Vec::new(),
             Some((ballot, Progress::Promises(count))) => vec![format!("ballot {ballot}"), counted(*count, "promise")],
             Some((ballot, Progress::Votes(value, count))) => {
                 vec![self.proposal(value, ballot), counted(*count, "vote")]
@@ -159,7 +157,7 @@ impl Terms {
             Some((ballot, value)) => format!("voted {}", self.proposal(value, ballot)),
             None => "no vote".into(),
         };
-        let has_promise = self.switches.promises && node.promised != Ballot::ZERO;
+        let has_promise = self.rules.promises && node.promised != Ballot::ZERO;
         let acceptor = [Some(vote), has_promise.then(|| format!("promised {}", node.promised))];
 
         json!({
@@ -172,7 +170,7 @@ impl Terms {
     /// For each proposer, the majority that it has reached last. Of three nodes, that is the proposer itself and the
     /// first one to answer it.
     fn majorities(&self, journal: &Journal, nodes: &[Roles]) -> Vec<Value> {
-        if !self.majority {
+        if !self.rules.majority {
             return Vec::new();
         }
 
@@ -208,7 +206,7 @@ impl Terms {
 
     /// What these nodes have reported with their promises of `ballot`, as further sentences.
     fn reports<'a>(&self, nodes: impl Iterator<Item = &'a Roles>, ballot: Ballot) -> String {
-        if !self.switches.adoption {
+        if !self.rules.adoption {
             return String::new();
         }
 
@@ -254,15 +252,15 @@ impl Terms {
             "ACCEPT" if is_named => ("accept", format!("ACCEPT {}", self.proposal(value?, ballot))),
             "ACCEPTED" if is_named => ("vote", format!("ACCEPTED {ballot}")),
             "PREPARE" => ("election", format!("promise {ballot}?")),
-            "PROMISE" if !self.switches.adoption => ("election", "promised".into()),
+            "PROMISE" if !self.rules.adoption => ("election", "promised".into()),
             "PROMISE" => match message.value.as_deref()?.split_once(" at ") {
                 Some((value, voted_at)) => ("report", format!("promised; I voted {}", self.proposal(value, voted_at))),
                 None => ("election", "promised; no vote".into()),
             },
-            "ACCEPT" if !self.majority => ("accept", format!("{} has the seat", name(value?)?)),
+            "ACCEPT" if !self.rules.majority => ("accept", format!("{} has the seat", name(value?)?)),
             "ACCEPT" if is_first => ("accept", format!("vote {}?", self.proposal(value?, ballot))),
             "ACCEPTED" if is_first => ("vote", "yes".into()),
-            "NACK" if self.majority => ("refusal", "no".into()),
+            "NACK" if self.rules.majority => ("refusal", "no".into()),
             "ACCEPT" | "HEARTBEAT" if has_watermark => ("vote", format!("{} is chosen", name(value?)?)),
             _ => return None,
         })

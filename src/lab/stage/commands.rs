@@ -8,7 +8,6 @@
 //!                              Below 6 they serve as old releases did, to write a log for nodes that start later
 //! cluster 3 plain [led by n1]  without housekeeping, so that the first write is in slot 1: version 2 is in force from
 //!                              the start, and a new leader sends no barrier, and no heartbeat before its timer fires
-//! cluster 3 [ballots=off] [promises=off] [adoption=off]    the same for the fields of `Switches`
 //! cluster 3 [quota=100000] [default_quota=100000] [count_downtime=off] [window_slots=2] [reports=on]
 //!                              settings of the nodes; reports: they send PROGRESS, which has their quotas
 //! cluster 3 entry_bytes=96     a longer batch becomes a chain, whose parts have a third of this size
@@ -79,7 +78,6 @@ use std::time::Duration;
 use synod_engine::kv::Range;
 use synod_engine::machine::{Input, Memory};
 use synod_paxos::NodeId;
-use synod_paxos::rules::Switches;
 use synod_proto::wire::{Record, RequestOp};
 
 impl Stage {
@@ -249,12 +247,6 @@ impl Stage {
     /// Founds a cluster without output. With `led by`, it also elects the leader.
     fn cluster(&mut self, ids: Vec<NodeId>, words: &[&str]) -> StageResult {
         let (mut options, mut words): (Vec<&str>, Vec<&str>) = words.iter().partition(|word| word.contains('='));
-        // Options such as `ballots=off` switch off a basic part of Paxos. They are taken out of the options of the
-        // nodes.
-        self.switches = Switches::breaking(|name| {
-            let off = format!("{name}=off");
-            options.extract_if(.., |option| option.replace('_', "-") == off).count() > 0
-        });
         self.is_plain = words.extract_if(.., |word| *word == "plain").count() > 0;
         if self.is_plain {
             options.insert(0, "version=2");

@@ -236,7 +236,6 @@ impl Stage {
             earlier: &journal.messages[..first_answer],
             answers: &journal.messages[first_answer..],
             awaits_sync: node.holds_sync && !node.pending.is_empty(),
-            switches: self.switches,
             rules: node.settings.rules,
         };
         journal.messages[index].why = reaction.explain(message.kind, paxos_message(&message.input));

@@ -46,7 +46,7 @@ use synod_engine::machine::{Adjustment, Directive as Effect, Input, Machine, Not
 use synod_engine::snapshots::transfer::{Remote, SnapshotTransfer};
 use synod_engine::storage::Files;
 use synod_engine::storage::sim::SimDisk;
-use synod_paxos::rules::{Rules, Switches};
+use synod_paxos::rules::Rules;
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Ballot, Incarnation, Message, NodeId, Slot, Start};
 use synod_proto::wire::{Record, Request};
@@ -150,7 +150,6 @@ pub struct Stage {
     entry_bytes: Option<usize>,
     /// The nodes do no housekeeping.
     is_plain: bool,
-    switches: Switches,
     shown: Shown,
     is_quiet: bool,
     lines: Vec<Line>,
@@ -265,7 +264,6 @@ impl Stage {
 
         let mut machine = Machine::new(node.settings.clone());
         machine.adjust(Adjustment::Executor(Box::<synod_redis::Executor>::default()));
-        machine.adjust(Adjustment::Switches(self.switches));
         // The timer of an early heartbeat would change which deadline `wait n1` waits for in a saved script.
         machine.adjust(Adjustment::NoEarlyHeartbeats);
         if self.is_plain {

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::Input;
 use synod_gateway::trace::words::Words;
-use synod_paxos::rules::Switches;
 use synod_paxos::{Message, NodeId};
 
 /// Maximum rounds of delivery in one `settle`.
@@ -89,7 +88,7 @@ pub(super) fn selection(messages: &[SentMessage], at: usize) -> String {
 impl Stage {
     pub(super) fn send_message(&mut self, from: NodeId, to: NodeId, message: Message, first_line: usize) {
         let node = &self.nodes[&from];
-        if node.keeps_safety_rules() && self.switches == Switches::default() {
+        if node.keeps_safety_rules() {
             node.disk.assert_proves(from, &message);
         }
         self.send(from, to, message.name(), Input::Paxos { from, message }.into(), first_line);

@@ -2,7 +2,7 @@
 
 use super::entries::value_of;
 use super::{Node, Stage};
-use synod_paxos::rules::Switches;
+use synod_paxos::rules::Rules;
 use synod_paxos::{Ballot, NodeId, Replica, Role, Slot};
 use synod_proto::wire::Record;
 
@@ -50,9 +50,9 @@ impl Stage {
         self.nodes.iter().map(roles).collect()
     }
 
-    /// Whether the nodes require a majority for a quorum, and which of the other basic rules of Paxos they use.
-    pub(crate) fn switches(&self) -> (bool, Switches) {
-        (self.nodes.values().all(|node| node.settings.rules.majority), self.switches)
+    /// The rules that the first node keeps. Nodes that `cluster` has started all keep the same ones.
+    pub(crate) fn rules(&self) -> Rules {
+        self.nodes.values().next().map_or(Rules::KEPT, |node| node.settings.rules)
     }
 }
 

@@ -9,7 +9,7 @@ use super::entries::value_of;
 use super::records::{Fate, MessageRecord, Tone};
 use std::cmp::Ordering;
 use synod_paxos::message::AcceptedEntry;
-use synod_paxos::rules::{Rules, Switches};
+use synod_paxos::rules::Rules;
 use synod_paxos::{Ballot, Entry, EntryKind, Message, NodeId, Note, Replica, Role, Slot};
 
 /// Maximum number of entries that one list names.
@@ -27,14 +27,13 @@ pub(super) struct Reaction<'a> {
     pub(super) answers: &'a [MessageRecord],
     /// The script holds the receiver's sync back.
     pub(super) awaits_sync: bool,
-    pub(super) switches: Switches,
     pub(super) rules: Rules,
 }
 
 impl Reaction<'_> {
     pub(super) fn explain(&self, kind: &str, message: Option<&Message>) -> String {
         let reaction = match message {
-            Some(Message::Accept { .. }) if self.answer("NACK").is_some() && !self.switches.ballots => {
+            Some(Message::Accept { .. }) if self.answer("NACK").is_some() && !self.rules.ballots => {
                 "refuses with a NACK: without ballots, it keeps to the proposal that came first.".into()
             }
             Some(message) if self.answer("NACK").is_some() => format!(
@@ -215,7 +214,7 @@ impl Reaction<'_> {
             Some(rescues) => {
                 format!("In them it finds {rescues}. That may be chosen already, so it proposes it again.")
             }
-            None if !self.switches.adoption => "It ignores what they report.".into(),
+            None if !self.rules.adoption => "It ignores what they report.".into(),
             None if !self.rules.drop_forgotten_votes => {
                 "It ignores whether a node has lost its disk since it promised, so it may miss a chosen write.".into()
             }

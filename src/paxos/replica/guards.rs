@@ -55,7 +55,7 @@ impl Replica {
         let members = &self.config.membership;
         let promised = phase1.promised_by();
         assert!(
-            members.is_majority(promised) || !self.switches.promises,
+            members.is_majority(promised) || !self.config.rules.promises,
             "majority: {ballot} leads with {} promises in {members}",
             promised.len()
         );
@@ -117,7 +117,7 @@ impl Replica {
     /// Whether the acceptor refuses `entry` because it has voted for another one. This happens only in the playground
     /// with ballots turned off, where an acceptor cannot know which of two entries is newer.
     fn keeps_first_vote(&self, slot: Slot, entry: &Entry) -> bool {
-        !self.switches.ballots
+        !self.config.rules.ballots
             && self.acceptor().and_then(|acceptor| acceptor.vote(slot)).is_some_and(|vote| vote.entry != *entry)
     }
 

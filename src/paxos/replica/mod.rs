@@ -65,7 +65,6 @@ use super::read_lease::Grants;
 use super::recovery::Recovery;
 use super::rounds::{Freshness, Pauser};
 use super::{Ballot, Entry, Incarnation, Membership, Message, NodeId, Slot, Voter};
-use crate::rules::{Basics, Switches};
 use crate::time::{SuspendDetector, Time};
 use catch_up::CatchUp;
 use claims::{DiskClaim, DiskClaims};
@@ -139,7 +138,6 @@ enum AcceptorState {
 #[derive(Clone, Debug)]
 pub struct Replica {
     config: Config,
-    switches: Switches,
     thresholds: Thresholds,
     /// Whether a chosen entry that no proposal follows brings the next heartbeat forward.
     has_early_heartbeats: bool,
@@ -194,7 +192,6 @@ impl Replica {
         incarnations.set_voters(config.membership.voters());
 
         Replica {
-            switches: Switches::default(),
             thresholds: Thresholds::REAL,
             has_early_heartbeats: true,
             acceptor: AcceptorState::Up(Acceptor::default()),
@@ -233,21 +230,6 @@ impl Replica {
     pub fn start(&mut self, now: Time) {
         self.forget_chosen();
         self.election.wait_for_leader(now);
-    }
-
-    /// Breaks the rules that are switched off. For lessons and tests.
-    pub fn set_switches(&mut self, switches: Switches) {
-        self.switches = switches;
-    }
-
-    /// The rules that this node keeps, beside those of its [`Config`].
-    pub fn switches(&self) -> Switches {
-        self.switches
-    }
-
-    /// The released form of [`Replica::set_switches`].
-    pub fn set_basics(&mut self, basics: Basics) {
-        self.switches = basics.into();
     }
 
     /// Lets followers learn of a chosen entry only from the next proposal or regular heartbeat. For the playground.

@@ -91,7 +91,7 @@ impl Replica {
 
         phase1.is_durable = true;
         self.election.on_ballot_synced(now);
-        if !self.switches.promises {
+        if !self.config.rules.promises {
             return self.become_leader(now, out); // a lesson skips phase 1
         }
 
@@ -288,7 +288,7 @@ impl Replica {
 
         // For each slot, `Promises::report` keeps the vote with the highest ballot (`highest-ballot-wins`).
         let mut report = phase1.report(&self.config.membership, self.config.rules);
-        if !self.switches.adoption {
+        if !self.config.rules.adoption {
             report.accepted.clear(); // a lesson ignores the reported votes
         }
         if !self.learn_reported(&report, out) {

@@ -16,7 +16,6 @@ use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::sim::SimDisk;
 use synod_paxos::NodeId;
 use synod_paxos::replica::BACKLOG_BYTES;
-use synod_paxos::rules::Switches;
 use synod_paxos::time::Time;
 
 /// Of the clusters with several builds, one in this number begins with an older version of the protocol.
@@ -111,7 +110,6 @@ pub(crate) fn nodes(options: &Options, kinds: FaultSet, prng: Prng) -> (Vec<SimN
             node.usual_speed = usual_speed;
             node.speed = usual_speed;
             node.set_list(if usize::from(id.0) <= founders { founders } else { size });
-            node.switches = Switches::breaking(|name| options.broken().contains(&name));
             // Many broken rules do damage only while the followers have not learned of a chosen entry.
             node.has_early_heartbeats = options.keeps_all_rules();
 

@@ -100,9 +100,7 @@ fn chosen_slot_accepts_only_its_entry() {
 
 #[test]
 fn acceptor_without_ballots_keeps_its_first_vote() {
-    let mut cluster = Cluster::new(config(3));
-    cluster[2].set_basics(Basics { ballots: false, ..Basics::default() });
-    assert!(!cluster[2].switches().ballots);
+    let mut cluster = Cluster::new(Config { rules: Rules { ballots: false, ..Rules::KEPT }, ..config(3) });
     cluster.inject(1, 2, accept(ballot(1, 1), 1, b"a"));
     cluster.inject(3, 2, accept(ballot(2, 3), 1, b"b"));
     assert_eq!(cluster.receivers("NACK"), [3]);

@@ -521,15 +521,6 @@ fn lowered_threshold_keeps_fewer_digests() {
 }
 
 #[test]
-fn switches_are_set_in_either_form() {
-    let mut n1 = replica(1);
-    n1.set_basics(Basics { ballots: false, promises: false, adoption: false });
-    assert_eq!(n1.switches(), Switches::breaking(|name| ["ballots", "promises", "adoption"].contains(&name)));
-    n1.set_switches(Switches::default());
-    assert_eq!(n1.switches(), Switches::default());
-}
-
-#[test]
 fn only_new_ballots_lengthen_the_election_timeout() {
     for (rounds, grows) in [([1, 2, 3], true), ([3, 3, 3], false), ([3, 2, 1], false)] {
         let mut out = Outbox::default();
