@@ -21,8 +21,7 @@
 //! incarnation (`one-id-one-store`), and its peers treat it like an emptied directory.
 
 use super::turn::Turn;
-use crate::kv::HISTORY_BYTES;
-use crate::machine::{Adjustment, DamageFinding, Machine, Origin, Settings};
+use crate::machine::{DamageFinding, Machine, Origin, Settings};
 use crate::storage::snapshot::{Header, SnapshotReader, snapshot_name};
 use crate::storage::unreadable;
 use crate::storage::{self, DAMAGED_SUFFIX, Damage, Files, Identity, OpenError, Options, Storage};
@@ -65,20 +64,9 @@ pub fn recover<F: Files>(
     files: F,
     options: &Options,
     settings: Settings,
-    watch: impl FnMut(Progress<'_>),
-) -> Result<(Turn<F>, Identity), RecoverError> {
-    recover_with_history(files, options, settings, HISTORY_BYTES, watch)
-}
-
-/// As [`recover`], with this `--history-bytes` from the first replayed entry on.
-pub fn recover_with_history<F: Files>(
-    files: F,
-    options: &Options,
-    settings: Settings,
-    history_bytes: usize,
     mut watch: impl FnMut(Progress<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
-    let error = match recover_once(files.clone(), options, settings.clone(), history_bytes, &[], &mut watch) {
+    let error = match recover_once(files.clone(), options, settings.clone(), &[], &mut watch) {
         Err(RecoverError::Directory(error)) => unreadable::confirm_error(&files, error),
         opened => return opened,
     };
@@ -100,7 +88,7 @@ pub fn recover_with_history<F: Files>(
     );
     watch(Progress::LogLost);
 
-    recover_once(files, options, settings, history_bytes, &findings(error), &mut watch)
+    recover_once(files, options, settings, &findings(error), &mut watch)
 }
 
 /// Whether this node has no peer from which it could recover a lost log. If a voter has peers, its `--cluster` lists
@@ -118,7 +106,6 @@ fn recover_once<F: Files>(
     files: F,
     options: &Options,
     settings: Settings,
-    history_bytes: usize,
     lost: &[DamageFinding],
     watch: &mut dyn FnMut(Progress<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
@@ -132,7 +119,6 @@ fn recover_once<F: Files>(
 
     let proposal_bytes = settings.window_bytes as u64;
     let mut machine = Machine::new(settings);
-    machine.adjust(Adjustment::HistoryBytes(history_bytes));
 
     let mut restart = storage.newest_snapshot(&machine.settings().empty_state()).map_err(RecoverError::Directory)?;
     let base = restart.slot();

@@ -35,7 +35,7 @@ use crate::env::StorageStatus;
 use crate::event::Event;
 use crate::kv::item::Summary;
 use crate::limits::{FREE_PAUSE, FREE_TIME, MEMORY_EVERY};
-use crate::machine::{Adjustment, CachePrefix, DamageFinding, Directive, Input, Machine};
+use crate::machine::{DamageFinding, Directive, Input, Machine};
 use crate::storage::scrub::Pace;
 use crate::storage::{Damage, Files, Storage, StorageError};
 use crate::thresholds::Thresholds;
@@ -177,7 +177,7 @@ impl<F: Files> Turn<F> {
 
     /// Replaces the thresholds, before [`Turn::start`]. For simulations.
     pub fn set_thresholds(&mut self, thresholds: Thresholds) {
-        self.machine.adjust(Adjustment::Thresholds(thresholds.paxos));
+        self.machine.set_thresholds(thresholds.paxos);
         self.storage.wal_mut().set_ahead_slice_bytes(thresholds.ahead_slice_bytes);
         self.snapshots.set_thresholds(thresholds);
     }
@@ -192,44 +192,14 @@ impl<F: Files> Turn<F> {
         &self.machine
     }
 
-    /// Changes a setting of the machine, before [`Turn::start`].
-    pub fn adjust(&mut self, adjustment: Adjustment) {
-        self.machine.adjust(adjustment);
-    }
-
-    /// See [`Adjustment::UnitBytes`].
-    pub fn set_unit_bytes(&mut self, bytes: usize) {
-        self.machine.adjust(Adjustment::UnitBytes(bytes));
-    }
-
-    /// See [`Adjustment::Evict`].
-    pub fn set_cache(&mut self, prefixes: Vec<CachePrefix>) {
-        self.machine.adjust(Adjustment::Evict(prefixes));
-    }
-
-    /// See [`Adjustment::EntryBytes`].
-    pub fn set_entry_bytes(&mut self, bytes: usize) {
-        self.machine.adjust(Adjustment::EntryBytes(bytes));
-    }
-
-    /// See [`Adjustment::NoEarlyHeartbeats`].
-    pub fn omit_early_heartbeats(&mut self) {
-        self.machine.adjust(Adjustment::NoEarlyHeartbeats);
-    }
-
-    /// See [`Adjustment::ReplyRoomBytes`].
+    /// Caps the space for cached replies from now on. For simulations.
     pub fn limit_reply_room(&mut self, bytes: u64) {
-        self.machine.adjust(Adjustment::ReplyRoomBytes(bytes));
+        self.machine.limit_reply_room(bytes);
     }
 
-    /// Makes copying one byte count as much work as copying `scale` bytes: for simulations.
-    pub fn set_byte_scale(&mut self, scale: u64) {
-        self.machine.adjust(Adjustment::ByteScale(scale));
-    }
-
-    /// See [`Adjustment::Executor`].
+    /// See [`Machine::set_executor`].
     pub fn set_executor(&mut self, executor: Box<dyn crate::program::Executor>) {
-        self.machine.adjust(Adjustment::Executor(executor));
+        self.machine.set_executor(executor);
     }
 
     /// The state of this node's files as the last turn left it.

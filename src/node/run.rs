@@ -155,8 +155,6 @@ impl Node {
 
         let seed = getrandom::u64().map_err(StartError::Randomness)?;
         let mut turn = open_directory(&config, seed)?;
-        turn.set_unit_bytes(config.redis_bytes);
-        turn.set_cache(config.evict.clone());
         turn.set_executor(server.executor());
 
         log_cache(turn.machine());
@@ -257,11 +255,10 @@ fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> 
 
     let mut records: u64 = 0;
     let began = Instant::now();
-    let opened =
-        recover::recover_with_history(disk, &options, settings, config.history_bytes, |reading| match reading {
-            Progress::Record(_) => records += 1,
-            Progress::LogLost => records = 0,
-        });
+    let opened = recover::recover(disk, &options, settings, |reading| match reading {
+        Progress::Record(_) => records += 1,
+        Progress::LogLost => records = 0,
+    });
     let (turn, identity) = opened.map_err(|why| match why {
         RecoverError::Directory(error) => match ownership::advice(&error, &config.data_dir) {
             Some(advice) => StartError::OtherOwner(error, advice),

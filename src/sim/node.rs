@@ -33,7 +33,7 @@ use heap::Heap;
 use sockets::address_of;
 use std::time::Duration;
 use syncs::DiskSpeed;
-use synod_engine::machine::{Adjustment, CachePrefix, Machine, Quota, Settings};
+use synod_engine::machine::{CachePrefix, Machine, Quota, Settings};
 use synod_engine::recover::{self, Progress};
 use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::scrub::Pace;
@@ -82,7 +82,7 @@ pub(super) struct SimNode {
     pub entry_bytes: usize,
     /// As a leader, it sends a heartbeat soon after a chosen entry.
     pub has_early_heartbeats: bool,
-    /// Whether it has the adaptive rules that [`Adjustment::NoSafeguards`] turns off.
+    /// See [`Settings::has_safeguards`].
     pub has_safeguards: bool,
     /// The real memory of its next processes; `None`: they do not measure it.
     pub(super) memory_bytes: Option<u64>,
@@ -292,7 +292,20 @@ impl SimNode {
     /// Durable state is missing, or the node refuses an intact disk.
     pub(super) fn start(&mut self, now: Time, seed: u64, shared: &Shared) -> Result<Option<Exit>, Violation> {
         let options = self.storage_options(seed);
-        let mut settings = Settings { seed, read_lease: self.read_lease(seed), ..self.settings.clone() };
+        let mut settings = Settings {
+            seed,
+            read_lease: self.read_lease(seed),
+            history_bytes: [0, 1 << 10, 1 << 14, 1 << 20, 1 << 20][(seed % 5) as usize],
+            entry_bytes: self.entry_bytes,
+            reply_room_bytes: shared.checks.borrow().reply_room.bytes,
+            byte_scale: self.byte_scale,
+            has_early_heartbeats: self.has_early_heartbeats,
+            has_safeguards: self.has_safeguards,
+            ..self.settings.clone()
+        };
+        if self.has_newest_build() {
+            settings.evict.clone_from(&self.evict);
+        }
         // With `--join`, a node has no list of members in its settings.
         let joins = self.may_join && self.has_newest_build();
         if joins {
@@ -309,21 +322,13 @@ impl SimNode {
         let is_reused = self.find_reused_block();
         let mut records = Vec::new();
         let mut has_lost_log = false;
-        let history_bytes = [0, 1 << 10, 1 << 14, 1 << 20, 1 << 20][(seed % 5) as usize];
-        let opened =
-            recover::recover_with_history(
-                self.disk.clone(),
-                &options,
-                settings,
-                history_bytes,
-                |reading| match reading {
-                    Progress::Record(record) => records.push(record.clone()),
-                    Progress::LogLost => {
-                        records.clear();
-                        has_lost_log = true;
-                    }
-                },
-            );
+        let opened = recover::recover(self.disk.clone(), &options, settings, |reading| match reading {
+            Progress::Record(record) => records.push(record.clone()),
+            Progress::LogLost => {
+                records.clear();
+                has_lost_log = true;
+            }
+        });
         let turn = match opened {
             Ok((turn, identity)) => {
                 self.start = identity.start();
@@ -386,18 +391,6 @@ impl SimNode {
         if self.never_blocks {
             process.turn.never_block();
         }
-        if !self.has_early_heartbeats {
-            process.turn.omit_early_heartbeats();
-        }
-        if !self.has_safeguards {
-            process.turn.adjust(Adjustment::NoSafeguards);
-        }
-        if self.has_newest_build() {
-            process.turn.set_cache(self.evict.clone());
-        }
-        process.turn.set_entry_bytes(self.entry_bytes);
-        process.turn.limit_reply_room(shared.checks.borrow().reply_room.bytes);
-        process.turn.set_byte_scale(self.byte_scale);
         process.turn.set_executor(process.env.executor());
         process.env.gateway().configure(|config| config.redis_redeliver.clone_from(&self.queues));
 

@@ -2,11 +2,12 @@
 
 use super::admission::memory::Memory;
 use super::admission::quota::Quota;
+use super::eviction::CachePrefix;
 use super::survey::Survey;
-use crate::kv::State;
 use crate::kv::query::PAGE_BYTES;
+use crate::kv::{HISTORY_BYTES, State};
 use crate::limits::OVERLAY_BYTES;
-use crate::program::UNIT_STEPS;
+use crate::program::{UNIT_BYTES, UNIT_STEPS};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -299,9 +300,6 @@ pub enum Note {
 }
 
 /// The settings of one machine. For the default timers see `protocol.md`.
-///
-/// Frozen: programs may construct it, so it cannot get another field. Add a new setting to
-/// [`Adjustment`](super::Adjustment).
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// This node.
@@ -377,6 +375,12 @@ pub struct Settings {
     pub quota: Quota,
     /// Maximum number of steps of one unit of a program.
     pub unit_steps: u64,
+    /// Maximum size in bytes of one unit of a program, `--redis-bytes`.
+    pub unit_bytes: usize,
+    /// Memory in bytes for replaced and deleted values, `--history-bytes`.
+    pub history_bytes: usize,
+    /// The keys that the leader may evict, `--evict`.
+    pub evict: Vec<CachePrefix>,
     /// [`OVERLAY_BYTES`]. A simulation may give a smaller limit.
     pub overlay_bytes: usize,
     /// Maximum size in bytes of applied entries in memory, for peers that catch up.
@@ -390,6 +394,21 @@ pub struct Settings {
     pub page_bytes: usize,
     /// Bytes of a snapshot in one request to a peer; at most [`CHUNK_BYTES`].
     pub piece_bytes: u32,
+    /// A batch above this size, or above the largest entry of the protocol, is split into a chain. Only tests lower it.
+    pub entry_bytes: usize,
+    /// Caps the space for cached replies, below what any quota would allow. Only tests lower it.
+    pub reply_room_bytes: u64,
+    /// Copying one byte counts as much work as copying this many: 1, except in tests.
+    pub byte_scale: u64,
+    /// Whether the node proposes entries of its own for the version and the barrier. Without them, `version` is in force
+    /// at once, and a new leader serves without a barrier. Agreement does not depend on either entry, but the
+    /// guarantees of log time do. Only the playground turns it off.
+    pub has_housekeeping: bool,
+    /// Whether a leader sends a heartbeat soon after a chosen entry. Only scripts and lessons turn it off.
+    pub has_early_heartbeats: bool,
+    /// Whether the node has the adaptive rules: complaints, the growing election timeout and the forward window. Only
+    /// the control runs of `safeguards-do-no-harm` turn it off.
+    pub has_safeguards: bool,
     /// Invariants that are kept. A real node keeps them all. Lessons and tests break one to show its purpose.
     pub rules: Rules,
 }
@@ -463,6 +482,9 @@ impl Settings {
             progress_every: Duration::from_millis(50),
             quota: Quota::NONE,
             unit_steps: UNIT_STEPS,
+            unit_bytes: UNIT_BYTES,
+            history_bytes: HISTORY_BYTES,
+            evict: Vec::new(),
             overlay_bytes: OVERLAY_BYTES,
             alpha: ALPHA,
             promote_after: Duration::from_secs(3),
@@ -479,6 +501,12 @@ impl Settings {
             backlog_bytes: BACKLOG_BYTES,
             page_bytes: PAGE_BYTES,
             piece_bytes: CHUNK_BYTES as u32,
+            entry_bytes: usize::MAX,
+            reply_room_bytes: u64::MAX,
+            byte_scale: 1,
+            has_housekeeping: true,
+            has_early_heartbeats: true,
+            has_safeguards: true,
             rules: Rules::KEPT,
         }
     }

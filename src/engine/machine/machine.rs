@@ -29,7 +29,9 @@ use super::upgrade::Upgrade;
 use super::views::SlotView;
 use super::watches::Watches;
 use super::{bounds, views};
-use crate::kv::{HISTORY_BYTES, Overlay, Range, Run, State};
+use crate::kv::{Overlay, Range, Run, State};
+use crate::program::Executor;
+use synod_paxos::replica::Thresholds;
 use synod_paxos::time::{Time, earliest};
 use synod_paxos::{EntryKind, LogTime, Replica, Slot};
 use synod_proto::voter_code::VoterCode;
@@ -60,12 +62,9 @@ pub struct Machine {
 impl Machine {
     /// A machine with an empty log. Hand it the records of its disk, then start it.
     pub fn new(settings: Settings) -> Machine {
-        let mut state = settings.empty_state();
-        state.set_history_budget(HISTORY_BYTES);
-        state.set_ended_budget(HISTORY_BYTES);
-        Machine {
+        let mut machine = Machine {
             consensus: Consensus::new(&settings),
-            state,
+            state: settings.empty_state(),
             applier: Applier::new(settings.version),
             clients: Clients::new(&settings),
             batcher: Batcher::new(&settings),
@@ -80,7 +79,58 @@ impl Machine {
             notices: Notices::default(),
             shutdown: None,
             settings,
+        };
+        machine.set_limits();
+
+        if !machine.settings.has_housekeeping {
+            machine.state.raise_version(machine.settings.version);
+            machine.consensus.time.omit_barriers();
         }
+        if !machine.settings.has_early_heartbeats {
+            machine.consensus.replica.omit_early_heartbeats();
+        }
+        if !machine.settings.has_safeguards {
+            machine.leadership.complaints.disable();
+            machine.consensus.replica.fix_election_timeout();
+            machine.clients.forward_window.disable();
+        }
+        machine
+    }
+
+    /// Passes the limits of the settings on to the components that enforce them.
+    fn set_limits(&mut self) {
+        let settings = &self.settings;
+        self.capacity.history_limit = settings.history_bytes;
+        self.capacity.reply_room_limit = settings.reply_room_bytes;
+        self.capacity.set_entry_bytes(settings.entry_bytes);
+        self.clients.fit_entries(self.capacity.entry_bytes(), settings.batch_bytes);
+        self.clients.set_unit_bytes(settings.unit_bytes);
+        self.clients.writes.evictor.set_prefixes(settings.evict.clone(), &mut self.state);
+        self.applier.work.set_byte_scale(settings.byte_scale);
+        self.fit_memory();
+    }
+
+    /// Changes limits of a running machine. Only those that `set_limits` passes on take effect.
+    #[cfg(test)]
+    pub(crate) fn change_limits(&mut self, change: impl FnOnce(&mut Settings)) {
+        change(&mut self.settings);
+        self.set_limits();
+    }
+
+    /// Changes [`Settings::reply_room_bytes`] of a running machine.
+    pub(crate) fn limit_reply_room(&mut self, bytes: u64) {
+        self.settings.reply_room_bytes = bytes;
+        self.capacity.reply_room_limit = bytes;
+    }
+
+    /// Sets what runs programs. Without it, this node refuses them, but still applies their effects.
+    pub fn set_executor(&mut self, executor: Box<dyn Executor>) {
+        self.clients.runner.set_executor(executor);
+    }
+
+    /// See [`Replica::set_thresholds`].
+    pub(crate) fn set_thresholds(&mut self, thresholds: Thresholds) {
+        self.consensus.replica.set_thresholds(thresholds);
     }
 
     // Components.

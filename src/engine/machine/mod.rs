@@ -17,7 +17,6 @@
 //!    record that it covers. Any number of turns may pass during a sync.
 //! 5. Wait until `deadline` at most.
 
-mod adjustment;
 mod admission;
 mod agreement;
 mod apply_guard;
@@ -59,7 +58,6 @@ mod views;
 mod watches;
 mod work;
 
-pub use adjustment::Adjustment;
 pub use admission::capacity::{DiskLimits, Limits};
 pub use admission::delays::{QUEUE_WAIT_MAX, busy_for};
 pub use admission::memory::{Memory, is_quota_lowered};

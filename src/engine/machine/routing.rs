@@ -3,7 +3,6 @@
 //! [`Machine::step`] hands each input to the components that it concerns. [`Machine::apply`] applies what is chosen; the loop
 //! calls it before the turn ends. The order of the calls in this file is the order of the directives.
 
-use super::adjustment::Adjustment;
 use super::admission::availability::Availability;
 use super::admission::memory::Memory;
 use super::applying::Step;
@@ -36,40 +35,11 @@ struct Forwarded {
 }
 
 impl Machine {
-    /// Changes one setting.
-    pub fn adjust(&mut self, adjustment: Adjustment) {
-        match adjustment {
-            Adjustment::Executor(executor) => self.clients.runner.set_executor(executor),
-            Adjustment::UnitBytes(bytes) => self.clients.set_unit_bytes(bytes),
-            Adjustment::Evict(prefixes) => self.clients.writes.evictor.set_prefixes(prefixes, &mut self.state),
-            Adjustment::HistoryBytes(bytes) => {
-                self.capacity.history_limit = bytes;
-                self.fit_memory();
-            }
-            Adjustment::EntryBytes(bytes) => {
-                self.capacity.set_entry_bytes(bytes);
-                self.clients.fit_entries(self.capacity.entry_bytes(), self.settings.batch_bytes);
-            }
-            Adjustment::ReplyRoomBytes(bytes) => self.capacity.reply_room_limit = bytes,
-            Adjustment::ByteScale(scale) => self.applier.work.set_byte_scale(scale),
-            Adjustment::NoHousekeeping => {
-                self.state.raise_version(self.settings.version);
-                self.consensus.time.omit_barriers();
-            }
-            Adjustment::NoEarlyHeartbeats => self.consensus.replica.omit_early_heartbeats(),
-            Adjustment::Thresholds(thresholds) => self.consensus.replica.set_thresholds(thresholds),
-            Adjustment::NoSafeguards => {
-                self.leadership.complaints.disable();
-                self.consensus.replica.fix_election_timeout();
-                self.clients.forward_window.disable();
-            }
-        }
-    }
-
     // The start.
 
     /// Starts from the state of a snapshot, before any record is recovered.
-    pub fn restore(&mut self, state: State) {
+    pub fn restore(&mut self, mut state: State) {
+        state.set_cache(self.state.cache().prefixes.clone());
         self.consensus.restore(&state);
         self.state = state;
         self.fit_memory();
@@ -412,7 +382,7 @@ impl Machine {
     }
 
     /// Gives each component its share of the memory.
-    fn fit_memory(&mut self) {
+    pub(super) fn fit_memory(&mut self) {
         let limit = self.capacity.fit_state(&mut self.state);
         self.clients.writes.fit_memory(limit);
         self.watches.fit_memory(limit);

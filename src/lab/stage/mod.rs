@@ -42,7 +42,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_engine::input::TurnInput;
 use synod_engine::kv::SessionRef;
-use synod_engine::machine::{Adjustment, Directive as Effect, Input, Machine, Note, Settings};
+use synod_engine::machine::{Directive as Effect, Input, Machine, Note, Settings};
 use synod_engine::snapshots::transfer::{Remote, SnapshotTransfer};
 use synod_engine::storage::Files;
 use synod_engine::storage::sim::SimDisk;
@@ -262,16 +262,15 @@ impl Stage {
         }
         node.settings.start = next;
 
-        let mut machine = Machine::new(node.settings.clone());
-        machine.adjust(Adjustment::Executor(Box::<synod_redis::Executor>::default()));
-        // The timer of an early heartbeat would change which deadline `wait n1` waits for in a saved script.
-        machine.adjust(Adjustment::NoEarlyHeartbeats);
-        if self.is_plain {
-            machine.adjust(Adjustment::NoHousekeeping);
-        }
-        if let Some(bytes) = self.entry_bytes {
-            machine.adjust(Adjustment::EntryBytes(bytes));
-        }
+        let settings = node.settings.clone();
+        let mut machine = Machine::new(Settings {
+            // The timer of an early heartbeat would change which deadline `wait n1` waits for in a saved script.
+            has_early_heartbeats: false,
+            has_housekeeping: !self.is_plain,
+            entry_bytes: self.entry_bytes.unwrap_or(settings.entry_bytes),
+            ..settings
+        });
+        machine.set_executor(Box::<synod_redis::Executor>::default());
 
         if let Some(state) = self.restored(id)? {
             machine.restore(state);

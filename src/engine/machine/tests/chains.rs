@@ -5,7 +5,7 @@ use super::programs::{answer, hold_votes, program, reply, write};
 use crate::kv::testing::put_of;
 use crate::kv::{Action, Op, SessionRef, Ttl, Txn};
 use crate::limits::RELEASE_VALID_UNTIL;
-use crate::machine::{Adjustment, Input, Memory, Quota};
+use crate::machine::{Input, Memory, Quota};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -37,7 +37,7 @@ fn request(text: &str) -> Request {
 fn a_chain_runs_once_wherever_its_leader_dies() {
     for received in 0..=4 {
         let (mut cluster, leader) = started();
-        cluster.machine_mut(leader).adjust(Adjustment::EntryBytes(96));
+        cluster.machine_mut(leader).change_limits(|settings| settings.entry_bytes = 96);
         let first = cluster.machine(leader).replica().first_open().0;
         cluster.holds = Some(Box::new(
             move |_, input| matches!(input, Input::Paxos { message: Message::Accept { slot, .. }, .. } if slot.0 >= first + received),
@@ -102,8 +102,8 @@ fn the_pause_for_a_chain_of_any_size_covers_what_it_copies() {
         cluster.write(leader, put_of("k", vec![0; 2_000]));
         cluster.run(SOON);
         for id in 1..=3 {
-            cluster.machine_mut(NodeId(id)).adjust(Adjustment::EntryBytes(3_000));
-            cluster.machine_mut(NodeId(id)).adjust(Adjustment::ByteScale(100_000));
+            cluster.machine_mut(NodeId(id)).change_limits(|settings| settings.entry_bytes = 3_000);
+            cluster.machine_mut(NodeId(id)).change_limits(|settings| settings.byte_scale = 100_000);
         }
         let pauses = record_pauses(&mut cluster);
         let txn = Txn::when([]).then([Action::put("l", vec![0; carried_bytes]), Action::append("k", "v")]);
@@ -159,7 +159,7 @@ fn a_unit_past_a_limit_has_no_effect_and_its_error_names_the_way_out() {
     assert!(write(&mut old, leader, "spread k 30").contains("after `synod finish-upgrade`, --redis-bytes"));
 
     let (mut cluster, leader) = started();
-    cluster.machine_mut(leader).adjust(Adjustment::UnitBytes(4 << 20));
+    cluster.machine_mut(leader).change_limits(|settings| settings.unit_bytes = 4 << 20);
     for unit in ["spread k 42", "take k 420000"] {
         let refusal = write(&mut cluster, leader, unit);
         assert!(

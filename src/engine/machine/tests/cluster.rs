@@ -3,7 +3,7 @@
 //! A schedule of a few requests is a golden script instead (`tests/scripts`).
 
 use crate::kv::{Author, Op, SessionRef};
-use crate::machine::{Adjustment, Directive, Input, Machine, Memory, Quota, RequestId, Settings};
+use crate::machine::{Directive, Input, Machine, Memory, Quota, RequestId, Settings};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::{Boottime, Time};
@@ -103,7 +103,7 @@ impl Cluster {
             .collect();
         (self.adjust)(&mut settings);
         let mut machine = Machine::new(settings);
-        machine.adjust(Adjustment::Executor(Box::new(super::programs::Words)));
+        machine.set_executor(Box::new(super::programs::Words));
         for record in &records {
             machine.recover(record.clone()).expect("the node has written it");
         }

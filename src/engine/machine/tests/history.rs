@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, NEWEST, others};
 use crate::kv::testing::put_of;
 use crate::kv::{Action, Op, Query, Range, Txn};
-use crate::machine::{Adjustment, Memory};
+use crate::machine::Memory;
 use std::time::Duration;
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::{Outcome, RequestOp, Served};
@@ -43,7 +43,7 @@ fn ask(cluster: &mut Cluster, node: NodeId, revisions: &[u64], is_stale: bool) -
 fn only_revisions_from_the_oldest_to_the_current_one_are_shown() {
     let (mut cluster, node) = after_writes(5, &put_of("k", vec![0; 100_000]));
     assert_eq!(ask(&mut cluster, node, &[0], false), ["at 0"]);
-    cluster.machine_mut(node).adjust(Adjustment::HistoryBytes(250_000));
+    cluster.machine_mut(node).change_limits(|settings| settings.history_bytes = 250_000);
     for (is_stale, future) in [(false, "bad_request"), (true, "not_caught_up")] {
         let answers = ask(&mut cluster, node, &[0, 2, 3, 5, 6, 1 << 62, u64::MAX], is_stale);
         assert_eq!(answers, ["from 3", "from 3", "at 3", "at 5", future, future, "bad_request"]);

@@ -4,7 +4,7 @@ use super::cluster::{Cluster, others};
 use crate::kv::clients::KEYED_CLIENTS_MAX;
 use crate::kv::{Action, Author, Command, Expect, Held, Op, SessionRef, Txn, UserNumber};
 use crate::machine::admission::reply_room::ReplyRoom;
-use crate::machine::{Adjustment, Memory, Quota};
+use crate::machine::{Memory, Quota};
 use std::time::Duration;
 use synod_paxos::{Ballot, LogTime, NodeId};
 use synod_proto::kv::Stamp;
@@ -179,7 +179,7 @@ fn a_burst_of_another_user_is_not_blamed_on_the_replies_of_a_client() {
 fn small_replies_under_idempotency_keys_cannot_lock_out_other_clients() {
     let (mut cluster, leader) = started();
     let at = via(leader, None);
-    cluster.machine_mut(leader).adjust(Adjustment::ReplyRoomBytes(16 << 10));
+    cluster.machine_mut(leader).change_limits(|settings| settings.reply_room_bytes = 16 << 10);
     assert!((1..100).contains(&burst(&mut cluster, at, 0..100, KEYED, small())));
     assert_eq!(burst(&mut cluster, at, 100..105, FIRST, small()), 5);
 }

@@ -5,7 +5,7 @@ use super::programs::{answer, program, reply};
 use crate::kv::command::SMALL_VALUE_BYTES_MAX;
 use crate::kv::testing::{del, put};
 use crate::kv::{Action, ActionAnswer, Answer, Condition, Expect, Op, SessionRef, Test, Txn};
-use crate::machine::{Adjustment, Input};
+use crate::machine::Input;
 use bytes::Bytes;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -204,7 +204,7 @@ fn a_turn_applies_ten_milliseconds_of_copying_and_announces_a_longer_entry() {
     let mut cluster = Cluster::start(&[NEWEST]);
     let leader = cluster.leader();
     cluster.run(SOON);
-    cluster.machine_mut(leader).adjust(Adjustment::ByteScale(1_000));
+    cluster.machine_mut(leader).change_limits(|settings| settings.byte_scale = 1_000);
     cluster.write(leader, txn([grow(10_000)]));
     cluster.run(SOON);
     let expire = || Action::Expire { key: "k".into(), ttl: Ttl::After(60_000) };
@@ -233,7 +233,7 @@ fn with_paged_string() -> (Cluster, NodeId) {
     let mut cluster = Cluster::start(&[Capability::PageDigests.version()]);
     let leader = cluster.leader();
     cluster.run(SOON);
-    cluster.machine_mut(leader).adjust(Adjustment::ByteScale(100));
+    cluster.machine_mut(leader).change_limits(|settings| settings.byte_scale = 100);
     cluster.write(leader, txn([far_edit()]));
     cluster.run(SOON);
     (cluster, leader)

@@ -4,7 +4,6 @@ use super::*;
 use crate::kv::Ttl;
 use crate::kv::elements::Load;
 use crate::kv::testing::del;
-use crate::machine::Adjustment;
 use std::num::NonZeroU64;
 
 const PART_ELEMENTS: u32 = 4_000;
@@ -39,7 +38,7 @@ fn each_turn_frees_for_a_limited_time_and_an_idle_node_pauses_in_between() {
     }
 
     // Without a budget for ended collections, the node does not keep this one.
-    turn.adjust(Adjustment::HistoryBytes(0));
+    turn.machine.change_limits(|settings| settings.history_bytes = 0);
     write(&mut turn, &mut env, 51, del("k"));
 
     let mut turns = 0;
