@@ -1,6 +1,6 @@
 //! Fault injection commands: `fault …` at the debug port, and random failures of an acceptor.
 //!
-//! Every fault except `crash` and `corrupt` ends by itself, after [`FAULT_MAX`] at the latest. A [`FaultCommand`] is
+//! Every fault except `crash` and `corrupt` ends by itself, after `FAULT_MAX` at the latest. A [`FaultCommand`] is
 //! displayed as the line from which it is parsed, so that a script can send it to a node's debug port.
 
 use super::error::ParseError;
@@ -13,9 +13,9 @@ use synod_paxos::NodeId;
 use synod_proto::units::{format_duration, parse_positive_duration};
 
 /// Duration of a fault, unless the command gives another one.
-pub const FAULT_DEFAULT: Duration = Duration::from_secs(10);
+pub(crate) const FAULT_DEFAULT: Duration = Duration::from_secs(10);
 /// Longest duration of a fault.
-pub const FAULT_MAX: Duration = Duration::from_secs(600);
+pub(crate) const FAULT_MAX: Duration = Duration::from_secs(600);
 /// Longest pause of the event loop, and longest delay of a message or a sync.
 pub const PAUSE_MAX: Duration = Duration::from_secs(60);
 

@@ -38,7 +38,7 @@ pub struct Token {
     quoted_until: usize,
     /// Whether it contains `\xNN`.
     pub has_byte_escape: bool,
-    /// Whether an unquoted semicolon precedes it; see [`Lexer::with_semicolons`].
+    /// Whether an unquoted semicolon precedes it; see `Lexer::with_semicolons`.
     pub begins_clause: bool,
 }
 
@@ -49,7 +49,7 @@ impl Token {
     }
 
     /// The end of the word, after its last quote or escaped character.
-    pub fn unquoted_end(&self) -> &[u8] {
+    pub(crate) fn unquoted_end(&self) -> &[u8] {
         &self.bytes[self.quoted_until.min(self.bytes.len())..]
     }
 
@@ -60,7 +60,7 @@ impl Token {
     }
 
     /// The word as an argument for a parser.
-    pub fn to_argument(&self) -> OsString {
+    pub(crate) fn to_argument(&self) -> OsString {
         OsString::from_vec(self.bytes.clone())
     }
 
@@ -151,7 +151,7 @@ impl Lexer {
     }
 
     /// Lets unquoted semicolons separate words, and marks the word after them.
-    pub fn with_semicolons(self) -> Lexer {
+    pub(crate) fn with_semicolons(self) -> Lexer {
         Lexer { has_semicolons: true, ..self }
     }
 

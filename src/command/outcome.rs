@@ -131,7 +131,7 @@ impl AnswerKind {
     }
 
     /// The reason why an action failed.
-    pub fn of_action_error(error: ActionError) -> AnswerKind {
+    pub(crate) fn of_action_error(error: ActionError) -> AnswerKind {
         match error {
             ActionError::NotANumber => AnswerKind::NotANumber,
             ActionError::NotADecimal => AnswerKind::NotADecimal,

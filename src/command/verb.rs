@@ -71,7 +71,7 @@ impl Verb {
     }
 
     /// Whether a transaction can contain the command.
-    pub fn is_action(self) -> bool {
+    pub(crate) fn is_action(self) -> bool {
         match self {
             Verb::Put | Verb::Get | Verb::Del | Verb::Incr | Verb::Expire | Verb::Lease => true,
             Verb::List | Verb::Cas | Verb::Ttl | Verb::Watch | Verb::Txn | Verb::Settle | Verb::FinishUpgrade => false,
@@ -79,7 +79,7 @@ impl Verb {
     }
 
     /// Whether the command accepts any number of keys.
-    pub fn has_many_keys(self) -> bool {
+    pub(crate) fn has_many_keys(self) -> bool {
         self.help().0.contains("KEY…")
     }
 

@@ -178,7 +178,7 @@ pub fn salvage<Fs: Files>(
 }
 
 /// Like [`salvage`], with a choice about damaged logs.
-pub fn salvage_with<Fs: Files>(
+pub(crate) fn salvage_with<Fs: Files>(
     directories: &[Fs],
     options: &Options,
     on_damage: OnDamage,
@@ -187,7 +187,7 @@ pub fn salvage_with<Fs: Files>(
     salvage_span(directories, options, on_damage, Span::Newest, &mut |entry, replay| on_applied(entry, &replay.state))
 }
 
-/// Like [`salvage_with`], for a part of the log.
+/// Like `salvage_with`, for a part of the log.
 pub fn salvage_span<Fs: Files>(
     directories: &[Fs],
     options: &Options,

@@ -257,7 +257,7 @@ impl Context<'_> {
 
     /// Checks that the client's connection is secured as `--tls-mode` demands.
     #[inline]
-    pub fn check_channel(&self) -> Result<(), String> {
+    pub(crate) fn check_channel(&self) -> Result<(), String> {
         self.shared.config.security().check_client(&self.client.channel)
     }
 
@@ -272,7 +272,7 @@ impl Context<'_> {
 
     /// Logs that the client lacks a right.
     #[cold]
-    pub fn log_denial(&mut self, denial: &str) {
+    pub(crate) fn log_denial(&mut self, denial: &str) {
         self.log_past_denial(denial, self.authorize(Right::User).is_ok());
     }
 

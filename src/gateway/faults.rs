@@ -22,7 +22,7 @@ use synod_paxos::time::Time;
 use synod_proto::units::{format_duration, format_time_left};
 
 /// Most manual faults at the same time.
-pub const FAULTS_MAX: usize = 64;
+pub(crate) const FAULTS_MAX: usize = 64;
 /// How long `fault lose-votes` waits for a write.
 const WRITE_WAIT: Duration = Duration::from_secs(60);
 /// Shortest time between two random failures or restarts, so that they do not occupy the event loop.
@@ -76,7 +76,7 @@ struct Failures {
     next: Time,
 }
 
-/// There are already [`FAULTS_MAX`] faults.
+/// There are already `FAULTS_MAX` faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("there are already {FAULTS_MAX} faults; wait for one to end, or clear them")]
 pub struct TooManyFaults;
@@ -199,7 +199,7 @@ impl Faults {
     }
 
     /// Ends faults that are due, and adds an input if the acceptor fails or restarts, or a duel begins or ends.
-    pub fn end_due(&mut self, now: Time, inputs: &mut Vec<Input>) {
+    pub(crate) fn end_due(&mut self, now: Time, inputs: &mut Vec<Input>) {
         self.active.retain(|fault| {
             let goes_on = fault.until > now;
             if !goes_on {

@@ -61,7 +61,7 @@ impl ClusterList {
     }
 
     /// The members, ascending by id.
-    pub fn into_members(self) -> Vec<Member> {
+    pub(crate) fn into_members(self) -> Vec<Member> {
         self.0
     }
 

@@ -67,7 +67,7 @@ pub fn start() -> io::Result<()> {
 
 /// Writes the last message of the process, whatever the filter. Lines that wait before it are written only if that
 /// takes less than `LAST_LINES_TIMEOUT`. Returns false if the log was not started.
-pub fn write_last_message(words: &str) -> bool {
+pub(crate) fn write_last_message(words: &str) -> bool {
     let Some(queue) = QUEUE.get() else { return false };
     if !queue.flush(LAST_LINES_TIMEOUT) {
         queue.clear();
@@ -77,7 +77,7 @@ pub fn write_last_message(words: &str) -> bool {
     true
 }
 
-/// Like [`write_last_message`], but also before the log was started.
+/// Like `write_last_message`, but also before the log was started.
 pub fn write_failure(words: &str) {
     if !write_last_message(words) {
         let _ = io::stderr().write_all(bare_line(Level::Error, words).as_bytes());

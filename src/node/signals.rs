@@ -17,7 +17,7 @@ use synod_platform as platform;
 /// Exit code of a process that a signal ends before it serves.
 const EXIT_DURING_START: i32 = 0;
 /// Exit code of a process that the second signal ends.
-pub const EXIT_SECOND_SIGNAL: i32 = 130;
+pub(crate) const EXIT_SECOND_SIGNAL: i32 = 130;
 
 /// The read end of the socket pair to which the signal handlers write.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl Signals {
     ///
     /// Until [`Signals::register`], a signal ends the process at once. A start may take minutes, and an interrupted
     /// start is no worse than a crash. After that, the first signal is counted. The second one ends the process with
-    /// [`EXIT_SECOND_SIGNAL`]. The handler does that itself, so it works even while a disk blocks the loop.
+    /// `EXIT_SECOND_SIGNAL`. The handler does that itself, so it works even while a disk blocks the loop.
     ///
     /// With `reloads`, SIGHUP never ends the process.
     pub fn install(reloads: bool) -> io::Result<Signals> {
@@ -95,7 +95,7 @@ impl Signals {
 ///
 /// # Errors
 /// Standard input cannot be polled, for example because it is a file or `/dev/null`.
-pub fn watch_parent(registry: &Registry, token: Token) -> io::Result<()> {
+pub(crate) fn watch_parent(registry: &Registry, token: Token) -> io::Result<()> {
     platform::signal_when_parent_dies(rustix::process::Signal::CONT)?;
     let stdin = io::stdin().as_raw_fd();
     registry.register(&mut SourceFd(&stdin), token, Interest::READABLE)

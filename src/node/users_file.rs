@@ -53,13 +53,13 @@ impl UsersFile {
         self.problem.as_deref()
     }
 
-    /// When [`UsersFile::take_again`] must be called.
+    /// When `UsersFile::take_again` must be called.
     pub fn due_at(&self) -> Time {
         self.watch.due_at()
     }
 
     /// Reloads the file if it has changed, or if `at_once` is set. Returns the users to put in force, if they differ.
-    pub fn take_again(&mut self, now: Time, at_once: bool) -> Option<Users> {
+    pub(crate) fn take_again(&mut self, now: Time, at_once: bool) -> Option<Users> {
         if !at_once && !self.watch.have_changed(now) {
             return None;
         }

@@ -190,19 +190,19 @@ impl Shared {
 
     /// Drops the signals and messages that a connection has not taken at its notice. There are some only if it has
     /// closed.
-    pub fn after_notice(&mut self, connection: u64) {
+    pub(crate) fn after_notice(&mut self, connection: u64) {
         self.signals.remove(&connection);
         self.subscribers.take(connection);
     }
 
     /// Has all subscribers check their rights again.
-    pub fn check_rights(&mut self) {
+    pub(crate) fn check_rights(&mut self) {
         self.signal_subscribers(&Signal::CheckRights);
     }
 
     /// Disconnects all subscribers, so that they subscribe at another node, and all clients that cache, so that they drop
     /// their caches.
-    pub fn end_subscriptions(&mut self, why: &'static str) {
+    pub(crate) fn end_subscriptions(&mut self, why: &'static str) {
         self.signal_subscribers(&Signal::EndSubscriptions(why));
     }
 

@@ -195,7 +195,7 @@ impl<'a> Iterator for Outcomes<'a> {
 
 impl OutcomeRef<'_> {
     /// The same outcome, with the strings that `own` makes.
-    pub fn to_outcome(self, own: impl Fn(&[u8]) -> Bytes) -> Outcome {
+    pub(crate) fn to_outcome(self, own: impl Fn(&[u8]) -> Bytes) -> Outcome {
         match self {
             OutcomeRef::Reply(reply) => Outcome::Reply(own(reply)),
             OutcomeRef::Committed(replies) => Outcome::Committed(replies.map(own).collect()),

@@ -16,13 +16,13 @@ pub const SYNTAX: Error = fixed("ERR syntax error");
 /// The node forbids emptying a database.
 pub const FLUSH_OFF: Error = fixed("ERR FLUSHALL and FLUSHDB are turned off (--redis-flush off)");
 /// A number was expected.
-pub const NOT_AN_INTEGER: Error = fixed("ERR value is not an integer or out of range");
+pub(crate) const NOT_AN_INTEGER: Error = fixed("ERR value is not an integer or out of range");
 /// A decimal number was expected.
-pub const NOT_A_FLOAT: Error = fixed("ERR value is not a valid float");
+pub(crate) const NOT_A_FLOAT: Error = fixed("ERR value is not a valid float");
 /// INCR and its family.
-pub const WOULD_OVERFLOW: Error = fixed("ERR increment or decrement would overflow");
+pub(crate) const WOULD_OVERFLOW: Error = fixed("ERR increment or decrement would overflow");
 /// INCRBYFLOAT.
-pub const FLOAT_OVERFLOW: Error = fixed("ERR increment would produce NaN or Infinity");
+pub(crate) const FLOAT_OVERFLOW: Error = fixed("ERR increment would produce NaN or Infinity");
 /// A value or a word of a request is longer than a value may be.
 pub const TOO_LONG: Error = fixed("ERR string exceeds maximum allowed size (proto-max-bulk-len): the limit is 16 MiB");
 /// The same in a command that stores nothing, such as ECHO or CLIENT SETNAME.
@@ -33,22 +33,22 @@ pub const REPLY_TOO_LONG: Error = fixed("ERR the reply exceeds 64 MiB: ask for l
 /// The client writes commands, and does not read the replies.
 pub const UNREAD: Error = fixed("NOTDONE too many replies are unread, nothing was done");
 /// RENAME.
-pub const NO_SUCH_KEY: Error = fixed("ERR no such key");
+pub(crate) const NO_SUCH_KEY: Error = fixed("ERR no such key");
 /// The key holds a value of another type.
 pub const WRONG_TYPE: Error = fixed("WRONGTYPE Operation against a key holding the wrong kind of value");
 /// EVALSHA.
 pub const NO_SCRIPT: Error = fixed("NOSCRIPT No matching script. Please use EVAL.");
 /// SETRANGE.
-pub const OFFSET_RANGE: Error = fixed("ERR offset is out of range");
+pub(crate) const OFFSET_RANGE: Error = fixed("ERR offset is out of range");
 /// A write names a key that its database [cannot hold](crate::database::can_hold).
 pub const KEY_NAME: Error = fixed(
     "ERR a key must have 1 to 1024 bytes, and in database 0 must not begin with __db1__: to __db15__: (use SELECT)",
 );
 /// An ordinary command would change the key that holds the libraries of functions.
-pub const LIBRARIES_KEY: Error =
+pub(crate) const LIBRARIES_KEY: Error =
     fixed("ERR the key __db__:functions is reserved: only FUNCTION commands can change it");
 /// There are 16 databases.
-pub const DATABASE: Error = fixed("ERR DB index is out of range");
+pub(crate) const DATABASE: Error = fixed("ERR DB index is out of range");
 
 /// An error with a constant text.
 pub const fn fixed(text: &'static str) -> Error {
@@ -74,7 +74,7 @@ impl Error {
     }
 
     /// The time to live of this command is zero, negative or too large.
-    pub fn expire_time(name: &str) -> Error {
+    pub(crate) fn expire_time(name: &str) -> Error {
         Error::new(format!("ERR invalid expire time in '{name}' command"))
     }
 

@@ -32,7 +32,7 @@ pub fn parse(text: &[u8]) -> Option<i64> {
 }
 
 /// A part of a stream id. Leading spaces, zeros and a plus sign are allowed.
-pub fn unsigned(word: &[u8]) -> Option<u64> {
+pub(crate) fn unsigned(word: &[u8]) -> Option<u64> {
     std::str::from_utf8(word.trim_ascii_start()).ok()?.parse().ok()
 }
 
@@ -55,7 +55,7 @@ pub fn double(word: &[u8]) -> Result<f64, Error> {
 
 /// A bound of a score range. Redis is more lenient here: the text may be empty, begin with
 /// spaces, or overflow to infinity.
-pub fn lenient_double(word: &[u8]) -> Option<f64> {
+pub(crate) fn lenient_double(word: &[u8]) -> Option<f64> {
     if let Some(value) = whole(word) {
         return Some(value);
     }
@@ -136,7 +136,7 @@ pub(crate) fn with_double(value: f64, take: impl FnOnce(&[u8])) {
 }
 
 /// A double with 1 to 17 significant digits, as C's `%g` prints it.
-pub fn format_general(value: f64, precision: usize) -> String {
+pub(crate) fn format_general(value: f64, precision: usize) -> String {
     let places = precision - 1;
     if !value.is_finite() {
         return value.to_string().to_lowercase();
@@ -166,7 +166,7 @@ fn trim_fraction(text: &str) -> &str {
 
 /// The sum for INCRBYFLOAT and HINCRBYFLOAT, with at most 17 digits after the point. Redis adds in extended precision, so
 /// that 0.1 + 0.2 is 0.3. Exact decimal addition does the same; numbers that are too long for it are added as doubles.
-pub fn add_floats(one: &[u8], other: &[u8]) -> Result<String, Error> {
+pub(crate) fn add_floats(one: &[u8], other: &[u8]) -> Result<String, Error> {
     if let Ok(sum) = decimal::add(one, other) {
         return Ok(sum);
     }

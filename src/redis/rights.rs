@@ -37,7 +37,7 @@ impl User {
 
     /// Checks the right to publish, which is that to write a key of the channel's name. The locks of Spring Integration
     /// announce their release on `NAME-channel:NAME:LOCK`, for which the right to write `NAME:LOCK` is enough.
-    pub fn may_publish(&self, channel: &[u8]) -> Result<(), Error> {
+    pub(crate) fn may_publish(&self, channel: &[u8]) -> Result<(), Error> {
         const RELEASES: &[u8] = b"-channel:";
         let name_length = channel.windows(RELEASES.len()).position(|part| part == RELEASES);
         let lock = name_length.and_then(|length| {
@@ -52,7 +52,7 @@ impl User {
     }
 
     /// Checks the right to read all keys with a prefix.
-    pub fn may_scan(&self, prefix: &[u8]) -> Result<(), Error> {
+    pub(crate) fn may_scan(&self, prefix: &[u8]) -> Result<(), Error> {
         self.may_read(prefix).map_err(|_| match prefix {
             [] => Error::new(format!("NOPERM {} may not read all keys", self.name)),
             _ => self.refusal("read all keys that begin with", prefix),

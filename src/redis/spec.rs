@@ -43,7 +43,7 @@ pub const NO_SCRIPT: u8 = 2;
 /// Outside scripts and transactions, the command may wait for a change of its keys.
 pub const BLOCKING: u8 = 4;
 /// Redis refuses the command at `maxmemory`. Writes without this flag may use the reserve above the quota.
-pub const DENY_OOM: u8 = 8;
+pub(crate) const DENY_OOM: u8 = 8;
 
 /// Where a command has its keys. Word 0 is the name, and negative positions count from the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,13 +68,13 @@ pub enum Keys {
 /// The command names no key.
 pub const NO_KEY: Keys = Keys::Range(0, 0, 0);
 /// The first argument is the only key.
-pub const ONE_KEY: Keys = Keys::Range(1, 1, 1);
+pub(crate) const ONE_KEY: Keys = Keys::Range(1, 1, 1);
 /// The first two arguments are keys.
-pub const TWO_KEYS: Keys = Keys::Range(1, 2, 1);
+pub(crate) const TWO_KEYS: Keys = Keys::Range(1, 2, 1);
 /// All arguments are keys.
 pub const ALL_KEYS: Keys = Keys::Range(1, -1, 1);
 /// The word after the subcommand is the only key.
-pub const SUBCOMMAND_KEY: Keys = Keys::Range(2, 2, 1);
+pub(crate) const SUBCOMMAND_KEY: Keys = Keys::Range(2, 2, 1);
 
 /// A key that a request names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,7 +115,7 @@ impl Spec {
     }
 
     /// Like [`Spec::since`], for a new option of an old command: only requests of at least `words` words are refused.
-    pub const fn option_since(self, gate: Capability, words: u8) -> Spec {
+    pub(crate) const fn option_since(self, gate: Capability, words: u8) -> Spec {
         Spec { gate, gated_words: words, ..self }
     }
 
@@ -160,7 +160,7 @@ impl Spec {
     }
 
     /// The value of BLOCK in a request of XREAD or XREADGROUP.
-    pub fn block_option<'a>(&self, words: &'a [Bytes]) -> Option<&'a Bytes> {
+    pub(crate) fn block_option<'a>(&self, words: &'a [Bytes]) -> Option<&'a Bytes> {
         let options = (self.keys == Keys::Streams).then_some(words)?;
         option_values(options, 1, "block", &[("group", 2), ("count", 1), ("streams", words.len())]).first()
     }

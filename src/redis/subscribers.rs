@@ -71,7 +71,7 @@ impl SubscriberCounts {
     }
 
     /// Programs log the event `new` only on request, because it costs a lookup for each write.
-    pub fn wants_new_keys(&self) -> bool {
+    pub(crate) fn wants_new_keys(&self) -> bool {
         self.0.borrow().wants_new_keys
     }
 

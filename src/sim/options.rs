@@ -10,7 +10,7 @@ use synod_paxos::rules::{Rules, UnknownRule};
 use synod_proto::units::format_duration;
 
 /// Default duration of the faults.
-pub const FAULT_DURATION: Duration = Duration::from_secs(30);
+pub(crate) const FAULT_DURATION: Duration = Duration::from_secs(30);
 
 /// The options of a run. The same options make the same run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,17 +139,17 @@ impl Options {
     }
 
     /// Whether the run ends with the service phase. By default, every run with all kinds of faults does.
-    pub fn has_service_phase(&self) -> bool {
+    pub(crate) fn has_service_phase(&self) -> bool {
         self.service.unwrap_or(self.faults == FaultSet::ALL)
     }
 
     /// Whether a fault of the plan is injected.
-    pub fn keeps_fault(&self, number: u32) -> bool {
+    pub(crate) fn keeps_fault(&self, number: u32) -> bool {
         self.keep_faults.as_ref().is_none_or(|kept| kept.contains(&number))
     }
 
     /// Whether an operation is run.
-    pub fn keeps_op(&self, id: OpId) -> bool {
+    pub(crate) fn keeps_op(&self, id: OpId) -> bool {
         self.keep_ops.as_ref().is_none_or(|kept| kept.contains(&id))
     }
 

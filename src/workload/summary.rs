@@ -121,7 +121,7 @@ impl Figures {
     }
 
     /// The highest latency of a completed operation, in microseconds.
-    pub fn max_us(&self) -> f64 {
+    pub(crate) fn max_us(&self) -> f64 {
         micros(self.latencies.max())
     }
 
@@ -209,7 +209,7 @@ impl Summary {
 
     /// A quantile (0 to 1) of the delays of starts, in microseconds. 0 if there are none. An operation starts late if
     /// the one before it has not ended, during the pause after a refusal, or if the generator is busy.
-    pub fn late_us(&self, quantile: f64) -> f64 {
+    pub(crate) fn late_us(&self, quantile: f64) -> f64 {
         if self.late.is_empty() {
             return 0.0;
         }

@@ -121,7 +121,7 @@ fn node_json(node: &NodeRecord) -> Value {
 }
 
 /// One change of a watched key. A removed key has no value.
-pub fn change_json(change: &KeyChange) -> Value {
+pub(crate) fn change_json(change: &KeyChange) -> Value {
     let mut object = Map::new();
     object.insert("revision".into(), change.revision.into());
     object.insert("change".into(), super::change_name(change).into());
@@ -198,7 +198,7 @@ fn put_lease_reply(object: &mut Map<String, Value>, reply: &LeaseReply) {
 }
 
 /// The fields of a lease.
-pub fn lease_json(lease: &LeaseInfo) -> Map<String, Value> {
+pub(crate) fn lease_json(lease: &LeaseInfo) -> Map<String, Value> {
     let mut object = Map::new();
     put_bytes(&mut object, "id", &lease.id);
     object.insert("ttl_ms".into(), lease.ttl_ms.into());

@@ -8,9 +8,7 @@ mod members;
 
 pub use super::outcome::is_no;
 pub use super::quote::{field, quote};
-pub use json::{
-    action_json, change_json, entry_json, json, lease_json, put_bytes, reply_json, typed_change_json, typed_entry_json,
-};
+pub use json::{action_json, entry_json, json, put_bytes, reply_json, typed_change_json, typed_entry_json};
 pub use members::{may_fail, members_json, role_name};
 
 use super::outcome::AnswerKind;

@@ -36,7 +36,7 @@ pub struct Peer {
     dial_at: Option<Time>,
     /// Consecutive failures.
     failed_dials: u32,
-    /// Consecutive links that closed within [`LINK_SETTLED`].
+    /// Consecutive links that closed within `LINK_SETTLED`.
     short_links: u32,
     /// A connection with this peer has closed, and no handshake has succeeded since.
     has_closed: bool,

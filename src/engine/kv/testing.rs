@@ -83,7 +83,7 @@ impl ClientLog {
     }
 
     /// The same for a write that may be refused.
-    pub fn try_write(&mut self, op: Op) -> Result<Done, Refusal> {
+    pub(crate) fn try_write(&mut self, op: Op) -> Result<Done, Refusal> {
         let command = command(&self.numbered(RequestOp::Write(op))).expect("it is a write");
         match self.entry(&[command]).remove(0) {
             Applied::Done(done) => Ok(done),

@@ -86,7 +86,7 @@ pub struct TransferContext<'a, Fs: Files> {
 #[derive(Debug)]
 pub struct SnapshotTransfer<F> {
     pub(super) thresholds: Thresholds,
-    /// Requests for pieces, oldest first. Bound for each sender: [`CHUNKS_WAITING_MAX`].
+    /// Requests for pieces, oldest first. Bound for each sender: `CHUNKS_WAITING_MAX`.
     requests: VecDeque<Request>,
     /// Requests of clients that wait for an unreadable block, oldest first. They count towards that bound.
     held: Vec<Request>,

@@ -294,7 +294,7 @@ impl OpenError {
     }
 
     /// Whether a read failed without proof that the file is damaged, so that a later start may succeed.
-    pub fn is_read_outage(&self) -> bool {
+    pub(crate) fn is_read_outage(&self) -> bool {
         matches!(self, OpenError::Failed(failure) if failure.op == "read" && failure.is_unreadable())
     }
 

@@ -8,9 +8,9 @@
 pub const DISK_FORMAT: u32 = 10;
 /// The format of a directory until version 2 of the protocol is in force ([`raise_format`](super::Storage::raise_format)). Builds that do not
 /// know that version can open it.
-pub const DISK_FORMAT_OF_VERSION_1: u32 = 3;
+pub(crate) const DISK_FORMAT_OF_VERSION_1: u32 = 3;
 /// The format of a directory while version 2 is in force.
-pub const DISK_FORMAT_OF_VERSION_2: u32 = 4;
+pub(crate) const DISK_FORMAT_OF_VERSION_2: u32 = 4;
 /// The format of a directory while version 3 is in force.
 pub(super) const DISK_FORMAT_OF_VERSION_3: u32 = 5;
 /// The format of a directory while version 4 is in force.

@@ -13,7 +13,7 @@
 //!
 //! A start calls [`Storage::open`], `Storage::newest_snapshot`, [`Storage::recover`], which passes every record to
 //! the machine, and `Storage::check_reach`. Each turn then calls [`Wal::append`] and [`Wal::sync`], and at its end
-//! [`Wal::prepare_ahead`] and `Wal::remove_next`.
+//! `Wal::prepare_ahead` and `Wal::remove_next`.
 //!
 //! * [`files`]: the interface, and the real disk. [`sim`]: a simulated disk that loses, tears and fails.
 //! * `file_names`, `format`: the names of the files, and the format versions. `directory`, `buffer`: small helpers.
@@ -62,7 +62,9 @@ pub(crate) use error::unless_missing;
 pub use error::{Damage, DamageKind, Failure, OpenError, StorageError};
 pub use file_names::DAMAGED_SUFFIX;
 pub use files::{Disk, File, Files};
-pub use format::{DISK_FORMAT, DISK_FORMAT_OF_VERSION_1, DISK_FORMAT_OF_VERSION_2};
+pub use format::DISK_FORMAT;
+pub(crate) use format::DISK_FORMAT_OF_VERSION_1;
+use format::DISK_FORMAT_OF_VERSION_2;
 pub use identity::Identity;
 pub use snapshot::Restart;
 pub(crate) use wal::AHEAD_SLICE_BYTES;
@@ -163,7 +165,11 @@ impl<Fs: Files> Storage<Fs> {
 
     /// Like [`Storage::recover`], with a snapshot up to slot `covered`. Damaged bodies of entries up to there are not
     /// needed: their damage is returned, and the promise that an accepted entry implies is passed on instead.
-    pub fn recover_over(&mut self, covered: Slot, mut give: impl FnMut(Record)) -> Result<Vec<Damage>, OpenError> {
+    pub(crate) fn recover_over(
+        &mut self,
+        covered: Slot,
+        mut give: impl FnMut(Record),
+    ) -> Result<Vec<Damage>, OpenError> {
         self.wal.recover(covered, self.mark.position(), &mut give)
     }
 
@@ -185,7 +191,7 @@ impl<Fs: Files> Storage<Fs> {
     ///
     /// # Errors
     /// [`StorageError::Failed`]: final.
-    pub fn raise_format(&mut self, version: u16) -> Result<(), StorageError> {
+    pub(crate) fn raise_format(&mut self, version: u16) -> Result<(), StorageError> {
         let format = match version {
             ..=1 => DISK_FORMAT_OF_VERSION_1,
             2 => DISK_FORMAT_OF_VERSION_2,
@@ -276,7 +282,7 @@ pub fn is_own_name(name: &str) -> bool {
 ///
 /// # Errors
 /// Any [`OpenError`]; [`OpenError::Missing`] if the owner of the directory is unknown.
-pub fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), OpenError> {
+pub(crate) fn set_log_aside<Fs: Files>(files: &Fs, options: &Options) -> Result<(), OpenError> {
     let _lock = take_directory(files)?;
     let Some(mut identity) = Identity::read(files)? else {
         let reason = "nobody can tell whose directory it is".into();

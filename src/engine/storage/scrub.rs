@@ -34,7 +34,7 @@ use synod_paxos::Slot;
 use synod_proto::wire::record::{BodyRef, HEAD_BYTES_MAX};
 
 /// Maximum number of bytes of the log that one step reads.
-pub const SLICE_BYTES: usize = 128 << 10;
+pub(crate) const SLICE_BYTES: usize = 128 << 10;
 
 const _: () = assert!(
     SLICE_BYTES > UNIT_HEADER_BYTES + RECORD_PREFIX_BYTES + HEAD_BYTES_MAX,
@@ -240,7 +240,7 @@ impl<Fs: Files> Storage<Fs> {
     ///
     /// # Errors
     /// [`StorageError::Failed`]: final.
-    pub fn write_identity_again(&self) -> Result<(), StorageError> {
+    pub(crate) fn write_identity_again(&self) -> Result<(), StorageError> {
         Ok(self.identity.replace(&self.files)?)
     }
 }

@@ -20,9 +20,10 @@ pub(super) mod tests;
 mod writer;
 
 pub use super::file_names::{snapshot_name, snapshot_of, temporary_name};
-pub use layout::{
-    BLOCK_BYTES, BLOCK_BYTES_MAX, BLOCK_HEAD_BYTES, Header, SNAPSHOT_FORMAT, SNAPSHOT_MAGIC, TRAILER_BYTES,
-};
+pub(crate) use layout::BLOCK_BYTES_MAX;
+#[cfg(test)]
+pub(crate) use layout::SNAPSHOT_FORMAT;
+pub use layout::{BLOCK_BYTES, BLOCK_HEAD_BYTES, Header, SNAPSHOT_MAGIC, TRAILER_BYTES};
 pub(super) use layout::{BLOCK_MAGIC, BlockHead, HEADER_BYTES_MAX, TRAILER_MAGIC, Trailer, check_header, check_prefix};
 pub use load::Loading;
 pub use newest::Restart;

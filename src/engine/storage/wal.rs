@@ -2,7 +2,7 @@
 //! group of records that are written and synced together.
 //!
 //! The event loop calls `Wal::append_unit` with the records that wait, takes the segment out for its sync
-//! (`Wal::begin_sync`, `Wal::end_sync`), and calls [`Wal::prepare_ahead`] between two syncs. Invariants:
+//! (`Wal::begin_sync`, `Wal::end_sync`), and calls `Wal::prepare_ahead` between two syncs. Invariants:
 //! * `only-last-unit-unproven`: When a unit is written, everything before it is synced. So only the last unit can be
 //!   torn. Overlapping syncs could end out of order, and damage in several units would then look like a tear.
 //! * `failed-sync-is-final`: After a failed write or sync, this process writes and syncs nothing more. The exception is
@@ -459,7 +459,7 @@ impl<Fs: Files> Wal<Fs> {
     ///
     /// # Errors
     /// [`StorageError::Failed`]: final.
-    pub fn prepare_ahead(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn prepare_ahead(&mut self) -> Result<(), StorageError> {
         self.ahead.note_turn();
         if self.ahead.is_paused() {
             return Ok(());

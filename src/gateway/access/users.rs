@@ -122,7 +122,7 @@ impl Users {
     }
 
     /// Whether the user with this identity was there before, and is gone.
-    pub fn have_lost(&self, before: &Users, identity: &Identity) -> bool {
+    pub(crate) fn have_lost(&self, before: &Users, identity: &Identity) -> bool {
         before.user(identity).is_some() && self.user(identity).is_none()
     }
 

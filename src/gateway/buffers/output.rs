@@ -78,7 +78,7 @@ impl Output {
     }
 
     /// Appends a copy of some bytes.
-    pub fn push_copy(&mut self, bytes: &[u8]) {
+    pub(crate) fn push_copy(&mut self, bytes: &[u8]) {
         self.push_with(|out| out.extend_from_slice(bytes));
     }
 

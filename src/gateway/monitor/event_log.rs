@@ -206,7 +206,7 @@ fn report_frame(summary: &FrameSummary, peer: NodeId) -> event::Frame {
 
 impl LoggedEvent {
     /// The event as `json tail` and reports show it.
-    pub fn report(&self) -> event::Event {
+    pub(crate) fn report(&self) -> event::Event {
         let what = match &self.event {
             Event::Received(peer, summary) => ProtocolEvent::Received(report_frame(summary, *peer)),
             Event::Sent(peer, summary) => ProtocolEvent::Sent(report_frame(summary, *peer)),

@@ -312,7 +312,7 @@ impl Metrics {
 }
 
 /// `done`, or the code of the outcome.
-pub fn outcome_name(reply: &Reply) -> &'static str {
+pub(crate) fn outcome_name(reply: &Reply) -> &'static str {
     match &reply.outcome {
         Outcome::Done(_) => "done",
         Outcome::NotDone { code, .. } | Outcome::Unknown { code } => code.name(),

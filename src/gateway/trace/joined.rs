@@ -299,7 +299,7 @@ impl Trace {
     }
 
     /// Writes the trace as a JSON object, with `more` fields at its end.
-    pub fn write_with(&self, out: &mut String, more: &[(&str, Value)]) {
+    pub(crate) fn write_with(&self, out: &mut String, more: &[(&str, Value)]) {
         #[derive(Serialize)]
         struct Extended<'a> {
             #[serde(flatten)]

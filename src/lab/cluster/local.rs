@@ -169,11 +169,6 @@ impl LocalCluster {
         LocalCluster::launch(options, founders, false, &[])
     }
 
-    /// Like [`LocalCluster::start_founders`], but the nodes have `--join`, and wait for `synod init`.
-    pub fn start_joining(options: Options, founders: u16) -> Result<LocalCluster, ClusterError> {
-        LocalCluster::launch(options, founders, true, &[])
-    }
-
     fn launch(
         options: Options,
         founders: u16,

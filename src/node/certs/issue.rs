@@ -49,7 +49,7 @@ impl Authority {
     ///
     /// # Errors
     /// The text is no key.
-    pub fn from_key(cluster: &str, key: &str) -> Result<Authority, Error> {
+    pub(crate) fn from_key(cluster: &str, key: &str) -> Result<Authority, Error> {
         let key = KeyPair::from_pem(key)?;
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name = common_name(&name_of(cluster, &key));

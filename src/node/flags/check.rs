@@ -17,16 +17,16 @@ use synod_platform as platform;
 use synod_proto::wire::hello::{ADDRESS_BYTES_MAX, LEASE_MS_MAX, RedisAddresses};
 
 /// Smallest ratio of election timeout and heartbeat, so that two lost heartbeats do not cause an election.
-pub const HEARTBEATS_IN_ELECTION_TIMEOUT: u32 = 3;
+pub(crate) const HEARTBEATS_IN_ELECTION_TIMEOUT: u32 = 3;
 /// Smallest ratio of lease and heartbeat. Each heartbeat renews the lease, which must survive the loss of one.
-pub const HEARTBEATS_IN_LEASE: u32 = 3;
+pub(crate) const HEARTBEATS_IN_LEASE: u32 = 3;
 /// Longest lease.
-pub const LEASE_MAX: Duration = Duration::from_millis(LEASE_MS_MAX as u64);
+pub(crate) const LEASE_MAX: Duration = Duration::from_millis(LEASE_MS_MAX as u64);
 /// Smallest segment of the write-ahead log. It must have enough space for the largest entry.
 pub const SEGMENT_BYTES_MIN: u64 = 4 << 20;
 /// Smallest ratio of the log between two snapshots and a segment. The log is truncated by whole segments, so larger
 /// ones would keep much more of it than necessary.
-pub const SEGMENTS_IN_SNAPSHOT_BYTES: u64 = 4;
+pub(crate) const SEGMENTS_IN_SNAPSHOT_BYTES: u64 = 4;
 /// Smallest quota. A lower one is a size without its unit, or a 0 that is meant as no limit; it would stop the writes of
 /// the whole cluster.
 const QUOTA_BYTES_MIN: u64 = 64 << 10;

@@ -10,9 +10,8 @@ mod password;
 mod tests;
 mod variables;
 
-pub use check::{
-    HEARTBEATS_IN_ELECTION_TIMEOUT, HEARTBEATS_IN_LEASE, LEASE_MAX, SEGMENT_BYTES_MIN, SEGMENTS_IN_SNAPSHOT_BYTES,
-};
+pub(crate) use check::HEARTBEATS_IN_ELECTION_TIMEOUT;
+pub use check::SEGMENT_BYTES_MIN;
 pub use error::{UsageError, one_line};
 pub use synod_client::probe::DEBUG_PORT_OFFSET;
 pub use synod_gateway::config::{Config, DebugListen, TlsConfig, TlsMode};

@@ -31,15 +31,15 @@ use std::sync::Arc;
 use synod_paxos::{Ballot, Configuration, Entry, EntryKind, LogTime, Slot};
 
 /// Bytes at the start of every body: kind, format and stamp.
-pub const BODY_HEAD_BYTES: usize = 1 + 1 + 8;
+pub(crate) const BODY_HEAD_BYTES: usize = 1 + 1 + 8;
 /// Bytes before the commands of a batch of format 1.
-pub const BATCH_HEAD_BYTES: usize = BODY_HEAD_BYTES + 4;
+pub(crate) const BATCH_HEAD_BYTES: usize = BODY_HEAD_BYTES + 4;
 /// Bytes of the Unix time in a batch of format 2.
 const UNIX_TIME_BYTES: usize = 8;
 /// Bytes of the ballot and the two dates in an entry of format 3.
 const ORIGIN_BYTES: usize = 10 + 2 * UNIX_TIME_BYTES;
 /// Bytes of the largest command of a client before version 4: a `cas` with a key and two values of maximum length.
-pub const COMMAND_BYTES_MAX: usize =
+pub(crate) const COMMAND_BYTES_MAX: usize =
     command::COMMAND_BYTES_MIN + 2 + KEY_BYTES_MAX + 2 * (4 + SMALL_VALUE_BYTES_MAX) + 2;
 /// Longest body accepted from the network or the disk. Any legal command fits, and so does the largest batch.
 pub const BODY_BYTES_MAX: usize = 3 << 20;

@@ -17,7 +17,7 @@ use synod_paxos::{Ballot, Incarnation, LogTime, NodeId, Slot, Start};
 /// there cannot overflow: at a million per second, that would take more than a hundred thousand years.
 pub const COUNT_MAX: u64 = 1 << 62;
 /// Highest generation of an incarnation accepted from outside; see [`COUNT_MAX`].
-pub const GENERATION_MAX: u32 = 1 << 30;
+pub(crate) const GENERATION_MAX: u32 = 1 << 30;
 
 /// Why input cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -210,7 +210,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Text after a length of two bytes, at most `max` bytes long.
-    pub fn text16(&mut self, max: usize, field: &'static str) -> Result<String, DecodeError> {
+    pub(crate) fn text16(&mut self, max: usize, field: &'static str) -> Result<String, DecodeError> {
         let length = self.u16(field)?;
         self.text(usize::from(length), max, field)
     }
@@ -335,7 +335,7 @@ impl<'a> Writer<'a> {
     }
 
     /// A message for people, after a length of two bytes. Text beyond `max` bytes is cut off at a character boundary.
-    pub fn words16(&mut self, words: &str, max: usize) {
+    pub(crate) fn words16(&mut self, words: &str, max: usize) {
         let end = (0..=max.min(words.len())).rev().find(|&at| words.is_char_boundary(at));
         let words = &words[..end.unwrap_or(0)];
         self.length16(words.len());

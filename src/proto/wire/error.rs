@@ -56,7 +56,7 @@ pub enum FrameError {
         /// [`FRAME_BYTES_MAX`](super::limits::FRAME_BYTES_MAX).
         limit: usize,
     },
-    /// The length is below [`FRAME_BYTES_MIN`].
+    /// The length is below `FRAME_BYTES_MIN`.
     TooShort { length: u32 },
     /// The crc does not match the bytes.
     Checksum { stated: u32, computed: u32 },

@@ -23,11 +23,12 @@ use synod_paxos::{Entry, Message};
 
 pub use super::error::FrameError;
 pub use super::frame_type::FrameType;
+pub(crate) use super::limits::PRINCIPAL_BYTES_MAX;
 pub use super::limits::{
     ACCEPTED_SLOTS_MAX, CHOSEN_CHUNK_BYTES, DEBUG_LINE_BYTES_MAX, DEBUG_REPLY_BYTES_MAX, FRAME_BYTES_MAX,
-    FRAME_BYTES_MIN, HELLO_BYTES_MAX, LONG_FRAME_BYTES_MAX, PRINCIPAL_BYTES_MAX, PROMISE_PART_BYTES,
-    REQUEST_FRAME_BYTES_MAX, STATUS_BYTES_MAX,
+    HELLO_BYTES_MAX, LONG_FRAME_BYTES_MAX, REQUEST_FRAME_BYTES_MAX,
 };
+use super::limits::{FRAME_BYTES_MIN, PROMISE_PART_BYTES};
 
 /// Length and crc.
 const PREFIX_BYTES: usize = 8;

@@ -10,7 +10,7 @@ const DIGITS: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 /// Number of digits: five bits each.
 const DIGITS_COUNT: usize = 32;
 /// Length of every secret.
-pub const SECRET_BYTES: usize = BEGINNING.len() + DIGITS_COUNT;
+pub(crate) const SECRET_BYTES: usize = BEGINNING.len() + DIGITS_COUNT;
 
 /// The secret of a user: `syn_` and 160 random bits in base32. It identifies the user by itself, so no name goes with
 /// it. `Debug` does not show it.

@@ -72,7 +72,7 @@ pub struct Description {
 }
 
 /// Redis' settings that only choose how values are stored, with their defaults. They have no effect here.
-pub const ENCODING_SETTINGS: [(&str, &str); 16] = [
+pub(crate) const ENCODING_SETTINGS: [(&str, &str); 16] = [
     ("hash-max-listpack-entries", "128"),
     ("hash-max-listpack-value", "64"),
     ("hash-max-ziplist-entries", "128"),

@@ -12,7 +12,7 @@ use synod_proto::kv::command::VALUE_BYTES_MAX;
 
 /// Longest line: a request as text, or a length.
 pub const LINE_BYTES_MAX: usize = 64 * 1024;
-/// Memory for the words of one request that is always available. A larger one needs [`Reader::set_limit`].
+/// Memory for the words of one request that is always available. A larger one needs `Reader::set_limit`.
 pub const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// Redis' limits on the number of words in a request, and on the length of a word. Exceeding one is a protocol error.
 const WORDS_MAX: i64 = i32::MAX as i64;
@@ -172,7 +172,7 @@ impl Reader {
     }
 
     /// Lets the current request and later ones take this much memory.
-    pub fn set_limit(&mut self, bytes: usize) {
+    pub(crate) fn set_limit(&mut self, bytes: usize) {
         self.bytes_max = bytes;
     }
 
@@ -192,7 +192,7 @@ impl Reader {
     }
 
     /// Whether a part of a request has been taken from the input.
-    pub fn is_within_request(&self) -> bool {
+    pub(crate) fn is_within_request(&self) -> bool {
         !matches!(self.state, State::Start)
     }
 

@@ -106,7 +106,7 @@ impl Failure {
 
     /// The error to reply with, if a retry of the request would fail in the same way. Like an error in Redis, it fails
     /// only its own command, and not the rest of the pipeline.
-    pub fn final_error(&self) -> Option<Error> {
+    pub(crate) fn final_error(&self) -> Option<Error> {
         if self.is_unknown {
             return None;
         }

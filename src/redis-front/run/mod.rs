@@ -12,7 +12,7 @@ mod units;
 
 pub use batch::{Batch, Failure};
 pub use command::RedisCommand;
-pub use units::Watched;
+pub(crate) use units::Watched;
 
 pub(crate) use batch::BatchStep;
 pub(crate) use command::{CommandRef, Route, request_bytes};

@@ -14,7 +14,7 @@ const EXPECTED_BYTES_MAX: usize = 64 << 10;
 
 /// A key whose change prevents a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Watched {
+pub(crate) struct Watched {
     /// The stored key.
     pub key: Bytes,
     /// The revision of the store when the watch began.

@@ -52,24 +52,24 @@ impl AsRef<[u8]> for Subkey {
 }
 
 /// A score as bytes that sort like the numbers. Minus zero becomes zero.
-pub fn encode_score(score: f64) -> [u8; 8] {
+pub(crate) fn encode_score(score: f64) -> [u8; 8] {
     let bits = (score + 0.0).to_bits();
     if bits & SIGN == 0 { bits | SIGN } else { !bits }.to_be_bytes()
 }
 
 /// The score at the start of these bytes.
-pub fn decode_score(bytes: &[u8]) -> f64 {
+pub(crate) fn decode_score(bytes: &[u8]) -> f64 {
     let bits = u64_at(bytes, 0);
     f64::from_bits(if bits & SIGN == 0 { !bits } else { bits & !SIGN })
 }
 
 /// The subkey whose value is the member's encoded score.
-pub fn member_subkey(member: &[u8]) -> Subkey {
+pub(crate) fn member_subkey(member: &[u8]) -> Subkey {
     Subkey::of([BY_MEMBER], member)
 }
 
 /// The subkey that orders the member by its score. Its value is empty.
-pub fn score_subkey(score: f64, member: &[u8]) -> Subkey {
+pub(crate) fn score_subkey(score: f64, member: &[u8]) -> Subkey {
     let mut head = [BY_SCORE; 9];
     head[1..].copy_from_slice(&encode_score(score));
     Subkey::of(head, member)

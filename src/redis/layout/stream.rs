@@ -15,7 +15,7 @@ use super::u64_at;
 use std::fmt;
 
 /// The subkey of the counters.
-pub const COUNTERS: &[u8] = b"c";
+pub(crate) const COUNTERS: &[u8] = b"c";
 /// The first byte of an entry's subkey.
 pub const ENTRY: u8 = b'e';
 /// The first byte of a group's subkey.
@@ -90,7 +90,7 @@ impl Id {
     }
 
     /// The id with which a subkey ends.
-    pub fn of_subkey(subkey: &[u8]) -> Id {
+    pub(crate) fn of_subkey(subkey: &[u8]) -> Id {
         Id::at(subkey, subkey.len().saturating_sub(16))
     }
 
@@ -172,7 +172,7 @@ impl Activity {
 }
 
 /// The value of an entry with these fields and values, in turn.
-pub fn encode_fields(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
+pub(crate) fn encode_fields(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(words.iter().map(|word| 4 + word.as_ref().len()).sum());
     for word in words {
         push_counted(&mut bytes, word.as_ref());
@@ -181,7 +181,7 @@ pub fn encode_fields(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
 }
 
 /// The fields and values of an entry, in turn.
-pub fn decode_fields(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn decode_fields(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let (length, rest) = bytes.split_first_chunk()?;
         let word;
@@ -191,27 +191,27 @@ pub fn decode_fields(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The subkey of a group.
-pub fn group_subkey(group: &[u8]) -> Vec<u8> {
+pub(crate) fn group_subkey(group: &[u8]) -> Vec<u8> {
     [&[GROUP], group].concat()
 }
 
 /// What the subkeys of a group's consumers begin with. The consumer's name follows.
-pub fn consumers_prefix(group: &[u8]) -> Vec<u8> {
+pub(crate) fn consumers_prefix(group: &[u8]) -> Vec<u8> {
     prefix(CONSUMER, &[group])
 }
 
 /// What the subkeys of a group's pending entries begin with. The id follows.
-pub fn pending_prefix(group: &[u8]) -> Vec<u8> {
+pub(crate) fn pending_prefix(group: &[u8]) -> Vec<u8> {
     prefix(PENDING, &[group])
 }
 
 /// What the subkeys of a consumer's pending entries begin with. The id follows.
-pub fn owned_prefix(group: &[u8], consumer: &[u8]) -> Vec<u8> {
+pub(crate) fn owned_prefix(group: &[u8], consumer: &[u8]) -> Vec<u8> {
     prefix(OWNED, &[group, consumer])
 }
 
 /// What [`owned_prefix`] begins with for all consumers of a group.
-pub fn all_owned_prefix(group: &[u8]) -> Vec<u8> {
+pub(crate) fn all_owned_prefix(group: &[u8]) -> Vec<u8> {
     prefix(OWNED, &[group])
 }
 

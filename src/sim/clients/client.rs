@@ -170,7 +170,7 @@ impl SimClient {
     }
 
     /// Number of operations that a lane starts within `span` on average, if they take no time.
-    pub fn operations_within(&self, span: Duration) -> u64 {
+    pub(crate) fn operations_within(&self, span: Duration) -> u64 {
         2 * span.as_micros() as u64 / self.mix.pause_us
     }
 
@@ -238,7 +238,7 @@ impl SimClient {
     }
 
     /// The write that a lane was settling.
-    pub fn take_settled(&mut self, lane: usize) -> Option<UnknownWrite> {
+    pub(crate) fn take_settled(&mut self, lane: usize) -> Option<UnknownWrite> {
         self.settled[lane].take()
     }
 

@@ -163,13 +163,13 @@ impl Conversation {
     }
 
     /// Whether the results of a transaction have arrived.
-    pub fn has_committed(&self) -> bool {
+    pub(crate) fn has_committed(&self) -> bool {
         let mut execs = self.requests.iter().filter(|request| request.command == Command::Exec);
         execs.any(|exec| matches!(exec.reply, Some((Reply::Array(_), _))))
     }
 
     /// When its first command was sent, if a reply proves that it has changed a key.
-    pub fn has_written_since(&self) -> Option<Time> {
+    pub(crate) fn has_written_since(&self) -> Option<Time> {
         let evidence = super::evidence::of(self).ok()?;
         if !evidence.steps.iter().any(|step| step.action.has_written()) {
             return None;
@@ -239,12 +239,12 @@ impl Conversation {
     }
 
     /// Whether its purpose is the last read of a round.
-    pub fn is_audit(&self) -> bool {
+    pub(crate) fn is_audit(&self) -> bool {
         self.is_audit
     }
 
     /// The name of the first key of its round.
-    pub fn first_key(&self) -> String {
+    pub(crate) fn first_key(&self) -> String {
         self.key_name(0)
     }
 

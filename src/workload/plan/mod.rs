@@ -23,7 +23,8 @@ mod worker;
 
 pub use action::{Action, Stop, Submission};
 pub use synod_command::Verb as Kind;
-pub use worker::{Datum, Ended};
+use worker::Datum;
+pub use worker::Ended;
 
 use super::generator::{KeySpace, Values, seeded};
 use super::script::expect::Expectation;

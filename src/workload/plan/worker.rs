@@ -78,8 +78,7 @@ impl<A> Ended<A> {
 
 /// The value of a variable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names say it")]
-pub enum Datum {
+pub(crate) enum Datum {
     /// The variable has not been set yet.
     #[default]
     Unset,

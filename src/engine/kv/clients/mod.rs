@@ -50,7 +50,7 @@ pub const CLIENTS_MAX: usize = 262_144;
 /// a long time, so half of the table is reserved for other clients.
 pub(crate) const KEYED_CLIENTS_MAX: usize = CLIENTS_MAX / 2;
 /// Maximum number of bytes of all cached replies. Beyond it, writes are refused.
-pub const REPLIES_BYTES_MAX: u64 = 256 << 20;
+pub(crate) const REPLIES_BYTES_MAX: u64 = 256 << 20;
 /// A record stays for this time after its last write could run, in milliseconds of log time.
 pub(crate) const GRACE_MS: u64 = 15_000;
 /// The leader refuses writes that may run for longer than this. *Else* one client could keep its record for ever.

@@ -83,7 +83,7 @@ impl<'a> FieldTtls<'a> {
     }
 
     /// Whether no field is left at `now`.
-    pub fn are_all_due(self, now: LogTime) -> bool {
+    pub(crate) fn are_all_due(self, now: LogTime) -> bool {
         self.due_ranks(now).len() >= self.field_count().max(1)
     }
 
@@ -130,12 +130,12 @@ impl<'a> FieldTtls<'a> {
     }
 
     /// The earliest deadline after `now`.
-    pub fn next_deadline(self, now: LogTime) -> Option<LogTime> {
+    pub(crate) fn next_deadline(self, now: LogTime) -> Option<LogTime> {
         Some(self.listed_at(self.due_ranks(now).end)?.0)
     }
 
     /// The latest deadline.
-    pub fn last_deadline(self) -> Option<LogTime> {
+    pub(crate) fn last_deadline(self) -> Option<LogTime> {
         Some(self.listed_at(self.0.len().checked_sub(1)?)?.0)
     }
 }

@@ -35,7 +35,7 @@ impl LeaseNumber {
 
 impl Lifetime {
     /// The key's own deadline, unless it has a lease.
-    pub fn own_deadline(self) -> Option<LogTime> {
+    pub(crate) fn own_deadline(self) -> Option<LogTime> {
         match self {
             Lifetime::Until(time) => Some(time),
             Lifetime::Leased(_) => None,

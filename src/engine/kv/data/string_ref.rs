@@ -101,7 +101,7 @@ impl<'a> StringRef<'a> {
 
     /// All bytes, for an answer.
     #[inline]
-    pub fn to_bytes(self) -> Bytes {
+    pub(crate) fn to_bytes(self) -> Bytes {
         match self {
             StringRef::Flat(bytes) => Bytes::copy_from_slice(bytes),
             StringRef::Paged(string) => string.to_bytes(),

@@ -16,7 +16,7 @@ use synod_proto::kv::command::Stamp;
 
 /// The revision of a restored cluster rises by this number if no date can be used. At a million changes per second, the
 /// old cluster could run for another hour before it reaches it.
-pub const REVISION_GAP: u64 = 1 << 32;
+pub(crate) const REVISION_GAP: u64 = 1 << 32;
 /// A date is used as a revision only below this. Programs that keep numbers as doubles then hold it exactly.
 const DATED_REVISION_MAX: u64 = 1 << 53;
 /// At the upgrade, existing keys count as possible locks for at most this time, in milliseconds.

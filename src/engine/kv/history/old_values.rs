@@ -18,7 +18,7 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 
 /// The default of `--history-bytes` on a node with enough memory.
-pub const HISTORY_BYTES: usize = crate::memory_shares::Share::History.bytes(None);
+pub(crate) const HISTORY_BYTES: usize = crate::memory_shares::Share::History.bytes(None);
 /// A chunk ends at this size, or at this fraction of a small budget.
 const CHUNK_BYTES: usize = 32 << 10;
 const CHUNKS_MIN: usize = 16;

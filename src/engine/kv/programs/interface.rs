@@ -25,7 +25,7 @@ pub const UNIT_STEPS: u64 = 10_000_000;
 /// Default limit of a unit's changes, and of its request: `--redis-bytes`.
 pub const UNIT_BYTES: usize = 64 << 20;
 /// A script may always have a heap of this size, unless `--redis-bytes` is lower.
-pub const HEAP_BYTES: usize = 64 << 20;
+pub(crate) const HEAP_BYTES: usize = 64 << 20;
 /// A script may take this long for each step of its budget. That is 250 ms by default, less than an election timeout.
 pub const STEP_NANOS_MAX: u64 = 25;
 /// Bytes that can be copied, compared or hashed in one step.

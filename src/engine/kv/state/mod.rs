@@ -184,7 +184,7 @@ impl State {
     }
 
     /// Sets the memory for old values, which is none at first.
-    pub fn set_history_budget(&mut self, bytes: usize) {
+    pub(crate) fn set_history_budget(&mut self, bytes: usize) {
         self.store.history.set_budget(bytes);
     }
 
@@ -267,11 +267,6 @@ impl State {
     /// Number of keys that expire.
     pub fn expiring_keys(&self) -> usize {
         self.store.expiring_keys()
-    }
-
-    /// Number of the elements of all collections.
-    pub fn stored_elements(&self) -> usize {
-        self.store.elements() as usize
     }
 
     /// The part of the usage that evictions can free.

@@ -6,7 +6,7 @@
 //!   and each unsynced name survives or not. When the process dies ([`SimDisk::kill`]), the cache survives.
 //! * A failed sync marks the sectors that it did not write as clean. They can still be read, but no later sync writes
 //!   them.
-//! * Sectors of [`SECTOR_BYTES`] are written whole or not at all. A write never harms its neighbours.
+//! * Sectors of `SECTOR_BYTES` are written whole or not at all. A write never harms its neighbours.
 //! * An unreadable block ([`SimDisk::make_unreadable`]) fails every read that touches it, and every write of a part of
 //!   it. A write of the whole block replaces it.
 //! * With [`SimDisk::set_copy_on_write`], overwriting needs free space until the next sync.
@@ -20,7 +20,8 @@ mod inode;
 #[cfg(test)]
 mod tests;
 
-pub use inode::SECTOR_BYTES;
+#[cfg(test)]
+pub(crate) use inode::SECTOR_BYTES;
 
 use super::file_names::{DAMAGED_SUFFIX, Place, TEMPORARY_SUFFIX};
 use super::files::{File, Files, LockError};

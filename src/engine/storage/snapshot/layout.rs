@@ -12,7 +12,7 @@ use synod_proto::wire::bytes::{DecodeError, Field, Reader};
 /// First bytes of every snapshot.
 pub const SNAPSHOT_MAGIC: &[u8; 8] = b"SYNODSNP";
 /// The newest format that this build reads. A snapshot has the format of the version of the protocol in force.
-pub const SNAPSHOT_FORMAT: u32 = 8;
+pub(crate) const SNAPSHOT_FORMAT: u32 = 8;
 /// The format without a [`Timeline`].
 const FORMAT_2: u32 = 2;
 /// The format without clients of version 2.
@@ -20,7 +20,7 @@ const FORMAT_1: u32 = 1;
 /// A block is closed when its items reach this size. The last item may exceed it.
 pub const BLOCK_BYTES: usize = 256 << 10;
 /// Maximum number of bytes of items in one block.
-pub const BLOCK_BYTES_MAX: usize = BLOCK_BYTES + ITEM_BYTES_MAX;
+pub(crate) const BLOCK_BYTES_MAX: usize = BLOCK_BYTES + ITEM_BYTES_MAX;
 /// Bytes before the items of a block.
 pub const BLOCK_HEAD_BYTES: usize = 24;
 /// Bytes of the trailer.

@@ -50,7 +50,7 @@ impl Histogram {
     }
 
     /// For each bound, in seconds: the number of durations up to it.
-    pub fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> {
+    pub(crate) fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> {
         let mut count = 0;
         BOUNDS_NS.iter().zip(&self.buckets).map(move |(bound, more)| {
             count += more;

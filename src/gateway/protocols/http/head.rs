@@ -202,7 +202,7 @@ impl Hosts {
     }
 
     /// The names in these addresses `host:port`, and further `names`.
-    pub fn of_addresses<'a>(
+    pub(crate) fn of_addresses<'a>(
         addresses: impl IntoIterator<Item = &'a str>,
         names: impl IntoIterator<Item = &'a str>,
     ) -> Hosts {

@@ -232,7 +232,7 @@ impl Response {
     }
 
     /// The request shows no user of this node.
-    pub fn unauthorized(words: &str) -> Response {
+    pub(crate) fn unauthorized(words: &str) -> Response {
         Response { headers: "WWW-Authenticate: Bearer\r\n", ..Response::text("401 Unauthorized", words) }
     }
 

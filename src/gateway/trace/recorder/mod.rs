@@ -2,7 +2,7 @@
 //!
 //! The event loop reports each step when it happens. Invariants:
 //! * Each step takes constant time, and allocates nothing once the buffers have their size.
-//! * Memory is bounded: [`REQUESTS_MAX`], [`SLOWEST_MAX`], [`SLOTS_MAX`] and [`OPEN_MAX`] records. Each has at most one
+//! * Memory is bounded: [`REQUESTS_MAX`], [`SLOWEST_MAX`], `SLOTS_MAX` and [`OPEN_MAX`] records. Each has at most one
 //!   key, one excerpt of a Redis program, and at most one vote of each peer.
 //!
 //! * `requests`: requests of clients. `slots`: slots of the log.
@@ -13,7 +13,6 @@ mod requests;
 mod slots;
 
 pub use requests::{OPEN_MAX, REQUESTS_MAX, SLOWEST_MAX};
-pub use slots::SLOTS_MAX;
 
 use super::report::{self, SlotTimes, Times};
 use requests::Requests;

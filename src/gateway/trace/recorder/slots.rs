@@ -9,7 +9,7 @@ use synod_paxos::{Ballot, Entry, EntryKind, NodeId, Slot};
 use synod_proto::wire::{Record, body};
 
 /// Slots that are remembered.
-pub const SLOTS_MAX: usize = 1000;
+pub(crate) const SLOTS_MAX: usize = 1000;
 
 /// A slot at this node.
 #[derive(Clone, Debug, Default)]
@@ -32,7 +32,7 @@ pub(super) struct SlotRecord {
 
 #[derive(Debug, Default)]
 pub(super) struct Slots {
-    /// Slot N is at N modulo [`SLOTS_MAX`].
+    /// Slot N is at N modulo `SLOTS_MAX`.
     ring: Vec<SlotRecord>,
     /// Accepted, and not on the disk yet.
     unsynced: Vec<Slot>,

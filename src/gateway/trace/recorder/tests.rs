@@ -1,5 +1,6 @@
 //! Feeds the recorder as the event loop does.
 
+use super::slots::SLOTS_MAX;
 use super::*;
 use crate::monitor::metrics::RequestKind;
 use crate::trace::report::is_read;

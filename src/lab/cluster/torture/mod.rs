@@ -26,7 +26,7 @@ pub mod schedule;
 
 pub use load::{ClientResults, Operations};
 pub use redis::RedisResults;
-pub use report::{GAP_MAX, Report};
+pub use report::Report;
 
 use super::local::{ClusterError, LocalCluster, Options};
 use archive::{ArchiveReport, ArchiveTest};

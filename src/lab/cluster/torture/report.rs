@@ -9,7 +9,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 /// Longest allowed time without a write while a majority is available.
-pub const GAP_MAX: Duration = Duration::from_secs(5);
+pub(crate) const GAP_MAX: Duration = Duration::from_secs(5);
 
 /// The result of a torture run.
 #[derive(Debug)]

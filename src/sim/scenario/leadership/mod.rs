@@ -40,7 +40,7 @@ const SEEDS_PER_CASE: u64 = 4;
 
 /// Runs a seed without an illness, and describes what its clients have seen. A violation of safety panics, as in every
 /// [`Scenario`](crate::Scenario).
-pub fn run_healthy(seed: u64) -> Result<String, Violation> {
+pub(crate) fn run_healthy(seed: u64) -> Result<String, Violation> {
     let shape = Shape::healthy(seed);
     let mut sums = Sums::default();
 
@@ -62,7 +62,7 @@ pub fn run_healthy(seed: u64) -> Result<String, Violation> {
 
 /// Runs a seed with an illness, and describes what its clients have seen. Every error is a rule of service, because a
 /// violation of safety panics.
-pub fn run_sick(seed: u64) -> Result<String, Violation> {
+pub(crate) fn run_sick(seed: u64) -> Result<String, Violation> {
     if seed.is_multiple_of(SEEDS_PER_CASE) {
         return cases::run(seed / SEEDS_PER_CASE).map(|reached| format!("{reached:?}"));
     }
