@@ -15,13 +15,13 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::time::Duration;
 use synod_client::blocking::{Client, Error, Watch};
-use synod_client::{End, Failure};
+use synod_client::{Cause, End, Failure};
 use synod_command::console::{counted, print, print_all, print_error, print_note};
 use synod_command::request::watched;
 use synod_command::{DataCommand, Form};
 use synod_paxos::Slot;
 use synod_proto::kv::{Answer, Done, Point, Query, Range, RangeContent};
-use synod_proto::wire::{RequestOp, Served};
+use synod_proto::wire::{Code, RequestOp, Served};
 
 /// Time between two checks whether the watch has passed the last revision.
 const CHECK_EVERY: Duration = Duration::from_millis(10);
@@ -219,8 +219,28 @@ fn changed_keys(client: &mut Client, range: &Range, one: u64, other: u64) -> Res
 /// only a read of changes waits for that.
 pub(super) fn last_revision(client: &mut Client, range: &Range) -> Result<u64, Error> {
     let range = Range { content: RangeContent::Keys, ..range.clone() };
-    client.call(RequestOp::Query(Query::Changes { range, after: 0 }))?;
-    client.revision()
+    let changes = RequestOp::Query(Query::Changes { range, after: 0 });
+
+    // A large removal outlasts the timeout, so the read is repeated for as long as the store makes progress.
+    let mut last_seen = None;
+    loop {
+        let failure = match client.call(changes.clone()) {
+            Ok(_) => return client.revision(),
+            Err(Error::NotDone(failure)) if matches!(failure.cause, Cause::Deadline | Cause::Code(Code::Expired)) => {
+                failure
+            }
+            Err(error) => return Err(error),
+        };
+
+        let revision = client.revision()?;
+        if last_seen == Some(revision) {
+            return Err(Error::NotDone(failure));
+        }
+        if last_seen.is_none() {
+            print_note(format_args!("waiting for the deletes of flushed or expired keys"));
+        }
+        last_seen = Some(revision);
+    }
 }
 
 /// The revision that a point stands for. `is_stale`: one node's own state may decide.
