@@ -62,7 +62,7 @@ pub fn shrink(options: &Options, budget: Budget, progress: &mut dyn FnMut(&str))
 }
 
 /// [`shrink`], with another function that runs the options.
-pub(crate) fn shrink_by(
+pub fn shrink_by(
     options: &Options,
     budget: Budget,
     progress: &mut dyn FnMut(&str),
