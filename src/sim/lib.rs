@@ -94,7 +94,7 @@ mod thresholds;
 pub mod world;
 
 pub use clients::client;
-pub use faults::disk_loss::foreign_backup::restore_foreign_backup;
+pub use faults::disk_loss::foreign_backup::{plant_foreign_data, restore_foreign_backup};
 pub use faults::{Fault, FaultSet, plan};
 pub use network::Host;
 pub use options::Options;

@@ -71,7 +71,12 @@ impl Stage {
         self.charge(SNAPSHOT_STEPS);
         self.journal_event(id, "gets a backup of another cluster", Tone::Bad);
         self.erase(id);
-        synod_sim::restore_foreign_backup(&self.nodes[&id].files, FOREIGN_SLOTS).expect("the stage's disk works");
+        let write = if self.is_plain {
+            synod_sim::plant_foreign_data
+        } else {
+            synod_sim::restore_foreign_backup
+        };
+        write(&self.nodes[&id].files, FOREIGN_SLOTS).expect("the stage's disk works");
     }
 
     /// The state that a start loads from the newest snapshot.

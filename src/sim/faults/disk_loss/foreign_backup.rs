@@ -124,23 +124,34 @@ pub(crate) fn greet_from_foreign_replica(cluster: &mut Cluster, node: usize, see
 
 /// Writes the directory that `synod restore` makes of a backup with this number of slots.
 pub fn restore_foreign_backup(disk: &SimDisk, slots: u64) -> Result<(), OpenError> {
-    let mut state = foreign_state(slots);
     let shelf = SimDisk::new(slots);
-    let summary = state.begin_snapshot();
-    let header = Header { cluster_id: 0xc1, summary, config: 1, members: Vec::new(), taken_unix_ms: 0 };
+    write_foreign_snapshot(&shelf, slots, 0xc1, 1)?;
 
-    let mut writer = SnapshotWriter::begin(&shelf, &header)?;
+    let name = snapshot_name(Slot(slots));
+    let open = || shelf.open(&name).expect("it was just written");
+    let proven = backup::prove(open(), &name)?;
+    backup::begin_cluster(open(), &name, &proven, disk)
+}
+
+/// Writes such a directory for a node that knows only protocol version 2. A restore would raise the data to version 3.
+pub fn plant_foreign_data(disk: &SimDisk, slots: u64) -> Result<(), OpenError> {
+    let directory = disk.directory();
+    disk.create_directory().map_err(|source| OpenError::CannotWrite { directory, source })?;
+    write_foreign_snapshot(disk, slots, 0, 0)
+}
+
+fn write_foreign_snapshot(disk: &SimDisk, slots: u64, cluster_id: u64, config: u64) -> Result<(), OpenError> {
+    let mut state = foreign_state(slots);
+    let summary = state.begin_snapshot();
+    let header = Header { cluster_id, summary, config, members: Vec::new(), taken_unix_ms: 0 };
+
+    let mut writer = SnapshotWriter::begin(disk, &header)?;
     let room = writer.room();
     let has_more = state.next_of_snapshot(room, &mut |item| writer.add(item));
     assert_eq!(has_more, Ok(false), "a few keys fit one block");
     writer.finish()?;
     writer.sync()?;
-    publish(&shelf, writer.slot())?;
-
-    let name = snapshot_name(summary.slot);
-    let open = || shelf.open(&name).expect("it was just written");
-    let proven = backup::prove(open(), &name)?;
-    backup::begin_cluster(open(), &name, &proven, disk)
+    Ok(publish(disk, writer.slot())?)
 }
 
 /// All keys that clients may read, with a value that no client writes.
