@@ -136,16 +136,6 @@ fn key(text: &'static str) -> Bytes {
 }
 
 #[test]
-fn what_version_1_has_is_sent_in_its_form() {
-    for line in ["put k v", "put k v --if-absent --prev", "get k", "get k --stale", "del k --prev", "cas k --old a b"] {
-        assert_eq!(op(line).version(), 1, "{line}");
-    }
-    for line in ["put k v --ttl 1s", "get a b", "del a b", "incr k", "expire k 1s", "ttl k", "list", "finish-upgrade"] {
-        assert_eq!(op(line).version(), 2, "{line}");
-    }
-}
-
-#[test]
 fn commands_with_one_action_are_transactions() {
     let ttl = Ttl::After(30_000);
     let put = Action::Put { key: key("k"), value: key("v"), ttl };

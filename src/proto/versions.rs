@@ -47,16 +47,11 @@ macro_rules! capabilities {
 capabilities! {
     1 Basics "get, put, del and cas in a session",
 
-    2 NodeList "the list of nodes",
     2 Upgrades "changes of the version",
     2 DatedEntries "dates in entries",
-    2 WritesWithoutSession "writes without a session",
-    2 Queries "reads of several keys",
-    2 Watches "watches",
     2 Transactions "transactions and TTLs",
 
     3 Timeline "ballots and log time across restores",
-    3 Members "changes of members",
     3 Leases "leases",
     3 NumericConditions "numeric conditions",
     3 Collections "collections and the types of values",
@@ -64,9 +59,7 @@ capabilities! {
     3 IdempotencyKeys "idempotency keys",
 
     4 History "recent history",
-    4 Redis72 "HyperLogLog, sharded Pub/Sub and the additions of Redis 7.2",
     4 Chains "changes that exceed one entry",
-    4 LongForwards "writes that nodes forward in parts",
     4 LargeValues "values above 1 MiB, transactions above 2 MiB and Redis requests above 3.5 MiB",
 
     5 Authors "writes that name their user",

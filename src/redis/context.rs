@@ -125,8 +125,6 @@ impl From<Stop> for Halt {
             | Stop::UnitBytes(_)
             | Stop::HeapBytes(_)
             | Stop::Time(_)
-            | Stop::EffectBytes
-            | Stop::ReplyBytes
             | Stop::Invalid(_)
             | Stop::ReadOnly => Error::new(format!("ERR nothing was done: {stop}")),
         })

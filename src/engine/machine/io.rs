@@ -96,7 +96,7 @@ pub enum Input {
         /// The peer's number for the request.
         relay: u64,
         request: Request,
-        /// The last heartbeat that the peer had received; `None` from an older build.
+        /// The last heartbeat that the peer had received. `None`: this is a later part of a long write or reply.
         heartbeat: Option<HeartbeatId>,
     },
     /// The reply to a request that this node forwarded.
@@ -181,7 +181,7 @@ pub enum Directive {
         relay: u64,
         /// With what is left of its deadline.
         request: Request,
-        /// The last heartbeat that this node has received; `None` if the leader runs an older build.
+        /// The last heartbeat that this node has received. `None`: this is a later part of a long write or reply.
         heartbeat: Option<HeartbeatId>,
     },
     /// The next directive is a [`Directive::Forward`] of a write of this user.
@@ -317,10 +317,10 @@ pub struct Settings {
     pub debug: String,
     /// Addresses for Redis clients.
     pub redis: RedisAddresses,
-    /// Feature bits of the build, without leases: [`FEATURES`]. A simulation may give those of an older build.
+    /// Feature bits of the build, without leases: [`FEATURES`]. The stage leaves out that of progress reports.
     pub features: u64,
-    /// Highest version of the protocol of the build: [`PROTOCOL_VERSION_MAX`]. A simulation may give that of an older
-    /// build.
+    /// Highest version of the protocol of the build: [`PROTOCOL_VERSION_MAX`]. The simulator and the stage may give an
+    /// older one.
     pub version: u16,
     /// Incarnation of the data directory.
     pub incarnation: Incarnation,

@@ -23,7 +23,6 @@ use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{EntryKind, Incarnation, Message, NodeId, Note, Role};
 use synod_proto::kv::Author;
-use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, MembersOp, MembersRequest, Outcome, Record, Request, RequestOp, Served};
 
 /// A request that a peer has forwarded under its relay number. The fields are those of [`Input::Forward`].
@@ -378,7 +377,7 @@ impl Machine {
 
     #[inline]
     fn limit_units(&mut self) {
-        self.clients.limit_units(self.limits().unit_memories(), self.state.has(Capability::Chains));
+        self.clients.limit_units(self.limits().unit_memories());
     }
 
     /// Gives each component its share of the memory.

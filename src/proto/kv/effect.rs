@@ -6,7 +6,7 @@
 //! Not here: their layout (`wire::effect`), and what they do to the map (`synod_engine::kv`).
 
 use super::txn::ANSWER_BYTES_MAX;
-use super::value::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
+use super::value::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use bytes::Bytes;
 use std::fmt;
 use synod_paxos::{LogTime, Slot};
@@ -96,8 +96,6 @@ pub enum EffectError {
     ElementTooLong,
     /// A deadline is after [`DEADLINE_MAX`].
     DeadlineTooLate,
-    /// The effect [is large](Effect::is_large), and version 4 is not in force.
-    NeedsUpgrade,
 }
 
 impl<B: AsRef<[u8]>> Effects<B> {
@@ -122,26 +120,6 @@ impl<'a> Effect<'a> {
             | Effect::Insert { key, .. }
             | Effect::Cut { key, .. } => Some(key),
             Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } | Effect::Flush { .. } => None,
-        }
-    }
-
-    /// Whether it exceeds a size limit of version 3.
-    #[inline]
-    pub fn is_large(&self) -> bool {
-        match *self {
-            Effect::Put { value, .. } => value.len() > SMALL_VALUE_BYTES_MAX,
-            Effect::Publish { channel, message } => channel.len().max(message.len()) > SMALL_VALUE_BYTES_MAX,
-            Effect::Write { offset, part, .. } => offset as usize + part.len() > SMALL_VALUE_BYTES_MAX,
-            Effect::Insert { subkey, value, .. } => subkey.len() + value.len() > 2 * SMALL_VALUE_BYTES_MAX,
-            Effect::SetDeadline { .. }
-            | Effect::Remove { .. }
-            | Effect::Copy { .. }
-            | Effect::Create { .. }
-            | Effect::SetKind { .. }
-            | Effect::Cut { .. }
-            | Effect::ShardPublish { .. }
-            | Effect::Flush { .. }
-            | Effect::Event { .. } => false,
         }
     }
 
@@ -218,7 +196,6 @@ impl fmt::Display for EffectError {
             EffectError::ElementTooLong => {
                 write!(f, "an element is longer than the limit of {ELEMENT_BYTES_MAX} bytes")
             }
-            EffectError::NeedsUpgrade => write!(f, "a value has at most 1 MiB until synod finish-upgrade has run"),
             EffectError::DeadlineTooLate => write!(f, "the expiry is more than 70,000 years away"),
         }
     }

@@ -3,10 +3,13 @@
 //! `request-needs-all-its-parts`: The form, the operation and the size of a request each need a capability, and the
 //! request needs the latest of the three. A node proposes a write only if the version in force has that capability, and
 //! sends a request only to a node that has it.
+//!
+//! Every cluster that serves has all of today's requests. The rows for writes remain for the stage: the playground runs version 2,
+//! and scripts write the logs of old releases. A write must not put into such a log what its format cannot hold.
 
 use super::request::{Request, RequestOp};
+use crate::kv::Op;
 use crate::kv::elements::{ELEMENTS_BYTES_MAX, elements_bytes};
-use crate::kv::{Op, Query, RangeContent};
 use crate::versions::Capability;
 
 impl Request {
@@ -25,7 +28,7 @@ impl Request {
 }
 
 impl RequestOp {
-    /// The lowest version of the protocol that has this operation.
+    /// The lowest version of the protocol whose log can hold this operation.
     #[inline]
     pub fn version(&self) -> u16 {
         self.needs().version()
@@ -33,55 +36,20 @@ impl RequestOp {
 
     #[inline]
     fn needs(&self) -> Capability {
+        let (RequestOp::Write(op) | RequestOp::WriteOnce { op, .. }) = self else { return Capability::Basics };
         let size = if self.is_large() { Capability::LargeValues } else { Capability::Basics };
-        size.max(match self {
-            RequestOp::Get { .. } | RequestOp::GetStale { .. } | RequestOp::Status => Capability::Basics,
-            RequestOp::Write(op) => of_write(op),
-            RequestOp::WriteOnce { op, .. } => of_write(op).max(Capability::WritesWithoutSession),
-            RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => of_query(query),
-            RequestOp::Watch { range, .. } => range.content.needs().max(Capability::Watches),
-            RequestOp::Unwatch { .. } => Capability::Watches,
-            RequestOp::FinishUpgrade => Capability::Upgrades,
-            RequestOp::Nodes => Capability::NodeList,
-            RequestOp::Members(_) | RequestOp::Init(_) => Capability::Members,
-            RequestOp::Elements { .. } => Capability::Collections,
-            RequestOp::ReadProgram(_) | RequestOp::ReplyPart { .. } => Capability::Programs,
-            RequestOp::WritePart(_) => Capability::LongForwards,
-        })
+        size.max(of_write(op))
     }
 }
 
 #[inline]
 fn of_write(op: &Op) -> Capability {
     match op {
-        Op::Open | Op::Close | Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } => Capability::Basics,
-        Op::Settle => Capability::WritesWithoutSession,
+        Op::Open | Op::Close | Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } | Op::Settle => Capability::Basics,
         Op::Txn(txn) => txn.needs(),
         Op::Load(load) if elements_bytes(&load.elements) > ELEMENTS_BYTES_MAX => Capability::IndexedLoads,
         Op::Load(_) => Capability::Collections,
         Op::Program(_) | Op::Effects(_) => Capability::Programs,
-    }
-}
-
-fn of_query(query: &Query) -> Capability {
-    match query {
-        Query::Keys(_) => Capability::Queries,
-        Query::Range(range) | Query::Changes { range, .. } => range.content.needs(),
-        Query::Leases(_) => Capability::Leases,
-        Query::RevisionAt(_) => Capability::Details,
-        Query::At { query, .. } => of_query(query).max(Capability::History),
-    }
-}
-
-impl RangeContent {
-    /// The capability that a node needs to return this content.
-    pub fn needs(self) -> Capability {
-        match self {
-            RangeContent::Values | RangeContent::Keys | RangeContent::Count => Capability::Queries,
-            RangeContent::Tagged => Capability::Collections,
-            RangeContent::Transitions => Capability::History,
-            RangeContent::Details | RangeContent::DetailedTransitions => Capability::Details,
-        }
     }
 }
 
@@ -105,7 +73,7 @@ mod tests {
             let op = Op::Put { key: "k".into(), value: vec![0; bytes].into(), if_absent: false, want_previous: false };
             Request { low, ..Request::without_session(RequestOp::WriteOnce { valid_until: LogTime(1), op }) }.version()
         };
-        assert_eq!([1, 0].map(|low| version(low, SMALL_VALUE_BYTES_MAX)), [2, 3]);
+        assert_eq!([1, 0].map(|low| version(low, SMALL_VALUE_BYTES_MAX)), [1, 3]);
         assert_eq!([1, 0].map(|low| version(low, SMALL_VALUE_BYTES_MAX + 1)), [4, 4]);
     }
 }

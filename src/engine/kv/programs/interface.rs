@@ -6,9 +6,7 @@
 //! Not here: the meaning of a program's bytes (`synod-redis`), the view of a real node ([`crate::kv::Overlay`]), and
 //! when programs run (`machine::clients`).
 
-use crate::kv::UNIT_BYTES_MAX;
-use crate::kv::effect::{EFFECTS_BYTES_MAX, Effect, EffectError};
-use crate::kv::txn::ANSWER_BYTES_MAX;
+use crate::kv::effect::{Effect, EffectError};
 use bytes::Bytes;
 use std::fmt;
 use std::ops::{Bound, ControlFlow};
@@ -30,8 +28,6 @@ pub(crate) const HEAP_BYTES: usize = 64 << 20;
 pub const STEP_NANOS_MAX: u64 = 25;
 /// Bytes that can be copied, compared or hashed in one step.
 pub const BYTES_PER_STEP: usize = 32;
-
-const AFTER_UPGRADE: &str = "after `synod finish-upgrade`, --redis-bytes is the limit";
 
 /// Runs programs.
 pub trait Executor: fmt::Debug {
@@ -243,15 +239,6 @@ pub enum Stop {
     /// It has used up its time.
     #[error("it exceeds {0}")]
     Time(TimeLimit),
-    /// Before version 4 of the protocol: its effects exceed [`EFFECTS_BYTES_MAX`].
-    #[error("its changes exceed the limit of {EFFECTS_BYTES_MAX} bytes; {AFTER_UPGRADE}")]
-    EffectBytes,
-    /// Before version 4: it removes or replaces data, and the log cannot keep its reply, which a failover would then lose.
-    #[error(
-        "it removes or replaces data, so its reply must survive a failover in the log, and exceeds the limit of \
-         {ANSWER_BYTES_MAX} bytes, or {UNIT_BYTES_MAX} with its changes: take fewer elements at once; {AFTER_UPGRADE}"
-    )]
-    ReplyBytes,
     /// An effect exceeds a limit, and was not applied.
     #[error("{0}")]
     Invalid(EffectError),

@@ -8,10 +8,9 @@
 //! reply more than the node that runs it can.
 
 use crate::kv::clients::replies::REPLY_OVERHEAD_BYTES;
-use crate::kv::cost::{COMMAND_HEAD_BYTES, UNIT_BYTES_MAX, WriteCost};
+use crate::kv::cost::{COMMAND_HEAD_BYTES, WriteCost};
 use crate::kv::programs::interface::{Allowance, HEAP_BYTES, REMOVING_UNREAD, Stop, UNIT_BYTES};
 use synod_paxos::NodeId;
-use synod_proto::kv::effect::EFFECTS_BYTES_MAX;
 use synod_proto::kv::txn::ANSWER_BYTES_MAX;
 use synod_proto::units::round_size;
 
@@ -27,8 +26,6 @@ const SHORT_REPLY_BYTES: usize = 64;
 pub(crate) struct UnitLimits {
     /// `--redis-bytes`.
     pub(crate) bytes: usize,
-    /// Whether the version in force has chains. Without them, the changes must fit one entry.
-    pub(crate) has_chains: bool,
     /// The spare memory of the member that has the least.
     pub(crate) memory: UnitMemory,
     /// The spare memory of this node.
@@ -45,23 +42,13 @@ pub(crate) struct UnitMemory {
 }
 
 impl UnitLimits {
-    /// Limits under which the changes must fit one entry, and memory is unlimited.
-    pub(crate) const DEFAULT: UnitLimits = UnitLimits {
-        bytes: UNIT_BYTES,
-        has_chains: false,
-        memory: UnitMemory::UNLIMITED,
-        own_memory: UnitMemory::UNLIMITED,
-    };
+    /// The default of `--redis-bytes`, and unlimited memory.
+    pub(crate) const DEFAULT: UnitLimits =
+        UnitLimits { bytes: UNIT_BYTES, memory: UnitMemory::UNLIMITED, own_memory: UnitMemory::UNLIMITED };
 
     /// Whether a unit may have effects of this many bytes.
     pub(super) fn check_effects(&self, bytes: usize) -> Result<(), Stop> {
-        if self.has_chains && bytes > self.bytes {
-            return Err(Stop::UnitBytes(self.bytes));
-        }
-        if !self.has_chains && bytes > EFFECTS_BYTES_MAX {
-            return Err(Stop::EffectBytes);
-        }
-        Ok(())
+        if bytes <= self.bytes { Ok(()) } else { Err(Stop::UnitBytes(self.bytes)) }
     }
 
     /// `units-fit-memory`: whether a unit may take this many bytes until it is applied.
@@ -119,7 +106,7 @@ pub(crate) struct EntryRoom<'a> {
     pub(crate) admit: &'a dyn Fn(WriteCost, Allowance) -> Result<(), Stop>,
     /// Decides whether it may have a reply that is held outside the replicated state.
     pub(crate) admit_large_reply: &'a dyn Fn() -> Result<(), Stop>,
-    /// Bytes that the entry has left for effects and reply, at most [`UNIT_BYTES_MAX`].
+    /// Bytes that the entry has left for effects and reply, at most [`UNIT_BYTES_MAX`](crate::kv::UNIT_BYTES_MAX).
     pub(crate) entry_bytes: usize,
     /// Whether the program has its turn in the slow queue, which a chain needs.
     pub(crate) may_chain: &'a dyn Fn() -> bool,
@@ -162,7 +149,7 @@ impl EntryRoom<'_> {
     /// Whether the log takes a reply beside these effects. If not, only the leader holds it.
     pub(crate) fn logs_reply(&self, effect_bytes: usize, reply_bytes: usize, limits: &UnitLimits) -> bool {
         fits(effect_bytes, reply_bytes, self.entry_bytes)
-            || (limits.has_chains && effect_bytes > 0 && effect_bytes + reply_bytes <= limits.bytes)
+            || (effect_bytes > 0 && effect_bytes + reply_bytes <= limits.bytes)
     }
 
     /// Decides whether the current unit may end, that is, whether the leader has space for its effects and its reply.
@@ -172,7 +159,7 @@ impl EntryRoom<'_> {
         let is_logged = self.logs_reply(effect_bytes, reply_bytes, limits);
         let logged_bytes = if is_logged { reply_bytes } else { 0 };
         let needs_own_entry = progress.has_earlier_units && !fits(effect_bytes, reply_bytes, self.entry_bytes);
-        let needs_chain = effect_bytes + logged_bytes > self.entry_bytes && limits.has_chains;
+        let needs_chain = effect_bytes + logged_bytes > self.entry_bytes;
 
         if !needs_own_entry && (!is_logged || reply_bytes > ANSWER_BYTES_MAX) {
             (self.admit_large_reply)()?;
@@ -195,13 +182,7 @@ impl EntryRoom<'_> {
 
         // The unit removes data, and its reply would not be logged. So it may not end here
         // (`removals-keep-their-reply`).
-        if limits.has_chains {
-            Err(Stop::UnitBytes(limits.bytes))
-        } else if fits(effect_bytes, reply_bytes, UNIT_BYTES_MAX) {
-            Err(Stop::Later)
-        } else {
-            Err(Stop::ReplyBytes)
-        }
+        Err(Stop::UnitBytes(limits.bytes))
     }
 }
 

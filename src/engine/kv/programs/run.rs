@@ -24,9 +24,8 @@ use bytes::Bytes;
 use meter::Meter;
 use splits::Splits;
 use std::cell::Cell;
-use synod_paxos::{LogTime, Slot};
+use synod_paxos::Slot;
 use synod_proto::kv::effect::Effects;
-use synod_proto::versions::Capability;
 
 /// The Unix times, in microseconds, that the units of one entry may see. Each unit that asks gets the next one.
 #[derive(Debug, Default)]
@@ -113,8 +112,7 @@ impl<'a> Run<'a> {
     pub(crate) fn over(state: &'a State, overlay: Box<Overlay>, terms: Terms<'a>) -> Run<'a> {
         let (absent_by, clock) = match terms.access {
             Access::Write(_) => (terms.now, None),
-            Access::Read { clock } if state.has(Capability::Timeline) => (state.log_time(), clock),
-            Access::Read { .. } => (LogTime(0), None),
+            Access::Read { clock } => (state.log_time(), clock),
         };
 
         Run {

@@ -145,6 +145,7 @@ impl State {
         self.begin_entry(slot, stamp, unix_ms);
         self.remove_flushed(commands);
 
+        // The checks of versions below 6 serve stored data: an old log must replay to the same digest.
         let clock = Clock {
             log_time: self.log_time,
             stamp: stamp.time,
@@ -198,7 +199,8 @@ impl State {
     }
 
     /// Adds a command's outcome to the digest. From version 5 on, it adds the content digest, which covers the keys,
-    /// the writer and its cached reply. The command itself is hashed only if it was refused, or in earlier versions.
+    /// the writer and its cached reply. The command itself is hashed only if it was refused, or in the stored
+    /// logs of earlier versions.
     fn note_in_digest<B: AsRef<[u8]>>(&mut self, command: &Command<B>, effect: &Applied) {
         let takes_sums = self.has(Capability::ContentDigest);
         if takes_sums {
@@ -231,6 +233,7 @@ impl State {
     /// Puts a protocol version in force. Normally an entry does that. Only the playground, and a salvage that has lost
     /// the entry, call this directly.
     pub(crate) fn raise_version(&mut self, version: u16) {
+        // This serves stored data from before version 3.
         if !self.has(Capability::Timeline) && Capability::Timeline.is_in(version) {
             self.timeline.begin(self.log_time, self.store.last_expiry());
         }

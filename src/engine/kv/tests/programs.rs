@@ -726,26 +726,31 @@ fn a_program_neither_reads_a_marked_key_nor_scans_past_it() {
 fn a_unit_that_meets_a_bound_has_no_effect_even_if_it_ignores_the_error() {
     let mut log = Programs::new();
     let large = vec![0; command::SMALL_VALUE_BYTES_MAX];
-    log.run(|view| {
-        set(view, b"a", &large).unwrap();
-        set(view, b"b", &large).unwrap();
-        assert_eq!(set(view, b"c", &large), Err(Stop::EffectBytes));
-        assert_eq!(view.end_unit(), Err(Stop::EffectBytes));
+    let bytes = effect::EFFECTS_BYTES_MAX;
+    let mut run = log.view();
+    run.set_limits(UnitLimits { bytes, ..UnitLimits::DEFAULT });
+    let view: &mut dyn View = &mut run;
+    set(view, b"a", &large).unwrap();
+    set(view, b"b", &large).unwrap();
+    assert_eq!(set(view, b"c", &large), Err(Stop::UnitBytes(bytes)));
+    assert_eq!(view.end_unit(), Err(Stop::UnitBytes(bytes)));
 
-        view.begin_unit().unwrap();
-        set(view, b"a", b"").unwrap();
-        let steps = view.spend(view.steps_left() + 1);
-        assert!(matches!(steps, Err(Stop::Steps(_))));
-        assert_eq!((set(view, b"b", b""), view.end_unit()), (steps.clone(), steps));
+    view.begin_unit().unwrap();
+    set(view, b"a", b"").unwrap();
+    let steps = view.spend(view.steps_left() + 1);
+    assert!(matches!(steps, Err(Stop::Steps(_))));
+    assert_eq!((set(view, b"b", b""), view.end_unit()), (steps.clone(), steps));
 
-        view.begin_unit().unwrap();
-        set(view, b"kept", &large).unwrap();
-        assert_eq!(set(view, b"", b""), Err(Stop::Invalid(EffectError::EmptyKey)));
-        view.end_unit().unwrap();
-        view.begin_unit().unwrap();
-        set(view, b"a", &large).unwrap();
-        assert_eq!(set(view, b"b", &large), Err(Stop::Later), "it may fit a program of its own");
-    });
+    view.begin_unit().unwrap();
+    set(view, b"kept", &large).unwrap();
+    assert_eq!(set(view, b"", b""), Err(Stop::Invalid(EffectError::EmptyKey)));
+    view.end_unit().unwrap();
+    view.begin_unit().unwrap();
+    set(view, b"a", &large).unwrap();
+    assert_eq!(set(view, b"b", &large), Err(Stop::Later), "it may fit a program of its own");
+
+    let effects = run.finish().effects(log.state.applied(), Some(Bytes::new()));
+    log.write(Op::Effects(effects));
     assert!(log.state.keys() == 1 && log.state.get(b"kept").is_some());
 }
 

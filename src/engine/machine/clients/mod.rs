@@ -148,13 +148,12 @@ impl Clients {
         self.chain_bytes = entry_bytes.max(batch_bytes);
     }
 
-    /// Sets the memory that a unit may take, and whether the version in force lets it become a chain.
-    pub(super) fn limit_units(&mut self, memories: UnitMemories, has_chains: bool) {
+    /// Sets the memory that a unit may take.
+    pub(super) fn limit_units(&mut self, memories: UnitMemories) {
         self.spare_memory = memories.least_measured;
         let limits = &mut self.runner.limits;
         limits.memory = memories.least;
         limits.own_memory = memories.own;
-        limits.has_chains = has_chains;
     }
 
     /// The last batch was split into a chain, which ends in `last`.

@@ -17,6 +17,9 @@
 //! Together with `void-older-ballots` and `log-time-never-gains`, these give the two promises to users, `no-early-expiry` and
 //! `uncertain-write-is-decided`. The argument is in `docs/internals/safety.md`.
 //!
+//! The branches for a state without a timeline serve stored data: a leader of a log from before version 3 passes its barrier in
+//! that log's format, and only then raises the version. The playground also runs version 2.
+//!
 //! Not here: what stamps and ballots do to the state (`kv::data::timeline`), and reads that wait for an expiry
 //! (`clients::reads`).
 

@@ -484,8 +484,9 @@ fn native_reads_list_a_collection_and_page_through_one_version_of_it() {
     assert_eq!(ask(&mut cluster, at, elements("s", 0, 0)), Err(Code::WrongType));
 }
 
+/// The playground runs version 2, whose log cannot hold effects.
 #[test]
-fn programs_need_version_3() {
+fn playground_version_refuses_programs() {
     let mut cluster = Cluster::start(&[2; 3]);
     let leader = cluster.leader();
     cluster.run(SOON);

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use synod_paxos::{LogTime, Slot};
 use synod_proto::kv::effect::{EFFECTS_BYTES_MAX, Effect};
-use synod_proto::kv::{ActionError, Deadline, EffectError, lock};
+use synod_proto::kv::{ActionError, Deadline, lock};
 use synod_proto::versions::Capability;
 
 // Costs in steps. Those of effects include the work of every node that applies them.
@@ -453,9 +453,6 @@ impl View for Run<'_> {
         }
 
         effect.check().map_err(Stop::Invalid)?;
-        if effect.is_large() && !self.keys.state.has(Capability::LargeValues) {
-            return Err(Stop::Invalid(EffectError::NeedsUpgrade));
-        }
         match effect {
             Effect::Flush { .. } if !self.has(Capability::Flushes) => {
                 return Err(Stop::Unsupported("an atomic flush needs protocol version 8: run synod finish-upgrade"));
@@ -463,12 +460,6 @@ impl View for Run<'_> {
             Effect::Flush { .. } => {
                 self.removes_data = true;
                 self.has_flushed = true;
-            }
-            Effect::SetKind { .. } if !self.has(Capability::Redis8) => {
-                return Err(Stop::Unsupported("TTLs of fields need protocol version 6: run synod finish-upgrade"));
-            }
-            Effect::ShardPublish { .. } if !self.keys.state.has(Capability::Redis72) => {
-                return Err(Stop::Unsupported("sharded Pub/Sub needs protocol version 4: run synod finish-upgrade"));
             }
             Effect::Put { .. }
             | Effect::Write { .. }
