@@ -8,7 +8,7 @@ use synod_proto::units::round_size;
 
 /// From this share of the quota on, operators are warned.
 const WARN_PERCENT: u64 = 80;
-/// A higher share is not shown. The quota of an older release is reduced by what it counts in addition, which can leave nothing.
+/// A higher share is not shown. A node that is short of memory lowers its quota, which can leave almost nothing.
 const SHOWN_PERCENT_MAX: u64 = 1_000;
 /// Time limit for the status of the nodes. A node that does not answer prevents the upgrade anyway.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);

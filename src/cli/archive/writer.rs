@@ -54,8 +54,8 @@ pub(super) fn lock(root: &Path) -> io::Result<Vec<File>> {
 
     let unfinished = root.join(UNFINISHED_NAME);
     create_directory(&unfinished)?;
-    // Both the directory and a file are locked. Archivers of release 0.8.0 lock only the directory, but on NFS only
-    // the lock of a file reaches other machines.
+    // On NFS, only the lock of a file reaches other machines. If that file cannot be made or locked, the lock of the
+    // directory still keeps out the archivers of this machine.
     let locked = private_file().open(unfinished.join("lock")).map_err(TryLockError::Error).and_then(|file| {
         file.try_lock()?;
         Ok(file)

@@ -37,7 +37,7 @@ pub struct SizesView {
     #[serde(flatten, with = "names::example")]
     pub example: Option<Vec<u8>>,
     /// Figures that show whether `synod undo` could restore this page's collections after a delete.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub collections: Option<CollectionSum>,
 }
 

@@ -13,7 +13,6 @@ pub struct TopView {
     pub clients: Vec<ClientLoad>,
     /// One sum for each combination of host, port, user and name, with the address and last request of its busiest
     /// connection. First come those with the most requests, then the most bytes, then the most connections.
-    #[serde(default)]
     pub client_sums: Vec<ClientLoad>,
     /// The time that `keys` covers.
     pub sample_us: u64,
@@ -22,13 +21,10 @@ pub struct TopView {
     /// The most frequent keys in the sample.
     pub keys: Vec<KeyLoad>,
     /// The slow log of the last minute, longest total time first.
-    #[serde(default)]
     pub slow_commands: Vec<SlowCommand>,
     /// Clients with much unread output, and those that were recently dropped for it.
-    #[serde(default)]
     pub slow_readers: Vec<Backlog>,
     /// The hosts that have recently failed to sign in, newest first.
-    #[serde(default)]
     pub failed_sign_ins: Vec<FailedSignIn>,
 }
 
@@ -39,7 +35,6 @@ pub struct ClientLoad {
     /// The client's host, with the TCP port if the connection is open.
     pub address: String,
     /// The number of open connections.
-    #[serde(default)]
     pub connections: u64,
     /// The number of closed connections.
     pub closed: u64,

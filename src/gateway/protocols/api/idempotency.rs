@@ -44,8 +44,7 @@ impl PartialName {
     /// Reads the name of a write from its `Idempotency-Key` and, if it has one, its ticket. `None`: the request has no
     /// key, or is a read.
     ///
-    /// A ticket counts only with the parameter `valid_ms`. A node of 0.6.0 refuses that parameter, whereas it would ignore
-    /// the header, and run a repeat again under the key.
+    /// A ticket counts only with the parameter `valid_ms`.
     pub(super) fn of(head: &Head<'_>, valid_ms: Option<u64>) -> Result<Option<PartialName>, ApiError> {
         let key = head.headers.idempotency_key;
         if valid_ms.is_some() && (key.is_none() || head.headers.ticket.is_none()) {
