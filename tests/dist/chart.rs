@@ -249,6 +249,7 @@ fn the_released_chart_upgrades_in_place_and_no_upgrade_stops_a_second_node() {
             return;
         }
         let secret = install_secured(release, "./released", "minReadySeconds=1");
+        release.wait_for_jobs();
         let writer = Writer::start(&release.kubelet, network, &secret);
         release.upgrade(&format!("image={IMAGE}:2"));
         let manifest = release.shell("helm get manifest synod");
@@ -262,8 +263,8 @@ fn the_released_chart_upgrades_in_place_and_no_upgrade_stops_a_second_node() {
         assert!(writer.finish() > 0);
         release.synod("synod-0", "verify");
 
-        // The chart did not initialize this cluster, but the upgrade has marked the init volume. So a new installation
-        // on empty volumes must not initialize one.
+        // The released chart has marked the init volume. So a new installation on empty volumes must not initialize a
+        // cluster.
         uninstall(release, &format!("-l {NODES}"));
         release.shell(&format!("helm install {}", plain(IMAGE)));
         release.assert_unfounded();

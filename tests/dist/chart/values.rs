@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
 
-/// The commit of release 0.3.0, whose chart starts the nodes with `--cluster`.
-const RELEASED: &str = "0aa015b";
+/// The commit of the last release, 0.13.0.
+const RELEASED: &str = "ab0ccce7";
 const PASSWORD: &str = "image=i,tls.secret=s,redis.enabled=true,redis.passwordSecret=p";
 
 /// Writes the released chart to `directory/released`. In a shallow clone, which may lack that commit, it prints a
@@ -134,8 +134,7 @@ fn another_chart_can_depend_on_it() {
     assert!(objects.contains("kind: StatefulSet"));
 }
 
-/// `helm upgrade --reuse-values` renders the new templates with the old defaults. Only the default of `minReadySeconds`
-/// has changed since that release, so the test sets it.
+/// `helm upgrade --reuse-values` renders the new templates with the old defaults.
 #[test]
 fn the_released_defaults_render_what_the_current_ones_do() {
     let directory = tempfile::tempdir().unwrap();
@@ -143,7 +142,7 @@ fn the_released_defaults_render_what_the_current_ones_do() {
         return;
     }
     let render = |change: &str| {
-        let helm = "helm template synod synod --set image=i,backup.schedule=@daily,minReadySeconds=5";
+        let helm = "helm template synod synod --set image=i,backup.schedule=@daily";
         let script = format!("{change}; {helm}; {helm},{PASSWORD},archive.enabled=true");
         run(Command::new("sh").args(["-ec", &script, REPOSITORY]).current_dir(&directory))
     };
