@@ -28,7 +28,7 @@ use synod_gateway::monitor::status::SecurityStatus;
 use synod_paxos::Slot;
 use synod_proto::kv::{Answer, Done, Op, Previous, Range, SessionRef};
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
-use synod_proto::wire::{Code, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, hello};
+use synod_proto::wire::{Code, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served};
 
 /// The minimum of `--buffer-bytes`.
 const BUFFER_BYTES: usize = 8 << 20;
