@@ -45,10 +45,8 @@ impl FromStr for Point {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Point, &'static str> {
-        // Earlier releases took a sign before a revision.
-        let digits = text.strip_prefix('+').unwrap_or(text);
-        if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) {
-            let revision = digits.parse().ok().filter(|revision| *revision <= COUNT_MAX);
+        if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
+            let revision = text.parse().ok().filter(|revision| *revision <= COUNT_MAX);
             return revision.map(Point::Revision).ok_or("a revision is at most 2^62");
         }
         let ago = || parse_duration(text.strip_suffix("ago").unwrap_or(text)).ok().map(Moment::from);
