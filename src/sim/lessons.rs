@@ -3,7 +3,7 @@
 //! Each lesson breaks one rule and runs seeds of its own small world until the checker reports a violation. With
 //! the rule kept, the same seed runs without one.
 //!
-//! `catalog`: the lessons. `runs`: their smallest failing runs.
+//! `catalog`: the lessons.
 //!
 //! `make lessons` runs these searches. If a code change invalidates a recorded seed, the test searches for another.
 //! `cargo test --test all in_every_lesson -- --ignored --nocapture` prints the seeds to record.
@@ -21,10 +21,8 @@
 //! scripts that `synod lesson` shows (`playground::lesson`).
 
 mod catalog;
-mod runs;
 
 pub use catalog::LESSONS;
-pub use runs::{Mark, page};
 
 use super::faults::{Fault, FaultSet};
 use super::options::Options;

@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use synod::rules::Rules;
 use synod_gateway::Port;
-use synod_sim::lessons::{LESSONS, Lesson, page};
+use synod_sim::lessons::{LESSONS, Lesson};
 use synod_sim::report::Counts;
 use synod_sim::scenario::Served;
 use synod_sim::shrink::{Budget, shrink};
@@ -489,21 +489,6 @@ fn in_every_lesson_the_checker_notices_the_broken_rule() {
         assert_eq!(violation.rule, lesson.shows, "{name}, seed {seed}: {violation}");
         assert!(lesson.holds(seed), "{name}: with the rule kept, seed {seed} fails, too");
     }
-}
-
-#[test]
-#[ignore = "part of `make lessons`"]
-fn the_library_shows_a_lesson_by_its_smallest_run() {
-    let lesson = Lesson::named("majority").expect("a lesson");
-    let smallest = lesson.run(&mut |_| {}).expect("the checker notices");
-    let lines = smallest.transcript.lines();
-    let marked = Vec::from_iter(lesson.marks(&lines).iter().map(|mark| mark.line));
-    assert_eq!(marked, [lines.len() - 1]);
-    let short = lesson.story(&smallest, true, false);
-    let whole = lesson.story(&smallest, true, true);
-    assert!(short.contains("chosen-needs-quorum: ") && short.contains("--break majority "), "{short}");
-    assert!(whole.contains("starts with an empty disk"), "{whole}");
-    assert!(page(&[(lesson, smallest)]).contains("```mermaid\nsequenceDiagram"));
 }
 
 /// The seed that a test runs after those from 1 to `SEEDS`. Only `make soak`, which sets `SEEDS`, draws a fresh one.
