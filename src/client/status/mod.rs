@@ -221,8 +221,7 @@ pub struct StatusView {
     pub quota_node: Option<u16>,
     /// Whether that voter has lowered its quota for lack of real memory.
     pub quota_lowered: bool,
-    /// Whether the cluster's protocol version enforces that quota. If not, only a quota that is explicitly set on the
-    /// leader limits writes.
+    /// Always `true`.
     pub quota_enforced: bool,
     /// This node's configured quota.
     pub own_quota_bytes: Option<u64>,
