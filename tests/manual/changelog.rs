@@ -3,17 +3,23 @@
 const CHANGELOG: &str = include_str!("../../CHANGELOG.md");
 const RELEASED: &str = include_str!("../upgrade/releases");
 
-/// The version and text of each release, the newest first.
+/// One section at the end stands for all releases before this one.
+const OLDEST_LISTED: &str = "0.11.0";
+
+/// The version and text of each listed release, the newest first.
 fn releases() -> Vec<(&'static str, &'static str)> {
-    let sections = CHANGELOG.split("\n## ").skip(1);
+    let (listed, _) = CHANGELOG.split_once(&format!("\n## Before {OLDEST_LISTED}\n")).expect("the last section");
+    let sections = listed.split("\n## ").skip(1);
     sections.map(|section| section.split_once([' ', '\n']).expect("a release has text")).collect()
 }
 
 #[test]
 fn every_release_is_listed() {
     let released = RELEASED.lines().filter_map(|line| line.split(' ').nth(1));
-    let mut expected = Vec::from_iter(released.chain([env!("CARGO_PKG_VERSION")]).rev());
+    let listed = released.skip_while(|version| *version != OLDEST_LISTED);
+    let mut expected = Vec::from_iter(listed.chain([env!("CARGO_PKG_VERSION")]));
     expected.dedup();
+    expected.reverse();
     assert_eq!(Vec::from_iter(releases().into_iter().map(|(version, _)| version)), expected);
 }
 
