@@ -3,8 +3,9 @@
 //! Beyond the three bytes of a byte order mark, nothing here waits for more input than the next line needs. So the writer may
 //! wait for the answer to a line.
 
-use encoding_rs_io::DecodeReaderBytesBuilder;
-use std::io::{self, BufRead, BufReader, Read};
+use super::TextFault;
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+use std::io::{self, BufRead, BufReader, Chain, Cursor, Read};
 
 /// Longest line. With every character escaped, the longest value takes six times its length.
 pub const LINE_BYTES_MAX: usize = 8 * synod_proto::kv::command::VALUE_BYTES_MAX;
@@ -12,9 +13,74 @@ pub const LINE_BYTES_MAX: usize = 8 * synod_proto::kv::command::VALUE_BYTES_MAX;
 pub const BUFFER_BYTES: usize = 256 << 10;
 
 /// Converts UTF-16 that has a byte order mark to UTF-8, and removes the mark of either. Other bytes pass unchecked.
+/// Malformed UTF-16 is an `InvalidData` error, which follows the text before it.
 pub fn utf8<'a>(input: impl Read + 'a) -> impl BufRead + 'a {
-    let decoder = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(input);
-    BufReader::with_capacity(BUFFER_BYTES, decoder)
+    let input = Cursor::new(Vec::new()).chain(input);
+    BufReader::with_capacity(BUFFER_BYTES, Utf8 { input, state: State::Start, converted: Cursor::default(), line: 1 })
+}
+
+/// The reader of [`utf8`].
+struct Utf8<R> {
+    /// The bytes that were read to find the byte order mark, and the rest.
+    input: Chain<Cursor<Vec<u8>>, R>,
+    state: State,
+    converted: Cursor<String>,
+    /// The number of the line in which `converted` ends, from 1.
+    line: usize,
+}
+
+enum State {
+    Start,
+    Unchanged,
+    Utf16(Decoder),
+    Ended,
+    Malformed,
+}
+
+impl<R: Read> Utf8<R> {
+    fn read_mark(&mut self) -> io::Result<State> {
+        let (head, rest) = self.input.get_mut();
+        rest.by_ref().take(3).read_to_end(head.get_mut())?;
+        let (encoding, mark_bytes) = Encoding::for_bom(head.get_ref()).unwrap_or((UTF_8, 0));
+        head.set_position(mark_bytes as u64);
+
+        if encoding == UTF_8 {
+            return Ok(State::Unchanged);
+        }
+        Ok(State::Utf16(encoding.new_decoder_without_bom_handling()))
+    }
+}
+
+impl<R: Read> Read for Utf8<R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while self.converted.fill_buf()?.is_empty() {
+            match &mut self.state {
+                State::Start => self.state = self.read_mark()?,
+                State::Unchanged => return self.input.read(out),
+                State::Utf16(decoder) => {
+                    let mut bytes = [0; 8192];
+                    let count = self.input.read(&mut bytes)?;
+                    // Two bytes of UTF-16 become at most three.
+                    let mut text = String::with_capacity(2 * bytes.len());
+                    let (result, _) =
+                        decoder.decode_to_string_without_replacement(&bytes[..count], &mut text, count == 0);
+
+                    self.line += text.matches('\n').count();
+                    self.converted = Cursor::new(text);
+                    if result != DecoderResult::InputEmpty {
+                        self.state = State::Malformed;
+                    } else if count == 0 {
+                        self.state = State::Ended;
+                    }
+                }
+                State::Ended => break,
+                State::Malformed => {
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, TextFault::NotUtf8 { line: self.line }));
+                }
+            }
+        }
+        self.converted.read(out)
+    }
 }
 
 /// The lines of an input, which may end with LF, CR LF or CR.
@@ -53,7 +119,7 @@ impl<R: BufRead> Lines<R> {
     /// The next line. `None` at the end.
     ///
     /// # Errors
-    /// The input cannot be read. `InvalidData`: the line is longer than [`LINE_BYTES_MAX`].
+    /// The input cannot be read. `InvalidData`: its UTF-16 is malformed, or the line is longer than [`LINE_BYTES_MAX`].
     pub fn next_line(&mut self) -> io::Result<Option<Line<'_>>> {
         self.line.clear();
         // The byte that ended the previous line.
@@ -154,6 +220,23 @@ mod tests {
             let mut lines = Lines::new(utf8(line.chain(Waits)));
             assert_eq!(lines.next_line().unwrap().unwrap().bytes, line.trim_ascii());
         }
+    }
+
+    #[test]
+    fn malformed_utf16_is_refused() {
+        // A high surrogate at the end and before a letter, a lone low surrogate, and an odd byte.
+        for end in [&b"\x00\xd8"[..], b"\x00\xd8a\0", b"\x00\xdca\0", b"a\0b"] {
+            let bytes = [&b"\xff\xfeg\0\n\0"[..], end].concat();
+            for step in [1, 3, 1000] {
+                let said = lines(Slow(&bytes, step)).unwrap_err();
+                assert!(said.starts_with("line 2: not text in UTF-8"), "{said}");
+            }
+        }
+    }
+
+    #[test]
+    fn replacement_character_is_valid_utf16() {
+        assert_eq!(lines(&b"\xff\xfe\xfd\xff"[..]).unwrap(), ["1 \u{fffd}"]);
     }
 
     #[test]
