@@ -83,7 +83,8 @@ pub(super) struct ImportArgs {
     /// With --key: import it under this name
     #[arg(long = "as", value_name = "NEW_KEY", requires = "key")]
     new_key: Option<OsString>,
-    /// Leave out the keys that Synod cannot store, such as values above 16 MiB and leased keys of etcd, and name them
+    /// Leave out and name what cannot be imported, such as values above 16 MiB, leased keys of etcd, and the function
+    /// libraries of a Redis dump
     #[arg(long)]
     skip_unsupported: bool,
     /// Overwrite a large collection in place if there is no space for a temporary copy. Also take the base file of a Redis

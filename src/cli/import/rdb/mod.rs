@@ -187,6 +187,13 @@ impl<R: BufRead> Dump<R> {
                 }
                 rdb::LIBRARY => {
                     let text = source.string()?;
+                    if !self.unsupported.is_skipped() {
+                        return Err(format!(
+                            "the dump has the function library {}, which an import cannot load. Copy the libraries with \
+                             FUNCTION DUMP and FUNCTION RESTORE, and add --skip-unsupported to import the keys",
+                            library_name(&text)
+                        ));
+                    }
                     if self.libraries.len() < NAMED_MAX {
                         self.libraries.push(library_name(&text));
                     }

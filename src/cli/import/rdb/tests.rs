@@ -280,8 +280,13 @@ fn a_group_at_either_end_of_a_stream_in_the_first_format_knows_how_much_it_has_r
 }
 
 #[test]
-fn libraries_are_left_out_with_a_warning() {
-    let (entries, warnings) = entries(&dump_of(b"\xf5\x04code\xf5\x10#!lua name=shop\n\x00\x01k\x01v"), 0).unwrap();
+fn libraries_are_refused_or_skipped() {
+    let dump = dump_of(b"\xf5\x04code\xf5\x10#!lua name=shop\n\x00\x01k\x01v");
+    let said = entries(&dump, 0).unwrap_err();
+    assert!(said.contains(r#"function library "code""#) && said.contains("--skip-unsupported"), "{said}");
+
+    let leniency = Leniency { skips_unsupported: true, takes_base: false };
+    let (entries, warnings) = read_all(Dump::new(&dump[..], 0, leniency).unwrap()).unwrap();
     assert_eq!(entries.len(), 1);
     assert!(warnings[0].starts_with(r#"left out the libraries of Redis Functions ("code", "shop")"#), "{warnings:?}");
 }
