@@ -105,6 +105,11 @@ fn change_after_the_plan_stops_all_writes() {
         answer_after(line, "y").shows(1, "has changed meanwhile");
     }
     assert_eq!(site.keys(), "app/a app/extra");
+
+    // The plan does not write a key that equals its file, but relies on it.
+    site.run("put app/a file").ok();
+    answer_after("put app/a other", "y").shows(1, "has changed meanwhile");
+    assert_eq!(site.keys(), "app/a app/extra");
 }
 
 #[test]

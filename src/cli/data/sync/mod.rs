@@ -23,13 +23,14 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use synod_command::console::{counted, print_error, print_note, print_with, report};
 use synod_command::render::{field, quote};
-use synod_proto::kv::Range;
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::{Condition, Range};
 use writes::{Stop, Written};
 
 /// Make a prefix equal to a folder, with one key for each file
 ///
 /// It prints a line for each key that differs, asks if it runs at a terminal, and writes those keys in one revision. If
-/// one of them has changed meanwhile, it writes nothing and exits with 1. It never touches collections or the keys of
+/// a compared key has changed meanwhile, it writes nothing and exits with 1. It never touches collections or the keys of
 /// leases, and it leaves out .git, editors' backup files and whatever git ignores.
 ///
 /// It writes nothing and exits with 2 if the folder has no files, if a file is unreadable or too large, or if a
@@ -107,12 +108,12 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
 
     let mut written = Written { keys: 0, trail: Trail::new(global, prefix) };
     written.trail.begin_after(stored.revision)?;
-    let stop = writes::write(&mut client, &writes, &mut written);
+    let stop = writes::write(&mut client, &writes, &equal_keys(&stored.entries, &steps), &mut written);
     let Written { keys, mut trail } = written;
     let code = match stop {
         Ok(None) => summarize(global, args, &steps, Outcome::Written, trail.revisions()),
         Ok(Some(Stop::Changed)) => {
-            let why = "one of these keys has changed meanwhile; repeat the command to compare again";
+            let why = "one of the keys has changed meanwhile; repeat the command to compare again";
             summarize(global, args, &steps, Outcome::Differs(why), trail.revisions())
         }
         Ok(Some(Stop::Interrupted)) => Exit::Interrupted,
@@ -130,6 +131,12 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
     let code = if trail.is_interrupted() { Exit::Interrupted } else { code };
     trail.report(&mut client, Affected::Strings);
     Ok(code)
+}
+
+/// For each key that equals its file, the condition that it is unchanged. Only such a key has no step.
+fn equal_keys(entries: &[Entry], steps: &[Step]) -> Vec<Condition> {
+    let equal = entries.iter().filter(|entry| steps.binary_search_by(|step| step.key.cmp(&entry.key)).is_err());
+    equal.map(|entry| Condition::version(entry.key.clone(), entry.value.version)).collect()
 }
 
 /// All reasons to refuse a plan, also in a dry run. `writes` is in key order.

@@ -68,8 +68,14 @@ pub(super) fn check_size(writes: &[&Step]) -> CliResult<()> {
     )))
 }
 
-/// Writes all steps. Returns the reason if it has stopped before the last one.
-pub(super) fn write(client: &mut Client, writes: &[&Step], written: &mut Written<'_>) -> io::Result<Option<Stop>> {
+/// Writes all steps. Returns the reason if it has stopped before the last one. `equal`: conditions on the keys that need no
+/// write, which a change of one revision also requires.
+pub(super) fn write(
+    client: &mut Client,
+    writes: &[&Step],
+    equal: &[Condition],
+    written: &mut Written<'_>,
+) -> io::Result<Option<Stop>> {
     let mut groups = VecDeque::from_iter(writes.iter().map(|step| vec![*step]));
     let is_split = check_size(writes).is_err();
     let mut order = Order::OneByOne;
@@ -79,12 +85,13 @@ pub(super) fn write(client: &mut Client, writes: &[&Step], written: &mut Written
         order = Order::PutsFirst;
     }
 
-    let stop = write_groups(client, &mut groups, order, written)?;
+    let equal: &[Condition] = if is_split { &[] } else { equal };
+    let stop = write_groups(client, &mut groups, order, equal, written)?;
     let is_full = matches!(&stop, Some(Stop::Failed(error)) if is_no_space(error));
     if is_full && is_split && growth_bytes(writes) < 0 {
         // The sync shrinks the data overall, so it may fit if the writes that free space come first.
         let left = groups.iter().flatten().map(|step| &step.key).collect();
-        return write_groups(client, &mut freeing_first(writes, &left), Order::OneByOne, written);
+        return write_groups(client, &mut freeing_first(writes, &left), Order::OneByOne, equal, written);
     }
     Ok(stop)
 }
@@ -94,6 +101,7 @@ fn write_groups(
     client: &mut Client,
     groups: &mut VecDeque<Vec<&Step>>,
     order: Order,
+    equal: &[Condition],
     written: &mut Written<'_>,
 ) -> io::Result<Option<Stop>> {
     let is_delete = |step: &&Step| step.verdict == Verdict::Delete;
@@ -116,7 +124,7 @@ fn write_groups(
                 break;
             }
             groups.drain(..count);
-            pipeline.submit(client, RequestOp::Write(Op::Txn(Box::new(transaction(&batch)))), batch);
+            pipeline.submit(client, RequestOp::Write(Op::Txn(Box::new(transaction(&batch, equal)))), batch);
         }
 
         let Some(ended) = pipeline.wait(client)? else {
@@ -181,7 +189,8 @@ fn fits_one_revision(keys: usize, bytes: usize) -> bool {
 }
 
 /// The writes, on the condition that none of their keys has changed. A new TTL or lease also changes a key's version.
-fn transaction(batch: &[&Step]) -> Txn {
+/// As many of the `equal` conditions as fit are added, so that an overlapping sync cannot change the rest of the folder.
+fn transaction(batch: &[&Step], equal: &[Condition]) -> Txn {
     let mut txn = Txn::default();
     for step in batch {
         txn.conditions.push(Condition { key: step.key.clone(), test: Test::of_version(step.version) });
@@ -191,5 +200,7 @@ fn transaction(batch: &[&Step]) -> Txn {
             Action::put(step.key.clone(), step.new.clone())
         });
     }
+
+    txn.conditions.extend(equal.iter().take(ACTIONS_MAX - batch.len()).cloned());
     txn
 }
