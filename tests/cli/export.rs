@@ -140,6 +140,17 @@ fn keys_expire_and_the_last_line_of_a_key_counts(cluster: &TestCluster, folder: 
     assert_eq!(synod(cluster, &["get", "t"]).1, "1\n", "the first line was written");
 }
 
+#[test]
+fn import_continues_after_the_last_line_of_a_collection() {
+    let cluster = start_cluster(1, &[]);
+    let first = r#"{"key":"q","type":"list","more":true,"elements":["a"]}"#;
+    let last = r#"{"key":"q","type":"list","continued":true,"elements":["b"]}"#;
+    command(&cluster, &["import", "-"]).run_with(format!("{first}\n{last}\nwrong\n")).reports(2, "--from-line 3");
+
+    let corrected = [first, last, r#"{"key":"k","value":"v"}"#].join("\n");
+    command(&cluster, &["import", "--from-line", "3", "-"]).run_with(corrected).shows(0, "imported 1 line");
+}
+
 fn exports_of_etcd_and_consul_are_decoded(cluster: &TestCluster, folder: &Path) {
     let etcd = r#"{"header":{"revision":2},"kvs":[{"key":"by9l","mod_revision":2,"value":"Ymx1ZQ=="}]}"#;
     let leased = etcd.replace("\"value", "\"lease\":7,\"value");

@@ -45,6 +45,8 @@ pub(super) struct Input {
     foreign: Foreign,
     /// Entries that were read and not returned yet.
     held: VecDeque<(u64, Entry)>,
+    /// The number of the last line or key of the last entry that was read.
+    last_number: u64,
 }
 
 impl Input {
@@ -68,7 +70,8 @@ impl Input {
         } else {
             Format::of(input).map_err(|error| error.to_string())?
         };
-        Ok(Input { format, source, foreign: Foreign::new(leniency.skips_unsupported), held: VecDeque::new() })
+        let foreign = Foreign::new(leniency.skips_unsupported);
+        Ok(Input { format, source, foreign, held: VecDeque::new(), last_number: 0 })
     }
 
     /// What the numbers of the entries count: `line` or `key`.
@@ -109,6 +112,12 @@ impl Input {
         Ok(self.held.pop_front())
     }
 
+    /// The number from which a new run reads the entries that [`Input::next`] has not returned. It never lies within a
+    /// collection.
+    pub(super) fn next_number(&self) -> u64 {
+        self.held.front().map_or(self.last_number + 1, |(number, _)| *number)
+    }
+
     /// Parses the next entry with a number of at least `from`. A collection may span several lines.
     fn read(&mut self, from: u64) -> Result<Option<(u64, Entry)>, String> {
         let unit = self.unit();
@@ -121,7 +130,11 @@ impl Input {
             let next = match &mut self.format {
                 Format::Dump(dump) => match dump.next()? {
                     Some((number, _)) if number < from => continue,
-                    next => return Ok(next),
+                    Some((number, entry)) => {
+                        self.last_number = number;
+                        return Ok(Some((number, entry)));
+                    }
+                    None => return Ok(None),
                 },
                 Format::Lines(lines) => {
                     lines.next_line().map(|line| line.map(|Line { number, bytes, .. }| (number, bytes)))
@@ -151,7 +164,10 @@ impl Input {
                 // Entries before `from` are skipped, even if they are invalid.
                 _ if number < from => unfinished = None,
                 Ok(None) => {}
-                Ok(Some(entry)) => return Ok(Some((first, entry))),
+                Ok(Some(entry)) => {
+                    self.last_number = number;
+                    return Ok(Some((first, entry)));
+                }
                 Err(why) => return Err(format!("{unit} {number}: {why}")),
             }
         }

@@ -289,7 +289,7 @@ fn write(
                 {
                     add(writer, merger, libraries, number, entry)?;
                 }
-                next = number + 1;
+                next = input.next_number();
             }
             Err(why) => {
                 bad = Some(why);
