@@ -316,6 +316,16 @@ mod slow {
 
     #[test]
     #[ignore = "make test-slow"]
+    fn pattern_for_the_contents_of_a_folder_applies() {
+        let site = Site::with_files(&["in/public", "in/secret"]);
+        site.write(".gitignore", "in/*\n!in/public\n");
+        git(&site, "init");
+        site.run("sync in app/").shows(0, "ignore\tapp/secret\tgit ignores it");
+        assert_eq!(site.keys(), "app/public");
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
     fn sparse_checkout_keeps_submodules_and_linked_folders() {
         let site = Site::with_files(&["rates/eu/tax", "rates/us/tax", "shop/web/port", "shop/live/.gitkeep"]);
         let git = |lines: &str| {

@@ -48,13 +48,21 @@ impl PrivateFiles {
 /// files, which the user has named on purpose.
 fn list_ignored(folder: &Path) -> Result<BTreeSet<PathBuf>, String> {
     let Some(root) = working_copy(folder) else { return Ok(BTreeSet::new()) };
-    if root != folder && git(folder, &["check-ignore", "--quiet", "."]).is_ok() {
+    if root != folder && is_ignored_whole(folder) {
         return Ok(BTreeSet::new());
     }
 
     let listing = git(folder, &["ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory"])?;
     let paths = listing.split(|byte| *byte == 0).filter(|path| !path.is_empty());
     Ok(paths.map(|path| folder.join(OsStr::from_bytes(path))).collect())
+}
+
+/// Git is asked in the parent folder, because `.` in the folder itself also matches a pattern for its contents, such as `config/*`.
+fn is_ignored_whole(folder: &Path) -> bool {
+    let (Some(parent), Some(name)) = (folder.parent(), folder.file_name().and_then(OsStr::to_str)) else {
+        return false;
+    };
+    git(parent, &["check-ignore", "--quiet", &format!("./{name}")]).is_ok()
 }
 
 /// Whether a `.gitignore` of its working copy applies to this path.
