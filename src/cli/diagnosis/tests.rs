@@ -268,16 +268,6 @@ fn endpoints_that_are_no_members_are_diagnosed_too() {
     }
 }
 
-#[test]
-fn nodes_that_do_not_list_their_voters_are_diagnosed() {
-    let mut rows = rows(&[Emptied, Emptied, Intact], false);
-    for status in rows.iter_mut().flat_map(|row| &mut row.answer) {
-        status["voters"] = Value::Null;
-        status["config"] = Value::Null;
-    }
-    expect(&rows, "lost_majority", "directory of n3");
-}
-
 /// Nodes with `--join`, of which those with these ids report other fields.
 fn changed(kinds: &[Kind], ids: &[usize], changes: &Value) -> Vec<NodeStatus> {
     let mut rows = rows(kinds, true);

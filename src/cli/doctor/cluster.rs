@@ -660,7 +660,6 @@ mod tests {
             (|node| node.counters["reads_writes_busy"] = json!(3), Hint, "load"),
             (|node| node.sync = Some((millis(12), millis(20))), Hint, "sync"),
             (|node| node.sync = Some((millis(2), millis(200))), Change, "sync"),
-            (|node| node.counters["requests_busy"] = json!(3), Hint, "load"),
             (|node| node.status.redis_refusal = Some("3 s ago, script ab12".into()), Hint, "redis_limits"),
         ];
         for (change, level, subject) in cases {

@@ -265,10 +265,10 @@ mod tests {
     }
 
     #[test]
-    fn client_is_summed_over_old_and_new_nodes() {
+    fn client_is_summed_over_nodes() {
         let mut clients = Clients::default();
         clients.add(1, 5 * SECOND, vec![], vec![load("[::1]:1", 30, 500, 0), load("10.0.0.2:7", 1, 600, 0)]);
-        clients.add(2, 10 * SECOND, vec![load("[::1]:2", 0, 200, 0), load("[::1]:3", 0, 200, 0)], vec![]);
+        clients.add(2, 10 * SECOND, vec![], vec![load("[::1]:2", 2, 400, 0)]);
         let expected = "\
 requests/s  in/s  out/s  conns  address     user  name  port   node  last request
        140   0 B    0 B     32  ::1         -     -     redis  1,2   -

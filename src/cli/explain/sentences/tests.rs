@@ -8,7 +8,8 @@ use synod_paxos::Slot;
 
 fn node(id: u16, sync_us: u64) -> Node {
     let times = |p50| Times { p50: Some(p50), ..Times::default() };
-    Node { id: NodeId(id), sync_us: times(sync_us), write_us: times(2500), ..Node::default() }
+    let status = json!({ "voters": [1, 2, 3] });
+    Node { id: NodeId(id), status, sync_us: times(sync_us), write_us: times(2500), ..Node::default() }
 }
 
 fn step(at_us: Micros, node: u16, what: Stage) -> Step {
