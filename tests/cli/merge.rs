@@ -78,6 +78,26 @@ fn resumed_list_gets_the_part_in_flight_once() {
 }
 
 #[test]
+fn resume_is_refused_if_the_part_in_flight_only_repeats_values() {
+    let (cluster, mut redis) = start();
+    let saved = fill(&cluster, &mut redis, "RPUSH l a a a");
+    for end in ["left", "right"] {
+        let resume = |count: &str| {
+            cluster.synod(["import", "--merge", "--list-end", end, "--after-element", count, "-"]).run_with(&saved)
+        };
+        fill(&cluster, &mut redis, "RPUSH l a a a");
+        resume("1").reports(1, "perhaps the next 2").reports(1, "--as l:saved");
+        resume("3").ok();
+        assert_eq!(elements(&cluster, "l"), ["a", "a", "a"]);
+
+        // A list without the repeated value does not have the part.
+        fill(&cluster, &mut redis, "RPUSH l new");
+        resume("1").ok();
+        assert_eq!(redis.ask("LLEN l"), ":3");
+    }
+}
+
+#[test]
 fn intact_collections_are_not_named() {
     let (cluster, mut redis) = start();
     let saved = fill(&cluster, &mut redis, "HSET h a 1; SADD s a; ZADD z 1 a");

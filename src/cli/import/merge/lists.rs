@@ -2,7 +2,7 @@
 //!
 //! A list may have equal elements, so nothing says which of the saved ones it lacks. It gets all of them, and only if it
 //! holds none. An interrupted merge goes on from a count instead. The write that was in flight then has added its whole part
-//! or nothing, and the list shows which.
+//! or nothing, and the list shows which, unless all values of that part also occur in earlier parts.
 
 use super::part::{ListEnd, Saved};
 use super::{Conflict, MergeError};
@@ -68,9 +68,16 @@ pub(super) fn find_start(
         in_flight = saved.next_part(&[], true).added;
     }
 
-    match last_held(requests, key, &first_places(saved))? {
-        Some(place) if place >= saved.done + in_flight => return Err(MergeError::Conflict(Conflict::HoldsSaved)),
-        Some(place) if place >= saved.done => saved.done += in_flight,
+    let places = first_places(saved);
+    let part = saved.done..saved.done + in_flight;
+    let only_repeats = in_flight > 0 && !places.values().any(|place| part.contains(place));
+
+    match last_held(requests, key, &places)? {
+        Some(place) if place >= part.end => return Err(MergeError::Conflict(Conflict::HoldsSaved)),
+        Some(place) if place >= part.start => saved.done = part.end,
+        Some(_) if only_repeats => {
+            return Err(MergeError::Conflict(Conflict::UnknownPart { done: saved.done, in_flight }));
+        }
         Some(_) | None => {}
     }
     Ok(())

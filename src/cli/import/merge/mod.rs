@@ -61,6 +61,11 @@ enum Conflict {
     HoldsSaved,
     /// `--after-element` is beyond the end of the saved list.
     TooFewSaved,
+    /// The list does not show whether an interrupted merge has added `in_flight` elements after the first `done`.
+    UnknownPart {
+        done: usize,
+        in_flight: usize,
+    },
     /// The node has dropped the version of the list each time that it was read.
     Unreadable,
     /// Other clients have changed the collection before every attempt, after `added` elements were merged.
@@ -79,6 +84,12 @@ impl fmt::Display for Conflict {
             Conflict::NoListEnd => f.write_str("the list exists, so it needs --list-end left or right"),
             Conflict::HoldsSaved => f.write_str("the list already holds saved elements, and would get them twice"),
             Conflict::TooFewSaved => f.write_str("the saved list has fewer elements than --after-element says"),
+            Conflict::UnknownPart { done, in_flight } => write!(
+                f,
+                "the interrupted merge has added {done} of the saved elements, and perhaps the next {in_flight}. The list \
+                 does not show which, because those repeat earlier values. Import the saved list under another key, \
+                 compare the two, and push the missing elements yourself"
+            ),
             Conflict::Unreadable => f.write_str("the list cannot be read to its end at the moment; try again later"),
             Conflict::Busy { added } => write!(
                 f,
