@@ -109,6 +109,20 @@ fn expired_line_spares_the_live_key() {
 }
 
 #[test]
+fn expired_key_of_a_redis_dump_spares_the_live_key() {
+    let place = directory();
+    let cluster = start_cluster(1, &[]);
+    run(&cluster, "put token live").ok();
+    let date = (unix_ms() - HOUR_MS).to_le_bytes();
+    let dump = place.path().join("dump.rdb");
+    std::fs::write(&dump, [&b"REDIS0011\xfc"[..], &date, b"\x00\x05token\x03old\xff\0\0\0\0\0\0\0\0"].concat())
+        .unwrap();
+
+    cluster.synod(["import", "--timeout=30s"]).arg(&dump).run().reports(0, "left out 1 key that had expired");
+    assert_eq!(run(&cluster, "get token").ok().stdout, "live\n");
+}
+
+#[test]
 #[cfg(target_os = "linux")]
 fn slow_clock_of_an_import_spares_the_live_key() {
     let place = directory();

@@ -6,7 +6,7 @@ use super::document::Document;
 use super::entry::Unfinished;
 use super::foreign::{self, Foreign};
 use super::rdb::{self, Dump};
-use crate::cli::collection_writes::entry::{Entry, unix_ms};
+use crate::cli::collection_writes::entry::Entry;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::collections::VecDeque;
 use std::fs::File;
@@ -66,7 +66,7 @@ impl Input {
         let is_dump = rdb::begins_with(&head);
         let input = Cursor::new(head).chain(file);
         let format = if is_dump {
-            Format::Dump(Dump::new(Reader::new(Box::new(input)), unix_ms(), leniency)?)
+            Format::Dump(Dump::new(Reader::new(Box::new(input)), leniency)?)
         } else {
             Format::of(input).map_err(|error| error.to_string())?
         };
@@ -285,6 +285,12 @@ mod tests {
         for nothing in ["", "\n", "\r\n\r\n", "\u{feff}", "[]\n", r#"{"header":{"revision":1}}"#] {
             assert_eq!(entries(nothing), Ok(Vec::new()), "{nothing:?}");
         }
+    }
+
+    #[test]
+    fn local_clock_drops_no_key_of_a_dump() {
+        let expires_in_1970 = b"REDIS0011\xfc\x01\0\0\0\0\0\0\0\x00\x01k\x01v\xff\0\0\0\0\0\0\0\0";
+        assert_eq!(entries(expires_in_1970).unwrap(), ["1 k=v"]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The keys of a dump (RDB) of Redis or Valkey.
 //!
-//! Not here: the encodings of values ([`synod_redis::rdb`]).
+//! Not here: the encodings of values ([`synod_redis::rdb`]), and leaving out expired keys (`expired`).
 
 mod append_only;
 #[cfg(test)]
@@ -15,7 +15,7 @@ use std::io::BufRead;
 use synod_command::console::counted;
 use synod_command::render::quote;
 use synod_proto::kv::Ttl;
-use synod_redis::dump::{Content, ExpiringHash};
+use synod_redis::dump::Content;
 use synod_redis::lua::functions::parse_header;
 use synod_redis::rdb::{self, Source, ValueError};
 use synod_redis::{DATE_MS_MAX, database};
@@ -52,10 +52,8 @@ pub(super) struct Dump<R> {
     source: Source<R>,
     version: u32,
     db: u64,
-    /// The number of the last key, counting those that have expired.
+    /// The number of the last key, counting those that were left out.
     number: u64,
-    now_unix_ms: u64,
-    expired: u64,
     /// The quoted names of the first libraries of functions, which only a node can load.
     libraries: Vec<String>,
     modules: u64,
@@ -66,8 +64,8 @@ pub(super) struct Dump<R> {
 }
 
 impl<R: BufRead> Dump<R> {
-    /// Begins to read a dump. Keys that have expired at `now_unix_ms` are left out.
-    pub(super) fn new(reader: R, now_unix_ms: u64, leniency: Leniency) -> Result<Dump<R>, String> {
+    /// Begins to read a dump.
+    pub(super) fn new(reader: R, leniency: Leniency) -> Result<Dump<R>, String> {
         let mut source = Source::new(reader, u64::MAX);
         let head: [u8; 9] = source.array()?;
         source.set_valkey(head.starts_with(b"VALKEY"));
@@ -79,8 +77,6 @@ impl<R: BufRead> Dump<R> {
             version: version.ok_or_else(|| rdb::damaged("its version is not a number"))?,
             db: 0,
             number: 0,
-            now_unix_ms,
-            expired: 0,
             libraries: Vec::new(),
             modules: 0,
             unsupported: Unsupported::new(leniency.skips_unsupported),
@@ -100,9 +96,8 @@ impl<R: BufRead> Dump<R> {
 
     /// The warnings about what the import has left out.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let left_out = [(self.expired, "key", "had expired"), (self.modules, "record", "Redis modules had saved")];
-        let left_out = left_out.into_iter().filter(|(count, ..)| *count > 0);
-        let left_out = left_out.map(|(count, what, why)| format!("left out {} that {why}", counted(count, what)));
+        let modules = (self.modules > 0)
+            .then(|| format!("left out {} that Redis modules had saved", counted(self.modules, "record")));
 
         let libraries = (!self.libraries.is_empty()).then(|| {
             let names = self.libraries.join(", ");
@@ -111,7 +106,7 @@ impl<R: BufRead> Dump<R> {
             )
         });
 
-        self.unsupported.warnings().into_iter().chain(left_out).chain(libraries).collect()
+        self.unsupported.warnings().into_iter().chain(modules).chain(libraries).collect()
     }
 
     /// The next key and its number; `None` at the end, once the checksum is verified.
@@ -127,15 +122,6 @@ impl<R: BufRead> Dump<R> {
                 Err(ValueError::Unsupported(why)) => Err(why),
                 Err(fatal) => return Err(failed(fatal.to_string())),
             };
-
-            let last_field_ms = match content {
-                Ok(Content::ExpiringHash(ExpiringHash { longest: (_, Ttl::At(time)), .. })) => Some(time),
-                _ => None,
-            };
-            if expires_ms.into_iter().chain(last_field_ms).any(|time| time <= self.now_unix_ms) {
-                self.expired += 1;
-                continue;
-            }
 
             match content.and_then(|content| self.entry(&name, content, expires_ms)) {
                 Ok(entry) => return Ok(Some((self.number, entry))),

@@ -11,8 +11,8 @@ use synod_redis::dump::Content;
 const DUMP: &[u8] = include_bytes!("../../../../tests/cli/redis-7.0.rdb");
 const YEAR_2100_MS: u64 = 4_102_444_800_000;
 
-fn entries(bytes: &[u8], now_unix_ms: u64) -> Result<(Vec<Entry>, Vec<String>), String> {
-    read_all(Dump::new(bytes, now_unix_ms, Leniency::default())?)
+fn entries(bytes: &[u8]) -> Result<(Vec<Entry>, Vec<String>), String> {
+    read_all(Dump::new(bytes, Leniency::default())?)
 }
 
 fn read_all(mut dump: Dump<&[u8]>) -> Result<(Vec<Entry>, Vec<String>), String> {
@@ -47,7 +47,7 @@ fn shown(bytes: &[u8]) -> BTreeMap<String, String> {
         };
         (entry.key.escape_ascii().to_string(), text)
     };
-    entries(bytes, 0).unwrap().0.into_iter().map(show).collect()
+    entries(bytes).unwrap().0.into_iter().map(show).collect()
 }
 
 fn dump_of(body: &[u8]) -> Vec<u8> {
@@ -79,20 +79,18 @@ fn hashes_in_rare_encodings_are_read() {
         dump_of(b"\x19\x01k\x07\0\0\0\0\0\0\0\x0f\x0f\0\0\0\x03\0\x81f\x02\x81v\x02\x09\x01\xff"),
     ] {
         assert_eq!(shown(&dump)["k"], "f=v At(9);");
-        assert_eq!(entries(&dump, 8).unwrap().0.len(), 1);
-        assert_eq!(entries(&dump, 9).unwrap().1, ["left out 1 key that had expired"]);
     }
 }
 
 #[test]
 fn lone_base_of_an_append_only_directory_is_refused() {
     let dump = |flag: &[u8]| dump_of(&[b"\xfa\x08aof-base\xc0", flag, b"\x00\x01k\x01v"].concat());
-    assert_eq!(entries(&dump(b"\x00"), 0).unwrap().0.len(), 1);
+    assert_eq!(entries(&dump(b"\x00")).unwrap().0.len(), 1);
 
     let base = dump(b"\x01");
-    assert!(entries(&base, 0).unwrap_err().contains("lacks the later writes"));
+    assert!(entries(&base).unwrap_err().contains("lacks the later writes"));
     let leniency = Leniency { skips_unsupported: false, takes_base: true };
-    assert_eq!(read_all(Dump::new(&base[..], 0, leniency).unwrap()).unwrap().0.len(), 1);
+    assert_eq!(read_all(Dump::new(&base[..], leniency).unwrap()).unwrap().0.len(), 1);
 }
 
 #[test]
@@ -130,12 +128,12 @@ fn every_type_and_encoding_of_redis_7_0_is_read() {
 }
 
 #[test]
-fn keys_keep_their_dates_unless_those_have_passed() {
-    let (entries, warnings) = entries(DUMP, YEAR_2100_MS).unwrap();
+fn keys_keep_their_dates() {
+    let (entries, _) = entries(DUMP).unwrap();
     let expiring = entries.iter().filter(|entry| entry.ttl != Ttl::Never);
-    let expiring: Vec<_> = expiring.map(|entry| (&entry.key[..], entry.ttl)).collect();
-    assert_eq!(expiring, [(&b"zset"[..], Ttl::At(YEAR_2100_MS + 1))]);
-    assert_eq!(warnings, ["left out 1 key that had expired"]);
+    let expiring: BTreeMap<_, _> = expiring.map(|entry| (&entry.key[..], entry.ttl)).collect();
+    let expected = [(&b"expiring"[..], Ttl::At(YEAR_2100_MS)), (&b"zset"[..], Ttl::At(YEAR_2100_MS + 1))];
+    assert_eq!(expiring, BTreeMap::from(expected));
 }
 
 #[test]
@@ -195,7 +193,7 @@ fn what_cannot_be_imported_is_named() {
         (b"VALKEY081\x17\x01k\x0f\x0f\0\0\0\x03\0\x81f\x02\x81v\x02\x00\x01\xff".to_vec(), "does not know (23)"),
         (b"REDIS0099\x63\x01k".to_vec(), "a type that Synod does not know (99)"),
     ] {
-        let said = entries(&bytes, 0).unwrap_err();
+        let said = entries(&bytes).unwrap_err();
         assert!(said.contains(expected), "{said}");
     }
 }
@@ -203,11 +201,11 @@ fn what_cannot_be_imported_is_named() {
 #[test]
 fn a_cut_or_a_changed_byte_is_noticed() {
     for at in 0..DUMP.len() {
-        assert!(entries(&DUMP[..at], 0).unwrap_err().contains("cut off"), "{at}");
+        assert!(entries(&DUMP[..at]).unwrap_err().contains("cut off"), "{at}");
         for bit in [0x01, 0x80] {
             let mut changed = DUMP.to_vec();
             changed[at] ^= bit;
-            assert!(entries(&changed, 0).is_err(), "{at}");
+            assert!(entries(&changed).is_err(), "{at}");
         }
     }
 }
@@ -228,19 +226,13 @@ fn keys_that_synod_cannot_store_are_refused_or_skipped() {
         (b"\x00\x09__db1__:a\x01v", "database 1 under such names"),
     ] {
         let dump = dump_of(&[key, b"\xfe\x00\x00\x04next\x01v"].concat());
-        let said = entries(&dump, 0).unwrap_err();
+        let said = entries(&dump).unwrap_err();
         assert!(said.contains(expected) && said.contains("--skip-unsupported"), "{said}");
         let (kept, warnings) =
-            read_all(Dump::new(&dump[..], 0, Leniency { skips_unsupported: true, takes_base: false }).unwrap())
-                .unwrap();
+            read_all(Dump::new(&dump[..], Leniency { skips_unsupported: true, takes_base: false }).unwrap()).unwrap();
         assert!(kept.len() == 1 && kept[0].key == "next", "{expected}");
         assert!(warnings[0].contains(expected), "{warnings:?}");
         assert_eq!(warnings[1], "left out 1 key that Synod cannot store");
-        // An expired key does not count as left out.
-        if key[0] != 0xfe {
-            let expired = dump_of(&[b"\xfc\x01\0\0\0\0\0\0\0", key].concat());
-            assert_eq!(entries(&expired, 2).unwrap().1, ["left out 1 key that had expired"]);
-        }
     }
 }
 
@@ -256,13 +248,13 @@ fn dumps_of_pipes_of_valkey_and_of_servers_with_modules_are_read() {
         assert!(super::begins_with(dump));
         assert_eq!(shown(dump)["k"], "v");
     }
-    assert_eq!(entries(&of_module, 0).unwrap().1, ["left out 1 record that Redis modules had saved"]);
+    assert_eq!(entries(&of_module).unwrap().1, ["left out 1 record that Redis modules had saved"]);
 }
 
 #[test]
 fn the_latest_date_of_redis_is_clamped() {
     let dump = dump_of(&[b"\xfc", &i64::MAX.to_le_bytes()[..], b"\x00\x01k\x01v"].concat());
-    assert_eq!(entries(&dump, 0).unwrap().0[0].ttl, Ttl::At((1 << 50) - 1));
+    assert_eq!(entries(&dump).unwrap().0[0].ttl, Ttl::At((1 << 50) - 1));
 }
 
 #[test]
@@ -282,11 +274,11 @@ fn a_group_at_either_end_of_a_stream_in_the_first_format_knows_how_much_it_has_r
 #[test]
 fn libraries_are_refused_or_skipped() {
     let dump = dump_of(b"\xf5\x04code\xf5\x10#!lua name=shop\n\x00\x01k\x01v");
-    let said = entries(&dump, 0).unwrap_err();
+    let said = entries(&dump).unwrap_err();
     assert!(said.contains(r#"function library "code""#) && said.contains("--skip-unsupported"), "{said}");
 
     let leniency = Leniency { skips_unsupported: true, takes_base: false };
-    let (entries, warnings) = read_all(Dump::new(&dump[..], 0, leniency).unwrap()).unwrap();
+    let (entries, warnings) = read_all(Dump::new(&dump[..], leniency).unwrap()).unwrap();
     assert_eq!(entries.len(), 1);
     assert!(warnings[0].starts_with(r#"left out the libraries of Redis Functions ("code", "shop")"#), "{warnings:?}");
 }
