@@ -43,7 +43,7 @@ impl Advice {
     pub(super) fn to_continue(&self, line: u64, list: Option<ListPlace>) -> String {
         // All earlier lines are finished before the merge of a list begins.
         let start = match list.filter(|list| list.line >= line) {
-            Some(list) => format!("--from-line {} --after-element {}", list.line, list.elements),
+            Some(list) => list_flags(list),
             None => format!("--from-line {line}"),
         };
         let flags = [&self.write_flags[..], &[start]].concat();
@@ -58,6 +58,17 @@ impl Advice {
         format!("to merge it at its right end: {}", self.command(&flags))
     }
 
+    /// The command names the key, because this run goes on to merge the later lines.
+    pub(super) fn to_finish_list(&self, key: &[u8], list: ListPlace) -> String {
+        let mut flags = self.write_flags.clone();
+        // An argument cannot hold a zero byte. Without `--key`, the command refuses the later lists, which does no harm.
+        if self.key_flag.is_none() && !key.contains(&0) {
+            flags.push(flag("--key", key));
+        }
+        flags.push(list_flags(list));
+        format!("to add the rest of the list: {}", self.command(&flags))
+    }
+
     pub(super) fn to_rename(&self, key: &[u8]) -> String {
         if key.contains(&0) {
             return "an argument cannot hold its zero byte; to import it under another key, edit the export".into();
@@ -69,5 +80,33 @@ impl Advice {
 
     fn command(&self, flags: &[String]) -> String {
         format!("synod import {} {}", [&self.common_flags, flags].concat().join(" "), self.file)
+    }
+}
+
+fn list_flags(list: ListPlace) -> String {
+    format!("--from-line {} --after-element {}", list.line, list.elements)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn command_for_a_busy_list_names_its_key_once() {
+        let place = ListPlace { line: 7, elements: 500 };
+        let mut advice = Advice {
+            common_flags: Vec::new(),
+            write_flags: vec!["--merge".into()],
+            key_flag: None,
+            file: "saved".into(),
+        };
+        let expected =
+            "to add the rest of the list: synod import --merge --key jobs --from-line 7 --after-element 500 saved";
+        assert_eq!(advice.to_finish_list(b"jobs", place), expected);
+
+        // With `--as`, the key in the cluster is not the key in the file.
+        advice.write_flags.push("--key jobs".into());
+        advice.key_flag = Some("--key jobs".into());
+        assert_eq!(advice.to_finish_list(b"renamed", place), expected);
     }
 }

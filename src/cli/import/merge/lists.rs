@@ -19,7 +19,7 @@ use synod_redis::layout::Kind;
 const READS_MAX: u32 = 3;
 
 /// How far the merge of a list has come.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli::import) struct ListPlace {
     pub(in crate::cli::import) line: u64,
     /// The number of saved elements that were certainly added.

@@ -71,6 +71,8 @@ enum Conflict {
     /// Other clients have changed the collection before every attempt, after `added` elements were merged.
     Busy {
         added: u64,
+        /// Where to resume a list that has got some of its saved elements. `None`: the merge can simply be repeated.
+        list: Option<ListPlace>,
     },
 }
 
@@ -91,7 +93,7 @@ impl fmt::Display for Conflict {
                  compare the two, and push the missing elements yourself"
             ),
             Conflict::Unreadable => f.write_str("the list cannot be read to its end at the moment; try again later"),
-            Conflict::Busy { added } => write!(
+            Conflict::Busy { added, .. } => write!(
                 f,
                 "other clients kept changing it for the whole --timeout, so only {added} of its elements were added; \
                  pause those clients while you merge"
@@ -263,6 +265,8 @@ impl Merger {
             self.progress.print_error(&format!("cannot merge {}: {conflict}", quote(key)));
             if *conflict == Conflict::NoListEnd {
                 self.progress.print_error(&self.advice.to_name_list_end(key));
+            } else if let Conflict::Busy { list: Some(list), .. } = conflict {
+                self.progress.print_error(&self.advice.to_finish_list(key, *list));
             }
         } else if differing > 0 {
             self.merged.differing_count += 1;
@@ -308,7 +312,9 @@ impl Merger {
             } else if advanced_at.elapsed() < self.timeout {
                 thread::sleep(Duration::from_micros(fastrand::u64(..RETRY_PAUSE_US_MAX)));
             } else {
-                return Err(MergeError::Conflict(Conflict::Busy { added: self.merged.elements - elements_before }));
+                let added = self.merged.elements - elements_before;
+                let list = (is_list(entry) && saved.done > 0).then_some(ListPlace { line, elements: saved.done });
+                return Err(MergeError::Conflict(Conflict::Busy { added, list }));
             }
         }
         Ok(())
