@@ -87,7 +87,7 @@ pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
         Err(error) => return show_error(global, error),
     };
 
-    let clock = match Clock::read(&mut client) {
+    let clock = match Clock::read_majority(global, &mut client) {
         Ok(clock) => clock,
         Err(error) => return show_error(global, error),
     };

@@ -23,7 +23,7 @@ impl ExpiredKeys<'_> {
     /// Counts the entry if it has expired. The cluster's clock decides, because this machine's clock may be wrong.
     pub(super) fn leaves_out(&mut self, entry: &Entry) -> bool {
         let Some(date) = date_of_expiry(entry) else { return false };
-        let clock = self.clock.get_or_init(|| Clock::read(&mut self.global.client().ok()?).ok());
+        let clock = self.clock.get_or_init(|| Clock::read_majority(self.global, &mut self.global.client().ok()?).ok());
         let has_expired = date <= clock.map_or_else(unix_ms, Clock::unix_ms);
         self.count += u64::from(has_expired);
         has_expired
