@@ -155,9 +155,6 @@ fn the_next_leader_has_a_large_reply_until_its_client_releases_it() {
 
 #[test]
 fn a_unit_past_a_limit_has_no_effect_and_its_error_names_the_way_out() {
-    let (mut old, leader) = super::programs::started();
-    assert!(write(&mut old, leader, "spread k 30").contains("after `synod finish-upgrade`, --redis-bytes"));
-
     let (mut cluster, leader) = started();
     cluster.machine_mut(leader).change_limits(|settings| settings.unit_bytes = 4 << 20);
     for unit in ["spread k 42", "take k 420000"] {

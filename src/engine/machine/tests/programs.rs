@@ -307,6 +307,7 @@ fn a_panic_fails_its_program_and_the_leader_stays() {
 #[test]
 fn a_large_reply_comes_from_memory_at_any_node_and_a_repeat_learns_that_it_ran() {
     let (mut cluster, leader) = started();
+    cluster.machine_mut(leader).change_limits(|settings| settings.unit_bytes = 2 << 20);
     for at in [leader, others(leader)[0]] {
         let request = cluster.write(at, program("mark k 450000"));
         cluster.run(SOON);
@@ -322,9 +323,10 @@ fn a_large_reply_comes_from_memory_at_any_node_and_a_repeat_learns_that_it_ran()
 #[test]
 fn a_unit_that_removes_data_takes_effect_only_with_its_reply_in_the_log() {
     let (mut cluster, leader) = started();
+    cluster.machine_mut(leader).change_limits(|settings| settings.unit_bytes = 2 << 20);
     assert_eq!(write(&mut cluster, leader, "append k a"), ";");
     let refusal = write(&mut cluster, leader, "take k 210000");
-    assert!(refusal.contains("limit of 2097152 bytes") && refusal.contains("after `synod finish-upgrade`"));
+    assert!(refusal.contains("limit of 2097152 bytes (--redis-bytes)"), "{refusal}");
     assert_eq!(write(&mut cluster, leader, "get k"), "a;");
 
     // Effects and reply fit their limits, but not one entry. So the unit that pops goes without the later ones.
