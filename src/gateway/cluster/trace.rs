@@ -77,7 +77,7 @@ pub(crate) fn join(reports: &[Report], viewpoint: NodeId, form: &TraceForm) -> S
         TraceForm::Text => text_of(&Trace::join(reports, viewpoint)),
         TraceForm::Reports => {
             let mut line = Vec::new();
-            push_line(&mut line, &reports_object(reports.iter().map(|report| report.clone().to_text(usize::MAX))));
+            push_line(&mut line, &reports_object(reports.iter().map(|report| report.clone().into_text(usize::MAX))));
             String::from_utf8_lossy(&line).into_owned()
         }
         TraceForm::Page { pages, more } => {

@@ -210,7 +210,7 @@ impl Report {
 
     /// The report as JSON text of at most `bytes_max`, if at all possible: the older half of everything is left out
     /// until it fits.
-    pub(crate) fn to_text(mut self, bytes_max: usize) -> String {
+    pub(crate) fn into_text(mut self, bytes_max: usize) -> String {
         loop {
             let mut text = String::new();
             self.write(&mut text);

@@ -31,7 +31,7 @@ fn way(trace: &Trace, message: &Message) -> Option<(i64, i64)> {
 fn a_report_survives_json() {
     let all: Value = serde_json::from_str(THREE_NODES).unwrap();
     for (report, json) in reports().iter().zip(all["reports"].as_array().unwrap()) {
-        assert_eq!(report.clone().to_text(usize::MAX), json.to_string(), "the same fields in the same order");
+        assert_eq!(report.clone().into_text(usize::MAX), json.to_string(), "the same fields in the same order");
     }
     let missing = Report::missing(NodeId(3), "no answer".into());
     assert_eq!(Report::from_json(&missing.to_json()).unwrap(), missing);
@@ -175,13 +175,13 @@ fn a_restarted_node_has_the_slots_that_it_applied_before() {
 fn a_long_report_is_cut_to_its_newest_half_until_it_fits() {
     let report = reports().swap_remove(0);
     let newest = report.events.last().cloned();
-    let text = report.clone().to_text(40_000);
+    let text = report.clone().into_text(40_000);
     assert!(text.len() <= 40_000);
     let cut = Report::from_json(&serde_json::from_str(&text).unwrap()).unwrap();
     assert_eq!(cut.events.last(), newest.as_ref());
     assert_eq!(cut.events_missed as usize + cut.events.len(), report.events.len());
     assert_eq!(cut.events_from_us, cut.events[0].at_us);
-    assert!(!report.to_text(10).is_empty(), "the rest does not shrink");
+    assert!(!report.into_text(10).is_empty(), "the rest does not shrink");
 }
 
 #[test]

@@ -81,7 +81,7 @@ pub(super) struct ApiError {
     oldest_revision: Option<u64>,
     /// The action that has made a transaction fail.
     failed_write: Option<Box<FailedWrite>>,
-    headers: String,
+    headers: Box<str>,
 }
 
 impl Response {
@@ -185,7 +185,7 @@ impl Response {
 impl From<ApiError> for Response {
     fn from(error: ApiError) -> Response {
         let body = Response::json(|object| error.write(object));
-        Response { status: error.status, headers: error.headers, ..body }
+        Response { status: error.status, headers: error.headers.into(), ..body }
     }
 }
 
@@ -198,12 +198,12 @@ impl ApiError {
             revision: None,
             oldest_revision: None,
             failed_write: None,
-            headers: String::new(),
+            headers: Box::default(),
         }
     }
 
     fn with_header(self, name: &str, value: &str) -> ApiError {
-        ApiError { headers: format!("{name}: {value}\r\n"), ..self }
+        ApiError { headers: format!("{name}: {value}\r\n").into(), ..self }
     }
 
     /// The state at this revision is the reason.

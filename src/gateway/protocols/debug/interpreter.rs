@@ -182,7 +182,7 @@ impl Interpreter {
                 Err((code, message)) => reply::err(&mut self.out, code, &message),
             },
             Command::Report { events, rows } if json => {
-                push_line(&mut self.out, &report(context, node, events, rows).to_text(REPORT_BYTES_MAX));
+                push_line(&mut self.out, &report(context, node, events, rows).into_text(REPORT_BYTES_MAX));
                 reply::ok(&mut self.out, "");
             }
             Command::Report { events, rows } => return Some(report(context, node, events, rows).to_json()),
