@@ -102,7 +102,7 @@ fn client_operations_end_with_fuzzed_replies() {
     // The seeds: each example of a node's HELLO, followed by all frames that the protocol document shows.
     let of_type = |byte| frames.iter().filter(move |frame| frame[8] == byte);
     let hellos: Vec<&Vec<u8>> = of_type(1).filter(|hello| hello.len() > 100).collect();
-    assert_eq!(hellos.len(), 3, "a HELLO of a node for each of the versions 1, 2 and 6");
+    assert_eq!(hellos.len(), 2, "the HELLOs of a node in the document");
     let mut seeds: Vec<Vec<u8>> = Vec::new();
     for hello in hellos {
         seeds.extend(of_type(0x31).map(|reply| [&hello[..], reply, &hello[..], reply, reply].concat()));

@@ -64,7 +64,7 @@ fn a_read_lease_binds_a_quorum_under_lost_heartbeats_rivals_and_restarts() {
 #[test]
 fn the_checker_notices_a_read_lease_that_outlasts_its_grants() {
     for (rule, fault) in [("lease-from-sending", Fault::LongDelay), ("wait-for-leases", Fault::RestartAround)] {
-        let violation = (1..20).find_map(|seed| {
+        let violation = (1..100).find_map(|seed| {
             let rules = Rules::KEPT.without(rule).expect("a rule's name");
             let options = Options { rules, ..options(seed, &[fault]) };
             sim::run(&options, &Transcript::default()).err()

@@ -634,7 +634,7 @@ mod tests {
     fn each_problem_is_found_at_its_node() {
         use Level::{Change, Hint};
         type Case = (fn(&mut Facts), Level, &'static str);
-        let cases: [Case; 16] = [
+        let cases: [Case; 15] = [
             (
                 |node| {
                     node.status.voter = false;

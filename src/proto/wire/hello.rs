@@ -434,11 +434,11 @@ mod tests {
         // lowest, highest, chosen version
         let table = [
             (1, 5, Err(ErrorCode::BadVersion)),
-            (1, 9, Ok(7)),
+            (1, 9, Ok(8)),
             (1, 6, Ok(6)),
-            (2, 9, Ok(7)),
+            (2, 9, Ok(8)),
             (6, 6, Ok(6)),
-            (8, 9, Err(ErrorCode::BadVersion)),
+            (9, 10, Err(ErrorCode::BadVersion)),
             (0, 0, Err(ErrorCode::BadVersion)),
             (2, 1, Err(ErrorCode::BadVersion)),
         ];
@@ -458,8 +458,8 @@ mod tests {
             frame::decode(header, body.into())
         };
         assert!(matches!(hello_with(1, 6), Ok(Frame::Hello(_))));
-        assert!(matches!(hello_with(7, 8), Ok(Frame::Hello(_))));
-        assert_eq!(hello_with(8, 9), Err(DecodeError::Version { min: 8, max: 9 }));
+        assert!(matches!(hello_with(8, 9), Ok(Frame::Hello(_))));
+        assert_eq!(hello_with(9, 10), Err(DecodeError::Version { min: 9, max: 10 }));
         assert_eq!(hello_with(1, 5), Err(DecodeError::Version { min: 1, max: 5 }));
         assert_eq!(frame::decode(header, vec![0; 30].into()), Err(DecodeError::BadMagic));
     }

@@ -186,7 +186,8 @@ fn largest_voter() -> Voter {
 #[test]
 fn the_largest_legal_command_fits_every_message() {
     let session = SessionRef { id: 1, opened: Slot(1) };
-    let request = Request { deadline_ms: 1, session, number: 1, low: 1, op: RequestOp::Write(largest_cas()) };
+    let op = RequestOp::WriteOnce { valid_until: LogTime(1), op: largest_cas() };
+    let request = Request { deadline_ms: 1, session, number: 1, low: 1, op };
     assert_eq!(request.check(), Ok(()));
     let entry = body::batch(LogTime(1), &[Command { writer: session.into(), number: 1, low: 1, op: largest_cas() }]);
     let ballot = Ballot { round: 1, node: NodeId(1) };

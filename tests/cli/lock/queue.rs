@@ -76,7 +76,7 @@ fn waiters_get_the_lock_in_order_although_one_is_killed_and_a_redis_client_compe
 }
 
 #[test]
-fn locks_work_without_leases_and_across_the_end_of_an_upgrade() {
+fn locks_work_across_the_end_of_an_upgrade() {
     let cluster = start_from_fixture("number-above-limit");
     let mut client = client(&cluster.addresses(), PATIENCE);
     let first = client.lock("job", &super::long_lock()).expect("an answer");
@@ -89,7 +89,7 @@ fn locks_work_without_leases_and_across_the_end_of_an_upgrade() {
         wait_for("it waits", || waiters(&mut client, "job") == children.len());
     }
     let leases = client.leases(Range::default()).expect("a list");
-    assert_eq!(leases.len(), 1, "only the last waiter has one");
+    assert_eq!(leases.len(), 3, "the holder and each waiter have one");
     let first = first.expect("it was free");
     let mut tokens = vec![first.token()];
     assert!(first.release().expect("an answer"));

@@ -541,6 +541,8 @@ fn every_disaster_and_diagnosis_of_the_document_has_a_row() {
     let documented = BTreeSet::from_iter(items.flat_map(|item| item.split('`').skip(1).step_by(2)));
     // These endanger no data, and last only moments between real nodes on one machine.
     let passing = ["no_leader", "not_connected", "unreachable"];
+    // This one needs the programs of a release. The unit tests of `cli::diagnosis` have it.
+    let of_upgrades = ["old_build"];
     let played = ROWS.iter().flat_map(|row| row.steps).map(|(name, ..)| *name);
-    assert_eq!(documented, BTreeSet::from_iter(played.chain(passing)));
+    assert_eq!(documented, BTreeSet::from_iter(played.chain(passing).chain(of_upgrades)));
 }

@@ -21,7 +21,7 @@ impl Store {
         claim.retry();
         loop {
             match claim.next(Time::ZERO) {
-                Step::Run(op) => claim.receive(Time::ZERO, Time::ZERO, serve(&mut self.0, 3, op)).expect("it goes on"),
+                Step::Run(op) => claim.receive(Time::ZERO, Time::ZERO, serve(&mut self.0, op)).expect("it goes on"),
                 Step::Wait { .. } => return None,
                 Step::Done(hold) => return Some(hold),
             }
@@ -30,7 +30,7 @@ impl Store {
 
     /// Runs a renewal or a release, and returns whether it has found the lock.
     fn run(&mut self, op: RequestOp) -> bool {
-        was_there(&serve(&mut self.0, 3, op)) == Some(true)
+        was_there(&serve(&mut self.0, op)) == Some(true)
     }
 
     fn release(&mut self, hold: &Hold) -> bool {
@@ -99,7 +99,7 @@ fn gate_outlives_a_dead_holder_with_a_long_ttl() {
     let second = store.advance(&mut claim(3, 3)).unwrap();
     store.release(&first);
     let Step::Run(join) = late.next(Time::ZERO) else { panic!("{late:?}") };
-    late.receive(Time::ZERO, Time::ZERO, serve(&mut store.0, 3, join)).unwrap();
+    late.receive(Time::ZERO, Time::ZERO, serve(&mut store.0, join)).unwrap();
     let filler = store.advance(&mut claim(3, 4)).unwrap();
     store.advance(&mut Claim::with_holders(key(), 3, "", 5, 5 * TTL)).unwrap();
     store.release(&filler);
@@ -132,7 +132,7 @@ fn seat_is_found_after_a_lost_answer() {
     let mut second = claim(2, 2);
     for is_answered in [true, false] {
         let Step::Run(op) = second.next(Time::ZERO) else { panic!("{second:?}") };
-        let end = serve(&mut store.0, 3, op);
+        let end = serve(&mut store.0, op);
         second.receive(Time::ZERO, Time::ZERO, if is_answered { end } else { super::no_answer() }).unwrap();
     }
     store.release(&first);

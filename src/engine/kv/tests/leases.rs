@@ -433,7 +433,7 @@ fn held_lock_keeps_its_lease() {
     ] {
         let mut log = with_lock(version);
         run(&mut log, [Action::put_with_ttl("lock/unleased", "1", Ttl::After(100))]);
-        assert_eq!(run(&mut log, [Action::expire(key, ttl)]), [answer.clone()], "{version} {key} {ttl:?}");
+        assert_eq!(run(&mut log, [Action::expire(key, ttl)]), std::slice::from_ref(&answer), "{version} {key} {ttl:?}");
 
         let deadline = match ttl {
             Ttl::Never => Deadline::Never,

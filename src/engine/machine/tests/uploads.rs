@@ -141,7 +141,8 @@ fn a_write_answers_with_a_large_value_only_if_it_changes_nothing() {
     let mut write = writer(NEWEST);
     let key = || Bytes::from("k");
     let get = || Action::Get { key: key() };
-    assert_eq!(lengths(write(txn(vec![grow(BYTES); 4]))), [Some(BYTES), Some(BYTES), Some(BYTES), None]);
+    assert_eq!(lengths(write(txn(vec![grow(BYTES); 4]))), [None; 4]);
+    assert_eq!(lengths(write(txn(vec![grow(BYTES); 3]))), [Some(BYTES); 3]);
 
     let failed = write(Op::Cas { key: key(), expect: Expect::Version(99), value: key(), want_previous: true });
     assert_eq!(failed.ok().and_then(|answer| Some(answer.carried()?.value.len())), Some(BYTES));
@@ -174,8 +175,11 @@ fn a_change_of_expiry_counts_as_rebuilding_a_large_value() {
     let expire = || Action::Expire { key: "k".into(), ttl: Ttl::After(60_000) };
     let attach = Action::Attach { key: "k".into(), lease: "l".into() };
     let grant = Action::Grant { lease: "l".into(), ttl_ms: 60_000 };
-    let answers = lengths(write(txn([grant, grow(BYTES), expire(), expire(), expire(), attach])));
-    assert_eq!(answers, [Some(0), Some(BYTES), Some(0), Some(0), None, None]);
+    let within_limit = vec![grant, grow(BYTES), expire(), expire()];
+    for one_more in [expire(), attach] {
+        assert_eq!(lengths(write(txn([within_limit.clone(), vec![one_more]].concat()))), [None; 5]);
+    }
+    assert_eq!(lengths(write(txn(within_limit))), [Some(0), Some(BYTES), Some(0), Some(0)]);
 }
 
 /// The answers and slots of writes that reach the leader in one turn, while `k` has a value of `bytes`. In the oldest version,
