@@ -239,12 +239,16 @@ fn a_node_that_sends_a_snapshot_still_bounds_its_replay() {
     assert!(is_reached, "the seed no longer reaches its case");
 }
 
-/// A slow sync of a voter is still running when the renewals begin, so the voter must fetch them all.
+/// A slow sync of a voter is still running when the renewals begin, so the voter must fetch them. About every fourth seed
+/// gets there.
 #[test]
 fn voter_that_fetches_renewals_keeps_its_clients() {
-    let counts = run(&Options::new(3_159_120_713)).counts;
-    let is_reached = counts.marked("uploads to slow disks") > 0 && counts.marked("fetches renewals") > 0;
-    assert!(is_reached, "the seed no longer reaches its case");
+    let fault_duration = Duration::from_secs(1);
+    let is_reached = (1..40).any(|seed| {
+        let counts = run(&Options { fault_duration, nodes: Some(3), service: Some(true), ..Options::new(seed) }).counts;
+        counts.marked("uploads to slow disks") > 0 && counts.marked("fetches renewals") > 0
+    });
+    assert!(is_reached, "no seed reaches the case");
 }
 
 #[test]

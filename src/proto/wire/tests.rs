@@ -185,7 +185,7 @@ fn largest_voter() -> Voter {
 
 #[test]
 fn the_largest_legal_command_fits_every_message() {
-    let session = SessionRef { id: 1, opened: Slot(1) };
+    let session = SessionRef { id: 1, opened: Slot::ZERO };
     let op = RequestOp::WriteOnce { valid_until: LogTime(1), op: largest_cas() };
     let request = Request { deadline_ms: 1, session, number: 1, low: 1, op };
     assert_eq!(request.check(), Ok(()));
