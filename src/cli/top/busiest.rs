@@ -215,7 +215,10 @@ mod tests {
     use super::*;
 
     fn answer(span_us: u64, keys: &Value) -> Value {
-        json!({ "window_us": span_us, "clients": [], "sample_us": span_us, "sampled_requests": 1000, "keys": keys })
+        json!({
+            "window_us": span_us, "clients": [], "client_sums": [], "sample_us": span_us, "sampled_requests": 1000,
+            "keys": keys, "slow_commands": [], "slow_readers": [], "failed_sign_ins": [],
+        })
     }
 
     #[test]
