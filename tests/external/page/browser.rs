@@ -40,13 +40,19 @@ pub(super) struct Browser {
 impl Browser {
     /// Starts the program in `CHROMIUM`, or `chromium`. These host names lead to 127.0.0.1.
     pub(super) fn start(names: &[&str]) -> Browser {
+        Browser::start_in(crate::support::directory(), names, &[])
+    }
+
+    /// Like [`Browser::start`], with further flags. `directory` is both the home and the user data directory, so a test
+    /// can prepare certificates in `.pki/nssdb`, and settings in `Default/Preferences`.
+    pub(super) fn start_in(directory: tempfile::TempDir, names: &[&str], flags: &[&str]) -> Browser {
         let program = std::env::var("CHROMIUM").unwrap_or_else(|_| "chromium".into());
-        let directory = tempfile::tempdir().expect("the system has room for a directory");
         let mut rules: Vec<String> = names.iter().map(|name| format!("MAP {name} 127.0.0.1")).collect();
         rules.push("MAP * ~NOTFOUND , EXCLUDE 127.0.0.1".into());
         let mut command = Command::new(&program);
         command
             .args(FLAGS)
+            .args(flags)
             .arg(format!("--host-resolver-rules={}", rules.join(" , ")))
             .arg(format!("--user-data-dir={}", directory.path().display()))
             .envs(["HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME"].map(|name| (name, directory.path())))
@@ -125,6 +131,49 @@ impl Browser {
     /// Goes to a page, which need not be there.
     pub(super) fn open(&mut self, url: &str) {
         self.call("Page.navigate", json!({ "url": url }));
+    }
+
+    /// Loads the page again, and waits for the new document.
+    pub(super) fn reload(&mut self) {
+        self.eval("window.isReplaced = true");
+        self.call("Page.reload", json!({}));
+        self.wait_for("!window.isReplaced && document.readyState === 'complete'");
+    }
+
+    /// Presses the browser's Back button, and waits for the earlier address.
+    pub(super) fn back(&mut self) {
+        let history = self.call("Page.getNavigationHistory", json!({}));
+        let place = history["currentIndex"].as_u64().and_then(|place| place.checked_sub(1));
+        let earlier = &history["entries"][place.expect("the tab has an earlier page") as usize];
+
+        self.call("Page.navigateToHistoryEntry", json!({ "entryId": earlier["id"] }));
+        self.wait_for(&format!("location.href === {} && document.readyState === 'complete'", earlier["url"]));
+    }
+
+    /// Makes the window that of a phone: 390 pixels wide, with a touch screen.
+    pub(super) fn become_phone(&mut self) {
+        self.resize(390, 844);
+        self.call("Emulation.setTouchEmulationEnabled", json!({ "enabled": true }));
+    }
+
+    /// Scrolls to the element that the expression gives, touches its center, and waits for the click that this causes.
+    pub(super) fn tap(&mut self, element: &str) {
+        let point = self.wait_for(&format!(
+            "((it) => {{
+                it.scrollIntoView({{ block: 'nearest', inline: 'nearest', behavior: 'instant' }});
+                const box = it.getBoundingClientRect();
+                const [x, y] = [box.x + box.width / 2, box.y + box.height / 2];
+                return it.contains(document.elementFromPoint(x, y)) && {{ x, y }};
+            }})({element})"
+        ));
+
+        self.eval(
+            "window.isTapping = true;
+            addEventListener('click', () => (window.isTapping = false), { capture: true, once: true })",
+        );
+        self.call("Input.dispatchTouchEvent", json!({ "type": "touchStart", "touchPoints": [point] }));
+        self.call("Input.dispatchTouchEvent", json!({ "type": "touchEnd", "touchPoints": [] }));
+        self.wait_for("!window.isTapping");
     }
 
     /// Sets the size of the window's content. A narrow one is that of a phone.
