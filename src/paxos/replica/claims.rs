@@ -11,9 +11,11 @@
 //! * A node's own snapshot gets its name only after its watermark is synced (`named-snapshot-is-whole`).
 //! * A read of the log for a peer waits like a disk claim (`log-read-after-sync`).
 //!
-//! Not here: what a released claim causes ([`Replica::release`](super::Replica::release)).
+//! Not here: what a released claim causes ([`Replica::release`]).
 
+use super::Replica;
 use crate::message::{AcceptedEntry, RecoverAnswer};
+use crate::outbox::Outbox;
 use crate::{Ballot, Message, NodeId, Slot};
 use std::collections::VecDeque;
 
@@ -106,5 +108,17 @@ impl DiskClaims {
 
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+}
+
+impl Replica {
+    /// Runs `claim` once all records written so far are durable (`sync-before-promise`).
+    pub(super) fn run_after_sync(&mut self, claim: DiskClaim, out: &mut Outbox) {
+        self.claims.push(out.written(), claim);
+    }
+
+    /// Runs `claim` without waiting for a record. Only a rule that is broken on purpose does this.
+    pub(super) fn run_without_sync(&mut self, claim: DiskClaim) {
+        self.claims.push(0, claim);
     }
 }

@@ -3,6 +3,7 @@
 //! Entries that promises or votes show to be chosen must also fit. A candidate without space for them does not become
 //! leader, because it would treat those slots as free. A leader without space for them steps down.
 
+use super::{Proposer, Replica};
 use crate::{Entry, EntryKind};
 
 /// The last measurement of free space, and what is left of it. Both exclude the reserve for promises and used ballots,
@@ -64,5 +65,34 @@ impl DiskSpace {
         if self.left_bytes != u64::MAX {
             self.left_bytes = self.left_bytes.saturating_sub(bytes);
         }
+    }
+}
+
+impl Replica {
+    /// Sets how many bytes of records fit on the disk, without the reserve for promises and used ballots. Entries that
+    /// do not fit are neither accepted nor learned.
+    pub fn set_free_bytes(&mut self, free_bytes: u64) {
+        self.space = DiskSpace::measured(free_bytes);
+    }
+
+    /// An entry that was just applied takes `bytes` more on each node's disk than its record. They count as used until that
+    /// node has measured its disk again.
+    pub fn use_disk_space(&mut self, bytes: u64) {
+        self.space.take_bytes(bytes);
+        if let Proposer::Leader(leader) = &mut self.proposer {
+            leader.followers.on_applied(bytes);
+        }
+    }
+
+    /// Free bytes on the disk, as [`Replica::set_free_bytes`] was last given them.
+    #[inline]
+    pub fn free_bytes(&self) -> u64 {
+        self.space.measured_bytes()
+    }
+
+    /// [`Replica::free_bytes`], less the entries that were written since.
+    #[inline]
+    pub fn left_bytes(&self) -> u64 {
+        self.space.left_bytes()
     }
 }

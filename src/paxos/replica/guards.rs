@@ -5,12 +5,17 @@
 //!
 //! Not here: the rules of the algorithm (`phase1`, `phase2`), and whose votes count (`identity`).
 
-use super::{Proposer, REACH_SLOTS, Replica, Thresholds};
-use crate::acceptor::Acceptor;
+use super::{Proposer, Replica, Thresholds};
+use crate::acceptor::{AHEAD_SLOTS_MAX, Acceptor};
 use crate::message::Promise;
 use crate::outbox::{Note, Outbox, Output, PeerFault};
 use crate::proposer::Phase1;
 use crate::{Ballot, Entry, Message, NodeId, Slot};
+
+/// How far above its chosen prefix a node accepts or learns entries, in slots. For anything further ahead, it must
+/// catch up first. This does not affect correct peers, because an acceptor stops at [`AHEAD_SLOTS_MAX`] votes anyway.
+/// Without the limit, one message with a slot near 2^62 would make a new leader fill all slots up to it.
+pub(super) const REACH_SLOTS: u64 = 16 * AHEAD_SLOTS_MAX as u64;
 
 impl Replica {
     /// Disconnects `from` and returns false if its promise reports a vote that is out of reach. No correct acceptor
@@ -134,5 +139,14 @@ impl Replica {
     fn disconnect(&mut self, peer: NodeId, fault: PeerFault, out: &mut Outbox) {
         out.note(Note::PeerFault { peer, fault });
         out.push(Output::Refuse { peer, fault });
+    }
+
+    /// Whether this node may accept or learn in `slot` already ([`REACH_SLOTS`]).
+    pub(super) fn is_in_reach(&self, slot: Slot) -> bool {
+        slot <= self.reach_end()
+    }
+
+    pub(super) fn reach_end(&self) -> Slot {
+        Slot(self.learner.chosen_upto().0.saturating_add(self.thresholds.reach_slots))
     }
 }

@@ -4,8 +4,8 @@
 //!
 //! Not here: a node that has lost its records (`state_recovery`).
 
-use super::Replica;
-use crate::acceptor::Vote;
+use super::{AcceptorState, Replica};
+use crate::acceptor::{Acceptor, Vote};
 use crate::outbox::Write;
 use crate::{Ballot, LogTime, Slot};
 
@@ -93,6 +93,13 @@ impl Replica {
             Some(Write::Copied { slot, ballot, entry })
         } else {
             Some(Write::Accepted { slot, ballot, entry })
+        }
+    }
+
+    fn recovering_acceptor(&mut self) -> &mut Acceptor {
+        match &mut self.acceptor {
+            AcceptorState::Up(acceptor) | AcceptorState::Rereading(acceptor) => acceptor,
+            AcceptorState::Down => unreachable!("records are recovered into an acceptor that is up or rereads"),
         }
     }
 }

@@ -11,6 +11,9 @@ use crate::time::Time;
 use crate::{Entry, Message, NodeId, Slot};
 use std::time::Duration;
 
+/// Limit for the bytes of entries that one retry sends to one peer. The next retry sends the rest.
+pub(super) const RESEND_BYTES: usize = 4 << 20;
+
 /// A message without an answer is sent again after two heartbeats. Links are TCP, so a message is seldom lost without
 /// its link.
 pub(super) fn resend_after(config: &Config) -> Duration {

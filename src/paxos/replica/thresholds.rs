@@ -1,7 +1,10 @@
 //! The sizes above which a replica takes another path. A simulation lowers them, so that a short run gets there.
+//! The other settings that a caller may change after [`Replica::new`] are here, too.
 
+use super::Replica;
 use super::followers::MARKS_MAX;
-use super::{REACH_SLOTS, RESEND_BYTES, Replica};
+use super::guards::REACH_SLOTS;
+use super::resend::RESEND_BYTES;
 use crate::acceptor::{AHEAD_BYTES_MAX, AHEAD_SLOTS_MAX};
 use crate::digests::DIGESTS_KEPT;
 
@@ -40,5 +43,20 @@ impl Replica {
     pub fn set_thresholds(&mut self, thresholds: Thresholds) {
         self.thresholds = thresholds;
         self.digests.keep(thresholds.digests);
+    }
+
+    /// Changes how many bytes of applied entries stay in memory, from the next entry on.
+    pub fn set_cache_bytes(&mut self, bytes: usize) {
+        self.learner.set_cache_bytes(bytes);
+    }
+
+    /// Lets followers learn of a chosen entry only from the next proposal or regular heartbeat. For the playground.
+    pub fn omit_early_heartbeats(&mut self) {
+        self.has_early_heartbeats = false;
+    }
+
+    /// Keeps the election timeout at its setting. For the simulator, which compares runs with and without its growth.
+    pub fn fix_election_timeout(&mut self) {
+        self.election.timeout.fix();
     }
 }

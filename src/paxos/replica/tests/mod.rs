@@ -22,8 +22,9 @@ use crate::election::Timing;
 use crate::rules::Rules;
 use crate::testing::{ballot, entry};
 use crate::time::Boottime;
-use crate::{EntryKind, LogTime, Output, PeerFault};
+use crate::{Entry, EntryKind, LogTime, Membership, Message, Note, Outbox, Output, PeerFault, Write};
 use cluster::Cluster;
+use std::time::Duration;
 
 const FIRST_INCARNATION: Incarnation = Incarnation { generation: 1, token: 0 };
 
