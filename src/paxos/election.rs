@@ -26,6 +26,18 @@ pub struct Timing {
     pub backoff_max: Duration,
 }
 
+impl Default for Timing {
+    /// The timing for a local network.
+    fn default() -> Timing {
+        Timing {
+            heartbeat: Duration::from_millis(50),
+            election_timeout: Duration::from_millis(300),
+            backoff_base: Duration::from_millis(30),
+            backoff_max: Duration::from_secs(1),
+        }
+    }
+}
+
 /// The maximum sync time of a ballot that is used to extend a campaign's deadline and backoff. A longer sync means that
 /// the disk hung, which does not predict the next sync.
 const BALLOT_SYNC_MAX: Duration = Duration::from_secs(2);

@@ -24,6 +24,9 @@ pub enum EntryKind {
 
 /// One entry of the log. The leader that first proposes it encodes the body once, and the same bytes go to every peer
 /// and disk. Clones share the bytes.
+///
+/// Paxos never looks into the body. `synod_proto::wire::embedding` makes entries of any bytes, which its frames can
+/// carry. With a codec of your own, use the kinds `Batch` and `Noop`, a stamp of zero, and any checksum of the body.
 #[derive(Clone, Eq)]
 pub struct Entry {
     /// Read from the body.

@@ -16,6 +16,13 @@ pub struct Incarnation {
     pub token: u64,
 }
 
+impl Incarnation {
+    /// The incarnation of a new log. `token` must be random, so that a later log of the same node gets another one.
+    pub const fn first(token: u64) -> Incarnation {
+        Incarnation { generation: 1, token }
+    }
+}
+
 /// One start of a process on a data directory. It is synced before the first HELLO.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Start {

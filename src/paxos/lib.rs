@@ -6,6 +6,9 @@
 //!
 //! Nodes may crash, restart and pause. Messages may be lost, delayed, duplicated and reordered. Nodes do not lie.
 //!
+//! To use the package, read [Interface](#interface) and [Rules for the caller](#rules-for-the-caller). The sections before
+//! them explain how it works.
+//!
 //! # Choosing one entry
 //!
 //! The log is a sequence of numbered [`Slot`]s, and each slot is a separate decision. Every node plays three roles: its
@@ -78,9 +81,11 @@
 //!
 //! A leader may have been replaced without knowing it, so its own state is not enough for a linearizable read. It sends
 //! a numbered round of heartbeats after the read has arrived. If a quorum answers, no higher ballot had won by then,
-//! and the read needs no log entry. With *read leases*, acceptors also promise to ignore other proposers for a while, and
-//! the leader skips the round. They are the only part of this package whose safety depends on clocks: their rates
-//! must be close.
+//! and the read needs no log entry. A new leader must also have applied all slots that phase 1 reported, because its
+//! predecessor may have acknowledged them. The [`Ticket`] of a read holds both conditions.
+//!
+//! With *read leases*, acceptors also promise to ignore other proposers for a while, and the leader skips the round.
+//! They are the only part of this package whose safety depends on clocks: their rates must be close.
 //!
 //! # Changing the members
 //!
@@ -92,18 +97,95 @@
 //! # Interface
 //!
 //! A [`Replica`] is one node's part in all of this. Its methods append [`Output`]s to an [`Outbox`], which the caller
-//! drains and carries out in order. `examples/replicated_map.rs` is a complete caller.
+//! drains and carries out in order. A program whose members never change needs only these calls:
 //!
 //! | when | call |
 //! |---|---|
-//! | at startup | [`Replica::new`], [`Replica::recover`] for each stored record, [`Replica::know`] for each voter, [`Replica::set_may_vote`], [`Replica::start`] |
+//! | at startup | [`Replica::with_fixed_members`], with the stored records |
 //! | a [`Message`] arrives | [`Replica::on_message`] |
+//! | a connection to a peer is new | [`Replica::on_link_up`] |
 //! | [`Replica::deadline`] has passed | [`Replica::on_deadline`] |
-//! | the leader has an entry to append | [`Replica::propose`] |
-//! | the leader has reads to confirm | [`Replica::begin_read_round`], later [`Replica::confirmed_round`] |
+//! | a client writes or reads | [`Replica::begin_write`] or [`Replica::begin_read`], which return a [`Ticket`] |
 //! | records have been synced | [`Outbox::note_synced`] |
-//! | after each of these | [`Replica::release`], then [`Replica::next_to_apply`] until it returns `None` |
-//! | an entry was applied | [`Replica::follow`] |
+//! | after any number of these | [`Replica::release`], then [`Replica::next_to_apply`] until it returns `None` |
+//! | entries were applied, or none was left | [`Replica::judge`] for the tickets that wait |
+//!
+//! This is a whole caller for a cluster of one node, whose disk is a vector:
+//!
+//! ```
+//! use synod_paxos::election::Timing;
+//! use synod_paxos::time::Time;
+//! use synod_paxos::*;
+//!
+//! fn entry(kind: EntryKind, body: &'static [u8]) -> Entry {
+//!     Entry { kind, stamp: LogTime(0), body: body.into(), crc: crc32fast::hash(body) }
+//! }
+//!
+//! /// Ends a turn of the event loop, and returns the entries to apply.
+//! fn finish_turn(replica: &mut Replica, now: Time, out: &mut Outbox, disk: &mut Vec<Write>) -> Vec<Entry> {
+//!     let mut chosen = Vec::new();
+//!     loop {
+//!         replica.release(now, out);
+//!         while let Some((_slot, entry)) = replica.next_to_apply() {
+//!             chosen.push(entry);
+//!         }
+//!         if out.is_empty() {
+//!             return chosen;
+//!         }
+//!         for output in out.drain() {
+//!             if let Output::Write(record) = output {
+//!                 disk.push(record); // with peers, there would also be messages to send
+//!             }
+//!         }
+//!         out.note_synced(out.written()); // a real disk is synced first
+//!     }
+//! }
+//!
+//! let node = NodeId(1);
+//! let members = [(node, Incarnation::first(0x5eed))].into();
+//! let noop = || entry(EntryKind::Noop, b"");
+//! let config = FixedConfig { node, members, timing: Timing::default(), seed: 7, noop };
+//! let mut disk = Vec::new();
+//! let mut out = Outbox::default();
+//! let mut replica = Replica::with_fixed_members(config, disk.clone(), Time::ZERO);
+//!
+//! // The node hears no leader, and elects itself.
+//! let now = replica.deadline().unwrap();
+//! replica.on_deadline(now, &mut out);
+//! finish_turn(&mut replica, now, &mut out, &mut disk);
+//!
+//! let ticket = replica.begin_write(now, entry(EntryKind::Batch, b"hello"), &mut out)?;
+//! assert_eq!(replica.judge(ticket), Verdict::Wait);
+//! let chosen = finish_turn(&mut replica, now, &mut out, &mut disk);
+//! assert_eq!(chosen[0].body, "hello");
+//! assert_eq!(replica.judge(ticket), Verdict::Ready);
+//! # Ok::<(), Declined>(())
+//! ```
+//!
+//! `examples/replicated_map.rs` in this package runs three nodes on a simulated network. `examples/small-node` in Synod's
+//! repository is a whole store with sockets and a disk, to copy from. `synod_proto::wire::embedding` has the bytes of
+//! messages, records and entries.
+//!
+//! # Rules for the caller
+//!
+//! The replica cannot check these rules. If you break one of the first eight, clients get wrong answers.
+//!
+//! | | rule | what breaks otherwise |
+//! |---|---|---|
+//! | 1 | Call [`Outbox::note_synced`] only after the sync has returned. If a write or sync fails, end the process. | A power cut erases votes that have been counted, and acknowledged writes with them. A second sync can succeed although the kernel has dropped the data. |
+//! | 2 | At startup, sync the log, and pass all its records in order. Drop only a tail that was never reported as synced. | After `kill -9`, the log may end with records that are only in the page cache. The replica would vouch for them. |
+//! | 3 | Give each new log a random [`Incarnation`]. Store those of all members before the first start of a replica, and never replace one. Accept a peer's only once that peer has accepted this node's. | A node whose disk was wiped votes as if it had never voted, so a second entry is chosen for a slot. The same happens if you restore an older copy of a log, which incarnations do not reveal. |
+//! | 4 | Give all nodes the same members, run one process for each, and pass on only undamaged messages of this cluster, with their true sender. | Two quorums need not share a node. |
+//! | 5 | Answer a write only if its ticket is [`Verdict::Ready`]. Report [`Verdict::Lost`] as *unknown*, never as *failed*. | A deposed leader acknowledges a write whose slot holds another entry. Or a write that has "failed" takes effect later. |
+//! | 6 | Answer a read only with a ready ticket that was issued after the read arrived. | A deposed leader, or a new one that has not caught up, returns stale data. |
+//! | 7 | Apply every entry, in order, with a result that depends only on the entries so far. Check a command before you propose it. | A clock, a random number or the order of a hash map makes the nodes differ. An entry that cannot be applied stops every node, after every restart. |
+//! | 8 | If clients retry writes, number the writes, and skip duplicates when you *apply* them. | A write with an unknown outcome may be chosen after all, even after later ones, so its retry runs twice. |
+//! | 9 | Keep one [`Outbox`] for the life of the replica, carry out all its outputs in order, and call [`Replica::release`] after inputs and after each sync. | Records are miscounted, or promises and votes never leave. |
+//! | 10 | Pass a time that never runs backwards, and call [`Replica::on_deadline`] when it is due. Ask for the deadline again after each turn. | No leader is elected, and lost messages are not repeated. |
+//! | 11 | Reconnect to peers, and call [`Replica::on_link_up`] then. Keep each entry small enough for one message. | The nodes wait for their timeouts. An entry that cannot be sent blocks all later slots. |
+//!
+//! Snapshots, changes of members and the replacement of a lost disk need [`Replica::new`] and many further calls.
+//! `synod-engine` is their only caller, and `docs/internals/safety.md` has their rules.
 //!
 //! # Guarantees
 //!
@@ -119,7 +201,7 @@
 //!
 //! 1. `ballot`, `entry`, `message`, `membership`: the vocabulary, and quorums.
 //! 2. `replica::phase1`, `replica::phase2`: the algorithm, with the rules in `acceptor` and `promises`.
-//! 3. `proposer`, `learner`: the state of those roles. `outbox`, `replica`: routing, timers and durability.
+//! 3. `proposer`, `learner`: the state of those roles. `replica::interface`, `ticket`, `outbox`: what the caller sees.
 //! 4. `election`, `rounds`, `read_lease`: when to campaign, and how a leader knows that it still leads.
 //! 5. `identity`, `recovery`, `digests`: nodes that lose their disk, and nodes whose state has diverged.
 //! 6. `configuration`, `replica::reconfiguration`: changing the members.
@@ -153,6 +235,7 @@ mod rounds;
 pub mod rules;
 #[doc(hidden)]
 pub mod testing;
+mod ticket;
 pub mod time;
 pub mod window;
 
@@ -164,4 +247,5 @@ pub use identity::{Incarnation, PeerIdentity, Start, Voter};
 pub use membership::{Membership, VoterSet};
 pub use message::Message;
 pub use outbox::{Note, Outbox, Output, PeerFault, RECORD_BYTES, Write};
-pub use replica::{Replica, Role};
+pub use replica::{FixedConfig, Replica, Role};
+pub use ticket::{Declined, Ticket, Verdict};

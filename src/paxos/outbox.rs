@@ -40,20 +40,24 @@ pub enum Write {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Output {
-    /// Append to the log, and sync.
+    /// Append to the log. Once it is synced, call [`Outbox::note_synced`].
     Write(Write),
-    /// Send now, without waiting for a sync.
+    /// Send now, without waiting for a sync. If there is no connection to the peer, drop the message.
     Send { to: NodeId, message: Message },
     /// Read chosen entries from the log for the peer `to`, once all earlier records are synced (`log-read-after-sync`).
+    /// Pass those from `first` on that fit one message to [`Replica::send_chosen`](crate::Replica::send_chosen). A replica
+    /// with fixed members never asks for this.
     ReadChosen { to: NodeId, first: Slot, last: Slot },
     /// Close the connections of a peer, with the reason.
     Refuse { peer: NodeId, fault: PeerFault },
-    /// Read the acceptor's records again, in slices, once all earlier records are synced.
+    /// Read the log again, once all earlier records are synced, and pass the records to
+    /// [`Replica::on_reread`](crate::Replica::on_reread), whole or in slices. Only
+    /// [`Replica::restart_acceptor`](crate::Replica::restart_acceptor) causes this.
     Reread {
         /// True: from the beginning of the log. False: after the last slice.
         restart: bool,
     },
-    /// A line for the log.
+    /// A line for people to read, such as who leads. It may be ignored.
     Note(Note),
 }
 
@@ -285,7 +289,7 @@ impl Outbox {
         self.synced
     }
 
-    /// All records up to number `up_to` are durable.
+    /// All records up to number `up_to` are durable. After draining and syncing all, pass [`Outbox::written`].
     pub fn note_synced(&mut self, up_to: u64) {
         assert!(up_to <= self.written(), "sync-covers-its-unit: synced {up_to} of {} records", self.written());
 

@@ -7,21 +7,24 @@
 //!
 //! A replica does no I/O. Its caller tells it what has happened, and carries out what it asks for. [`Node`] is that
 //! caller, and is the part that you would write for a program of your own. [`Cluster`] stands in for the clock, the
-//! network and the disks, and [`run`] plays the client. Left out are reads, snapshots, lost disks and changes of
-//! members.
+//! network and the disks, and [`run`] plays the client. `examples/small-node` in Synod's repository adds real
+//! sockets, a real disk, reads and safe retries.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 use synod_paxos::election::Timing;
-use synod_paxos::replica::{BACKLOG_BYTES, Config, PART_BYTES};
 use synod_paxos::time::Time;
-use synod_paxos::{Entry, EntryKind, Incarnation, LogTime, Membership, Message, NodeId, Replica, Role, Slot};
-use synod_paxos::{Note, Outbox, Output, Write};
+use synod_paxos::{Entry, EntryKind, FixedConfig, Incarnation, LogTime, Message, NodeId, Replica, Role, Slot};
+use synod_paxos::{Note, Outbox, Output, Ticket, Verdict, Write};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
-/// Identifies a node's disk. It changes only if the disk is lost, which does not happen here.
-const INCARNATION: Incarnation = Incarnation { generation: 1, token: 0 };
+const TIMING: Timing = Timing {
+    heartbeat: Duration::from_millis(20),
+    election_timeout: Duration::from_millis(150),
+    backoff_base: Duration::from_millis(20),
+    backoff_max: Duration::from_millis(500),
+};
 const LOSS_PERCENT: u32 = 10;
 
 /// The replicated state: for each key, its value and the slot of the log that wrote it.
@@ -39,17 +42,11 @@ struct Node {
 impl Node {
     /// Starts a node from the records on its disk. The map is rebuilt by applying the log again.
     fn start(id: NodeId, disk: &[Write], now: Time, seed: u64) -> Node {
-        let mut replica = Replica::new(config(id, seed));
-        for record in disk {
-            replica.recover(record.clone());
-        }
-        // Votes count only if they come from a known disk. Real nodes exchange their incarnations when they connect.
-        for node in NODES {
-            replica.know(node, INCARNATION);
-        }
-        // This is safe only because no disk is ever lost here. A node that has forgotten its promises must not vote.
-        replica.set_may_vote(true);
-        replica.start(now);
+        // No disk is ever lost here, so the incarnations can be constants. Real nodes draw them, and exchange them.
+        let members = NODES.map(|node| (node, Incarnation::first(0))).into();
+        let noop = || entry(EntryKind::Noop, String::new());
+        let config = FixedConfig { node: id, members, timing: TIMING, seed, noop };
+        let replica = Replica::with_fixed_members(config, disk.to_vec(), now);
         Node { replica, outbox: Outbox::default(), unsynced: Vec::new(), map: Map::new() }
     }
 
@@ -61,7 +58,6 @@ impl Node {
         if self.replica.deadline().is_some_and(|deadline| deadline <= now) {
             self.replica.on_deadline(now, &mut self.outbox);
         }
-        self.replica.on_gathered(&mut self.outbox);
         // The replica holds back promises and votes until their records are synced. This releases them.
         self.replica.release(now, &mut self.outbox);
 
@@ -92,29 +88,6 @@ impl Node {
         let count = self.unsynced.len() as u64;
         disk.append(&mut self.unsynced);
         self.outbox.note_synced(self.outbox.synced() + count);
-    }
-}
-
-fn config(node: NodeId, seed: u64) -> Config {
-    Config {
-        node,
-        membership: Membership::founding(NODES),
-        incarnation: INCARNATION,
-        timing: Timing {
-            heartbeat: Duration::from_millis(20),
-            election_timeout: Duration::from_millis(150),
-            backoff_base: Duration::from_millis(20),
-            backoff_max: Duration::from_millis(500),
-        },
-        seed,
-        noop: || entry(EntryKind::Noop, String::new()),
-        base: Slot::ZERO,        // there is no snapshot, so the log begins with slot 1
-        cache_bytes: usize::MAX, // the whole log stays in memory, for peers that must catch up
-        read_lease_ppm: None,
-        rules: Default::default(),
-        alpha: synod_paxos::configuration::ALPHA,
-        part_bytes: PART_BYTES,
-        backlog_bytes: BACKLOG_BYTES,
     }
 }
 
@@ -199,23 +172,25 @@ impl Cluster {
     }
 
     /// Hands a write to a node that believes it leads, and returns that node. The write may still be lost.
-    fn propose(&mut self, key: &str, value: &str) -> NodeId {
+    fn propose(&mut self, key: &str, value: &str) -> (NodeId, Ticket) {
         let leads = |node: &Node| matches!(node.replica.role(), Role::Leader(_));
         let leader = self.wait_for(60_000, |nodes| nodes.iter().find(|(_, node)| leads(node)).map(|(id, _)| *id));
         let leader = leader.expect("a majority elects a leader");
         let node = self.running.get_mut(&leader).expect("the leader runs");
-        node.replica.propose(self.now, entry(EntryKind::Batch, format!("{key}={value}")), &mut node.outbox);
-        leader
+        let entry = entry(EntryKind::Batch, format!("{key}={value}"));
+        let ticket = node.replica.begin_write(self.now, entry, &mut node.outbox).expect("the leader is not busy");
+        (leader, ticket)
     }
 
-    /// Writes a new key. It is acknowledged once the leader has applied it, because a majority has synced it then.
+    /// Writes a new key. It is acknowledged once its ticket is ready, because a majority has synced it then.
     ///
     /// A write that timed out may still be chosen, so a retry can put it into the log twice. That is harmless only
     /// because each key gets one value. Synod numbers its writes, and skips the duplicates.
     fn put(&mut self, key: &str, value: &str) {
         for _ in 0..100 {
-            let leader = self.propose(key, value);
-            if let Some(slot) = self.wait_for(500, |nodes| nodes[&leader].map.get(key).map(|(_, slot)| *slot)) {
+            let (leader, ticket) = self.propose(key, value);
+            let is_ready = |node: &Node| node.replica.judge(ticket) == Verdict::Ready;
+            if let Some(slot) = self.wait_for(500, |nodes| is_ready(&nodes[&leader]).then_some(ticket.slot())) {
                 return tell(self.now, &format!("{leader} acknowledges {key}={value}, chosen in slot {slot}"));
             }
         }
@@ -241,7 +216,7 @@ fn run(seed: u64) {
     cluster.put(snow.0, snow.1);
 
     println!("\nThe leader proposes sky=blue, and crashes before its sync. The client tries again.");
-    let leader = cluster.propose(sky.0, sky.1);
+    let (leader, _) = cluster.propose(sky.0, sky.1);
     cluster.tick(); // its ACCEPT messages leave
     cluster.crash(leader);
     cluster.put(sky.0, sky.1);

@@ -18,7 +18,8 @@ impl Replica {
     }
 
     /// As [`Replica::begin_round`], for reads. Their rounds may follow each other closely, and then most of them ask only
-    /// a quorum. To the other peers this is the same as a lost heartbeat.
+    /// a quorum. To the other peers this is the same as a lost heartbeat. A confirmed round alone does not make a
+    /// read safe: [`Replica::begin_read`] has the whole rule.
     pub fn begin_read_round(&mut self, now: Time, out: &mut Outbox) -> Option<u64> {
         if !self.may_confirm_reads() {
             return None;

@@ -1,14 +1,41 @@
-//! The calls that every program makes.
+//! The calls that a program needs to embed Paxos with fixed members, in the order in which it makes them. The
+//! [crate's documentation](crate#rules-for-the-caller) has the rules that the program must keep.
+//!
+//! Not here: the further calls that snapshots, changes of members, lost disks and read leases need.
 
-use super::{DiskClaim, Proposer, Replica, Role};
-use crate::outbox::Outbox;
+use super::{Config, DiskClaim, FixedConfig, Proposer, Replica, Role};
+use crate::outbox::{Outbox, Write};
 use crate::rounds::Pauser;
 use crate::time::Time;
-use crate::{Ballot, Entry, Message, NodeId, Slot};
+use crate::{Ballot, Declined, Entry, Message, NodeId, Slot, Ticket, Verdict};
 use std::time::Duration;
 
+/// # The calls that an embedder needs
+///
+/// A program with fixed members needs no other method, and must keep [these rules](crate#rules-for-the-caller).
 impl Replica {
-    /// Handles a message of a peer.
+    /// Starts a member of a cluster whose members never change. `records` are all that this node has stored for
+    /// [`Output::Write`](crate::Output::Write), oldest first. They must be synced.
+    ///
+    /// The replica keeps every chosen entry in memory, and [`Replica::next_to_apply`] begins again with slot 1.
+    ///
+    /// # Panics
+    /// If the members do not include this node, or are more than [`MEMBERS_MAX`](crate::membership::MEMBERS_MAX).
+    pub fn with_fixed_members(config: FixedConfig, records: impl IntoIterator<Item = Write>, now: Time) -> Replica {
+        let mut replica = Replica::new(Config::from(&config));
+        for record in records {
+            replica.recover(record);
+        }
+        for (node, incarnation) in config.members {
+            replica.know(node, incarnation);
+        }
+
+        replica.set_may_vote(true);
+        replica.start(now);
+        replica
+    }
+
+    /// Handles a message that the peer `from` has sent.
     pub fn on_message(&mut self, now: Time, from: NodeId, message: Message, out: &mut Outbox) {
         if !self.accepts_message(from, &message) || self.drops_for_backlog(&message) {
             return;
@@ -97,8 +124,40 @@ impl Replica {
         self.tick_recovery(now, out);
     }
 
-    /// Runs the actions whose records are durable. Called at the end of each step, so an action that waits for no
-    /// record runs at once.
+    /// Proposes `entry` for the next free slot. The ticket is ready once the entry is chosen there, and applied.
+    pub fn begin_write(&mut self, now: Time, entry: Entry, out: &mut Outbox) -> Result<Ticket, Declined> {
+        let Role::Leader(ballot) = self.role() else {
+            return Err(Declined::NotLeader);
+        };
+
+        // A proposal beyond the window would stop all reads, and a follower drops what exceeds its backlog.
+        let (_, open_bytes) = self.open_size();
+        if !self.has_window() || open_bytes >= self.bytes_in_flight_max() {
+            return Err(Declined::Busy);
+        }
+
+        let slot = self.propose(now, entry, out).ok_or(Declined::NotLeader)?;
+        Ok(Ticket { ballot, round: 0, slot })
+    }
+
+    /// Begins a linearizable read, which needs no entry. The ticket is ready once the applied state has every write
+    /// that any node had applied before this call. So one ticket can serve all reads that have arrived by now.
+    pub fn begin_read(&mut self, now: Time, out: &mut Outbox) -> Result<Ticket, Declined> {
+        let Proposer::Leader(leader) = &self.proposer else {
+            return Err(Declined::NotLeader);
+        };
+        let ballot = leader.phase2.ballot;
+
+        // A new leader may not even know that a write of its predecessor is chosen, but phase 1 has reported its slot.
+        let slot = self.learner.chosen_upto().max(leader.phase2.recovery_upto);
+
+        // A successor may have chosen later slots. If a quorum answers this round, there was none yet (`confirm-reads`).
+        let round = self.begin_read_round(now, out).ok_or(Declined::Busy)?;
+        Ok(Ticket { ballot, round, slot })
+    }
+
+    /// Adds the promises and votes to `out` that have waited for a sync, and counts this node's own. Call it after
+    /// the inputs of each turn of the event loop, and again after [`Outbox::note_synced`].
     pub fn release(&mut self, now: Time, out: &mut Outbox) {
         self.finish_recovery(out);
         self.send_proposals(now, out);
@@ -115,15 +174,32 @@ impl Replica {
             }
         }
 
+        if !self.has_gathered {
+            self.record_watermark_with_entries(out);
+        }
         self.update_backlog(now, out);
     }
 
-    /// The next entry to apply, in slot order.
+    /// The next chosen entry, in slot order. It may be a no-op. It counts as applied from now on, so apply it before any
+    /// other call.
     pub fn next_to_apply(&mut self) -> Option<(Slot, Entry)> {
         self.learner.next_to_apply()
     }
 
-    /// The role of this node.
+    /// Whether the request behind `ticket` may be answered now. Tickets of one kind become ready in the order in which
+    /// they were issued. A leader that hears no quorum steps down, and its tickets are then lost.
+    pub fn judge(&self, ticket: Ticket) -> Verdict {
+        // A node never returns to a ballot. So if it leads at this one now, it has led all along.
+        if self.role() != Role::Leader(ticket.ballot) {
+            return Verdict::Lost;
+        }
+
+        let is_confirmed = self.confirmed_round() >= ticket.round;
+        let is_applied = self.learner.applied() >= ticket.slot;
+        if is_confirmed && is_applied { Verdict::Ready } else { Verdict::Wait }
+    }
+
+    /// The role that this node believes it has. Only a ticket proves that it leads.
     pub fn role(&self) -> Role {
         match &self.proposer {
             Proposer::Follower => Role::Follower,
@@ -133,7 +209,8 @@ impl Replica {
         }
     }
 
-    /// The ballot of the leader that this node follows, or its own while it leads.
+    /// The ballot of the leader that this node follows, or its own while it leads. Its `node` is where clients
+    /// should go.
     pub fn leader(&self) -> Option<Ballot> {
         self.election.following()
     }

@@ -56,7 +56,7 @@ mod timers;
 mod voters;
 mod watermark;
 
-pub use config::{BACKLOG_BYTES, Config, PART_BYTES};
+pub use config::{BACKLOG_BYTES, Config, FixedConfig, PART_BYTES};
 pub use followers::PeerProgress;
 pub use pauses::PAUSE_MAX;
 pub use replay::HardState;
@@ -170,6 +170,8 @@ pub struct Replica {
     space: DiskSpace,
     /// An entry was written in this turn, so the watermark can share its sync.
     wrote_acceptance: bool,
+    /// The caller marks the ends of its turns, so the watermark waits for them.
+    has_gathered: bool,
     /// The last watermark that was written to the log.
     recorded_upto: Slot,
     digests: Digests,
@@ -185,8 +187,13 @@ pub struct Replica {
     aside_until: Time,
 }
 
+/// # The calls that only a full server needs
+///
+/// These and all further methods serve snapshots, changes of members, lost disks, read leases, monitoring and tests.
 impl Replica {
-    /// A replica that has promised, accepted and learned nothing. It does not vote before `set_may_vote`.
+    /// A replica that has promised, accepted and learned nothing, for a caller with snapshots or changing members. That
+    /// caller then takes the steps of [`Replica::with_fixed_members`] itself, and calls [`Replica::follow`] after each
+    /// applied entry.
     pub fn new(config: Config) -> Replica {
         let mut incarnations = Incarnations::new(config.node, config.incarnation);
         incarnations.set_voters(config.membership.voters());
@@ -215,6 +222,7 @@ impl Replica {
             recovery: None,
             space: DiskSpace::UNMEASURED,
             wrote_acceptance: false,
+            has_gathered: false,
             recorded_upto: config.base,
             digests: Digests::default(),
             health: Health::Sound,

@@ -23,8 +23,8 @@ use crate::{Ballot, Entry, Message, NodeId, Slot, Voter};
 
 // Phase 2a: the leader sends ACCEPT.
 impl Replica {
-    /// Proposes `entry` for the next free slot. `None` if this node does not lead. The caller limits the number of open
-    /// slots.
+    /// Proposes `entry` for the next free slot. `None` if this node does not lead. Unlike with
+    /// [`Replica::begin_write`], the caller limits the number of open slots.
     pub fn propose(&mut self, now: Time, entry: Entry, out: &mut Outbox) -> Option<Slot> {
         let Proposer::Leader(leader) = &self.proposer else {
             return None;

@@ -10,6 +10,7 @@ mod checker;
 mod cluster;
 mod disks;
 mod elections;
+mod interface;
 mod members;
 mod reads;
 mod recovery;
@@ -26,7 +27,7 @@ use crate::{Entry, EntryKind, LogTime, Membership, Message, Note, Outbox, Output
 use cluster::Cluster;
 use std::time::Duration;
 
-const FIRST_INCARNATION: Incarnation = Incarnation { generation: 1, token: 0 };
+const FIRST_INCARNATION: Incarnation = Incarnation::first(0);
 
 fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
@@ -40,7 +41,7 @@ fn config(voters: u16) -> Config {
         alpha: crate::configuration::ALPHA,
         incarnation: FIRST_INCARNATION,
         base: Slot::ZERO,
-        timing: Timing { heartbeat: ms(50), election_timeout: ms(300), backoff_base: ms(30), backoff_max: ms(1000) },
+        timing: Timing::default(),
         rules: Rules::KEPT,
         read_lease_ppm: None,
         cache_bytes: 1 << 20,

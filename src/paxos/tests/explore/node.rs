@@ -5,7 +5,7 @@ use super::disk::{Age, Disk, Record, Snapshot, State};
 use std::collections::VecDeque;
 use std::ops::{Index, IndexMut};
 use synod_paxos::replica::Config;
-use synod_paxos::{Ballot, Configurations, NodeId, Outbox, Slot, Write};
+use synod_paxos::{Ballot, Configurations, NodeId, Outbox, Slot, Ticket, Write};
 
 /// A change of the disk. It happens once all earlier ones are durable.
 pub(crate) enum Unsynced {
@@ -23,11 +23,9 @@ pub(crate) struct Leadership {
     pub(crate) reported_upto: Slot,
 }
 
-/// A read that waits at a leader.
+/// A read that waits at a leader, and that a follower's request has confirmed.
 pub(crate) struct Read {
     pub(crate) ballot: Ballot,
-    /// The round that must be confirmed. Zero: a follower's request has confirmed the read.
-    pub(crate) round: u64,
     /// The last slot that was acknowledged before the read began.
     pub(crate) needed: Slot,
 }
@@ -46,6 +44,8 @@ pub(crate) struct Node {
     pub(crate) incoming: Option<Snapshot>,
     pub(crate) leadership: Leadership,
     pub(crate) reads: Vec<Read>,
+    /// The leader's own reads, each with the last slot that was acknowledged before it began.
+    pub(crate) tickets: Vec<(Ticket, Slot)>,
 }
 
 impl Node {
@@ -62,6 +62,7 @@ impl Node {
             incoming: None,
             leadership: Leadership::default(),
             reads: Vec::new(),
+            tickets: Vec::new(),
         }
     }
 

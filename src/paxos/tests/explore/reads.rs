@@ -5,10 +5,10 @@ use super::history::History;
 use super::node::{Node, Nodes};
 use std::time::Duration;
 use synod_paxos::time::{Boottime, Time};
-use synod_paxos::{NodeId, Role};
+use synod_paxos::{NodeId, Role, Verdict};
 
 pub(crate) fn check(now: Time, history: &History, nodes: &mut Nodes, id: NodeId, coverage: &mut Coverage) {
-    let Node { live, reads, leadership, .. } = &mut nodes[id];
+    let Node { live, reads, tickets, leadership, .. } = &mut nodes[id];
     let replica = &mut live.replica;
     let applied = replica.learner().applied();
     let missed_since = history.acknowledged_at(applied.next());
@@ -18,13 +18,19 @@ pub(crate) fn check(now: Time, history: &History, nodes: &mut Nodes, id: NodeId,
         assert!(age >= now.since(missed_since), "stale-reads-state-their-age: {id} claims {age:?}");
         coverage.count(Event::StaleRead);
     }
+    for (ticket, needed) in tickets.extract_if(.., |(ticket, _)| replica.judge(*ticket) != Verdict::Wait) {
+        if replica.judge(ticket) == Verdict::Ready {
+            assert!(applied >= needed, "confirm-reads: a read at {id} lacks slot {needed}");
+            coverage.count(Event::LeaderRead);
+        }
+    }
     if replica.role() != Role::Leader(leadership.ballot) || applied < leadership.reported_upto {
         return;
     }
     reads.retain(|read| read.ballot == leadership.ballot);
-    for read in reads.extract_if(.., |read| read.round <= replica.confirmed_round()) {
+    for read in reads.drain(..) {
         assert!(applied >= read.needed, "confirm-reads: a read at {id} lacks slot {}", read.needed);
-        coverage.count(if read.round == 0 { Event::FollowerRead } else { Event::LeaderRead });
+        coverage.count(Event::FollowerRead);
     }
     if let Some(left) = replica.lease_left() {
         assert!(missed_since.is_none(), "linearizability: {id} holds a lease, and lacks slot {}", applied.next());

@@ -198,9 +198,9 @@ impl World {
 
     fn read(&mut self, id: NodeId) {
         let needed = self.history.acknowledged();
-        let Node { live, out, reads, leadership, .. } = &mut self.nodes[id];
-        if let Some(round) = live.replica.begin_read_round(self.now, out) {
-            reads.push(Read { ballot: leadership.ballot, round, needed });
+        let Node { live, out, tickets, .. } = &mut self.nodes[id];
+        if let Ok(ticket) = live.replica.begin_read(self.now, out) {
+            tickets.push((ticket, needed));
         } else if let Some(confirmation) = live.replica.confirmation()
             && confirmation.ballot.node != id
         {
@@ -244,7 +244,7 @@ impl World {
             }
             Body::Read { confirmation, needed } => {
                 if replica.is_confirmed_by(from, &confirmation) {
-                    node.reads.push(Read { ballot: confirmation.ballot, round: 0, needed });
+                    node.reads.push(Read { ballot: confirmation.ballot, needed });
                 }
             }
         }
