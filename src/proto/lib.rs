@@ -36,7 +36,7 @@
 //!
 //! The leader encodes a batch of commands once, as the body of a log entry. The same bytes and the same checksum then
 //! travel in ACCEPT and are stored in each node's log, as part of a [`wire::Record`]. A node can therefore store and
-//! forward an entry without decoding it.
+//! forward an entry without decoding it. [`wire::embedding`] lets another program put commands of its own into entries.
 //!
 //! # Guarantees
 //!

@@ -1,6 +1,7 @@
 //! Entry bodies: the contents of a slot, encoded once by the leader that proposes it.
 //!
 //! Every body begins with `kind u8 | format u8 | stamp u64`. The format says which fields come next:
+//! * Format 0 is a batch of another program ([`super::embedding`]). Its bytes follow at once, and Synod cannot apply it.
 //! * Format 1 has none.
 //! * Format 2 has the leader's Unix time, `u64`. Only batches use it.
 //! * Format 3 has `ballot | earliest u64 | latest u64`: the leader's ballot, and two bounds of the Unix time.
@@ -60,6 +61,8 @@ const KIND_NOOP: u8 = 2;
 const KIND_CONFIG: u8 = 3;
 const KIND_VERSION: u8 = 4;
 const KIND_PART: u8 = 5;
+/// The format of commands that are not Synod's.
+const FORMAT_FOREIGN: u8 = 0;
 /// The original format, from version 1 of the protocol.
 const FORMAT: u8 = 1;
 /// The format of batches from version 2 of the protocol on.
@@ -175,6 +178,14 @@ pub fn batch(stamp: LogTime, commands: &[Command]) -> Entry {
         batch.push(command);
     }
     batch.seal()
+}
+
+/// A batch of format 0 with these bytes.
+pub(super) fn foreign(bytes: &[u8]) -> Entry {
+    let mut body = Vec::with_capacity(BODY_HEAD_BYTES + bytes.len());
+    put_head(&mut body, KIND_BATCH, FORMAT_FOREIGN, LogTime(0));
+    body.extend_from_slice(bytes);
+    seal(EntryKind::Batch, LogTime(0), body)
 }
 
 /// A no-op of format 1. It changes nothing except log time.

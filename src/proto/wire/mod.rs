@@ -12,6 +12,7 @@
 //! * Shared by the layouts: `limits` (sizes), `error` (why a frame is refused), `frame_type` (the type byte),
 //!   `code` and `cause` (why a request is refused) and `key_value` (keys and values). They import no layout, and the public modules
 //!   above re-export their items.
+//! * [`embedding`]: entries and records for other programs on `synod-paxos`.
 
 mod agreement;
 pub mod answer;
@@ -24,6 +25,7 @@ mod command;
 mod configuration;
 pub mod effect;
 mod elements;
+pub mod embedding;
 mod error;
 pub mod frame;
 mod frame_type;
