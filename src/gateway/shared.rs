@@ -144,7 +144,7 @@ impl Shared {
 
             digests: digests.counts(),
             diverged: digests.health() != Health::Sound,
-            votes: machine.replica().votes(),
+            votes: machine.replica().is_voting(),
             generation: machine.identity().incarnation().generation,
             scrub_passes: storage.scrub.passes,
             damage_found: storage.damage.found(),

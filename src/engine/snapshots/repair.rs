@@ -312,7 +312,7 @@ impl<Fs: Files> Snapshots<Fs> {
 
     /// Once the node votes again, it has recovered from its peers what it lost with its log.
     pub(super) fn clear_damage_of_lost_log(&mut self, context: &mut TurnContext<'_, Fs>) {
-        if !self.damage.findings().is_empty() && context.machine.replica().votes() {
+        if !self.damage.findings().is_empty() && context.machine.replica().is_voting() {
             let is_aside = |found: &DamageFinding| name_of(&found.file).ends_with(DAMAGED_SUFFIX);
             self.clear_damage(is_aside, context);
         }

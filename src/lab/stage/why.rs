@@ -42,7 +42,7 @@ impl Reaction<'_> {
                 message.ballot().unwrap_or_default()
             ),
             Some(Message::Prepare { .. } | Message::Accept { .. } | Message::PreVote { .. })
-                if !self.before.votes() =>
+                if !self.before.is_voting() =>
             {
                 match self.before.acceptor() {
                     None => "does not answer: its acceptor is down.".into(),

@@ -157,7 +157,7 @@ impl Replica {
         }
 
         // The answer confirms the leader, so it must also grant a lease (`lease-binds-quorum`).
-        if self.votes() {
+        if self.is_voting() {
             self.grant_lease(ballot, out);
             let (applied, digest) = self.digests.newest();
             let ack = HeartbeatAck {

@@ -48,7 +48,7 @@ impl Replica {
             Proposer::Leader(_) | Proposer::Candidate { .. } => return,
         };
 
-        if self.votes() && !self.is_installing() {
+        if self.is_voting() && !self.is_installing() {
             self.campaign(now, keeps_clients, out);
         }
     }

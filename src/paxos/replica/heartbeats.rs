@@ -36,7 +36,7 @@ impl Replica {
     /// Begins a round, and sends its heartbeat to the members in `asked`, or to all if that is `None`. Returns the new
     /// round's number, or `None` if this node does not lead or may confirm no reads.
     fn begin_round_with(&mut self, now: Time, asked: Option<VoterSet>, out: &mut Outbox) -> Option<u64> {
-        let votes = self.votes();
+        let is_voting = self.is_voting();
         let clock = self.grants.clock();
         let may_confirm = self.may_confirm_reads();
         let Proposer::Leader(leader) = &mut self.proposer else {
@@ -56,7 +56,7 @@ impl Replica {
         }
 
         // This node's acceptor answers the round like any other, and so grants a lease (`lease-binds-quorum`).
-        if votes {
+        if is_voting {
             leader.heard.hear(self.config.node, now);
             leader.rounds.answer(&self.config.membership, self.config.node, round);
             self.grant_lease(ballot, out);
@@ -133,7 +133,7 @@ impl Replica {
     /// index, which can save the leader a round.
     pub fn confirmation(&self) -> Option<Confirmation> {
         let ballot = self.leader()?;
-        if !self.votes() {
+        if !self.is_voting() {
             return None;
         }
 
@@ -149,7 +149,7 @@ impl Replica {
     /// `confirm-reads`: whether this leader and the voter `from` are a quorum that has promised no higher ballot. That
     /// holds only for reads that had arrived at `from` when it sent `confirmation`, and grants no lease.
     pub fn is_confirmed_by(&mut self, from: NodeId, confirmation: &Confirmation) -> bool {
-        let confirms_itself = self.role() == Role::Leader(confirmation.ballot) && self.votes();
+        let confirms_itself = self.role() == Role::Leader(confirmation.ballot) && self.is_voting();
         if !confirms_itself {
             return false;
         }

@@ -15,7 +15,7 @@
 //! are on disk. Both phases also use these terms, which the paper lacks:
 //!
 //! * A node's *chosen prefix* ends at `chosen_upto`. The node knows all slots up to there as chosen.
-//! * `votes()` says whether this node may vote. It may not while its acceptor is down, or after it has lost its disk
+//! * `is_voting()` says whether this node may vote. It may not while its acceptor is down, or after it has lost its disk
 //!   and not yet recovered. A `Voter` in an answer identifies the sender's disk, so answers from a lost one are dropped.
 //! * A *read lease* lets a leader answer reads alone for a while. It only delays promises: agreement does not need it.
 //! * Each `rules.…` and `switches.…` is true on a real node. `synod lesson` turns one off to show what it prevents.
@@ -52,7 +52,7 @@ impl Replica {
         // This node's acceptor gets no PREPARE. It promises now, so that one sync covers the records `Used` and
         // `Promised`, and `on_ballot_synced` then counts the promise. While another node may hold a read lease, it does
         // not promise, and this ballot needs a quorum of other nodes.
-        if self.votes() && self.own_lease_left().is_none() {
+        if self.is_voting() && self.own_lease_left().is_none() {
             let has_promised = self.promise(ballot, out);
             assert!(
                 has_promised || !rules.use_ballots_once,
@@ -127,7 +127,7 @@ impl Replica {
         out: &mut Outbox,
     ) {
         self.observe_ballot(ballot);
-        if !self.votes() {
+        if !self.is_voting() {
             return;
         }
         if ballot.node != from {
@@ -238,7 +238,7 @@ impl Replica {
 
     /// Counts this node's own promise of `ballot`, if it gave one. Its votes are reported like those of a peer.
     pub(super) fn add_own_promise(&mut self, now: Time, ballot: Ballot, out: &mut Outbox) {
-        if !self.votes() || self.promised() != ballot {
+        if !self.is_voting() || self.promised() != ballot {
             return;
         }
         let Proposer::Candidate { phase1, .. } = &self.proposer else {

@@ -128,7 +128,7 @@ impl Replica {
             return;
         }
 
-        if self.votes() && self.accept(ballot, slot, entry, out) {
+        if self.is_voting() && self.accept(ballot, slot, entry, out) {
             self.grant_lease(ballot, out); // a vote confirms the leader, so it grants a read lease (`lease-binds-quorum`)
             self.send_accepted(from, ballot, slot, out);
         }
@@ -197,7 +197,7 @@ impl Replica {
 
     /// The leader's acceptor votes like any other, without a message. A quorum of others can choose the entry without it.
     pub(super) fn accept_own(&mut self, ballot: Ballot, slot: Slot, entry: &Entry, out: &mut Outbox) {
-        if !self.votes() || !self.accept(ballot, slot, entry, out) {
+        if !self.is_voting() || !self.accept(ballot, slot, entry, out) {
             return;
         }
         self.track_own_accept(slot);
@@ -248,7 +248,7 @@ impl Replica {
         };
 
         leader.track_own_vote(now, slot, self.paused_until, &self.config);
-        if self.votes() {
+        if self.is_voting() {
             self.add_votes(now, self.config.node, slot, slot, out);
         }
     }

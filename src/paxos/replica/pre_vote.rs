@@ -64,7 +64,7 @@ impl Replica {
 
     /// Asks the other voters for a pre-vote.
     pub(super) fn send_pre_vote(&mut self, _now: Time, out: &mut Outbox) -> PreVote {
-        let own = self.votes().then_some(self.config.node);
+        let own = self.is_voting().then_some(self.config.node);
         let ask = self.election.begin_pre_vote(&self.config.membership, own);
 
         let highest = self.highest_seen;
@@ -78,7 +78,7 @@ impl Replica {
     /// than `from`, or is bound by a read lease. It promises nothing.
     pub(super) fn on_pre_vote(&mut self, now: Time, from: NodeId, attempt: u32, highest: Ballot, out: &mut Outbox) {
         self.observe_ballot(highest);
-        if !self.votes() {
+        if !self.is_voting() {
             return;
         }
 

@@ -96,7 +96,7 @@ impl Replica {
         // A leader releases its read lease before it hands over, so this node need not wait for the lease to expire.
         self.grants.release(ballot);
 
-        let can_campaign = self.votes() && !self.is_installing() && !self.is_stalled(now);
+        let can_campaign = self.is_voting() && !self.is_installing() && !self.is_stalled(now);
         if can_campaign && matches!(self.proposer, Proposer::Follower) {
             self.campaign(now, false, out);
         }
@@ -115,7 +115,7 @@ impl Replica {
     /// Tells the leader of `ballot` that a higher one is promised, unless this node may not vote
     /// (`nonvoter-stays-silent`).
     pub(super) fn send_nack(&self, ballot: Ballot, out: &mut Outbox) {
-        if self.votes() {
+        if self.is_voting() {
             out.send(ballot.node, Message::Nack { ballot, promised: self.promised() });
         }
     }

@@ -135,7 +135,7 @@ impl Replica {
         // node does not answer, unless `recover-from-the-whole` is broken on purpose.
         let is_recovering = self.may_vote && self.recovery.is_some() && self.acceptor().is_some();
         let answers_anyway = is_recovering && !self.config.rules.recover_from_the_whole;
-        if !self.votes() && !answers_anyway {
+        if !self.is_voting() && !answers_anyway {
             return; // `recover-from-the-whole`
         }
 

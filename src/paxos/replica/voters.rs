@@ -14,11 +14,11 @@ impl Replica {
 
     /// Whether this node votes (`nonvoter-stays-silent`). A node whose state is wrong does not vote, because its votes
     /// may be wrong, too.
-    pub fn votes(&self) -> bool {
+    pub fn is_voting(&self) -> bool {
         self.may_lead() && self.acceptor().is_some()
     }
 
-    /// Whether this node may campaign and lead. Unlike [`Replica::votes`], this holds while its acceptor is down,
+    /// Whether this node may campaign and lead. Unlike [`Replica::is_voting`], this holds while its acceptor is down,
     /// because a proposer can work with a quorum of other nodes.
     pub(super) fn may_lead(&self) -> bool {
         self.may_vote && self.recovery.is_none() && self.is_entitled() && !self.digests.is_diverged()

@@ -49,7 +49,7 @@ fn is_bound(node: &SimNode, lease: &Lease<'_>) -> bool {
     // Two kinds of node count as bound for now. One that does not vote is checked again when it does. One whose turn
     // lasts beyond the end of the lease already shows a later state.
     let replica = node.machine().map(|machine| machine.replica());
-    let Some(replica) = replica.filter(|replica| replica.votes() && node.busy_until < lease.ends) else {
+    let Some(replica) = replica.filter(|replica| replica.is_voting() && node.busy_until < lease.ends) else {
         return true;
     };
 

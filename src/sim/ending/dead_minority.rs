@@ -182,7 +182,7 @@ impl Phase<'_> {
 fn is_voting(cluster: &Cluster, node: NodeId) -> bool {
     let newest = cluster.shared.checks.borrow().newest_configuration().number;
     let replica = cluster.nodes[place(node)].machine().map(Machine::replica);
-    replica.is_some_and(|replica| replica.votes() && replica.membership().number == newest)
+    replica.is_some_and(|replica| replica.is_voting() && replica.membership().number == newest)
 }
 
 /// Whether an emptied voter votes again, and whoever leads would name its new incarnation. A recovery alone is not enough,

@@ -138,7 +138,8 @@ pub(crate) fn is_over(cluster: &Cluster, clients: &Clients) -> Result<bool, Viol
     let votes = |node: &usize| {
         let node = &cluster.nodes[*node];
         let is_voter = newest.member(node.id).is_some_and(Member::is_voter);
-        let serves = |machine: &Machine| machine.replica().votes() == is_voter && machine.replica().leader().is_some();
+        let serves =
+            |machine: &Machine| machine.replica().is_voting() == is_voter && machine.replica().leader().is_some();
         node.machine().is_some_and(serves)
     };
     let all_vote = majority.iter().all(votes) && cluster.shared.checks.borrow().is_change_complete();

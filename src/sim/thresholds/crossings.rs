@@ -62,7 +62,9 @@ impl Crossings {
     /// end in this turn.
     pub(crate) fn on_receive(&mut self, from: NodeId, frame: &Frame, replica: &Replica, is_syncing: bool) {
         match frame {
-            Frame::Paxos(Message::Accept { ballot, slot, .. }) if replica.votes() && *ballot >= replica.promised() => {
+            Frame::Paxos(Message::Accept { ballot, slot, .. })
+                if replica.is_voting() && *ballot >= replica.promised() =>
+            {
                 self.on_accept(*slot, replica);
             }
             Frame::Paxos(Message::HeartbeatAck(ack)) if replica.role() == Role::Leader(ack.ballot) => {

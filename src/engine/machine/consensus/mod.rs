@@ -254,7 +254,7 @@ mod tests {
         assert_eq!(appended.count() as u64, parts.consensus.last_record(), "each record has a number");
         assert!(!parts.consensus.identity.is_founded());
         parts.sync();
-        assert!(parts.consensus.identity.is_founded() && parts.consensus.replica.votes());
+        assert!(parts.consensus.identity.is_founded() && parts.consensus.replica.is_voting());
     }
 
     #[test]
@@ -280,6 +280,6 @@ mod tests {
         let mut parts = Parts::leading();
         parts.consensus.strand(parts.now, "its disk has failed".into());
         parts.sync();
-        assert!(!parts.consensus.replica.role().keeps_clients() && !parts.consensus.replica.votes());
+        assert!(!parts.consensus.replica.role().keeps_clients() && !parts.consensus.replica.is_voting());
     }
 }

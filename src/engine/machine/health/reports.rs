@@ -260,7 +260,7 @@ pub(in crate::machine) fn own_progress(
         applied,
         free_bytes: consensus.replica.free_bytes(),
         is_recovering: consensus.identity.lost_state().is_some()
-            || (members.contains(consensus.node) && !consensus.replica.votes()),
+            || (members.contains(consensus.node) && !consensus.replica.is_voting()),
         is_diverged: !consensus.is_sound(),
         is_stopping,
         is_stalled: consensus.replica.is_stalled(now),

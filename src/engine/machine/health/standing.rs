@@ -69,7 +69,9 @@ impl Standing {
 
 /// Whether this node votes, and a majority has shown that it knows this data directory.
 pub(in crate::machine) fn is_confirmed_voter(consensus: &Consensus) -> bool {
-    consensus.replica.votes() && consensus.identity.unconfirmed_by() == 0 && consensus.identity.check_belongs().is_ok()
+    consensus.replica.is_voting()
+        && consensus.identity.unconfirmed_by() == 0
+        && consensus.identity.check_belongs().is_ok()
 }
 
 /// Why this node votes or not, for tools and for people.
@@ -88,7 +90,7 @@ pub(in crate::machine) fn voter_reason(consensus: &Consensus) -> (VoterCode, Str
     } else if let Some(strangers) = consensus.identity.surrounded_by() {
         let names = names(&strangers);
         (VoterCode::OtherCluster, format!("its data directory belongs to another cluster than those of {names}"))
-    } else if own.number < newest && !consensus.replica.votes() {
+    } else if own.number < newest && !consensus.replica.is_voting() {
         (VoterCode::CatchingUp, format!("it is catching up from configuration {} to {newest}", own.number))
     } else if !own.contains(consensus.node) {
         (VoterCode::Learner, "it is a non-voting member".into())

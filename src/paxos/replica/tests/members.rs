@@ -42,7 +42,7 @@ fn switch_writes_the_watermark() {
 fn removed_leader_is_replaced_at_once() {
     let mut cluster = Cluster::led(Config { read_lease_ppm: Some(200), ..small_window() });
     change(&mut cluster, &[2, 3], &[]);
-    assert_eq!((cluster[1].role(), cluster[1].votes()), (Role::Follower, false));
+    assert_eq!((cluster[1].role(), cluster[1].is_voting()), (Role::Follower, false));
     cluster.run(ms(30));
     assert_eq!(cluster.leaders().len(), 1);
 }
@@ -53,7 +53,7 @@ fn learner_receives_entries_without_voting() {
     change(&mut cluster, &[1, 2], &[3]);
     cluster.propose(1, entry(b"a"));
     cluster.settle();
-    assert_eq!((cluster.applied(3), cluster[3].votes()), (4, false));
+    assert_eq!((cluster.applied(3), cluster[3].is_voting()), (4, false));
     for peer in [2, 3, 4] {
         cluster.link_up(1, peer);
     }
@@ -133,16 +133,16 @@ fn switch_abandons_an_unsynced_recovery() {
     assert_eq!(cluster[3].recovered_in(), Some(1));
     cluster.network = proposal;
     cluster.settle();
-    assert_eq!((cluster[3].recovered_in(), cluster[3].votes()), (Some(2), false));
+    assert_eq!((cluster[3].recovered_in(), cluster[3].is_voting()), (Some(2), false));
     cluster.sync(3);
-    assert_eq!((cluster[3].votes(), cluster.logged(3, "votes again")), (true, 1));
+    assert_eq!((cluster[3].is_voting(), cluster.logged(3, "votes again")), (true, 1));
 }
 
 #[test]
 fn ballot_of_a_later_configuration_stops_votes() {
     let mut cluster = Cluster::new(config(3));
     cluster[1].recover(Write::Promised(Ballot::floor(2)));
-    assert!(!cluster[1].votes());
+    assert!(!cluster[1].is_voting());
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn founders_replace_the_configured_voters() {
     let mut cluster = Cluster::new(config(3));
     for id in [1, 4] {
         cluster[id].set_founders(vec![NodeId(2), NodeId(4)]);
-        assert_eq!(cluster[id].votes(), id == 4);
+        assert_eq!(cluster[id].is_voting(), id == 4);
         assert_eq!(cluster[id].membership().to_string(), "config 1: n2 n4");
     }
 }

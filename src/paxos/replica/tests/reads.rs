@@ -130,7 +130,7 @@ fn lease_wait_begins_again_after_a_recovery() {
     cluster.lose_state(3, 0);
     cluster.skip(LEASE);
     cluster.settle();
-    assert!(cluster[3].votes());
+    assert!(cluster[3].is_voting());
     cluster.inject(2, 3, prepare(ballot(2, 2)));
     assert_eq!(cluster[3].promised(), ballot(1, 1));
     cluster.skip(LEASE);

@@ -55,7 +55,7 @@ fn recovery_ends_only_with_space_for_chosen_entries() {
     cluster.settle();
     assert_eq!(cluster[5].recovery().unwrap().stage, Stage::Learning { upto: Slot(0) });
     cluster.step(5, |replica, _, _| replica.set_free_bytes(65));
-    assert!(cluster[5].votes());
+    assert!(cluster[5].is_voting());
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn copied_votes_survive_every_restart() {
     for source in ["log", "checkpoint"] {
         cluster.restart(3);
         assert_eq!(cluster[3].record_of(Slot(2)), copy, "from the {source}");
-        assert!(cluster[3].votes());
+        assert!(cluster[3].is_voting());
         cluster.compact(3);
     }
     assert_eq!(cluster.applied(3), 1);
@@ -93,9 +93,9 @@ fn recovery_passes_all_stages_before_voting() {
     assert_eq!(cluster[3].recovery().unwrap().stage, Stage::Learning { upto: Slot(1) });
     assert_eq!((cluster[3].recovered_in(), cluster[3].promised()), (None, ballot(1, 1)));
     cluster.settle();
-    assert_eq!((cluster[3].recovered_in(), cluster[3].votes()), (Some(1), false));
+    assert_eq!((cluster[3].recovered_in(), cluster[3].is_voting()), (Some(1), false));
     cluster.sync(3);
-    assert!(cluster[3].votes());
+    assert!(cluster[3].is_voting());
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn recovering_node_is_no_witness() {
         cluster.inject(2, 4, request);
         assert_eq!(cluster.receivers("RECOVER_ANSWER"), [], "n4 is not a voter");
         cluster.settle();
-        assert_eq!(cluster[3].votes(), !recover_from_the_whole);
+        assert_eq!(cluster[3].is_voting(), !recover_from_the_whole);
     }
 }
 
@@ -159,11 +159,11 @@ fn recovery_waits_for_disk_space() {
     cluster.lose_state(3, 0);
     cluster[3].set_free_bytes(64);
     cluster.settle();
-    assert!(!cluster[3].votes());
+    assert!(!cluster[3].is_voting());
     cluster[3].set_free_bytes(65);
     assert_eq!(cluster[3].left_bytes(), 65);
     cluster.run_alone(3, ms(300));
-    assert_eq!((cluster[3].votes(), cluster[3].left_bytes()), (true, 0));
+    assert_eq!((cluster[3].is_voting(), cluster[3].left_bytes()), (true, 0));
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn diverged_node_stops_voting() {
         cluster.run(ms(1000));
         for id in 1..=3 {
             let health = if id == wrong { Health::Diverged { slot: Slot(2) } } else { Health::Sound };
-            assert_eq!((cluster[id].digests().health(), cluster[id].votes()), (health, id != wrong), "n{id}");
+            assert_eq!((cluster[id].digests().health(), cluster[id].is_voting()), (health, id != wrong), "n{id}");
         }
         assert_eq!(cluster.logged(wrong, "DIVERGED"), 1);
         assert!(!cluster.leaders().contains(&wrong));

@@ -70,7 +70,7 @@ fn works_beyond(world: &World, slot: Slot) -> bool {
         let replica = &node.live.replica;
         let has_applied = replica.learner().applied() > slot;
         if voters.contains_key(&node.id()) {
-            has_applied && replica.votes()
+            has_applied && replica.is_voting()
         } else {
             has_applied || !has_learners
         }

@@ -66,7 +66,7 @@ fn every_quorum_knows_loss(history: &History, nodes: &Nodes) {
 pub(crate) fn check_node(history: &History, nodes: &Nodes, node: &Node) {
     let replica = &node.live.replica;
     replica.check();
-    if replica.votes() {
+    if replica.is_voting() {
         let is_intact = history.intact(nodes, replica.membership().number).any(|intact| intact.id() == node.id());
         assert!(is_intact, "vote-if-named-or-recovered: {}", node.id());
     }

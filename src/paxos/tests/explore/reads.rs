@@ -45,5 +45,5 @@ pub(crate) fn check(now: Time, history: &History, nodes: &mut Nodes, id: NodeId,
 fn is_free_within(node: &Node, now: Time, span: Duration) -> bool {
     let grants = node.live.replica.grants();
     let bound_until = grants.clock().zip(grants.blocking(NodeId(0))).map(|(clock, lease)| clock + lease.left);
-    node.live.replica.votes() && bound_until.is_none_or(|until| until < Boottime(now.0) + span)
+    node.live.replica.is_voting() && bound_until.is_none_or(|until| until < Boottime(now.0) + span)
 }

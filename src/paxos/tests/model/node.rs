@@ -163,7 +163,7 @@ impl Node {
             (Step::Crash, self.crashes < world.crashes[self.index()]),
             (Step::Propose, is_open && leads && self.replica.first_open() <= Slot(world.slots)),
             (Step::Heartbeat, is_open && leads && self.replica.learner().chosen_upto() > self.watermark_sent),
-            (Step::Campaign, is_open && self.replica.votes() && self.ballots < world.ballots[self.index()]),
+            (Step::Campaign, is_open && self.replica.is_voting() && self.ballots < world.ballots[self.index()]),
         ];
         steps.into_iter().filter(|(_, can)| *can).map(|(step, _)| step).collect()
     }
