@@ -38,10 +38,15 @@ enum UserCommand {
         /// Create no secret; the user authenticates with a certificate (`synod certs user`)
         #[arg(long)]
         no_secret: bool,
+        /// Use the name of a removed user, whose certificates then work again unless you have rotated the CA
+        #[arg(long)]
+        reuse_name: bool,
         #[command(flatten)]
         file: UsersFlag,
     },
     /// Remove a user
+    ///
+    /// A comment in the file keeps `synod user add` from reusing the name.
     Remove {
         /// User name
         name: String,
@@ -119,10 +124,11 @@ SYNOD_SECRET, or from the file that SYNOD_SECRET_FILE names.";
 
 pub(super) fn execute(global: &Global, args: &UserArgs) -> CliResult {
     let (file, changed) = match &args.command {
-        UserCommand::Add { name, rights, no_secret, file } => {
+        UserCommand::Add { name, rights, no_secret, reuse_name, file } => {
+            let removed_name = if *reuse_name { RemovedName::Reuse } else { RemovedName::Refuse };
             let secret = (!no_secret).then(random_secret).transpose()?;
             let show = |secret: &Secret| print_all(secret_line(global.output, name, Some(secret)).as_bytes());
-            let added = add(&file.path, name, secret.as_ref(), rights, show);
+            let added = add(&file.path, name, secret.as_ref(), rights, removed_name, show);
             if added.is_ok() && secret.is_none() {
                 report(secret_line(global.output, name, None).as_bytes());
             }
@@ -157,12 +163,20 @@ fn random_secret() -> io::Result<Secret> {
     Ok(Secret::of_bits(bits))
 }
 
+/// What `user add` does with the name of a removed user.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RemovedName {
+    Refuse,
+    Reuse,
+}
+
 /// Adds a user, but only after `show` has delivered the secret: it is stored nowhere else.
 fn add(
     path: &Path,
     name: &str,
     secret: Option<&Secret>,
     rights: &[Grant],
+    removed_name: RemovedName,
     show: impl FnOnce(&Secret) -> io::Result<()>,
 ) -> CliResult<()> {
     let user = User::new(name.to_owned(), secret.map(SecretHash::of), rights.to_vec()).map_err(CliError::usage)?;
@@ -182,6 +196,15 @@ fn add(
         Err(TextError { cause: TextFault::Io(error), .. }) if error.kind() == io::ErrorKind::NotFound => String::new(),
         Err(error) => return Err(CliError::not_done(error)),
     };
+
+    if removed_name == RemovedName::Refuse && edit::was_removed(&text, name) {
+        return Err(CliError::usage(format!(
+            "{name} was removed from {}, and any certificate of {name} would work again, even a stolen one: choose another \
+             name. If {name} never had a certificate, or you have rotated the CA since (docs/security.md, \"Rotating the \
+             CA\"), add --reuse-name",
+            path.display()
+        )));
+    }
 
     let replacement = prepare(path, &edit::with_user(&text, &user))?;
     if let Some(secret) = secret {
@@ -352,7 +375,8 @@ mod tests {
         let path = directory.path().join("users");
         let secret = Secret::of_bits([7; 20]);
         let add = |name: &str, secret: Option<&Secret>, rights: &[&str]| {
-            add(&path, name, secret, &grants(rights), |_| Ok(())).map_err(|error| (error.exit(), error.to_string()))
+            add(&path, name, secret, &grants(rights), RemovedName::Refuse, |_| Ok(()))
+                .map_err(|error| (error.exit(), error.to_string()))
         };
         add("alice", Some(&secret), &["read=app/", "write=my app/"]).unwrap();
         let commented = fs::read_to_string(&path).unwrap() + "# the operators\n";
@@ -368,7 +392,7 @@ mod tests {
         assert!(twice.0 == Exit::Usage && twice.1.contains("already"), "{twice:?}");
         assert!(remove(&path, "bob").is_err_and(|error| error.to_string().contains("bob is not in")));
         assert!(remove(&path, "ops").is_ok());
-        assert_eq!(fs::read_to_string(&path).unwrap(), commented);
+        assert_eq!(fs::read_to_string(&path).unwrap(), commented + "# removed: ops\n");
         assert!(remove(&path, "alice").is_err_and(|error| error.to_string().contains("last user")));
 
         fs::write(&path, "alice\n").unwrap();
@@ -397,7 +421,9 @@ mod tests {
             for number in 0..8 {
                 let path = &path;
                 scope.spawn(move || assert!(remove(path, &format!("old{number}")).is_ok()));
-                scope.spawn(move || assert!(add(path, &format!("new{number}"), None, &[], |_| Ok(())).is_ok()));
+                scope.spawn(move || {
+                    assert!(add(path, &format!("new{number}"), None, &[], RemovedName::Refuse, |_| Ok(())).is_ok())
+                });
             }
         });
         let users: Users = fs::read_to_string(&path).unwrap().parse().unwrap();

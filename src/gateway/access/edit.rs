@@ -1,4 +1,7 @@
 //! Changes to one user in the text of a users file. Comments, blank lines and all other lines stay as they are.
+//!
+//! A removed user leaves a comment. A certificate names only its user and cannot be revoked, so it would work again for a
+//! new user with that name.
 
 use super::users::{User, UserLine, user_of_line};
 use synod_command::lexer;
@@ -10,17 +13,28 @@ const HEADING: &str = "\
 # Nodes reload a changed file within 10 s.
 ";
 
-/// The text with one more user, in the last line.
+/// The beginning of the comment that replaces the line of a removed user. The name follows.
+const REMOVED: &str = "# removed: ";
+
+/// The text with one more user, in the last line, and without the comment about an earlier user with that name.
 pub fn with_user(text: &str, user: &User) -> String {
     let text = if text.trim().is_empty() { HEADING } else { text };
+    let text: String = text.split_inclusive('\n').filter(|line| !is_removal_of(&user.name, line)).collect();
     let end = if text.ends_with('\n') { "" } else { "\n" };
     format!("{text}{end}{user}\n")
 }
 
-/// The text without the line of this user. `None`: there is no such line.
+/// The text in which a comment replaces the line of this user. `None`: there is no such line.
 pub fn without_user(text: &str, name: &str) -> Option<String> {
-    let kept: String = text.split_inclusive('\n').filter(|line| !is_line_of(name, line)).collect();
-    (kept.len() < text.len()).then_some(kept)
+    let comment = format!("{REMOVED}{name}\n");
+    let replace = |line| if is_line_of(name, line) { &comment } else { line };
+    let changed: String = text.split_inclusive('\n').map(replace).collect();
+    (changed != text).then_some(changed)
+}
+
+/// Whether the text says that a user with this name was removed.
+pub fn was_removed(text: &str, name: &str) -> bool {
+    text.lines().any(|line| is_removal_of(name, line))
 }
 
 /// The text in which `new` replaces the line of its user.
@@ -33,6 +47,11 @@ pub fn with_line(text: &str, new: &UserLine) -> String {
         }
     };
     text.split_inclusive('\n').map(replace).collect()
+}
+
+/// An operator may have added a reason after the name.
+fn is_removal_of(name: &str, line: &str) -> bool {
+    line.trim_start().strip_prefix(REMOVED).and_then(|rest| rest.split_whitespace().next()) == Some(name)
 }
 
 fn is_line_of(name: &str, line: &str) -> bool {
@@ -62,9 +81,16 @@ mod tests {
         let ops = user("ops no-secret 'write=my app/'");
         let more = with_user(text, &ops);
         assert_eq!(more, format!("{text}\nops no-secret 'write=my app/'\n"));
-        assert_eq!(without_user(&more, "ops"), Some(format!("{text}\n")));
-        assert_eq!(without_user(text, "alice").as_deref(), Some("# the shop\n\nbob no-secret admin"));
+        assert_eq!(without_user(&more, "ops"), Some(format!("{text}\n# removed: ops\n")));
+        assert_eq!(without_user(text, "alice").as_deref(), Some("# the shop\n# removed: alice\n\nbob no-secret admin"));
         assert_eq!(without_user(text, "shop"), None);
+    }
+
+    #[test]
+    fn removal_is_remembered_until_the_name_is_added_again() {
+        let text = "# removed: ann (stolen laptop)\r\nops no-secret admin\n# removed: anna";
+        assert_eq!(["ann", "anna", "an", "ops"].map(|name| was_removed(text, name)), [true, true, false, false]);
+        assert_eq!(with_user(text, &user("ann no-secret")), "ops no-secret admin\n# removed: anna\nann no-secret\n");
     }
 
     #[test]
