@@ -261,6 +261,16 @@ impl Context<'_> {
         self.shared.config.security().check_client(&self.client.channel)
     }
 
+    /// Checks `--tls-mode` for a command or page of the debug port, which answers probes on loopback without TLS. With users,
+    /// a secret may be sent there in plaintext, and decides. Without users, only a certificate protects the data.
+    pub(crate) fn check_debug_channel(&self) -> Result<(), String> {
+        let is_relayed = self.client.remote.is_none();
+        if is_relayed || self.shared.users.is_some() {
+            return Ok(());
+        }
+        self.check_channel()
+    }
+
     /// Checks `--tls-mode` for the Redis and Sentinel ports, where `--redis-plaintext` lets a client sign in without TLS.
     #[inline]
     pub fn check_redis_channel(&self) -> Result<(), String> {

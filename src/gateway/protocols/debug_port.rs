@@ -44,7 +44,7 @@ impl ProtocolSession for FirstLine {
         };
 
         let is_api = api::is_for_api(input);
-        // Anyone on this machine may use the port, as long as no other machine can reach it.
+        // On loopback, anyone may connect for the probes. Each other command and page checks the client.
         let is_allowed = if context.shared.is_debug_remote { context.check_channel() } else { Ok(()) };
         match (foreign, is_allowed) {
             (None, Ok(())) => return Step::Become(Port::Debug, Box::<DebugSession>::default()),

@@ -73,6 +73,11 @@ pub struct Options {
 }
 
 impl Options {
+    /// The folder with the certificates, which exists once the cluster has run with TLS.
+    pub(super) fn certificates_dir(&self) -> PathBuf {
+        self.data_dir.join("certs")
+    }
+
     /// Gives each node a Redis port at [`LocalCluster::redis_address`], unless the flags already choose an address.
     pub(crate) fn serve_redis(&mut self) {
         self.add_default("--redis-listen", REDIS_ADDRESS);
@@ -212,7 +217,7 @@ impl LocalCluster {
 
     /// Opens the certificates, or makes them at the first start.
     fn open_certificates(&self) -> Result<Folder, CertsError> {
-        let path = self.options.data_dir.join("certs");
+        let path = self.options.certificates_dir();
         if path.exists() {
             return Folder::open(&path);
         }
@@ -424,6 +429,7 @@ impl LocalCluster {
         // Paths become absolute, so that the command works from any directory.
         for index in 1..flags.len() {
             if PATH_FLAGS.contains(&flags[index - 1].as_str())
+                && flags[index - 1..=index] != ["--users", "off"]
                 && let Ok(path) = std::path::absolute(&flags[index])
             {
                 flags[index] = path.display().to_string();
@@ -524,10 +530,7 @@ impl LocalCluster {
     /// # Errors
     /// The node does not reply in time.
     pub fn ask(&self, id: u16, line: &str) -> io::Result<String> {
-        // The debug port asks for credentials only if the cluster has users.
-        let has_users = self.options.flags.iter().any(|flag| flag == "--users");
-        let security = if has_users { self.security()? } else { Security::default() };
-        security.ask_debug(&self.debug_address(id).to_string(), line, self.debug_timeout)
+        self.security()?.ask_debug(&self.debug_address(id).to_string(), line, self.debug_timeout)
     }
 
     /// The status of node `id`, as in `json status`. `None` if it does not reply.

@@ -110,7 +110,7 @@ fn wait_for_links(cluster: &mut TestCluster) {
     let is_linked = |status: serde_json::Value| {
         status["peers_up"].as_array().is_some_and(|peers| peers.len() == 2) && status["has_quorum"] == true
     };
-    // A node with users shows its status at the debug port only to them.
+    // A node that requires TLS shows its status at the debug port only to its users.
     let has_links = |id, nodes: &LocalCluster| match nodes.status(id) {
         Some(status) => is_linked(status),
         None => nodes.ask(id, "ready").is_ok_and(|answer| answer.ends_with("OK\n")),
@@ -120,9 +120,14 @@ fn wait_for_links(cluster: &mut TestCluster) {
 }
 
 /// The sum of a field of all nodes' status.
-fn sum(cluster: &TestCluster, field: &str) -> u64 {
-    let values = cluster.nodes.ids().into_iter().map(|id| cluster.nodes.status(id));
-    values.map(|status| status.expect("it answers")[field].as_u64().expect(field)).sum()
+fn sum(cluster: &TestCluster, security: &Security, field: &str) -> u64 {
+    let value = |id| {
+        let reply = security.ask_debug(&cluster.debug_address(id).to_string(), "json status", PATIENCE);
+        let reply = reply.expect("it answers");
+        let status: serde_json::Value = serde_json::from_str(reply.lines().next().expect("a line")).expect(&reply);
+        status[field].as_u64().expect(field)
+    };
+    cluster.ids().into_iter().map(value).sum()
 }
 
 #[test]
@@ -130,7 +135,8 @@ fn a_cluster_under_load_is_closed_changes_its_ca_and_its_users_and_is_opened_wit
     let mut change = Change::start();
     let plain = writer(&change.cluster, Security::default());
     change.restart(&["--tls-mode=allow"]);
-    change.cluster.wait_for("the writer is connected", |cluster| sum(cluster, "plain_clients") > 0);
+    let admin = change.security("admin");
+    change.cluster.wait_for("the writer is connected", |cluster| sum(cluster, &admin, "plain_clients") > 0);
     stop(plain, &mut change.cluster);
     let secure = writer(&change.cluster, change.security("admin"));
     // Nodes that were restarted first were dialled by nodes that knew no TLS yet.
@@ -147,7 +153,7 @@ fn a_cluster_under_load_is_closed_changes_its_ca_and_its_users_and_is_opened_wit
     change.reload();
     change.folder.end_ca().expect("the old CA can go");
     change.reload();
-    assert_eq!(sum(&change.cluster, "plain_links"), 0);
+    assert_eq!(sum(&change.cluster, &change.security("admin"), "plain_links"), 0);
 
     remove_a_user_during_a_watch(&mut change);
 

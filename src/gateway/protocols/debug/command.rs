@@ -123,6 +123,11 @@ impl Diagnostic {
 }
 
 impl Command {
+    /// Whether the command shows and changes no data, so that it needs neither a user nor a certificate.
+    pub(crate) fn is_public(&self) -> bool {
+        matches!(self, Command::Help | Command::Ping | Command::Ready | Command::Quit)
+    }
+
     /// The right that the command needs.
     pub(crate) fn right(&self) -> Right<'static> {
         match self {

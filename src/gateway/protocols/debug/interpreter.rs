@@ -26,6 +26,7 @@ use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::kv::{Query, RangeContent};
 use synod_proto::wire::frame::DEBUG_REPLY_BYTES_MAX;
+use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Secret, Served};
 
 /// Size limit of a report as JSON, so that it fits a reply to another node together with its last line. A longer report
@@ -113,6 +114,13 @@ impl Interpreter {
                 Code::Forbidden.name(),
                 "this command cannot be relayed: it needs a direct connection to the node",
             );
+        }
+
+        if !command.is_public()
+            && let Err(why) = context.check_debug_channel()
+        {
+            reply::err(&mut self.out, ErrorCode::NotAllowed.name(), &why);
+            return context.log_denial(&format!("debug port: {why}"));
         }
 
         self.json = json;

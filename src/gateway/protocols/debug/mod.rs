@@ -85,7 +85,7 @@ impl LineReader {
 
 /// The longest line of this client.
 pub(super) fn line_bytes_max(context: &Context<'_>) -> usize {
-    if context.authorize(Right::User).is_ok() {
+    if context.authorize(Right::User).is_ok() && context.check_debug_channel().is_ok() {
         LINE_BYTES_MAX
     } else {
         STRANGER_LINE_BYTES_MAX

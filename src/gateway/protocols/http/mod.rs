@@ -158,8 +158,16 @@ impl HttpSession {
         }
     }
 
-    /// The response to a request whose user lacks the right for it.
+    /// The response to a request whose client lacks the certificate or the right for it.
     fn deny(&self, context: &mut Context<'_>, request: &HttpRequest) -> Option<Response> {
+        if !self.is_public
+            && !request.page.is_for_monitoring()
+            && let Err(why) = context.check_debug_channel()
+        {
+            context.log_denial(&format!("HTTP: {why}"));
+            return Some(Response::forbidden(&why));
+        }
+
         if let Some(secret) = &request.secret {
             context.client.identity = Identity::Secret(SecretHash::of(secret));
         }
@@ -236,8 +244,7 @@ fn trace_form(context: &Context<'_>, node: &Node<'_>, redactor: Option<&Redactor
     let own = members.iter().find(|member| member.node == config.node);
     let address = |member: &NodeRecord| Some((member.node, page_address(member, own?)?.to_string()));
 
-    let may_use_api = context.shared.users.is_some() || context.check_channel().is_ok();
-    let shows_values = config.allow_faults || (config.api_listen.is_some() && may_use_api);
+    let shows_values = config.allow_faults || config.api_listen.is_some();
     let entries = if redactor.is_none_or(Redactor::reads_all_keys) {
         page::entries::newest(node.machine, PAGE_SLOTS, shows_values)
     } else {

@@ -62,6 +62,11 @@ pub enum Page {
 }
 
 impl Page {
+    /// Whether the page is for probes and scrapers, and shows no keys or values.
+    pub(super) fn is_for_monitoring(self) -> bool {
+        matches!(self, Page::Live | Page::Ready | Page::Started { .. } | Page::Metrics)
+    }
+
     /// The right that the page needs. `is_public`: the port serves only HTTP, to probes and scrapers without a user.
     pub fn right(self, is_public: bool) -> Right<'static> {
         match self {

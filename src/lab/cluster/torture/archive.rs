@@ -53,6 +53,7 @@ struct Run {
     duration: Duration,
     endpoints: String,
     tls: Vec<(&'static str, PathBuf)>,
+    security: Security,
     debug_addresses: Vec<String>,
     /// The Unix times to restore, in milliseconds, and the nodes' digests of the slots around them.
     moments: Vec<u64>,
@@ -77,6 +78,7 @@ impl ArchiveTest {
             duration,
             endpoints: cluster.endpoints(),
             tls: cluster.tls_variables(),
+            security: cluster.security()?,
             debug_addresses: cluster.ids().into_iter().map(|id| cluster.debug_address(id).to_string()).collect(),
             moments: Vec::new(),
             digests: BTreeMap::new(),
@@ -171,14 +173,14 @@ impl Run {
             .is_some_and(|path| path.join("backup.snap").exists())
     }
 
-    fn ask(address: &str, line: &str) -> Option<Value> {
-        let reply = Security::default().ask_debug(address, line, DEBUG_TIMEOUT).ok()?;
+    fn ask(&self, address: &str, line: &str) -> Option<Value> {
+        let reply = self.security.ask_debug(address, line, DEBUG_TIMEOUT).ok()?;
         serde_json::from_str(reply.lines().next()?).ok()
     }
 
     /// Before the first write, the log may have no date.
     fn is_written(&self) -> bool {
-        let revision = |address: &String| Run::ask(address, "json status")?["revision"].as_u64();
+        let revision = |address: &String| self.ask(address, "json status")?["revision"].as_u64();
         !self.moments.is_empty() || self.debug_addresses.iter().any(|address| revision(address) > Some(0))
     }
 
@@ -191,11 +193,11 @@ impl Run {
 
     fn collect_digests(&mut self) {
         for address in &self.debug_addresses {
-            let Some(last) = Run::ask(address, "json digests").and_then(|reply| reply["last"].as_u64()) else {
+            let Some(last) = self.ask(address, "json digests").and_then(|reply| reply["last"].as_u64()) else {
                 continue;
             };
             let reply =
-                Run::ask(address, &format!("json digests {} 1000", last.saturating_sub(999))).unwrap_or_default();
+                self.ask(address, &format!("json digests {} 1000", last.saturating_sub(999))).unwrap_or_default();
             let rows = reply["digests"].as_array().into_iter().flatten();
             self.digests.extend(rows.filter_map(|row| Some((row["slot"].as_u64()?, row["digest"].as_str()?.into()))));
         }
