@@ -13,7 +13,8 @@ const EXIT_SYSTEM: u8 = 4;
 
 /// For someone who has started the image without any settings.
 const SINGLE_NODE: &str = "for a cluster of one node, set SYNOD_ID=1 and SYNOD_CLUSTER=1=localhost:7001; SYNOD_REDIS_LISTEN \
-                           adds a Redis port (docs/deployment.md, \"A single container\")";
+                           adds a Redis port; in a container, the node needs TLS or SYNOD_INSECURE=true \
+                           (docs/deployment.md, \"A single container\")";
 
 fn main() -> ExitCode {
     let arguments = match help::definition().try_get_matches().and_then(|matches| Arguments::from_arg_matches(&matches))

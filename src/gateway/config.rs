@@ -8,7 +8,6 @@ pub use crate::queue_prefix::QueuePrefix;
 pub use synod_proto::wire::members::split_port;
 
 use crate::access::Password;
-use clap::ValueEnum;
 use std::path::PathBuf;
 use std::time::Duration;
 use synod_client::tls::Files;
@@ -24,7 +23,7 @@ use synod_proto::wire::hello::RedisAddresses;
 pub const REDIS_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// What a node with a certificate asks of its connections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TlsMode {
     /// Accept only TLS connections.
     Require,
@@ -39,6 +38,17 @@ pub struct TlsConfig {
     pub files: Files,
     /// `--tls-mode`.
     pub mode: TlsMode,
+}
+
+/// What the flags say about required TLS, or about users.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protection {
+    /// The node has it.
+    On,
+    /// The node lacks it, because a flag says so.
+    TurnedOff,
+    /// The node lacks it, and no flag mentions it.
+    Missing,
 }
 
 /// Where the debug port listens.
@@ -94,6 +104,11 @@ pub struct Config {
     pub tls: Option<TlsConfig>,
     /// `None`: authorization is off.
     pub users: Option<PathBuf>,
+    /// Whether `--tls-mode off` was given.
+    pub is_tls_turned_off: bool,
+    /// Whether `--users off` was given.
+    pub are_users_turned_off: bool,
+    pub insecure: bool,
     pub heartbeat: Duration,
     pub election_timeout: Duration,
     /// Zero: no leases.
@@ -168,6 +183,9 @@ impl Config {
             http_hosts: Vec::new(),
             tls: None,
             users: None,
+            is_tls_turned_off: false,
+            are_users_turned_off: false,
+            insecure: false,
             heartbeat: Duration::from_millis(50),
             election_timeout: Duration::from_millis(300),
             read_lease: Duration::ZERO,
@@ -200,6 +218,27 @@ impl Config {
             None => Security::Off,
             Some(TlsMode::Allow) => Security::Allow,
             Some(TlsMode::Require) => Security::Require { takes_secrets: self.users.is_some() },
+        }
+    }
+
+    /// Whether the node requires TLS. `--tls-mode allow` protects nothing, so it turns that protection off.
+    pub fn tls_protection(&self) -> Protection {
+        match self.tls.as_ref().map(|tls| tls.mode) {
+            Some(TlsMode::Require) => Protection::On,
+            Some(TlsMode::Allow) => Protection::TurnedOff,
+            None if self.is_tls_turned_off => Protection::TurnedOff,
+            None => Protection::Missing,
+        }
+    }
+
+    /// Whether the node has users. They need TLS, so turning that off turns them off too.
+    pub fn users_protection(&self) -> Protection {
+        if self.users.is_some() {
+            Protection::On
+        } else if self.are_users_turned_off || self.tls_protection() == Protection::TurnedOff {
+            Protection::TurnedOff
+        } else {
+            Protection::Missing
         }
     }
 

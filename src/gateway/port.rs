@@ -1,6 +1,10 @@
 //! The ports of a node, as the owner of the listeners needs to know them.
+//!
+//! Invariant:
+//! * `closed-beyond-loopback`: A port that serves data listens beyond loopback only if the node requires TLS, or has
+//!   `--insecure`. The node refuses to start otherwise. It cannot refuse only the clients, because its peers use their port.
 
-use crate::config::{Config, DebugListen, TlsMode};
+use crate::config::{Config, DebugListen, Protection};
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -21,13 +25,26 @@ pub enum Port {
     Sentinel,
 }
 
-/// A listen address that would expose the debug port to other machines.
+/// A listen address that would expose the data to other machines.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "--debug-listen {0} is not loopback: anyone who reaches it can read and write all keys; add --debug-allow-remote \
-     if that is intended"
-)]
-pub struct NotLoopback(String);
+pub enum NotLoopback {
+    /// The debug port has this address without `--debug-allow-remote`.
+    #[error("--debug-listen {0} is not loopback: add --debug-allow-remote if other machines may use the debug port")]
+    DebugPort(String),
+    /// The port has this address, and the node does not require TLS.
+    #[error(
+        "the {0} port would listen on {1}, where anyone who reaches it can read and write all keys: require TLS with \
+         --tls-cert, --tls-key and --tls-ca (`synod certs init` creates them), or accept that with --insecure \
+         (SYNOD_INSECURE=true)"
+    )]
+    WithoutTls(Port, SocketAddr),
+    /// The port has this address, and the node has `--tls-mode allow`.
+    #[error(
+        "the {0} port would listen on {1}, where --tls-mode allow lets anyone read and write all keys: use --tls-mode \
+         require, or accept that with --insecure (SYNOD_INSECURE=true)"
+    )]
+    TlsOptional(Port, SocketAddr),
+}
 
 impl Port {
     /// Every port.
@@ -76,8 +93,8 @@ impl Port {
         matches!(self, Port::Api | Port::Redis | Port::Sentinel)
     }
 
-    /// Checks that the port may listen on `address`, which `given` resolved to. Warns if that exposes the data, or
-    /// hides the port by accident.
+    /// Checks that the port may listen on `address`, which `given` resolved to. Warns if that hides the port by
+    /// accident.
     pub fn check_exposure(self, given: &str, address: SocketAddr, config: &Config) -> Result<(), NotLoopback> {
         if address.ip().is_loopback() {
             if let Some(text) = &self.loopback_warning(given, address) {
@@ -86,16 +103,18 @@ impl Port {
             return Ok(());
         }
 
-        let requires_tls = config.tls.as_ref().is_some_and(|tls| tls.mode == TlsMode::Require);
-        match self {
-            Port::Debug if !config.debug_allow_remote => return Err(NotLoopback(given.into())),
-            Port::Binary | Port::Api | Port::Redis | Port::Sentinel if !requires_tls => log::warn!(
-                "listening beyond loopback, on {address}, where anyone can read and write all keys: restrict access with \
-                 --tls-cert, --tls-key and --tls-ca, and --tls-mode require"
-            ),
-            _ => {}
+        if self == Port::Debug && !config.debug_allow_remote {
+            return Err(NotLoopback::DebugPort(given.into()));
         }
-        Ok(())
+
+        // The port for probes and scrapers shows no keys or values.
+        if self == Port::Http || config.insecure || config.tls_protection() == Protection::On {
+            return Ok(());
+        }
+        match config.tls {
+            None => Err(NotLoopback::WithoutTls(self, address)),
+            Some(_) => Err(NotLoopback::TlsOptional(self, address)),
+        }
     }
 
     /// Returns a warning if the host name in `given` has resolved to a loopback address, probably by accident:
@@ -139,6 +158,30 @@ impl fmt::Display for Port {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{TlsConfig, TlsMode};
+    use synod_client::tls::Files;
+    use synod_paxos::NodeId;
+
+    #[test]
+    fn data_port_beyond_loopback_needs_tls_or_insecure() {
+        let may_listen = |port: Port, address: &str, mode: Option<TlsMode>, insecure| {
+            let tls = mode.map(|mode| TlsConfig { files: Files { ca: "ca.crt".into(), own: None }, mode });
+            let config = Config { tls, insecure, debug_allow_remote: true, ..Config::new(NodeId(1), Vec::new()) };
+            port.check_exposure(address, address.parse().unwrap(), &config).is_ok()
+        };
+        for port in Port::ALL {
+            for address in ["0.0.0.0:1", "[::]:1", "192.0.2.1:1"] {
+                for mode in [None, Some(TlsMode::Allow)] {
+                    assert_eq!(may_listen(port, address, mode, false), port == Port::Http, "{port} {address} {mode:?}");
+                    assert!(may_listen(port, address, mode, true), "{port} {address} {mode:?}");
+                }
+                assert!(may_listen(port, address, Some(TlsMode::Require), false), "{port} {address}");
+            }
+            for address in ["127.0.0.1:1", "127.0.1.1:1", "[::1]:1"] {
+                assert!(may_listen(port, address, None, false), "{port} {address}");
+            }
+        }
+    }
 
     #[test]
     fn a_host_name_that_resolves_to_loopback_gets_a_warning() {

@@ -19,7 +19,7 @@ const GROUPS: [(&str, &str); 8] = [
     ("Node and cluster", "id data-dir join cluster cluster-name listen advertise started-file"),
     ("Redis", "redis-listen redis-* sentinel-*"),
     ("HTTP and the debug port", "api-* http-listen http-* debug-listen debug-*"),
-    ("Security", "tls-* users ignore-sighup"),
+    ("Security", "tls-* users insecure ignore-sighup"),
     ("Timing", "heartbeat election-timeout request-timeout read-lease clock-rate-bound count-downtime"),
     ("Disk", "segment-bytes snapshot-bytes disk-reserve scrub-*"),
     ("Memory and connections", "quota evict *-bytes max-connections"),

@@ -30,7 +30,7 @@
 //!
 //! | modules | subject |
 //! |---|---|
-//! | `run`, `ownership` | a node from start to end; a data directory of another user |
+//! | `run`, `ownership`, `secured_directory` | a node from start to end; a data directory of another user; the security that a directory remembers |
 //! | `server` | the loop: listeners, reading, writing, dialling, TLS handshakes |
 //! | `link`, `connection`, `transport`, `socket` | one socket: its owner, its readiness, its encryption, its options |
 //! | `slab`, `pending_ids`, `limits` | the table of sockets, which of them need attention, and the limits of a turn |
@@ -69,6 +69,7 @@ mod pending_ids;
 mod resolver;
 pub mod rlimit;
 mod run;
+mod secured_directory;
 mod server;
 pub mod service_manager;
 pub mod signals;
@@ -85,4 +86,5 @@ pub mod users_file;
 use synod_client::tls; // for `test_ca`
 
 pub use run::{Node, StartError};
+pub use secured_directory::LessSecure;
 pub use server::{Server, ServerError};

@@ -1,5 +1,6 @@
 //! Explains "Permission denied" in a data directory that another user has written, such as root in a restore.
 
+use crate::secured_directory::is_marker;
 use rustix::process::{getegid, geteuid};
 use std::fs::{self, DirEntry};
 use std::io::ErrorKind;
@@ -66,7 +67,8 @@ fn has_only_node_files(directory: &Path) -> bool {
 fn is_expected(entry: &DirEntry) -> bool {
     let name = entry.file_name();
     let is_file = entry.file_type().is_ok_and(|kind| kind.is_file());
-    name == restore::OF_NEW_VOLUME || (is_file && name.to_str().is_some_and(is_own_name))
+    name == restore::OF_NEW_VOLUME
+        || (is_file && name.to_str().is_some_and(|name| is_own_name(name) || is_marker(name)))
 }
 
 #[cfg(test)]
@@ -77,7 +79,7 @@ mod tests {
     fn only_a_directory_with_a_nodes_files_may_be_given_away() {
         let directory = tempfile::tempdir().unwrap();
         let own = "LOCK RESTORING IDENTITY IDENTITY.spare IDENTITY.tmp wal-0000000001.log wal-0000000002.log.damaged \
-                   snap-00000000000000000042.snap snap-00000000000000000043.snap.tmp";
+                   snap-00000000000000000042.snap snap-00000000000000000043.snap.tmp NEEDS_TLS NEEDS_USERS";
         for name in own.split(' ') {
             fs::write(directory.path().join(name), "").unwrap();
         }

@@ -3,6 +3,7 @@
 use super::limits::SHUTDOWN_TIMEOUT;
 use super::ownership;
 use super::rlimit;
+use super::secured_directory::{self, LessSecure};
 use super::server::{Server, ServerError};
 use super::signals::Signals;
 use std::net::SocketAddr;
@@ -40,6 +41,9 @@ pub enum StartError {
     /// The data directory belongs to another user. The text names the owner and the next step.
     #[error("{0}; {1}")]
     OtherOwner(#[source] OpenError, String),
+    /// The node had more security at its last start.
+    #[error("{0}")]
+    LessSecure(#[source] LessSecure),
     /// The sockets cannot be used.
     #[error("{0}")]
     Server(#[source] ServerError),
@@ -134,6 +138,10 @@ impl Node {
     /// # Errors
     /// [`StartError`]: nothing is left running.
     pub fn open(mut config: Config) -> Result<Node, StartError> {
+        // This precedes the check of the addresses, whose refusal would suggest `--insecure` for a lost TLS setting.
+        let disk = Disk::new(&config.data_dir);
+        secured_directory::check(&disk, &config)?;
+
         let wanted = config.max_connections;
         let room = rlimit::raise(wanted);
         config.max_connections = room.clients;
@@ -154,7 +162,8 @@ impl Node {
         let mut server = Server::open(&config, room.sockets, secret).map_err(StartError::Server)?;
 
         let seed = getrandom::u64().map_err(StartError::Randomness)?;
-        let mut turn = open_directory(&config, seed)?;
+        let mut turn = open_directory(disk.clone(), &config, seed)?;
+        secured_directory::record(&disk, &config).map_err(StartError::Directory)?;
         turn.set_executor(server.executor());
 
         log_cache(turn.machine());
@@ -239,14 +248,13 @@ impl Node {
 
 /// Opens the directory and recovers a machine from it.
 #[expect(clippy::disallowed_methods, reason = "the duration of a start is logged")]
-fn open_directory(config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> {
+fn open_directory(disk: Disk, config: &Config, seed: u64) -> Result<Turn<Disk>, StartError> {
     let options = Options {
         segment_bytes: u32::try_from(config.segment_bytes).unwrap_or(u32::MAX),
         snapshot_bytes: config.snapshot_bytes,
         scrub: Pace { bytes_per_second: config.scrub_bytes_per_second, ..Pace::default() },
         ..Options::new(config.node, config.cluster_name.clone(), seed)
     };
-    let disk = Disk::new(&config.data_dir);
     let settings = Settings {
         seed,
         rules: Rules::KEPT, // a node that serves clients never breaks a rule
@@ -296,7 +304,8 @@ impl StartError {
     /// The exit code of `synodd`; `--help` lists them.
     pub fn exit_code(&self) -> u8 {
         match self {
-            StartError::Server(
+            StartError::LessSecure(_)
+            | StartError::Server(
                 ServerError::NotLoopback(_)
                 | ServerError::Parent(_)
                 | ServerError::Certificates(_)

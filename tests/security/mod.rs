@@ -1,6 +1,7 @@
 //! Certificates, TLS, users and rights.
 
 mod certs;
+mod closed;
 mod monitor;
 mod password;
 mod tls;

@@ -185,6 +185,7 @@ fn start_node(store: Store<'_>, id: u8, host: &Host, directory: &Path) -> Proces
     let log = std::fs::File::create(directory.join(format!("{id}.log"))).expect("a log");
     let mut command = host.command(program);
     command.args(flags.split(' ')).arg("--data-dir").arg(directory.join(id.to_string()));
+    command.env("SYNOD_INSECURE", "true"); // unlike the flag, older builds ignore the variable
     Process::spawn(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log))
 }
 

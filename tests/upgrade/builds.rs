@@ -36,7 +36,7 @@ impl Release {
         self.protocol >= PROTOCOL_VERSION_MIN.into()
     }
 
-    fn named(version: &str) -> Release {
+    pub(crate) fn named(version: &str) -> Release {
         Release::all().find(|release| release.version == version).expect("the file `releases` has this version")
     }
 }

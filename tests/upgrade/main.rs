@@ -6,6 +6,7 @@
 mod builds;
 mod floor;
 mod queue;
+mod security;
 mod stored;
 #[path = "../support/mod.rs"]
 mod support;

@@ -164,6 +164,12 @@ pub fn options(args: &ClusterArgs) -> Result<Options, ClusterError> {
     };
     options.serve_redis();
     options.serve_api();
+
+    // The same directory serves runs with and without `--tls`, and its nodes remember the security of the last run.
+    let has_tls_flag = args.flags.iter().any(|flag| flag.starts_with("--tls-"));
+    if !args.tls && !has_tls_flag && options.certificates_dir().exists() {
+        options.flags.push("--tls-mode=off".into());
+    }
     Ok(options)
 }
 

@@ -4,10 +4,9 @@
 //! * `password-guards-every-port`: A node with a Redis password or a plaintext Redis port has users, and requires TLS on
 //!   its other ports. Otherwise a stranger could reach the data through one of them, as a client or as a node.
 
-use super::{Arguments, UsageError, password};
+use super::{Arguments, TlsChoice, UsageError, password};
 use crate::memory::{self, BUFFER_BYTES_MIN, QUEUE_BYTES_MIN};
 use crate::own_id;
-use std::path::PathBuf;
 use std::time::Duration;
 use synod_client::probe::DEBUG_PORT_OFFSET;
 use synod_client::tls::Files;
@@ -68,11 +67,13 @@ impl Arguments {
         }
 
         let tls = self.tls(node)?;
-        if self.users.is_some() && tls.as_ref().is_none_or(|tls| tls.mode != TlsMode::Require) {
+        let are_users_turned_off = self.users.as_ref().is_some_and(|given| given.as_os_str() == "off");
+        let users = if are_users_turned_off { None } else { self.users };
+        if users.is_some() && tls.as_ref().is_none_or(|tls| tls.mode != TlsMode::Require) {
             return Err(UsageError::Users { has_tls: tls.is_some() });
         }
         let redis_password = password::read(std::env::var_os(password::VARIABLE), self.redis_password_file.as_deref())?;
-        if self.users.is_none() && (self.redis_plaintext || redis_password.is_some()) {
+        if users.is_none() && (self.redis_plaintext || redis_password.is_some()) {
             let given = if self.redis_plaintext { "--redis-plaintext" } else { "a Redis password" };
             return Err(UsageError::OtherPortsOpen { given });
         }
@@ -111,7 +112,10 @@ impl Arguments {
             redis_password,
             http_hosts: self.http_host,
             tls,
-            users: self.users,
+            users,
+            is_tls_turned_off: self.tls_mode == Some(TlsChoice::Off),
+            are_users_turned_off,
+            insecure: self.insecure,
             heartbeat: self.heartbeat,
             election_timeout: self.election_timeout,
             read_lease: self.read_lease.unwrap_or_default(),
@@ -210,28 +214,25 @@ impl Arguments {
         Ok(())
     }
 
-    /// The TLS configuration, or `None` without any TLS flag. The certificate, the key and the CA must be given
+    /// The TLS configuration, or `None` without any TLS file. The certificate, the key and the CA must be given
     /// together.
     fn tls(&self, node: NodeId) -> Result<Option<TlsConfig>, UsageError> {
-        let given = [
-            ("--tls-cert", self.tls_cert.is_some()),
-            ("--tls-key", self.tls_key.is_some()),
-            ("--tls-ca", self.tls_ca.is_some()),
-            ("--tls-mode", self.tls_mode.is_some()),
-        ];
-        if let (Some(certificate), Some(key), Some(ca)) = (&self.tls_cert, &self.tls_key, &self.tls_ca) {
-            let path = |given: &PathBuf| own_id::fill_in(given, node);
-            return Ok(Some(TlsConfig {
-                files: Files { ca: path(ca), own: Some((path(certificate), path(key))) },
-                mode: self.tls_mode.unwrap_or(TlsMode::Require),
-            }));
-        }
+        let files = [("--tls-cert", &self.tls_cert), ("--tls-key", &self.tls_key), ("--tls-ca", &self.tls_ca)];
+        let first = |is_given| files.iter().find(|(_, file)| file.is_some() == is_given).map(|(flag, _)| *flag);
+        let mode = match (self.tls_mode, first(true)) {
+            (None | Some(TlsChoice::Off), None) => return Ok(None),
+            (Some(TlsChoice::Off), Some(given)) => return Err(UsageError::TlsOff { given }),
+            (None | Some(TlsChoice::Require), _) => TlsMode::Require,
+            (Some(TlsChoice::Allow), _) => TlsMode::Allow,
+        };
 
-        let first = |is_given| given.iter().find(|(_, found)| *found == is_given).map(|(flag, _)| *flag);
-        match (first(true), first(false)) {
-            (Some(given), Some(missing)) => Err(UsageError::Tls { given, missing }),
-            _ => Ok(None),
-        }
+        let given = first(true).unwrap_or("--tls-mode");
+        let [certificate, key, ca] = files.map(|(missing, file)| match file {
+            Some(path) => Ok(own_id::fill_in(path, node)),
+            None => Err(UsageError::Tls { given, missing }),
+        });
+        let own = Some((certificate?, key?));
+        Ok(Some(TlsConfig { files: Files { ca: ca?, own }, mode }))
     }
 
     fn debug_listen(&self, own_port: u16) -> Result<DebugListen, UsageError> {

@@ -30,6 +30,9 @@ pub enum UsageError {
     /// TLS needs more than the given flags.
     #[error("{given} needs {missing}, too: TLS takes --tls-cert, --tls-key and --tls-ca together")]
     Tls { given: &'static str, missing: &'static str },
+    /// `--tls-mode off` with a file for TLS. Either of them may be left over, so the node does not choose.
+    #[error("--tls-mode off and {given} are mutually exclusive: remove one, or its variable")]
+    TlsOff { given: &'static str },
     /// The default debug port would be above 65535.
     #[error("port {port} is too high for the default debug port ({port} + {DEBUG_PORT_OFFSET}); use --debug-listen")]
     NoDebugPort { port: u16 },

@@ -20,8 +20,8 @@ pub use variables::unknown_variables;
 use crate::cluster_list::{ClusterList, JoinList};
 use crate::environment;
 use crate::own_id::OwnId;
-use clap::Parser;
 use clap::builder::BoolishValueParser;
+use clap::{Parser, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
 use synod_command::AcceptorFailures;
@@ -41,7 +41,7 @@ const EXIT_CODES: &str = "\
 Exit codes:
   0    clean shutdown after SIGTERM or SIGINT: leadership was handed over and all data synced
   1    runtime failure: a write or sync failed, or it was unsafe to continue; see the log
-  2    usage error: an invalid flag, combination of flags or certificate
+  2    usage error: an invalid flag, combination of flags or certificate, or too little security
   3    unusable data directory: locked, damaged, not writable, in a newer format, or of another node or cluster
   4    cannot listen on an address, or cannot set up the event loop
   101  an invariant was violated (a bug)
@@ -50,6 +50,17 @@ Exit codes:
 Durations need a unit (50ms, 5s, 10m). Sizes are in bytes unless they have a unit (64KiB, 8MiB, 1GiB).
 Every flag has an environment variable; the flag takes precedence. An empty variable counts as unset.
 An unknown SYNOD_ variable is ignored, with a warning in the log.";
+
+/// The value of `--tls-mode`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum TlsChoice {
+    /// Accept only TLS connections.
+    Require,
+    /// Accept TLS and plaintext connections.
+    Allow,
+    /// Speak no TLS, even if the node required it at its last start.
+    Off,
+}
 
 /// Run one node of a Synod cluster
 // A new flag goes here, and gets a field in `Config`.
@@ -144,8 +155,7 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_DEBUG_LISTEN", value_name = "HOST:PORT|off")]
     pub debug_listen: Option<String>,
 
-    /// Allow the debug port to listen on a non-loopback address. Without --users, anyone who can reach it can read,
-    /// write and (with --allow-faults) inject faults
+    /// Allow the debug port to listen on a non-loopback address, where it needs TLS or --insecure like the other ports
     #[arg(long, env = "SYNOD_DEBUG_ALLOW_REMOTE", value_parser = BoolishValueParser::new())]
     pub debug_allow_remote: bool,
 
@@ -199,15 +209,20 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_TLS_CA", value_name = "FILE")]
     pub tls_ca: Option<PathBuf>,
 
-    /// `require` TLS, or also `allow` plaintext connections while a cluster migrates; `allow` provides no protection
-    /// [default: require]
+    /// `require` TLS, or also `allow` plaintext connections while a cluster migrates; `allow` provides no protection.
+    /// `off` lets a node that required TLS start without certificates [default: require, if there are certificates]
     #[arg(long, env = "SYNOD_TLS_MODE", value_name = "MODE", hide_possible_values = true)]
-    pub tls_mode: Option<TlsMode>,
+    pub tls_mode: Option<TlsChoice>,
 
     /// File of users and their rights, managed with `synod user`; needs --tls-mode require. Changes are reloaded within
-    /// 10 s [default: no authorization]
-    #[arg(long, env = "SYNOD_USERS", value_name = "FILE")]
+    /// 10 s. `off` lets a node that had users start without them [default: no authorization]
+    #[arg(long, env = "SYNOD_USERS", value_name = "FILE|off")]
     pub users: Option<PathBuf>,
+
+    /// Listen beyond loopback without requiring TLS. Anyone who can reach the node can then read and write all keys. It does
+    /// not turn off TLS or users
+    #[arg(long, env = "SYNOD_INSECURE", value_parser = BoolishValueParser::new())]
+    pub insecure: bool,
 
     /// Interval between the leader's heartbeats
     #[arg(long, env = "SYNOD_HEARTBEAT", value_name = "DURATION", default_value = "50ms", value_parser = units::parse_positive_duration)]

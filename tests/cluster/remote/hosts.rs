@@ -63,7 +63,7 @@ fn start_node(host: &Host, directory: &Path, flags: &str) -> Process {
 #[ignore = "needs network namespaces: make test-hosts"]
 fn a_laptop_that_reaches_all_nodes_needs_one_endpoint() {
     let Some(mut site) = Site::create() else { return };
-    site.start("--debug-listen 127.0.0.1:7101");
+    site.start("--insecure --debug-listen 127.0.0.1:7101");
     // The laptop has a node 1 of its own, at the debug address that the others announce.
     let flags = "--id 1 --cluster 1=127.0.0.1:7001 --data-dir own";
     let _own = start_node(&site.laptop, site.directory.path(), flags);
@@ -141,7 +141,7 @@ fn behind_a_firewall_an_admin_reaches_all_nodes_through_one() {
 #[ignore = "needs network namespaces and curl: make test-hosts"]
 fn curl_on_a_laptop_gets_the_same_answer_from_every_machine() {
     let Some(mut site) = Site::create() else { return };
-    site.start("--api-listen 0.0.0.0:7501");
+    site.start("--insecure --api-listen 0.0.0.0:7501");
     let increment = |node: u8| {
         let mut curl = site.laptop.command("curl");
         curl.args("-fs --noproxy * --retry 20 --retry-delay 1 --retry-all-errors -H Idempotency-Key:1".split(' '));

@@ -231,6 +231,9 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         http_hosts,
         tls,
         users,
+        is_tls_turned_off: _,    // matters only at the start
+        are_users_turned_off: _, // matters only at the start
+        insecure,
         heartbeat,
         election_timeout,
         read_lease,
@@ -298,6 +301,7 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         "tls_ca": files.map(|files| text(&files.ca)),
         "tls_cert": own.map(|(certificate, _)| text(certificate)),
         "tls_key": own.map(|(_, key)| text(key)),
+        "insecure": insecure,
         "heartbeat": format_duration(*heartbeat),
         "election_timeout": format_duration(*election_timeout),
         "read_lease": format_duration(*read_lease),

@@ -1,0 +1,89 @@
+//! A data directory remembers that its node required TLS, and that it had users.
+//!
+//! Each of the two is an empty file, which a crash cannot leave half written and which older releases ignore.
+//!
+//! Invariant:
+//! * `security-is-remembered`: A node starts without a protection that it had at its last start only if a flag turns that
+//!   protection off. So a missing or misspelled variable opens no data. `--insecure` is no such flag, because it may stay set
+//!   in a cluster that was secured later.
+//!
+//! Not here: a new or emptied node, which its peers refuse if it is less secure (`synod_engine::machine::identity`).
+
+use crate::run::StartError;
+use std::io::ErrorKind;
+use synod_engine::storage::{Disk, Failure, Files, OpenError};
+use synod_gateway::config::{Config, Protection};
+
+const TLS_NAME: &str = "NEEDS_TLS";
+const USERS_NAME: &str = "NEEDS_USERS";
+
+/// The protection that a start lacks, with the data directory.
+#[derive(Debug, thiserror::Error)]
+pub enum LessSecure {
+    /// The node required TLS.
+    #[error(
+        "the node in {0} required TLS at its last start, and now has no certificate: give --tls-cert, --tls-key and \
+         --tls-ca again, or turn TLS off with --tls-mode off (SYNOD_TLS_MODE=off)"
+    )]
+    NoTls(String),
+    /// The node had users.
+    #[error(
+        "the node in {0} had users at its last start, and now has no users file: give --users FILE again, or let every \
+         certificate read and write all keys with --users off (SYNOD_USERS=off)"
+    )]
+    NoUsers(String),
+}
+
+/// Whether a file with this name records a protection.
+pub(crate) fn is_marker(name: &str) -> bool {
+    name == TLS_NAME || name == USERS_NAME
+}
+
+/// Checks that the flags give or turn off each protection that the directory records. Changes no file.
+pub(crate) fn check(disk: &Disk, config: &Config) -> Result<(), StartError> {
+    let names = match disk.list() {
+        Ok(names) => names,
+        Err(error) => match error.kind() {
+            // Opening the directory creates it, or fails with a better explanation.
+            ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied => return Ok(()),
+            _ => return Err(StartError::Directory(Failure::new("list", disk.directory(), error).into())),
+        },
+    };
+    let had = |marker: &str| names.iter().any(|name| name == marker);
+
+    if had(TLS_NAME) && config.tls_protection() == Protection::Missing {
+        return Err(StartError::LessSecure(LessSecure::NoTls(disk.directory())));
+    }
+    if had(USERS_NAME) && config.users_protection() == Protection::Missing {
+        return Err(StartError::LessSecure(LessSecure::NoUsers(disk.directory())));
+    }
+    Ok(())
+}
+
+/// Records the protection of this start durably. The directory must be locked, and the node must not have served yet.
+pub(crate) fn record(disk: &Disk, config: &Config) -> Result<(), OpenError> {
+    match write_markers(disk, config).map_err(OpenError::from) {
+        // A node on a full disk must start, so that keys can be read and deleted.
+        Err(error) if error.is_no_space() => {
+            log::warn!("{error}; the next start records whether this node needs TLS and users");
+            Ok(())
+        }
+        written => written,
+    }
+}
+
+fn write_markers(disk: &Disk, config: &Config) -> Result<(), Failure> {
+    let names = disk.list().map_err(|error| Failure::new("list", disk.directory(), error))?;
+    for (marker, protection) in [(TLS_NAME, config.tls_protection()), (USERS_NAME, config.users_protection())] {
+        let exists = names.iter().any(|name| name == marker);
+        let (operation, changed) = match (protection, exists) {
+            (Protection::On, false) => ("create", disk.create(marker).map(drop)),
+            (Protection::TurnedOff, true) => ("remove", disk.remove(marker)),
+            _ => continue,
+        };
+
+        let synced = changed.and_then(|()| disk.sync_directory());
+        synced.map_err(|error| Failure::new(operation, disk.path(marker), error))?;
+    }
+    Ok(())
+}
