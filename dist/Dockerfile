@@ -13,6 +13,8 @@
 # only inside the container. If all containers get the same flags, each node can take its id from its host name: see
 # `--id` in `synodd --help`. The health check tests only that this node is running.
 #
+# These addresses are beyond loopback, so the node starts only with TLS, or with SYNOD_INSECURE=true.
+#
 # BUILDER needs Rust and a C++ compiler. BASE needs C and C++ libraries at least as new as BUILDER's. Scheduled backups,
 # the Compose files and the chart's maintenance mode also need a shell and basic tools such as date, find, rm and sleep.
 ARG BUILDER=docker.io/library/rust:1-bookworm

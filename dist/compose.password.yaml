@@ -28,6 +28,7 @@ x-tls: &tls
 x-node: &node
   environment:
     <<: *tls
+    SYNOD_INSECURE: "" # clears the value of compose.yaml
     SYNOD_USERS: /etc/synod/users
     SYNOD_REDIS_PLAINTEXT: "true"
     SYNOD_REDIS_PASSWORD: ${REDIS_PASSWORD:?set REDIS_PASSWORD}

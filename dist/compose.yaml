@@ -5,8 +5,8 @@
 #   docker compose -f dist/compose.yaml up --wait
 #   docker compose -f dist/compose.yaml exec synod-1 synod status
 #
-# The web UI is then at http://127.0.0.1:7101/. There are no users and no TLS, so the ports are published on loopback only.
-# compose.password.yaml runs the same nodes with a Redis password.
+# The web UI is then at http://127.0.0.1:7101/. These nodes are for development: they have no users and no TLS, so the
+# ports are published on loopback only. compose.password.yaml runs the same nodes secured, with a Redis password.
 #
 # Node N publishes these ports: 700N for `synod` and the Rust client, 710N for the web UI, 720N for Redis clients, 740N
 # for metrics, and 750N for the HTTP API, where the libraries look by default.
@@ -27,6 +27,7 @@ name: synod
 
 x-environment: &environment
   SYNOD_JOIN: synod-1:7001,synod-2:7001,synod-3:7001 # any nodes: a new one need not be listed
+  SYNOD_INSECURE: "true" # anyone who reaches a node can read and write all keys
   SYNOD_REDIS_LISTEN: 0.0.0.0:7201
   # The debug port listens on all interfaces, because a published port cannot reach a container's loopback. This gives
   # other containers no new access: port 7001 takes the same commands.

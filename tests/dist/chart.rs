@@ -11,8 +11,9 @@ use crate::control_plane::{ControlPlane, NAMESPACE};
 use crate::hosts::Network;
 use crate::image::Image;
 use crate::kubelet::{IMAGE, Kubelet};
+use crate::procedure::fails;
 use crate::server::{check_password, redis};
-use crate::tools::{items, run, wait_until, write};
+use crate::tools::{attempt, items, run, wait_until, write};
 use release::{NODES, Release, UPGRADE, documented};
 use serde_json::json;
 use std::fs;
@@ -27,16 +28,29 @@ fn with_release(scenario: impl FnOnce(&mut Release<'_>, &Network)) {
     scenario(&mut release, &network);
 }
 
-/// Installs with TLS and users, and returns the secret of the user `shop`.
-fn install_secured(release: &mut Release<'_>, chart: &str, values: &str) -> String {
+/// Creates the certificates and their Secret, and a users file. Returns the secret of the user `shop`.
+fn prepare_credentials(release: &mut Release<'_>) -> String {
     release.shell(&documented("certificates and users"));
-    let secret = run(&mut release.plane.shell("synod user add shop write=cart/ --users users"));
     release.shell(&documented("create or update the Secret"));
-    release.shell(&format!(
-        "helm install synod {chart} --wait --set image={IMAGE},tls.secret=synod-tls,{values} --set-file users=users"
-    ));
+    run(&mut release.plane.shell("synod user add shop write=cart/ --users users"))
+}
+
+/// Installs as the manual says, with further values and the user `guest`. Returns the secret of the user `shop`.
+fn install_secured(release: &mut Release<'_>, values: &str) -> String {
+    let secret = prepare_credentials(release);
+    release.shell("synod user add guest read --users users");
+    release.shell(&documented("create or update the Secret with the users"));
+    release.shell(&documented("install").replace("registry.example/synod:TAG", &format!("{IMAGE},{values}")));
     release.synod("synod-1", "put cart/end end");
     secret
+}
+
+/// Removes the user `guest`, and rolls back to the release that had that user. The pods get the file when they restart.
+fn remove_a_user_and_roll_back(release: &mut Release<'_>) {
+    release.shell("synod user remove guest --users users");
+    release.shell(&documented("create or update the Secret with the users"));
+    release.upgrade("backup.keep=3");
+    release.shell("helm rollback synod 1");
 }
 
 fn check_ports(release: &Release<'_>) {
@@ -129,10 +143,10 @@ fn restore(release: &mut Release<'_>, keys: u8) {
 
 /// An empty users file is refused, with advice on how to turn users off. This follows that advice.
 fn turn_users_off(release: &mut Release<'_>) {
-    let refusal = release.refused(&format!("{UPGRADE} --set users="), "the users file is empty");
-    release.upgrade(refusal.rsplit_once("--set ").unwrap().1);
-    let set = release.plane.get("apis/apps/v1", "statefulsets/synod");
-    assert!(!set["spec"].to_string().contains("SYNOD_USERS"));
+    let refusal = release.refused(&format!("{UPGRADE} --set usersSecret=,users="), "the users file is empty");
+    release.upgrade(&format!("usersSecret=,{}", refusal.rsplit_once("--set ").unwrap().1));
+    release.roll_out(3);
+    assert!(release.kubelet.pods.values().all(|pod| pod.container.log().contains("TLS required; users off")));
 }
 
 #[test]
@@ -140,11 +154,13 @@ fn a_release_with_tls_and_users_restarts_scales_and_is_restored_and_salvaged() {
     with_release(|release, network| {
         values::check_other_values(release.plane);
         let values = "redis.enabled=true,api.enabled=true,backup.schedule=@daily,minReadySeconds=1";
-        let secret = install_secured(release, "dist/helm/synod", values);
+        let secret = install_secured(release, values);
         check_ports(release);
 
         let writer = Writer::start(&release.kubelet, network, &secret);
+        remove_a_user_and_roll_back(release);
         restart(release);
+        release.shell(&documented("put the users in force"));
         drain_and_replace_a_machine(release);
         grow_and_shrink(release);
         let writes = writer.finish();
@@ -248,7 +264,10 @@ fn the_released_chart_upgrades_in_place_and_no_upgrade_stops_a_second_node() {
         if !values::export_released_chart(release.plane.directory()) {
             return;
         }
-        let secret = install_secured(release, "./released", "minReadySeconds=1");
+        let secret = prepare_credentials(release);
+        let values = format!("image={IMAGE},tls.secret=synod-tls,minReadySeconds=1");
+        release.shell(&format!("helm install synod ./released --wait --set {values} --set-file users=users"));
+        release.synod("synod-1", "put cart/end end");
         release.wait_for_jobs();
         let writer = Writer::start(&release.kubelet, network, &secret);
         release.upgrade(&format!("image={IMAGE}:2"));
@@ -256,6 +275,12 @@ fn the_released_chart_upgrades_in_place_and_no_upgrade_stops_a_second_node() {
         assert!(!manifest.contains("synod init"));
         release.roll_out(3);
         release.wait_for_jobs();
+
+        // The changelog's step moves the users out of the release.
+        release.shell(&documented("create or update the Secret with the users"));
+        release.upgrade("usersSecret=synod-users,users=");
+        release.roll_out(3);
+        release.shell(&documented("put the users in force"));
 
         pass_a_bad_image(release);
         upgrade_while_a_pod_is_down(release);
@@ -271,9 +296,26 @@ fn the_released_chart_upgrades_in_place_and_no_upgrade_stops_a_second_node() {
     });
 }
 
+#[test]
+fn open_release_is_upgraded_only_with_insecure() {
+    let Some(network) = Network::create() else { return };
+    let plane = ControlPlane::start(network.add_host(1));
+    if !values::export_released_chart(plane.directory()) {
+        return;
+    }
+    let manifest = || run(&mut plane.shell("helm get manifest synod"));
+    run(&mut plane.shell("helm install synod ./released --set image=old"));
+    let before = manifest();
+
+    fails(attempt(&mut plane.shell(&format!("{UPGRADE} --set image=new"))), "--set insecure=true");
+    assert_eq!(manifest(), before);
+    run(&mut plane.shell(&format!("{UPGRADE} --set image=new,insecure=true")));
+    assert!(manifest().contains("SYNOD_INSECURE"));
+}
+
 /// The arguments of `helm install` or `helm template` for a release without TLS.
 fn plain(image: &str) -> String {
-    format!("synod dist/helm/synod --set minReadySeconds=0,image={image}")
+    format!("synod dist/helm/synod --set insecure=true,minReadySeconds=0,image={image}")
 }
 
 /// Uninstalls the release, and deletes the volume claims that the `kubectl` arguments in `claims` select.

@@ -223,10 +223,16 @@ fn a_released_installation_is_upgraded_and_never_founded_again() {
     let image = Image::get();
     let mut engine = Engine::new(&network, &image);
     engine.copy(released.path(), OPEN_FILE);
-    succeeds(engine.run(&format!("export COMPOSE_FILE={OPEN_FILE}; docker compose up --wait")));
+    fails(
+        engine.run(&format!("export COMPOSE_FILE={OPEN_FILE}; docker compose run --rm synod-1 synodd")),
+        "SYNOD_INSECURE",
+    );
+    // The image has the current programs, so the released file needs the changelog's step from the beginning.
+    engine.edit(OPEN_FILE, "  SYNOD_JOIN:", "  SYNOD_INSECURE: \"true\"\n  SYNOD_JOIN:");
+    succeeds(engine.run("docker compose up --wait"));
     engine.copy(Path::new(REPOSITORY), OPEN_FILE);
     synod(&mut engine, "put color blue");
-    let upgrade = documented("upgrade with Compose");
+    let upgrade = format!("export SYNOD_IMAGE=synod:2\n{}", documented("upgrade with Compose"));
 
     let impatient = upgrade.replace("--timeout 5m", "--timeout 1s");
     fails(engine.run(&format!("docker compose stop synod-3\n{impatient}")), "not ready: node ");

@@ -146,6 +146,11 @@ fn the_image_runs_a_node_without_root_and_adds_little_to_its_base() {
     }
     spec.env.insert("SYNOD_ID".into(), "auto".into());
     spec.env.insert("SYNOD_CLUSTER".into(), "7=db1.example:7001".into());
+    let mut closed = Container::start(&host, spec.clone());
+    assert_eq!(closed.wait(), 2);
+    assert!(closed.log().contains("SYNOD_INSECURE=true"));
+
+    spec.env.insert("SYNOD_INSECURE".into(), "true".into());
     let mut node = Container::start(&host, spec.clone());
     wait_until("the node is ready", || attempt(&mut node.synod("ready")).0 == 0);
     run(&mut node.synod("put color blue"));

@@ -38,7 +38,7 @@ fn the_checksums_match_and_the_package_and_chart_are_valid() {
     let depends = run(Command::new("dpkg-deb").arg("--field").arg(file(".deb")).arg("Depends"));
     assert_eq!(depends, format!("libc6 (>= {GLIBC})"));
     let rendered = run(Command::new("helm")
-        .args(["template", "--set", "image=synod:test"])
+        .args(["template", "--set", "image=synod:test,insecure=true"])
         .arg(file(&format!("synod-{VERSION}.tgz"))));
     assert!(rendered.contains("kind: StatefulSet"), "{rendered}");
 }

@@ -148,25 +148,25 @@ fn a_released_installation_is_upgraded_without_losing_the_majority() {
     let directory = tempfile::tempdir().unwrap();
     // The old package is built with the current programs. Its version is set by hand, so that apt sees an upgrade.
     let script = released.path().join("dist/deb/build");
-    write(&script, fs::read_to_string(&script).unwrap().replace("\nmaintainer=", "\nversion=0.3.0\nmaintainer="));
+    write(&script, fs::read_to_string(&script).unwrap().replace("\nmaintainer=", "\nversion=0.13.0\nmaintainer="));
     let old_package = build_package(released.path(), directory.path());
     let site = Site::new(&network, directory.path(), 3);
-    site.run_on_three(&format!(
-        "echo SYNOD_CLUSTER={MEMBERS} >>/etc/synod/synodd.env; systemctl enable --now synodd@$id"
-    ));
+    let leave_open = documented("leave a node open");
+    site.run_on_three(&[leave_open, documented("start a node, on every machine")].concat());
+    succeeds(site.run(1, documented("initialize the cluster, once")));
     succeeds(site.run(1, "synod put color blue"));
-    // If a node was late for the first write, the cluster has protocol version 1, which has no locks.
-    wait_until("the newest protocol version is in use", || site.run(1, "synod finish-upgrade").0 == 0);
     fs::remove_file(old_package).unwrap();
     build_package(Path::new(REPOSITORY), directory.path());
-    // The changelog's step for an upgrade from 0.3.0.
-    site.run_on_three("sed -i 's/^SYNOD_CLUSTER=/SYNOD_JOIN=/' /etc/synod/synodd*.env");
     let upgrade = documented("upgrade a node, on every machine");
 
+    // The nodes of the release run without the variable. If the changelog's step is forgotten, only one of them stops.
+    site.run_on_three("sed -i /^SYNOD_INSECURE=/d /etc/synod/synodd.env");
     let starts = site.starts();
-    site.machine(3).ok("systemctl stop synodd@3");
+    fails(site.run(3, upgrade), "add SYNOD_INSECURE=true to /etc/synod/synodd.env");
+    site.machine(3).wait_in_journal("--identifier synodd --priority err", "--insecure");
     fails(site.run(1, &format!("export WAIT=1s\n{upgrade}")), "not ready: node ");
     fails(site.run(1, "/usr/share/synod/restart-node 2"), "does not run on this machine");
+    site.run_on_three(leave_open);
     site.machine(3).ok("systemctl start synodd@3");
     assert_eq!(site.starts()[..2], starts[..2]);
 

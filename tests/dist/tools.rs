@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 pub(crate) const REPOSITORY: &str = env!("CARGO_MANIFEST_DIR");
+/// The commit of the last release, 0.13.0.
+pub(crate) const RELEASED: &str = "ab0ccce7";
 /// Time limit of each wait, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -19,13 +21,13 @@ pub(crate) fn programs() -> PathBuf {
     }
 }
 
-/// The files with which 0.3.0 was packaged. `None`, after a message: the history is missing, and the test must be skipped.
+/// The files of the last release. `None`, after a message: the history is missing, and the test must be skipped.
 pub(crate) fn released_files() -> Option<tempfile::TempDir> {
     let directory = tempfile::tempdir().unwrap();
     let archive = directory.path().join("released.tar");
     let mut git = Command::new("git");
     git.current_dir(REPOSITORY).args(["archive", "-o"]).arg(&archive);
-    let (code, output) = attempt(git.args(["0aa015b", "CHANGELOG.md", "LICENSE", "Makefile", "dist"]));
+    let (code, output) = attempt(git.arg(RELEASED));
     if code != 0 {
         eprintln!("skipped: this test needs the history of the repository: {output}");
         return None;

@@ -68,15 +68,21 @@ updateStrategy: RollingUpdate
 admissionPolicy: false
 
 tls:
-  # Enables TLS: the name of a Secret with ca.crt, admin.crt, admin.key, and node-ID.crt and node-ID.key for each node.
-  # Every node's pod can read the whole Secret. Updating the Secret restarts no node.
+  # Required, unless `insecure` is true: the name of a Secret with ca.crt, admin.crt, admin.key, and node-ID.crt and
+  # node-ID.key for each node. Every node's pod can read the whole Secret. Updating the Secret restarts no node.
   secret: ""
-  # `allow` also accepts plaintext, while a running cluster switches to TLS.
+  # `allow` also accepts plaintext, while a running cluster switches to TLS. It needs `insecure`.
   mode: require
 
-# The text of a users file, as in --set-file users=FILE. It needs TLS, and must give the user `admin` the admin right.
-# The chart's Jobs act as that user, and so does `synod` in a pod. Changing the text restarts no node.
-# `false` turns authorization off again, unless there is a redis.passwordSecret.
+# Lets the nodes run without required TLS. Every pod that can reach them can then read and write all keys.
+insecure: false
+
+# The name of a Secret whose key `users` is a users file. It needs TLS, and must give the user `admin` the admin right.
+# The chart's Jobs act as that user, and so does `synod` in a pod. Updating the Secret restarts no node.
+usersSecret: ""
+# The text of that file instead, as in --set-file users=FILE. Prefer `usersSecret`: this text is part of the release, so
+# `helm rollback` brings back the users and secrets that you have removed. To switch, use --set usersSecret=NAME,users=
+# Nodes that had users do not start without them, unless this is `false`. With redis.passwordSecret, they always have users.
 users: null
 
 api:
@@ -88,8 +94,8 @@ redis:
   # of a client pod on one node.
   enabled: false
   # The name of a Secret with a password, with which Redis and Sentinel clients sign in WITHOUT TLS, as the user `default`.
-  # All other ports still need tls.secret. Unless you give `users`, that user has the rights `write` and `monitor`, and the
-  # only other user is `admin`: clients with other certificates are locked out. Your own `users` must have `default`.
+  # All other ports still need tls.secret. Unless you give a users file, that user has the rights `write` and `monitor`, and
+  # the only other user is `admin`: clients with other certificates are locked out. Your own file must have `default`.
   # To change the password, update the Secret, and run `kubectl rollout restart` on the StatefulSet. To require TLS of
   # Redis clients too, set env.SYNOD_REDIS_PLAINTEXT=false.
   passwordSecret: ""

@@ -1,13 +1,11 @@
 //! What the chart renders from its values, and which values it refuses.
 
 use crate::control_plane::ControlPlane;
-use crate::tools::{REPOSITORY, attempt, run, write};
+use crate::tools::{RELEASED, REPOSITORY, attempt, run, write};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Command;
 
-/// The commit of the last release, 0.13.0.
-const RELEASED: &str = "ab0ccce7";
 const PASSWORD: &str = "image=i,tls.secret=s,redis.enabled=true,redis.passwordSecret=p";
 
 /// Writes the released chart to `directory/released`. In a shallow clone, which may lack that commit, it prints a
@@ -39,6 +37,11 @@ fn template(arguments: &[&str]) -> (i32, String) {
 fn mistakes_in_the_values_are_named() {
     for (values, named) in [
         ("replicas=3", "set image"),
+        ("image=i", "set tls.secret, with tls.mode=require"),
+        ("image=i", "--set insecure=true"),
+        ("image=i,tls.secret=s,tls.mode=allow", "--set insecure=true"),
+        ("image=i,insecure=true,usersSecret=u", "usersSecret needs tls.secret"),
+        ("image=i,tls.secret=s,usersSecret=u,users=ops", "mutually exclusive"),
         ("image=i,replica=5", "replica"),
         ("image=i,replicas=0", "replicas"),
         ("image=i,userId=0", "userId"),
@@ -89,34 +92,55 @@ fn redis_values_reach_the_nodes() {
 }
 
 #[test]
+fn security_values_reach_the_nodes() {
+    let insecure = r#""SYNOD_INSECURE", value: "true""#;
+    let users_off = r#"SYNOD_USERS, value: "off""#;
+    let own_users = "kind: ConfigMap\nmetadata:\n  name: synod-users";
+    for (values, part, is_there) in [
+        ("insecure=true", insecure, true),
+        ("insecure=true,tls.secret=s,tls.mode=allow", insecure, true),
+        ("insecure=true,tls.secret=s", insecure, false),
+        ("tls.secret=s", "SYNOD_USERS", false),
+        ("tls.secret=s,users=false", users_off, true),
+        ("tls.secret=s,users=false,usersSecret=u", users_off, false),
+        ("tls.secret=s,users=,usersSecret=u", r#"secretName: "u""#, true),
+        (PASSWORD, own_users, true),
+        (&format!("{PASSWORD},usersSecret=u"), own_users, false),
+    ] {
+        let (code, output) = template(&["--set", "image=i", "--set", values]);
+        assert!(code == 0 && output.contains(part) == is_there, "{values}: {output}");
+    }
+}
+
+#[test]
 fn values_that_depend_on_the_platform() {
     let render = |arguments: &str| {
         let (code, output) = template(&arguments.split(' ').collect::<Vec<_>>());
         assert_eq!(code, 0, "{output}");
         output
     };
-    assert!(!render("--set image=i,userId=auto,backup.schedule=@daily").contains("65532"));
+    assert!(!render("--set image=i,insecure=true,userId=auto,backup.schedule=@daily").contains("65532"));
     // The output must not depend on the version of Kubernetes. Otherwise the first `helm upgrade` after an upgrade of
     // Kubernetes would restart all pods.
-    let older = render("--set image=i --kube-version 1.25.0");
-    assert!(older == render("--set image=i --kube-version 1.99.0"));
-    assert!(!render("--set image=i,init.enabled=false").contains("synod-init"));
+    let older = render("--set image=i,insecure=true --kube-version 1.25.0");
+    assert!(older == render("--set image=i,insecure=true --kube-version 1.99.0"));
+    assert!(!render("--set image=i,insecure=true,init.enabled=false").contains("synod-init"));
 }
 
 #[test]
 fn a_pod_waits_for_its_peers_when_it_starts_and_for_the_service_when_it_stops() {
     let render = |values: &str| template(&["-s", "templates/statefulset.yaml", "--set", values]).1;
-    let set = render("image=i");
+    let set = render("image=i,insecure=true");
     assert!(set.contains("/livez?peers=40"), "{set}");
     assert!(set.contains("preStop: { exec: { command: [sleep, "), "{set}");
-    assert!(render("image=i,minReadySeconds=60").contains("/livez?peers=70"));
-    let with_old_pause = render("image=i,minReadySeconds=30");
+    assert!(render("image=i,insecure=true,minReadySeconds=60").contains("/livez?peers=70"));
+    let with_old_pause = render("image=i,insecure=true,minReadySeconds=30");
     assert_eq!(with_old_pause.replace("minReadySeconds: 30", "minReadySeconds: 5"), set, "no pod restarts");
 }
 
 #[test]
 fn neither_helm_nor_argo_cd_deletes_a_claim() {
-    let (_, objects) = template(&["--set", "image=i,backup.schedule=@daily,archive.enabled=true"]);
+    let (_, objects) = template(&["--set", "image=i,insecure=true,backup.schedule=@daily,archive.enabled=true"]);
     let claims = objects.split("\n---\n").filter(|object| object.contains("\nkind: PersistentVolumeClaim\n"));
     let is_kept = |claim: &str| claim.contains("resource-policy: keep") && claim.contains("Prune=false,Delete=false");
     assert_eq!(claims.map(is_kept).collect::<Vec<_>>(), [true, true, true]);
@@ -129,7 +153,7 @@ fn another_chart_can_depend_on_it() {
     let chart = format!("{{apiVersion: v2, name: app, version: 1.0.0, dependencies: [{dependency}]}}");
     write(&app.path().join("Chart.yaml"), chart);
     let script = r#"mkdir charts; cp -r "$0/dist/helm/synod" charts
-        helm template shop . --set synod.enabled=true,synod.image=i"#;
+        helm template shop . --set synod.enabled=true,synod.image=i,synod.insecure=true"#;
     let objects = run(Command::new("sh").args(["-ec", script, REPOSITORY]).current_dir(&app));
     assert!(objects.contains("kind: StatefulSet"));
 }
@@ -142,7 +166,7 @@ fn the_released_defaults_render_what_the_current_ones_do() {
         return;
     }
     let render = |change: &str| {
-        let helm = "helm template synod synod --set image=i,backup.schedule=@daily";
+        let helm = "helm template synod synod --set image=i,insecure=true,backup.schedule=@daily";
         let script = format!("{change}; {helm}; {helm},{PASSWORD},archive.enabled=true");
         run(Command::new("sh").args(["-ec", &script, REPOSITORY]).current_dir(&directory))
     };
@@ -154,7 +178,7 @@ fn the_released_defaults_render_what_the_current_ones_do() {
 pub(super) fn check_other_values(plane: &ControlPlane) {
     let awkward = "a: \"b\" # $(HOME) {{ c }}\\";
     let values = json!({
-        "image": "i", "replicas": 1, "clusterName": awkward, "antiAffinity": "preferred", "listenHost": "[::]", "cpu": 2,
+        "image": "i", "insecure": true, "replicas": 1, "clusterName": awkward, "antiAffinity": "preferred", "listenHost": "[::]", "cpu": 2,
         "storage": {"className": "fast"}, "backup": {"schedule": "*/5 * * * *", "existingClaim": "nfs"},
         "nodeSelector": {"disk": "ssd"}, "tolerations": [{"operator": "Exists"}], "priorityClassName": "high",
         "imagePullSecrets": [{"name": "pull"}], "podAnnotations": {"note": awkward},
@@ -165,7 +189,7 @@ pub(super) fn check_other_values(plane: &ControlPlane) {
     });
     write(&plane.directory().join("values.json"), values.to_string());
     let accept = "kubectl create --dry-run=server --validate=strict --warnings-as-errors -o json -f -";
-    run(&mut plane.shell(&format!("helm template plain dist/helm/synod --set image=i | {accept}")));
+    run(&mut plane.shell(&format!("helm template plain dist/helm/synod --set image=i,insecure=true | {accept}")));
     let objects = run(&mut plane.shell(&format!("helm template 7 dist/helm/synod -f values.json | {accept}")));
     let mut objects = serde_json::Deserializer::from_str(&objects).into_iter::<Value>().flatten();
     let set = objects.find(|object| object["kind"] == "StatefulSet").unwrap();

@@ -133,6 +133,7 @@ fn other_file_never_opens_the_data() {
     check_password(&network.add_host(99), &engine.hosts["synod-3"], &generated_password(&engine));
     let variables = &engine.running["synod-3"].container.spec().env;
     assert_eq!([&variables["SYNOD_EVICT"], &variables["SYNOD_REDIS_TIMEOUT"]], ["db=1", "4s"]);
+    assert_eq!(variables["SYNOD_INSECURE"], "");
 
     fails(engine.run(&format!("docker compose -f {OPEN_FILE} up --wait")), "records that cluster");
     assert!(engine.running.values().all(|node| node.container.log().contains("0 keys up to slot 0")));

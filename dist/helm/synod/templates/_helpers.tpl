@@ -53,11 +53,16 @@ argocd.argoproj.io/compare-options: IgnoreExtraneous
 {{- ternary . (toJson .) (kindIs "string" .) | replace "$" "$$" | toJson -}}
 {{- end }}
 
-{{/* The text of the users file. Empty if authorization is off. */}}
+{{/* Not empty if the nodes require TLS. */}}
+{{- define "synod.requiresTls" -}}
+{{- if and .Values.tls.secret (eq .Values.tls.mode "require") }}true{{ end -}}
+{{- end }}
+
+{{/* The text of the users file. Empty if authorization is off, or if the file is in a Secret outside the release. */}}
 {{- define "synod.users" -}}
 {{- if .Values.users -}}
 {{- .Values.users -}}
-{{- else if .Values.redis.passwordSecret -}}
+{{- else if and .Values.redis.passwordSecret (not .Values.usersSecret) -}}
 admin no-secret admin
 default no-secret write monitor
 {{ end -}}

@@ -1,5 +1,6 @@
 {{/* The spec of a node's pod. */}}
 {{- define "synod.nodePod" -}}
+{{- $hasUsers := or .Values.usersSecret (include "synod.users" .) -}}
 {{ include "synod.pod" . }}
 # After the preStop hook, a node repairs damaged files for up to 30 s before it stops.
 terminationGracePeriodSeconds: 50
@@ -60,11 +61,19 @@ containers:
       - { name: SYNOD_REDIS_LISTEN, value: "{{ .Values.listenHost }}:7201" }
       - { name: SYNOD_SENTINEL_LISTEN, value: "{{ .Values.listenHost }}:7301" }
       {{- end }}
-      {{- if include "synod.users" . }}
+      {{- if $hasUsers }}
       - { name: SYNOD_USERS, value: /etc/synod/users/users }
+      {{- else if kindIs "bool" .Values.users }}
+      - { name: SYNOD_USERS, value: "off" }
       {{- end }}
       {{- include "synod.clientEnv" . | nindent 6 }}
       {{- $env := deepCopy (.Values.env | default dict) }}
+      {{- if not (include "synod.requiresTls" .) }}
+      {{- if not .Values.insecure }}
+      {{- fail "every pod could read and write all keys: set tls.secret, with tls.mode=require (docs/kubernetes.md, \"TLS and users\"), or accept that with --set insecure=true" }}
+      {{- end }}
+      {{- $_ := set $env "SYNOD_INSECURE" true }}
+      {{- end }}
       {{- if (.Values.api).enabled }}
       {{- $service := printf "%s-client" (include "synod.name" .) }}
       {{- $qualified := printf "%s.%s" $service .Release.Namespace }}
@@ -99,7 +108,7 @@ containers:
       {{- if .Values.tls.secret }}
       - { name: tls, mountPath: /etc/synod/tls, readOnly: true }
       {{- end }}
-      {{- if include "synod.users" . }}
+      {{- if $hasUsers }}
       - { name: users, mountPath: /etc/synod/users, readOnly: true }
       {{- end }}
       {{- if .Values.redis.passwordSecret }}
@@ -110,7 +119,13 @@ volumes:
   {{- with .Values.tls.secret }}
   - { name: tls, secret: { secretName: {{ . | quote }}, defaultMode: 288 } } # 0440
   {{- end }}
-  {{- if include "synod.users" . }}
+  {{- if .Values.usersSecret }}
+  - name: users
+    secret:
+      secretName: {{ .Values.usersSecret | quote }}
+      defaultMode: 288 # 0440
+      items: [{ key: users, path: users }]
+  {{- else if $hasUsers }}
   - { name: users, configMap: { name: {{ include "synod.name" . }}-users } }
   {{- end }}
   {{- if .Values.redis.passwordSecret }}

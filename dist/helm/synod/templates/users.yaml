@@ -3,18 +3,25 @@
 {{- if not .Values.redis.enabled }}
 {{- fail "redis.passwordSecret needs redis.enabled=true" }}
 {{- end }}
-{{- if not (and .Values.tls.secret (eq .Values.tls.mode "require")) }}
+{{- if not (include "synod.requiresTls" .) }}
 {{- fail "redis.passwordSecret needs tls.secret and tls.mode=require, or the other ports would stay open" }}
 {{- end }}
-{{- if not (regexMatch `(^|[\r\n])[^#\w]*default['"]?\s` $users) }}
+{{- if and $users (not (regexMatch `(^|[\r\n])[^#\w]*default['"]?\s` $users)) }}
 {{- fail "redis.passwordSecret needs the user default in the users file: run `synod user add default write monitor --no-secret`" }}
 {{- end }}
 {{- end }}
-{{- if kindIs "string" .Values.users }}
+{{- if .Values.usersSecret }}
+{{- if .Values.users }}
+{{- fail "usersSecret and users are mutually exclusive: change the users in the Secret, and clear the text with --set users=" }}
+{{- end }}
+{{- if not (include "synod.requiresTls" .) }}
+{{- fail "usersSecret needs tls.secret and tls.mode=require, or anyone could connect as a node" }}
+{{- end }}
+{{- else if kindIs "string" .Values.users }}
 {{- if not (trim .Values.users) }}
 {{- fail "the users file is empty: add a user, or turn authorization off with --set users=false" }}
 {{- end }}
-{{- if not (and .Values.tls.secret (eq .Values.tls.mode "require")) }}
+{{- if not (include "synod.requiresTls" .) }}
 {{- fail "users needs tls.secret and tls.mode=require, or anyone could connect as a node" }}
 {{- end }}
 {{- /* Helm stores values as JSON, which replaces invalid bytes. That would change the prefixes of rights. */}}
