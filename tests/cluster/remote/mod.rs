@@ -136,10 +136,10 @@ fn missing_nodes_and_a_missing_quorum_are_reported() {
     let (code, text) = shell.run(&format!("run {}", script.path().display()));
     assert!(code != Some(0) && text.contains("node 2: faults_off"), "{text}");
 
-    // On a node's own machine, its debug port still needs no certificate.
+    // The debug port needs a certificate on the node's own machine too.
     let mut local = Shell::at(&cluster, 1);
     local.variables.retain(|(name, _)| *name == "SYNOD_ENDPOINTS");
-    local.expect("verify", 0, &["equal: n1 n2 n3 agree"]);
+    local.expect("verify", 5, &["need TLS", "NOT COMPARED: n1"]);
 
     cluster.kill_node(3);
     shell.expect("status", 0, &["\n3 ", "down: connection refused\n"]);
