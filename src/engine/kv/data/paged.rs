@@ -12,7 +12,7 @@
 use crate::kv::digest::Digest;
 use bytes::Bytes;
 use std::fmt;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 /// A shorter string, such as a dense HyperLogLog, stays in one piece. The digest of protocol version 7 depends on this number.
 pub(in crate::kv) const LARGE_STRING_BYTES_MIN: usize = 16 << 10;
@@ -41,8 +41,6 @@ struct Version {
     sum: Option<u64>,
     /// The copy that answers hold. All readers of this version share it.
     joined: Mutex<Weak<Vec<u8>>>,
-    /// The copy behind [`PagedString::pinned`].
-    pinned: OnceLock<Bytes>,
 }
 
 #[derive(Clone)]
@@ -237,22 +235,11 @@ impl PagedString {
         *known = Arc::downgrade(&joined);
         Bytes::from_owner(Joined(joined))
     }
-
-    /// All bytes, in a copy that lives as long as this version and that nothing counts. It serves the released methods that
-    /// return a slice, which a node does not call for a paged string.
-    pub(in crate::kv) fn pinned(&self) -> &Bytes {
-        self.0.pinned.get_or_init(|| self.to_bytes())
-    }
-
-    /// Whether [`PagedString::pinned`] was called.
-    pub(in crate::kv) fn is_pinned(&self) -> bool {
-        self.0.pinned.get().is_some()
-    }
 }
 
 impl Version {
     fn new(body: Body, len: usize, sum: Option<u64>) -> Version {
-        Version { body, len, sum, joined: Mutex::default(), pinned: OnceLock::new() }
+        Version { body, len, sum, joined: Mutex::default() }
     }
 }
 

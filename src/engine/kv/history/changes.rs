@@ -102,18 +102,10 @@ impl Recorded {
     }
 
     /// [`Recorded::string`] for an answer.
-    pub(crate) fn to_bytes(&self) -> Option<Bytes> {
+    pub fn to_bytes(&self) -> Option<Bytes> {
         (!self.is_removal).then(|| match &self.value {
             NewValue::Flat(value) => value.clone(),
             NewValue::Paged { string, .. } => string.to_bytes(),
-        })
-    }
-
-    /// [`Recorded::string`] in one piece. For a paged string, this leaves a copy behind.
-    pub fn value(&self) -> Option<&Bytes> {
-        (!self.is_removal).then(|| match &self.value {
-            NewValue::Flat(value) => value,
-            NewValue::Paged { string, .. } => string.pinned(),
         })
     }
 
@@ -484,9 +476,9 @@ mod tests {
         }
         let kept: Vec<&Recorded> = changes.after(changes.complete_after()).expect("they are there").collect();
         assert_eq!(kept.len(), 4 * 32, "whole revisions, and one entry beyond the bound");
-        assert_eq!(kept[0].value().map(|value| value[..].to_vec()), Some(vec![69; 10]));
-        assert_eq!(kept[2].value().map(|value| &value[..]), Some(&b"a sum"[..]));
-        let last = kept[kept.len() - 1].value().expect("a value");
+        assert_eq!(kept[0].to_bytes(), Some(vec![69; 10].into()));
+        assert_eq!(kept[2].to_bytes(), Some("a sum".into()));
+        let last = kept[kept.len() - 1].to_bytes().expect("a value");
         assert_eq!(last.as_ptr(), changes.entry[30..].as_ptr());
         let counted: usize = changes.blocks.iter().map(|block| block.bytes).sum();
         let heads: usize = kept.iter().map(|change| change.head_bytes()).sum();

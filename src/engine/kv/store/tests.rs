@@ -25,7 +25,7 @@ type Model = BTreeMap<Vec<u8>, Entry>;
 fn entry_of(stored: &Stored) -> Entry {
     let elements = stored.collection().into_iter().flat_map(|collection| collection.elements().iter());
     let elements = elements.map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
-    Entry { version: stored.version(), expiry: stored.expiry(), value: stored.value().into(), elements }
+    Entry { version: stored.version(), expiry: stored.expiry(), value: stored.string().contiguous().into(), elements }
 }
 
 /// The lengths lie on both sides of those of an inline key and of a key in a block.

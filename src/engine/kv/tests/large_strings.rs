@@ -283,28 +283,6 @@ fn pages_are_charged_when_their_string_ends() {
     }
 }
 
-#[test]
-fn reads_leave_no_copy_behind() {
-    let mut log = log_of(SUMS);
-    let revision = transact(&mut log, [Action::set_range("k", LARGE_STRING_BYTES_MIN as u32, "x")]).revision;
-    transact(&mut log, [Action::get("k"), Action::incr("k", 1), Action::incr_decimal("k", "1")]);
-    log.write(Op::Txn(Box::new(Txn::when([Condition::number("k", Comparison::ALL[0], 1)]))));
-    log.write(testing::cas("k", "other", "new"));
-    for range in [Range::default(), Range::default().with_types(), Range::default().with_details()] {
-        for at in [None, Some(revision)] {
-            assert_eq!(log.state.query(&Query::Range(range.clone()).at(at), log.now).entries.len(), 1);
-        }
-    }
-    let change = log.state.past_changes(0).unwrap().next().unwrap();
-    log.state.step(change, true).unwrap().into_change();
-    log.state.detailed_change(log.state.changes_after(0).unwrap().next().unwrap());
-    restart(&mut log.clone());
-    assert_eq!(wrong_index(&log.state), None);
-
-    assert_eq!(log.state.visible(b"k").unwrap().value().len(), LARGE_STRING_BYTES_MIN + 1);
-    assert_eq!(wrong_index(&log.state), Some("copies of paged strings"));
-}
-
 /// The edits that split a string, also behind a change of its TTL in the same write.
 const SPLITTING_EDITS: [fn(&mut Programs); 4] = [
     |log| emit(log, Effect::Write { key: b"k", offset: 0, part: b"x" }),

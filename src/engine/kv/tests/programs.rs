@@ -783,9 +783,9 @@ fn new_deadline_does_not_copy_a_large_string() {
     log.run(|view| set(view, b"key", &[7; 5000])).unwrap();
     let before = log.state.visible(b"key").unwrap().clone();
     log.run(|view| view.emit(Effect::SetDeadline { key: b"key", deadline: Deadline::At(LogTime(9_000)) })).unwrap();
-    assert_eq!(log.state.visible(b"key").unwrap().value().as_ptr(), before.value().as_ptr());
+    assert_eq!(log.state.visible(b"key").unwrap().to_versioned().value.as_ptr(), before.to_versioned().value.as_ptr());
     log.run(|view| view.emit(Effect::Write { key: b"key", offset: 0, part: b"x" })).unwrap();
-    assert_eq!(before.value(), [7; 5000]);
+    assert!(before.string().equals(&[7; 5000]));
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn all_changes(state: &State) -> Vec<(u64, Bytes, Option<Bytes>)> {
     let changes = state.changes_after(0).expect("all are remembered");
     let copy = |change: &Recorded| {
         let key = Bytes::copy_from_slice(change.key());
-        (change.revision(), key, change.value().cloned())
+        (change.revision(), key, change.to_bytes())
     };
     changes.map(copy).collect()
 }

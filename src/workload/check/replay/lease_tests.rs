@@ -317,7 +317,7 @@ impl Clients {
         let changes = self.state.changes_after(after).unwrap().map(|change| KeyChange {
             revision: change.revision(),
             key: Bytes::copy_from_slice(change.key()),
-            value: change.value().cloned(),
+            value: change.to_bytes(),
         });
         self.watched = self.state.revision();
         let list = KeyChanges { revision: self.watched, age_ms: 0, changes: changes.collect() };
