@@ -133,9 +133,9 @@ impl<'a> Record<'a> {
         Event { revision: self.head.revision, mark: self.head.mark, kind: self.head.kind }
     }
 
-    /// Whether the state that the change has ended began at or before `revision`.
-    pub(in crate::kv) fn existed_at(self, revision: u64) -> bool {
-        !matches!(self.head.value, Kept::Absent) && self.head.version <= revision
+    /// The version that the change has ended; `None`: the key was absent.
+    pub(in crate::kv) fn previous_version(self) -> Option<u64> {
+        (!matches!(self.head.value, Kept::Absent)).then_some(self.head.version)
     }
 
     /// The revision of the key's next change, if that is linked.

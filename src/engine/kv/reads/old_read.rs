@@ -3,7 +3,7 @@
 //! `old-read-is-exact`: The keys at revision R are the states that began at or before R and had not ended by then. Each is
 //! either still in the map, with a version up to R, or in a record that ended after R. A read searches those records over
 //! any number of turns, and merges them with the map in the turn in which it reaches the newest. If the node has dropped
-//! one of them by then, the read fails.
+//! one of them by then, the read fails. A flush ends its keys at once, although their records end later.
 
 use super::filling::{Filled, Filling, bounds_of, range_order};
 use crate::kv::history::old_values::{Record, Version};
@@ -99,18 +99,23 @@ impl OldRead {
             }
 
             *records_left -= 1;
-            if record.existed_at(self.revision) {
+            if record.previous_version().is_some_and(|version| self.shows(state, record.position().1, version)) {
                 offer(&mut self.found, record.position());
             }
         }
         Some(())
     }
 
+    /// Whether the read shows this version of a key, given that it had not ended at the revision.
+    fn shows(&self, state: &State, key: &[u8], version: u64) -> bool {
+        version <= self.revision && !state.store().flushes.had_flushed(key, version, self.revision)
+    }
+
     fn unchanged<'s>(&self, state: &'s State, key: &[u8]) -> Option<Version<'s>> {
         state
             .store()
             .get(key)
-            .filter(|stored| stored.version() <= self.revision)
+            .filter(|stored| self.shows(state, key, stored.version()))
             .map(|stored| state.store().version_of(stored))
     }
 
@@ -128,15 +133,15 @@ impl OldRead {
                 return Some((key, Some(recorded(state, key, ended))));
             }
             current.next().map(|(key, stored)| {
-                (key, (stored.version() <= self.revision).then(|| state.store().version_of(stored)))
+                (key, self.shows(state, key, stored.version()).then(|| state.store().version_of(stored)))
             })
         });
 
-        // Keys that were created later are passed over. Too many of them end the page, which bounds its work.
-        let mut newer = 0;
+        // Keys that were created later or flushed earlier are passed over. Too many end the page, which bounds its work.
+        let mut passed = 0;
         let bounded = merged.filter(|(_, old)| {
-            newer += usize::from(old.is_none());
-            old.is_some() || newer > PAGE_KEYS_MAX
+            passed += usize::from(old.is_none());
+            old.is_some() || passed > PAGE_KEYS_MAX
         });
 
         filling.walk(range, bounded, |filling, key, old| match old {

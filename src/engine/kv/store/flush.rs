@@ -34,13 +34,14 @@ impl Store {
                 continue;
             }
 
-            self.flushes.begin(Flush {
+            let flush = Flush {
                 db,
                 revision: self.revision,
                 previous_revision: self.flushes.record(db).map_or(0, |previous| previous.revision),
                 keys,
                 mark: self.calendar.mark_write(),
-            });
+            };
+            self.flushes.begin(flush, self.history.oldest(self.revision));
         }
     }
 

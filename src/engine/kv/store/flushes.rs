@@ -1,9 +1,9 @@
 //! The last flush of each database, and where its keys are until entries have removed them.
 //!
 //! `flush-is-one-point`: A stored key is *flushed* if its version is not above the revision before the last flush of its
-//! database. No read of the present and no write sees a flushed key.
+//! database. No write sees a flushed key, and no read of a revision after the flush.
 //!
-//! Only the [`Flush`] records are replicated. All else follows from the stored keys.
+//! Only the [`Flush`] records are replicated. All else follows from them and from the stored keys.
 //!
 //! Not here: applying a flush, and removing its keys (`flush`).
 
@@ -13,7 +13,7 @@ use crate::kv::data::item::Flush;
 use crate::kv::data::stored::Stored;
 use crate::kv::tables::key::Key;
 use crate::kv::tables::ordered_map::Keyed;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
 pub(in crate::kv) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
@@ -26,6 +26,8 @@ pub(in crate::kv) struct Flushes {
     leftovers: BTreeMap<u8, Leftover>,
     /// The sum of the digests of `records`.
     content: u64,
+    /// The revisions before each database's recent flushes, in order. Reads of the past need those that the history reaches.
+    recent: BTreeMap<u8, VecDeque<u64>>,
 }
 
 /// The flushed keys that one database still stores.
@@ -86,15 +88,28 @@ impl Flushes {
         (stored.version() <= flush.revision).then_some(flush)
     }
 
+    /// Whether this version of a key was already flushed at `revision`, which the history must reach.
+    pub(in crate::kv) fn had_flushed(&self, key: &[u8], version: u64, revision: u64) -> bool {
+        let Some(recent) = databases::owner(key).and_then(|db| self.recent.get(&db)) else { return false };
+        let next = recent.partition_point(|before| *before < version);
+        recent.get(next).is_some_and(|before| *before < revision)
+    }
+
     /// Makes `flush` the last one of its database.
     pub(in crate::kv) fn set_record(&mut self, flush: Flush) {
         self.records.insert(flush.db, flush);
+        self.recent.entry(flush.db).or_default().push_back(flush.revision);
         self.content = self.records().map(content::of_flush).fold(0, u64::wrapping_add);
     }
 
-    /// `flush` makes all keys of its database flushed, including those that an earlier one has left.
-    pub(super) fn begin(&mut self, flush: Flush) {
+    /// `flush` makes all keys of its database flushed, including those that an earlier one has left. The history
+    /// begins at `oldest_revision`.
+    pub(super) fn begin(&mut self, flush: Flush, oldest_revision: u64) {
         self.set_record(flush);
+
+        // Of the flushes before the history, the last one covers all keys that the others do.
+        let recent = self.recent.entry(flush.db).or_default();
+        recent.drain(..recent.partition_point(|before| *before < oldest_revision).saturating_sub(1));
 
         let earlier_keys = self.leftovers.get(&flush.db).map_or(0, |leftover| leftover.keys);
         let keys = earlier_keys + flush.keys;

@@ -308,3 +308,33 @@ fn replay_stops_within_a_removal() {
     let applied = entry_by(&mut log, vec![("", Op::Txn(Box::new(Txn::default().then(deletes))))]);
     assert_eq!((applied.len(), log.state.revision(), wrong_index(&log.state)), (0, target, None));
 }
+
+#[test]
+fn past_has_all_keys_of_a_flush_or_none() {
+    let mut log = with_keys(0);
+    let mut lives = Vec::new();
+    // Each flush comes before the keys of the earlier ones are gone.
+    for (round, count) in [7_000, 1, 1].into_iter().enumerate() {
+        for part in Vec::from_iter(0..count).chunks(1_000) {
+            txn(&mut log, part.iter().map(|number| Action::put(format!("z{round}:{number:04}"), "old")));
+        }
+        let written = log.state.revision();
+        flush(&mut log, 1);
+        lives.push(written..log.state.revision());
+    }
+    assert!(log.state.has_flushed_keys());
+
+    let last_keys = ["z0:6999", "z1:0000", "z2:0000"];
+    let by_name = Query::Keys(last_keys.map(Bytes::from).into());
+    let by_range = Query::Range(Range { start: last_keys[0].into(), ..Range::default() });
+    for _ in 0..10 {
+        for revision in lives[0].start..=log.state.revision() {
+            let living = lives.iter().position(|life| life.contains(&revision)).map(|round| last_keys[round]);
+            for query in [&by_name, &by_range] {
+                assert_eq!(listed(&log.state, query.clone().at(revision)), living.as_slice(), "{revision}");
+            }
+        }
+        log.write(put_of("other", ""));
+    }
+    assert!(!log.state.has_flushed_keys());
+}

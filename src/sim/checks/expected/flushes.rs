@@ -47,6 +47,11 @@ impl Flushes {
         within.flat_map(|(_, keys)| keys)
     }
 
+    /// Whether this version of a key was flushed at the revision `at`.
+    pub(super) fn hide(&self, key: &Bytes, version: u64, at: u64) -> bool {
+        self.past.iter().any(|(before, keys)| (version..at).contains(before) && keys.contains(key))
+    }
+
     /// The user in whose name a flushed key is deleted.
     pub(super) fn user_of(&self, key: &[u8]) -> Option<String> {
         self.users[&database_of(key)?].clone()

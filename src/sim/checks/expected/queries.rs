@@ -70,7 +70,8 @@ impl Expected {
             (RequestOp::Query(query) | RequestOp::QueryStale { query, .. }, Answer::Page(page)) => {
                 let (keys, query) = match old {
                     Some((at, query)) => {
-                        (self.versions.keys().filter_map(|key| Some((key, self.version_at(key, at)?))).collect(), query)
+                        let stored = self.versions.keys().filter_map(|key| Some((key, self.version_at(key, at)?)));
+                        (stored.filter(|(key, item)| !self.flushes.hide(key, item.version, at)).collect(), query)
                     }
                     None => (self.keys_at(done.slot), query),
                 };
