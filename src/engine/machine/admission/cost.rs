@@ -78,7 +78,7 @@ pub(in crate::machine) enum Shortage {
     Quota(String),
     /// The quota is full, but the write waits for evictions. Holds the bytes that it may add.
     Eviction(u64),
-    /// The quota is full, but flushed keys are about to leave it. The client repeats the write.
+    /// The quota or a disk is full, but flushed keys are about to leave it. The client repeats the write.
     FlushedKeys,
     /// The space for cached replies is full. Holds the refusal for the client.
     Replies(Outcome),
@@ -102,7 +102,7 @@ impl Admission<'_> {
         let taken_bytes = (before.log_bytes + cost.log_bytes).max(before.data_bytes + cost.data_bytes);
         // A write that needs no more than `sure_bytes` certainly fits, so it skips the check of each member's disk.
         if taken_bytes > self.disks.sure_bytes && !self.fits_disks(command, cost, allowance, before) {
-            return Err(Shortage::Disk);
+            return Err(if state.has_flushed_keys() { Shortage::FlushedKeys } else { Shortage::Disk });
         }
 
         let adds_data = cost.data_bytes > 0;

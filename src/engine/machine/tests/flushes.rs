@@ -6,6 +6,7 @@ use super::programs::{answer, hold_votes, program, reply};
 use crate::kv::testing::put_of;
 use crate::kv::{Action, Answer, Query, Range};
 use std::time::Duration;
+use synod_paxos::NodeId;
 use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, RequestOp};
 
@@ -55,6 +56,23 @@ fn write_that_needs_the_space_of_flushed_keys_may_be_repeated() {
 
     end_removal(&mut store);
     assert_eq!(store.write(large), Ok(()));
+}
+
+#[test]
+fn full_disks_refuse_no_write_for_good_during_a_removal() {
+    let mut store = with_keys();
+    let reserve = store.cluster.machine(store.leader).settings.disk_reserve;
+    for id in 1..=3 {
+        store.cluster.set_free_bytes(NodeId(id), reserve / 2);
+    }
+    store.cluster.run(SOON);
+    assert_eq!(store.write(put_of("new", "value")), Err(Code::NoSpace));
+
+    begin_removal(&mut store);
+    assert_eq!(store.write(put_of("new", "value")), Err(Code::Busy));
+
+    end_removal(&mut store);
+    assert_eq!(store.write(put_of("new", "value")), Err(Code::NoSpace), "other files fill these disks");
 }
 
 #[test]
