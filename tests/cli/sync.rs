@@ -110,6 +110,12 @@ fn change_after_the_plan_stops_all_writes() {
     site.run("put app/a file").ok();
     answer_after("put app/a other", "y").shows(1, "has changed meanwhile");
     assert_eq!(site.keys(), "app/a app/extra");
+
+    // No condition covers a new key, so the sync notices it afterwards. One with a TTL would have stayed anyway.
+    answer_after("put app/late 1", "y").shows(1, "another writer has added one meanwhile");
+    assert_eq!(site.keys(), "app/a app/b app/late");
+    answer_after("put app/timed 1 --ttl 1h", "y").ok();
+    assert_eq!(site.keys(), "app/a app/b app/timed");
 }
 
 #[test]

@@ -14,13 +14,15 @@ use super::show::{confirm, line, show_error};
 use super::undo::{self, Affected, Trail};
 use crate::cli::{CliError, CliResult, Exit, Global, Output};
 use clap::Args;
-use folder::EmptyFolder;
+use folder::{EmptyFolder, Folder};
 use plan::{Step, Verdict};
 use serde_json::json;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
+use std::ops;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
+use synod_client::blocking::Client;
 use synod_command::console::{counted, print_error, print_note, print_with, report};
 use synod_command::render::{field, quote};
 use synod_proto::kv::query::Entry;
@@ -111,6 +113,16 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
     let stop = writes::write(&mut client, &writes, &equal_keys(&stored.entries, &steps), &mut written);
     let Written { keys, mut trail } = written;
     let code = match stop {
+        Ok(None) if args.delete => {
+            let during = stored.revision + 1..trail.revisions().last().copied().unwrap_or(0);
+            summarize(
+                global,
+                args,
+                &steps,
+                check_for_added_keys(&mut client, prefix, during, &steps),
+                trail.revisions(),
+            )
+        }
         Ok(None) => summarize(global, args, &steps, Outcome::Written, trail.revisions()),
         Ok(Some(Stop::Changed)) => {
             let why = "one of the keys has changed meanwhile; repeat the command to compare again";
@@ -137,6 +149,27 @@ pub(in crate::cli) fn execute(global: &Global, args: &SyncArgs) -> CliResult {
 fn equal_keys(entries: &[Entry], steps: &[Step]) -> Vec<Condition> {
     let equal = entries.iter().filter(|entry| steps.binary_search_by(|step| step.key.cmp(&entry.key)).is_err());
     equal.map(|entry| Condition::version(entry.key.clone(), entry.value.version)).collect()
+}
+
+/// No condition can cover the keys that do not exist yet. So this looks for one that another writer has created `during` the
+/// revisions between the plan and its last write, and that `--delete` would have deleted.
+fn check_for_added_keys(client: &mut Client, prefix: &[u8], during: ops::Range<u64>, steps: &[Step]) -> Outcome {
+    if during.is_empty() {
+        return Outcome::Written;
+    }
+    let Ok(mut entries) = client.scan(Range::of_prefix(prefix.to_vec()).with_details()).map(|stored| stored.entries)
+    else {
+        return Outcome::Differs("the keys are written, but could not be compared again; repeat the command");
+    };
+
+    let is_planned = |entry: &Entry| steps.binary_search_by(|step| step.key.cmp(&entry.key)).is_ok();
+    entries.retain(|entry| during.contains(&entry.value.created) && !is_planned(entry));
+    if plan::steps(Folder::default(), &entries, prefix, true).iter().any(Step::is_write) {
+        return Outcome::Differs(
+            "the keys are written, but another writer has added one meanwhile; repeat the command to delete it",
+        );
+    }
+    Outcome::Written
 }
 
 /// All reasons to refuse a plan, also in a dry run. `writes` is in key order.
