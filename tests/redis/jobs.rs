@@ -3,7 +3,7 @@
 use crate::support::failover::{Fault, ask_on};
 use crate::support::redis::Redis;
 use crate::support::run::Run;
-use crate::support::{SMALL, TLS, TestCluster, connect, directory, http_get, now, start_cluster};
+use crate::support::{SMALL, TLS, TestCluster, connect, directory, http_get, now, start_cluster, wait_for};
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::sync::mpsc;
@@ -155,6 +155,25 @@ fn reset_connection_keeps_its_receipt() {
         restart(&mut cluster, 1, &["--redis-redeliver", "other"]);
         assert_eq!(Redis::connect(cluster.redis_address(1)).ask("EXISTS __popped__"), receipts);
     }
+}
+
+/// A full window stands in for a network that has failed: the job is in the node's socket, and nothing acknowledges it.
+#[test]
+#[cfg(target_os = "linux")]
+fn job_that_stays_in_the_socket_keeps_its_receipt() {
+    let (mut cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
+    redis.must_call(&["RPUSH", "jobs", &"j".repeat(12_000)]);
+    let worker = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+    worker.set_recv_buffer_size(1).unwrap();
+    worker.connect(&cluster.redis_address(1).into()).unwrap();
+    (&worker).write_all(b"BLPOP jobs 0\r\n").unwrap();
+
+    wait_for("the job is popped", || redis.ask("EXISTS __popped__") == ":1");
+    wait_for("the connection fails", || redis.whole_reply(&["INFO", "clients"]).contains("connected_clients:1\r"));
+    assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
+
+    restart(&mut cluster, 1, &["--redis-redeliver", "other"]);
+    assert_eq!(Redis::connect(cluster.redis_address(1)).ask("EXISTS __popped__"), ":1");
 }
 
 #[test]

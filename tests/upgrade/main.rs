@@ -20,6 +20,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use support::archiver::{self, Archiver};
 use support::load::Load;
+use support::redis::Redis;
+use support::run::Run;
 use support::{TestCluster, start_cluster_of};
 use synod::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_lab::cluster::LocalCluster;
@@ -87,6 +89,8 @@ fn upgrade(from: Release) {
     restart(&mut cluster, 1, &present);
     restart(&mut cluster, 3, &present);
     assert_eq!(versions(&cluster), [from.protocol; 3]);
+    assert_eq!(failed_transaction_leaves_a_key(&cluster), is_older);
+    assert_flush_empties_its_database(&cluster);
     check();
     restart(&mut cluster, 3, &release);
     check();
@@ -100,6 +104,8 @@ fn upgrade(from: Release) {
         start(&mut cluster, 2, &present);
     }
     succeed(&finish_upgrade(&mut cluster, &present));
+    assert!(!failed_transaction_leaves_a_key(&cluster));
+    assert_flush_empties_its_database(&cluster);
     check();
     for build in [&release, &present] {
         let output = build.synod(&endpoints, &["get", "by-release"]);
@@ -183,6 +189,30 @@ impl<'a> Counter<'a> {
 fn assert_no_change_with_release(cluster: &TestCluster, from: Release, present: &Build) {
     assert_refused(&present.synod(&cluster.endpoints(), &["finish-upgrade"]), "older build");
     assert!(versions(cluster).iter().all(|version| *version == from.protocol));
+}
+
+/// Runs a transaction whose second write fails. Its error must tell the truth about the first.
+fn failed_transaction_leaves_a_key(cluster: &TestCluster) -> bool {
+    let ran = cluster.synod(["txn", "--timeout=30s", "-"]).run_with("put half 1\nincr by-release\n");
+    let has_key = cluster.synod(["get", "--timeout=30s", "half"]).run().stdout == "1\n";
+    ran.shows(
+        1,
+        if has_key {
+            "the other actions have taken effect"
+        } else {
+            "the transaction changed nothing"
+        },
+    );
+    cluster.synod(["del", "--timeout=30s", "half"]).run();
+    has_key
+}
+
+/// The database has more keys than one page, or one step of a removal.
+fn assert_flush_empties_its_database(cluster: &TestCluster) {
+    let mut redis = Redis::connect(cluster.redis_address(1));
+    redis.must("SELECT 9");
+    redis.must_call(&["EVAL", "for key = 1, 3000 do redis.call('set', key, '') end", "0"]);
+    assert_eq!(["DBSIZE", "FLUSHDB", "DBSIZE"].map(|line| redis.ask(line)), [":3000", "+OK", ":0"]);
 }
 
 /// Node 3 runs the release, and sends its part of a trace.
