@@ -309,11 +309,11 @@ impl Checks {
 }
 
 /// Compares the indexes of a state with its tables, after the node has applied the slots above `before`. That reads the
-/// whole state, so a larger one is checked less often.
+/// whole state, so a larger one is checked less often, but always after a start.
 fn check_indexes(node: NodeId, state: &State, before: Slot) -> CheckResult {
     let every = 1 + (state.keys() + state.leases() + state.clients().len()) as u64 / INDEXED_PER_SLOT;
     let applied = state.applied();
-    if before.0 / every != applied.0 / every
+    if (before == Slot(0) || before.0 / every != applied.0 / every)
         && let Some(index) = wrong_index(state)
     {
         return fail("totals-match-contents", format!("{node} has a wrong index of {index} after slot {applied}"));

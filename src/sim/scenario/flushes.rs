@@ -191,6 +191,8 @@ impl Run {
     }
 
     fn start_from_snapshot(&mut self, node: NodeId) {
+        // The snapshot also gets a newer key, which lies among the flushed ones.
+        self.scenario.command(node, &format!("put k{} newer", KEYS - 1), PATIENCE);
         self.scenario.isolate(node);
         self.scenario.run_for(20 * MS);
         self.scenario.command(node, "snapshot", PATIENCE);
