@@ -1,6 +1,7 @@
 # `make` prints the first list, and `make help-all` everything.
 #
 #   make run-cluster [NODES=3] [PORT=7001] [TLS=1] [SENTINEL=1]   build and run a local cluster; Ctrl-C stops it
+#   make run-small-node [PORT=8001] [FLAGS=...]        three nodes of the small example store, for netcat; needs only Rust
 #   make playground [PORT=7900]                        learn Paxos in the browser, on a simulated cluster
 #   make build                                         a partly optimized build: target/release/synod and target/release/synodd
 #   make install [PREFIX=/usr/local] [DESTDIR=dir]     optimized programs, the manual, man pages, completions, systemd units
@@ -12,14 +13,14 @@
 #   make sim [DURATION=60s] [SEED=n]                   simulated clusters under faults, with fresh seeds
 #   make torture [DURATION=60s] [SEED=n]               five real nodes under load and faults, checked for lost writes
 #   make bench [TABLES=...]                            throughput and latency of a new cluster; TABLES=help lists the others
-#   make clean                                         remove all build output, and the data of run-cluster
+#   make clean                                         remove all build output, and the data of local clusters
 #
 #   `make help-all` lists the other tests, benchmarks and lessons.
 ##
 ## Clusters and lessons
 ##   make run-workload [WORKLOAD=file]                  run a workload script against the cluster of run-cluster
 ##   make image [ENGINE=docker]                         the container image, also as a file in RELEASE_DIR
-##   make clean-data                                    remove the data of run-cluster
+##   make clean-data                                    remove the data of run-cluster and run-small-node
 ##   make lesson LESSON=name                            break one rule and show the damage (see `synod lesson`)
 ##   make lessons-page                                  all lessons as one page with diagrams: target/lessons.md
 ##
@@ -204,6 +205,11 @@ check-tag:
 run-cluster: build
 	@$(SYNOD) cluster --nodes $(NODES) --base-port $(PORT) $(if $(TLS),--tls) $(if $(SENTINEL),-- --sentinel-listen '{sentinel}')
 
+.PHONY: run-small-node
+run-small-node:
+	$(CARGO) build --locked -p small-node
+	@examples/small-node/run "$(CARGO_OUT)/debug/small-node" data/small-node $(if $(filter command line,$(origin PORT)),$(PORT),8001) $(FLAGS)
+
 playground: build
 	@$(SYNOD) playground $(if $(filter command line,$(origin PORT)),--port $(PORT))
 
@@ -232,7 +238,7 @@ torture: build
 # simulator and the lab, whose unit tests are left to test-all.
 test: export RUST_TEST_THREADS ?= $(shell expr 3 '*' "$$(getconf _NPROCESSORS_ONLN)")
 test:
-	$(TEST) --no-fail-fast $(PRODUCT) --lib --examples --test all --test explore
+	$(TEST) --no-fail-fast $(PRODUCT) --lib --examples --test all --test explore --test processes
 
 test-all: test
 	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-libraries test-generated test-hosts test-opentofu test-promtool test-prometheus test-page test-async test-clients test-dist
@@ -463,7 +469,7 @@ check-rustdoc:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --document-private-items
 
 lint-scripts: $(LINTERS)/installed
-	$(LINTERS)/bin/shellcheck .ci/* clients/tools/lint clients/tools/package dist/deb/build dist/release/* tests/mutants/* tests/released/rustdoc tests/redis/clients/lint/install tests/upgrade/build-releases tests/upgrade/libraries
+	$(LINTERS)/bin/shellcheck .ci/* clients/tools/lint clients/tools/package dist/deb/build dist/release/* examples/small-node/run tests/mutants/* tests/released/rustdoc tests/redis/clients/lint/install tests/upgrade/build-releases tests/upgrade/libraries
 	$(LINTERS)/bin/actionlint -shellcheck $(LINTERS)/bin/shellcheck .github/workflows/*.yml
 
 $(LINTERS)/installed:
@@ -500,7 +506,7 @@ learn-paxos:
 
 # A node that was started by hand may have its own files in `data`.
 clean-data:
-	rm -rf data/[1-9]-nodes data/[1-9][0-9]-nodes
+	rm -rf data/[1-9]-nodes data/[1-9][0-9]-nodes data/small-node
 	@rmdir data 2>/dev/null || [ ! -e data ] || echo "data/ stays: it has files that \`make run-cluster\` did not create"
 
 clean: clean-data
