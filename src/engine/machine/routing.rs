@@ -615,6 +615,13 @@ impl Machine {
         let age = self.consensus.replica.age(now);
         self.watches.prepare(&mut self.state);
         self.watches.report(now, &self.state, age, has_room, directives);
+
+        // A leader's age does not cover the chosen slots that it has yet to apply, but a follower may have shown them.
+        if let Some(age) = age
+            && self.state.applied() >= self.consensus.replica.learner().chosen_upto()
+        {
+            self.watches.end_those_ahead(now, &self.state, age, directives);
+        }
     }
 
     /// See [`State::free_garbage`].

@@ -8,6 +8,7 @@
 //! up. Invariants:
 //! * `watch-without-gaps`: A watch reports each change of its range after its first revision once, in the order of the
 //!   revisions, and all changes of one revision together. If the node has forgotten one of them, the watch ends.
+//!   It also ends if it is ahead of the whole cluster, as after a restart of all nodes from old copies.
 //! * `watches-are-bounded`: Watches take at most their [`Share`]. A turn reports at most about [`TURN_BYTES_MAX`]
 //!   to all of them, and the next turn begins with the watches that had to wait.
 //! * `watch-leaves-lost-node`: A node that is cut off ([`contact`]) or shuts down tells each watch its position and ends
@@ -58,6 +59,8 @@ const SHARING_WATCHES_MIN: usize = 4;
 const TURN_LINKS_MAX: usize = 10_000;
 /// Limit for the progress reports in one turn.
 const TURN_PROGRESS_MAX: usize = 2_000;
+/// The shortest time between two passes over the watches that are ahead. A node that catches up may have many.
+const CHECK_AHEAD_EVERY: Duration = Duration::from_millis(20);
 
 /// All watches of a node.
 #[derive(Debug)]
@@ -71,6 +74,7 @@ pub(super) struct Watches {
     behind: BTreeSet<RequestId>,
     /// Watches that know more than this node, by the revision that they know.
     ahead: BTreeSet<(u64, RequestId)>,
+    check_ahead_at: Time,
     progress: Progress,
     contact: Contact,
     /// Memory of all watches.
@@ -94,6 +98,7 @@ struct Watch {
     position: Option<u64>,
     /// The revision that its request named.
     begun_after: u64,
+    begun_at: Time,
     /// Nothing was reported yet.
     is_new: bool,
     /// It shows what this node applies, so it stays when the node is cut off.
@@ -136,6 +141,7 @@ impl Watches {
             reported: 0,
             behind: BTreeSet::new(),
             ahead: BTreeSet::new(),
+            check_ahead_at: Time::ZERO,
             progress: Progress::default(),
             contact: Contact::new(election_timeout),
             bytes: 0,
@@ -194,6 +200,7 @@ impl Watches {
             range,
             position: Some(after),
             begun_after: after,
+            begun_at: now,
             is_new: true,
             is_pinned: false,
             progress_at: self.progress.schedule(now, id),
@@ -282,6 +289,27 @@ impl Watches {
     /// All watches with their ranges.
     pub(super) fn iter(&self) -> impl Iterator<Item = (RequestId, &Range)> {
         self.watches.iter().map(|(id, watch)| (*id, &watch.range))
+    }
+
+    /// Ends the watches that are ahead of a state which is newer than they are. As in a linearizable read, such a state has
+    /// every revision that their clients can have seen. So the cluster has lost these revisions, and will use their numbers
+    /// for other changes.
+    pub(super) fn end_those_ahead(&mut self, now: Time, state: &State, age: Duration, directives: &mut Vec<Directive>) {
+        if self.ahead.is_empty() || now < self.check_ahead_at {
+            return;
+        }
+        self.check_ahead_at = now + CHECK_AHEAD_EVERY;
+
+        let is_lost = |(position, id): &&(u64, RequestId)| {
+            *position > state.revision() && now.since(self.watches[id].begun_at) > age
+        };
+        let lost: Vec<RequestId> = self.ahead.iter().filter(is_lost).map(|(_, id)| *id).collect();
+
+        for id in lost {
+            let after = known_after(&self.watches[&id].range, state);
+            self.end(id);
+            directives.push(answer(id, Outcome::Done(Served::Compacted { after })));
+        }
     }
 
     /// Does the work on the history that the last [`Watches::report`] had to wait for.

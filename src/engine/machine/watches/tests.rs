@@ -185,6 +185,23 @@ fn progress_is_reported_at_intervals() {
 }
 
 #[test]
+fn watch_ahead_of_the_cluster_ends() {
+    let (log, mut watches) = quiet_watch();
+    watches.begin(Time::from_millis(100), id(1, 8), Range::of_key("k"), 11, &log.state).expect("there is room");
+    assert_eq!(replies_at(&mut watches, 100, &log.state, FRESH), ["8 at 10"]);
+
+    let mut ended_at = |ms| {
+        let mut directives = Vec::new();
+        watches.end_those_ahead(Time::from_millis(ms), &log.state, Duration::from_millis(100), &mut directives);
+        directives
+    };
+    assert!(ended_at(200).is_empty(), "this node may just be behind");
+    let [Directive::WatchReply { id, reply }] = &ended_at(250)[..] else { panic!("one watch ends") };
+    assert_eq!((id.request, &reply.outcome), (8, &Outcome::Done(Served::Compacted { after: 0 })));
+    assert_eq!(watches.len(), 1);
+}
+
+#[test]
 fn progress_that_finds_no_room_follows_soon() {
     let (log, mut watches) = quiet_watch();
     let mut directives = Vec::new();
