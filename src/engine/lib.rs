@@ -75,6 +75,7 @@ pub mod fatal;
 pub mod input;
 pub mod kv;
 pub mod limits;
+pub mod log_marks;
 pub mod machine;
 pub mod memory_shares;
 pub mod recover;

@@ -221,6 +221,9 @@ impl<F: Files> Turn<F> {
         self.raise_format()?;
         self.ended = now;
         self.scrub.start(now);
+        if let Some(end) = self.storage.synced() {
+            self.machine.recover_log_marks(self.storage.log_marks().clone(), end.into());
+        }
         self.machine.start(now, &mut self.directives);
         self.carry_out(now, env)
     }

@@ -75,6 +75,7 @@ capabilities! {
     8 Floor "leaders that raise an older cluster to version 6 by themselves",
     8 WholeTransactions "transactions that change nothing if a write of a key fails",
     8 Flushes "atomic flushes of any size",
+    8 LogMarks "peers that remember how far each other's log went",
 }
 
 impl Capability {

@@ -654,6 +654,7 @@ fn hello(debug: &str) -> Hello {
         kind: HelloKind::Node(Box::new(NodeHello {
             config: None,
             receiver: None,
+            log_mark: None,
             node: NodeId(1),
             incarnation: Incarnation::default(),
             start: Start::default(),

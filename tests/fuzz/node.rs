@@ -176,6 +176,7 @@ fn peer() -> HelloKind {
     HelloKind::Node(Box::new(NodeHello {
         config: None,
         receiver: None,
+        log_mark: None,
         node: NodeId(2),
         incarnation: Incarnation { generation: 1, token: 2 },
         start: Start { counter: 1, token: 3 },

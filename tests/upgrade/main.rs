@@ -5,6 +5,7 @@
 
 mod builds;
 mod floor;
+mod old_copies;
 mod queue;
 mod security;
 mod stored;

@@ -103,6 +103,7 @@ fn hello_of(node: u16) -> Hello {
         redis: Default::default(),
         config: None,
         receiver: None,
+        log_mark: None,
     };
     Hello { kind: HelloKind::Node(Box::new(node)), ..Hello::of_client("synod".into(), 1) }
 }

@@ -235,6 +235,7 @@ pub(super) fn hello_of(node: u16, cluster_id: u64) -> Hello {
         kind: HelloKind::Node(Box::new(NodeHello {
             config: None,
             receiver: None,
+            log_mark: None,
             node: NodeId(node),
             incarnation: Incarnation::default(),
             start: Start::default(),

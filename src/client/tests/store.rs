@@ -52,6 +52,7 @@ pub(crate) fn hello(node: u16, log_time: LogTime) -> Hello {
         kind: HelloKind::Node(Box::new(NodeHello {
             config: None,
             receiver: None,
+            log_mark: None,
             node: NodeId(node),
             incarnation: Incarnation::default(),
             start: Start::default(),

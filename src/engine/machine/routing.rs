@@ -18,6 +18,7 @@ use super::refusals::not_done;
 use super::shutdown::Shutdown;
 use super::{members, requests, upgrade};
 use crate::kv::State;
+use crate::log_marks::LogMarks;
 use std::time::Duration;
 use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::{Boottime, Time};
@@ -65,6 +66,11 @@ impl Machine {
     /// Gives a directory without a roster another incarnation, before [`Machine::start`].
     pub(crate) fn renew_incarnation(&mut self, incarnation: Incarnation) {
         self.consensus.renew_incarnation(incarnation);
+    }
+
+    /// Takes the marks from the disk, and the `end` of the recovered log, before [`Machine::start`].
+    pub(crate) fn recover_log_marks(&mut self, marks: LogMarks, end: u64) {
+        self.consensus.identity.recover_log_marks(marks, end);
     }
 
     /// Begins to take part; call once, after the last record.
@@ -133,6 +139,9 @@ impl Machine {
                 consensus.on_frame(from, true, state, directives);
                 if let Some(config) = &progress.config {
                     consensus.on_announcement(now, from, config);
+                }
+                if let Some(mark) = progress.log_mark {
+                    consensus.identity.on_log_mark(from, mark);
                 }
                 self.leadership.on_report(now, from, &progress.connected);
                 reports.on_progress(now, from, progress, consensus);
@@ -415,6 +424,16 @@ impl Machine {
     /// A sync of the log has taken this time.
     pub(crate) fn note_sync_time(&mut self, took: Duration) {
         self.batcher.sync_times.push(took);
+    }
+
+    /// The log is synced up to this position.
+    pub(crate) fn note_log_synced(&mut self, position: u64) {
+        self.consensus.identity.note_log_synced(position);
+    }
+
+    /// The log marks, if they have changed since the last call.
+    pub(crate) fn take_new_log_marks(&mut self) -> Option<&LogMarks> {
+        self.consensus.identity.take_new_log_marks()
     }
 
     // The turn.

@@ -21,7 +21,7 @@
 //! * [`identity`]: the owner of a directory. `replacement`: how its file is replaced on a full disk.
 //! * [`mod@unit`]: the records of one turn, as bytes. [`segment`]: the files of the log.
 //! * `wal`: the log in use, and its truncation. `recovery`: reading the log back. `reader`, `index`: helpers of both.
-//! * `synced_mark`: how far the log was synced. `presence`: the search for files that somebody has deleted.
+//! * `synced_mark`: how far the log and those of the peers were synced. `presence`: the search for files that somebody has deleted.
 //! * `unit_reader`: takes units apart, for `reader`, [`scrub`] and [`inspect`] alike.
 //! * [`snapshot`]: the state in a file, and the snapshots of a directory at a start. [`scrub`]: the search for damage.
 //! * [`backup`]: snapshots outside of a directory, and the start of a new cluster from one. [`restore`]: its directory.
@@ -70,6 +70,7 @@ pub use snapshot::Restart;
 pub(crate) use wal::AHEAD_SLICE_BYTES;
 pub use wal::Wal;
 
+use crate::log_marks::LogMarks;
 use directory::{names, remove, rename, sync_directory, take_directory};
 use fastrand::Rng;
 use synced_mark::{SYNCED_NAME, SyncedMark};
@@ -173,10 +174,25 @@ impl<Fs: Files> Storage<Fs> {
         self.wal.recover(covered, self.mark.position(), &mut give)
     }
 
+    /// How far the log is synced; `None` while it cannot be used.
+    pub(crate) fn synced(&self) -> Option<unit::Position> {
+        self.wal.extent().map(|extent| extent.synced)
+    }
+
+    /// The marks in `SYNCED`.
+    pub(crate) fn log_marks(&self) -> &LogMarks {
+        self.mark.marks()
+    }
+
+    /// Makes the next [`Storage::mark_synced`] store these marks.
+    pub(crate) fn set_log_marks(&mut self, marks: &LogMarks) {
+        self.mark.set_marks(marks);
+    }
+
     /// `lost-end-is-damage`: notes in `SYNCED` how far the log is synced.
     pub(crate) fn mark_synced(&mut self) -> Result<(), StorageError> {
-        let Some(extent) = self.wal.extent() else { return Ok(()) };
-        Ok(self.mark.advance(&self.files, extent.synced)?)
+        let Some(synced) = self.synced() else { return Ok(()) };
+        Ok(self.mark.advance(&self.files, synced)?)
     }
 
     /// Like [`Storage::mark_synced`], and durably.
@@ -259,6 +275,12 @@ impl<Fs: Files> Storage<Fs> {
     pub fn wal_mut(&mut self) -> &mut Wal<Fs> {
         &mut self.wal
     }
+}
+
+/// The marks that a start would find in a directory; `None` if its files cannot be read. For simulations.
+pub fn stored_log_marks<Fs: Files>(files: &Fs) -> Option<LogMarks> {
+    let identity = Identity::read_with(files, Retry::NoWait).ok()??;
+    Some(SyncedMark::read(files, identity.log_id).ok()?.marks().clone())
 }
 
 /// Whether a node or a restore writes files with this name.

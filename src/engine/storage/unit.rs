@@ -93,6 +93,19 @@ impl fmt::Display for Position {
     }
 }
 
+/// The form in a [`LogMark`](synod_proto::wire::hello::LogMark), which has the same order.
+impl From<Position> for u64 {
+    fn from(position: Position) -> u64 {
+        u64::from(position.segment) << 32 | u64::from(position.offset)
+    }
+}
+
+impl From<u64> for Position {
+    fn from(number: u64) -> Position {
+        Position { segment: (number >> 32) as u32, offset: number as u32 }
+    }
+}
+
 impl Position {
     /// The position `bytes` further in the same segment.
     pub(super) fn plus(self, bytes: u32) -> Position {

@@ -81,6 +81,7 @@ impl<F: Files> Turn<F> {
         if now >= self.presence_at {
             self.find_missing(now)?;
         }
+        self.pass_on_log_marks();
         self.storage.mark_synced().map_err(Fatal::Storage)?;
         self.read(now)?;
 
@@ -95,6 +96,13 @@ impl<F: Files> Turn<F> {
         self.raise_format()?;
         self.ended = self.scrub_and_repair(now, env)?;
         Ok(())
+    }
+
+    /// Gives the storage the log marks that the machine has taken meanwhile.
+    pub(super) fn pass_on_log_marks(&mut self) {
+        if let Some(marks) = self.machine.take_new_log_marks() {
+            self.storage.set_log_marks(marks);
+        }
     }
 
     /// When [`Turn::work_on_files`] has something to do, if nothing comes before.

@@ -36,6 +36,7 @@ impl<F: Files> Turn<F> {
                 break;
             }
         }
+        self.pass_on_log_marks();
         self.storage.mark_end().map_err(Fatal::Storage)
     }
 

@@ -96,6 +96,9 @@ impl<F: Files> Turn<F> {
         let now = env.now();
         env.event(now, Event::Synced { records, up_to, took });
         self.machine.note_sync_time(took);
+        if let Some(synced) = self.storage.synced() {
+            self.machine.note_log_synced(synced.into());
+        }
 
         // With the rule turned off, as in a lesson, records that arrived during the sync wrongly count as durable.
         let up_to = if self.machine.settings().rules.sync_covers_its_unit {

@@ -3,6 +3,7 @@
 use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::error::ErrorCode;
 use super::secret::{SECRET_BYTES, Secret};
+use crate::versions::Capability;
 use synod_paxos::membership::MEMBERS_MAX;
 use synod_paxos::{Announcement, Incarnation, LogTime, NodeId, Slot, Start};
 
@@ -111,6 +112,19 @@ pub struct NodeHello {
     pub config: Option<Announcement>,
     /// The node that `remembered` describes. Another node may answer at its address. `None`: to a client.
     pub receiver: Option<NodeId>,
+    /// The highest mark that the receiver has reported to the sender.
+    pub log_mark: Option<LogMark>,
+}
+
+/// A position up to which a node has synced its log. While the node keeps this incarnation, its log never ends earlier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogMark {
+    /// The incarnation of the node.
+    pub incarnation: Incarnation,
+    /// The start that has reported the position.
+    pub start: Start,
+    /// The segment in the high half, and the offset in the low half.
+    pub position: u64,
 }
 
 /// The addresses of a node for Redis clients, `host:port` each. Empty: the node does not serve them.
@@ -194,6 +208,22 @@ impl Field for Base {
     }
 }
 
+impl Field for LogMark {
+    fn put(&self, out: &mut Writer<'_>) {
+        self.incarnation.put(out);
+        self.start.put(out);
+        out.u64(self.position);
+    }
+
+    fn take(from: &mut Reader<'_>, field: &'static str) -> Result<Self, DecodeError> {
+        Ok(LogMark {
+            incarnation: Incarnation::take(from, field)?,
+            start: Start::take(from, field)?,
+            position: from.u64(field)?,
+        })
+    }
+}
+
 impl Field for RosterEntry {
     fn put(&self, out: &mut Writer<'_>) {
         self.node.put(out);
@@ -253,7 +283,7 @@ pub(super) fn take_hello(from: &mut Reader<'_>) -> Result<Hello, DecodeError> {
     let cluster_id = from.u64("cluster id")?;
     let kind = match from.u8("kind")? {
         KIND_CLIENT => HelloKind::Client { secret: take_secret(from)? },
-        KIND_NODE => HelloKind::Node(Box::new(take_node_hello(features, from)?)),
+        KIND_NODE => HelloKind::Node(Box::new(take_node_hello(features, version_max, from)?)),
         byte => return Err(DecodeError::Unknown { field: "kind", byte }),
     };
 
@@ -304,15 +334,27 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
     }
     // Node id 0 stands for no receiver.
     hello.receiver.unwrap_or_default().put(out);
+
+    if has_log_mark_field(hello, of.version_max) {
+        out.flag(hello.log_mark.is_some());
+        if let Some(mark) = &hello.log_mark {
+            mark.put(out);
+        }
+    }
 }
 
-fn take_node_hello(features: u64, from: &mut Reader<'_>) -> Result<NodeHello, DecodeError> {
+/// The HELLO to a client ends before this field, and so does that of an older build during an upgrade.
+fn has_log_mark_field(hello: &NodeHello, version_max: u16) -> bool {
+    hello.receiver.is_some() && Capability::LogMarks.is_in(version_max)
+}
+
+fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Result<NodeHello, DecodeError> {
     let node = NodeId::take(from, "node")?;
     if node == NodeId(0) {
         return Err(DecodeError::OutOfRange { field: "node", value: 0 });
     }
 
-    Ok(NodeHello {
+    let mut hello = NodeHello {
         node,
         incarnation: Incarnation::take(from, "incarnation")?,
         start: Start::take(from, "start")?,
@@ -340,7 +382,13 @@ fn take_node_hello(features: u64, from: &mut Reader<'_>) -> Result<NodeHello, De
             None
         },
         receiver: Some(NodeId::take(from, "receiver")?).filter(|node| node.0 > 0),
-    })
+        log_mark: None,
+    };
+
+    if has_log_mark_field(&hello, version_max) && from.flag("has log mark")? {
+        hello.log_mark = Some(LogMark::take(from, "log mark")?);
+    }
+    Ok(hello)
 }
 
 fn take_lease_ms(features: u64, from: &mut Reader<'_>) -> Result<u32, DecodeError> {

@@ -4,13 +4,14 @@
 
 use super::agreement::take_optional;
 use super::bytes::{DecodeError, Field, Reader, Writer};
-use super::hello::{put_nodes, take_nodes};
+use super::hello::{LogMark, put_nodes, take_nodes};
 use synod_paxos::{Announcement, NodeId, Slot};
 
 const RECOVERING: u8 = 1;
 const DIVERGED: u8 = 2;
 const STOPPING: u8 = 4;
 const STALLED: u8 = 8;
+const HAS_LOG_MARK: u8 = 16;
 
 /// A quota whose lowest byte has this value was lowered to fit real memory. The mark is in the number because PROGRESS
 /// has no field for the cause, and older builds refuse unknown flags.
@@ -73,6 +74,8 @@ pub struct Progress {
     pub sync_median_us: u32,
     /// The members to which it can send, without the voters that answer it late; ascending.
     pub connected: Vec<NodeId>,
+    /// How far it has synced its log. `None`: it is recovering, or the receiver's build would refuse this field.
+    pub log_mark: Option<LogMark>,
     /// Its configuration of members; `None`: it is still the founding roster.
     pub config: Option<Announcement>,
 }
@@ -91,11 +94,15 @@ pub(super) fn put_progress(progress: &Progress, out: &mut Writer<'_>) {
     out.u8(bit(progress.is_recovering, RECOVERING)
         | bit(progress.is_diverged, DIVERGED)
         | bit(progress.is_stopping, STOPPING)
-        | bit(progress.is_stalled, STALLED));
+        | bit(progress.is_stalled, STALLED)
+        | bit(progress.log_mark.is_some(), HAS_LOG_MARK));
     out.u64(progress.clock_ms);
     out.u64(progress.quota_bytes);
     out.u32(progress.sync_median_us);
     put_nodes(&progress.connected, out);
+    if let Some(mark) = &progress.log_mark {
+        mark.put(out);
+    }
     if let Some(config) = &progress.config {
         config.put(out);
     }
@@ -105,7 +112,7 @@ pub(super) fn take_progress(from: &mut Reader<'_>) -> Result<Progress, DecodeErr
     let applied = Slot::take(from, "applied")?;
     let free_bytes = from.u64("free_bytes")?;
     let health = from.u8("health")?;
-    if health & !(RECOVERING | DIVERGED | STOPPING | STALLED) != 0 {
+    if health & !(RECOVERING | DIVERGED | STOPPING | STALLED | HAS_LOG_MARK) != 0 {
         return Err(DecodeError::Unknown { field: "health", byte: health });
     }
 
@@ -120,6 +127,7 @@ pub(super) fn take_progress(from: &mut Reader<'_>) -> Result<Progress, DecodeErr
         quota_bytes: from.u64("quota_bytes")?,
         sync_median_us: from.u32("sync_median_us")?,
         connected: take_nodes(from, "connected count", "connected")?,
+        log_mark: (health & HAS_LOG_MARK != 0).then(|| LogMark::take(from, "log mark")).transpose()?,
         config: take_optional(from, |from| Announcement::take(from, "configuration"))?,
     })
 }

@@ -257,6 +257,7 @@ fn largest_hello() -> Hello {
                 ..synod_paxos::Announcement::founding(nodes.clone().map(NodeId).collect())
             }),
             receiver: Some(NodeId(2)),
+            log_mark: Some(hello::LogMark { incarnation, start: Start::default(), position: u64::MAX }),
             roster: nodes.map(entry).collect(),
             lease_ms: hello::LEASE_MS_MAX,
             version: 1,

@@ -204,6 +204,11 @@ fn node_hello() -> NodeHello {
     NodeHello {
         config: None,
         receiver: Some(NodeId(1)),
+        log_mark: Some(hello::LogMark {
+            incarnation: incarnation(1),
+            start: Start { counter: 3, token: 0x4444_4444_4444_4444 },
+            position: 0x1_0000_1a40,
+        }),
         node: NodeId(2),
         incarnation: incarnation(2),
         start: start_of_2(),
@@ -227,7 +232,7 @@ fn handshake() -> Vec<(&'static str, u64, Frame)> {
     vec![
         ("hello-client", 0, Frame::Hello(client.clone())),
         ("hello-secret", 0, Frame::Hello(client.with_secret(Some(secret)))),
-        ("hello-node", 0, hello_of(NodeHello { remembered: None, receiver: None, ..node_hello() })),
+        ("hello-node", 0, hello_of(NodeHello { remembered: None, receiver: None, log_mark: None, ..node_hello() })),
         ("hello-peer", 0, hello_of(node_hello())),
     ]
 }
@@ -260,6 +265,11 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
                 quota_bytes: 1 << 30,
                 sync_median_us: 800,
                 connected: vec![NodeId(1), NodeId(3)],
+                log_mark: Some(hello::LogMark {
+                    incarnation: incarnation(2),
+                    start: start_of_2(),
+                    position: 0x1_0000_1b08,
+                }),
                 ..Default::default()
             }),
         ),

@@ -4,9 +4,10 @@ use super::commands::entry;
 use super::{as_object, hex, ids, roster};
 use serde_json::{Value, json};
 use synod_command::render::put_bytes;
+use synod_engine::storage::unit::Position;
 use synod_paxos::message::{Heartbeat, HeartbeatAck, Promise};
 use synod_paxos::{Incarnation, Message, Start, Voter};
-use synod_proto::wire::hello::NodeHello;
+use synod_proto::wire::hello::{LogMark, NodeHello};
 use synod_proto::wire::{Hello, HelloKind, Transfer};
 
 pub(super) fn transfer(of: &Transfer) -> Value {
@@ -58,6 +59,7 @@ fn node_hello(of: &NodeHello) -> Value {
         "incarnation": of.incarnation.to_string(),
         "start": of.start.to_string(),
         "remembered": of.remembered.as_ref().map(life),
+        "log_mark": of.log_mark.map(log_mark),
         "founded": of.founded,
         "advertise": of.advertise,
         "debug": of.debug,
@@ -68,6 +70,11 @@ fn node_hello(of: &NodeHello) -> Value {
         "lease_ms": of.lease_ms,
         "config": of.config.as_ref().map(ToString::to_string),
     })
+}
+
+pub(super) fn log_mark(of: LogMark) -> Value {
+    let position = Position::from(of.position).to_string();
+    json!({ "incarnation": of.incarnation.to_string(), "start": of.start.to_string(), "position": position })
 }
 
 fn voter(of: &Voter) -> Value {

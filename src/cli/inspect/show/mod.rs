@@ -16,7 +16,7 @@ pub(super) use files::record;
 
 use commands::{reply, request};
 use files::{identity, item, segment, snapshot, unit};
-use messages::{hello, message, transfer};
+use messages::{hello, log_mark, message, transfer};
 use serde_json::{Map, Value, json};
 use synod_command::render::put_bytes;
 use synod_engine::storage::inspect::Part;
@@ -64,6 +64,7 @@ pub(super) fn frame(header: frame::Header, of: &Frame) -> Value {
             "quota_bytes": of.quota_bytes,
             "sync_median_us": of.sync_median_us,
             "connected": of.connected.iter().map(|node| node.0).collect::<Vec<_>>(),
+            "log_mark": of.log_mark.map(log_mark),
             "config": of.config.as_ref().map(ToString::to_string),
         }),
         Frame::FreeMemory { bytes, usage } => json!({ "bytes": bytes, "usage": usage }),

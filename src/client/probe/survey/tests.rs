@@ -28,6 +28,7 @@ fn survey(answers: &[Answer]) -> Survey {
             redis: Default::default(),
             config: None,
             receiver: None,
+            log_mark: None,
         },
         cluster: Cluster { name: "synod".into(), id },
         source: Err(refused()),

@@ -176,6 +176,10 @@ impl Consensus {
             self.drain(state, directives);
             directives.push(Directive::Note(Note::LostMemory { reason }));
             self.replica.on_state_lost(now, &mut self.out);
+            for peer in self.identity.peers_without_report() {
+                let detail = "this node has lost its state, and asks what its peers remember".into();
+                directives.push(Directive::Refuse { peer, code: ErrorCode::Replaced, detail });
+            }
         }
 
         let may_vote = self.identity.is_founded() && self.identity.lost_state().is_none() && self.stranded.is_none();
@@ -245,6 +249,9 @@ impl Consensus {
 mod tests {
     use super::*;
     use crate::machine::testing::Parts;
+    use synod_paxos::{Ballot, Message};
+    use synod_proto::wire::RosterEntry;
+    use synod_proto::wire::hello::Base;
 
     #[test]
     fn the_only_voter_is_founded_only_once_its_records_are_synced() {
@@ -273,6 +280,38 @@ mod tests {
                 |directive: &_| matches!(directive, Directive::Append(Record::Installed { slot: at }) if *at == slot);
             assert_eq!(parts.directives.iter().any(is_mark), !is_proven);
         }
+    }
+
+    #[test]
+    fn lost_node_reconnects_to_peers_that_greeted_it_unfounded() {
+        let mut parts = Parts::of(3);
+        let ids = parts.settings.nodes.clone();
+        let incarnation = parts.settings.incarnation;
+        let roster = Vec::from_iter(ids.iter().map(|&node| RosterEntry { node, incarnation, base: Base::default() }));
+        let founding = [Record::Roster(roster), Record::Founded];
+        for record in founding.clone() {
+            parts.consensus.recover(record);
+        }
+        parts.start();
+
+        let Parts { consensus, state, directives, now, .. } = &mut parts;
+        for (peer, records) in [(NodeId(2), &founding[..]), (NodeId(3), &[])] {
+            let mut identity = Identity::new(&Settings::new(peer, ids.clone()));
+            for record in records {
+                identity.recover(record.clone());
+            }
+            consensus.on_hello(peer, &identity.hello_to(Some(consensus.node)), false, state, directives);
+            consensus.on_link_up(peer, directives);
+        }
+
+        let forgotten = Message::Forgotten { incarnation, ballot: Ballot::ZERO, slot: Slot(1) };
+        consensus.on_message(*now, NodeId(2), forgotten, true, state, directives);
+        consensus.after_input(*now, state, directives);
+        let closed = directives.iter().filter_map(|directive| match directive {
+            Directive::Refuse { peer, .. } => Some(*peer),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(closed), [NodeId(3)]);
     }
 
     #[test]

@@ -88,7 +88,9 @@ impl Reports {
 
         let measured = self.measured_memory(self.node);
         for &to in readers {
-            directives.push(Directive::SendProgress { to, progress: progress.clone() });
+            // Until this node has recovered, its peers keep the mark that has shown the loss. A salvage needs it.
+            let log_mark = if progress.is_recovering { None } else { identity.log_mark_for(to) };
+            directives.push(Directive::SendProgress { to, progress: Progress { log_mark, ..progress.clone() } });
             if let Some((bytes, usage)) = measured {
                 directives.push(Directive::SendFreeMemory { to, bytes, usage });
             }
@@ -268,6 +270,7 @@ pub(in crate::machine) fn own_progress(
         quota_bytes,
         sync_median_us: u32::try_from(sync_median.as_micros()).unwrap_or(u32::MAX),
         connected: connected.filter(|node| members.is_member(*node)).collect(),
+        log_mark: None, // depends on the receiver
         config: consensus.identity.announcement(),
     }
 }

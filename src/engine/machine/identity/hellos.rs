@@ -48,6 +48,7 @@ impl Identity {
                 redis: self.info.redis.clone(),
                 config: self.announcement(),
                 receiver: peer,
+                log_mark: peer.and_then(|node| self.log_mark_of(node)),
             })),
         }
     }

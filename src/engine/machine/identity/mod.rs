@@ -23,6 +23,7 @@ mod hello_check;
 mod hellos;
 mod join;
 mod links;
+mod marks;
 mod members;
 mod node_info;
 mod origin;
@@ -46,6 +47,7 @@ use candidates::Candidates;
 use founding::Founding;
 use join::Join;
 use links::Links;
+use marks::Marks;
 use members::Members;
 use node_info::NodeInfo;
 use origin::base_of;
@@ -66,6 +68,7 @@ pub struct Identity {
     join: Option<Join>,
     pub(super) members: Members,
     pub(super) peers: PeerIdentities,
+    marks: Marks,
     pub(super) state_loss: StateLoss,
     /// Where the state on the disk comes from.
     origin: Origin,
@@ -99,6 +102,7 @@ impl Identity {
             join: settings.nodes.is_empty().then(Join::default),
             members,
             peers: PeerIdentities::default(),
+            marks: Marks::default(),
             state_loss,
             origin: Origin::Empty,
             checks_origin: true,

@@ -9,8 +9,8 @@ use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Hello, Record};
 
 impl Identity {
-    /// Checks that the data directory contains the incarnation and start that a peer remembers
-    /// (`recover-before-votes`). If only the start is missing, a record keeps that fact, because the peer will remember
+    /// Checks that the data directory contains the incarnation, the start and the log mark that a peer remembers
+    /// (`recover-before-votes`). If the incarnation is right, a record keeps the loss, because the peer will remember
     /// the current start from now on.
     pub(super) fn check_own_memory(&mut self, from: NodeId, peer: &NodeHello, written: u64) -> Option<Record> {
         let info = &self.info;
@@ -38,7 +38,17 @@ impl Identity {
         if told != own && self.members.names(own) && self.members.is_ahead_of(peer) {
             return None;
         }
-        self.state_loss.check_remembered(from, told, start, info, self.members.newest(), written)
+        let record = self.state_loss.check_remembered(from, told, start, info, self.members.newest(), written);
+        record.or_else(|| self.check_log_mark(from, peer.log_mark?, written))
+    }
+
+    /// The connected peers that have not reported what they remember of this node, because they were not founded at their
+    /// last HELLO. After a loss, only a new HELLO makes them witnesses.
+    pub(in crate::machine) fn peers_without_report(&self) -> Vec<NodeId> {
+        if !self.founding.has_founded() {
+            return Vec::new();
+        }
+        self.links.connected().iter().copied().filter(|peer| !self.state_loss.has_report_of(*peer)).collect()
     }
 
     /// Lets a learner take a new incarnation if a peer that it refuses remembers another one of it.

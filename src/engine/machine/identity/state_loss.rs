@@ -1,7 +1,7 @@
 //! State loss: how a node detects that it lost durable state, and which new incarnation it takes.
 //!
-//! Each peer remembers the last incarnation and start of this node that it met, and sends them in HELLO. If the data
-//! directory does not contain them, it is not the one that promised and voted. The node then takes an incarnation of
+//! Each peer remembers the last incarnation, start and log mark (`marks`) of this node, and sends them in HELLO. If the
+//! data directory does not contain them, it is not the one that promised and voted. The node then takes an incarnation of
 //! the next generation, with a new token, and recovers with it (`paxos::recovery`). Invariants:
 //! * `recover-before-votes`: A node that lost its state does not vote, after a restart either, until a new incarnation
 //!   has recovered.
@@ -145,6 +145,10 @@ impl StateLoss {
     /// A founded peer has reported what it remembers of this node.
     pub(super) fn note_report(&mut self, from: NodeId) {
         self.reported.insert(from);
+    }
+
+    pub(super) fn has_report_of(&self, peer: NodeId) -> bool {
+        self.reported.contains(&peer)
     }
 
     /// `witnesses-of-one-cluster`: forgets what peers have reported, and a loss that only their reports show.

@@ -249,11 +249,16 @@ fn position_ask() -> impl Strategy<Value = ReadPositionId> {
     (any::<u64>(), slot()).prop_map(|(start, number)| ReadPositionId { start, number: number.0 })
 }
 
+fn log_mark() -> impl Strategy<Value = hello::LogMark> {
+    let parts = (incarnation(), start(), any::<u64>());
+    parts.prop_map(|(incarnation, start, position)| hello::LogMark { incarnation, start, position })
+}
+
 fn node_hello() -> impl Strategy<Value = NodeHello> {
     let identity = (node(), incarnation(), start(), option::of((incarnation(), start())));
     let listed = btree_set(node(), 0..8);
     let addresses = (".{0,20}", ".{0,20}", ".{0,20}", ".{0,20}");
-    let log = (any::<u16>(), count(), announcement(), option::of(node()));
+    let log = (any::<u16>(), count(), announcement(), option::of(node()), option::of(log_mark()));
     (identity, any::<bool>(), addresses, listed, base(), roster(), log).prop_map(
         |(
             identity,
@@ -262,7 +267,7 @@ fn node_hello() -> impl Strategy<Value = NodeHello> {
             listed,
             base,
             roster,
-            (version, log_time, config, receiver),
+            (version, log_time, config, receiver, log_mark),
         )| {
             NodeHello {
                 node: identity.0,
@@ -281,17 +286,21 @@ fn node_hello() -> impl Strategy<Value = NodeHello> {
                 redis: RedisAddresses { store, sentinel },
                 config,
                 receiver,
+                log_mark,
             }
         },
     )
 }
 
-/// Sets the field that a HELLO has only with read leases.
-fn with_its_fields(features: u64, mut kind: HelloKind) -> HelloKind {
-    if let HelloKind::Node(node) = &mut kind
-        && features & hello::FEATURE_READ_LEASES != 0
-    {
-        node.lease_ms = 500;
+/// Fits the fields that only some HELLOs have to the features and the version.
+fn with_its_fields(features: u64, version_max: u16, mut kind: HelloKind) -> HelloKind {
+    if let HelloKind::Node(node) = &mut kind {
+        if features & hello::FEATURE_READ_LEASES != 0 {
+            node.lease_ms = 500;
+        }
+        if version_max < 8 || node.receiver.is_none() {
+            node.log_mark = None;
+        }
     }
     kind
 }
@@ -309,7 +318,7 @@ fn any_hello() -> BoxedStrategy<Hello> {
             version_min: hello::PROTOCOL_VERSION_MIN,
             version_max,
             features,
-            kind: with_its_fields(features, kind),
+            kind: with_its_fields(features, version_max, kind),
             cluster_name,
             cluster_id,
         })
@@ -335,7 +344,8 @@ fn transfer() -> impl Strategy<Value = Transfer> {
 fn progress() -> impl Strategy<Value = Progress> {
     let numbers = (count(), any::<u64>(), count(), any::<u64>(), any::<u32>());
     let connected = btree_set(1..=u16::MAX, 0..7);
-    (numbers, any::<[bool; 4]>(), connected, announcement()).prop_map(|(numbers, health, connected, config)| {
+    let parts = (numbers, any::<[bool; 4]>(), connected, option::of(log_mark()), announcement());
+    parts.prop_map(|(numbers, health, connected, log_mark, config)| {
         let (applied, free_bytes, clock_ms, quota_bytes, sync_median_us) = numbers;
         let [is_recovering, is_diverged, is_stopping, is_stalled] = health;
         Progress {
@@ -349,6 +359,7 @@ fn progress() -> impl Strategy<Value = Progress> {
             quota_bytes,
             sync_median_us,
             connected: connected.into_iter().map(NodeId).collect(),
+            log_mark,
             config,
         }
     })
