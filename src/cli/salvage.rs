@@ -37,8 +37,7 @@ pub(super) struct SalvageArgs {
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// A data directory of the cluster, or a copy of one. Repeat it for all that survive, including those of
-    /// non-voting members. An outdated copy may be mistaken for an intact voter, unless another directory knows of a
-    /// later start of that node
+    /// non-voting members. An outdated copy counts as an intact voter, unless another directory knows better
     #[arg(long = "data-dir", required_unless_present = "archive", value_name = "DIR")]
     data_dirs: Vec<PathBuf>,
     /// Read the folder of `synod archive` instead of data directories
@@ -275,7 +274,7 @@ impl From<SalvageError> for CliError {
             SalvageError::Directory(OpenError::NoSnapshot { .. } | OpenError::Missing { .. })
             | SalvageError::MixedClusters { .. }
             | SalvageError::UnknownCluster { .. }
-            | SalvageError::Conflict { .. }
+            | SalvageError::Forked { .. }
             | SalvageError::CannotDecode { .. }
             | SalvageError::Panic(_) => Exit::DAMAGED,
             SalvageError::Directory(error) => restore::code(error),

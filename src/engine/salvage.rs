@@ -11,6 +11,9 @@
 //!
 //! A damaged log adds the entries that can still be read. They are true votes, so they cannot spoil the result.
 //!
+//! A node that has voted on an old copy breaks that argument, because it may have helped to choose a slot twice. Logs that
+//! show such a fork are refused.
+//!
 //! No directory is changed or locked. The result is a backup, from which a new cluster is restored.
 //!
 //! * `directory`: what one directory holds. `damaged_log`: what is left of a damaged log. `error`: the refusals.
@@ -273,6 +276,7 @@ fn read_and_apply<Fs: Files>(
         }
     }
 
+    directory::check_forks(&directories, covered, &voters)?;
     if replay.is_done() {
         gaps.retain(|gap| *gap.start() <= replay.state.applied());
     } else if let Some(target) = target {
@@ -417,7 +421,7 @@ fn pick<Fs: Files>(directories: &[Directory<Fs>], covered: Slot) -> Result<Picks
             if best.is_chosen() && sighting.is_chosen() && best.crc != sighting.crc {
                 let first = directories[*holder].name.clone();
                 let other = directory.name.clone();
-                return Err(SalvageError::Conflict { slot, first, other });
+                return Err(SalvageError::Forked { slot, first, other });
             }
             if sighting.rank > best.rank {
                 *best = sighting;

@@ -3,7 +3,11 @@
 //! Only the last record of each slot counts. An acceptor never goes back to a lower ballot, and writes no vote for a
 //! slot that it knows as chosen. Entries stay on disk until they are applied.
 //!
-//! Not here: how much a damaged log still proves (`damaged_log`).
+//! Not here: how much a damaged log still proves (`damaged_log`), and what directories show about each other (`old_copies`).
+
+mod old_copies;
+
+pub(super) use old_copies::check_forks;
 
 use super::damaged_log::DamagedLog;
 use super::{OnDamage, SalvageError, Source, Voters};
@@ -202,14 +206,8 @@ impl<Fs: Files> Directory<Fs> {
     /// Its sightings for the slots after `covered`, which must not be below [`Directory::needs`]. A slot may have two.
     pub(super) fn sightings_after(&self, covered: Slot) -> impl Iterator<Item = (Slot, Sighting)> {
         let sightings = self.records.sightings.range(covered.next()..);
-        let sightings = sightings.map(|(&slot, &sighting)| {
-            if slot <= self.records.watermark {
-                let rank = Rank::Chosen;
-                (slot, Sighting { rank, ..sighting })
-            } else {
-                (slot, sighting)
-            }
-        });
+        let sightings =
+            sightings.map(|(&slot, &sighting)| (slot, Sighting { rank: self.rank(slot, sighting.rank), ..sighting }));
         sightings.chain(self.damaged.iter().flat_map(DamagedLog::sightings).filter(move |(slot, _)| *slot > covered))
     }
 
@@ -241,8 +239,8 @@ impl<Fs: Files> Directory<Fs> {
             Some("its log has lost its end")
         } else if !is_entitled || self.records.has_lost_state || !self.records.is_founded {
             Some("its node had lost its data, and had not recovered yet")
-        } else if all.iter().any(|other| other.knows_later_start_of(self)) {
-            Some("it is an old copy: another directory knows a later start of its node")
+        } else if all.iter().any(|other| other.knows_later_state_of(self)) {
+            Some("it is an old copy: another directory knows a later state of its node")
         } else {
             None
         }
@@ -273,6 +271,11 @@ impl<Fs: Files> Directory<Fs> {
         }
     }
 
+    /// The rank of a record's sighting, once the watermark is taken into account.
+    fn rank(&self, slot: Slot, recorded: Rank) -> Rank {
+        if slot <= self.records.watermark { Rank::Chosen } else { recorded }
+    }
+
     fn logs(&self) -> impl Iterator<Item = &Records> {
         std::iter::once(&self.records).chain(self.damaged.as_ref().map(|damaged| &damaged.records))
     }
@@ -283,19 +286,6 @@ impl<Fs: Files> Directory<Fs> {
 
     fn incarnation(&self) -> Incarnation {
         self.records.incarnation.unwrap_or(self.identity.incarnation)
-    }
-
-    fn knows_later_start_of(&self, other: &Directory<Fs>) -> bool {
-        let own = other.incarnation();
-        let last = other.identity.starts.last().map_or(0, |start| start.counter);
-        let known = self.records.peers.get(&other.identity.node);
-        known.is_some_and(|(incarnation, start)| {
-            if *incarnation == own {
-                start.counter > last
-            } else {
-                incarnation.generation > own.generation
-            }
-        })
     }
 }
 

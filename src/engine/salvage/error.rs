@@ -38,12 +38,13 @@ pub enum SalvageError {
          separately, and compare the results with `synod export --backup`"
     )]
     UnknownCluster { first: String, other: String },
-    /// Two directories have different chosen entries for a slot.
+    /// Two directories continue the log differently, in this slot or before it.
     #[error(
-        "{first} and {other} have different chosen entries in slot {slot}, so a node must have run on an old \
-         copy of its directory; salvage them separately, and compare the results with `synod export --backup`"
+        "the logs of {first} and {other} have forked by slot {slot}: a node has voted on an old copy of its directory, \
+         so each side may have acknowledged writes that the other lacks. Salvage them separately, and compare the \
+         results with `synod export --backup`"
     )]
-    Conflict { slot: Slot, first: String, other: String },
+    Forked { slot: Slot, first: String, other: String },
     /// No directory has these slots, and the options do not say what to do with later ones. `is_complete`: enough voters
     /// were read to prove that the first of them was never chosen.
     #[error(

@@ -3,6 +3,7 @@
 use super::*;
 use crate::kv::testing::put_of;
 use crate::kv::{Action, Command, Op, Txn, Writer};
+use crate::log_marks::LogMarks;
 use crate::storage::segment::{UNITS_BEGIN, segment_name};
 use crate::storage::sim::SimDisk;
 use crate::storage::snapshot::snapshot_name;
@@ -340,7 +341,7 @@ fn directories_that_do_not_belong_together_are_refused() {
     let one = directory(1, &[learned(1, "a")]);
     let foreign = directory_of("other", 2, &[learned(1, "a"), learned(2, "b")]);
     assert!(refusal(&[&one, &foreign]).contains("dir2 belongs to a different cluster from dir1"));
-    assert!(refusal(&[&one, &directory(2, &[learned(1, "b")])]).contains("different chosen entries in slot 1"));
+    assert!(refusal(&[&one, &directory(2, &[learned(1, "b")])]).contains("have forked by slot 1"));
     assert!(refusal(&[&directory(2, &[])]).contains("no snapshot and no entry"));
     let new = SimDisk::new(1);
     assert!(refusal(&[&one, &new]).contains("IDENTITY is missing"));
@@ -366,6 +367,51 @@ fn a_directory_that_may_lack_its_votes_adds_entries_but_is_no_voter() {
     let seen = Record::Peer { node, incarnation, start };
     append(&one, "test", 1, &[seen]);
     assert!(run(&[&one, &two]).coverage.is_complete() && !run(&[&one, &old_copy]).coverage.is_complete());
+}
+
+/// Gives `disk` a mark of the current start of node 1, this many bytes after the end of its log in `one`.
+fn add_mark(disk: &SimDisk, node: u16, one: &SimDisk, bytes: u64) {
+    let identity = storage::read_only::identity(one).unwrap();
+    let (mut log, _) = Storage::open(one.fork(), &storage::Options::new(NodeId(1), "test", 1)).unwrap();
+    log.recover(|_| {}).unwrap();
+    let position = u64::from(log.synced().unwrap()) + bytes;
+
+    let mut marks = LogMarks::default();
+    let mark = hello::LogMark { incarnation: identity.incarnation, start: identity.start(), position };
+    marks.remember(NodeId(1), mark, |_| true);
+    let (mut storage, _) = Storage::open(disk.clone(), &storage::Options::new(NodeId(node), "test", 1)).unwrap();
+    storage.recover(|_| {}).unwrap();
+    storage.set_log_marks(&marks);
+    storage.mark_synced().unwrap();
+}
+
+#[test]
+fn log_behind_a_mark_is_no_voter() {
+    for (bytes, is_complete) in [(0, true), (1, false)] {
+        let one = directory(1, &[vote(1, 1, "a"), vote(2, 1, "stale")]);
+        let two = directory(2, &[vote(1, 1, "a"), vote(2, 2, "b")]);
+        add_mark(&two, 2, &one, bytes);
+        let salvaged = run(&[&one, &two]);
+        assert_eq!((values(&salvaged).as_str(), salvaged.coverage.is_complete()), ("a b", is_complete));
+    }
+}
+
+#[test]
+fn vote_of_an_old_copy_replaces_no_other_entry() {
+    let one = directory(1, &[vote(1, 2, "second"), Record::ChosenUpto(Slot(1))]);
+    let three = directory(3, &[vote(1, 1, "first")]);
+    add_mark(&three, 3, &one, 0);
+    assert_eq!(values(&run(&[&one, &three])), "second", "the other vote was never chosen");
+
+    add_mark(&three, 3, &one, 1);
+    assert!(refusal(&[&three, &one]).contains("the logs of dir1 and dir3 have forked by slot 1"));
+}
+
+#[test]
+fn snapshot_hides_no_fork() {
+    let one = directory(1, &[learned(1, "a"), learned(2, "b")]);
+    add_snapshot(&one, &one);
+    assert!(refusal(&[&one, &directory(2, &[learned(1, "other")])]).contains("have forked by slot 1"));
 }
 
 #[test]

@@ -12,10 +12,13 @@ use super::identity::{IDENTITY_NAME, Identity};
 use super::reader::SLICE_BYTES;
 use super::segment::segment_of;
 use super::synced_mark::SyncedMark;
+use super::unit::Position;
 use super::unreadable::{self, Retry, confirm, confirmed, read_around};
 use super::wal::{SEGMENT_BYTES, Scan, Wal};
+use crate::log_marks::LogMarks;
 use synod_paxos::{Entry, Slot};
 use synod_proto::wire::Record;
+use synod_proto::wire::hello::LogMark;
 
 /// A log that was read back.
 #[derive(Debug)]
@@ -24,6 +27,8 @@ pub(crate) struct ReadOnlyLog<Fs: Files> {
     wal: Wal<Fs>,
     /// Whether the log ends before the position in `SYNCED`. It then lacks records that its node has acknowledged.
     pub(crate) has_lost_end: bool,
+    pub(crate) marks: LogMarks,
+    end: Position,
 }
 
 impl<Fs: Files> ReadOnlyLog<Fs> {
@@ -35,12 +40,18 @@ impl<Fs: Files> ReadOnlyLog<Fs> {
         give: &mut dyn FnMut(Record),
     ) -> Result<(ReadOnlyLog<Fs>, Scan), OpenError> {
         // Read `SYNCED` before the log, because a running node may advance both meanwhile.
-        let synced = SyncedMark::read(files, identity.log_id)?.position();
+        let synced = SyncedMark::read(files, identity.log_id)?;
         let mut wal = confirmed(files, Wal::open(files.clone(), identity, SEGMENT_BYTES))?;
         let scan = confirmed(files, wal.read_back(covered, give))?;
         scan.outlived.iter().try_for_each(|damage| confirm(files, damage))?;
-        let has_lost_end = synced.is_some_and(|synced| scan.end < synced);
-        Ok((ReadOnlyLog { files: files.clone(), wal, has_lost_end }, scan))
+        let has_lost_end = synced.position().is_some_and(|synced| scan.end < synced);
+        let marks = synced.marks().clone();
+        Ok((ReadOnlyLog { files: files.clone(), wal, has_lost_end, marks, end: scan.end }, scan))
+    }
+
+    /// Whether it lacks records that a peer's mark of it proves.
+    pub(crate) fn is_behind(&self, mark: LogMark) -> bool {
+        self.marks.is_behind(mark, self.end.into())
     }
 
     /// The log may lack entries up to this slot, so it needs a snapshot of it or of a later one.

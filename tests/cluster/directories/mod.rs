@@ -4,6 +4,7 @@
 //! starts with such directories, and every node is asked for its data.
 
 mod accidents;
+mod old_copies;
 
 use std::time::Duration;
 use synod::paxos::{NodeId, Slot};
