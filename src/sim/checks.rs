@@ -10,6 +10,7 @@
 //! | `messages`, `elections` | messages between nodes |
 //! | `acceptors` | the promises and votes in memory against those on disk |
 //! | `chosen` | that the disks would report each chosen entry after a restart |
+//! | `old_copies` | that an old copy does not vote, and that no intact node is taken for one |
 //! | `chains` | which chains take effect, and that no snapshot ends inside one |
 //! | `configurations` | who votes in which slot |
 //! | `replies`, `reads`, `outcomes` | replies to clients, and what clients conclude from them |
@@ -51,6 +52,7 @@ pub(super) mod late_writes;
 mod log_growth;
 mod messages;
 mod node_state;
+mod old_copies;
 mod outcomes;
 mod programs;
 mod quota;
@@ -68,6 +70,7 @@ mod watches;
 mod write_names;
 
 pub(super) use expected::Contents;
+pub(super) use old_copies::Image;
 pub(super) use outcomes::name_of;
 pub(super) use quota::{KnownQuotas, data_bytes};
 pub(super) use read_leases::check_read_leases;
@@ -179,6 +182,8 @@ struct DiskState {
     told: Ballot,
     /// Whether it was last replaced by an old copy of itself.
     is_old_copy: bool,
+    /// Set while that copy is an image, and has no record of its loss.
+    image: Option<Image>,
     used: BTreeSet<Ballot>,
     /// The last record of each slot: the ballot at which it was accepted (zero: learned), and the checksum of the
     /// entry.
@@ -469,18 +474,6 @@ impl Checks {
         self.lost_state.contains_key(&node)
     }
 
-    /// Whether peers would recognise an old copy of a node's directory, taken during `start`, before it votes. The copy
-    /// may be in any earlier configuration, so every node that was ever a voter together with it must have a later
-    /// start on disk.
-    pub(crate) fn is_known_as_old(&self, node: NodeId, start: Start) -> bool {
-        let knows_later = |other: &NodeId| {
-            let known = self.disks[usize::from(other.0) - 1].starts.get(&node);
-            *other == node || known.is_some_and(|known| known.counter > start.counter)
-        };
-        let mut with_node = self.configurations.all_voters().filter(|voters| voters.contains(&node));
-        with_node.all(|voters| voters.len() > 1 && voters.iter().all(knows_later))
-    }
-
     fn disk_mut(&mut self, node: NodeId) -> &mut DiskState {
         &mut self.disks[usize::from(node.0) - 1]
     }
@@ -540,6 +533,7 @@ impl Checks {
                 }
             }
 
+            self.check_loss_record(node, &record)?;
             self.on_durable(node, &record)?;
             match record {
                 Record::Accepted { slot, .. } | Record::Copied { slot, .. } | Record::Learned { slot, .. } => {
@@ -735,6 +729,7 @@ impl Checks {
         self.disk_mut(node).log_growth = before.log_growth;
         self.disk_mut(node).lease = before.lease;
         self.disk_mut(node).is_old_copy = before.is_old_copy;
+        self.disk_mut(node).image = before.image;
         // An old copy contains votes from before the records of the checker.
         self.disk_mut(node).log_growth.on_write(records, before.written);
         self.disk_mut(node).base = base;
@@ -779,12 +774,6 @@ impl Checks {
         }
 
         self.check_disk_has_chosen(node)
-    }
-
-    /// A node's directory was replaced by an old copy.
-    pub(crate) fn on_old_copy(&mut self, node: NodeId) {
-        self.on_disk_loss(node);
-        self.disk_mut(node).is_old_copy = true;
     }
 
     /// A node's directory was lost or replaced. Nothing is expected of it any more.

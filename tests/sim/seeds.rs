@@ -54,6 +54,7 @@ const EVENTS: &[&str] = &[
     "acceptor is back",
     "log set aside",
     "log zeroed",
+    "image restored",
     "votes again",
     "restarts with copies",
     "recovers a stale copy",

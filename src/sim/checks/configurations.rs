@@ -142,7 +142,7 @@ impl Checks {
     }
 
     /// The incarnation in a node's directory.
-    pub(super) fn incarnation_of(&self, node: NodeId) -> Incarnation {
+    pub(crate) fn incarnation_of(&self, node: NodeId) -> Incarnation {
         let taken = self.disks[usize::from(node.0) - 1].incarnation;
         let created = || self.created.get(&node).copied().unwrap_or_default();
         if taken.generation > 0 { taken } else { created() }

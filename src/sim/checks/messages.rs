@@ -47,6 +47,7 @@ impl Checks {
         let quorum_config = if counts_for_quorum { message.config() } else { None };
         if let Some(config) = quorum_config.or(confirmed.map(Ballot::config)) {
             self.check_voter(node, config, || format!("says {message}"))?;
+            self.check_vote_of_image(node, to, message)?;
             let is_entitled = self.configurations.numbered(config).is_some_and(|config| self.is_entitled(node, config));
             if !is_entitled {
                 let rule = match message {
@@ -230,7 +231,7 @@ impl Checks {
             self.elections.on_note(node, note, now, local, &self.configurations)?;
         }
 
-        let accuses = matches!(note, Note::Paxos(paxos::Note::VoteMissing { .. }) | Note::LostMemory { .. });
+        let accuses = matches!(note, Note::Paxos(paxos::Note::VoteMissing { .. }));
         match note {
             Note::Paxos(paxos::Note::DigestsDiffer { .. } | paxos::Note::Diverged { .. }) => {
                 return fail("no-false-alarm", format!("{node} {note}, and all nodes were equal at equal slots"));
@@ -242,10 +243,15 @@ impl Checks {
         }
 
         // A peer may have met the earlier incarnation, and cannot tell that from a lost directory.
-        let is_renewed = matches!(note, Note::LostMemory { .. }) && self.renewed.contains(&node);
-        if accuses && !self.any_state_lost && !is_renewed {
-            return fail("no-false-alarm", format!("{node} {note}, and nobody's memory was touched"));
+        let is_touched = self.choices_at_loss.contains_key(&node) || self.renewed.contains(&node);
+        match note {
+            Note::LostMemory { .. } if !is_touched => {
+                fail("no-false-alarm", format!("{node} {note}, and its memory was never touched"))
+            }
+            Note::Paxos(paxos::Note::VoteMissing { .. }) if !self.any_state_lost => {
+                fail("no-false-alarm", format!("{node} {note}, and nobody's memory was touched"))
+            }
+            _ => Ok(()),
         }
-        Ok(())
     }
 }

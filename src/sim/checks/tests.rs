@@ -67,7 +67,7 @@ fn a_node_with_an_old_copy_may_campaign_at_a_used_ballot_but_not_lead_at_it() {
     checks.on_append(NODE, &[Record::Used(ballot)]);
     assert_eq!(checks.on_sync(NODE).expect_err("it knows that its directory is empty").rule, "use-ballots-once");
 
-    checks.on_old_copy(NODE);
+    checks.on_old_copy(NODE, None);
     checks.on_restart(NODE, Slot::ZERO, &[]).expect("nothing is expected of an old copy");
     syncs(&mut checks, &[Record::Used(ballot)]);
     let entry = body::noop(LogTime(0));

@@ -4,6 +4,7 @@ use super::Cluster;
 use crate::checks::check_read_leases;
 use crate::clients::large_strings;
 use crate::clients::users::{self, ChangingUsers};
+use crate::faults::disk_loss::{foreign_backup, old_copy};
 use crate::faults::{Fault, FaultSet};
 use crate::network::Host;
 use crate::node::env::Arrival;
@@ -37,8 +38,9 @@ impl Cluster {
         let now = self.now;
         let ending = self.nodes[node].start(now, seed, &self.shared)?;
         self.after_turn(node, ending)?;
+        old_copy::empty_hidden_images(self);
         self.take_users(node)?;
-        crate::faults::disk_loss::foreign_backup::greet_from_foreign_replica(self, node, seed)
+        foreign_backup::greet_from_foreign_replica(self, node, seed)
     }
 
     /// Something arrives at a node. The node runs a turn if it is idle.

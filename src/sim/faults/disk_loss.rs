@@ -4,11 +4,12 @@
 //! moment, because nothing could be recovered without it.
 
 pub(crate) mod foreign_backup;
+pub(crate) mod old_copy;
 
 use super::Fault;
 use crate::cluster::Cluster;
 use crate::network::Host;
-use crate::node::{DirectoryCopy, FlippedBit, SimNode, StopCause};
+use crate::node::{FlippedBit, SimNode, StopCause};
 use crate::queue::Event;
 use fastrand::Rng;
 use std::time::Duration;
@@ -236,34 +237,6 @@ pub(crate) fn lose(cluster: &mut Cluster, node: usize) {
     cluster.shared.checks.borrow_mut().on_disk_loss(cluster.nodes[node].id);
 }
 
-/// Takes a copy of the directory, or restores the one that was taken. A copy that some peer might not recognise as
-/// old is not restored: nothing protects against that (`docs/internals/safety.md`, "Known limits").
-pub(crate) fn restore_copy(cluster: &mut Cluster, node: usize) {
-    let sim_node = &cluster.nodes[node];
-    if sim_node.has_foreign_data {
-        // The directory holds another cluster's data, so a copy would not be an old state of this node.
-        return;
-    }
-    let Some(copy) = &sim_node.copy else {
-        cluster.nodes[node].copy = Some(DirectoryCopy::of(sim_node));
-        return;
-    };
-
-    let is_known_as_old = cluster.shared.checks.borrow().is_known_as_old(sim_node.id, copy.start);
-    if !is_known_as_old || !may_lose_disk(cluster, node) {
-        return;
-    }
-
-    cluster.fault(Fault::OldCopy);
-    cluster.stop_process(node, StopCause::PowerLost);
-    cluster.log_at(Host::Node(node), || "comes back with an old copy of its directory".into());
-    let sim_node = &mut cluster.nodes[node];
-    if let Some(copy) = sim_node.copy.take() {
-        copy.restore_into(sim_node);
-    }
-    cluster.shared.checks.borrow_mut().on_old_copy(sim_node.id);
-}
-
 /// Offset of the last unit of a segment; 0 if there is none. Units of an earlier use of the file may follow it.
 fn last_unit(segment: u32, contents: &[u8]) -> usize {
     let mut at = UNITS_BEGIN;
@@ -276,46 +249,4 @@ fn last_unit(segment: u32, contents: &[u8]) -> usize {
         at += UNIT_HEADER_BYTES + unit.length as usize;
     }
     last
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::node::clock::Clock;
-    use synod_engine::machine::Settings;
-    use synod_engine::storage::scrub::Pace;
-    use synod_engine::storage::sim::SimDisk;
-
-    fn node() -> SimNode {
-        let clock = Clock::new(Time::ZERO, Time::ZERO, 0);
-        let disk = SimDisk::new(1);
-        disk.create("well").expect("the disk has no faults");
-        let settings = Settings::new(NodeId(1), vec![NodeId(1)]);
-        SimNode::new(settings, 1 << 14, 1 << 11, Pace::default(), clock, clock, disk)
-    }
-
-    #[test]
-    fn an_old_copy_of_a_full_disk_does_not_fill_a_disk_with_space() {
-        let mut node = node();
-        node.disk.set_capacity(8);
-        let copy = DirectoryCopy::of(&node);
-        node.disk.set_capacity(u64::MAX);
-        copy.restore_into(&mut node);
-        assert_eq!(node.disk.capacity(), u64::MAX);
-    }
-
-    #[test]
-    fn an_old_copy_restores_its_own_flipped_bit_and_removes_a_later_one() {
-        let mut node = node();
-        let flipped_bit = |name: &str| FlippedBit { name: name.into(), offset: 0, byte: Some(1), passes: 0 };
-        let name_of = |node: &SimNode| node.flipped_bit.as_ref().map(|flipped_bit| flipped_bit.name.clone());
-        node.flipped_bit = Some(flipped_bit("then"));
-        let rotten = DirectoryCopy::of(&node);
-        node.flipped_bit = None;
-        let well = DirectoryCopy::of(&node);
-        rotten.restore_into(&mut node);
-        assert_eq!(name_of(&node).as_deref(), Some("then"));
-        well.restore_into(&mut node);
-        assert_eq!(name_of(&node), None);
-    }
 }

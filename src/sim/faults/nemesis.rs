@@ -308,7 +308,7 @@ fn inject_into_node(
         Fault::BitRot => disk_loss::flip_bit_at_rest(cluster, node, rng),
         Fault::EmptyDirectory if rng.u8(0..3) == 0 => disk_loss::zero_log(cluster, node, rng),
         Fault::EmptyDirectory => disk_loss::wipe(cluster, node),
-        Fault::OldCopy => disk_loss::restore_copy(cluster, node),
+        Fault::OldCopy => disk_loss::old_copy::restore_copy(cluster, node),
         Fault::ForeignDirectory => foreign_backup::restore_foreign_directory(cluster, node, until, rng),
         _ => {}
     }

@@ -6,7 +6,7 @@ use crate::shared::Shared;
 use synod_engine::env::StorageStatus;
 use synod_engine::storage::Files;
 use synod_engine::storage::sim::SimDisk;
-use synod_paxos::Start;
+use synod_paxos::{Incarnation, Start};
 use synod_proto::wire::Record;
 
 /// A flipped bit.
@@ -24,22 +24,29 @@ pub(crate) struct FlippedBit {
     pub passes: u64,
 }
 
-/// A copy of a data directory, with its flipped bit and the start in which it was taken.
+/// A copy of a data directory, with its damage, and the incarnation and start in which it was taken.
 pub(crate) struct DirectoryCopy {
-    disk: SimDisk,
-    flipped_bit: Option<FlippedBit>,
-    deleted_after: Option<u64>,
+    pub disk: SimDisk,
+    pub flipped_bit: Option<FlippedBit>,
+    pub deleted_after: Option<u64>,
+    pub incarnation: Incarnation,
     pub start: Start,
 }
 
 impl DirectoryCopy {
-    pub(crate) fn of(node: &SimNode) -> DirectoryCopy {
+    pub(crate) fn of(node: &SimNode, incarnation: Incarnation) -> DirectoryCopy {
         DirectoryCopy {
             disk: node.disk.fork(),
             flipped_bit: node.flipped_bit.clone(),
             deleted_after: node.deleted_after,
+            incarnation,
             start: node.start,
         }
+    }
+
+    /// Whether no file is damaged or missing.
+    pub(crate) fn has_whole_files(&self) -> bool {
+        self.flipped_bit.is_none() && self.deleted_after.is_none()
     }
 
     /// Restores the copy. The capacity of the disk stays as it is.

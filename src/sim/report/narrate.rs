@@ -237,6 +237,7 @@ pub fn rules() -> impl Iterator<Item = &'static (&'static str, &'static str)> + 
 
 /// A new rule goes at the top.
 pub(crate) const RULES: &[(&str, &str)] = &[
+    ("log-reaches-its-marks", "an old copy lacks votes that were counted, so its vote can lose an acknowledged write"),
     ("due-fields-are-hidden", "a field that returns after its TTL revives a lock or a session that has ended"),
     ("due-fields-are-swept", "expired fields would fill the quota, and reads of them would wait"),
     ("totals-match-contents", "a wrong index expires something early or never, or ends every node at the same slot"),
