@@ -12,6 +12,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 /// A shell for commands, with `place` instead of `/backup`.
 fn shell(options: &[&str], place: &Path, script: &str) -> Command {
@@ -119,6 +120,31 @@ fn a_restore_founds_nothing_on_nodes_that_were_started_without_the_backup() {
     new.start(start.split_once("&&").expect("two commands").1, "");
     let (is_done, shown) = outcome(&mut new.shell(1, &found, "monday.snap"));
     assert!(!is_done && shown.contains("empty") && !shown.contains("of 1 keys"), "{shown}");
+}
+
+#[test]
+fn volume_snapshots_of_different_ages_are_restored() {
+    let [salvage] = blocks("Volume snapshots");
+    let [start, found] = blocks("Restoring");
+    let mut old = start_cluster(3, &[]);
+    let place = directory();
+    for id in [2, 3, 1] {
+        run(&old, place.path(), &format!("synod put before/{id} 1"));
+        old.wait_until_settled();
+        old.rest(Duration::from_millis(500)); // until the nodes have reported their logs
+        // As in a snapshot, all files of a stopped process are from one moment.
+        let pid = old.pid(id).expect("it runs");
+        let volume = old.data_dir(id);
+        run(&old, place.path(), &format!("kill -STOP {pid}; cp -a {} db{id}; kill -CONT {pid}", volume.display()));
+    }
+    old.kill_all();
+
+    let said = run(&old, place.path(), &salvage.replace("/mnt/", ""));
+    assert!(said.contains("db2 does not count as a voter: it is an old copy"), "{said}");
+    let mut new = Machines::new(place.path());
+    new.start(&start, "volumes.snap");
+    let (is_done, shown) = outcome(&mut new.shell(1, &found, "volumes.snap"));
+    assert!(is_done && shown.contains("3 of 3 keys"), "{shown}");
 }
 
 #[test]
