@@ -26,7 +26,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 use synod_paxos::time::{Time, earliest};
 use wal::Wal;
 
@@ -52,8 +52,9 @@ fn main() -> ExitCode {
     let id = flags.id;
     env_logger::Builder::from_env(env_logger::Env::default().default_filter_or("info"))
         .format(move |out, line| {
-            let seconds = now().since(Time::ZERO).as_secs_f64();
-            writeln!(out, "{seconds:8.3} {:5} n{id} {}", line.level(), line.args())
+            let ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+            let time = format!("{:02}:{:02}.{:03}", ms / 60_000 % 60, ms / 1000 % 60, ms % 1000);
+            writeln!(out, "{time} {:5} n{id} {}", line.level(), line.args())
         })
         .init();
 

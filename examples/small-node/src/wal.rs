@@ -32,8 +32,8 @@ impl Wal {
     /// Opens or creates the log in `directory`, and drops a torn last frame.
     pub fn open(directory: &Path) -> io::Result<Wal> {
         let path = directory.join("log");
-        let file = fs::create_dir_all(directory).and_then(|()| File::options().create(true).append(true).open(&path));
-        let file = file.map_err(|error| about(&path, error))?;
+        fs::create_dir_all(directory).map_err(|error| about(directory, error))?;
+        let file = File::options().create(true).append(true).open(&path).map_err(|error| about(&path, error))?;
         file.try_lock().map_err(|_| about(&path, "another process uses it"))?;
 
         let bytes = fs::read(&path)?;

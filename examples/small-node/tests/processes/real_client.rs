@@ -86,3 +86,22 @@ fn commands_of_one_key_work() {
     assert!(code != Some(0) && report.contains("has only get, put, del and cas"), "{report}");
     assert!(!report.contains("finish-upgrade"), "{report}");
 }
+
+#[test]
+fn settled_write_never_runs() {
+    let cluster = Cluster::started();
+    let cluster_id = u64::from(crc32fast::hash(cluster.addresses().as_bytes())) + 1;
+    let settle = |number: u64| {
+        let write_id = format!("{cluster_id:016x}-{:032x}-{number:x}-ffff", 7);
+        end_of(synod(&cluster, &["settle", &write_id]).spawn().unwrap())
+    };
+
+    cluster.answer("once 7 1 put color blue");
+    let (code, report) = settle(1);
+    assert_eq!(code, Some(0), "{report}");
+
+    let (code, report) = settle(2);
+    assert!(code != Some(0) && report.contains("never"), "{report}");
+    assert_eq!(cluster.answer("once 7 2 put color green"), "cancelled");
+    assert_eq!(cluster.answer("get color"), "value blue");
+}
