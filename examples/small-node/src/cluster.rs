@@ -89,6 +89,7 @@ impl Cluster {
             redis: RedisAddresses::default(),
             config: None,
             receiver: None,
+            log_mark: None,
         };
         let kind = HelloKind::Node(Box::new(node));
         Frame::Hello(Hello { version_max: PROTOCOL_VERSION_MIN, kind, ..Hello::of_client("small".into(), self.id) })
