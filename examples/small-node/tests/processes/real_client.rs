@@ -1,18 +1,16 @@
 //! The `synod` command as the client. These tests need Synod's repository, and a `cargo build` there.
 
 use crate::cluster::{ALL, Cluster, built, others, wait_for};
-use std::fs;
+use std::fs::{self, File};
 use std::process::{Child, Command, Stdio};
-use std::thread::sleep;
-use std::time::Duration;
 
 /// Clients with a few keys. Every write has a value of its own.
 const WORKLOAD: &str = "
-param duration 6s
 keys k uniform 4
 values v unique 16
-clients 6 user pipeline 2 rate 600/s
-  for $duration
+clients 24 user
+  repeat 50
+    sleep 40ms
     mix
       40 get $k
       30 put $k $v
@@ -26,7 +24,7 @@ clients 6 user pipeline 2 rate 600/s
   end
 end
 wait
-expect done > 100
+expect done > 1000
 ";
 
 fn synod(cluster: &Cluster, words: &[&str]) -> Command {
@@ -45,32 +43,61 @@ fn end_of(process: Child) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
 }
 
+/// A `synod run` that is killed if its test fails.
+struct Run(Child);
+
+impl Run {
+    fn has_ended(&mut self) -> bool {
+        self.0.try_wait().unwrap().is_some()
+    }
+
+    /// Waits until these nodes have logged about 50 more writes, so that faults follow progress and not the clock.
+    fn wait_for_writes(&mut self, cluster: &Cluster, ids: &[u16]) {
+        let longest = || ids.iter().map(|id| fs::metadata(cluster.log(*id)).unwrap().len()).max().unwrap();
+        let before = longest();
+        wait_for("the clients write", || longest() > before + 6000 || self.has_ended());
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        let _ = self.0.kill(); // it may have ended already
+        let _ = self.0.wait();
+    }
+}
+
 #[test]
 fn history_is_linearizable_under_faults() {
     let mut cluster = Cluster::prepare();
-    cluster.flags = vec!["--acceptor-failures", "1000"];
+    cluster.flags = vec!["--acceptor-failures", "1500"];
     cluster.start_and_meet();
     let workload = cluster.folder.join("registers.workload");
     fs::write(&workload, WORKLOAD).unwrap();
-    let run = synod(&cluster, &["run", "--check"]).arg(&workload).spawn().unwrap();
+    let report = cluster.folder.join("report.txt");
+    let output = File::options().create(true).append(true).open(&report).unwrap();
+    let mut command = synod(&cluster, &["run", "--check"]);
+    let mut run = Run(command.arg(&workload).stdout(output.try_clone().unwrap()).stderr(output).spawn().unwrap());
 
-    for is_kill in [true, false, true, false] {
-        sleep(Duration::from_millis(400)); // the clients use this leader for a while
+    for is_kill in [true, false, true] {
+        run.wait_for_writes(&cluster, &ALL);
         let (leader, _) = cluster.ask(&ALL, "get leader");
         if is_kill {
             cluster.kill(&[leader]);
             cluster.start(&[leader]);
         } else {
             cluster.signal(leader, "STOP");
-            cluster.ask(&others(leader), "get leader");
-            sleep(Duration::from_millis(300)); // some clients write at the successor
+            assert!(!run.has_ended(), "the clients have ended before the faults");
+            run.wait_for_writes(&cluster, &others(leader));
             cluster.signal(leader, "CONT");
         }
     }
+    while !run.has_ended() {
+        run.wait_for_writes(&cluster, &ALL);
+    }
 
-    let (code, report) = end_of(run);
+    let report = fs::read_to_string(report).unwrap();
     println!("{report}");
-    assert!(code == Some(0) && report.contains("\nlinearizable: "));
+    assert!(run.0.wait().unwrap().success() && report.contains("\nlinearizable: "));
     wait_for("an acceptor restarts", || ALL.iter().any(|id| cluster.output(*id).contains("acceptor restarted")));
     cluster.kill(&ALL);
 }
