@@ -104,13 +104,72 @@ fn the_rescue_is_readable_and_marked() {
 
 #[test]
 fn an_acknowledged_write_is_overwritten_only_if_the_new_leader_ignores_a_promise() {
-    let overwritten = "Node 1 chose x=1 for slot 1, and node 3 chose y=2.";
+    let overwritten = "Two values are chosen for slot 1: x=1 at ballot 1.1, and y=2 at ballot 2.3.";
     for (name, data, conflict) in [("rescue", "x=1, y=2", None), ("rescue-ignored", "y=2", Some(overwritten))] {
         let run = try_play(exercise(name).as_bytes()).expect("a script");
         assert!(run.text.contains("n1 answers put x=1: written, slot=1"), "{name}");
         assert_eq!(run.scene()["cards"][2]["facts"][3], json!(["data", data]));
         assert_eq!(run.conflict(), conflict);
     }
+}
+
+#[test]
+fn a_value_is_called_chosen_only_if_a_majority_has_accepted_it() {
+    for (name, verdict) in [
+        ("adoption", "Two values are chosen for slot 1: x=1 at ballot 1.1, and x=2 at ballot 2.2."),
+        ("majority", "Node 1 took x=1 as chosen for slot 1, and now node 5 takes x=2."),
+        ("count-votes-once", "Node 1 took x=1 as chosen for slot 1, but x=2 is chosen."),
+        ("sync-before-own-vote", "Node 1 took x=1 as chosen for slot 1, but x=2 is chosen."),
+        ("compare-ballots", "Node 1 takes x=1 as chosen for slot 1, but x=2 is chosen."),
+    ] {
+        let (_, text) = CHALLENGES.iter().find(|(known, _)| *known == name).expect("a challenge");
+        assert_eq!(try_play(text.as_bytes()).expect("a script").conflict(), Some(verdict));
+    }
+}
+
+#[test]
+fn votes_add_up_only_for_one_value_on_disks_that_remain() {
+    let is_chosen = |commands: &[&str]| play(commands).scene()["notes"].to_string().contains("it is chosen");
+
+    // Node 2 votes for x=1, and node 1 for x=2 at the same ballot.
+    let reused = [
+        "cluster 3 plain led by n1 pre_vote=off use_ballots_once=off",
+        "hold-sync n1; put n1 x=1; deliver n1 -> n2 ACCEPT; cut n2; crash n1; start n1; elect n1; put n1 x=2",
+        "deliver n1 -> n3 ACCEPT",
+    ];
+    assert!(!is_chosen(&reused[..2]));
+    assert!(is_chosen(&reused));
+
+    let third_vote = |fault: &str| {
+        let two_votes = "put n1 x=1; deliver n1 -> n2 ACCEPT";
+        is_chosen(&["cluster 5 plain led by n1", two_votes, fault, "deliver n1 -> n3 ACCEPT"])
+    };
+    assert!(third_vote("crash n2"));
+    assert!(!third_vote("crash n2; erase n2"));
+}
+
+#[test]
+fn a_reaction_has_the_same_reason_without_a_connection() {
+    let why = |commands: &[&str], kind: &str| {
+        let scene = play(commands).scene();
+        let mut arrived = list(&scene["messages"]).iter().filter(|it| it["kind"] == kind && it["state"] == "ok");
+        arrived.next_back().expect("a message")["why"].as_str().expect("a reason").to_owned()
+    };
+
+    let pre_vote = ["cluster 3 plain led by n1", "timeout n2; hold n2 -> n1 PREVOTE", "release; deliver n1 PREVOTE"];
+    assert_eq!(why(&pre_vote, "PREVOTE"), "Node 1 says no: it leads itself.");
+    assert_eq!(
+        why(&[pre_vote[0], pre_vote[1], "crash n2", pre_vote[2]], "PREVOTE"),
+        "Node 1 says no: it leads itself. Its PREVOTE_ANSWER is lost, because it has no connection to node 2."
+    );
+
+    let rescue = [
+        "cluster 3 plain led by n1 pre_vote=off",
+        "put n1 x=1; deliver n2 ACCEPT; crash n1; timeout n3; deliver PREPARE; hold PROMISE; crash n2",
+        "release; deliver PROMISE",
+    ];
+    let reason = why(&rescue, "PROMISE");
+    assert!(reason.contains("it finds x=1 in slot 1"), "{reason}");
 }
 
 #[test]
@@ -378,6 +437,10 @@ fn a_damaged_script_is_refused_with_its_line_and_the_cause() {
         (after("again n1"), "line 2: the client has sent no such write"),
         (after(LED), "line 2: a script has one `cluster` command"),
         (after("wait 25h"), "line 2: 25h is longer than a day"),
+        (
+            after(&format!("put n1 x=1{}{}", "; repeat".repeat(8), "; hold; release".repeat(20))),
+            "line 2: the run is too long",
+        ),
         (after("run 24h"), "line 2: the run is too long"),
         (after(&format!("put n1 x=1{}", "; repeat".repeat(40))), "line 2: more than 1000 messages"),
         (after(&format!("put n1 x={}", "1".repeat(1_000))), "line 2: the line is too long"),

@@ -185,9 +185,10 @@ fn diagram(journal: &Journal) -> String {
 
 fn label(message: &MessageRecord) -> String {
     let ballot = message.ballot.map(|ballot| ballot.to_string());
-    let slot = match message.slot {
-        Some(slot) if message.kind.starts_with("ACCEPT") => Some(format!("slot {slot}")),
-        _ => None,
+    let slot = match (message.slot, message.last_slot) {
+        _ if !message.kind.starts_with("ACCEPT") => None,
+        (Some(first), Some(last)) => Some(format!("slots {first} to {last}")),
+        (slot, _) => slot.map(|slot| format!("slot {slot}")),
     };
     let parts = [Some(message.kind.clone()), ballot, slot, message.value.clone()];
     Vec::from_iter(parts.into_iter().flatten()).join(" ")

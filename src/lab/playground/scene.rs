@@ -63,6 +63,7 @@ fn message(journal: &Journal, index: usize, message: &MessageRecord) -> Value {
     json!({
         "id": index, "from": message.from, "to": message.to, "kind": message.kind,
         "ballot": message.ballot.map(|ballot| ballot.to_string()), "slot": message.slot.map(|slot| slot.0),
+        "last_slot": message.last_slot.map(|slot| slot.0),
         "value": message.value, "fields": message.fields, "why": message.why, "mark": message.is_rescue,
         "sent_us": time(journal, message.sent), "received_us": received, "state": state, "reason": reason,
     })

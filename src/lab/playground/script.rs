@@ -212,7 +212,7 @@ impl Step {
 }
 
 impl Run {
-    /// The checker's sentence, if two different values were chosen for one slot, or the output broke a `never` command.
+    /// The checker's sentence, if agreement is broken, or the output broke a `never` command.
     pub fn conflict(&self) -> Option<&str> {
         self.stage.journal().conflict.as_deref()
     }

@@ -1,13 +1,13 @@
 //! The state of each node in a learner's terms: its promise, its accepted values with their ballots, its votes and its data.
 
 use super::entries::value_of;
+use super::plain::pair;
 use super::why::listed;
 use super::{Node, Stage};
 use std::collections::{BTreeMap, BTreeSet};
-use synod_engine::kv::Op;
+use synod_engine::kv::{Action, Op};
 use synod_paxos::{Ballot, Entry, NodeId, Replica, Role, Slot};
 use synod_proto::wire::Record;
-use synod_sim::text::of_value;
 
 /// Number of slots on a card.
 const SLOTS_SHOWN: u64 = 3;
@@ -65,15 +65,17 @@ impl Stage {
         self.nodes.iter().map(card).collect()
     }
 
-    /// What a node has applied to the keys that the client has put.
+    /// What a node has applied to the keys that the client has written.
     pub(super) fn data(&self, node: &Node) -> Option<String> {
-        let keys = self.requests.iter().filter_map(|request| match request.op.write()? {
-            Op::Put { key, .. } => Some(key),
-            _ => None,
+        let writes = self.requests.iter().filter_map(|request| request.op.write());
+        let keys = writes.flat_map(|op| match op {
+            Op::Put { key, .. } | Op::Cas { key, .. } => vec![key],
+            Op::Txn(txn) => txn.actions().filter(|action| action.writes_key()).map(Action::key).collect(),
+            _ => Vec::new(),
         });
         let pairs = BTreeSet::from_iter(keys).into_iter().filter_map(|key| {
-            let found = node.machine.as_ref()?.state().get(key)?;
-            Some(format!("{}={}", String::from_utf8_lossy(key), of_value(&found.value)))
+            let found = node.machine.as_ref()?.state().read(key).ok()??;
+            Some(pair(key, &found.value))
         });
         listed(pairs.collect())
     }

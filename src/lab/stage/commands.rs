@@ -71,6 +71,7 @@
 //! ```
 
 use super::arguments::{duration, first_nodes, node, nodes, number, set_options, settings};
+use super::journal::OUTSIDE;
 use super::network::{MessageFilter, SentMessage};
 use super::records::Tone;
 use super::{Stage, StageResult, words};
@@ -113,7 +114,7 @@ impl Stage {
             ("start", [id, options @ ..]) => {
                 let id = self.stopped(id)?;
                 set_options(&mut self.node(id).settings, options)?;
-                self.journal_event(id, "restarts from its disk", Tone::Plain);
+                self.journal_start(id);
                 self.start_and_meet(id)?;
             }
             ("crash", [id]) => {
@@ -121,7 +122,11 @@ impl Stage {
                 self.journal_crash(id);
                 self.crash(id);
             }
-            ("erase", [id]) => self.erase(self.stopped(id)?),
+            ("erase", [id]) => {
+                let id = self.stopped(id)?;
+                self.journal_event(id, "loses its disk", Tone::Bad);
+                self.erase(id);
+            }
             ("foreign", [id]) => self.restore_foreign_backup(self.stopped(id)?),
             ("save", [id]) => self.save(self.known(id)?),
             ("restore", [id]) => self.restore(self.known(id)?)?,
@@ -166,7 +171,11 @@ impl Stage {
                 self.holds.push(MessageFilter::parse(which)?);
                 self.command("hold", which)?;
             }
-            ("hold", which) => self.delayed.extend(MessageFilter::parse(which)?.take(&mut self.network)),
+            ("hold", which) => {
+                let messages = MessageFilter::parse(which)?.take(&mut self.network);
+                self.journal_delays(&messages);
+                self.delayed.extend(messages);
+            }
             ("release", which) => {
                 self.holds.clear();
                 self.network.extend(MessageFilter::parse(which)?.take(&mut self.delayed));
@@ -175,13 +184,20 @@ impl Stage {
             ("settle", []) => self.settle(),
             ("wait", [id]) if id.starts_with('n') => self.wait_for_deadline(&[self.running(id)?])?,
             ("wait", [span]) => {
-                self.journal_wait(span);
+                self.journal_wait(OUTSIDE, span);
                 self.advance_time(&self.ids(), duration(span)?, false);
             }
-            ("wait", [id, span]) => self.advance_time(&[self.known(id)?], duration(span)?, false),
+            ("wait", [id, span]) => {
+                let id = self.known(id)?;
+                self.journal_wait(id, span);
+                self.advance_time(&[id], duration(span)?, false);
+            }
             ("timeout", []) => self.fire_timeout(&self.ids())?,
             ("timeout", [id]) => self.fire_timeout(&[self.running(id)?])?,
-            ("run", [span]) => self.advance_time(&self.ids(), duration(span)?, true),
+            ("run", [span]) => {
+                self.journal_wait(OUTSIDE, span);
+                self.advance_time(&self.ids(), duration(span)?, true);
+            }
             ("sleep", [id, span]) => self.node(self.known(id)?).slept += duration(span)?,
             ("clock", [id, error]) => {
                 let (sign, span) = error.strip_prefix('-').map_or((1, *error), |span| (-1, span));

@@ -1,12 +1,27 @@
 //! The content of a log entry, and its short form for people.
 
-use synod_engine::kv::{EntryContent, Stamp};
+use super::plain::of_op;
+use synod_engine::kv::{EntryContent, Op, Stamp};
 use synod_paxos::Entry;
 use synod_proto::wire::body;
-use synod_sim::text::of_op;
 
 pub(super) fn decoded(entry: &Entry) -> (Stamp, EntryContent) {
     body::decode(entry).expect("the machines of this script made it")
+}
+
+/// Whether two entries are one value to a learner. Two writes of `x=1` are, although their numbers and times differ.
+pub(super) fn is_same_value(one: &Entry, other: &Entry) -> bool {
+    one == other || operations(one).is_some_and(|ops| Some(ops) == operations(other))
+}
+
+/// `None`: the entry holds no commands, but a configuration, a version or a part of a chain.
+fn operations(entry: &Entry) -> Option<Vec<Op>> {
+    match decoded(entry).1 {
+        EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => {
+            Some(commands.into_iter().map(|command| command.op).collect())
+        }
+        EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) => None,
+    }
 }
 
 /// An entry as a learner reads it: `x=1`, `no-op`.

@@ -1,19 +1,17 @@
 //! What happened on the stage, for the playground's diagram: every message with its fate, syncs, and notes.
 //!
-//! It also checks agreement (`one-chosen-entry-per-slot`). It compares what the nodes' learners take as chosen, including
-//! nodes that have crashed since, because they may have told a client.
-//!
-//! Without a journal, all of this does nothing.
+//! It passes the votes and what the nodes learn to the [`Judge`]. Without a journal, all of this does nothing.
 
 use super::entries::value_of;
+use super::judge::{Decider, Decision, Judge};
 use super::network::SentMessage;
 use super::records::{Fate, MessageRecord, NoteRecord, SyncRecord, Tone};
-use super::{Stage, why};
+use super::{Stage, plain, why};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{self, Directive as Effect, Input};
-use synod_paxos::{Ballot, Entry, EntryKind, Message, NodeId, Note, Slot};
-use synod_proto::wire::{Outcome, Record, Reply, Request};
+use synod_paxos::{Ballot, EntryKind, Message, NodeId, Note, Slot};
+use synod_proto::wire::{Record, Reply, Request};
 use synod_sim::text::{of_reply, of_request};
 
 /// Maximum number of events.
@@ -33,12 +31,11 @@ pub(crate) struct Journal {
     /// The first violation of agreement or of a `never` command, as a sentence.
     pub(crate) conflict: Option<String>,
     now: usize,
-    /// For each slot, the first node that took an entry as chosen.
-    chosen: BTreeMap<Slot, (NodeId, Entry)>,
+    judge: Judge,
     /// The slots that each node is known to have learned.
     learned: BTreeSet<(NodeId, Slot)>,
-    /// The nodes whose disks hold a vote.
-    votes: BTreeMap<(Slot, Ballot), BTreeSet<NodeId>>,
+    /// While a node handles a message: all that it sends in reaction, even to peers that it has no connection to.
+    answers: Option<Vec<MessageRecord>>,
     /// For each leader, the slot after those that its phase 1 reported.
     first_open: BTreeMap<Ballot, Slot>,
 }
@@ -83,18 +80,9 @@ impl Journal {
         running.map(|sync| sync.to = Some(at)).is_some()
     }
 
-    /// A node takes `entry` as chosen.
-    fn check_agreement(&mut self, id: NodeId, slot: Slot, entry: &Entry) {
-        let (first, chosen) = self.chosen.entry(slot).or_insert_with(|| (id, entry.clone()));
-        if chosen != entry {
-            let earlier = why::named(chosen);
-            let later = why::named(entry);
-            let text = if *first == id {
-                format!("Node {} chose {earlier} for slot {slot}, and later {later}.", id.0)
-            } else {
-                format!("Node {} chose {earlier} for slot {slot}, and node {} chose {later}.", first.0, id.0)
-            };
-            self.note_violation(text);
+    fn decide(&mut self, slot: Slot, decision: Decision) {
+        if let Some(violation) = self.judge.decide(slot, decision) {
+            self.note_violation(violation);
         }
     }
 
@@ -121,10 +109,18 @@ impl Stage {
     pub(super) fn resume_journal(&mut self, journal: Option<Journal>) {
         self.journal = journal;
         for id in self.ids() {
+            let records = self.nodes[&id].disk.records().to_vec();
+            self.journal_synced(id, &records);
             self.journal_chosen(id);
         }
         if let Some(journal) = &mut self.journal {
             journal.notes.clear();
+        }
+    }
+
+    fn check_journal_length(&mut self) {
+        if self.journal.as_ref().is_some_and(|journal| journal.now > EVENTS_MAX) {
+            self.fail(format!("the run is too long: it has more than {EVENTS_MAX} events"));
         }
     }
 
@@ -135,13 +131,14 @@ impl Stage {
     }
 
     pub(super) fn journal_event(&mut self, id: NodeId, text: &str, tone: Tone) {
+        self.check_journal_length();
         if let Some(journal) = &mut self.journal {
             journal.note(id, text.into(), tone);
         }
     }
 
-    pub(super) fn journal_wait(&mut self, span: &str) {
-        self.journal_event(OUTSIDE, &format!("time passes: {span}"), Tone::Plain);
+    pub(super) fn journal_wait(&mut self, id: NodeId, span: &str) {
+        self.journal_event(id, &format!("time passes: {span}"), Tone::Plain);
     }
 
     pub(super) fn journal_crash(&mut self, id: NodeId) {
@@ -150,51 +147,86 @@ impl Stage {
         self.journal_event(id, text, Tone::Bad);
     }
 
+    pub(super) fn journal_start(&mut self, id: NodeId) {
+        let is_empty = self.nodes[&id].disk.records().is_empty() && !self.has_snapshot(id);
+        let text = if is_empty { "starts with an empty disk" } else { "restarts from its disk" };
+        self.journal_event(id, text, Tone::Plain);
+    }
+
+    pub(super) fn journal_disk_lost(&mut self, id: NodeId) {
+        if let Some(journal) = &mut self.journal {
+            journal.judge.forget_votes(id);
+        }
+    }
+
+    pub(super) fn journal_delays(&mut self, messages: &[SentMessage]) {
+        for SentMessage { from, to, kind, .. } in messages {
+            self.journal_event(*from, &format!("its {kind} to node {} is delayed", to.0), Tone::Plain);
+        }
+    }
+
     pub(super) fn journal_request(&mut self, id: NodeId, request: &Request) {
         if let Some(journal) = &mut self.journal {
-            let text = of_request(&request.op);
+            let text = plain::of_request(&request.op);
             let (kind, value) = text.split_once(' ').unwrap_or((&text, ""));
-            journal.exchange(OUTSIDE, id, kind, value, vec![("request".into(), text.clone())]);
+            journal.exchange(OUTSIDE, id, kind, value, vec![("request".into(), of_request(&request.op))]);
         }
     }
 
     pub(super) fn journal_reply(&mut self, id: NodeId, reply: &Reply) {
         if let Some(journal) = &mut self.journal {
-            let text = of_reply(reply);
-            let (kind, value) = match &reply.outcome {
-                Outcome::Done(_) => ("done", text.split([',', '=']).next().unwrap_or_default()),
-                Outcome::NotDone { code, .. } => ("not done", code.name()),
-                Outcome::Unknown { code } => ("unknown", code.name()),
-            };
-            let value = value.trim_end_matches(" version").trim_start_matches("written");
-            journal.exchange(id, OUTSIDE, kind, value, vec![("reply".into(), text.clone())]);
+            let (kind, value) = plain::of_reply(reply);
+            journal.exchange(id, OUTSIDE, kind, &value, vec![("reply".into(), of_reply(reply))]);
         }
     }
 
     /// Records a message that is sent, and returns the index of its record. `None`: there is no journal, or the message
     /// is a roster, which belongs to the handshake.
     pub(super) fn journal_sent(&mut self, message: &SentMessage, is_lost: bool) -> Option<usize> {
-        if self.journal.as_ref()?.now > EVENTS_MAX {
-            self.fail(format!("the run is too long: it has more than {EVENTS_MAX} events"));
-        }
-        if message.kind == "ROSTER" {
+        self.check_journal_length();
+        if self.journal.is_none() || message.kind == "ROSTER" {
             return None;
         }
 
-        let text = self.of_input(message.kind, &message.input);
+        let mut record = self.record_of(message);
         let journal = self.journal.as_mut()?;
+        record.sent = journal.tick();
+        if is_lost {
+            record.fate = Fate::Lost("the link is cut");
+        }
+
+        if let Some(answers) = &mut journal.answers {
+            answers.push(record.clone());
+        }
+        journal.messages.push(record);
+        Some(journal.messages.len() - 1)
+    }
+
+    /// A message without a connection is not drawn, but it still shows how its sender has reacted.
+    pub(super) fn journal_unsent(&mut self, message: &SentMessage) {
+        if self.journal.is_none() {
+            return;
+        }
+
+        let record = self.record_of(message);
+        if let Some(Journal { answers: Some(answers), .. }) = &mut self.journal {
+            answers.push(record);
+        }
+    }
+
+    fn record_of(&self, message: &SentMessage) -> MessageRecord {
+        let journal = self.journal();
         let mut record = MessageRecord {
             from: message.from.0,
             to: message.to.0,
             kind: message.kind.into(),
-            sent: journal.tick(),
-            fate: if is_lost { Fate::Lost("the link is cut") } else { Fate::Flying },
             ..MessageRecord::default()
         };
 
         if let Some(message) = paxos_message(&message.input) {
             record.ballot = message.ballot();
             record.slot = message.slot();
+            record.last_slot = message.last_slot().filter(|last| Some(*last) > record.slot);
             record.value = why::summary(message);
             record.fields = why::fields(message);
             if let Message::Promise(promise) = message {
@@ -203,13 +235,12 @@ impl Stage {
             record.is_rescue = matches!(message, Message::Accept { ballot, slot, entry, .. }
                 if entry.kind == EntryKind::Batch && journal.first_open.get(ballot).is_some_and(|open| slot < open));
         } else {
+            let text = self.of_input(message.kind, &message.input);
             let content = text.split_once(' ').map_or("", |(_, content)| content);
             record.value = content.split(',').next().map(String::from);
             record.fields = vec![("content".into(), content.into())];
         }
-
-        journal.messages.push(record);
-        Some(journal.messages.len() - 1)
+        record
     }
 
     /// Hands a message to its receiver, and explains the reaction by the receiver's state before and after.
@@ -221,11 +252,14 @@ impl Stage {
         journal.messages[index].fate = Fate::Arrived(journal.tick());
 
         let first_answer = journal.messages.len();
+        journal.answers = Some(Vec::new());
         let before = self.nodes[&to].machine.as_ref().map(|machine| machine.replica().clone());
         self.step(to, message.input.clone());
 
         let node = &self.nodes[&to];
-        let (Some(journal), Some(before), Some(machine)) = (&mut self.journal, &before, &node.machine) else {
+        let Some(journal) = &mut self.journal else { return };
+        let answers = journal.answers.take().unwrap_or_default();
+        let (Some(before), Some(machine)) = (&before, &node.machine) else {
             return;
         };
         let reaction = why::Reaction {
@@ -234,7 +268,8 @@ impl Stage {
             before,
             after: machine.replica(),
             earlier: &journal.messages[..first_answer],
-            answers: &journal.messages[first_answer..],
+            answers: &answers,
+            can_answer: self.links.contains(&(to, from)),
             awaits_sync: node.holds_sync && !node.pending.is_empty(),
             rules: node.settings.rules,
         };
@@ -285,22 +320,21 @@ impl Stage {
             journal.tick();
         }
 
-        let majority = machine.replica().membership().voters().len() / 2 + 1;
+        let voters = machine.replica().membership().voters().len();
         for record in records {
             let Record::Accepted { slot, ballot, entry } = record else {
                 continue;
             };
+            if !journal.judge.count(id, *slot, *ballot, entry, voters) {
+                continue;
+            }
 
-            let is_chosen = |votes: &BTreeMap<(Slot, Ballot), BTreeSet<NodeId>>| {
-                let mut ballots = votes.range((*slot, Ballot::ZERO)..(slot.next(), Ballot::ZERO));
-                ballots.any(|(_, voters)| voters.len() >= majority)
-            };
-            let was_chosen = is_chosen(&journal.votes);
-            journal.votes.entry((*slot, *ballot)).or_default().insert(id);
-            if entry.kind == EntryKind::Batch && !was_chosen && is_chosen(&journal.votes) {
-                let text = format!("a majority has accepted {}: it is chosen", value_of(entry));
+            if entry.kind == EntryKind::Batch {
+                let again = if journal.judge.is_chosen(*slot, entry) { " again" } else { "" };
+                let text = format!("a majority has accepted {}: it is chosen{again}", value_of(entry));
                 journal.note(OUTSIDE, text, Tone::Good);
             }
+            journal.decide(*slot, Decision { entry: entry.clone(), by: Decider::Majority(*ballot) });
         }
     }
 
@@ -319,7 +353,7 @@ impl Stage {
                 let tone = if entry.kind == EntryKind::Batch { Tone::Good } else { Tone::Plain };
                 journal.note(id, format!("learns slot {slot}: {}", value_of(entry)), tone);
             }
-            journal.check_agreement(id, slot, entry);
+            journal.decide(slot, Decision { entry: entry.clone(), by: Decider::Learner(id) });
         }
     }
 

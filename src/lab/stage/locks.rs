@@ -12,7 +12,7 @@ use synod_paxos::time::Time;
 use synod_proto::wire::{Outcome, Reply, Served};
 
 /// The lock's key.
-const KEY: &str = "job";
+pub(super) const KEY: &str = "job";
 const CONTENDERS_MAX: usize = 9;
 
 pub(super) struct Contender {

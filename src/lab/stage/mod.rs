@@ -8,7 +8,8 @@
 //! * `commands` executes the lines of a script, with `arguments`, `network`, `time`, `client`, `locks`, `members`,
 //!   `programs` and `snapshots`. `words`, `entries` and `facts` format the output, and `never` checks it.
 //! * For the [playground](crate::playground), `journal` keeps `records` of what happened, and `why` explains it.
-//!   `cards` and `roles` describe the nodes, and `moves` lists what can happen next.
+//!   `judge` decides what is chosen, and `plain` words the client's messages. `cards` and `roles` describe the nodes, and
+//!   `moves` lists what can happen next.
 //!
 //! Not here: the scripts themselves (`tests/scripts`).
 
@@ -21,11 +22,13 @@ mod entries;
 mod facts;
 pub mod handshake;
 pub(crate) mod journal;
+mod judge;
 mod locks;
 mod members;
 pub(crate) mod moves;
 mod network;
 mod never;
+mod plain;
 mod programs;
 pub(crate) mod records;
 pub(crate) mod roles;
@@ -228,6 +231,7 @@ impl Stage {
 
     /// Adds a node without starting it.
     fn add(&mut self, settings: Settings) {
+        self.journal_disk_lost(settings.node);
         let node = Node {
             machine: None,
             now: Time::from_millis(1),
@@ -316,6 +320,7 @@ impl Stage {
 
     /// Deletes the data directory. The next start creates a new one.
     fn erase(&mut self, id: NodeId) {
+        self.journal_disk_lost(id);
         let node = self.node(id);
         node.disk = Disk::default();
         node.files = SimDisk::new(1);

@@ -96,15 +96,16 @@ impl Stage {
 
     /// Puts a message into the network, and shows it. Equal messages of one step share a line of output.
     pub(super) fn send(&mut self, from: NodeId, to: NodeId, kind: &'static str, input: TurnInput, first_line: usize) {
+        let message = SentMessage { from, to, kind, input, is_received: false, index: None };
         if !self.links.contains(&(from, to)) {
-            return; // no link is up: the loop of a node drops it, too
+            return self.journal_unsent(&message); // no link is up: the loop of a node drops it, too
         }
+
         self.activity += 1;
         let is_lost = self.cut_links.contains(&(from, to));
         if self.is_shown(kind) && !self.is_quiet {
-            self.show_sent(from, to, self.of_input(kind, &input), is_lost, first_line);
+            self.show_sent(from, to, self.of_input(kind, &message.input), is_lost, first_line);
         }
-        let message = SentMessage { from, to, kind, input, is_received: false, index: None };
         self.enqueue(message, is_lost);
     }
 

@@ -1,6 +1,6 @@
 //! The command `never`, by which a script states what would be a failure: a stale answer, a deposed leader, a halt.
 //!
-//! Not here: the check of agreement, which needs no command (`journal`).
+//! Not here: the check of agreement, which needs no command (`judge`).
 
 use super::words::Line;
 use super::{Stage, StageResult};

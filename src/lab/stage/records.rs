@@ -3,13 +3,15 @@
 use synod_paxos::message::AcceptedEntry;
 use synod_paxos::{Ballot, NodeId, Slot};
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct MessageRecord {
     pub(crate) from: u16,
     pub(crate) to: u16,
     pub(crate) kind: String,
     pub(crate) ballot: Option<Ballot>,
     pub(crate) slot: Option<Slot>,
+    /// The last slot, if it is about several.
+    pub(crate) last_slot: Option<Slot>,
     /// What it carries, in a few words.
     pub(crate) value: Option<String>,
     pub(crate) fields: Vec<(String, String)>,

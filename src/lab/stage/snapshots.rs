@@ -79,6 +79,10 @@ impl Stage {
         write(&self.nodes[&id].files, FOREIGN_SLOTS).expect("the stage's disk works");
     }
 
+    pub(super) fn has_snapshot(&self, id: NodeId) -> bool {
+        newest(&self.nodes[&id].files).is_some()
+    }
+
     /// The state that a start loads from the newest snapshot.
     pub(super) fn restored(&self, id: NodeId) -> StageResult<Option<State>> {
         let files = &self.nodes[&id].files;

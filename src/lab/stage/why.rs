@@ -23,8 +23,10 @@ pub(super) struct Reaction<'a> {
     pub(super) after: &'a Replica,
     /// All messages so far, including this one.
     pub(super) earlier: &'a [MessageRecord],
-    /// What the receiver sent at once, without waiting for its disk.
+    /// What the receiver sent at once, without waiting for its disk. That includes what it had no connection for.
     pub(super) answers: &'a [MessageRecord],
+    /// The receiver has a connection to the sender.
+    pub(super) can_answer: bool,
     /// The script holds the receiver's sync back.
     pub(super) awaits_sync: bool,
     pub(super) rules: Rules,
@@ -52,6 +54,12 @@ impl Reaction<'_> {
             Some(Message::Prepare { ballot, from_slot, .. }) => self.on_prepare(*ballot, *from_slot),
             Some(Message::Promise(promise)) => self.on_promise(promise.ballot),
             Some(Message::Accept { ballot, slot, entry, .. }) => self.on_accept(*ballot, *slot, entry),
+            Some(Message::Accepted { ballot, first, last, .. }) if first < last => {
+                format!(
+                    "{} The message has votes for the slots {first} to {last}.",
+                    self.on_accepted(*ballot, *first, *last)
+                )
+            }
             Some(Message::Accepted { ballot, first, last, .. }) => self.on_accepted(*ballot, *first, *last),
             Some(Message::Nack { ballot, promised }) => self.on_nack(*ballot, *promised),
             Some(Message::PreVote { .. }) => self.on_pre_vote(),
@@ -73,7 +81,17 @@ impl Reaction<'_> {
                 None => format!("takes the {kind}."),
             },
         };
-        format!("Node {} {reaction}{}", self.to.0, self.consequences(message))
+        format!("Node {} {reaction}{}{}", self.to.0, self.consequences(message), self.connection_note())
+    }
+
+    /// A sentence that says why the diagram has no arrow for the answer. It is empty if there is a connection.
+    fn connection_note(&self) -> String {
+        match self.answers.iter().find(|answer| answer.to == self.from.0) {
+            Some(answer) if !self.can_answer => {
+                format!(" Its {} is lost, because it has no connection to node {}.", answer.kind, answer.to)
+            }
+            _ => String::new(),
+        }
     }
 
     fn answer(&self, kind: &str) -> Option<&MessageRecord> {
@@ -113,7 +131,7 @@ impl Reaction<'_> {
         if let Some(mistake) = message.and_then(|message| self.wrongly_learned(message)) {
             text += &mistake;
         } else if chosen_upto > self.before.learner().chosen_upto() {
-            text += &format!(" It learns that all slots up to {chosen_upto} are chosen.");
+            text += &format!(" It now takes all slots up to {chosen_upto} as chosen.");
         }
         if self.answer("FETCH").is_some() {
             text += " It lacks chosen entries, and asks for them.";
@@ -261,7 +279,7 @@ impl Reaction<'_> {
         let value = named(entry);
         let vote = |replica: &'_ Replica| replica.acceptor().and_then(|acceptor| acceptor.vote(slot)).cloned();
         match self.before.learner().entry(slot) {
-            Some(chosen) if chosen == entry => return format!("knows already that {value} is chosen for slot {slot}."),
+            Some(chosen) if chosen == entry => return format!("already takes {value} as chosen for slot {slot}."),
             Some(chosen) => return format!("does not vote: it has learned {} for slot {slot}.", named(chosen)),
             None => {}
         }
@@ -296,7 +314,7 @@ impl Reaction<'_> {
         let mut open = (first.0..=last.0).map(Slot);
         let open = open.find_map(|slot| Some((slot, self.before.open_votes(slot)?, self.before.open_entry(slot)?)));
         let Some((slot, voters, entry)) = open else {
-            return format!("knows already that slot {last} is chosen. One more vote changes nothing.");
+            return format!("already takes slot {last} as chosen. One more vote changes nothing.");
         };
 
         let value = named(entry);

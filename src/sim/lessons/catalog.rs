@@ -31,8 +31,8 @@ pub const LESSONS: &[Lesson] = &[
         topic: "Quorums",
         rule: "A quorum is at least a majority, so any two quorums share a node.",
         broken: "One node less is enough.",
-        look: "Two of five nodes choose a write. Two others elect a leader that never hears of it, and choose another \
-               one for the same slot.",
+        look: "Two of five nodes take a write as chosen. Two others elect a leader that never hears of it, and take \
+               another one for the same slot.",
         shows: "chosen-needs-quorum",
         seed: 1,
         seeds: 10,
