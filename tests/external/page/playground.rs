@@ -1,4 +1,8 @@
-//! The playground, used as a learner would: by mouse and by keyboard.
+//! The playground, used as a learner would: by mouse, keyboard and touch.
+
+mod explanations;
+mod phone;
+mod places;
 
 use super::browser::Browser;
 use crate::support::process::Process;
@@ -117,13 +121,47 @@ impl Playground {
         assert!(text.contains(part), "{selector}: {part:?} is not in {text:?}");
     }
 
+    /// Presses buttons of nodes, such as `(1, "Write")`.
+    fn press_at_nodes(&mut self, moves: &[(u16, &str)]) {
+        for (node, name) in moves {
+            self.press(&format!("[data-node=\"{node}\"]"), name);
+        }
+    }
+
+    /// Presses a button for the message in flight whose name begins with `message`, such as `1→2 ACCEPT`.
+    fn press_for_message(&mut self, message: &str, name: &str) {
+        let option =
+            format!("[...document.getElementById('waiting').options].find((it) => it.text.startsWith({message:?}))");
+        let id = self.browser.eval(&format!("{option}.value"));
+        self.select("waiting", id.as_str().expect("a number as text"));
+        self.press("#message-moves", name);
+    }
+
+    fn step(&mut self, count: usize) {
+        for _ in 0..count {
+            self.browser.eval("document.getElementById('step').click()");
+            self.wait();
+        }
+    }
+
+    /// Takes the next step of a recorded lesson. False if it is at its end.
+    fn step_of_lesson(&mut self) -> bool {
+        let has_next = self.browser.eval("document.getElementById('step').disabled") == false;
+        if has_next {
+            self.step(1);
+        }
+        has_next
+    }
+
     /// Presses the highlighted button until the script is at its end.
     fn follow(&mut self, script: &str) {
-        let steps = Script::parse(script.as_bytes()).expect("a script").commands().len() - 1;
+        let steps = steps_of(script);
         for step in 0..steps {
             assert_eq!(self.text("#position-text"), format!("step {step} of {steps}"));
             assert_ne!(self.text("#task"), "");
-            assert_eq!(self.text("#verdict"), "");
+            // This exercise goes on for one step, so that the leader learns what is chosen.
+            let is_broken = self.text("#task").contains("y=2 is chosen, too");
+            assert_eq!(self.text("#verdict").is_empty(), !is_broken);
             self.assert_few_controls();
             self.click(HIGHLIGHTED);
         }
@@ -138,6 +176,11 @@ impl Playground {
         let name = path.file_name().expect("a name");
         self.browser.wait_for(&format!("document.getElementById('guide').innerText.includes({name:?})"));
     }
+}
+
+/// The number of steps after the one that creates the cluster.
+fn steps_of(script: &str) -> usize {
+    Script::parse(script.as_bytes()).expect("a script").commands().len() - 1
 }
 
 #[test]
@@ -320,7 +363,7 @@ fn every_exercise_is_played_to_its_end_and_every_challenge_is_solved() {
         assert_eq!(playground.browser.eval(HIGHLIGHTED), Value::Null, "the solution is hidden");
         playground.press("#offers", "Show a solution");
         playground.follow(script);
-        playground.assert_shows("#verdict", "Solved: Node ");
+        playground.assert_shows("#verdict", "Solved: ");
         playground.press("#offers", "Next");
     }
     assert_eq!(playground.browser.complaints(), [""; 0]);
@@ -337,9 +380,7 @@ fn a_learner_solves_a_challenge_in_another_way_saves_it_and_loads_it() {
     playground.press("#tools", "Back");
     playground.press("[data-node=\"3\"]", "Cut off");
     playground.assert_shows("#position-text", "step 2 of 2");
-    for (node, name) in [(4, "Cut off"), (4, "Reconnect"), (3, "Reconnect"), (5, "Crash")] {
-        playground.press(&format!("[data-node=\"{node}\"]"), name);
-    }
+    playground.press_at_nodes(&[(4, "Cut off"), (4, "Reconnect"), (3, "Reconnect"), (5, "Crash")]);
     playground.press("#network", "Deliver all");
     playground.press("[data-node=\"1\"]", "Crash");
     playground.press("[data-node=\"2\"]", "Crash");
@@ -352,7 +393,7 @@ fn a_learner_solves_a_challenge_in_another_way_saves_it_and_loads_it() {
     playground.press("#nodes .leader", "Write");
     playground.press("#network", "Deliver all");
     let verdict = playground.text("#verdict");
-    assert!(verdict.starts_with("Solved: Node 1 chose x=<b><img> for slot 1"), "{verdict}");
+    assert!(verdict.starts_with("Solved: ") && verdict.contains("x=<b><img>"), "{verdict}");
     let layout = "[document.querySelectorAll('b, img').length, document.documentElement.scrollHeight,
         document.getElementById('diagram').clientHeight >= 280]";
     assert_eq!(playground.browser.eval(layout), json!([0, 768, true]));

@@ -48,7 +48,9 @@ function actionOf([name, command]) {
     }
     // The next write gets another value, so that the two can be told apart.
     const next = byId("write").value.replace(/(?<==\D*)\d{1,9}$/, (number) => Number(number) + 1);
-    if ((await take(whole)) && whole.startsWith("put") && !plannedWrite()) byId("write").value = next;
+    if (!(await take(whole)) || !whole.startsWith("put") || plannedWrite()) return;
+    byId("write").value = next;
+    keepCourse();
   };
   return { name, title: TITLES[name], run: byHand(run), isPrimary: completed(command) === plannedCommand() };
 }
@@ -113,7 +115,10 @@ function pickCard(card) {
   for (const other of cards) other.classList.toggle("picked", other === pickedCard);
 }
 
-for (const type of ["click", "focusin"]) byId("nodes").addEventListener(type, ({ target }) => pickCard(target.closest("li")));
+// The card is picked before its button acts, because the step may pick another card for the next move.
+for (const type of ["click", "focusin"]) {
+  byId("nodes").addEventListener(type, ({ target }) => pickCard(target.closest("li")), { capture: true });
+}
 
 const isDueNext = (waiting) => waiting.moves.some(([, command]) => command === nextCommand());
 

@@ -38,5 +38,6 @@ const offered = (moves) => moves.filter(([, command]) => isOffered(command));
 
 function showControls() {
   for (const element of document.querySelectorAll("[data-with]")) element.hidden = !isOffered(element.dataset.with);
+  byId("main").classList.toggle("all-controls", controls.showsAll);
   document.querySelector(".zoom").hidden = !isOffered("all");
 }

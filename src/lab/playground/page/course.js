@@ -12,10 +12,13 @@ const QUEUED_MAX = 16;
  * scenario  { kind, id, title, intro, setup, plan: [{ command, comment }], conclusion }, and `scenes` if it is recorded
  * commands  the course, of which the first `at` are done
  * isGuided  the plan is shown, and Step follows it
+ * attempt   the learner's own { commands, at } in a challenge, while its solution is shown
  * run       the server's scene after `at` commands
  * queue     presses of Step and Back that wait for the change under way
  */
-const course = { scenario: null, commands: [], at: 0, isGuided: false, run: null, timer: null, ticket: 0, queue: [], onChange: () => {} };
+const course = {
+  scenario: null, commands: [], at: 0, isGuided: false, attempt: null, run: null, timer: null, ticket: 0, queue: [], onChange: () => {},
+};
 
 /** The latest requests for scenes, by their scripts. */
 const scenes = new Map();
@@ -52,7 +55,10 @@ function scriptOf({ scenario, commands, at, isGuided }) {
 }
 
 function sceneOf(state) {
-  if (state.scenario.scenes) return state.scenario.scenes[state.at];
+  if (state.scenario.scenes) {
+    if (stepsOnPlan(state.scenario, state.commands) < state.at) throw new Error("These steps are not recorded.");
+    return state.scenario.scenes[state.at];
+  }
   const script = scriptOf(state);
   if (!scenes.has(script)) {
     if (scenes.size >= SCENES_MAX) scenes.delete(scenes.keys().next().value);
@@ -81,8 +87,8 @@ async function change(changes, explain = (text) => text) {
   try {
     const run = await sceneOf(next);
     if (ticket !== course.ticket) return false;
-    const { scenario, commands, at, isGuided } = next;
-    Object.assign(course, { scenario, commands, at, isGuided, run });
+    const { scenario, commands, at, isGuided, attempt } = next;
+    Object.assign(course, { scenario, commands, at, isGuided, attempt, run });
     prefetch();
   } catch (error) {
     if (ticket !== course.ticket) return false;

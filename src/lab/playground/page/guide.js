@@ -1,6 +1,6 @@
 // The guide beside the diagram: what this scenario is about, what the last step did, and what to do next.
 
-const GOAL = "Your goal: get two different values chosen for one slot.";
+const GOAL = "Your goal: get two different values for one slot. A value counts if it is chosen, which means that a majority has accepted it at one ballot, or if a node takes it as chosen.";
 /** Deliveries of one step that the guide explains. */
 const EXPLAINED_MAX = 2;
 
@@ -17,10 +17,10 @@ function showGuide() {
   const { scenario, run } = course;
   say(byId("kind"), scenario.label);
   say(byId("title"), scenario.title);
-  // After the first step, an exercise needs the space for its instructions.
-  const isBrief = scenario.kind === "exercise" && course.at > 0;
+  // After the first step, an exercise or a solution needs the space for its instructions.
+  const isBrief = ["exercise", "challenge"].includes(scenario.kind) && course.isGuided && course.at > 0;
   const isOpen = scenario.kind === "challenge" && !run.conflict;
-  const intro = [...(isBrief ? [] : scenario.intro), isOpen && GOAL, isOpen && guide.showsHint && scenario.hint];
+  const intro = isBrief ? [] : [...scenario.intro, isOpen && GOAL, isOpen && guide.showsHint && scenario.hint];
   byId("intro").replaceChildren(...intro.filter(Boolean).map(paragraph));
   showText("verdict", run.conflict && `${scenario.kind === "challenge" ? "Solved: " : ""}${run.conflict}`);
   showHappened();
@@ -49,12 +49,12 @@ function task() {
 }
 
 function offers() {
-  const { scenario, at, isGuided, run } = course;
+  const { scenario, commands, at, isGuided, attempt, run } = course;
   const isChallenge = scenario.kind === "challenge";
   const isFinished = isChallenge ? run.conflict : hasFewControls(scenario) && isOnPlan() && at === scenario.plan.length;
   const following = guide.scenarios[guide.scenarios.indexOf(scenario) + 1];
   const offer = (name, run, isPrimary) => ({ name, run: byHand(run), isPrimary });
-  const lastOnPlan = () => stepsOnPlan(scenario, course.commands);
+  const lastOnPlan = () => stepsOnPlan(scenario, commands);
   return [
     isFinished && following && offer(`Next: ${following.title}`, () => open(following), true),
     !isFinished && isGuided && !isOnPlan() && offer(`Return to step ${lastOnPlan()}`, () => goTo(lastOnPlan()), true),
@@ -62,38 +62,12 @@ function offers() {
       guide.showsHint = !guide.showsHint;
       showGuide();
     }),
-    isChallenge && !isGuided && offer("Show a solution", () => change({ isGuided: true, commands: [], at: 0 })),
-    isChallenge && isGuided && offer("Try it yourself", () => change({ isGuided: false, commands: [], at: 0 })),
+    isChallenge && !isGuided && offer("Show a solution", () => change({ isGuided: true, commands: [], at: 0, attempt: { commands, at } })),
+    isChallenge && isGuided && offer(attempt.at > 0 ? "Return to your moves" : "Try it yourself", () => change({ isGuided: false, ...attempt })),
     hasFewControls(scenario) && !scenario.scenes && offer(controls.showsAll ? "Show fewer controls" : "Show all controls", () => {
       controls.showsAll = !controls.showsAll;
       course.onChange(null);
     }),
-    scenario.kind === "lesson" && offer("All lessons", () => {
-      byId("all-lessons").open = true;
-      open(guide.scenarios[0], Infinity);
-    }),
+    scenario.kind === "lesson" && offer("All lessons", openLessons),
   ];
-}
-
-/** Shows the story or another kind of scenario, and keeps its place in the address. */
-function showPlace(kind, hash) {
-  document.body.dataset.kind = kind;
-  if (location.hash !== hash) history.replaceState(null, "", hash);
-}
-
-/** Opens a scenario at its start, or the story at any step. */
-async function open(scenario, storyStep = 0) {
-  halt();
-  if (scenario.kind === "story") {
-    course.ticket += 1; // a scene that is on its way must not replace the story
-    byId("main").ariaBusy = "false";
-    return showStory(storyStep);
-  }
-  guide.showsHint = false;
-  byId("write").value = "x=1";
-  choose(null);
-  const isGuided = scenario.kind !== "challenge" && scenario.kind !== "free";
-  if (!(await change({ scenario, commands: [], at: 0, isGuided }))) return;
-  showNewest();
-  scrollTo(0, 0);
 }

@@ -57,6 +57,15 @@ function listScenarios() {
   byId("scenario").replaceChildren(...[...groups].map(([label, scenarios]) => make("optgroup", { label }, ...scenarios.map(option))));
 }
 
+/**
+ * The menu has one script from a file at a time.
+ * @param {object} scenario
+ */
+function listLoaded(scenario) {
+  guide.scenarios = [...guide.scenarios.filter((other) => other.kind !== "script"), scenario];
+  listScenarios();
+}
+
 const scenarioNamed = (id) => guide.scenarios.find((scenario) => scenario.id === id);
 
 course.onChange = (problem) => {
@@ -70,7 +79,7 @@ course.onChange = (problem) => {
   const { scenario, at, commands } = course;
   const focused = document.activeElement;
   const wasPrimary = focused.matches(".primary");
-  showPlace(scenario.kind, `#${scenario.id}`);
+  showPlace(scenario.kind, scenario.id);
   byId("scenario").value = scenario.id;
   Object.assign(byId("position"), { max: commands.length, value: at });
   say(byId("position-text"), `step ${at} of ${commands.length}`);
@@ -80,6 +89,7 @@ course.onChange = (problem) => {
   showGuide();
   // A refused step must not reset what the learner has typed.
   if (!problem) showCluster();
+  keepCourse();
   byId("step").classList.toggle("primary", Boolean(plannedCommand()) && !document.querySelector(":is(#nodes, #network) .primary"));
   // The keyboard follows the highlighted button, and is not left on a control that has gone.
   if (wasPrimary || focused.disabled || focused.getClientRects().length === 0) (document.querySelector("main button.primary") ?? byId("diagram")).focus({ preventScroll: true });
@@ -87,7 +97,8 @@ course.onChange = (problem) => {
 
 function save() {
   const href = URL.createObjectURL(new Blob([course.run.script], { type: "text/plain" }));
-  make("a", { href, download: `${course.scenario.id.split("/").at(-1).replace(/\.script$/, "")}.script` }).click();
+  const name = decodeURIComponent(course.scenario.id.split("/").at(-1));
+  make("a", { href, download: `${name.replace(/\.script$/, "")}.script` }).click();
   setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }
 
@@ -96,13 +107,11 @@ async function load(file) {
   try {
     if (file.size > scriptBytesMax) throw new Error(`the script is too long: the maximum is ${scriptBytesMax} bytes`);
     const outline = await post("/load", file);
-    const { header, ...script } = scripted("script", `file/${file.name}`, outline);
+    const { header, ...script } = scripted("script", `file/${encodeURIComponent(file.name)}`, outline);
     const scenario = { ...script, header: header.length > 0 ? header : ["A run of the playground"], title: file.name, intro: [header.join(" ")], label: "Script" };
-    guide.scenarios = [...guide.scenarios.filter((other) => other.kind !== "script"), scenario];
-    listScenarios();
+    listLoaded(scenario);
     const at = scenario.plan.some((step) => step.comment.length > 0) ? 0 : scenario.plan.length;
-    choose(null);
-    await change({ scenario, commands: planOf(scenario), at, isGuided: true });
+    await enter({ scenario, commands: planOf(scenario), at, isGuided: true, attempt: null });
   } catch (error) {
     course.onChange(`Cannot load ${file.name}: ${error.message.replace(/\.?$/, ".")}`);
   }
@@ -119,13 +128,6 @@ function onKey(event) {
   if (!action || event.target.matches("input") || event.ctrlKey || event.metaKey || event.altKey) return;
   event.preventDefault();
   action();
-}
-
-/** `#story/7`, `#exercises`, or the id of a scenario. Any other address leads to the start of the story. */
-function openLinked() {
-  const id = location.hash.slice(1);
-  const scenario = scenarioNamed(id) ?? guide.scenarios[id === "exercises" ? 1 : 0];
-  return open(scenario, Number(/^story\/(\d{1,3})$/.exec(id)?.[1] ?? 1) - 1);
 }
 
 async function start() {
@@ -146,6 +148,7 @@ async function start() {
     target.value = "";
   }));
   document.addEventListener("keydown", onKey);
+  byId("write").addEventListener("input", keepCourse);
   addEventListener("hashchange", openLinked);
   await openLinked();
   // The step from the story to the first exercise does not wait for the network either.

@@ -15,6 +15,7 @@ pub(super) static PAGE: LazyLock<Document> = LazyLock::new(|| {
             include_str!("guide.js"),
             include_str!("picture.js"),
             include_str!("story.js"),
+            include_str!("place.js"),
             include_str!("main.js")
         ),
     })

@@ -60,7 +60,8 @@ function showStory(at) {
   const isNext = at === story.at + 1 && document.body.dataset.kind === "story";
   story.at = Math.max(0, Math.min(at, story.screens.length - 1));
   const { chapter, step, name, title, paragraphs, question } = story.screens[story.at];
-  showPlace("story", `#story/${story.at + 1}`);
+  showPlace("story", `story/${story.at + 1}`);
+  showText("unknown-place", null);
   byId("scenario").value = "story";
   showChapters();
   say(byId("story-title"), title);
