@@ -18,7 +18,8 @@ const READ_BYTES_MAX: usize = 2 << 20;
 /// Bytes of a key or value that are shown.
 const SHOWN_BYTES: usize = 48;
 
-/// The last `count` entries that the node has in memory. Without `shows_values`, writes name only their keys.
+/// The last `count` entries that the node has in memory. Their `state` tells a chosen entry from the node's own vote or
+/// proposal. Without `shows_values`, writes name only their keys.
 pub(crate) fn newest(machine: &Machine, count: usize, shows_values: bool) -> Value {
     let from = machine.consensus().last_slot().0.saturating_sub(count as u64) + 1;
     let slots = machine.slots(Slot(from), count);
@@ -30,6 +31,7 @@ pub(crate) fn newest(machine: &Machine, count: usize, shows_values: bool) -> Val
         let Some(entry) = &view.entry else { continue };
         rows.push(json!({
             "slot": view.slot.0,
+            "state": view.state.name(),
             "checksum": entry.crc,
             "commands": body::command_count(entry),
             "writes": writes(entry, shows_values),

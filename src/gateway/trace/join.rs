@@ -31,6 +31,8 @@ impl Trace {
         let mut trace = Trace {
             viewpoint: viewpoint.node,
             now_us: viewpoint.now_us as Micros,
+            unix_us: viewpoint.unix_us,
+            start: viewpoint.start.clone(),
             from_us: joiner.complete_from(),
             nodes: by_node.values().map(|report| joiner.node(report)).collect(),
             messages,
@@ -250,41 +252,60 @@ impl<'a> Joiner<'a> {
         })
     }
 
-    /// Each slot that a node remembers, with the entry of its highest ballot and its progress at each node.
+    /// Each slot that a node remembers.
     fn slots(&self) -> Vec<SlotView> {
-        let mut slots: BTreeMap<Slot, SlotView> = BTreeMap::new();
+        let mut remembered: BTreeMap<Slot, Vec<(NodeId, &SlotTimes)>> = BTreeMap::new();
         for report in self.reports {
             for times in &report.slots {
-                let view = slots.entry(times.slot).or_insert_with(|| SlotView {
-                    slot: times.slot,
-                    entry: UNKNOWN_ENTRY,
-                    ballot: None,
-                    taken_over: false,
-                    nodes: BTreeMap::new(),
-                });
-                if times.ballot >= view.ballot {
-                    view.ballot = times.ballot;
-                    view.entry = times.entry.clone();
-                }
-                view.taken_over |= times.taken_over;
-
-                let progress = match times {
-                    SlotTimes { applied_us: Some(_), .. } => Progress::Applied,
-                    SlotTimes { chosen_us: Some(_), .. } => Progress::Chosen,
-                    _ => Progress::Accepted,
-                };
-                view.nodes.insert(report.node, progress);
+                remembered.entry(times.slot).or_default().push((report.node, times));
             }
         }
 
-        // A node has no times for what it applied before its restart, or received in a snapshot.
-        for report in self.reports {
-            let applied = Slot(StatusView::from_json(&report.status).applied);
-            for (_, view) in slots.range_mut(..=applied) {
-                view.nodes.insert(report.node, Progress::Applied);
-            }
-        }
-        slots.into_values().collect()
+        let applied = |report: &&Report| (report.node, Slot(StatusView::from_json(&report.status).applied));
+        let applied: Vec<(NodeId, Slot)> = self.reports.iter().map(applied).collect();
+        remembered.iter().map(|(slot, records)| slot_view(*slot, records, &applied)).collect()
+    }
+}
+
+/// Joins the `records` that nodes have of a slot. `applied`: the last slot that each node has applied.
+fn slot_view(slot: Slot, records: &[(NodeId, &SlotTimes)], applied: &[(NodeId, Slot)]) -> SlotView {
+    let mut nodes: BTreeMap<NodeId, Progress> =
+        records.iter().filter_map(|(node, times)| Some((*node, progress(times)?))).collect();
+    // A node has no times for what it applied before its restart, or received in a snapshot.
+    nodes.extend(applied.iter().filter(|(_, last)| slot <= *last).map(|(node, _)| (*node, Progress::Applied)));
+
+    // Once the slot is chosen, a mere vote does not tell its entry: the vote may have lost.
+    let is_chosen = nodes.values().any(|progress| *progress >= Progress::Chosen);
+    let witness = records
+        .iter()
+        .map(|(_, times)| *times)
+        .filter(|times| times.entry != UNKNOWN_ENTRY && (!is_chosen || progress(times) >= Some(Progress::Chosen)))
+        .max_by_key(|times| times.ballot);
+
+    let ballot = records.iter().filter_map(|(_, times)| times.ballot).max();
+    let older_votes = records
+        .iter()
+        .filter(|(node, times)| nodes.get(node) == Some(&Progress::Accepted) && times.ballot < ballot)
+        .filter_map(|(node, times)| Some((*node, times.ballot?)))
+        .collect();
+
+    SlotView {
+        slot,
+        entry: witness.map_or(UNKNOWN_ENTRY, |times| times.entry.clone()),
+        taken_over: records.iter().any(|(_, times)| times.taken_over),
+        ballot,
+        nodes,
+        older_votes,
+    }
+}
+
+/// `None`: the node has received a proposal, and has not stored it. Its acceptor may have failed, or refused the ballot.
+fn progress(times: &SlotTimes) -> Option<Progress> {
+    match times {
+        SlotTimes { applied_us: Some(_), .. } => Some(Progress::Applied),
+        SlotTimes { chosen_us: Some(_), .. } => Some(Progress::Chosen),
+        SlotTimes { synced_us: Some(_), .. } => Some(Progress::Accepted),
+        _ => None,
     }
 }
 

@@ -25,6 +25,10 @@ pub struct Trace {
     pub viewpoint: NodeId,
     /// When that node made its report.
     pub now_us: Micros,
+    /// The Unix time of that report.
+    pub unix_us: u64,
+    /// Identifies the run of that node's process. Times of two runs cannot be compared.
+    pub start: String,
     /// From this time on, the events of all nodes are complete.
     pub from_us: Micros,
     /// All nodes, including those without a report, ordered by id.
@@ -229,7 +233,7 @@ pub struct SlotView {
     /// The slot.
     #[serde(with = "Form")]
     pub slot: Slot,
-    /// `data`, `noop`, `config`, `version` or `unknown`.
+    /// The chosen entry, or else that of the highest ballot: `data`, `noop`, `config`, `version` or `unknown`.
     pub entry: Name,
     /// Whether a new leader has proposed an earlier leader's entry again.
     pub taken_over: bool,
@@ -239,6 +243,9 @@ pub struct SlotView {
     /// The progress of each node, by its id: `accepted`, `chosen` or `applied`.
     #[serde(serialize_with = "by_node")]
     pub nodes: BTreeMap<NodeId, Progress>,
+    /// The ballots of those `accepted` votes that are below `ballot`, by node. Such a vote may be for another entry.
+    #[serde(serialize_with = "ballots_by_node")]
+    pub older_votes: BTreeMap<NodeId, Ballot>,
 }
 
 /// How far a node is with a slot.
@@ -323,6 +330,10 @@ fn up_and_problem<S: Serializer>(problem: &Option<String>, serializer: S) -> Res
 
 fn by_node<S: Serializer>(nodes: &BTreeMap<NodeId, Progress>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_map(nodes.iter().map(|(node, progress)| (node.0, progress)))
+}
+
+fn ballots_by_node<S: Serializer>(votes: &BTreeMap<NodeId, Ballot>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(votes.iter().map(|(node, ballot)| (node.0, ballot.to_string())))
 }
 
 /// The entry of a slot that no node has accepted, as far as the trace shows.

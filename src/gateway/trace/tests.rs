@@ -172,6 +172,23 @@ fn a_restarted_node_has_the_slots_that_it_applied_before() {
 }
 
 #[test]
+fn a_vote_does_not_tell_the_chosen_entry() {
+    let mut reports = reports();
+    for report in &mut reports[1..] {
+        report.slots.clear();
+    }
+    reports[0].status["applied"] = 1.into();
+    let vote = &mut reports[0].slots[1];
+    assert_eq!(vote.slot, Slot(2));
+    vote.chosen_us = None;
+    vote.applied_us = None;
+
+    let view = &Trace::join(&reports, NodeId(1)).slots[1];
+    assert_eq!((&*view.entry, view.nodes[&NodeId(1)]), ("unknown", Progress::Accepted));
+    assert_ne!(Trace::join(&reports[..1], NodeId(1)).slots[1].entry, "unknown", "nobody knows it as chosen");
+}
+
+#[test]
 fn a_long_report_is_cut_to_its_newest_half_until_it_fits() {
     let report = reports().swap_remove(0);
     let newest = report.events.last().cloned();
