@@ -425,6 +425,7 @@ impl Context<'_> {
             nodes.push(self.shared.config.node);
         }
         let line = crate::cluster::trace::report_command(events, is_for_page);
-        self.ask_nodes(node, &nodes, line.as_bytes(), Purpose::Debug, crate::limits::TRACE_TIMEOUT)
+        let purpose = if is_for_page { Purpose::Page } else { Purpose::Debug };
+        self.ask_nodes(node, &nodes, line.as_bytes(), purpose, crate::limits::TRACE_TIMEOUT)
     }
 }

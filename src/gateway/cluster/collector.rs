@@ -10,7 +10,7 @@
 
 use crate::limits::{QUESTIONS_MAX, REDIS_QUESTIONS_MAX};
 use bytes::Bytes;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
@@ -31,13 +31,19 @@ pub enum NoAnswer {
     /// The node is connected, and has not answered within this time.
     #[error("no answer within {}", format_duration(*.0))]
     TimedOut(Duration),
+    /// The node has been silent since an earlier question timed out, so this one did not wait for it.
+    #[error("an earlier request is still unanswered")]
+    Overdue,
 }
 
-/// What a question is for. Each purpose has its own limit, so that Redis clients cannot crowd out an operator.
+/// What a question is for. Redis clients have a limit of their own, so that they cannot crowd out an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// A trace, or a command of an operator.
     Debug,
+    /// A trace for the web UI, which asks each second. It does not wait again for a node that has let it wait in vain:
+    /// meanwhile, the answers of the others would become outdated.
+    Page,
     /// A command of a Redis client.
     Redis,
 }
@@ -68,6 +74,8 @@ pub(crate) struct Collector {
     questions: BTreeMap<u64, Question>,
     /// Number of the last question. Numbers are never used again, so that late answers are recognised.
     last: u64,
+    /// The nodes that have let a question of the web UI time out, and have answered nothing since.
+    overdue: BTreeSet<NodeId>,
 }
 
 impl Collector {
@@ -80,19 +88,18 @@ impl Collector {
         purpose: Purpose,
         patience: Duration,
     ) -> Option<u64> {
-        let limit = match purpose {
-            Purpose::Debug => QUESTIONS_MAX,
-            Purpose::Redis => REDIS_QUESTIONS_MAX,
-        };
-        if self.questions.values().filter(|open| open.purpose == purpose).count() >= limit {
+        let is_redis = |purpose| purpose == Purpose::Redis;
+        let limit = if is_redis(purpose) { REDIS_QUESTIONS_MAX } else { QUESTIONS_MAX };
+        if self.questions.values().filter(|open| is_redis(open.purpose) == is_redis(purpose)).count() >= limit {
             return None;
         }
 
         self.last += 1;
+        let is_skipped = |node| purpose == Purpose::Page && self.overdue.contains(&node);
         let question = Question {
             purpose,
             connection,
-            answers: nodes.into_iter().map(|node| (node, None)).collect(),
+            answers: nodes.into_iter().map(|node| (node, is_skipped(node).then_some(Err(NoAnswer::Overdue)))).collect(),
             began: now,
             until: now + patience,
         };
@@ -102,6 +109,7 @@ impl Collector {
 
     /// The answer of a node. The first one counts.
     pub(crate) fn answer(&mut self, number: u64, node: NodeId, answer: Answer) {
+        self.overdue.remove(&node);
         let question = self.questions.get_mut(&number);
         if let Some(place @ None) = question.and_then(|question| question.answers.get_mut(&node)) {
             *place = Some(answer);
@@ -110,6 +118,7 @@ impl Collector {
 
     /// The connection with a node closed. Answers that were expected on it do not come any more.
     pub(crate) fn lose(&mut self, node: NodeId) {
+        self.overdue.remove(&node);
         for question in self.questions.values_mut() {
             if let Some(place @ None) = question.answers.get_mut(&node) {
                 *place = Some(Err(NoAnswer::LinkLost));
@@ -138,6 +147,11 @@ impl Collector {
         let (number, _) = self.questions.iter().find(|(_, question)| is_over(question))?;
         let number = *number;
         let question = self.questions.remove(&number)?;
+        if question.purpose == Purpose::Page {
+            let silent = question.answers.iter().filter(|(_, answer)| answer.is_none());
+            self.overdue.extend(silent.map(|(node, _)| *node));
+        }
+
         let timed_out = NoAnswer::TimedOut(question.until.since(question.began));
         let answers = question.answers.into_iter();
         Some(Answered {
@@ -190,6 +204,27 @@ mod tests {
         let reasons = Vec::from_iter(reasons.iter().map(Option::as_deref));
         assert_eq!(reasons, [None, Some("the connection closed before it answered"), Some("no answer within 1s")]);
         assert_eq!(collector.deadline(), None);
+    }
+
+    #[test]
+    fn page_waits_only_once_for_a_silent_node() {
+        let mut collector = Collector::default();
+        // Returns the question's number, and whether it waits for node 3.
+        let ask = |collector: &mut Collector, purpose| {
+            let number = collector.begin(Time::ZERO, 16, NODES, purpose, PATIENCE).expect("there is room");
+            for node in &NODES[..2] {
+                collector.answer(number, *node, Ok(Bytes::new()));
+            }
+            (number, collector.take(Time::ZERO).is_none())
+        };
+
+        let (first, waits) = ask(&mut collector, Purpose::Page);
+        assert!(waits && collector.take(Time::ZERO + PATIENCE).is_some());
+        assert!(!ask(&mut collector, Purpose::Page).1);
+        assert!(ask(&mut collector, Purpose::Debug).1);
+
+        collector.answer(first, NodeId(3), Ok(Bytes::from_static(b"late")));
+        assert!(ask(&mut collector, Purpose::Page).1);
     }
 
     #[test]

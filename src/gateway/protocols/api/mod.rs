@@ -555,20 +555,28 @@ impl ApiSession {
                 {
                     name.apply(&mut request);
                 }
-                context.admit(id, request, Cost::reserving(self.reply_bytes));
+                self.admit(context, id, request);
             }
             (LocalStep::End(outcome), Phase::Running(_)) => {
                 context.release(self.cluster.release(Occasion::Answered));
                 self.on_outcome(context, outcome);
             }
-            (LocalStep::Ask(id, request), Phase::Watching(_)) => {
-                context.admit(id, request, Cost::reserving(self.reply_bytes));
-            }
+            (LocalStep::Ask(id, request), Phase::Watching(_)) => self.admit(context, id, request),
             (LocalStep::End(outcome), Phase::Watching(stream)) => {
                 stream.on_reply(context, outcome);
                 self.continue_stream(context);
             }
             _ => {}
+        }
+    }
+
+    /// The key browser refreshes its lists every few seconds. In a trace, those reads would displace the requests of users.
+    fn admit(&self, context: &mut Context<'_>, id: u64, request: Request) {
+        let is_refresh = self.is_on_debug_port && (!request.op.has_effect() || request.op.read_only_txn().is_some());
+        context.admit(id, request, Cost::reserving(self.reply_bytes));
+        if is_refresh {
+            let id = context.request_id(id);
+            context.shared.monitor.event_log.recorder.omit(id);
         }
     }
 

@@ -41,6 +41,11 @@ impl Recorder {
         self.requests.begin(at, id, op);
     }
 
+    /// Leaves an open request out of the record.
+    pub(crate) fn omit(&mut self, id: RequestId) {
+        self.requests.omit(id);
+    }
+
     /// A request was forwarded to the leader, under this number.
     pub fn forwarded(&mut self, id: RequestId, to: NodeId, relay: u64) {
         self.requests.forwarded(id, to, relay);

@@ -167,12 +167,24 @@ impl Requests {
         }
     }
 
+    /// Ends an open request, and returns the place of its record.
+    #[inline]
+    fn close(&mut self, id: RequestId) -> Option<u32> {
+        let is_it = |place: &u32| self.records[*place as usize].id == id;
+        let found = self.places.find_entry(hash(&self.hasher, id), is_it).ok()?;
+        Some(found.remove().0)
+    }
+
+    pub(super) fn omit(&mut self, id: RequestId) {
+        if let Some(place) = self.close(id) {
+            self.unused.push(place);
+        }
+    }
+
     /// Completes the record of a request with its reply. It displaces the oldest of the last requests.
     pub(super) fn end(&mut self, at: Time, id: RequestId, reply: &Reply, outcome: &'static str, slots: &Slots) {
+        let Some(place) = self.close(id) else { return };
         let records = &mut self.records;
-        let found = self.places.find_entry(hash(&self.hasher, id), |place| records[*place as usize].id == id);
-        let Ok(found) = found else { return };
-        let (place, _) = found.remove();
 
         if self.last.len() == REQUESTS_MAX
             && let Some(oldest) = self.last.pop_front()
