@@ -40,9 +40,28 @@ function showCluster() {
   const sick = sickNodes(trace);
   const cards = trace.nodes.map((node) => cardOf(node, leader, sick.includes(node.id)));
   showCards(cards);
-  drawMap(trace, leader, cards);
+  drawMap(trace, cards);
+  say(byId("map-caption"), captionOf(trace, leader));
   const isQuotaHigh = showQuota(trace.nodes.map((node) => node.status).filter((status) => status?.role !== "learner"));
   showHealth(trace, leader, isQuotaHigh, sick);
+}
+
+/** This page's node does not answer, so the cards can only say what was. */
+function showStaleCluster() {
+  const { trace } = seen;
+  const leader = leaderOf(trace);
+  const cards = trace.nodes.map((node) => cardOf(node, leader, false)).map((card) => ({
+    ...card, tone: "stale", role: card.id === leader ? "was leader" : "unknown", problem: `as of ${clock(trace.now_us).slice(0, 8)}`,
+  }));
+  showCards(cards);
+  drawMap(trace, cards);
+  say(byId("map-caption"), "The leader is unknown.");
+}
+
+/** @type {(trace: object, leader: ?number) => string} */
+function captionOf({ nodes }, leader) {
+  if (leader !== null) return `Node ${leader} leads at ballot ${nodes.find((node) => node.id === leader).status.ballot}`;
+  return nodes.every((node) => node.up) ? "No node leads." : "No node that answers leads.";
 }
 
 function cardOf(node, leader, isSick) {
@@ -72,10 +91,11 @@ function roleOf({ id, up, status }, leader, isSick) {
   if (id === leader) return { role: "leader", tone: "leader" };
   if (status.role === "leader") return warn("old leader");
   if (isSick && status.has_quorum) return warn("slow");
+  if (status.has_quorum && status.role === "learner") return { role: "non-voting" };
   if (status.has_quorum || status.role === "removed") return { role: status.role };
   // A node that duels follows no leader either, but the leader's messages reach it.
   if (leader !== null && !hasHeard(id, leader)) return warn("cut off");
-  return warn(status.role === "follower" ? "no leader" : status.role);
+  return warn(status.role === "candidate" ? "candidate" : "no leader");
 }
 
 /** Whether a node has received a message from another within the last second. */
@@ -104,7 +124,7 @@ function pageOf(node) {
 let mapPlaces = new Map();
 
 /** The nodes in a circle, and a line for each direction of each link. */
-function drawMap(trace, leader, cards) {
+function drawMap(trace, cards) {
   const count = trace.nodes.length;
   mapPlaces = new Map(trace.nodes.map((node, place) => {
     const angle = ((place + (count === 2 ? 0.25 : 0)) / count) * 2 * Math.PI - Math.PI / 2;
@@ -123,8 +143,6 @@ function drawMap(trace, leader, cards) {
     );
   }
   byId("map").replaceChildren(...shapes, byId("dots") ?? draw("g", { id: "dots" }));
-  const status = trace.nodes.find((node) => node.id === leader)?.status;
-  say(byId("map-caption"), leader === null ? "No node leads." : `Node ${leader} leads at ballot ${status.ballot}`);
 }
 
 function drawLink(node, link, places) {

@@ -1,17 +1,23 @@
 // The log: a column for each slot, a row for each node.
 
 const SHOWN_SLOTS = 120;
-const cursor = { slot: null, node: null };
+/** The cell with the keyboard's focus. `isSelected`: the detail panel shows its slot. */
+const cursor = { slot: null, node: null, isSelected: false };
 
 function showLog() {
+  if (cursor.isSelected && seen.slots.has(cursor.slot)) showSlot(seen.slots.get(cursor.slot));
+
   const box = byId("slots");
   const slots = [...seen.slots.values()].sort((a, b) => a.slot - b.slot).slice(-SHOWN_SLOTS);
   const nodes = seen.trace.nodes.map((node) => node.id);
-  const signature = JSON.stringify([slots, nodes]);
-  if (signature === box.signature || slots.length === 0) return;
+  const signature = JSON.stringify([slots, nodes, nodes.map(isAnswering)]);
+  if (signature === box.signature) return;
   box.signature = signature;
+  box.hidden = slots.length === 0;
+  if (box.hidden) return;
+
   lastSlots = new Map(nodes.map((node) => [node, slots.findLast((slot) => slot.nodes[node])?.slot ?? 0]));
-  if (!slots.some((slot) => slot.slot === cursor.slot)) cursor.slot = slots.at(-1).slot;
+  if (!slots.some((slot) => slot.slot === cursor.slot)) Object.assign(cursor, { slot: slots.at(-1).slot, isSelected: false });
   if (!nodes.includes(cursor.node)) cursor.node = nodes[0];
 
   const hasFocus = box.contains(document.activeElement);
@@ -63,14 +69,15 @@ const numberRow = (slots) => make("div", { class: "numbers", "aria-hidden": "tru
   ...slots.map(({ slot }) => make("span", {}, slot % 5 === 0 || slot === 1 ? String(slot) : "")));
 
 function fillCell(cell, slot, node) {
-  const state = slot.nodes[node] ?? (isHole(slot, node) ? "hole" : "empty");
+  const state = stateOf(slot, node);
+  const hasEntry = state === slot.nodes[node];
   const kind = { data: "", unknown: "", noop: " noop" }[slot.entry] ?? " config";
   const isCursor = slot.slot === cursor.slot && node === cursor.node;
   Object.assign(cell, { slotView: slot, nodeId: node });
   const look = {
-    class: `cell ${state}${kind}${slot.taken_over ? " taken" : ""}`,
+    class: hasEntry ? `cell ${state}${kind}${slot.taken_over ? " taken" : ""}` : `cell ${state}`,
     tabindex: isCursor ? "0" : "-1",
-    "aria-label": `slot ${slot.slot}, node ${node}: ${state === "hole" ? "missing" : state}`,
+    "aria-label": `slot ${slot.slot}, node ${node}: ${{ hole: "missing", older: "older vote" }[state] ?? state}`,
   };
   for (const [name, value] of Object.entries(look)) if (cell.getAttribute(name) !== value) cell.setAttribute(name, value);
 }
@@ -78,8 +85,15 @@ function fillCell(cell, slot, node) {
 /** The last slot of each node. */
 let lastSlots = new Map();
 
-/** A node lacks a slot that others have, and has a later one. */
-const isHole = (slot, node) => slot.slot < lastSlots.get(node);
+/** @type {(id: number) => boolean} */
+const isAnswering = (id) => seen.trace.nodes.some((node) => node.id === id && node.up);
+
+/** @type {(slot: object, node: number) => string} A node has a hole if it lacks a slot, and has a later one. */
+function stateOf(slot, node) {
+  if (!isAnswering(node)) return "unknown";
+  if (slot.older_votes[node]) return "older";
+  return slot.nodes[node] ?? (slot.slot < lastSlots.get(node) ? "hole" : "empty");
+}
 
 const ENTRIES = {
   data: "It holds the writes that reached the leader together.",
@@ -98,19 +112,36 @@ function purposeOfNoop({ slot, ballot }) {
   return before ? "It holds a no-op that advances log time, by which keys and client records expire." : "It holds a no-op.";
 }
 
-function showSlot({ slotView: slot, nodeId: node }) {
-  Object.assign(cursor, { slot: slot.slot, node });
-  const entry = slot.entry === "data" && entryAt(slot.slot);
-  const nodesIn = (state) => Object.keys(slot.nodes).filter((id) => slot.nodes[id] === state).map((id) => `n${id}`).join(" ");
-  const fields = [
-    ["ballot", slot.ballot ?? "–"], ...(entry ? [["writes", contentOf(entry)]] : []),
-    ...[...new Set(Object.values(slot.nodes))].map((state) => [state, nodesIn(state)]),
-  ];
-  choose(null);
-  byId("detail").replaceChildren(
-    make("h2", {}, `Slot ${slot.slot}`), fieldList(fields),
+/**
+ * What the slot holds, as far as this page's node knows. Its own vote or proposal may have lost, so it is named as such.
+ * @param {object} slot
+ * @returns {[string, string][]}
+ */
+function contentFields(slot) {
+  const { viewpoint, entries: own } = seen.trace;
+  const entry = own.find((other) => other.slot === slot.slot);
+  if (entry?.state === "chosen" || entry?.state === "applied") return slot.entry === "data" ? [["writes", contentOf(entry)]] : [];
+
+  const fields = [];
+  const isChosen = Object.values(slot.nodes).some((state) => state !== "accepted");
+  if (slot.entry === "data") fields.push(["writes", isChosen ? "not known to this page's node" : "not known to be chosen"]);
+  if (entry) fields.push([`${entry.state === "open" ? "proposal" : "vote"} of n${viewpoint}`, contentOf(entry)]);
+  return fields;
+}
+
+/** @param {object} slot */
+function showSlot(slot) {
+  const nameOfState = (id) => (slot.older_votes[id] ? `accepted at ${slot.older_votes[id]}` : slot.nodes[id]);
+  const groups = [...Map.groupBy(Object.keys(slot.nodes), nameOfState)];
+  const states = groups.map(([state, ids]) => [state, ids.map((id) => `n${id}`).join(" ")]);
+  const parts = [
+    make("h2", {}, `Slot ${slot.slot}`), fieldList([["ballot", slot.ballot ?? "–"], ...contentFields(slot), ...states]),
     make("p", {}, slot.entry === "noop" ? purposeOfNoop(slot) : (ENTRIES[slot.entry] ?? ""),
-      slot.taken_over ? " An older leader had begun it, and a new one proposed it again." : ""));
+      slot.taken_over ? " An older leader had begun it, and a new one proposed it again." : ""),
+  ];
+
+  // A screen reader reads the panel whenever it is replaced.
+  if (byId("detail").textContent !== parts.map((part) => part.textContent).join("")) byId("detail").replaceChildren(...parts);
 }
 
 function startLog() {
@@ -120,10 +151,14 @@ function startLog() {
     box.querySelector("[tabindex='0']")?.setAttribute("tabindex", "-1");
     target.setAttribute("tabindex", "0");
     target.focus();
-    showSlot(target);
+    choose(null);
+    Object.assign(cursor, { slot: target.slotView.slot, node: target.nodeId, isSelected: true });
+    showSlot(target.slotView);
   };
+  byId("diagram").addEventListener("choose", () => (cursor.isSelected = false));
   box.addEventListener("click", (event) => moveTo(event.target.closest(".cell")));
   box.addEventListener("keydown", (event) => {
+    if (event.key === "Escape") return choose(null);
     const from = document.activeElement;
     const row = from.parentElement;
     const column = [...row.children].indexOf(from);
@@ -132,6 +167,8 @@ function startLog() {
       ArrowRight: () => from.nextElementSibling,
       ArrowUp: () => row.previousElementSibling?.children[column],
       ArrowDown: () => row.nextElementSibling?.children[column],
+      Home: () => row.children[1],
+      End: () => row.lastElementChild,
     }[event.key];
     if (!to) return;
     event.preventDefault();

@@ -2,11 +2,17 @@
 
 const INTERVAL_MS = 1_000;
 const TIMEOUT_MS = 4_000;
+/** The statuses in a trace are from the moment of the request. After this time, they may be outdated. */
+const LATE_MS = 500;
 /** Events of each node in a trace. */
 const EVENTS = { first: 1_000, min: 400, max: 4_000 };
+const REQUESTS_LISTED = 25;
 
-/** `eventsPerMs`: how many events a node had lately. */
+/** `eventsPerMs`: how many events a node had lately. `lastMs`: when the last trace arrived. */
 const poll = { eventsPerMs: null, lastMs: 0, failures: 0, isOpen: false, isPaused: false, timer: null, isAsking: false };
+
+/** @type {() => number} The present on the node's clock, or a moment before it. */
+const nowUs = () => seen.trace.now_us + 1_000 * (performance.now() - poll.lastMs);
 
 const clusterTab = {
   element: byId("main"),
@@ -28,15 +34,9 @@ async function refresh() {
   if (poll.isAsking || !poll.isOpen) return;
   poll.isAsking = true;
   clearTimeout(poll.timer);
-  const events = eventsNeeded();
   try {
-    const response = await request(`trace.json?events=${events}`, { signal: AbortSignal.timeout(TIMEOUT_MS) });
-    if (response.status === 403) throw new Refusal((await response.text()).trim());
-    if (!response.ok) throw new Error((await response.text()).trim());
-    const trace = await response.json();
+    const trace = await currentTrace();
     poll.failures = 0;
-    poll.eventsPerMs = events / Math.max(1, (trace.now_us - trace.from_us) / 1_000);
-    poll.lastMs = performance.now();
     if (poll.isOpen) show(trace);
   } catch (error) {
     if (poll.isOpen && error instanceof Refusal) askForSecret(shorten(error.message, 200));
@@ -47,16 +47,44 @@ async function refresh() {
   }
 }
 
+/**
+ * Asks a second time if a small trace leaves a gap that a reload might fill, or if the trace has waited for a silent node.
+ * This page's node does not wait for that one again.
+ * @returns {Promise<object>}
+ */
+async function currentTrace() {
+  const events = eventsNeeded();
+  const askedMs = performance.now();
+  const trace = await fetchTrace(events);
+
+  const leavesGap = seen.trace !== null && trace.from_us > seen.untilUs && events < EVENTS.first;
+  const hasWaited = performance.now() - askedMs > LATE_MS && trace.nodes.some((node) => !node.up);
+  return leavesGap || hasWaited ? fetchTrace(leavesGap ? EVENTS.first : events) : trace;
+}
+
+/** @type {(events: number) => Promise<object>} */
+async function fetchTrace(events) {
+  const response = await request(`trace.json?events=${events}`, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  if (response.status === 403) throw new Refusal((await response.text()).trim());
+  if (!response.ok) throw new Error((await response.text()).trim());
+
+  const trace = await response.json();
+  poll.eventsPerMs = events / Math.max(1, (trace.now_us - trace.from_us) / 1_000);
+  return trace;
+}
+
 function schedule() {
   clearTimeout(poll.timer);
   if (poll.isOpen && !poll.isPaused && !document.hidden) poll.timer = setTimeout(refresh, INTERVAL_MS);
 }
 
-/** Enough for the time since the last trace, which may be long ago. */
+/** Enough for the time since the last trace, which may be long ago. Before old records go, as many as after a reload. */
 function eventsNeeded() {
-  if (poll.eventsPerMs === null) return EVENTS.first;
+  // After a timeout, a larger trace would only take longer.
+  if (poll.eventsPerMs === null || poll.failures > 0) return EVENTS.first;
   const sinceMs = performance.now() - poll.lastMs + (2 * SETTLED_US) / 1_000;
-  return Math.round(Math.min(EVENTS.max, Math.max(EVENTS.min, poll.eventsPerMs * sinceMs * 2)));
+  const least = mustTrim() ? EVENTS.first : EVENTS.min;
+  return Math.round(Math.min(EVENTS.max, Math.max(least, poll.eventsPerMs * sinceMs * 2)));
 }
 
 function show(trace) {
@@ -64,7 +92,9 @@ function show(trace) {
   byId("gone").hidden = true;
   // A Redis command has the operation `program`, which would tell the reader nothing.
   for (const record of trace.requests) record.op = record.command ?? record.op;
-  remember(trace, isReading());
+  if (seen.trace && (trace.start !== seen.trace.start || trace.viewpoint !== seen.trace.viewpoint)) startAfresh();
+  poll.lastMs = performance.now();
+  remember(trace);
   rememberEntries(trace);
   sample(trace);
   showCluster();
@@ -77,11 +107,21 @@ function show(trace) {
   showViewpoint();
 }
 
+/** Another process answers, with a clock of its own. All earlier times have lost their meaning. */
+function startAfresh() {
+  forget();
+  samples.clear();
+  begun.clear();
+  wanted.request = null;
+  replay.untilUs = -Infinity;
+  showNewest();
+}
+
 function showMessages() {
-  const { trace, messages, syncs, requests, notes, gaps, untilUs, startUnixMs } = seen;
+  const { trace, messages, syncs, requests, notes, gaps, untilUs, heartbeatsFromUs, startUnixMs } = seen;
   showDiagram({
     nodes: trace.nodes.map((node) => node.id), leader: leaderOf(trace), words: trace.words, showsHeartbeats: byId("heartbeats").checked,
-    messages, syncs, requests, notes, gaps, untilUs, startUnixMs,
+    messages, syncs, requests, notes, gaps, untilUs, heartbeatsFromUs, startUnixMs,
   });
 }
 
@@ -99,6 +139,8 @@ function showGone(error) {
   showState(session.clusterName, "No answer", "gone");
   sayHealth("Unknown", "this page cannot reach its node");
   if (poll.failures > 1 && !byId("gone").hidden) return;
+  if (seen.trace) showStaleCluster();
+
   const others = (seen.trace?.nodes ?? []).filter((node) => node.id !== seen.trace.viewpoint && pageOf(node));
   const name = seen.trace ? `Node ${seen.trace.viewpoint}` : "This node";
   const links = others.map((node) => make("a", { href: pageOf(node) }, `Node ${node.id}`));
@@ -109,26 +151,26 @@ function showGone(error) {
   byId("gone").hidden = false;
 }
 
-/** The requests in the list, the newest first. */
-let listedRequests = [];
-
+/** Fills *Follow* with the newest requests. */
 function listRequests() {
   const list = byId("requests");
-  if (list === document.activeElement) return;
-  listedRequests = seen.requests.slice(-25).reverse();
-  const name = (request) => `${shorten(requestName(request), 30)}, ${duration(request.took_us)}`;
-  const options = listedRequests.map((request, at) => make("option", { value: at }, name(request)));
-  list.replaceChildren(make("option", { value: "" }, "a request…"), ...options);
+  if (isDroppedDown(list)) return;
+
+  const options = seen.requests.slice(-REQUESTS_LISTED).reverse().map((request) => {
+    const name = `${shorten(requestName(request), 30)}, ${duration(request.took_us)}`;
+    return Object.assign(make("option", { selected: request === view.request }, name), { request });
+  });
+  list.replaceChildren(make("option", {}, "a request…"), ...options);
 }
 
 function startPolling() {
   byId("main").hidden = true;
   byId("heartbeats").addEventListener("change", showMessages);
-  byId("requests").addEventListener("change", (event) => event.target.value && showRecord(listedRequests[event.target.value]));
+  byId("requests").addEventListener("change", (event) => showRecord(event.target.selectedOptions[0].request));
   byId("pause").addEventListener("click", (event) => {
     poll.isPaused = !poll.isPaused;
     say(event.target, poll.isPaused ? "Resume" : "Pause");
-    if (seen.trace) showViewpoint();
+    if (seen.trace && poll.failures === 0) showViewpoint();
     if (poll.isPaused) schedule();
     else refresh();
   });

@@ -2,7 +2,28 @@
 
 const quote = (word) => `'${word.replaceAll("'", "'\\''")}'`;
 
-const put = (node, { key, value }) => [node, `put ${quote(key)} ${quote(value)}`];
+const put = (node, { key, value }) => [node, `put -- ${quote(key)} ${quote(value)}`];
+
+/** @type {(trace: object) => number[]} Those that answer. */
+const votersOf = (trace) =>
+  trace.nodes.filter(({ up, status }) => up && status.role !== "learner" && status.role !== "removed").map(({ id }) => id);
+
+/** @type {(message: object) => boolean} Whether an ACCEPT or ACCEPTED is about a write, and not only about no-ops. */
+function concernsWrite({ slot: first, last_slot: last }) {
+  return seen.trace.slots.some(({ slot, entry }) => entry === "data" && first <= slot && slot <= (last ?? first));
+}
+
+/** @type {(record: object) => boolean} */
+const proposesWrite = (record) => record.kind === "ACCEPT" && concernsWrite(record);
+
+/** @type {(record: object, values: object) => boolean} Only a node that has won an election sends ACCEPT. */
+const isFromNewLeader = ({ kind, from }, { leader }) => kind === "ACCEPT" && from !== leader;
+
+/** @type {(message: object, notes: object[]) => boolean} Whether the receiver's acceptor was down when it arrived. */
+function meetsFailedAcceptor({ to, received_us: receivedUs }, notes) {
+  const last = notes.findLast(({ node, text, at_us: at }) => node === to && text.startsWith("acceptor ") && at <= receivedUs);
+  return last?.text === "acceptor failed";
+}
 
 /** How the write of the rescue reached its slot. Empty until a trace shows that slot as applied. */
 function rescueOf(reply) {
@@ -17,8 +38,9 @@ function rescueOf(reply) {
 /**
  * Each step has fields, buttons, and what to watch for: a sentence, and a test for the message or note that shows it.
  * A button sends its `commands`, each `[node, command]`, together, and then those of `next`. Both, and the tests, get the
- * values of the fields and the `leader` at the time of the click. `seconds`: how long its fault lasts. `follows`: the
- * diagram follows its request. `outcome`: what the trace shows of the reply, as a sentence.
+ * values of the fields and the `leader` at the time of the click. The tests also get the `notes` since then, and the first
+ * ACCEPT of the `winner` of an election. `seconds`: how long its fault lasts. `follows`: the diagram follows its request.
+ * `outcome`: what the trace shows of the reply, as a sentence.
  */
 const TOUR = [
   {
@@ -27,11 +49,14 @@ const TOUR = [
     fields: [{ name: "key", value: "color" }, { name: "value", value: "blue" }],
     buttons: [
       { name: "Write", follows: true, commands: (values) => [put(seen.trace.viewpoint, values)] },
-      { name: "Read", follows: true, commands: ({ key }) => [[seen.trace.viewpoint, `get ${quote(key)}`]] },
+      { name: "Read", follows: true, commands: ({ key }) => [[seen.trace.viewpoint, `get -- ${quote(key)}`]] },
     ],
     watch: [
-      ["The leader sends ACCEPT to all others at once, and all disks sync at the same time.", ({ kind }) => kind === "ACCEPT"],
-      ["The answer leaves as soon as a majority has the entry on disk. Later votes change nothing.", ({ kind }) => kind === "ACCEPTED"],
+      ["The leader sends ACCEPT to all others at once, and all disks sync at the same time.", proposesWrite],
+      [
+        "The answer leaves as soon as a majority has the entry on disk. Later votes change nothing.",
+        (record) => record.kind === "ACCEPTED" && concernsWrite(record),
+      ],
       [
         "A read takes no slot and no sync: it only confirms that the leader still leads. Read turns on Heartbeats, which " +
           "carry that confirmation.",
@@ -46,41 +71,47 @@ const TOUR = [
     watch: [
       [
         "Write meanwhile. The failed acceptor gets ACCEPT and does not vote. The others are a majority without it.",
-        ({ kind, to }, { node }) => kind === "ACCEPT" && to === Number(node),
+        (record, { notes }) => proposesWrite(record) && meetsFailedAcceptor(record, notes),
       ],
       ["Then it reads its promises and votes back from the disk. Without them, it could vote twice."],
-      ["Fail more acceptors until no majority is left, and writes wait."],
+      ["Fail more acceptors until no majority is left, and writes wait until one returns, or until their time is up."],
     ],
   },
   {
     title: "Cut a link",
     about: "For 10 s, all messages between the leader and another node are lost.",
     fields: [{ name: "node", choose: (others) => others.at(-1) }],
-    buttons: [{ name: "Cut it", seconds: 10, commands: ({ node }) => [["leader", `fault drop ${node} 10s`]] }, { name: "Write", isAside: true }],
+    buttons: [{ name: "Cut it", seconds: 10, commands: ({ node, leader }) => [[leader, `fault drop ${node} 10s`]] }, { name: "Write", isAside: true }],
     watch: [
-      ["Write meanwhile: the arrow breaks, and the node's log falls behind.", ({ kind, state }) => kind === "ACCEPT" && state === "lost"],
+      [
+        "Write meanwhile: the arrow breaks, and the node's log falls behind.",
+        (record, { node }) => proposesWrite(record) && record.state === "lost" && record.to === Number(node),
+      ],
       [
         "The node misses its leader and asks the others with PREVOTE. They still hear the leader, and answer no.",
         ({ says, to }, { node }) => says?.granted === false && to === Number(node),
       ],
       [
         "At the end, it asks for the missing slots with FETCH, and catches up.",
-        ({ kind, from }, { node }) => kind === "FETCH" && from === Number(node),
+        ({ kind, from, state }, { node }) => kind === "FETCH" && from === Number(node) && state !== "lost",
       ],
     ],
   },
   {
     title: "Stop the leader for 5 s",
     about: "It neither reads nor answers, like a machine that hangs.",
-    buttons: [{ name: "Stop it", seconds: 5, commands: () => [["leader", "fault pause 5s"]] }],
+    buttons: [{ name: "Stop it", seconds: 5, commands: ({ leader }) => [[leader, "fault pause 5s"]] }],
     caution: () => leaderOf(seen.trace) === seen.trace.viewpoint &&
       "This page comes from the leader, so it stands still, too, and then shows what happened. To watch live, click another node's name.",
     watch: [
-      ["When the heartbeats stop, a node asks with PREVOTE whether the others miss the leader, too.", ({ kind }) => kind === "PREVOTE"],
+      [
+        "When the heartbeats stop, a node asks with PREVOTE whether the others miss the leader, too.",
+        ({ kind, from, to }, { leader, winner }) => kind === "PREVOTE" && from === winner?.from && to !== leader,
+      ],
       [
         "Then it sends PREPARE with a higher ballot. A majority promises it, and the node leads. It serves clients once " +
           "it has applied a no-op, its barrier.",
-        ({ kind }) => kind === "PREPARE",
+        ({ kind, ballot, to }, { leader, winner }) => kind === "PREPARE" && ballot === winner?.ballot && to !== leader,
       ],
       [
         "The old leader wakes up and still believes that it leads. The higher ballot shows it that it does not.",
@@ -101,20 +132,23 @@ const TOUR = [
     watch: [
       [
         "The others accept the write, but their votes are lost. It is chosen, and no node knows that.",
-        ({ kind, state }) => kind === "ACCEPTED" && state === "lost",
+        (record) => record.kind === "ACCEPTED" && record.state === "lost" && concernsWrite(record),
       ],
-      ["Another node runs for leader. The promises report the write, with its old ballot.", ({ says }) => says?.reported > 0],
+      [
+        "Another node runs for leader. The promises report the write, with its old ballot.",
+        ({ says, ballot }, { winner }) => says?.reported > 0 && ballot === winner?.ballot,
+      ],
       [
         "So the new leader must propose that same write in that slot, at its own ballot, before anything new. The client " +
           "gets its answer, and the write ran once.",
-        ({ kind, slot, from }, { leader }) => kind === "ACCEPT" && from !== leader && seen.slots.get(slot)?.taken_over,
+        (record, { winner }) => proposesWrite(record) && record.ballot === winner?.ballot && seen.slots.get(record.slot).taken_over,
       ],
     ],
   },
   {
     title: "Start a duel",
     about: "For 3 s, two nodes want to lead and never wait for each other.",
-    buttons: [{ name: "Start it", seconds: 3, commands: () => seen.trace.nodes.slice(0, 2).map(({ id }) => [id, "fault duel 3s"]) }],
+    buttons: [{ name: "Start it", seconds: 3, commands: () => votersOf(seen.trace).slice(0, 2).map((id) => [id, "fault duel 3s"]) }],
     watch: [
       ["Ballots climb. Each PREPARE takes back the promises that the other node has just got.", ({ kind }) => kind === "PREPARE"],
       ["So its ACCEPT is answered by NACK. Nothing goes wrong, but little gets done.", ({ kind }) => kind === "NACK"],

@@ -8,6 +8,9 @@ const begun = new Map();
 /** The request of the last button, `{ key, afterUs }` until a trace shows it; then the `followed` request. */
 const wanted = { request: null, followed: null };
 
+/** @type {(list: HTMLSelectElement) => boolean} Its options must not move then. `:is` tolerates a browser without `:open`. */
+const isDroppedDown = (list) => list.matches(":is(:open)");
+
 /** Has a node carry out a command. Returns whether it did, and what to say about it. */
 async function order(node, command) {
   try {
@@ -49,20 +52,37 @@ function revealStep() {
 function stepOf(step, number) {
   const fields = (step.fields ?? []).map((field) => fieldOf(field, number));
   const output = make("output");
-  const buttons = step.buttons.map((button, at) => make("button", { value: at, class: at === 0 ? "primary" : undefined }, button.name));
-  const onsubmit = (event) => {
+  // The second click of a double click does not submit the form.
+  const onclick = (event) => void (event.detail > 1 && event.preventDefault());
+  const buttons = step.buttons.map((button, at) =>
+    make("button", { value: at, class: at === 0 ? "primary" : undefined, onclick }, button.name));
+  const onsubmit = async (event) => {
     event.preventDefault();
-    const button = step.buttons[event.submitter?.value ?? 0];
-    // A write beside a fault is that of the first step. It goes to the leader, since this node may be the one that fails.
-    if (button.isAside) return carryOut({ commands: (values) => [put("leader", values)] }, valuesOf(0), output);
-    const values = { ...valuesOf(number), leader: leaderOf(seen.trace) ?? "leader" };
-    begun.set(step, { afterUs: seen.untilUs, values });
-    byId("heartbeats").checked = button.name === "Read";
-    carryOut(button, values, output);
+    const pressed = event.submitter ?? buttons[0];
+    if (pressed.ariaDisabled === "true") return;
+
+    pressed.ariaDisabled = "true";
+    await pressButton(step, step.buttons[pressed.value], valuesOf(number), output);
+    pressed.ariaDisabled = null;
   };
   return make("li", {}, make("details", { name: "step", open: number === 0 },
     make("summary", {}, step.title), make("p", {}, step.about), make("form", { onsubmit }, ...fields, ...buttons),
     make("p", { class: "caution", hidden: true }), output, make("ul", { "aria-label": "Watch for" }, ...step.watch.map(watchedLine))));
+}
+
+/** @type {(step: object, button: object, fields: object, output: HTMLOutputElement) => Promise<void>} */
+async function pressButton(step, button, fields, output) {
+  // This page's node may be the one that fails, and then knows no leader. The trace has the views of all nodes.
+  const leader = leaderOf(seen.trace);
+  if (button.isAside) {
+    // A write beside a fault is that of the first step. Without a leader, it waits for one at this page's node.
+    return carryOut({ commands: (values) => [put(leader ?? seen.trace.viewpoint, values)] }, valuesOf(0), output);
+  }
+
+  const values = { ...fields, leader: leader ?? "leader" };
+  begun.set(step, { afterUs: nowUs(), values });
+  byId("heartbeats").checked = button.name === "Read";
+  return carryOut(button, values, output);
 }
 
 const valuesOf = (number) => Object.fromEntries(TOUR[number].fields?.map(({ name }) => [name, byId(`field-${number}-${name}`).value]) ?? []);
@@ -86,28 +106,28 @@ function watchedLine([text]) {
 
 /** What a reader should watch for can be shown as soon as it has happened. */
 function findWatched(step, item) {
-  const begin = begun.get(step);
-  if (!begin) return;
-  const fresh = [...seen.messages, ...seen.notes].filter((record) => (record.at_us ?? timeOfMessage(record)) > begin.afterUs);
+  const { afterUs = Infinity, values } = begun.get(step) ?? {};
+  const fresh = [...seen.messages, ...seen.notes].filter((record) => (record.at_us ?? timeOfMessage(record)) > afterUs);
+  const context = { ...values, winner: fresh.find((message) => isFromNewLeader(message, values)), notes: fresh.filter(({ text }) => text) };
   step.watch.forEach(([, isIt], at) => {
-    const found = isIt ? fresh.filter((record) => isIt(record, begin.values)) : [];
+    const found = isIt ? fresh.filter((record) => isIt(record, context)) : [];
     const button = item.querySelectorAll(".show")[at];
     button.record = found.find(({ state }) => state !== "unmatched") ?? found[0];
     button.hidden = !button.record;
   });
 }
 
-/** Nodes come and go, and so do leaders. A list that is in use stays as it is. */
+/** Nodes come and go, and so do leaders. The lists offer the other voters that answer. */
 function showTour() {
   const { trace } = seen;
   const leader = leaderOf(trace);
-  const others = trace.nodes.map((node) => node.id).filter((id) => id !== leader);
+  const others = votersOf(trace).filter((id) => id !== leader);
   [...byId("steps").children].forEach((item, number) => {
     const step = TOUR[number];
     const list = item.querySelector("select");
-    if (list && list !== document.activeElement && list.dataset.nodes !== `${leader}/${others}`) {
-      list.dataset.nodes = `${leader}/${others}`;
-      const chosen = step.fields[0].choose(others);
+    if (list && !isDroppedDown(list) && list.dataset.nodes !== `${others}`) {
+      list.dataset.nodes = `${others}`;
+      const chosen = others.find((id) => id === Number(list.value)) ?? step.fields[0].choose(others);
       list.replaceChildren(...others.map((id) => make("option", { value: id, selected: id === chosen }, id)));
     }
     const caution = step.caution?.();
@@ -127,7 +147,7 @@ async function carryOut(button, values, output) {
   clearTimeout(output.timer);
   Object.assign(output, { className: "", textContent: "…", complete: null });
   showNewest();
-  wanted.request = button.follows ? { key: values.key, afterUs: seen.untilUs } : null;
+  wanted.request = button.follows ? { key: values.key, afterUs: nowUs() } : null;
   let results = await send(button.commands(values));
   if (button.next && results.every((result) => result.isDone)) results = await send(button.next(values));
   const failed = results.find((result) => !result.isDone);

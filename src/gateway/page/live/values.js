@@ -12,9 +12,6 @@ function rememberEntries(trace) {
   for (const message of seen.messages) if (message.says && !message.isDescribed) describeMessage(message);
 }
 
-/** The newest entry that this page's node had for a slot. */
-const entryAt = (slot) => [...entries.values()].findLast((entry) => entry.slot === slot);
-
 const summaryOf = ({ writes, commands }) => (commands > 1 ? `${writes[0]} +${commands - 1}` : writes[0]);
 
 const contentOf = ({ writes, commands }) =>

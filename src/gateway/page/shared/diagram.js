@@ -116,7 +116,7 @@ function reigns() {
   for (const message of scene.messages) {
     if (message.sent_us === null || (message.kind !== "HEARTBEAT" && message.kind !== "ACCEPT")) continue;
     const last = found.at(-1);
-    if (last?.node === message.from) last.to = message.sent_us;
+    if (last?.node === message.from && last.ballot === message.ballot) last.to = message.sent_us;
     else if (!last || isAbove(message.ballot, last.ballot)) {
       found.push({ node: message.from, ballot: message.ballot, from: message.sent_us, to: message.sent_us });
     }

@@ -2,7 +2,8 @@
 //
 // Time runs down. The order is exact, and distances grow with the logarithm of time: 100 µs on a network and 5 s without
 // a leader fit on one page. A quiet time becomes one row with its length. What came before a quiet time depends on nothing
-// after it, so it is arranged once. No label covers another one, or the head of an arrow.
+// after it, so it is arranged once. If records of that time are missing, its row says so, and does not call it quiet. No label
+// covers another one, or the head of an arrow.
 
 /** A wait without anything under way is quiet from this length on. */
 const QUIET_US = 3_000;
@@ -54,7 +55,7 @@ function signatureUntil(us) {
   return [
     ...[() => true, isOpen, (message) => message.value].map((is) => count(scene.messages.filter(is), timeOfMessage)),
     count(scene.syncs, (sync) => sync.from_us), count(scene.requests, (request) => request.at_us),
-    count(scene.notes, (note) => note.at_us),
+    count(scene.notes, (note) => note.at_us), scene.gaps[0]?.to_us,
   ].join();
 }
 
@@ -68,15 +69,15 @@ function placePoints(points, zoom, columns) {
   const below = () => Math.max(y + QUIET_GAP, ...taken.map((box) => box.bottom));
   for (const { us: now, item, isStart } of points) {
     const wait = us === null ? 0 : now - us;
-    const isGap = us !== null && scene.gaps.some((gap) => us < gap.to_us && gap.to_us <= now);
+    const endsGap = us !== null && scene.gaps.some((gap) => us < gap.to_us && gap.to_us <= now);
     if (scene.isStepped) {
       y += us === null ? 18 : Math.floor(now) > Math.floor(us) ? zoom * STEP_HEIGHT : 0;
-    } else if (us === null || isGap || (underWay === 0 && wait > QUIET_US)) {
+    } else if (us === null || endsGap || (underWay === 0 && wait > QUIET_US)) {
       y = below();
       if (underWay === 0 && us !== null && us < scene.untilUs - SETTLED_US) settled = { us, y: y - QUIET_GAP };
       const first = beat;
       while (beat < heartbeats.length && heartbeats[beat] < now) beat += 1;
-      rows.push({ kind: "quiet", isGap, from: now, wait, heartbeats: us === null ? 0 : beat - first, y1: y, y2: y + QUIET_HEIGHT });
+      rows.push({ ...quietRow(now - wait, now, beat - first), y1: y, y2: y + QUIET_HEIGHT });
       y += QUIET_HEIGHT;
     } else {
       y += zoom * 3 * Math.log2(1 + wait / 25);
@@ -88,11 +89,17 @@ function placePoints(points, zoom, columns) {
   }
   y = below();
   if (!scene.isStepped && us !== null && scene.untilUs - us > QUIET_US) {
-    const row = { kind: "quiet", from: scene.untilUs, wait: scene.untilUs - us, heartbeats: heartbeats.length - beat };
-    rows.push({ ...row, isLast: true, y1: y, y2: y + QUIET_HEIGHT });
+    rows.push({ ...quietRow(us, scene.untilUs, heartbeats.length - beat), isLast: true, y1: y, y2: y + QUIET_HEIGHT });
     y += QUIET_HEIGHT - QUIET_GAP;
   }
   return { rows, marks, settled, bottom: y + 8 };
+}
+
+/** @type {(fromUs: number, toUs: number, heartbeats: number) => object} The row of a time without items. */
+function quietRow(fromUs, toUs, heartbeats) {
+  const lacksHeartbeats = fromUs < scene.heartbeatsFromUs;
+  const isGap = scene.gaps.some((gap) => gap.from_us < toUs && fromUs < gap.to_us) || (lacksHeartbeats && scene.showsHeartbeats);
+  return { kind: "quiet", isGap, from: toUs, wait: toUs - fromUs, heartbeats: lacksHeartbeats ? 0 : heartbeats };
 }
 
 /** Takes the first height from `y` on at which a box is clear of those that are `taken`. The box begins `rise` above it. */

@@ -7,7 +7,7 @@
 // syncs     { node, from_us, to_us, records }. `to_us` is null while the sync runs.
 // requests  { node, op, key, value, at_us, took_us, outcome, slot, steps }. `took_us` is null without an answer.
 // notes     { node, at_us, text, tone }
-// gaps      { from_us, to_us }: times of which nothing is known
+// gaps      { from_us, to_us }: times of which records are missing. Before `heartbeatsFromUs`, heartbeats are missing too.
 // untilUs   the present. `startUnixMs`: the time of day at time 0.
 // words     by kind of message: what it `means`, why it is `safe` (optional), and its `invariants`
 // isStepped times are numbers of steps, not microseconds
@@ -23,7 +23,7 @@ const SETTLED_US = 300_000;
 
 const EMPTY_SCENE = {
   nodes: [], leader: null, messages: [], syncs: [], requests: [], notes: [], gaps: [], untilUs: 0, startUnixMs: 0, words: {},
-  isStepped: false, showsHeartbeats: false,
+  isStepped: false, showsHeartbeats: false, heartbeatsFromUs: -Infinity,
 };
 let scene = EMPTY_SCENE;
 

@@ -1,0 +1,147 @@
+//! The log and the cards claim only what the nodes know.
+
+use super::{FIELDS, follow, wait_for_role, watch};
+use crate::page::ask;
+use crate::page::browser::Browser;
+use crate::support::{connect, start_cluster};
+use serde_json::{Value, json};
+use std::io::Write;
+use std::time::Duration;
+
+/// Selects the cell of a slot in the row of a node, once it has this state.
+fn select(browser: &mut Browser, slot: &Value, node: u16, state: &str) {
+    let cell = format!("document.querySelector('[aria-label=\"slot {slot}, node {node}: {state}\"]')");
+    browser.wait_for(&format!("{cell}.click() ?? true"));
+}
+
+/// An expression for the states in the row of a node, each once.
+fn states_of(node: u16) -> String {
+    format!(
+        "[...new Set([...document.querySelectorAll('#slots [aria-label*=\"node {node}:\"]')]
+            .map((cell) => cell.ariaLabel.split(': ')[1]))].join()"
+    )
+}
+
+#[test]
+fn lost_write_is_only_a_vote() {
+    let mut cluster = start_cluster(3, &["--allow-faults"]);
+    let old_leader = cluster.wait_for_leader();
+    let other = old_leader % 3 + 1;
+    let mut browser = watch(&cluster, old_leader);
+    let old_ballot = cluster.status(old_leader).expect("it runs")["ballot"].take();
+    let old_ballot = old_ballot.as_str().expect("a ballot");
+
+    // These writes take one slot each, and reach no other node.
+    cluster.ask(old_leader, "fault isolate 10m").expect("it runs");
+    let mut waiting = Vec::new();
+    for _ in 0..4 {
+        let mut connection = connect(cluster.debug_address(old_leader));
+        connection.write_all(b"put lost 1\n").expect("the node reads");
+        waiting.push(connection);
+        cluster.rest(Duration::from_millis(100));
+    }
+
+    let mut slot = Value::Null;
+    cluster.wait_for("another node leads", |cluster| {
+        let reply = cluster.ask(other, "json put kept 2").unwrap_or_default();
+        slot =
+            serde_json::from_str::<Value>(reply.lines().next().unwrap_or_default()).unwrap_or_default()["slot"].take();
+        slot.is_u64()
+    });
+    select(&mut browser, &slot, other, "applied");
+    browser.wait_for(&format!("!{FIELDS}['proposal of n{old_leader}']"));
+    let fields = browser.eval(FIELDS);
+    assert_eq!(fields["writes"], "not known to this page's node", "{fields}");
+    assert_eq!(fields[format!("vote of n{old_leader}")], "lost=1", "{fields}");
+    assert_eq!(fields[format!("accepted at {old_ballot}")], format!("n{old_leader}"), "{fields}");
+    assert_eq!(fields["accepted"], Value::Null, "{fields}");
+
+    cluster.ask(old_leader, "fault clear").expect("it runs");
+    browser.wait_for(&format!("{FIELDS}.writes === 'kept=2' && {FIELDS}.applied === 'n1 n2 n3'"));
+    assert_eq!(browser.eval(&format!("JSON.stringify({FIELDS}).includes('lost')")), false);
+}
+
+#[test]
+fn failed_acceptors_have_accepted_nothing() {
+    let mut cluster = start_cluster(3, &["--allow-faults"]);
+    let leader = cluster.wait_for_leader();
+    let mut browser = watch(&cluster, leader);
+    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    for node in followers {
+        cluster.ask(node, "fault acceptor down 10m").expect("it runs");
+    }
+    let mut waiting = connect(cluster.debug_address(leader));
+    waiting.write_all(b"put color blue\n").expect("the node reads");
+
+    browser.wait_for(&format!("{}.endsWith('accepted')", states_of(leader)));
+    for node in followers {
+        assert_eq!(browser.eval(&states_of(node)), "applied,empty");
+    }
+}
+
+#[test]
+fn dead_nodes_do_not_look_live() {
+    let mut cluster = start_cluster(3, &[]);
+    let leader = cluster.wait_for_leader();
+    let follower = leader % 3 + 1;
+    let mut browser = watch(&cluster, leader);
+    browser.wait_for(&format!("{} === 'applied'", states_of(follower)));
+
+    cluster.nodes.kill_node(follower);
+    wait_for_role(&mut browser, follower, "no answer");
+    assert_eq!(browser.eval(&states_of(follower)), "unknown");
+
+    cluster.nodes.kill_node(leader);
+    browser.wait_for("!document.getElementById('gone').hidden");
+    wait_for_role(&mut browser, leader, "was leader");
+    assert_eq!(browser.eval("document.querySelectorAll('#nodes > li:not(.stale), .place.leader').length"), 0);
+    assert_eq!(browser.eval("document.getElementById('map-caption').textContent.includes('leads')"), false);
+
+    cluster.nodes.start_node(leader).expect("it starts");
+    browser.wait_for("document.getElementById('gone').hidden && !document.querySelector('#nodes > li.stale')");
+}
+
+#[test]
+fn keyboard_jumps_and_clears_the_selection() {
+    let mut cluster = start_cluster(1, &[]);
+    ask(&mut cluster, "put color blue");
+    ask(&mut cluster, "put color red");
+    let mut browser = watch(&cluster, 1);
+    select(&mut browser, &json!(1), 1, "applied");
+    let title = "document.querySelector('#detail h2')?.textContent";
+
+    browser.press_key("End");
+    let slot = browser.eval(&format!("Number({title}.split(' ')[1])"));
+    assert!(slot.as_u64() >= Some(3), "slot {slot} is not the last");
+    browser.press_key("Home");
+    assert_eq!(browser.eval(title), "Slot 1");
+    browser.press_key("Escape");
+    assert_eq!(browser.eval(title), Value::Null);
+}
+
+#[test]
+fn later_steps_are_readable() {
+    let mut cluster = start_cluster(3, &["--allow-faults"]);
+    let leader = cluster.wait_for_leader();
+    cluster.ask(leader % 3 + 1, "fault slow-sync 150ms 1m").expect("it runs");
+    ask(&mut cluster, "put color blue");
+    let mut browser = watch(&cluster, 1);
+    follow(&mut browser, "put color");
+
+    // The contrast ratio of WCAG 2.
+    let contrast = "((text) => {
+        const rgb = (color) => color.match(/\\d+/g).slice(0, 3).map((part) => part / 255);
+        const paper = rgb(getComputedStyle(text.closest('.panel')).backgroundColor);
+        const opacity = getComputedStyle(text).opacity * getComputedStyle(text.parentElement).opacity;
+        const ink = rgb(getComputedStyle(text).color).map((part, at) => part * opacity + paper[at] * (1 - opacity));
+        const linear = (part) => (part <= 0.04045 ? part / 12.92 : ((part + 0.055) / 1.055) ** 2.4);
+        const light = (color) => [0.2126, 0.7152, 0.0722].reduce((sum, share, at) => sum + share * linear(color[at]), 0.05);
+        return Math.max(light(ink) / light(paper), light(paper) / light(ink));
+    })(document.querySelector('.late .when'))";
+    for scheme in ["light", "dark"] {
+        let features = json!([{ "name": "prefers-color-scheme", "value": scheme }]);
+        browser.call("Emulation.setEmulatedMedia", json!({ "features": features }));
+        let ratio = browser.eval(contrast);
+        assert!(ratio.as_f64() >= Some(4.5), "{scheme}: {ratio}");
+    }
+}
