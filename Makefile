@@ -41,6 +41,7 @@
 ##   make test-generated                                clients from openapi-python-client and openapi-typescript run every route
 ##   make test-hosts                                    nodes and tools on separate hosts, in network namespaces; needs root, nftables
 ##   make test-page [CHROMIUM=chromium]                 the web UI in a real browser
+##   make test-firefox [FIREFOX=firefox-esr]            the main paths of the web UI and the playground in Firefox
 ##   make test-dist [BUILT=dir] [FILTER=word]           the package, image, Compose file and Helm chart; needs root
 ##   make test-release                                  make a release, and run its archive in a bare system; needs root
 ##   make test-opentofu                                 the recipe for Terraform's state, with a real `tofu` from the PATH
@@ -117,6 +118,7 @@ REDIS_SERVER ?= redis-server
 export REDIS8_SERVER ?= redis-server
 REDIS_CLI ?= redis-cli
 CHROMIUM ?= chromium
+FIREFOX ?= firefox-esr
 REDIS_BENCHMARK ?= redis-benchmark
 # Redis clients for Python, Node.js, Java and Go.
 REDIS_CLIENTS = $(CURDIR)/target/clients
@@ -132,7 +134,7 @@ PLAIN_PATH = $(if $(word 2,$(CURDIR)),$(error this target needs a clone at a pat
 
 .DEFAULT_GOAL := help
 .PHONY: help help-all c++-compiler build build-external install install-files run-cluster playground run-workload bench bench-compare bench-instructions test-cost \
-	torture test test-all test-unit test-slow test-upgrade test-members test-recipes test-generated test-hosts test-reconnect test-opentofu test-promtool test-prometheus test-page test-async test-clients \
+	torture test test-all test-unit test-slow test-upgrade test-members test-recipes test-generated test-hosts test-reconnect test-opentofu test-promtool test-prometheus test-page test-firefox test-async test-clients \
 	soak sim lesson lessons lessons-page model fuzz lint check-package check-macos scripts learn-paxos redis-recordings clean-data clean deb deb-file test-dist
 .PHONY: release image check-tag test-release lint-rust lint-scripts
 
@@ -241,7 +243,7 @@ test:
 	$(TEST) --no-fail-fast $(PRODUCT) --lib --examples --test all --test explore --test processes
 
 test-all: test
-	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-libraries test-generated test-hosts test-opentofu test-promtool test-prometheus test-page test-async test-clients test-dist
+	$(MAKE) -j1 test-unit PACKAGES="workload sim lab" test-members test-recipes test-libraries test-generated test-hosts test-opentofu test-promtool test-prometheus test-page test-firefox test-async test-clients test-dist
 	$(MAKE) -j2 soak SEEDS=100 model test-slow lessons fuzz
 	$(MAKE) test-sickness
 	$(MAKE) test-release
@@ -360,8 +362,11 @@ build-external:
 	$(CARGO) build $(SUITE) --workspace --bins --test external
 
 test-page: build-external
-	CHROMIUM=$(CHROMIUM) $(TEST) --workspace --test external page::
+	CHROMIUM=$(CHROMIUM) $(TEST) --workspace --test external page:: -- --skip page::firefox::
 	$(TEST) --test all playground:: -- --ignored
+
+test-firefox: build-external
+	FIREFOX=$(FIREFOX) $(TEST) --workspace --test external page::firefox::
 
 test-async: build-external
 	$(TEST) --workspace --test external tokio_client::

@@ -2,6 +2,7 @@
 
 mod browser;
 mod cluster;
+mod firefox;
 mod foreign_sites;
 mod history;
 mod interfaces;

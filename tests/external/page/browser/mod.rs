@@ -1,6 +1,8 @@
-//! One tab of a real browser without a window, driven by its DevTools protocol.
+//! One tab of a real browser without a window: Chromium, driven by its DevTools protocol, or [`firefox`].
 //!
 //! The browser has a new profile, and all that it writes is in its own directory. It finds no host but 127.0.0.1.
+
+mod firefox;
 
 use crate::support::now;
 use serde_json::{Value, json};
@@ -26,11 +28,19 @@ const FLAGS: [&str; 10] = [
     "--window-size=1280,900",
 ];
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Protocol {
+    DevTools,
+    Bidi,
+}
+
 /// A running browser. Dropping it ends its processes.
 pub(super) struct Browser {
     process: Child,
     socket: WebSocket<TcpStream>,
-    session: String,
+    protocol: Protocol,
+    /// The id of the tab: a session of DevTools, or a context of BiDi.
+    tab: String,
     calls: u64,
     /// Errors of the page, and what the browser refused.
     complaints: Vec<String>,
@@ -54,36 +64,40 @@ impl Browser {
             .args(FLAGS)
             .args(flags)
             .arg(format!("--host-resolver-rules={}", rules.join(" , ")))
-            .arg(format!("--user-data-dir={}", directory.path().display()))
-            .envs(["HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME"].map(|name| (name, directory.path())))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .process_group(0);
+            .arg(format!("--user-data-dir={}", directory.path().display()));
         if rustix::process::geteuid().is_root() {
             command.arg("--no-sandbox"); // it needs an ordinary user
         }
-        let process = command.spawn().unwrap_or_else(|error| panic!("{program}: {error}"));
-        let socket = connect(directory.path());
-        let mut browser = Browser {
-            process,
-            socket,
-            session: String::new(),
-            calls: 0,
-            complaints: Vec::new(),
-            _directory: directory,
-        };
+        let process = spawn(command, directory.path());
+
+        let socket = connect(&directory.path().join("DevToolsActivePort"), PATIENCE, |written| {
+            let (port, path) = written.split_once('\n').filter(|(_, path)| !path.is_empty())?;
+            Some((port.into(), path.trim().into()))
+        });
+        let mut browser = Browser::new(process, socket, Protocol::DevTools, directory);
         let target = browser.call("Target.createTarget", json!({ "url": "about:blank" }));
         let attached =
             browser.call("Target.attachToTarget", json!({ "targetId": target["targetId"], "flatten": true }));
-        browser.session = attached["sessionId"].as_str().expect("a session").into();
+        browser.tab = attached["sessionId"].as_str().expect("a session").into();
         for domain in ["Page", "Runtime", "Log"] {
             browser.call(&format!("{domain}.enable"), json!({}));
         }
         browser
     }
 
-    /// Calls a method of the DevTools protocol.
+    fn new(process: Child, socket: WebSocket<TcpStream>, protocol: Protocol, directory: tempfile::TempDir) -> Browser {
+        Browser {
+            process,
+            socket,
+            protocol,
+            tab: String::new(),
+            calls: 0,
+            complaints: Vec::new(),
+            _directory: directory,
+        }
+    }
+
+    /// Calls a method of the browser's protocol.
     pub(super) fn call(&mut self, method: &str, params: Value) -> Value {
         let result = self.try_call(method, params);
         result.unwrap_or_else(|error| panic!("{method}: {error}"))
@@ -94,8 +108,8 @@ impl Browser {
     fn try_call(&mut self, method: &str, params: Value) -> Result<Value, Value> {
         self.calls += 1;
         let mut request = json!({ "id": self.calls, "method": method, "params": params });
-        if !self.session.is_empty() {
-            request["sessionId"] = json!(self.session);
+        if self.protocol == Protocol::DevTools && !self.tab.is_empty() {
+            request["sessionId"] = json!(self.tab);
         }
         self.socket.send(Message::text(request.to_string())).expect("the browser reads");
         loop {
@@ -108,12 +122,13 @@ impl Browser {
             if message["id"] == self.calls {
                 return match &message["error"] {
                     Value::Null => Ok(message["result"].clone()),
-                    error => Err(error.clone()),
+                    _ => Err(message),
                 };
             }
             match message["method"].as_str() {
                 Some("Runtime.exceptionThrown") => self.complain(&message["params"]["exceptionDetails"]),
                 Some("Log.entryAdded") => self.complain(&message["params"]["entry"]["text"]),
+                Some("log.entryAdded") => self.complain(&message["params"]["text"]),
                 _ => {}
             }
         }
@@ -130,7 +145,10 @@ impl Browser {
 
     /// Goes to a page, which need not be there.
     pub(super) fn open(&mut self, url: &str) {
-        self.call("Page.navigate", json!({ "url": url }));
+        match self.protocol {
+            Protocol::DevTools => self.call("Page.navigate", json!({ "url": url })),
+            Protocol::Bidi => self.call("browsingContext.navigate", json!({ "context": self.tab, "url": url })),
+        };
     }
 
     /// Loads the page again, and waits for the new document.
@@ -197,6 +215,9 @@ impl Browser {
 
     /// Presses and releases a key, such as `ArrowUp`, in the element that has the focus.
     pub(super) fn press_key(&mut self, key: &str) {
+        if self.protocol == Protocol::Bidi {
+            return self.type_by_bidi(firefox::character_of(key));
+        }
         for kind in ["keyDown", "keyUp"] {
             self.call("Input.dispatchKeyEvent", json!({ "type": kind, "key": key, "code": key }));
         }
@@ -207,6 +228,9 @@ impl Browser {
         let field = format!("document.getElementById({id:?})");
         self.wait_for(&format!("{field}.checkVisibility() && !{field}.readOnly"));
         self.eval(&format!("{field}.focus(); {field}.select()"));
+        if self.protocol == Protocol::Bidi {
+            return self.type_by_bidi(text);
+        }
         self.call("Input.insertText", json!({ "text": text }));
     }
 
@@ -216,6 +240,9 @@ impl Browser {
     }
 
     fn try_eval(&mut self, expression: &str) -> Result<Value, Value> {
+        if self.protocol == Protocol::Bidi {
+            return self.eval_by_bidi(expression);
+        }
         let params = json!({ "expression": expression, "awaitPromise": true, "returnByValue": true });
         let result = self.try_call("Runtime.evaluate", params)?;
         match &result["exceptionDetails"] {
@@ -228,13 +255,13 @@ impl Browser {
     pub(super) fn foreign_frames(&mut self) -> Vec<String> {
         let targets = self.call("Target.getTargets", json!({ "filter": [{ "type": "iframe" }] }));
         let targets = targets["targetInfos"].as_array().cloned().unwrap_or_default();
-        let own = self.session.clone();
+        let own = self.tab.clone();
         let titles = targets.iter().map(|target| {
             let attach = json!({ "targetId": target["targetId"], "flatten": true });
             let attached = self.call("Target.attachToTarget", attach);
-            self.session = attached["sessionId"].as_str().expect("a session").into();
+            self.tab = attached["sessionId"].as_str().expect("a session").into();
             let title = self.eval("document.title");
-            self.session.clone_from(&own);
+            self.tab.clone_from(&own);
             title.as_str().unwrap_or_default().to_owned()
         });
         titles.collect()
@@ -267,17 +294,28 @@ impl Drop for Browser {
     }
 }
 
-/// The browser writes port and path of its protocol into its profile.
-fn connect(directory: &Path) -> WebSocket<TcpStream> {
-    let until = now() + PATIENCE;
+/// Starts a browser in a process group of its own, with `directory` as its home.
+fn spawn(mut command: Command, directory: &Path) -> Child {
+    command
+        .envs(["HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME"].map(|name| (name, directory)))
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .process_group(0);
+    command.spawn().unwrap_or_else(|error| panic!("{}: {error}", command.get_program().display()))
+}
+
+/// The browser writes the address of its protocol into `file`. `parse` finds the port and the path, once they are there.
+fn connect(file: &Path, limit: Duration, parse: impl Fn(&str) -> Option<(String, String)>) -> WebSocket<TcpStream> {
+    let until = now() + limit;
     while now() < until {
-        let written = std::fs::read_to_string(directory.join("DevToolsActivePort")).unwrap_or_default();
-        if let Some((port, path)) = written.split_once('\n').filter(|(_, path)| !path.is_empty()) {
+        if let Some((port, path)) = parse(&std::fs::read_to_string(file).unwrap_or_default()) {
             let address = format!("127.0.0.1:{port}");
             let stream = TcpStream::connect(&address).expect("the browser listens");
-            stream.set_read_timeout(Some(PATIENCE)).expect("a time limit");
-            let url = format!("ws://{address}{}", path.trim());
-            return tungstenite::client(url, stream).expect("the browser speaks WebSocket").0;
+            stream.set_read_timeout(Some(limit)).expect("a time limit");
+            return tungstenite::client(format!("ws://{address}{path}"), stream)
+                .expect("the browser speaks WebSocket")
+                .0;
         }
         std::thread::sleep(Duration::from_millis(20));
     }
