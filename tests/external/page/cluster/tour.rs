@@ -33,10 +33,14 @@ fn show(browser: &mut Browser, line: usize) -> (String, Value) {
 #[test]
 fn write_beside_a_cut_link_of_the_own_node() {
     let mut cluster = start_cluster(3, &FLAGS);
-    let node = cluster.wait_for_leader() % 3 + 1;
+    let leader = cluster.wait_for_leader();
+    let node = leader % 3 + 1;
     let mut browser = watch(&cluster, node);
     browser.eval(&format!("document.getElementById('field-2-node').value = {node}"));
     press(&mut browser, 3);
+    assert_eq!(result(&mut browser), "The fault has begun.");
+    // On a busy machine, the rest takes longer than the step's fault lasts.
+    cluster.ask(leader, &format!("fault drop {node} 10m")).expect("it runs");
     wait_for_role(&mut browser, node, "cut off");
 
     press_second(&mut browser, 3);
