@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 use synod_command::render::quote;
 use synod_proto::kv::Range;
+use synod_proto::kv::query::{end_of_prefix, next_key};
 
 /// Longest part of a key in a message, bytes.
 const SHOWN_BYTES: usize = 64;
@@ -131,6 +132,10 @@ impl fmt::Display for Right<'_> {
             Right::Read(key) => write!(f, "read {}", shown(key)),
             Right::ReadRange(range) => match (&range.start[..], &range.end[..]) {
                 (b"", b"") => f.write_str("read all keys"),
+                (start, end) if end == end_of_prefix(start) => {
+                    write!(f, "read all keys with the prefix {}", shown(start))
+                }
+                (start, end) if end == next_key(start) => write!(f, "read {}", shown(start)),
                 (start, b"") => write!(f, "read all keys from {} on", shown(start)),
                 (start, end) => write!(f, "read all keys from {} to {}", shown(start), shown(end)),
             },
@@ -244,7 +249,8 @@ mod tests {
         let long = [b'k'; 1024];
         let words = Right::Write(&long).to_string();
         assert!(words.starts_with("write \"kkk") && words.len() < 80, "{words}");
-        let range = range("a", "b");
-        assert_eq!(Right::ReadRange(&range).to_string(), "read all keys from \"a\" to \"b\"");
+        assert_eq!(Right::ReadRange(&range("a", "b")).to_string(), "read all keys with the prefix \"a\"");
+        assert_eq!(Right::ReadRange(&Range::of_key("a")).to_string(), "read \"a\"");
+        assert_eq!(Right::ReadRange(&range("a", "c")).to_string(), "read all keys from \"a\" to \"c\"");
     }
 }
