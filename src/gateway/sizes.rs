@@ -7,7 +7,7 @@
 
 use crate::access::Right;
 use crate::context::Context;
-use crate::views::sizes::{CollectionSum, KeySize, PrefixSize, SizesView, Sum, group_prefix_bytes};
+use crate::views::sizes::{ChangeSum, CollectionSum, KeySize, PrefixSize, SizesView, Sum, group_prefix_bytes};
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use std::cmp::Reverse;
@@ -107,6 +107,10 @@ impl SizesQuery {
             groups,
             example,
             collections: Some(collections(&keys, state)),
+            changes: Some(ChangeSum {
+                history_bytes: keys.iter().map(|key| state.history_cost_bytes(key.stored) as u64).sum(),
+                history_limit_bytes: state.history_capacity_bytes() as u64,
+            }),
             ..SizesView::default()
         }
     }

@@ -39,6 +39,19 @@ pub struct SizesView {
     /// Figures that show whether `synod undo` could restore this page's collections after a delete.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub collections: Option<CollectionSum>,
+    /// Figures that show whether the history would keep the deletes of this page's keys, with their old strings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub changes: Option<ChangeSum>,
+}
+
+/// What the history would keep of the changes that delete or replace several keys.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ChangeSum {
+    /// The most memory that these changes would take in the history.
+    pub history_bytes: u64,
+    /// How much of the newest changes the node is sure to keep.
+    pub history_limit_bytes: u64,
 }
 
 /// What the history would keep of several collections.

@@ -164,6 +164,21 @@ impl<'a> Record<'a> {
     }
 }
 
+/// What [`History::push`] charges for a change that deletes `old`. One that replaces it takes no more.
+pub(in crate::kv) fn record_bytes(old: &Stored, term: Term<'_>) -> usize {
+    let term_bytes = match term {
+        Term::Never => 0,
+        Term::Date(_) => size_of::<u64>(),
+        Term::Lease(_, id) => size_of::<u64>() + id.len(),
+    };
+    let value_bytes = match (old.shared_value(), old.string()) {
+        (Some(shared), _) => 2 * size_of::<Bytes>() + shared.len(),
+        (None, StringRef::Flat(string)) => string.len(),
+        (None, StringRef::Paged(string)) => size_of::<PagedString>() + string.bytes_not_in(None),
+    };
+    size_of::<Head>() + old.key().len() + term_bytes + value_bytes
+}
+
 impl Chunk {
     /// Stores the replaced state `old`: its revisions and mark in `head`, and its term and value in this chunk. What
     /// `next` shares with it is charged when that version ends (`pages-are-charged`).
@@ -219,6 +234,13 @@ impl History {
 
     pub(in crate::kv) fn bytes(&self) -> usize {
         self.sealed_bytes + self.open.bytes
+    }
+
+    /// New records of up to this size together are all kept. It is less than the budget, because the first of them may
+    /// share a chunk with older ones, and each chunk has an overhead.
+    pub(in crate::kv) fn capacity_bytes(&self) -> usize {
+        let chunks_max = 1 + self.budget_bytes / self.chunk_bytes().max(size_of::<Head>());
+        self.budget_bytes.saturating_sub(self.chunk_bytes() + chunks_max * size_of::<Chunk>())
     }
 
     pub(in crate::kv) fn set_budget(&mut self, bytes: usize) {
@@ -285,8 +307,12 @@ impl History {
         self.trim();
     }
 
+    fn chunk_bytes(&self) -> usize {
+        CHUNK_BYTES.min(self.budget_bytes / CHUNKS_MIN)
+    }
+
     fn is_open_full(&self) -> bool {
-        self.open.bytes > CHUNK_BYTES.min(self.budget_bytes / CHUNKS_MIN)
+        self.open.bytes > self.chunk_bytes()
     }
 
     /// Seals a full chunk, and drops the oldest ones until the rest is within the budget.

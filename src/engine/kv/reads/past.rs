@@ -2,9 +2,10 @@
 //!
 //! Not here: the records (`history::old_values`), and pages at an old revision (`old_read`).
 
+use crate::kv::data::stored::Stored;
 use crate::kv::data::string_ref::StringRef;
 use crate::kv::history::changes::Recorded;
-use crate::kv::history::old_values::{EventKind, Record, Term, Version};
+use crate::kv::history::old_values::{EventKind, Record, Term, Version, record_bytes};
 use crate::kv::state::State;
 use bytes::Bytes;
 use synod_proto::kv::command::ValueRef;
@@ -74,6 +75,16 @@ impl State {
     /// The memory that old values take.
     pub fn history_bytes(&self) -> usize {
         self.store().history.bytes()
+    }
+
+    /// The most that the history takes for a change that deletes or replaces this key, without a collection's elements.
+    pub fn history_cost_bytes(&self, stored: &Stored) -> usize {
+        record_bytes(stored, self.store().version_of(stored).term)
+    }
+
+    /// The history keeps all of the next changes while their [costs](State::history_cost_bytes) add up to at most this.
+    pub fn history_capacity_bytes(&self) -> usize {
+        self.store().history.capacity_bytes()
     }
 
     /// The changes after `revision`, in order; `None`: it is before [`State::oldest_revision`].

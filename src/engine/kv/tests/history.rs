@@ -147,6 +147,45 @@ fn old_reads_and_previous_values_are_those_of_the_model() {
 }
 
 #[test]
+fn deletes_within_the_capacity_are_all_kept() {
+    for seed in 0..60 {
+        let rng = &mut Rng::with_seed(seed);
+        let budget = [8_000, 100_000, 700_000][seed as usize % 3];
+        let mut log = Programs::new();
+        log.state.set_history_budget(budget);
+        let hour = Duration::from_secs(3600);
+        transact(&mut log, [Action::grant("lease", hour)]);
+
+        // The keys together exceed the budget, and the history is full of earlier changes.
+        let value_bytes_max = budget / rng.usize(10..100);
+        let keys = Vec::from_iter((0..300).map(|number| Bytes::from(format!("key {number}"))));
+        for key in keys.iter().chain(&keys).cloned() {
+            let value = vec![0; rng.usize(..value_bytes_max)];
+            let put = match rng.u8(..3) {
+                0 => Action::put(key, value),
+                1 => Action::put_with_ttl(key, value, hour),
+                _ => Action::PutWithLease { key, value: value.into(), lease: "lease".into() },
+            };
+            transact(&mut log, [put]);
+        }
+
+        let before = log.state.revision();
+        let mut cost = 0;
+        for key in keys {
+            let (_, stored) = log.state.stored_from(&key).next().unwrap();
+            cost += log.state.history_cost_bytes(stored);
+            transact(&mut log, [Action::del(key)]);
+
+            let is_kept = log.state.oldest_revision() <= before;
+            assert!(is_kept || cost > log.state.history_capacity_bytes(), "seed {seed}: {cost} bytes are lost");
+            assert!(!is_kept || cost <= budget, "seed {seed}: {cost} bytes are more than was charged");
+        }
+        assert!(log.state.oldest_revision() > before, "seed {seed}: the deletes never filled the history");
+        assert!(log.state.history_capacity_bytes() > budget * 2 / 3, "seed {seed}");
+    }
+}
+
+#[test]
 fn pages_are_bounded_among_many_deleted_and_newer_keys() {
     let mut log = Programs::new();
     log.state.set_history_budget(HISTORY_BYTES);
