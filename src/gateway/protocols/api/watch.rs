@@ -232,9 +232,10 @@ impl Stream {
 
         // A quiet watch repeats its position, which also keeps proxies from closing it.
         let is_quiet = report.changes.is_empty() && (!is_first || report.revision > self.position);
-        // A watch with `prev` also gets its position after changes, so that a client that reads the history knows when
-        // it has all of it.
-        if is_quiet || (self.has_previous() && report.revision > self.position) {
+        // A watch with `prev` or `keys_only` also gets its position after changes, so that a client that reads the
+        // history knows when it has all of it.
+        let reads_history = self.has_previous() || self.range.content == RangeContent::Keys;
+        if is_quiet || (reads_history && report.revision > self.position) {
             self.position = self.position.max(report.revision);
             push_progress(&mut events, self.position);
         }
