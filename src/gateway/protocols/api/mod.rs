@@ -42,7 +42,7 @@ pub use routes::check_request;
 pub use ticket::FIRST_TICKET_NUMBER;
 
 use super::http::request::Hosts;
-use super::http::{HttpSession, known_hosts};
+use super::http::{HttpSession, known_hosts, user_header};
 use super::wrong_port::dismiss_redis_client;
 use crate::access::{Identity, Right};
 use crate::audit;
@@ -636,7 +636,10 @@ impl ApiSession {
         }
     }
 
-    fn respond(&mut self, context: &mut Context<'_>, response: Response) {
+    fn respond(&mut self, context: &mut Context<'_>, mut response: Response) {
+        if self.is_on_debug_port {
+            response = response.and_header(&user_header(context));
+        }
         self.delivery.is_last |= context.shared.is_ending;
         self.phase = Phase::Idle;
         self.until = context.now + API_IDLE_TIMEOUT;

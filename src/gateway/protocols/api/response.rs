@@ -124,6 +124,12 @@ impl Response {
         Response { headers, ..self }
     }
 
+    /// With one more header, which has its line end.
+    pub(super) fn and_header(mut self, header: &str) -> Response {
+        self.headers.push_str(header);
+        self
+    }
+
     pub(super) fn body_bytes(&self) -> usize {
         self.body.len()
     }

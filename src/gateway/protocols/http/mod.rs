@@ -152,7 +152,10 @@ impl HttpSession {
         true
     }
 
-    fn respond(&mut self, context: &mut Context<'_>, response: Response) {
+    fn respond(&mut self, context: &mut Context<'_>, mut response: Response) {
+        if !self.is_public {
+            response = response.and_header(&user_header(context));
+        }
         if let Some(request) = self.waiting.take() {
             context.finish(DateHeader(context.unix_us()).add_to(response.encode(request.is_head)));
         }
@@ -198,6 +201,16 @@ impl HttpSession {
             },
         };
         (!is_asked).then(|| Response::unavailable(TOO_MANY_QUESTIONS))
+    }
+}
+
+/// The header by which the web UI notices a change of its user (`page-has-one-user`), with its line end. Its value is empty
+/// in a cluster without users. In one with users, an unknown client gets no header.
+pub(super) fn user_header(context: &Context<'_>) -> String {
+    match (context.user(), &context.shared.users) {
+        (Some(user), _) => format!("Synod-User: {}\r\n", user.name),
+        (None, None) => "Synod-User: \r\n".into(),
+        (None, Some(_)) => String::new(),
     }
 }
 

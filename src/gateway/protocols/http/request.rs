@@ -110,7 +110,7 @@ pub struct Response {
     /// `Content-Security-Policy`.
     policy: Cow<'static, str>,
     /// Further headers, each with its line end.
-    headers: &'static str,
+    headers: String,
     body: Cow<'static, str>,
 }
 
@@ -148,7 +148,7 @@ fn is_head(input: &[u8]) -> bool {
 
 /// Finds the page that a request asks for, and takes its body from `rest`. `None`: the body is incomplete.
 fn ask(head: &Head<'_, '_>, rest: &[u8], site: Site<'_>) -> Result<Option<HttpRequest>, Response> {
-    let wrong_method = |headers, words| Err(Response { headers, ..Response::text("405 Method Not Allowed", words) });
+    let wrong_method = |header, words| Err(Response::text("405 Method Not Allowed", words).and_header(header));
     let page = match head.target.path {
         "/do" if !site.is_public && head.method == "POST" => Page::Command,
         "/do" if !site.is_public => return wrong_method("Allow: POST\r\n", "only POST"),
@@ -238,7 +238,7 @@ impl Response {
 
     /// The request shows no user of this node.
     pub(crate) fn unauthorized(words: &str) -> Response {
-        Response { headers: "WWW-Authenticate: Bearer\r\n", ..Response::text("401 Unauthorized", words) }
+        Response::text("401 Unauthorized", words).and_header("WWW-Authenticate: Bearer\r\n")
     }
 
     /// The response for a user who lacks the right to the page.
@@ -266,12 +266,24 @@ impl Response {
         Response { policy: policy.into(), ..Response::of_type("text/html; charset=utf-8", body) }
     }
 
+    /// With one more header, which has its line end.
+    pub(super) fn and_header(mut self, header: &str) -> Response {
+        self.headers.push_str(header);
+        self
+    }
+
     fn text(status: &'static str, words: &str) -> Response {
         Response { status, ..Response::of_type("text/plain; charset=utf-8", format!("{words}\n")) }
     }
 
     fn of_type(content_type: &'static str, body: impl Into<Cow<'static, str>>) -> Response {
-        Response { status: "200 OK", content_type, policy: NOTHING_RUNS.into(), headers: "", body: body.into() }
+        Response {
+            status: "200 OK",
+            content_type,
+            policy: NOTHING_RUNS.into(),
+            headers: String::new(),
+            body: body.into(),
+        }
     }
 
     /// The bytes of the response, after which the connection closes. The response to a HEAD has no body.
@@ -279,7 +291,7 @@ impl Response {
         let head = ResponseHead {
             status: self.status,
             date: None,
-            headers: &[self.headers],
+            headers: &[&self.headers],
             content_type: Some(self.content_type),
             content_length: Some(self.body.len()),
             policy: &self.policy,
