@@ -2,6 +2,7 @@
 //!
 //! * It asks only its own origin. [`Document::security_policy`] makes the browser enforce that.
 //! * What users wrote is only ever text: the scripts never parse it as HTML (`page-shows-text`).
+//! * `page-has-one-user`: A page holds the data of one user. Any other user gets a new page (`live/session.js`).
 //! * `shared/` has the shell, the node cards, the sequence diagram and the detail panel. They draw a *scene*, which
 //!   `shared/scene.js` describes, and do not know where it comes from.
 //! * `live/` makes scenes from the traces of a real cluster, and `keys/` is the key browser.
@@ -54,13 +55,16 @@ pub(crate) static LIVE: LazyLock<Document> = LazyLock::new(|| {
             include_str!("keys/json.js"),
             include_str!("keys/api.js"),
             include_str!("keys/actions.js"),
+            include_str!("keys/risks.js"),
             include_str!("keys/listing.js"),
             include_str!("keys/tree.js"),
+            include_str!("keys/value.js"),
             include_str!("keys/editor.js"),
             include_str!("keys/elements.js"),
             include_str!("keys/difference.js"),
             include_str!("keys/marks.js"),
             include_str!("keys/changes.js"),
+            include_str!("keys/deleted.js"),
             include_str!("keys/holders.js"),
             include_str!("keys/members.js"),
             include_str!("keys/sizes.js"),

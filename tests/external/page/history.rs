@@ -37,7 +37,6 @@ fn the_history_shows_times_and_restores_a_version_with_its_expiry() {
     click(&mut browser, "show-changes");
     wait_for_text(&mut browser, "changes", " UTC");
     browser.eval("document.querySelector('#changes button').click()");
-    click(&mut browser, "confirm-yes");
     wait_for_text(&mut browser, "outcome", "Restored as version 3");
     assert_eq!(synod("get color"), "red\n");
     assert!(synod("ttl color").starts_with("5"));

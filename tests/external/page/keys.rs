@@ -1,5 +1,9 @@
 //! The key browser.
 
+mod deleted;
+mod drafts;
+mod risks;
+
 use super::browser::Browser;
 use super::{KEY, ask};
 use crate::support::redis::Redis;
@@ -11,6 +15,7 @@ use std::time::Duration;
 use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 pub(super) const API: [&str; 2] = ["--api-listen", API_ADDRESS];
+const API_AND_REDIS: [&str; 4] = [API[0], API[1], "--redis-listen", REDIS_ADDRESS];
 const ROWS: &str = "[...document.querySelectorAll('#tree .name')].map((name) => name.textContent)";
 
 pub(super) fn start(flags: &[&str]) -> (TestCluster, Browser) {
@@ -44,6 +49,19 @@ pub(super) fn wait_for_text(browser: &mut Browser, id: &str, text: &str) {
     browser.wait_for(&format!(
         "{element}.checkVisibility() && ({element}.value ?? {element}.innerText).includes({text:?})"
     ));
+}
+
+/// Selects a key, and waits until it is read.
+fn select(browser: &mut Browser, key: &str) {
+    browser.eval(&format!("location.hash = '#keys/{key}'"));
+    browser.wait_for(&format!(
+        "document.getElementById('key-name').textContent === {key:?} && !document.getElementById('value').readOnly"
+    ));
+}
+
+/// Runs `synod` with these words, and returns its output.
+fn synod(cluster: &TestCluster, line: &str) -> String {
+    cluster.synod(line.split(' ')).run().ok().stdout
 }
 
 #[test]
@@ -136,14 +154,6 @@ fn a_key_is_found_by_keyboard_and_changed_only_in_the_version_that_was_seen() {
     wait_for_text(&mut browser, "key-facts", "59m");
 
     click(&mut browser, "delete");
-    click(&mut browser, "confirm-no");
-    click(&mut browser, "delete");
-    ask(&mut cluster, "put app/db/host newer");
-    click(&mut browser, "confirm-yes");
-    wait_for_text(&mut browser, "outcome", "Not deleted");
-    wait_for_text(&mut browser, "value", "newer");
-    click(&mut browser, "delete");
-    click(&mut browser, "confirm-yes");
     browser.wait_for(&rows_are(&["app/", "mode", "zone"]));
 
     click(&mut browser, "new-key");
@@ -171,10 +181,12 @@ fn keys_and_values_stay_text_and_keep_their_bytes() {
 
     click_row(&mut browser, "<img");
     wait_for_text(&mut browser, "value", KEY);
-    click(&mut browser, "delete");
+    browser.type_into("prefix", KEY);
+    click(&mut browser, "delete-prefix");
     wait_for_text(&mut browser, "confirm-key", KEY);
     click(&mut browser, "confirm-no");
     assert_eq!(browser.eval("[document.title, document.images.length]"), json!(["Synod", 0]));
+    browser.type_into("prefix", "");
 
     click_row(&mut browser, r"\xff");
     wait_for_text(&mut browser, "value", r"\x00\x01");
@@ -196,7 +208,7 @@ fn keys_and_values_stay_text_and_keep_their_bytes() {
 }
 
 #[test]
-fn broken_json_needs_a_confirmation() {
+fn broken_json_needs_a_second_button() {
     let (cluster, mut browser) = start(&API);
     let mut client = client(&cluster.addresses(), Duration::from_secs(20));
     for (key, old) in [("indented", "{\n  \"a\": 1\n}\n"), ("windows", "\u{feff}[\r\n  \"b\"\r\n]")] {
@@ -206,10 +218,10 @@ fn broken_json_needs_a_confirmation() {
         browser.wait_for("!document.getElementById('value').readOnly");
         browser.type_into("value", "[1 2]");
         click(&mut browser, "save");
-        wait_for_text(&mut browser, "confirm-text", "yours is not");
+        wait_for_text(&mut browser, "outcome", "yours is not");
         browser.wait_for("!document.getElementById('value').readOnly");
         assert_eq!(client.get(key).expect("it is read").expect("it exists").value, old);
-        click(&mut browser, "confirm-yes");
+        click(&mut browser, "save-anyway");
         wait_for_text(&mut browser, "outcome", "Saved");
         assert_eq!(client.get(key).expect("it is read").expect("it exists").value, "[1 2]");
     }
@@ -217,7 +229,7 @@ fn broken_json_needs_a_confirmation() {
 
 #[test]
 fn a_link_opens_a_key_with_its_elements_its_json_and_its_ttl() {
-    let (cluster, mut browser) = start(&[&API[..], &["--redis-listen", REDIS_ADDRESS]].concat());
+    let (cluster, mut browser) = start(&API_AND_REDIS);
     let mut client = client(&cluster.addresses(), Duration::from_secs(20));
     let mut redis = Redis::connect(cluster.redis_address(1));
     let mut stored = |key: &'static str| client.get(key).expect("it is read").expect("it exists").value;
@@ -248,7 +260,7 @@ fn a_link_opens_a_key_with_its_elements_its_json_and_its_ttl() {
     }
     click(&mut browser, "save");
     wait_for_text(&mut browser, "outcome", "Saved");
-    assert_eq!(stored("a/b/é %#?"), r#"{"id":12345678901234567890,"2":[{},"a, \"b\""],"1":2.0}"#);
+    assert_eq!(stored("a/b/é %#?"), r#"{"id": 12345678901234567890, "2":[{},"a, \"b\""],"1":2.0}"#);
     browser.wait_for("!document.getElementById('value').readOnly");
     click(&mut browser, "persist");
     wait_for_text(&mut browser, "key-facts", "none");
@@ -274,26 +286,6 @@ fn a_link_opens_a_key_with_its_elements_its_json_and_its_ttl() {
     wait_for_text(&mut browser, "key-facts", "fields expire");
     redis.ask("HPEXPIRE hash 1 FIELDS 1 token");
     wait_for_text(&mut browser, "elements-note", "1 element");
-
-    // Only a collection that no undo could restore gets a warning.
-    let delete_warns = |browser: &mut Browser, button: &str, question: &str| {
-        click(browser, button);
-        wait_for_text(browser, "confirm-text", question);
-        let warns = browser.eval("document.getElementById('confirm-text').textContent.includes('undo')");
-        click(browser, "confirm-no");
-        warns == true
-    };
-    let synod = |line: &str| cluster.synod(line.split(' ')).run().ok();
-    synod("lease grant 1h --id web");
-    assert!(!delete_warns(&mut browser, "delete", "is removed from every node"));
-    synod("lease attach web hash");
-    assert!(delete_warns(&mut browser, "delete", "cannot restore this hash"));
-
-    browser.type_into("prefix", "jo");
-    browser.wait_for(&rows_are(&["jobs"]));
-    assert!(!delete_warns(&mut browser, "delete-prefix", "All keys that begin"));
-    synod("lease attach web jobs");
-    assert!(delete_warns(&mut browser, "delete-prefix", "cannot restore all Redis collections"));
 
     browser.resize(360, 740);
     let page = browser.eval("[document.title, document.images.length, document.documentElement.scrollWidth]");

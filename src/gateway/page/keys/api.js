@@ -6,6 +6,7 @@ const DELETION_TIMEOUT_MS = 45_000;
 /** A watch without any event for this long is dead. */
 const WATCH_SILENCE_MS = 30_000;
 const KEY_BYTES_MAX = 1_024;
+const RECENT_ATTEMPTS = 6;
 
 /** An error of the API. `code`: its name there. `isUnknown`: a write may have run. */
 class ApiError extends Error {
@@ -18,9 +19,9 @@ class ApiError extends Error {
 /** Whether the request itself is refused, so that repeating it would not help. */
 const isLasting = (error) => ["forbidden", "bad_request", "too_large"].includes(error.code);
 
-/** A parameter is bytes, a number, or `true` for a flag. One that is empty or false is left out. */
+/** A parameter is bytes, a number, or `true` for a flag. One that is empty or false is left out, except that a watch needs its prefix. */
 function queryOf(parameters) {
-  const given = Object.entries(parameters).filter(([, value]) => value || value === 0);
+  const given = Object.entries(parameters).filter(([name, value]) => value || value === 0 || (name === "prefix" && value === ""));
   return given.length === 0 ? "" : `?${given.map(([name, value]) => `${name}=${percentEncoded(String(value))}`).join("&")}`;
 }
 
@@ -110,7 +111,7 @@ async function listLeases(parameters) {
   return { leases: page.leases.map(leaseOf), hasMore: bytesOf(page, "next") !== undefined };
 }
 
-const callLease = (method, id) => call(`/leases/${percentEncoded(id)}`, {}, { method });
+const callLease = (method, id, parameters = {}) => call(`/leases/${percentEncoded(id)}`, parameters, { method });
 
 /** The data of each event of a watch. Its `end` event is thrown. */
 async function* watchEvents(parameters) {
@@ -131,6 +132,40 @@ async function* watchEvents(parameters) {
 }
 
 /**
+ * The changes of a watch up to the revision `end`, each with its `revision`.
+ * @param {number} end
+ * @param {object} parameters
+ * @returns {AsyncGenerator<object>}
+ */
+async function* changesUpTo(end, parameters) {
+  for await (const { revision, changes = [] } of watchEvents(parameters)) {
+    for (const change of changes) yield { ...change, revision };
+    if (revision >= end) return;
+  }
+  throw new Error("the node has closed the connection.");
+}
+
+/**
+ * Calls `read` with the oldest revision after which the node has all changes, and with the current one.
+ * @template Row
+ * @param {string} prefix of keys that the user may read
+ * @param {(after: number, end: number) => Promise<Row[]>} read
+ * @returns {Promise<{ after: number, end: number, rows: Row[] }>}
+ */
+async function readRecent(prefix, read) {
+  const { revision: end } = await listKeys({ prefix, limit: 1, keys_only: true });
+  for (let [after, tries] = [0, 0]; ; tries += 1) {
+    try {
+      return { after, end, rows: await read(after, end) };
+    } catch (error) {
+      if (error.oldest === undefined || tries === RECENT_ATTEMPTS) throw error;
+      // A busy node keeps dropping its oldest changes, so each further attempt leaves more of them out.
+      after = error.oldest + Math.floor((Math.max(0, end - error.oldest) * tries) / 16);
+    }
+  }
+}
+
+/**
  * Resolves when a key with this prefix changes after the revision, or when the watch ends. Fails at the `signal`, and when
  * the connection is dead. The watch is closed at its first change, so a burst costs the node and this page no more than a
  * single write.
@@ -141,7 +176,7 @@ async function nextChange(prefix, after, signal) {
   let timer = awaitEvent();
   try {
     const options = { signal: AbortSignal.any([signal, silence.signal]) };
-    const response = await send(`/watch?prefix=${percentEncoded(prefix)}&after=${after}&keys_only`, {}, options);
+    const response = await send("/watch", { prefix, after, keys_only: true }, options);
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
     for (let tail = ""; ; ) {
       const { done, value } = await reader.read();

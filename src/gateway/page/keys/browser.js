@@ -158,14 +158,16 @@ function applyFilter() {
 
 function startKeys() {
   setListing("", "/", "");
+  startActions();
   startTree();
+  startValueArea();
   startEditor();
   startElements();
   startChanges();
+  startDeleted();
   startHolders();
   startMembers();
   startSizes();
-  byId("confirm-no").addEventListener("click", () => byId("confirm").close());
   byId("filter").addEventListener("input", () => {
     clearTimeout(browser.typing);
     browser.typing = setTimeout(applyFilter, TYPING_MS);

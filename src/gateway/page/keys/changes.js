@@ -1,7 +1,6 @@
 // The recent changes of the selected key, read on request: a watch with previous values, up to the current revision.
 
 const CHANGES_SHOWN = 100;
-const CHANGES_ATTEMPTS = 6;
 /** The page gets to handle input at this interval while it compares values. */
 const COMPARING_MS = 30;
 
@@ -24,39 +23,57 @@ const timeText = (time) => (time === undefined ? "unknown: before protocol versi
 const authorText = ({ user, cause }) => [user, { expiry: "(expiry)", lease_end: "(end of lease)" }[cause]].filter(Boolean).join(" ");
 
 /**
- * Writes the value that the key had at a revision, with its original expiry or lease, if the key is still as it is shown.
+ * The entry that a change has replaced, with the time that would be left of its TTL or lease.
  * @param {string} key
- * @param {number} at
- * @param {number} version the current one, or 0
- * @returns {Promise<string>}
+ * @param {{ revision: number, previous: { version: number } }} change
+ * @param {number} after the revision at which the history that was read begins
+ * @returns {Promise<object>}
  */
-async function restoreVersion(key, at, version) {
-  const [old] = (await listKeys({ ...rangeOfKey(key), at })).entries;
-  const ttl_ms = old.expiresAt === null ? undefined : Math.floor(old.expiresAt - performance.now());
-  if (ttl_ms !== undefined && [LOCKS, WAITERS].some((prefix) => key.startsWith(prefix))) throw new Error("only its holder can take a lock again.");
-  if (ttl_ms <= 0) throw new Error(old.lease === undefined ? "that version would have expired by now." : "the lease of that version has ended.");
-  const action = { op: "put", value_base64: btoa(old.value), ...(old.lease === undefined ? { ttl_ms } : { lease_base64: btoa(old.lease) }) };
-  return `Restored as version ${await changeKey(key, { version }, action, "the key has changed since you were asked.")}.`;
+async function replacedEntry(key, { revision, previous }, after) {
+  const entryAt = async (at) => (await listKeys({ ...rangeOfKey(key), at })).entries[0];
+  // A flush makes a key absent some revisions before its delete.
+  const entry = (await entryAt(revision - 1)) ?? (await entryAt(Math.max(previous.version, after)));
+  if (entry === undefined) throw new Error("the history no longer has that version.");
+  return entry;
 }
+
+/**
+ * Writes the value that a change has replaced, with its original expiry or lease, if the key is still as it is shown.
+ * @param {string} key
+ * @param {{ revision: number, previous: { version: number } }} change
+ * @param {number} after as in `replacedEntry`
+ * @returns {Promise<void>}
+ */
+const restoreVersion = (key, change, after) =>
+  attempt("outcome", key, "restored", async () => {
+    const version = editor.entry?.version ?? 0;
+    const old = await replacedEntry(key, change, after).catch(asNotWritten);
+    const ttlLeft = () => {
+      const ms = old.expiresAt === null ? undefined : Math.floor(old.expiresAt - performance.now());
+      if (ms <= 0) throw new Error(old.lease === undefined ? "that version would have expired by now." : "the lease of that version has ended.");
+      return ms;
+    };
+
+    // An expired version is refused before any question, and also if it expires during one.
+    ttlLeft();
+    await approve({ op: "restore", subject: key, version, verb: "Restore", what: `version ${old.version}` });
+    const ttl_ms = ttlLeft();
+
+    const action = { op: "put", value_base64: btoa(old.value), ...(old.lease === undefined ? { ttl_ms } : { lease_base64: btoa(old.lease) }) };
+    return `Restored as version ${await changeKey(key, { version }, action)}.`;
+  });
 
 /**
  * The button that brings back what a change has replaced. A collection has none, because only `synod undo` restores it.
  * @param {string} key
- * @param {number} revision of the change
- * @param {{ type: string, version: number } | undefined} previous
+ * @param {{ revision: number, previous?: { type: string, version: number } }} change
+ * @param {number} after as in `replacedEntry`
  * @returns {HTMLElement | string}
  */
-function restoreButton(key, revision, previous) {
-  if (previous?.type !== "string") return "";
-  const onclick = () => {
-    const version = editor.entry?.version ?? 0;
-    const type = editor.entry?.type ?? "string";
-    const loss = type === "string" ? "" : ` The key is now a ${type}, and its elements are lost for good.`;
-    const effect = `${version === 0 ? "The key is created again" : `Version ${version} is replaced`}, with the value and expiry of version ${previous.version}.${loss}`;
-    const restore = () => attempt("outcome", "restored", () => restoreVersion(key, revision - 1, version));
-    confirmThen({ verb: "Restore", what: `version ${previous.version}`, subject: key, effect }, restore);
-  };
-  return make("button", { type: "button", class: "small", onclick }, `Restore version ${previous.version}…`);
+function restoreButton(key, change, after) {
+  if (change.previous?.type !== "string") return "";
+  const onclick = () => restoreVersion(key, change, after);
+  return make("button", { type: "button", class: "small", onclick }, `Restore version ${change.previous.version}`);
 }
 
 /**
@@ -76,36 +93,22 @@ function effectOf(change) {
   return { words: newType === "string" && before === after ? "kept the value" : `changed${noun(newType)}`, difference };
 }
 
-/** @type {(key: string, change: object) => HTMLElement} */
-function changeItem(key, change) {
+/** @type {(key: string, change: object, after: number) => HTMLElement} */
+function changeItem(key, change, after) {
   const { words, difference } = effectOf(change);
   const title = make("h4", {}, `Revision ${change.revision}: ${words}`);
   const origin = make("p", { class: "about" }, [timeText(change.time), authorText(change)].filter(Boolean).join(", "));
-  return make("li", {}, make("header", {}, make("div", {}, title, origin), restoreButton(key, change.revision, change.previous)), difference);
+  return make("li", {}, make("header", {}, make("div", {}, title, origin), restoreButton(key, change, after)), difference);
 }
 
 /** The last changes in these revisions, newest first. */
 async function readChanges(key, after, end) {
   const rows = [];
-  for await (const { revision, changes = [] } of watchEvents({ key, after, prev: true })) {
-    for (const change of changes) rows.unshift({ ...change, revision });
+  for await (const change of changesUpTo(end, { key, after, prev: true })) {
+    rows.unshift(change);
     rows.splice(CHANGES_SHOWN);
-    if (revision >= end) return rows;
   }
-  throw new Error("the node has closed the connection.");
-}
-
-async function recentChanges(key) {
-  const { revision: end } = await listKeys({ ...rangeOfKey(key), count_only: true });
-  for (let [after, tries] = [0, 0]; ; tries += 1) {
-    try {
-      return { after, end, rows: await readChanges(key, after, end) };
-    } catch (error) {
-      if (error.oldest === undefined || tries === CHANGES_ATTEMPTS) throw error;
-      // A busy node keeps dropping its oldest changes, so each further attempt leaves more of them out.
-      after = error.oldest + Math.floor((Math.max(0, end - error.oldest) * tries) / 16);
-    }
-  }
+  return rows;
 }
 
 async function showChanges() {
@@ -115,11 +118,11 @@ async function showChanges() {
   byId("history").hidden = false;
   report("changes-note", "Reading…");
   try {
-    const { after, end, rows } = await recentChanges(key);
+    const { after, end, rows } = await readRecent(key, (from, to) => readChanges(key, from, to));
     let restedAt = performance.now();
     for (const change of rows) {
       if (keyHistory.reading !== reading) return;
-      byId("changes").append(changeItem(key, change));
+      byId("changes").append(changeItem(key, change, after));
       if (performance.now() - restedAt < COMPARING_MS) continue;
       await new Promise((resolve) => setTimeout(resolve));
       restedAt = performance.now();

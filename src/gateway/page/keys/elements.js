@@ -3,38 +3,8 @@
 const PAGE_ELEMENTS = 100;
 const ENTRY_FIELDS_SHOWN = 50;
 
-/**
- * `starts`: the rank at which each page up to the one shown begins. Large elements make a page shorter.
- * `loss`: the warning before an unsaved value overwrites the collection.
- */
-const collection = { starts: [0], page: null, loss: "" };
-
-/**
- * The warning before collections are deleted or overwritten. Empty if `synod undo` could restore them all.
- * @param {string} what
- * @param {{ prefix: string, start?: string, limit?: number }} keys all keys with the prefix, or only one page of `limit` keys
- * @returns {Promise<string>}
- */
-async function lossOf(what, keys) {
-  const warning = (why) => ` synod undo cannot restore ${what}, because ${why}. To keep a copy, run synod export first.`;
-  let bytes = 0;
-  try {
-    for (let start = keys.start ?? ""; start !== undefined; ) {
-      const page = await call("/sizes", { ...keys, start });
-      const { history_bytes, history_limit_bytes, unrestorable } = page.collections;
-      bytes += history_bytes;
-      if (bytes > history_limit_bytes) return warning(`the history keeps only ${sizeText(history_limit_bytes)}`);
-      if (unrestorable > 0) return warning("of a lease or Redis functions");
-      start = keys.limit ? undefined : bytesOf(page, "next");
-    }
-    return "";
-  } catch (error) {
-    return ` It is not known whether synod undo could restore ${what}: ${error.message}.`;
-  }
-}
-
-/** @type {(entry: { key: string, type: string }) => Promise<string>} */
-const lossOfKey = async ({ key, type }) => (type === "string" ? "" : lossOf(`this ${type}`, { prefix: key, start: key, limit: 1 }));
+/** `starts`: the rank at which each page up to the one shown begins. Large elements make a page shorter. */
+const collection = { starts: [0], page: null };
 
 /**
  * Whether the selected key is a hash, and a field on the shown page has a TTL.

@@ -5,7 +5,6 @@
 
 const LOCKS = "lock/";
 const WAITERS = "lock-queue/";
-const BREAKS_LOCK = " This breaks the lock: its holder may still be working when the next one starts.";
 const HOLDERS_MAX = 100;
 const WAITERS_MAX = 1_000;
 const WAITERS_SHOWN = 10;
@@ -132,27 +131,32 @@ async function loadLease() {
   byId("lease-actions").hidden = !exists;
 }
 
-async function changeLease(output, done, work) {
-  await attempt(output, done, work);
+async function changeLease(output, subject, done, work) {
+  await attempt(output, subject, done, work);
   await guarded(loadHolders);
   showHolders();
 }
 
 /** The id begins with the prefix of the tree, where the user has rights, and where the list shows it. */
 const grantLease = () =>
-  changeLease("grant-outcome", "granted", async () => {
+  changeLease("grant-outcome", "New lease", "granted", async () => {
     const lease = await post("/leases", { ttl_ms: parseDuration(byId("lease-ttl").value), prefix_base64: btoa(listing.prefix) });
-    await inspectLease(bytesOf(lease, "id"));
-    report("lease-outcome", "Granted.", "done");
+    const id = bytesOf(lease, "id");
+    if (!byId("granting").hidden) await inspectLease(id);
+    if (holders.inspected === id) report("lease-outcome", "Granted.", "done");
     return "Granted.";
   });
 
-function confirmRevocation() {
-  const id = holders.inspected;
-  const effect = `All its keys are deleted.${id.startsWith(LOCKS) ? BREAKS_LOCK : ""}`;
-  const revoke = async () => `Revoked, and deleted ${counted((await callLease("DELETE", id)).key_count, "key")}.`;
-  confirmThen({ verb: "Revoke", what: "this lease", subject: id, effect }, () => changeLease("lease-outcome", "revoked", revoke));
-}
+/** @type {(id: string) => Promise<void>} */
+const renewLease = (id) =>
+  changeLease("lease-outcome", id, "renewed", async () => `Renewed for ${timeLeft((await callLease("PUT", id)).ttl_ms)}.`);
+
+/** @type {(id: string) => Promise<void>} */
+const revokeLease = (id) =>
+  changeLease("lease-outcome", id, "revoked", async () => {
+    await approve({ op: "revoke", subject: id, verb: "Revoke", what: "this lease" });
+    return `Revoked, and deleted ${counted((await callLease("DELETE", id)).key_count, "key")}.`;
+  });
 
 function startHolders() {
   byId("new-lease").addEventListener("click", () => {
@@ -161,7 +165,6 @@ function startHolders() {
     byId("lease-ttl").focus();
   });
   onButtonOrEnter("grant", "lease-ttl", grantLease);
-  const renew = async () => `Renewed for ${timeLeft((await callLease("PUT", holders.inspected)).ttl_ms)}.`;
-  byId("renew").addEventListener("click", () => changeLease("lease-outcome", "renewed", renew));
-  byId("revoke").addEventListener("click", confirmRevocation);
+  byId("renew").addEventListener("click", () => renewLease(holders.inspected));
+  byId("revoke").addEventListener("click", () => revokeLease(holders.inspected));
 }

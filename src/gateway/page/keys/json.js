@@ -12,7 +12,45 @@ function jsonTokens(text) {
   return text.match(JSON_TOKEN);
 }
 
-const compactJson = (text) => jsonTokens(text).join("");
+/**
+ * For each new token, the index of the old token in whose place it stands, or -1.
+ * @param {string[]} oldTokens
+ * @param {string[]} newTokens
+ * @returns {number[]}
+ */
+function tokenOrigins(oldTokens, newTokens) {
+  const origins = [];
+  let next = 0;
+  let removed = 0;
+  for (const { kind, lines } of differenceOf(oldTokens.join("\n"), newTokens.join("\n")).runs) {
+    const count = lineCount(lines);
+    if (kind !== "added") next += count;
+    const isInPlace = kind === "same" || count === removed;
+    if (kind !== "removed") for (let at = 0; at < count; at += 1) origins.push(isInPlace ? next - count + at : -1);
+    removed = kind === "removed" ? count : 0;
+  }
+  return origins;
+}
+
+/**
+ * The JSON in `text` on one line. Tokens that were neighbours in `line` keep the white space between them. Other ones get
+ * what `line` first has after a comma, after a colon, or inside a bracket.
+ * @param {string} line
+ * @param {string} text
+ * @returns {string}
+ */
+function jsonLaidOutLike(line, text) {
+  const oldTokens = jsonTokens(line);
+  const gaps = line.split(JSON_TOKEN);
+  const placeOf = (tokens, at) => `${/^[{[,:]/.exec(tokens[at - 1]) ?? ""} ${/^[}\],:]/.exec(tokens[at]) ?? ""}`;
+  const usual = new Map();
+  for (let at = oldTokens.length - 1; at > 0; at -= 1) usual.set(placeOf(oldTokens, at), gaps[at]);
+
+  const tokens = jsonTokens(text);
+  const origins = tokenOrigins(oldTokens, tokens);
+  const gapBefore = (at) => (origins[at] > 0 && origins[at - 1] === origins[at] - 1 ? gaps[origins[at]] : usual.get(placeOf(tokens, at)));
+  return tokens.map((token, at) => (at === 0 ? token : (gapBefore(at) ?? "") + token)).join("") + gaps.at(-1);
+}
 
 /** Null unless the text is a JSON object or array on one line. Someone has chosen the layout of a longer one. */
 function indentedJson(text) {

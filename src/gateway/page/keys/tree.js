@@ -133,21 +133,19 @@ async function countPrefix() {
   }
 }
 
-async function confirmPrefixDeletion() {
+async function deletePrefix() {
   const { prefix } = listing;
   const count = await countPrefix();
   if (!count) return;
-  const loss = await lossOf("all Redis collections among them", { prefix });
-  if (session.tab !== keysTab || listing.prefix !== prefix) return;
-  const hasLocks = prefix.startsWith(LOCKS) || (LOCKS.startsWith(prefix) && holders.locks?.entries.length > 0);
-  const effect = `All keys that begin with this are deleted, also those that are written meanwhile.${loss}${hasLocks ? BREAKS_LOCK : ""}`;
-  const remove = async () => `Deleted ${counted(await deleteKeys(prefix), "key")}.`;
-  confirmThen({ verb: "Delete", what: counted(count, "key"), subject: prefix, effect }, () => attempt("prefix-outcome", "deleted", remove));
+  await attempt("prefix-outcome", prefix, "deleted", async () => {
+    await approve({ op: "delete prefix", subject: prefix, verb: "Delete", what: counted(count, "key") });
+    return `Deleted ${counted(await deleteKeys(prefix), "key")}.`;
+  });
 }
 
 function startTree() {
   byId("count").addEventListener("click", countPrefix);
-  byId("delete-prefix").addEventListener("click", confirmPrefixDeletion);
+  byId("delete-prefix").addEventListener("click", deletePrefix);
   byId("tree").addEventListener("keydown", onTreeKey);
   byId("tree").addEventListener("click", (event) => {
     const row = event.target.closest("[role=treeitem]")?.row;
