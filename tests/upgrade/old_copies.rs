@@ -17,8 +17,7 @@ fn marks_outlast_a_rollback() {
     let mut cluster = start_cluster_of(&release.synodd, 3, &[]);
     let put = |cluster: &mut TestCluster, value| {
         succeed(&present.synod(&cluster.endpoints(), &["put", "key", value]));
-        cluster.wait_until_settled();
-        cluster.rest(Duration::from_millis(500)); // until the nodes have reported their logs
+        cluster.rest(Duration::from_secs(2)); // until the nodes have synced and reported their logs
     };
 
     // Node 1 keeps the release. The logs of the others grow under both builds, and neither is taken for a copy.
@@ -41,6 +40,8 @@ fn marks_outlast_a_rollback() {
     restart(&mut cluster, 3, &release);
     put(&mut cluster, "newer");
     restart(&mut cluster, 3, &present);
+    assert_no_unknown_bytes(&cluster);
+
     fs::remove_dir_all(&directory).expect("no process uses it");
     fs::rename(&image, &directory).expect("it is in the same directory");
     start(&mut cluster, 2, &present);
@@ -48,5 +49,4 @@ fn marks_outlast_a_rollback() {
     cluster.wait_for_line(&["must not vote: n3 remembers a longer log"]);
     cluster.wait_for_status(2, |status| status["generation"] == 2 && status["voter"] == true);
     verify(&present, &cluster.endpoints());
-    assert_no_unknown_bytes(&cluster);
 }
