@@ -40,6 +40,11 @@ impl Checks {
                 | Message::PreVoteAnswer { .. }
                 | Message::RecoverAnswer(_)
         );
+        // A leader sends no vote, but counts its own.
+        if counts_for_quorum || matches!(message, Message::Accept { .. }) {
+            self.check_vote_of_image(node, to, message)?;
+        }
+
         let confirmed = match message {
             Message::ReadPosition { confirmation, .. } => confirmation.as_ref().map(|confirmation| confirmation.ballot),
             _ => None,
@@ -47,7 +52,6 @@ impl Checks {
         let quorum_config = if counts_for_quorum { message.config() } else { None };
         if let Some(config) = quorum_config.or(confirmed.map(Ballot::config)) {
             self.check_voter(node, config, || format!("says {message}"))?;
-            self.check_vote_of_image(node, to, message)?;
             let is_entitled = self.configurations.numbered(config).is_some_and(|config| self.is_entitled(node, config));
             if !is_entitled {
                 let rule = match message {

@@ -45,7 +45,7 @@ impl Checks {
         self.disks[usize::from(node.0) - 1].image.clone()
     }
 
-    /// Checks a message that counts towards a quorum. The HELLO of a witness has come before it.
+    /// Checks a vote or a proposal. The HELLO of a witness has come before it.
     pub(super) fn check_vote_of_image(&self, node: NodeId, to: NodeId, message: &Message) -> CheckResult {
         let image = self.disks[usize::from(node.0) - 1].image.as_ref();
         if !image.is_some_and(|image| image.witnesses.contains(&to)) {
