@@ -60,13 +60,11 @@ fn key_browser_edits_restores_and_deletes() {
     click(&mut browser, "show-changes");
     wait_for_text(&mut browser, "changes-note", "2 changes");
     browser.eval("document.querySelector('#changes button').click()");
-    click(&mut browser, "confirm-yes");
     wait_for_text(&mut browser, "outcome", "Restored");
     assert!(ask(&mut cluster, "get color").contains("red"));
 
     wait_for_text(&mut browser, "value", "red");
     click(&mut browser, "delete");
-    click(&mut browser, "confirm-yes");
     browser.wait_for(&rows_are(&["zone"]));
     assert_eq!(browser.complaints(), [""; 0]);
 }
