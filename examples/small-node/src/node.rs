@@ -81,7 +81,9 @@ impl Node {
     fn begin(&mut self, now: Time, client: Client, request: Request) -> Result<(), Outcome> {
         match request {
             Request::Write(id, command) => {
-                let entry = embedding::entry(&retries::encode(id, &command)).ok_or(Outcome::TooLarge)?;
+                let bytes = retries::encode(id, &command);
+                retries::decode(&bytes).expect("an entry that cannot be read would stop all nodes for good (rule 7)");
+                let entry = embedding::entry(&bytes).ok_or(Outcome::TooLarge)?;
                 let ticket = self.replica.begin_write(now, entry, &mut self.outbox)?;
                 self.writes.push_back((ticket, client));
             }
@@ -178,8 +180,7 @@ impl Node {
                 Output::Refuse { peer, .. } => network.disconnect(peer),
                 Output::Reread { .. } => {
                     self.wal.sync()?;
-                    let has_more = false;
-                    self.replica.on_reread(self.wal.paxos_records()?, has_more, &mut self.outbox);
+                    self.replica.on_reread(self.wal.paxos_records()?, false, &mut self.outbox); // no more follow
                 }
                 Output::ReadChosen { .. } => unreachable!("a replica with fixed members keeps all entries in memory"),
             }

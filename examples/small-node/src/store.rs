@@ -1,7 +1,7 @@
 //! The state machine: keys and values, the commands that change them, and the bytes of a command in the log.
 //!
 //! Every node applies the same commands in the same order, so nothing here may depend on a clock or on chance. To
-//! replicate something else, replace this file. `node` needs only the four types, `apply`, `read` and the encoding.
+//! replicate something else, replace `Command`, `Query`, `Answer` and `Store`, and keep the last two functions.
 
 use std::collections::BTreeMap;
 use synod_proto::kv::Versioned;
