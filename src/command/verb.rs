@@ -90,7 +90,7 @@ impl Verb {
     }
 
     /// The command's syntax and description, as `help` lists them on the debug port.
-    pub fn help(self) -> (&'static str, &'static str) {
+    pub(crate) fn help(self) -> (&'static str, &'static str) {
         match self {
             Verb::Put => (
                 "put KEY VALUE [--if-absent] [--prev] [--ttl TIME|--lease ID|--keep-ttl]",

@@ -54,7 +54,7 @@ impl UsersFile {
     }
 
     /// When `UsersFile::take_again` must be called.
-    pub fn due_at(&self) -> Time {
+    pub(crate) fn due_at(&self) -> Time {
         self.watch.due_at()
     }
 

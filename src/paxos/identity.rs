@@ -100,7 +100,7 @@ impl Incarnations {
     }
 
     /// A configuration with these voters begins. Votes of earlier ones no longer matter.
-    pub fn set_voters(&mut self, voters: &[NodeId]) {
+    pub(crate) fn set_voters(&mut self, voters: &[NodeId]) {
         self.voters = voters.to_vec();
         self.highest_votes.clear();
         self.list_generations();
@@ -175,19 +175,19 @@ impl Incarnations {
     }
 
     /// `from` reported that it accepted slots up to `slot` at `ballot`.
-    pub fn note_vote(&mut self, from: NodeId, ballot: Ballot, slot: Slot) {
+    pub(crate) fn note_vote(&mut self, from: NodeId, ballot: Ballot, slot: Slot) {
         let highest = self.highest_votes.entry(from).or_default();
         *highest = (*highest).max((ballot, slot));
     }
 
     /// The highest vote that was received from `node`.
-    pub fn highest_vote(&self, node: NodeId) -> Option<(Ballot, Slot)> {
+    pub(crate) fn highest_vote(&self, node: NodeId) -> Option<(Ballot, Slot)> {
         self.highest_votes.get(&node).copied()
     }
 
     /// The promise of `node` lacks one of its votes (`missing-vote-is-state-loss`). Returns the incarnation that lost
     /// it.
-    pub fn note_forgetful(&mut self, node: NodeId) -> Option<Incarnation> {
+    pub(crate) fn note_forgetful(&mut self, node: NodeId) -> Option<Incarnation> {
         let incarnation = *self.known.get(&node)?;
         self.forgetful.insert(node, incarnation);
         Some(incarnation)

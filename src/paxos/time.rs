@@ -82,7 +82,7 @@ impl Sub<Duration> for Time {
 /// The length of a suspend is known only roughly. Linux may measure it with a clock of whole seconds, so [`Boottime`]
 /// may be off by one second after each suspend.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SuspendDetector {
+pub(crate) struct SuspendDetector {
     last: Option<(Time, Boottime)>,
     slept: Duration,
     resumed: Time,
@@ -96,7 +96,7 @@ pub const SUSPEND_ERROR: Duration = Duration::from_secs(1);
 
 impl SuspendDetector {
     /// Takes the next readings of both clocks. Returns whether the machine was suspended since the last ones.
-    pub fn read(&mut self, now: Time, clock: Boottime) -> bool {
+    pub(crate) fn read(&mut self, now: Time, clock: Boottime) -> bool {
         let Some((earlier, earlier_clock)) = self.last.replace((now, clock)) else {
             return false;
         };
@@ -114,12 +114,12 @@ impl SuspendDetector {
     }
 
     /// `now` on a clock that includes all suspends. It may run ahead of the true time, never behind it.
-    pub fn with_suspends(&self, now: Time) -> Time {
+    pub(crate) fn with_suspends(&self, now: Time) -> Time {
         now + self.slept
     }
 
     /// Upper bound on the time since `earlier`, suspends included.
-    pub fn age(&self, now: Time, earlier: Time) -> Duration {
+    pub(crate) fn age(&self, now: Time, earlier: Time) -> Duration {
         let slept = if earlier < self.resumed { self.slept } else { Duration::ZERO };
         now.since(earlier) + slept
     }

@@ -71,7 +71,7 @@ impl<R> Window<R> {
     }
 
     /// Whether the window is above its smallest size.
-    pub fn has_grown(&self) -> bool {
+    pub(crate) fn has_grown(&self) -> bool {
         self.size > self.size_min
     }
 

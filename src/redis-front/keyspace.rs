@@ -191,7 +191,7 @@ impl Task {
     }
 
     /// Bytes of the keys in memory.
-    pub fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         match &self.0 {
             Kind::Keys { bytes, .. } => *bytes,
             Kind::Flush(flush) => flush.held_bytes(),
@@ -200,7 +200,7 @@ impl Task {
     }
 
     /// Whether keys may have been removed.
-    pub fn has_changed_keys(&self) -> bool {
+    pub(crate) fn has_changed_keys(&self) -> bool {
         matches!(self.0, Kind::Flush(_))
     }
 

@@ -45,12 +45,6 @@ impl Flags {
         text.iter().try_fold(0, |all, letter| Some(all | bits(*letter)?)).map(Flags)
     }
 
-    /// The letters of both.
-    #[must_use]
-    pub fn union(self, other: Flags) -> Flags {
-        Flags(self.0 | other.0)
-    }
-
     pub(super) fn has(self, letter: u8) -> bool {
         Flags::parse(&[letter]).is_some_and(|wanted| self.0 & wanted.0 == wanted.0)
     }

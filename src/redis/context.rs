@@ -43,7 +43,7 @@ const UNCHECKED_REPLY_BYTES: usize = 1 << 20;
 /// A unit is timed for the slow log once its reply has this size. Ordinary commands thus read no clock.
 const UNTIMED_REPLY_BYTES: usize = 32 << 10;
 /// Steps for one search in a collection.
-pub const LOOKUP_STEPS: u64 = 32;
+pub(crate) const LOOKUP_STEPS: u64 = 32;
 
 /// What an executor keeps between programs. Losing it costs only time.
 #[derive(Debug, Default)]
@@ -220,7 +220,7 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Why the unit has been halted, if it has.
-    pub fn halted(&self) -> Option<&Halt> {
+    pub(crate) fn halted(&self) -> Option<&Halt> {
         self.halt.as_ref()
     }
 
@@ -246,7 +246,7 @@ impl<'a> CommandContext<'a> {
     }
 
     /// See [`View::charge`].
-    pub fn charge(&mut self, steps: u64) {
+    pub(crate) fn charge(&mut self, steps: u64) {
         self.view.charge(steps);
     }
 
@@ -257,7 +257,7 @@ impl<'a> CommandContext<'a> {
     }
 
     /// See [`View::is_short_attempt`].
-    pub fn is_short_attempt(&self) -> bool {
+    pub(crate) fn is_short_attempt(&self) -> bool {
         self.view.is_short_attempt()
     }
 
@@ -277,13 +277,13 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Takes the steps for copying or comparing this many bytes.
-    pub fn spend_bytes(&mut self, bytes: usize) -> Result<(), Error> {
+    pub(crate) fn spend_bytes(&mut self, bytes: usize) -> Result<(), Error> {
         self.spend(1 + (bytes / BYTES_PER_STEP) as u64)
     }
 
     /// Accounts for a string of this length in the reply.
     #[inline]
-    pub fn spend_reply(&mut self, bytes: usize) -> Result<(), Error> {
+    pub(crate) fn spend_reply(&mut self, bytes: usize) -> Result<(), Error> {
         self.reply_bytes += bytes;
         let steps = ELEMENT_STEPS + (bytes / BYTES_PER_STEP) as u64;
         if steps > self.prepaid_steps {
@@ -317,7 +317,7 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Copies stored bytes into a reply, within the budget and the limit of a reply.
-    pub fn bulk(&mut self, bytes: &[u8]) -> Result<Reply, Error> {
+    pub(crate) fn bulk(&mut self, bytes: &[u8]) -> Result<Reply, Error> {
         self.spend_reply(bytes.len())?;
         Ok(Reply::copy(bytes))
     }
@@ -382,12 +382,12 @@ impl<'a> CommandContext<'a> {
     }
 
     /// See [`View::mark_consuming`].
-    pub fn mark_consuming(&mut self) {
+    pub(crate) fn mark_consuming(&mut self) {
         self.view.mark_consuming();
     }
 
     /// See [`View::mark_conditional`].
-    pub fn mark_conditional(&mut self) {
+    pub(crate) fn mark_conditional(&mut self) {
         self.view.mark_conditional();
     }
 
@@ -409,7 +409,7 @@ impl CommandContext<'_> {
     }
 
     /// The same in any database.
-    pub fn key_in(&self, db: u8, name: &Bytes) -> Result<Key, Error> {
+    pub(crate) fn key_in(&self, db: u8, name: &Bytes) -> Result<Key, Error> {
         let is_valid = if self.program.is_confined() {
             database::can_hold(db, name)
         } else {
@@ -600,7 +600,7 @@ impl CommandContext<'_> {
     }
 
     /// Reports an event to the subscribers of keyspace notifications.
-    pub fn notify(&mut self, key: &Key, event: Event) -> Result<(), Error> {
+    pub(crate) fn notify(&mut self, key: &Key, event: Event) -> Result<(), Error> {
         self.emit(Effect::Event { key, code: event as u8 })
     }
 

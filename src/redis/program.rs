@@ -176,7 +176,7 @@ impl Program {
     }
 
     /// The receipts that the program asks for.
-    pub fn receipt_requests(&self) -> impl Iterator<Item = ReceiptRequest<'_>> {
+    pub(crate) fn receipt_requests(&self) -> impl Iterator<Item = ReceiptRequest<'_>> {
         self.scripts.iter().filter_map(|(hash, text)| ReceiptRequest::decode(hash, text))
     }
 

@@ -99,7 +99,7 @@ impl Reply {
 
     /// A string, or no value.
     #[inline]
-    pub fn optional(value: Option<Bytes>) -> Reply {
+    pub(crate) fn optional(value: Option<Bytes>) -> Reply {
         value.map_or(Reply::Null, Reply::Bulk)
     }
 

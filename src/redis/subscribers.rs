@@ -76,7 +76,7 @@ impl SubscriberCounts {
     }
 
     /// The number of patterns, each of which [`SubscriberCounts::receivers`] must match.
-    pub fn patterns(&self) -> usize {
+    pub(crate) fn patterns(&self) -> usize {
         self.0.borrow().by_kind[Kind::Pattern as usize].len()
     }
 

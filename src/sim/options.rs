@@ -127,7 +127,7 @@ impl Options {
     }
 
     /// Whether nodes have `--join`. By default, they do in a third of the runs with all kinds of faults.
-    pub fn uses_join(&self) -> bool {
+    pub(crate) fn uses_join(&self) -> bool {
         let drawn = Prng::new(self.seed).stream(Stream::Joining, 0, 1).u8(0..3) == 0;
         self.join.unwrap_or(drawn && self.faults == FaultSet::ALL)
     }

@@ -10,23 +10,23 @@ const LATENCY_FIGURES: u8 = 3;
 
 /// The figures of one second.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Second {
+pub(crate) struct Second {
     /// Operations that were done.
-    pub done: u64,
+    pub(crate) done: u64,
     /// Operations that were not done, or whose outcome is unknown.
-    pub failed: u64,
+    pub(crate) failed: u64,
     /// Median latency of the operations that were done, in microseconds.
-    pub p50_us: f64,
+    pub(crate) p50_us: f64,
     /// 99th percentile, in microseconds.
-    pub p99_us: f64,
+    pub(crate) p99_us: f64,
     /// Maximum, in microseconds.
-    pub max_us: f64,
+    pub(crate) max_us: f64,
 }
 
 /// The figures of each second since the start of the first counted operation. Operations must be added in the order of
 /// their ends.
 #[derive(Clone, Debug)]
-pub struct Series {
+pub(crate) struct Series {
     begun: Option<Time>,
     past: Vec<Second>,
     /// Counters of the current second.
@@ -70,7 +70,7 @@ impl Series {
     }
 
     /// The figures of every second. The last one is usually incomplete.
-    pub fn seconds(&self) -> Vec<Second> {
+    pub(crate) fn seconds(&self) -> Vec<Second> {
         let mut seconds = self.past.clone();
         if self.begun.is_some() {
             seconds.push(self.second());
@@ -90,7 +90,7 @@ impl Series {
     }
 
     /// The figures as one array for each column.
-    pub fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         let seconds = self.seconds();
         let column = |of: fn(&Second) -> f64| seconds.iter().map(of).collect::<Vec<f64>>();
         json!({

@@ -303,11 +303,6 @@ impl Summary {
         text
     }
 
-    /// The figures of each second.
-    pub fn series(&self) -> &Series {
-        &self.series
-    }
-
     /// The figures of each second as a table.
     pub fn series_text(&self) -> String {
         let mut text =

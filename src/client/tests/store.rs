@@ -37,7 +37,7 @@ pub(crate) fn changes(state: &State, range: &Range, after: u64) -> Outcome {
             .map(|change| KeyChange {
                 revision: change.revision(),
                 key: Bytes::copy_from_slice(change.key()),
-                value: change.value().cloned(),
+                value: change.to_bytes(),
             })
             .collect(),
     }))

@@ -248,7 +248,7 @@ impl User {
     }
 
     /// Whether the user has this right.
-    pub fn may(&self, needed: Right<'_>) -> bool {
+    pub(crate) fn may(&self, needed: Right<'_>) -> bool {
         matches!(needed, Right::Nothing | Right::User) || self.grants.iter().any(|grant| grant.permits(needed))
     }
 }

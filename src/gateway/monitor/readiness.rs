@@ -59,7 +59,7 @@ impl Readiness {
     }
 
     /// The part that makes the node not ready, or else `can_write`.
-    pub fn decisive(&self) -> &Part {
+    pub(crate) fn decisive(&self) -> &Part {
         self.obstacle().unwrap_or(&self.can_write)
     }
 

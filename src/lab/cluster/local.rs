@@ -233,7 +233,7 @@ impl LocalCluster {
     }
 
     /// Shell commands that give `synod` the certificate of the user `admin`. Empty without TLS.
-    pub fn exports(&self) -> String {
+    pub(crate) fn exports(&self) -> String {
         let certificates = self.certificates.as_ref();
         certificates.map_or_else(String::new, |folder| folder.exports(&Holder::User("admin".into())))
     }

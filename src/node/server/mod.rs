@@ -275,7 +275,7 @@ impl Server {
     }
 
     /// When the shutdown began; `None`: the node is not shutting down.
-    pub fn ending_since(&self) -> Option<Time> {
+    pub(crate) fn ending_since(&self) -> Option<Time> {
         self.ending_since
     }
 

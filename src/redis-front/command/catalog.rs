@@ -133,7 +133,7 @@ impl Description {
     }
 
     /// The entry in the reply to COMMAND DOCS, with its name.
-    pub fn docs(&self) -> (Reply, Reply) {
+    pub(crate) fn docs(&self) -> (Reply, Reply) {
         let facts = [("summary", self.summary), ("since", SINCE), ("group", self.group)];
         let mut fields = Vec::from(facts.map(|(name, value)| (name, Reply::text(value))));
         if !self.syntax.is_empty() {

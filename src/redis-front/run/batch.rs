@@ -100,7 +100,7 @@ pub struct Failure {
 
 impl Failure {
     /// The request may have done anything.
-    pub fn unexpected(code: Code) -> Failure {
+    pub(crate) fn unexpected(code: Code) -> Failure {
         Failure { code, detail: String::new(), is_unknown: true }
     }
 
@@ -198,12 +198,12 @@ impl Batch {
     }
 
     /// Bytes of values in memory.
-    pub fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         self.units.bytes
     }
 
     /// Whether units have ended that may have changed keys.
-    pub fn has_changed_keys(&self) -> bool {
+    pub(crate) fn has_changed_keys(&self) -> bool {
         self.run.has_changed_keys
     }
 

@@ -27,7 +27,7 @@ use synod_engine::program::{Value, View};
 pub const KEY: Bytes = Bytes::from_static(b"__popped__");
 
 /// Returns the element of an overdue receipt to its list, and replies whether it has. No client or script can name it.
-pub static REQUEUE: Spec = spec("synod.requeue", 2, WRITE, NO_KEY, requeue, "");
+pub(crate) static REQUEUE: Spec = spec("synod.requeue", 2, WRITE, NO_KEY, requeue, "");
 
 /// The id of a receipt. `run` differs for every start of a node.
 pub fn id(run: u64, number: u64) -> String {
@@ -40,7 +40,7 @@ pub fn confirmation(ids: impl Iterator<Item = String>) -> Body {
     Body::Command(["HDEL".into(), KEY].into_iter().chain(fields).collect())
 }
 
-/// A [`REQUEUE`] for each overdue receipt of a database. A node's last pop comes first, which restores their order.
+/// A `REQUEUE` for each overdue receipt of a database. A node's last pop comes first, which restores their order.
 pub fn overdue(view: &mut dyn View, db: u8) -> Vec<Body> {
     let unix_ms = view.unix_ms();
     let found = view.get(&database::stored_key(db, &KEY)).ok().flatten();

@@ -126,7 +126,7 @@ impl SimClient {
     }
 
     /// A client that writes, and reaches the cluster through one node only.
-    pub fn of_node(node: usize, prng: Prng) -> SimClient {
+    pub(crate) fn of_node(node: usize, prng: Prng) -> SimClient {
         let mix = Mix { keys: 4, weights: [0, 1, 0, 0, 0], newer: 0, pause_us: 1_000, deadline_ms: 1_000, padding: 0 };
         SimClient {
             machine: machine_at(node, &mut prng.stream(Stream::Client, node as u64, 0)),
@@ -157,7 +157,7 @@ impl SimClient {
     }
 
     /// The node at an endpoint.
-    pub fn node_of(&self, endpoint: usize) -> usize {
+    pub(crate) fn node_of(&self, endpoint: usize) -> usize {
         let address = self.machine.address(endpoint).trim_end_matches(":7001");
         let number = address.strip_prefix('n').and_then(|number| number.parse::<usize>().ok());
         number.expect("every address in a simulated world is n and the node's id") - 1

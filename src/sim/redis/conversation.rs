@@ -178,7 +178,7 @@ impl Conversation {
     }
 
     /// Whether all bytes have been sent.
-    pub fn is_sent(&self) -> bool {
+    pub(crate) fn is_sent(&self) -> bool {
         self.chunks.is_empty()
     }
 

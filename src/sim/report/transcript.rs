@@ -95,7 +95,7 @@ impl Transcript {
     }
 
     /// Whether lines are kept.
-    pub fn is_on(&self) -> bool {
+    pub(crate) fn is_on(&self) -> bool {
         self.most > 0
     }
 

@@ -164,7 +164,7 @@ impl Plan {
     }
 
     /// The name of the client to which a worker belongs.
-    pub fn client_name(&self, worker: usize) -> String {
+    pub(crate) fn client_name(&self, worker: usize) -> String {
         let worker = &self.workers[worker];
         worker.client_name(&self.program.groups[worker.group])
     }

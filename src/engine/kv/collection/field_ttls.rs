@@ -119,7 +119,7 @@ impl<'a> FieldTtls<'a> {
     }
 
     /// The earliest deadline.
-    pub fn first_deadline(self) -> Option<LogTime> {
+    pub(crate) fn first_deadline(self) -> Option<LogTime> {
         Some(self.listed_at(self.0.rank(&BY_TIME))?.0)
     }
 

@@ -242,7 +242,7 @@ impl Response {
     }
 
     /// The response for a user who lacks the right to the page.
-    pub fn forbidden(words: &str) -> Response {
+    pub(crate) fn forbidden(words: &str) -> Response {
         Response::text("403 Forbidden", words)
     }
 

@@ -93,7 +93,7 @@ impl Recorder {
     }
 
     /// The slowest requests of the last hour, the slowest first.
-    pub fn slowest(&self, now: Time, node: NodeId) -> Vec<report::Request> {
+    pub(crate) fn slowest(&self, now: Time, node: NodeId) -> Vec<report::Request> {
         self.requests.slowest(now, node)
     }
 

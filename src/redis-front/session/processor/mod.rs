@@ -123,7 +123,7 @@ impl CommandProcessor {
     }
 
     /// Whether there is nothing to do without further input.
-    pub fn needs_input(&self) -> bool {
+    pub(crate) fn needs_input(&self) -> bool {
         !self.is_waiting() && self.ahead.is_none() && !self.has_ended()
     }
 
@@ -133,17 +133,17 @@ impl CommandProcessor {
     }
 
     /// Whether the connection has a blocked command.
-    pub fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         self.blocking.is_blocked()
     }
 
     /// Whether a blocked command has had to wait. If the client is gone, the command must not take an element.
-    pub fn has_waited(&self) -> bool {
+    pub(crate) fn has_waited(&self) -> bool {
         self.blocking.has_waited()
     }
 
     /// Whether a command only waits for this node to apply something, so that the connection may be closed without losing a reply.
-    pub fn is_parked(&self) -> bool {
+    pub(crate) fn is_parked(&self) -> bool {
         (self.has_waited() || self.is_blocked() && self.has_ended()) && !self.is_asking()
     }
 
@@ -166,7 +166,7 @@ impl CommandProcessor {
     }
 
     /// Bytes of subscriptions and tracked keys, and of the commands that wait for EXEC or are in progress.
-    pub fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         (if let Work::Keyspace(task) = &self.work { task.held_bytes() } else { 0 })
             + self.command_bytes()
             + self.prepared.held_bytes()
@@ -346,7 +346,7 @@ impl CommandProcessor {
 
     /// Notes that no more input has arrived. The client could read all replies so far before it sends more, so its next
     /// command starts a new pipeline. Returns `false` if the connection still has work to do.
-    pub fn on_pause(&mut self) -> bool {
+    pub(crate) fn on_pause(&mut self) -> bool {
         let rests = self.needs_input();
         // TCP may split a pipeline anywhere, but no client waits for replies in the middle of a command.
         if rests && !self.reader.is_within_request() {
