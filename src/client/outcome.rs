@@ -56,7 +56,7 @@ pub enum Cause {
     TooManyOperations,
     /// The client was closed.
     Closed,
-    /// No node remembers all changes that a watch asked for.
+    /// No node remembers all changes that a watch asked for, or the cluster has not reached the revision that it named.
     Compacted,
     /// The store refused the operation because of the present value.
     Rejected(ActionError),
@@ -189,7 +189,7 @@ impl Cause {
             Cause::Deadline => "no answer came before the deadline",
             Cause::TooManyOperations => "this client has too many operations in flight",
             Cause::Closed => "the client was closed",
-            Cause::Compacted => "no node remembers all changes since that revision",
+            Cause::Compacted => "no node remembers all changes since that revision, or has reached it",
             Cause::Rejected(error) => error.words(),
             Cause::LockLost => "another client may hold the lock",
             Cause::LeaseLost => "the lease and its keys may be gone",
