@@ -5,7 +5,7 @@
 //! | subject | examples |
 //! |---|---|
 //! | clocks | [`boottime`], which keeps counting during suspend; [`Timer`], which wakes a poll within microseconds |
-//! | memory and CPU | [`MemoryLimits`], [`MemoryGauge`], [`resident_bytes`], the module [`mod@process`] |
+//! | memory and CPU | [`MemoryLimits`], [`MemoryGauge`], [`resident_bytes`], [`free_memory`], the module [`mod@process`] |
 //! | files and sockets | [`drop_cached_pages`], [`file_system_magic`], [`limit_unsent_data`] |
 //! | processes and signals | [`processes`], [`adopt_orphans`], [`signal_when_parent_dies`], [`own_program`] |
 //!

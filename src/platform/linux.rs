@@ -13,7 +13,7 @@ use std::num::NonZeroU64;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use std::{fs, io};
@@ -91,10 +91,34 @@ fn memory_below(root: &Path) -> Option<u64> {
     [ram, of_groups, shown].into_iter().flatten().min()
 }
 
-/// Returns the lowest memory limit of the process's cgroups and of all groups above them. `groups` has the lines of
-/// `/proc/self/cgroup`. In a container, the directory of the group itself may be mounted at `root`.
+/// Returns the lowest memory limit of the process's cgroups and of all groups above them.
 fn cgroup_memory(groups: &str, root: &Path) -> Option<u64> {
-    let mut limits = Vec::new();
+    memory_groups(groups, root).iter().filter_map(MemoryGroup::limit_bytes).min()
+}
+
+/// The memory that this process and its neighbours can still take before the machine or one of their control groups runs
+/// out, bytes. Cached files count as free.
+pub fn free_memory() -> Option<u64> {
+    free_memory_below(Path::new("/"))
+}
+
+fn free_memory_below(root: &Path) -> Option<u64> {
+    let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
+    let groups = memory_groups(&groups, &root.join("sys/fs/cgroup"));
+    let of_machine = labelled_bytes(&root.join("proc/meminfo"), "MemAvailable:");
+    groups.iter().filter_map(MemoryGroup::free_bytes).chain(of_machine).min()
+}
+
+/// The directory of a control group that may limit memory.
+struct MemoryGroup {
+    directory: PathBuf,
+    is_version_1: bool,
+}
+
+/// The process's cgroups, and all groups above them. `groups` has the lines of `/proc/self/cgroup`. In a container, the
+/// directory of the group itself may be mounted at `root`.
+fn memory_groups(groups: &str, root: &Path) -> Vec<MemoryGroup> {
+    let mut found = Vec::new();
     for line in groups.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
         let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else {
@@ -102,26 +126,45 @@ fn cgroup_memory(groups: &str, root: &Path) -> Option<u64> {
         };
 
         // Version 2 of cgroups names no controllers. Version 1 has a separate mount for the memory controller.
-        let (mount, names): (_, &[&str]) = if controllers.is_empty() {
-            (root.to_owned(), &["memory.max", "memory.high"])
-        } else if controllers.split(',').any(|name| name == "memory") {
-            (root.join(controllers), &["memory.limit_in_bytes"])
-        } else {
+        let is_version_1 = !controllers.is_empty();
+        if is_version_1 && !controllers.split(',').any(|name| name == "memory") {
             continue;
-        };
+        }
 
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
-            let directory = mount.join(group);
-            // A group without a limit has the text "max", which is no number and so adds no limit.
-            limits.extend(names.iter().map(|name| labelled_bytes(&directory.join(name), "")));
-            if !controllers.is_empty() {
-                // Version 1 also reports the limits of groups above the mounted one.
-                limits.push(labelled_bytes(&directory.join("memory.stat"), "hierarchical_memory_limit "));
-            }
+            found.push(MemoryGroup { directory: root.join(controllers).join(group), is_version_1 });
         }
     }
+    found
+}
 
-    limits.into_iter().flatten().min()
+impl MemoryGroup {
+    /// A group without a limit has the text "max", which is no number and so adds no limit.
+    fn limit_bytes(&self) -> Option<u64> {
+        let limits = if self.is_version_1 {
+            // Version 1 also reports the limits of groups above the mounted one.
+            [self.bytes("memory.limit_in_bytes", ""), self.bytes("memory.stat", "hierarchical_memory_limit ")]
+        } else {
+            [self.bytes("memory.max", ""), self.bytes("memory.high", "")]
+        };
+        limits.into_iter().flatten().min()
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        let limit = self.limit_bytes()?;
+        let (usage, cached) = if self.is_version_1 {
+            ("memory.usage_in_bytes", ["total_active_file ", "total_inactive_file "])
+        } else {
+            ("memory.current", ["active_file ", "inactive_file "])
+        };
+
+        let cached: u64 = cached.into_iter().filter_map(|label| self.bytes("memory.stat", label)).sum();
+        Some(limit.saturating_sub(self.bytes(usage, "")?.saturating_sub(cached)))
+    }
+
+    fn bytes(&self, file: &str, label: &str) -> Option<u64> {
+        labelled_bytes(&self.directory.join(file), label)
+    }
 }
 
 /// The size in the first line of `file` that begins with `label`. Its unit is bytes, unless it ends in `kB`.
@@ -320,6 +363,30 @@ mod tests {
             ("", None),
         ] {
             assert_eq!(cgroup_memory(groups, root.path()), limit, "{groups}");
+        }
+    }
+
+    #[test]
+    fn free_memory_is_that_of_the_tightest_group_without_its_cached_files() {
+        let root = tempfile::tempdir().unwrap();
+        for (file, text) in [
+            ("proc/meminfo", "MemAvailable:    1 kB\n"),
+            ("sys/fs/cgroup/pod/memory.max", "900\n"),
+            ("sys/fs/cgroup/pod/memory.current", "800\n"),
+            ("sys/fs/cgroup/pod/memory.stat", "file 700\nshmem 400\ninactive_file 200\nactive_file 100\n"),
+            ("sys/fs/cgroup/pod/node/memory.max", "max\n"),
+            ("sys/fs/cgroup/memory/memory.limit_in_bytes", "500\n"),
+            ("sys/fs/cgroup/memory/memory.usage_in_bytes", "450\n"),
+            ("sys/fs/cgroup/memory/memory.stat", "total_inactive_file 20\ntotal_active_file 10\n"),
+            ("proc/self/cgroup", ""),
+        ] {
+            let file = root.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, text).unwrap();
+        }
+        for (groups, free) in [("0::/pod/node\n", 400), ("4:memory:/docker/1f\n", 80), ("0::/other\n", 1024)] {
+            fs::write(root.path().join("proc/self/cgroup"), groups).unwrap();
+            assert_eq!(free_memory_below(root.path()), Some(free), "{groups}");
         }
     }
 

@@ -65,6 +65,11 @@ pub(super) fn system_memory() -> Option<u64> {
     std::str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
 }
 
+/// Unknown: `synod undo` cannot refuse before memory runs out.
+pub fn free_memory() -> Option<u64> {
+    None
+}
+
 /// A gauge that cannot be opened: only the configured quota protects a node.
 #[derive(Debug)]
 pub struct MemoryGauge(());
