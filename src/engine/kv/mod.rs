@@ -73,6 +73,7 @@ pub use reads::collections::CollectionVersion;
 pub(crate) use reads::filling::Filled;
 pub(crate) use reads::old_read::OldRead;
 pub(crate) use reads::past::{NoRevision, PastChange, Step};
+pub use reads::replayed::{ReplacedCollection, ReplayedChange};
 pub use state::State;
 pub use state::snapshot;
 pub(crate) use store::Work;

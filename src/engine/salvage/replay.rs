@@ -140,6 +140,7 @@ impl Replay {
         self.state.share(&entry.body);
         catch_panic(slot, || self.state.apply_entry(slot, stamp, &content, &mut applied))
             .map_err(SalvageError::Panic)?;
+        self.state.link_history(usize::MAX); // it is empty without `State::keep_replaced`
 
         if is_restored {
             self.revision_before = self.state.changes_known_after(); // `restore-raises-revision`

@@ -26,6 +26,7 @@
 //! * [`snapshot`]: the state in a file, and the snapshots of a directory at a start. [`scrub`]: the search for damage.
 //! * [`backup`]: snapshots outside of a directory, and the start of a new cluster from one. [`restore`]: its directory.
 //! * [`inspect`]: shows any of these files, damaged or not. `read_only`: the log of a directory that must not change.
+//! * [`running`]: the chosen entries of a directory whose node keeps running.
 
 pub mod backup;
 mod buffer;
@@ -43,6 +44,7 @@ mod reader;
 mod recovery;
 mod replacement;
 pub mod restore;
+pub mod running;
 pub mod scrub;
 pub mod segment;
 pub mod sim;

@@ -42,6 +42,8 @@ pub struct EndedCollections {
     budget_bytes: u64,
     /// [`EndedCollections::dropped_revision`], without the dropped collections that are not freed yet.
     dropped_revision: u64,
+    /// Whether an edit also ends a version. Only a replay asks for that, because each edit must then copy what it changes.
+    pub(in crate::kv) keeps_edited: bool,
 }
 
 /// The last version of a collection.
@@ -53,6 +55,8 @@ pub(in crate::kv) struct EndedCollection {
     /// When it would have expired, by itself or with its lease; `None`: never.
     pub(in crate::kv) deadline: Option<LogTime>,
     pub(in crate::kv) ended_at: DatedTime,
+    /// Whether an edit has ended it, which only a replay keeps.
+    pub(in crate::kv) was_edited: bool,
 }
 
 /// One moment on both clocks.

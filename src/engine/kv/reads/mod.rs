@@ -2,7 +2,7 @@
 //!
 //! * `pages`: the answers to queries. `filling`: one page of them. `txn`: transactions that only read.
 //! * `old_read`: queries at an old revision. `past`: changes with their previous values, times and authors.
-//! * `collections`: one version of a collection, current or ended.
+//! * `collections`: one version of a collection, current or ended. `replayed`: what an entry of a replay has replaced.
 //! * `large_values`: the large values in the answer to a write, which its cached reply leaves out.
 //!
 //! Not here: when a node may answer a read (`machine::clients`).
@@ -13,4 +13,5 @@ mod large_values;
 pub(super) mod old_read;
 mod pages;
 pub(super) mod past;
+pub(super) mod replayed;
 mod txn;

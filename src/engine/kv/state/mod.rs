@@ -24,6 +24,7 @@ mod writers;
 use crate::kv::clients::ClientRecords;
 use crate::kv::clients::session::Sessions;
 use crate::kv::clients::users::Users;
+use crate::kv::data::mark::Mark;
 use crate::kv::data::timeline::Timeline;
 use crate::kv::digest::Digest;
 use crate::kv::history::changes::Recorded;
@@ -170,8 +171,9 @@ impl State {
         self.store.free_garbage()
     }
 
-    /// Frees the recent changes, messages and unused collections at once. A node does that over many turns.
+    /// Frees the recent changes, old values, messages and unused collections at once. A node does that over many turns.
     pub(crate) fn free_past(&mut self) {
+        self.store.history.begin_after(self.store.revision(), self.store.calendar.last_change_ms());
         self.store.recent.begin_after(self.store.revision());
         self.store.ended.begin_after(self.store.revision());
         self.notices = Notices::beginning_after(self.applied);
@@ -191,6 +193,16 @@ impl State {
     /// Sets the memory for ended collections, which is none at first.
     pub(crate) fn set_ended_budget(&mut self, bytes: usize) {
         self.store.ended.set_budget(bytes as u64);
+    }
+
+    /// Lets each edit of a collection leave its old version among the ended ones.
+    pub(in crate::kv) fn keep_edited_collections(&mut self) {
+        self.store.ended.keeps_edited = true;
+    }
+
+    /// The name of the user who has made a change. `None`: the cluster had no users, or time has made it.
+    pub fn user_of(&self, mark: Mark) -> Option<&str> {
+        self.users.name(mark.user())
     }
 
     /// Adjusts the bounds of the recent changes and messages to the node's memory; `None`: it is not known.

@@ -117,10 +117,16 @@ impl Store {
         if stored.collection().is_none() || self.capture.as_ref().is_some_and(|capture| capture.needs(key, stored)) {
             return Some(Draft::of(stored));
         }
+
+        let edited = self.ended.keeps_edited.then(|| stored.clone());
         self.totals.subtract(key, stored);
         let content = Content::Collection(stored.take_collection()?);
         self.totals.add(key, stored);
         let lifetime = stored.lifetime();
+
+        if let Some(edited) = edited {
+            self.keep_ended(edited, Succession::Edit);
+        }
         Some(Draft { content, lifetime })
     }
 
