@@ -10,7 +10,7 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
-pub use rows::{Damage, Follower, GuessedLink, JoinAddress, KnownPeer, PeerDelay, TlsFailure};
+pub use rows::{Damage, Follower, GuessedLink, JoinAddress, KnownPeer, LastFlush, PeerDelay, TlsFailure};
 pub use synod_proto::voter_code::VoterCode;
 
 use serde::de::value::MapDeserializer;
@@ -160,6 +160,8 @@ pub struct StatusView {
     /// The last revision that deleted or replaced a collection which `undo` cannot restore, for lack of space or
     /// because it had a lease. Never lower than the revision of the last loaded snapshot.
     pub ended_collections_dropped_revision: Option<u64>,
+    /// The last flush of each Redis database that had keys then. Only for users who may read all keys.
+    pub flushes: Option<Vec<LastFlush>>,
     /// The node's current Unix time, from which reads of past revisions compute remaining TTLs.
     pub clock_unix_ms: Option<u64>,
     /// The duration of read leases. 0: they are off.

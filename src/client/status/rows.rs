@@ -138,3 +138,22 @@ impl PeerDelay {
         PeerDelay { id, delay_us, slow }
     }
 }
+
+/// The last flush of one database. A `FLUSHALL` has the same `revision` in each of its databases.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct LastFlush {
+    /// The number of the database.
+    pub db: u8,
+    /// The last revision before the flush. `synod undo --flush=REV` takes it.
+    pub revision: u64,
+    /// The last revision before the database's previous flush. 0: it had none.
+    pub previous_revision: u64,
+    /// The number of keys that the flush has deleted in this database.
+    pub keys: u64,
+    /// The time of the flush.
+    pub unix_ms: u64,
+    /// The user who flushed. `None`: the cluster had no users.
+    pub user: Option<String>,
+}

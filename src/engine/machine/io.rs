@@ -579,7 +579,10 @@ impl fmt::Display for Note {
             Note::CountedDowntime { span } => write!(f, "downtime counts towards TTLs, ms={}", span.as_millis()),
             Note::Flushed { db, revision, keys, user } => {
                 write!(f, "database {db} was flushed after revision {revision}, keys={keys}")?;
-                user.as_ref().map_or(Ok(()), |user| write!(f, " user={user}"))
+                if let Some(user) = user {
+                    write!(f, " user={user}")?;
+                }
+                write!(f, "; to take it back: synod undo --flush={revision}")
             }
             Note::SnapshotTaken { slot, bytes, took } => {
                 write!(f, "snapshot taken, slot={slot} bytes={bytes} took={}ms", took.as_millis())

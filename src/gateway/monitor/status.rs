@@ -3,9 +3,12 @@
 use crate::faults::{Faults, millis};
 use crate::trace::report::micros;
 use std::time::{Duration, SystemTime};
-use synod_client::status::{Damage, Follower, GuessedLink, JoinAddress, KnownPeer, PeerDelay, StatusView, TlsFailure};
+use synod_client::status::{
+    Damage, Follower, GuessedLink, JoinAddress, KnownPeer, LastFlush, PeerDelay, StatusView, TlsFailure,
+};
 use synod_client::tls::date;
 use synod_engine::env::StorageStatus;
+use synod_engine::kv::State;
 use synod_engine::machine::{DamageFinding, Machine, Status};
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, NodeId};
@@ -176,6 +179,7 @@ fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.ended_collections_used_bytes = Some(ended.bytes());
     view.ended_collections_limit_bytes = Some(ended.budget_bytes());
     view.ended_collections_dropped_revision = Some(ended.dropped_revision());
+    view.flushes = Some(last_flushes(machine.state()));
     view.clock_unix_ms = Some(machine.unix_ms());
 
     view.quota_used_bytes = Some(quota.usage);
@@ -189,6 +193,21 @@ fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.evicted_keys = Some(machine.evictor().evicted_keys());
     view.memory_used_bytes = memory.map(|memory| memory.used);
     view.memory_limit_bytes = memory.map(|memory| memory.limit);
+}
+
+/// The last flush of each database, as a status lists it.
+pub fn last_flushes(state: &State) -> Vec<LastFlush> {
+    let rows = state.last_flushes().map(|flush| {
+        let mut row = LastFlush::default();
+        row.db = flush.db;
+        row.revision = flush.revision;
+        row.previous_revision = flush.previous_revision;
+        row.keys = flush.keys;
+        row.unix_ms = flush.mark.unix_ms();
+        row.user = state.user_of(flush.mark).map(String::from);
+        row
+    });
+    rows.collect()
 }
 
 fn add_reads(view: &mut StatusView, status: &Status) {

@@ -27,7 +27,7 @@ mod window;
 use super::admission::places::check_watches;
 use super::io::{Directive, RequestId};
 use super::refusals::not_done;
-use crate::kv::{KeyChange, KeyChanges, Range, Recorded, State};
+use crate::kv::{KeyChange, KeyChanges, Range, RangeContent, Recorded, State};
 use crate::memory_shares::Share;
 use contact::Contact;
 use listing::{Listed, Source, known_after};
@@ -564,8 +564,9 @@ impl Watches {
                     self.has_more = true;
                 }
 
-                // A reader of the history must learn that it has all of it.
-                let ends_history = revision == now_at && watch.range.content.has_previous();
+                // A reader of the history, or of its keys, must learn that it has all of it.
+                let content = watch.range.content;
+                let ends_history = revision == now_at && (content.has_previous() || content == RangeContent::Keys);
                 if is_new || ends_history || !news.is_empty() {
                     reports.send(id, revision, news);
                 }
