@@ -85,6 +85,15 @@ impl Global {
         Ok(client)
     }
 
+    /// A client that asks only the node at `address`.
+    pub(super) fn client_of_node(&self, address: &str) -> io::Result<Client> {
+        let mut options = self.options()?;
+        options.follow_leader = false;
+        let mut client = Client::connect_with(&[address], options, self.security()?.clone())?;
+        client.set_waits_for_transfers(!self.has_timeout_flag);
+        Ok(client)
+    }
+
     /// The status of each of these nodes, or why there is none.
     pub(super) fn statuses(&self, endpoints: &[String], timeout: Duration) -> io::Result<Vec<Result<Value, NoStatus>>> {
         self.security()?.node_statuses(endpoints, &self.options()?, timeout)

@@ -20,7 +20,7 @@ pub(super) const CLUSTER_TIP: &str = "to run a command, put all of it in quotes,
 const DESTRUCTIVE_COMMANDS: &str =
     "bench cancel del drop-secret expire finish-upgrade import init remove replace restore revoke sync undo";
 /// Flags that override a safety check. Here too, similar spelling is not enough to suggest one.
-const DESTRUCTIVE_FLAGS: &str = "--allow-incomplete --delete --force --skip --skip-unsupported --yes";
+const DESTRUCTIVE_FLAGS: &str = "--allow-incomplete --delete --force --partial --skip --skip-unsupported --yes";
 
 /// The words of a command line before `--`, split into commands, flags and the rest, without validating them.
 struct Line<'a> {

@@ -210,6 +210,9 @@ pub enum DataCommand {
         /// Also print what each change replaced; COMMAND gets SYNOD_PREVIOUS_VERSION
         #[arg(long, conflicts_with = "initial")]
         prev: bool,
+        /// Leave out the values, which the node then does not send. Times and users are unknown too
+        #[arg(long, conflicts_with_all = ["prev", "command"])]
+        keys_only: bool,
         /// Print the time and user of each change after its revision
         #[arg(long)]
         long: bool,
@@ -370,6 +373,7 @@ impl DataCommand {
             initial: false,
             debounce: None,
             prev: false,
+            keys_only: false,
             long: false,
             command,
         }
@@ -382,6 +386,7 @@ impl DataCommand {
             DataCommand::Get { elements: true, .. } => Some("--elements"),
             DataCommand::List { delimiter: Some(_), .. } => Some("--delimiter"),
             DataCommand::Watch { prev: true, .. } => Some("--prev"),
+            DataCommand::Watch { keys_only: true, .. } => Some("--keys-only"),
             DataCommand::Watch { long: true, .. } => Some("--long"),
             _ => None,
         }

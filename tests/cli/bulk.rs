@@ -163,7 +163,7 @@ mod slow {
         for number in 0..1_025 {
             std::fs::write(folder.path().join(format!("{number:x}")), "").expect("the folder is writable");
         }
-        let synod = |line: &str| cluster.synod(line.split(' ')).current_dir(&folder).run();
+        let synod = |line: &str| cluster.synod(line.split(' ')).env("TMPDIR", folder.path()).current_dir(&folder).run();
         let stall_and_settle = |line: &str| {
             synod("debug 1 fault slow-sync 6s 1m").ok();
             let stalled = synod(line).shows(4, "2 transactions are unknown");

@@ -20,11 +20,9 @@ fn the_recipe_of_the_manual_undoes_a_delete() {
     let recipe = Vec::from_iter(section.lines().filter_map(|line| line.trim_start().strip_prefix("$ ")).take(2));
     let history = run(recipe[0].trim_end_matches(" --long")).reports(0, "7 changes after revision 0, up to 6").stdout;
     assert!(history.ends_with("4\twas\tapp/set\t\t(set)\n5\tdel\tapp/set\n"), "{history}");
-    run(&format!("{} --dry-run", recipe[1].replace("1042", "5"))).reports(0, "would change 3 keys");
-    let export = section.lines().skip_while(|line| !line.contains("--at 1041")).take(2);
-    let folder = crate::support::directory();
-    let export = Vec::from_iter(export).join("; ").replace("1041", "4");
-    run(&format!("cd {}; {export}", folder.path().display())).reports(0, "3 keys as of revision 4");
+    let undo = recipe[1].replace("1042", "5");
+    run(&format!("{undo} --dry-run")).reports(0, "would change 3 keys");
+    run(&undo).reports(0, "changed 3 keys");
     assert_eq!(run("synod export app/").ok().stdout, before);
 
     for (words, code, output) in [
@@ -45,7 +43,7 @@ fn the_recipe_of_the_manual_undoes_a_delete() {
         let ran = run(&format!("synod {words}"));
         assert_eq!((ran.code, &*ran.stdout), (Some(code), output), "{words}: {}", ran.text());
     }
-    run("synod list --at 99").reports(3, "revision 99 is in the future: the store is at revision 9");
+    run("synod list --at 99").reports(3, "revision 99 is in the future: the store is at revision 8");
 }
 
 #[test]

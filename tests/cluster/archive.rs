@@ -259,25 +259,6 @@ mod slow {
 
     #[test]
     #[ignore = "slow: make test-slow"]
-    fn the_three_commands_of_the_manual_repair_a_queue() {
-        let mut cluster = start_cluster(1, &REDIS_FLAGS);
-        let place = directory();
-        let archiver = Archiver::start(&mut cluster, &place.path().join("log"), &[]);
-        let mut redis = Redis::connect(cluster.redis_address(1));
-        for line in ["RPUSH queue:mail old", "DEL queue:mail", "RPUSH queue:mail new"] {
-            assert_eq!(redis.ask(line), ":1");
-        }
-        archiver.stop();
-        let commands = crate::support::pages::blocks::<3>("Repairing a mistake").concat();
-        let script = commands.replace("/backup/", "").replace("70124", "1");
-        let mut shell = with_path("bash");
-        shell.args(["-euo", "pipefail", "-c", &script]).envs(cluster.variables()).current_dir(&place);
-        shell.run().shows(0, "\tdel\tqueue:mail\n");
-        assert!(export(&cluster).contains(r#"["old","new"]"#));
-    }
-
-    #[test]
-    #[ignore = "slow: make test-slow"]
     fn a_restart_from_an_old_copy_is_named() {
         let mut cluster = start_cluster(1, &[]);
         let root = directory();

@@ -175,12 +175,11 @@ fn repair_a_queue(engine: &mut Engine<'_>, machine: &Host) {
         revision = delete.and_then(|line| line.split('\t').next()?.parse::<u64>().ok());
         revision.is_some()
     });
-    let moment = revision.unwrap() - 1;
-    succeeds(engine.run(&format!("moment={moment} backup=good.snap\n{}", documented("salvage a moment with Compose"))));
-    let merge = format!("backup=good.snap\n{}", documented("merge a saved key with Compose"));
-    fails(engine.run(&merge.replace("queue:mail", "queue:mial")), "queue:mial");
-    succeeds(engine.run(&merge));
-    assert_is_private(engine, "keys.jsonl");
+    succeeds(engine.run(&format!(
+        "revision={}\n{}",
+        revision.unwrap(),
+        documented("undo from the archive with Compose")
+    )));
 }
 
 #[test]
@@ -208,7 +207,7 @@ fn an_archive_repairs_a_mistake_and_the_loss_of_all_volumes() {
     for block in ["salvage the archive's end with Compose", "restore with Compose"] {
         succeeds(engine.run(&format!("backup=last.snap\n{}", documented(block))));
     }
-    assert!(synod(&mut engine, "export queue:").contains(r#"["old","new"]"#));
+    assert!(synod(&mut engine, "export __db5__:queue:").contains(r#"["old"]"#));
 
     fs::copy(Path::new(REPOSITORY).join("tests/cli/redis-7.0.rdb"), engine.path("dump.rdb")).unwrap();
     let before = synod(&mut engine, "list --count");

@@ -1,12 +1,10 @@
 //! Runs the commands of the backup, recovery and restart procedures in the manual.
 
-use crate::support::archiver::Archiver;
 use crate::support::pages::blocks;
 use crate::support::ports::Ports;
 use crate::support::process::Process;
 use crate::support::redis::REDIS_FLAGS;
 use crate::support::run::{Run, with_path};
-use crate::support::secured::Secured;
 use crate::support::{self, PATIENCE, TLS, TestCluster, directory, start_cluster};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -149,7 +147,7 @@ fn volume_snapshots_of_different_ages_are_restored() {
 
 #[test]
 fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
-    let [_from_history, prefix, single, renamed] = blocks("A mistaken delete");
+    let [prefix, renamed] = blocks("From a backup");
     let mut cluster = start_cluster(1, &[TLS]);
     let place = directory();
     let before = "for key in app/a app/b app/c config/port config/url other; do synod put $key old; done
@@ -158,9 +156,8 @@ fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
     run(&cluster, place.path(), before);
     cluster.wait_for_line(&["user \"admin\" at 127.0.0.1:", "asks to delete 3 keys that begin with \"app/\""]);
     run(&cluster, place.path(), &prefix);
-    run(&cluster, place.path(), &single);
     let listed = run(&cluster, place.path(), "synod list --values '' 2>/dev/null");
-    assert_eq!(listed, "app/a\told\napp/b\tnew\napp/c\told\nconfig/port\told\nconfig/url\told\n");
+    assert_eq!(listed, "app/a\told\napp/b\tnew\napp/c\told\nconfig/url\told\n");
 
     let recreated = r#"echo '{"key":"queue:mail","type":"list","elements":["a","b"]}' | synod import -
         rm /backup/monday.snap; synod backup /backup/monday.snap
@@ -170,54 +167,6 @@ fn deleted_keys_come_back_from_a_backup_and_the_log_says_who_deleted_them() {
     assert!(said.contains("the elements of \"queue:mail\" were not imported"), "{said}");
     run(&cluster, place.path(), &renamed);
     assert!(run(&cluster, place.path(), "synod export queue:mail:saved").contains(r#"["a","b"]"#));
-}
-
-#[test]
-fn a_repair_of_overwritten_keys_spares_later_writes_and_those_of_others() {
-    let [list, import] = blocks("Many overwritten keys");
-    let mut secured = Secured::start(1, &["bob write"], &[]);
-    let place = directory();
-    let archiver = Archiver::start(&mut secured.cluster, &place.path().join("log"), &[]);
-    let cluster = &secured.cluster;
-    let admin = |script: &str| run(cluster, place.path(), script);
-    let revision = || admin("synod put marker 1 | cut -c4-").trim().to_owned();
-    let mut bob = secured.redis("bob", 1);
-    let mut set_all = |value: &str| {
-        for key in ["app/list a", "app/list-b"] {
-            bob.must_call(&["DEL", key]);
-            bob.must_call(&["RPUSH", key, value]);
-        }
-        for key in ["app/text-a", "app/text-b", "app/text-c", "other"] {
-            bob.must_call(&["SET", key, value]);
-        }
-    };
-    set_all("good");
-    let good = revision();
-    set_all("new");
-    admin("synod put app/text-c meanwhile");
-    let last = revision();
-    bob.must("RPUSH app/list-b later");
-    bob.must("SET app/text-b later");
-    admin(&format!("! synod undo {good}..{last} --prefix app/ --user bob"));
-    archiver.stop();
-    admin(&format!("synod salvage good.snap --archive /backup/log --at {good}"));
-
-    // An empty list must not stand for the whole backup.
-    shell(&[], place.path(), &format!(": >damaged; {import}")).envs(cluster.variables()).run();
-    admin(&list.replace("70124", &good).replace("70424", &last));
-    admin(&import);
-    for (key, value) in [
-        ("app/list a", "good"),
-        ("app/list-b", "later"),
-        ("app/text-a", "good"),
-        ("app/text-b", "later"),
-        ("app/text-c", "meanwhile"),
-        ("other", "new"),
-    ] {
-        let exported = admin(&format!("synod export '{key}'"));
-        assert!(exported.contains(&format!("\"{value}\"")), "{exported}");
-    }
-    assert_eq!(admin("sort changed"), "app/list-b\napp/text-a\napp/text-b\napp/text-c\n");
 }
 
 #[test]

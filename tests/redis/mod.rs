@@ -7,6 +7,7 @@
 mod applications;
 mod failover;
 mod flush;
+mod flushed_jobs;
 mod functions;
 mod jobs;
 mod keyspace_events;

@@ -12,7 +12,7 @@ use super::background::Background;
 use super::failover::documented;
 use super::group::Group;
 use super::{directory, now};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -188,6 +188,8 @@ pub struct Application {
     /// The producer, the thread that reads its output, and the one that gives it numbers.
     producer: Option<(Group, JoinHandle<()>, Background)>,
     worker: Option<Group>,
+    /// A worker on another database, and the number of that.
+    second_worker: Option<(Group, u8)>,
     _settings: tempfile::TempDir,
 }
 
@@ -202,8 +204,16 @@ impl Application {
         let mut variables = library.configure(access, _settings.path());
         variables.extend((library == Library::ScheduledSidekiq).then(|| ("SCHEDULED".into(), "1".into())));
         let ledger = Arc::new(Mutex::new(Ledger { limit: PROGRESS, ..Ledger::default() }));
-        let mut application =
-            Application { library, worker_exits: 0, ledger, variables, producer: None, worker: None, _settings };
+        let mut application = Application {
+            library,
+            worker_exits: 0,
+            ledger,
+            variables,
+            producer: None,
+            worker: None,
+            second_worker: None,
+            _settings,
+        };
         let (mut producer, reader) = application.spawn(library.commands().0);
         let mut input = producer.0.stdin.take().expect("it is piped");
         let ledger = application.ledger.clone();
@@ -221,11 +231,30 @@ impl Application {
         self.worker = self.library.commands().1.map(|line| self.spawn(line).0);
     }
 
+    /// Starts another worker, which takes its jobs from the database `db`.
+    pub fn start_second_worker(&mut self, db: u8) {
+        let line = self.library.commands().1.expect("the library has a worker");
+        self.second_worker = Some((self.spawn_in(line, &format!("/{db}")).0, db));
+    }
+
+    pub fn set_worker_frozen(&self, is_frozen: bool) {
+        let worker = self.worker.as_ref().expect("the library has a worker");
+        let signal = if is_frozen { Signal::STOP } else { Signal::CONT };
+        kill_process_group(Pid::from_child(&worker.0), signal).expect("it is a child");
+    }
+
     fn spawn(&self, line: &str) -> (Group, JoinHandle<()>) {
+        self.spawn_in(line, "")
+    }
+
+    /// `path` is appended to the URLs of the store.
+    fn spawn_in(&self, line: &str, path: &str) -> (Group, JoinHandle<()>) {
         let (program, arguments) = line.split_once(' ').expect("a program and its arguments");
         let mut command = Command::new(std::env::var_os(program.to_uppercase()).unwrap_or_else(|| program.into()));
         command.args(arguments.split(' ')).current_dir(PROGRAMS).env("PYTHONDONTWRITEBYTECODE", "1");
         command.envs(self.variables.iter().cloned()).stdin(Stdio::piped());
+        let urls = self.variables.iter().filter(|(name, _)| name.ends_with("_URL"));
+        command.envs(urls.map(|(name, url)| (name, format!("{url}{path}"))));
         let (output, sink) = std::io::pipe().expect("a pipe");
         let process = Group::spawn(command.stderr(sink.try_clone().expect("a descriptor")).stdout(sink));
         let library = self.library;
@@ -278,6 +307,17 @@ impl Application {
         lock(&self.ledger).completed >= job
     }
 
+    /// The highest job that has run.
+    pub fn highest_run(&self) -> u64 {
+        lock(&self.ledger).runs.keys().next_back().copied().unwrap_or(0)
+    }
+
+    /// The number of acknowledged jobs that have not run.
+    pub fn missing(&self) -> u64 {
+        let ledger = lock(&self.ledger);
+        ledger.sent.iter().filter(|number| !ledger.runs.contains_key(number)).count() as u64
+    }
+
     /// The longest time without a completed job, between `from` and now.
     pub fn longest_gap(&self, from: Instant) -> Duration {
         let ledger = lock(&self.ledger);
@@ -306,6 +346,13 @@ impl Application {
         assert!(producer.0.wait().expect("it is a child").success(), "the producer of {:?} fails", self.library);
         reader.join().expect("its output can be read");
         self.supervise();
+        if let Some((_, db)) = &self.second_worker {
+            // A producer without input only lists what that database still has.
+            let (mut producer, reader) = self.spawn_in(self.library.commands().0, &format!("/{db}"));
+            drop(producer.0.stdin.take());
+            reader.join().expect("its output can be read");
+        }
+
         let ledger = lock(&self.ledger);
         let missing = ledger.sent.iter().filter(|number| !ledger.runs.contains_key(number));
         let (kept, lost): (Vec<u64>, _) = missing.partition(|number| ledger.kept.contains(number));

@@ -4,9 +4,10 @@
 //! * Writing. `feed`: entries from a node. `frames`: which of them to request. `writer`: entries into files.
 //!   `backups`: the backup of each folder. `retention`: deletes old folders. `archiver`: the loop around them.
 //! * Reading. `catalog`: what the names say. `replay`: applies the files. `point`: the state at a target. `check`: `--check`.
+//!   `living`: the part that a running cluster continues.
 //!
-//! Not here: the format and the decisions ([`synod_engine::archive`]), and the commands `salvage --archive` and
-//! `history --archive`, which use the reading half.
+//! Not here: the format and the decisions ([`synod_engine::archive`]), and the commands `salvage`, `history` and
+//! `undo`, which use the reading half.
 
 mod archiver;
 mod backups;
@@ -15,6 +16,7 @@ mod check;
 mod feed;
 mod files;
 mod frames;
+mod living;
 mod point;
 mod replay;
 mod retention;

@@ -8,7 +8,7 @@ use crate::cli::{CliError, CliResult, Exit};
 use std::ops::ControlFlow;
 use std::slice;
 use synod_command::console::Progress;
-use synod_engine::archive::{choose_history, may_stop_too_early};
+use synod_engine::archive::choose_history;
 use synod_engine::kv::State;
 use synod_engine::salvage::{Nearest, Replay, RestorePoint, Target};
 use synod_engine::storage::snapshot::Header;
@@ -101,13 +101,8 @@ fn restore_from(
         }
     }
 
-    // The replay has stopped before an entry that is dated after the target. A clock that was ahead may have given it
-    // that date, and then the result would lack writes.
-    if let (Some(Target::Date(target_ms)), Some(entry_ms)) = (target, replay.later_ms) {
-        let logs = Vec::from_iter(history.logs.iter().map(|log| log.name));
-        if may_stop_too_early(&logs, replay.state.applied(), target_ms, entry_ms) {
-            return Err(CliError::not_done(misdated(replay.state.revision(), entry_ms)));
-        }
+    if let Some(target) = target {
+        history.check_stop(&replay, target)?;
     }
 
     let end = history.end_from(backup);

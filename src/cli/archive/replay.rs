@@ -3,17 +3,18 @@
 //! `replay-matches-digest`: At the end of each file, the state has the digest and the revision that a node had there.
 
 use super::catalog::{Backup, Finding, History, Kind, LogFile};
+use std::fs::File;
 use std::ops::ControlFlow;
 use synod_command::console::Progress;
 use synod_engine::archive::BACKUP_NAME;
 use synod_engine::kv::State;
 use synod_engine::salvage::{Replay, RestorePoint, SalvageError, Target};
-use synod_engine::storage::Disk;
 use synod_engine::storage::snapshot::Loading;
+use synod_engine::storage::{Disk, OpenError};
 use synod_paxos::Slot;
 
 /// Sees the state after each entry, and may end the replay.
-type Visitor<'a> = &'a mut dyn FnMut(&Replay, &mut Progress) -> ControlFlow<()>;
+pub(in crate::cli) type Visitor<'a> = &'a mut dyn FnMut(&Replay, &mut Progress) -> ControlFlow<()>;
 
 /// Why a replay has ended before its target, and before the end of the log.
 pub(super) enum Halt {
@@ -57,9 +58,13 @@ fn load_after<'a>(
     later.find_map(|backup| Some((backup, load(backup, progress).map_err(|finding| finding.add_to(findings)).ok()?)))
 }
 
-fn load(backup: &Backup, progress: &mut Progress) -> Result<State, Finding> {
+pub(super) fn begin_loading(backup: &Backup) -> Result<Loading<File>, OpenError> {
     let folder = Disk::read_only(backup.path.parent().expect("it is in a folder"));
-    let mut loading = Loading::begin(&folder, BACKUP_NAME, State::new())?;
+    Loading::begin(&folder, BACKUP_NAME, State::new())
+}
+
+fn load(backup: &Backup, progress: &mut Progress) -> Result<State, Finding> {
+    let mut loading = begin_loading(backup)?;
     loop {
         if let Some(state) = loading.step()? {
             return Ok(state);

@@ -93,7 +93,7 @@ pub(in crate::cli) struct Replacer {
     progress: Progress,
     /// Whether the key of the current collection must be absent.
     is_if_absent: bool,
-    /// For [`Replacer::write_whole`]: the version that the key must have; 0: it must be absent.
+    /// For [`Replacer::write_whole`]: the version that the key must have; 0: only `is_if_absent` counts.
     required_version: Option<u64>,
     /// Whether the current staging key has vanished. To a user who may not see `--evict`, only that shows a cache.
     suspects_cache: bool,
@@ -152,9 +152,9 @@ impl Replacer {
     }
 
     /// Writes a collection in one revision or not at all, on condition that its key has `version`; 0: it is absent. Any other
-    /// version needs protocol version 7.
-    pub(in crate::cli) fn write_whole(&mut self, entry: &Entry, version: u64) -> io::Result<Outcome> {
-        self.begin(version == 0, Some(version));
+    /// version needs protocol version 7. `None`: it replaces whatever the key holds.
+    pub(in crate::cli) fn write_whole(&mut self, entry: &Entry, version: Option<u64>) -> io::Result<Outcome> {
+        self.begin(version == Some(0), Some(version.unwrap_or(0)));
         let end = match self.stage_and_move(entry) {
             Ok(Staged::Ended(outcome)) => return Ok(outcome),
             Ok(Staged::Impossible(why)) => refusal(Code::Refused, why),

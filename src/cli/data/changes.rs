@@ -1,9 +1,10 @@
 //! A change as `history` and `watch` show it, with its time and user.
 
+use super::changed_keys::Outline;
 use super::show::line;
 use super::text;
 use crate::cli::Output;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io;
 use synod_command::render;
 use synod_proto::kv::details::format_date;
@@ -42,6 +43,25 @@ impl Change {
         Ok(Change { change: transition.change, details, before: Some(before) })
     }
 
+    pub(super) fn outline(&self) -> Outline<'_> {
+        Outline { revision: self.change.revision, key: &self.change.key, is_removal: self.change.value.is_none() }
+    }
+
+    fn previous(&self) -> Option<&(Details, Entry)> {
+        self.before.as_ref()?.previous.as_ref()
+    }
+
+    /// The version that it has replaced. `None`: the key was absent, or the watch has no previous values.
+    pub(super) fn previous_version(&self) -> Option<u64> {
+        self.previous().map(|(_, entry)| entry.value.version)
+    }
+
+    /// The bytes of both values.
+    pub(super) fn value_bytes(&self) -> usize {
+        let previous = self.previous().map(|(_, entry)| &entry.value.value);
+        self.change.value.iter().chain(previous).map(|value| value.len()).sum()
+    }
+
     /// Whether this user has made the change. `None` selects every change.
     pub(super) fn is_by(&self, user: Option<&str>) -> bool {
         user.is_none() || self.details.provenance.as_ref().is_some_and(|it| it.user.as_deref() == user)
@@ -51,7 +71,7 @@ impl Change {
     /// previous value. `is_long`: each revision is followed by the time and user that belong to the line's value.
     pub(super) fn lines(&self, output: Output, is_long: bool) -> Vec<u8> {
         let Change { change, details, before } = self;
-        let previous = before.as_ref().and_then(|before| before.previous.as_ref());
+        let previous = self.previous();
         if output == Output::Json {
             let mut object = with_provenance(render::typed_change_json(change), details);
             if let Some(before) = before {
@@ -82,6 +102,23 @@ impl Change {
         lines.extend(text::entry_line(&change.key, change.typed_value()));
         lines
     }
+}
+
+/// Formats a change without its value. A watch of keys only has no `provenance`.
+pub(super) fn key_line(change: &KeyChange, provenance: Option<&Provenance>, output: Output, is_long: bool) -> Vec<u8> {
+    let name = render::change_name(change);
+    if output == Output::Json {
+        let mut object = json!({ "revision": change.revision, "change": name });
+        render::put_bytes(object.as_object_mut().expect("it is an object"), "key", &change.key);
+        return line(&with_provenance(object, &Details::new(provenance.cloned(), None)));
+    }
+
+    let origin = match provenance {
+        _ if !is_long => String::new(),
+        Some(provenance) => format!("{}\t{}\t", provenance.time(), user_column(provenance)),
+        None => "-\t-\t".into(),
+    };
+    [format!("{}\t{origin}{name}\t", change.revision).into_bytes(), text::entry_line(&change.key, None)].concat()
 }
 
 fn user_column(provenance: &Provenance) -> String {

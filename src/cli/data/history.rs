@@ -1,6 +1,7 @@
 //! The recent past: `synod history`, which is a watch with an end, and `get --at`.
 
-use super::changes::Change;
+use super::changed_keys::is_compacted;
+use super::changes::{Change, key_line};
 use super::hints::{key_hint, pattern_hint};
 use super::requests::run_pages;
 use super::show::{show_error, show_reply};
@@ -20,8 +21,12 @@ use synod_command::console::{counted, print, print_all, print_error, print_note}
 use synod_command::request::watched;
 use synod_command::{DataCommand, Form};
 use synod_paxos::Slot;
-use synod_proto::kv::{Answer, Done, Point, Query, Range, RangeContent};
+use synod_proto::kv::{Answer, Done, KeyChange, Point, Query, Range, RangeContent};
 use synod_proto::wire::{Code, RequestOp, Served};
+
+/// Where to look if the nodes' memory lacks a change.
+pub(super) const OTHER_SOURCES: &str =
+    "With --data-dir DIR, `synod undo` and `synod history` read a node's log, and with --archive FOLDER the archive";
 
 /// Time between two checks whether the watch has passed the last revision.
 const CHECK_EVERY: Duration = Duration::from_millis(10);
@@ -48,13 +53,16 @@ pub(in crate::cli) struct HistoryArgs {
     /// Only the changes of this user; without KEY or --prefix, those of every key
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
+    /// Leave out the values, which the nodes then do not send. Times and users are unknown too, except from files
+    #[arg(long)]
+    keys_only: bool,
     /// Print the time and user of each change after its revision
     #[arg(long)]
     long: bool,
     /// Read the changes from the folder of `synod archive`
     #[arg(long, value_name = "FOLDER")]
     archive: Option<PathBuf>,
-    /// Read the changes from the data directory of a stopped node. May be repeated
+    /// Read the changes from a data directory. May be repeated for nodes that are stopped
     #[arg(long = "data-dir", value_name = "DIR", conflicts_with = "archive")]
     data_dirs: Vec<PathBuf>,
 }
@@ -69,12 +77,16 @@ pub(in crate::cli) fn execute(global: &Global, args: &HistoryArgs) -> CliResult 
     let (range, _) = watched(watch)?;
 
     if args.archive.is_some() || !args.data_dirs.is_empty() {
-        let mut listing = Listing::new(global, range, args.from, args.user.clone(), args.long);
+        let mut listing = Listing::new(global, range, args.from, args.user.clone(), args.long, args.keys_only);
         let code = match &args.archive {
             Some(folder) => listing.read_archive(folder)?,
             None => listing.read_directories(&args.data_dirs)?,
         };
         return listing.finish(code, hint);
+    }
+
+    if args.keys_only && args.user.is_some() {
+        return Err(CliError::usage("--keys-only knows the users only with --archive or --data-dir"));
     }
 
     let mut client = global.client()?;
@@ -92,6 +104,9 @@ pub(in crate::cli) fn execute(global: &Global, args: &HistoryArgs) -> CliResult 
         Ok(()) => {
             let History { after, end, printed, .. } = history;
             print_note(format_args!("{} after revision {after}, up to {end}", counted(printed, "change")));
+            if args.from.is_none() && after > 0 {
+                print_error(&format!("the nodes' memory no longer has the earlier changes. {OTHER_SOURCES}"));
+            }
             if printed == 0
                 && let Some(hint) = &hint
             {
@@ -100,7 +115,14 @@ pub(in crate::cli) fn execute(global: &Global, args: &HistoryArgs) -> CliResult 
             Ok(Exit::Done)
         }
         Err(Error::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Exit::Done),
-        Err(error) => show_error(global, error),
+        Err(error) => {
+            let is_compacted = is_compacted(&error);
+            let code = show_error(global, error);
+            if is_compacted {
+                print_error(OTHER_SOURCES);
+            }
+            code
+        }
     }
 }
 
@@ -118,15 +140,7 @@ impl History<'_> {
     fn print_from_oldest(&mut self, client: &mut Client, range: &Range) -> Result<(), Error> {
         let mut attempt = 0;
         loop {
-            let read = each_change(self.global, client, range, self.after, self.end, &mut |change| {
-                if !change.is_by(self.args.user.as_deref()) {
-                    return Ok(());
-                }
-                self.printed += 1;
-                print_all(&change.lines(self.global.output, self.args.long))
-            });
-
-            match read {
+            match self.print(client, range) {
                 Err(error) if self.printed == 0 && self.args.from.is_none() => {
                     self.after = next_start(&error, attempt, self.end).ok_or(error)?;
                     attempt += 1;
@@ -134,6 +148,24 @@ impl History<'_> {
                 ended => return ended,
             }
         }
+    }
+
+    fn print(&mut self, client: &mut Client, range: &Range) -> Result<(), Error> {
+        let History { global, args, after, end, .. } = *self;
+        if args.keys_only {
+            return each_changed_key(global, client, range, after, end, &mut |change| {
+                self.printed += 1;
+                print_all(&key_line(&change, None, global.output, args.long))
+            });
+        }
+
+        each_change(global, client, range, after, end, &mut |change| {
+            if !change.is_by(args.user.as_deref()) {
+                return Ok(());
+            }
+            self.printed += 1;
+            print_all(&change.lines(global.output, args.long))
+        })
     }
 }
 
@@ -159,7 +191,8 @@ pub(super) fn each_change(
 ) -> Result<(), Error> {
     loop {
         let mut watch = client.watch(range.clone().with_previous().with_details(), Some(after))?;
-        let Err(error) = follow(global, client, &mut watch, end, visit) else { return Ok(()) };
+        let decode_and_visit = &mut |change| visit(Change::decode(&change, true)?);
+        let Err(error) = follow(global, client, &mut watch, end, decode_and_visit) else { return Ok(()) };
         let Error::NotDone(failure) = &error else { return Err(error) };
         let Some(oldest) = failure.oldest_revision() else { return Err(error) };
 
@@ -182,19 +215,32 @@ pub(super) fn each_change(
     }
 }
 
+/// As [`each_change`], with a watch of keys only. That reads the recent changes, which may reach less far than the history.
+pub(super) fn each_changed_key(
+    global: &Global,
+    client: &mut Client,
+    range: &Range,
+    after: u64,
+    end: u64,
+    visit: &mut dyn FnMut(KeyChange) -> io::Result<()>,
+) -> Result<(), Error> {
+    let mut watch = client.watch(Range { content: RangeContent::Keys, ..range.clone() }, Some(after))?;
+    follow(global, client, &mut watch, end, visit)
+}
+
 fn follow(
     global: &Global,
     client: &Client,
     watch: &mut Watch,
     end: u64,
-    visit: &mut dyn FnMut(Change) -> io::Result<()>,
+    visit: &mut dyn FnMut(KeyChange) -> io::Result<()>,
 ) -> Result<(), Error> {
     while watch.revision() < end {
         if client.is_interrupted() {
             return Err(Error::Io(io::ErrorKind::Interrupted.into()));
         }
         if let Some(change) = watch.next_within(CHECK_EVERY)?.filter(|change| change.revision <= end) {
-            Change::decode(&change, true).and_then(&mut *visit).map_err(Error::Io)?;
+            visit(change).map_err(Error::Io)?;
         } else if let Some(outage) = watch.outage().filter(|outage| outage.duration > global.timeout) {
             return Err(Error::NotDone(Failure { cause: outage.cause, detail: outage.detail, tries: 1 }));
         }

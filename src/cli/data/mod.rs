@@ -5,9 +5,11 @@
 //! * `list`: ranges of keys. `spool`: their text, until all of it is exact. `removal`: `del --prefix`. `settle`: writes
 //!   whose outcome is unknown. `watch`: changes as they happen. `lease`: renewals that go on. `stat`: facts of a key.
 //! * `history`: past changes and values. `changes`: how `history` and `watch` show a change. `undo`: takes changes back.
+//! * `changed_keys`: the history of a few keys, without the values of the others.
 //! * `stored_history`: the changes in an archive or in data directories. `settling`: writes in flight that end decided.
 //! * `sync`: makes a prefix equal to a folder. `elements`: `get --elements`. `upgrade`: `finish-upgrade`.
 
+mod changed_keys;
 mod changes;
 pub(super) mod elements;
 pub(super) mod files;

@@ -2,17 +2,20 @@
 //!
 //! The entries alone would not do, because they also hold writes that were refused or repeated, and no expiries.
 
-use super::changes::Change;
+use super::changes::{Change, key_line};
 use crate::cli::archive::{Catalog, Finding, walk};
 use crate::cli::{CliResult, Exit, Global, salvage};
 use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use synod_command::console::{Progress, counted, print_all, print_error, print_note};
+use synod_engine::kv::State;
 use synod_engine::salvage::{
     AfterGap, Nearest, OnDamage, Options, Replay, RestorePoint, SalvageError, Span, Target, salvage_span,
 };
 use synod_engine::storage::Disk;
+use synod_engine::storage::running::RunningDirectory;
+use synod_paxos::Slot;
 use synod_proto::kv::{Point, Range};
 
 /// Lines are printed once they take this many bytes. Each holds a whole value, so those of one entry can take gigabytes.
@@ -25,6 +28,7 @@ pub(super) struct Listing<'a> {
     from: Option<Target>,
     user: Option<String>,
     is_long: bool,
+    is_keys_only: bool,
     printed: u64,
     /// The end of what was read.
     end: Option<RestorePoint>,
@@ -39,6 +43,7 @@ impl<'a> Listing<'a> {
         from: Option<Point>,
         user: Option<String>,
         is_long: bool,
+        is_keys_only: bool,
     ) -> Self {
         Listing {
             global,
@@ -46,6 +51,7 @@ impl<'a> Listing<'a> {
             from: from.map(salvage::target_of),
             user,
             is_long,
+            is_keys_only,
             printed: 0,
             end: None,
             output: Ok(()),
@@ -89,6 +95,7 @@ impl<'a> Listing<'a> {
             progress.show_now("reading the data directories");
             let read = salvage_span(&disks, &options, OnDamage::ReadPast, Span::Since(since), &mut |_, replay| {
                 progress.show(|| format!("replaying: {}", RestorePoint::of(&replay.state)));
+                self.end = Some(RestorePoint::of(&replay.state));
                 let _ = self.visit(replay, &mut progress); // a node's log is short enough to read to its end
             });
             progress.end();
@@ -103,6 +110,7 @@ impl<'a> Listing<'a> {
                     }
                     since = Target::Revision(after.revision);
                 }
+                Err(SalvageError::Changed(_)) if paths.len() == 1 => return Ok(self.read_running(&paths[0])?),
                 Err(error) => return Err(error.into()),
             }
         };
@@ -115,6 +123,36 @@ impl<'a> Listing<'a> {
             warn("the latest changes may be missing, because too few voters were read");
         }
         Ok(if salvaged.damaged_logs.is_empty() { Exit::Done } else { Exit::DAMAGED })
+    }
+
+    /// Prints the rest of the changes in the directory of a node that has turned out to be running.
+    fn read_running(&mut self, path: &Path) -> Result<Exit, SalvageError> {
+        if let Some(read) = self.end.filter(|read| self.is_wanted(*read)) {
+            self.from = Some(Target::Revision(read.revision));
+        }
+
+        let directory = RunningDirectory::open(path)?;
+        let snapshots = directory.snapshots();
+        let earlier = snapshots.iter().find(|(_, header)| !self.is_wanted(RestorePoint::of_snapshot(&header.summary)));
+        let has_first_slot = directory.entries_after(Slot::ZERO)?.next_entry().is_ok_and(|first| first.is_some());
+        let state = match earlier.or(if has_first_slot { None } else { snapshots.last() }) {
+            Some((name, _)) => directory.load(name)?.finish()?.1,
+            None => State::new(),
+        };
+        self.note_beginning(RestorePoint::of(&state));
+
+        let mut progress = self.global.progress();
+        let mut entries = directory.entries_after(state.applied())?;
+        let mut replay = Replay::new(state, None);
+        // An error is the record that the node is writing. The summary says how far the reading has come.
+        while let Ok(Some((slot, entry))) = entries.next_entry() {
+            replay.apply(slot, &entry)?;
+            if self.visit(&replay, &mut progress).is_break() {
+                break;
+            }
+        }
+        self.end = Some(RestorePoint::of(&replay.state));
+        Ok(Exit::Done)
     }
 
     /// Prints the summary. `hint`: advice for the case that nothing was found.
@@ -171,7 +209,11 @@ impl<'a> Listing<'a> {
             let change = Change::decode(&change, false)?;
             if is_wanted && change.is_by(self.user.as_deref()) {
                 self.printed += 1;
-                lines.extend(change.lines(self.global.output, self.is_long));
+                lines.extend(if self.is_keys_only {
+                    key_line(&change.change, change.details.provenance.as_ref(), self.global.output, self.is_long)
+                } else {
+                    change.lines(self.global.output, self.is_long)
+                });
             }
             if lines.len() >= PRINT_AT_BYTES {
                 progress.end();

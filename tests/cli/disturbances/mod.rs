@@ -91,7 +91,7 @@ const TABLE: [Row; 9] = [
         expected: [DIES, Stops("has changed meanwhile"), Finishes, Stops("no_space")],
     },
     Row {
-        line: "undo --prefix k/ --yes --to $(cat revision)",
+        line: "undo --prefix k/ --yes --partial --to $(cat revision)",
         work: Work::WritesKeys,
         prepare: |site| {
             site.import(&strings(NEW));

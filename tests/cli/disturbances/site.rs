@@ -59,6 +59,7 @@ impl Site {
     pub(super) fn shell(&self, line: &str) -> Command {
         let mut shell = with_path("sh");
         shell.args(["-c", line]).current_dir(&self.folder).envs(self.cluster.variables()).env("SYNOD_TIMEOUT", "30s");
+        shell.env("TMPDIR", self.folder.path());
         shell.stdin(std::process::Stdio::null());
         shell
     }

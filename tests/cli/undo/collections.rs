@@ -1,61 +1,16 @@
 //! `synod undo` of Redis collections, and the warnings about those that it cannot restore.
 
-use super::{actions, on_terminal, shell, undo_beside};
-use crate::support::redis::{REDIS_FLAGS, Redis};
-use crate::support::run::{Ran, Run, at_terminal};
+use super::{Site, actions, on_terminal, undo_beside};
+use crate::support::redis::Redis;
+use crate::support::run::{Run, at_terminal};
 use crate::support::secured::Secured;
-use crate::support::{PATIENCE, TestCluster, client, start_cluster, wait_for};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use synod::kv::{Action, Range, Txn};
+use crate::support::wait_for;
 
 const WARNING: &str = "`synod undo` cannot restore";
 /// A Unix time in the year 2100.
 const DATE: u64 = 4_102_444_800;
 
-struct Site {
-    cluster: TestCluster,
-    redis: Redis,
-}
-
 impl Site {
-    fn start(flags: &[&str]) -> Site {
-        let cluster = start_cluster(1, &[&REDIS_FLAGS[..], flags].concat());
-        Site { redis: Redis::connect(cluster.redis_address(1)), cluster }
-    }
-
-    fn run(&self, line: &str) -> Ran {
-        shell(&self.cluster, line)
-    }
-
-    fn revision(&self) -> u64 {
-        client(&self.cluster.addresses(), PATIENCE).revision().expect("read")
-    }
-
-    /// Runs Redis commands, and returns the revision of the last one.
-    fn write(&mut self, commands: &[&str]) -> u64 {
-        for command in commands {
-            self.redis.must(command);
-        }
-        self.revision()
-    }
-
-    /// Pushes items of 100 KB. More than two need a staging key.
-    fn push_large(&mut self, key: &str, items: usize) {
-        for number in 0..items {
-            self.redis.must_call(&["RPUSH", key, &format!("{number}{}", "x".repeat(100_000))]);
-        }
-    }
-
-    fn items(&self, key: &str) -> String {
-        self.run(&format!("synod get {key} --elements | xargs")).ok().stdout.trim().into()
-    }
-
-    /// Runs the command at the end of the only line of an undo.
-    fn follow_advice(&self, undo: &Ran) {
-        let (_, command) = undo.stdout.split_once(": synod export").unwrap_or_else(|| panic!("no command: {undo:?}"));
-        self.run(&format!("synod export{command}")).ok();
-    }
-
     /// What `del --prefix` says before its question, and after the delete.
     fn delete(&self, prefix: &str) -> (String, String) {
         let line = format!("synod del --prefix {prefix}");
@@ -129,7 +84,7 @@ fn repeat_leaves_an_emptied_queue_empty() {
         let emptied = site.write(&["LPOP queue", "LPOP queue"]);
 
         for words in [deleted.to_string(), format!("--to {} --key queue --yes", deleted - 1)] {
-            site.run(&format!("synod undo {words}")).shows(1, "unless an undo has restored it before");
+            site.run(&format!("synod undo {words}")).shows(1, "it held elements again");
             assert_eq!(site.revision(), emptied);
         }
     }
@@ -156,32 +111,19 @@ fn restored_queue_wakes_a_blocked_worker() {
 }
 
 #[test]
-fn live_queue_is_spared_and_merged() {
-    for (push, merged) in [("RPUSH", "a b new"), ("LPUSH", "new b a")] {
-        let mut site = Site::start(&[]);
-        let before = site.write(&["SADD queue:other x", &format!("{push} queue a")]);
-        let deleted = site.write(&[&format!("{push} queue b"), "DEL queue"]);
-        let created = site.write(&[&format!("{push} queue new")]);
-
-        let spans = [format!("{deleted}..{created}"), format!("{}..{deleted}", before + 1), deleted.to_string()];
-        let mut advice = None;
-        for words in spans.into_iter().chain([format!("--to {before} --key queue --yes")]) {
-            let undo = site.run(&format!("synod undo {words}")).shows(1, &format!("--at {} ", deleted - 1));
-            assert_eq!(site.items("queue"), "new", "{words}");
-            advice = Some(undo);
-        }
-        site.follow_advice(&advice.expect("it has run"));
-        assert_eq!(site.items("queue"), merged);
-    }
-}
-
-#[test]
-fn live_stream_gets_another_key() {
+fn live_queue_is_spared() {
     let mut site = Site::start(&[]);
-    let deleted = site.write(&["XADD -log 1-1 f old", "DEL -log"]);
-    site.write(&["XADD -log 2-1 f new"]);
-    site.follow_advice(&site.run(&format!("synod undo {deleted}")));
-    assert_eq!(["XLEN -log", "XLEN -log:saved"].map(|line| site.redis.ask(line)), [":1", ":1"]);
+    let before = site.write(&["RPUSH queue a"]);
+    let deleted = site.write(&["RPUSH queue b", "DEL queue"]);
+    let created = site.write(&["RPUSH queue new"]);
+
+    let spans = [format!("{deleted}..{created}"), format!("{}..{deleted}", before + 1), deleted.to_string()];
+    for words in spans.into_iter().chain([format!("--to {before} --key queue --yes")]) {
+        site.run(&format!("synod undo {words}")).shows(1, "conflict\tqueue\t");
+        assert_eq!(site.items("queue"), "new", "{words}");
+    }
+    site.run(&format!("synod undo {deleted} --into db=1")).ok();
+    assert_eq!([site.items("queue"), site.items("__db1__:queue")], ["new", "a b"]);
 }
 
 #[test]
@@ -190,7 +132,7 @@ fn only_a_whole_write_of_a_named_revision_is_replaced() {
     let before = site.write(&["SADD from new", "SADD to old"]);
     let renamed = site.write(&["RENAME from to"]);
     let to_before = format!("synod undo --to {before} --key to --yes");
-    site.run(&to_before).shows(1, "skip\tto\tit is now a set");
+    site.run(&to_before).shows(1, "conflict\tto\trevision 3 also changed a key");
     site.run(&format!("synod undo {renamed}")).ok();
     assert_eq!([site.items("from"), site.items("to")], ["new", "old"]);
 
@@ -228,8 +170,10 @@ fn renamed_collection_stays_if_its_old_key_cannot_return() {
     let mut site = Site::start(&["--history-bytes", "1MiB"]);
     site.push_large("from", 12);
     let renamed = site.write(&["RENAME from to"]);
-    let undo =
-        site.run(&format!("synod undo {renamed}")).shows(1, "has not kept this list").shows(1, "docs/archive.md");
+    let undo = site
+        .run(&format!("synod undo {renamed} --partial"))
+        .shows(1, "have not kept this list")
+        .reports(1, "--data-dir");
     assert_eq!(actions(&undo.stdout), ["skip from", "skip to"]);
 }
 
@@ -244,7 +188,9 @@ fn renamed_collection_stays_if_its_old_key_is_taken_meanwhile() {
             let renamed = site.write(&["RENAME tmp live"]);
 
             let mut producer = Redis::connect(site.cluster.redis_address(1));
-            let undo = undo_beside(&site.cluster, &[renamed.to_string()], move || producer.must("RPUSH tmp new"));
+            let undo = undo_beside(&site.cluster, &[renamed.to_string(), "--partial".into()], move || {
+                producer.must("RPUSH tmp new")
+            });
             assert_eq!(site.redis.ask("LLEN live"), format!(":{items}"), "{before}: {undo:?}");
             undo.shows(1, "skip\tlive\t").reports(1, "2 keys cannot be restored");
         }
@@ -255,30 +201,14 @@ fn renamed_collection_stays_if_its_old_key_is_taken_meanwhile() {
 fn moved_job_stays_if_its_queue_cannot_get_it_back() {
     let mut site = Site::start(&[]);
     let moved = site.write(&["RPUSH queue a b", "LMOVE queue processing LEFT RIGHT"]);
-    let undo = site.run(&format!("synod undo {moved}")).shows(1, "was edited");
+    let undo = site.run(&format!("synod undo {moved} --partial")).shows(1, "was edited");
     assert_eq!(actions(&undo.stdout), ["skip processing", "skip queue"]);
 
     // The job moves on, and `other` has nothing to do with it.
-    let last = site.write(&["LMOVE processing done LEFT RIGHT", "RPUSH other x"]);
-    let undo = site.run(&format!("synod undo {moved}..{last}"));
+    let last = site.write(&["LMOVE processing done LEFT RIGHT", "SET other x"]);
+    let undo = site.run(&format!("synod undo {moved}..{last} --partial"));
     assert_eq!(actions(&undo.stdout), ["skip done", "delete other", "skip queue"]);
     assert_eq!(site.items("done"), "a");
-}
-
-#[test]
-fn expired_collection_gets_no_merge_advice() {
-    // The TTL is set before the undone revisions, or by the first of them.
-    for undone in [0, 1] {
-        let mut site = Site::start(&[]);
-        site.write(&["SADD session old"]);
-        site.write(&["PEXPIRE session 2000"]);
-        let deleted = site.write(&["DEL session"]);
-        site.write(&["SADD session new", "SET clock 1 PX 2000"]);
-        wait_for("the TTLs end", || site.redis.ask("EXISTS clock") == ":0");
-
-        let undo = site.run(&format!("synod undo {}..{deleted}", deleted - undone)).shows(1, "skip\tsession\t");
-        assert!(!undo.stdout.contains("synod export"), "{undo:?}");
-    }
 }
 
 #[test]
@@ -301,7 +231,7 @@ fn key_that_changes_after_the_plan_is_not_overwritten() {
 
     let mut other = Redis::connect(site.cluster.redis_address(1));
     let take_locks = move || other.must("MSET small lock large lock replaced lock");
-    let undo = undo_beside(&site.cluster, &[format!("{first}..{last}"), "--force".into()], take_locks);
+    let undo = undo_beside(&site.cluster, &[format!("{first}..{last}"), "--partial".into()], take_locks);
     undo.reports(1, "3 keys cannot be restored");
     assert_eq!(site.run("synod list --values").ok().stdout, "large\tlock\nreplaced\tlock\nsmall\tlock\n");
 }
@@ -357,7 +287,7 @@ fn rights_bound_old_elements_and_their_undo() {
         assert!(refused.code != Some(0) && refused.stderr.contains("forbidden"), "{line}: {refused:?}");
         assert!(!refused.text().contains("gold"), "{line}: {refused:?}");
     }
-    run("audit", &format!("undo {deleted} --prefix bank/")).shows(1, "skip\tbank/list\t");
+    run("audit", &format!("undo {deleted} --prefix bank/")).shows(1, "conflict\tbank/list\t");
     run("shop", &format!("undo {deleted} --prefix shop/")).reports(0, "changed 1 key");
     assert_eq!(["LLEN shop/list", "LLEN bank/list"].map(|line| owner.ask(line)), [":1", ":0"]);
 }
@@ -392,7 +322,7 @@ fn delete_warns_of_each_kind_of_loss() {
         let (before, after) = site.delete(prefix);
         assert!(before.contains(WARNING), "{prefix}: {before}");
         assert!(after.contains(&format!("{WARNING} the Redis collection \"{key}\"")) && after.contains(why), "{after}");
-        site.run(&format!("synod undo {}", site.revision())).shows(1, &format!("skip\t{key}\t"));
+        site.run(&format!("synod undo {}", site.revision())).shows(1, &format!("conflict\t{key}\t"));
     }
 
     for line in ["synod del huge", r#"echo '{"key":"huge","value":"1"}' | synod import -"#] {
@@ -400,52 +330,6 @@ fn delete_warns_of_each_kind_of_loss() {
         let (said, _) = on_terminal(&site.cluster, line);
         assert!(said.contains(WARNING), "{line}: {said}");
     }
-}
-
-#[test]
-fn manual_finds_a_flush_beside_live_writers() {
-    const JOBS: u64 = 2_500;
-    let mut site = Site::start(&[]);
-    let mut native = client(&site.cluster.addresses(), PATIENCE);
-    for part in 0..5 {
-        let puts = (0..JOBS / 5).map(|number| Action::put(format!("job:{part}:{number}"), "data"));
-        native.txn(Txn::default().then(puts)).expect("written");
-    }
-    site.write(&["RPUSH saved a b"]);
-
-    // The writer counts, and handles a job, which creates and deletes keys.
-    let is_stopped = AtomicBool::new(false);
-    let rounds = AtomicU64::new(0);
-    let mut writer = Redis::connect(site.cluster.redis_address(1));
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            while !is_stopped.load(Ordering::SeqCst) && rounds.load(Ordering::SeqCst) < 20_000 {
-                let round = rounds.fetch_add(1, Ordering::SeqCst);
-                writer.must(&format!("MSET live:{round} 1 temp:a 1 temp:b 1"));
-                writer.must("DEL temp:a temp:b");
-            }
-        });
-        wait_for("it writes", || rounds.load(Ordering::SeqCst) > 2);
-        site.redis.must("FLUSHALL");
-        let flushed_in = rounds.load(Ordering::SeqCst);
-        wait_for("it writes again", || rounds.load(Ordering::SeqCst) > flushed_in + 2);
-        is_stopped.store(true, Ordering::SeqCst);
-    });
-
-    let page = include_str!("../../../docs/history.md");
-    let search = page.lines().find_map(|line| line.strip_prefix("$ ")).expect("the page begins with the search");
-    let found = site.run(search).ok().stdout;
-
-    // The writer deletes two keys at a time, and the flush has a rest of over 500.
-    let rows = found.lines().map(|line| Vec::from_iter(line.split_whitespace()));
-    let revisions = Vec::from_iter(rows.filter(|row| row[0] != "2" && row[0] != "1").map(|row| row[1]));
-    assert!(revisions.len() >= 3, "{found}");
-    let undo = site.run(&format!("synod undo {}", revisions.join(" ")));
-    assert!(undo.stdout.lines().all(|line| line.starts_with("restore") || line.contains("temp:")), "{undo:?}");
-
-    assert_eq!(native.count(Range::of_prefix("job:")).expect("read"), JOBS);
-    assert_eq!(native.count(Range::of_prefix("live:")).expect("read"), rounds.into_inner());
-    assert_eq!(site.items("saved"), "a b");
 }
 
 /// Flushes 20,000 strings and a list, which comes last in the removal. Returns the revision before the flush.

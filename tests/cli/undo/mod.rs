@@ -1,15 +1,24 @@
 //! `synod undo`.
 
 mod collections;
+mod files;
+mod flushes;
 mod model;
+mod resume;
+mod sides;
+mod site;
 
 use crate::support::redis::Redis;
 use crate::support::run::{self, Ran, Run, with_path};
 use crate::support::{PATIENCE, TLS, TestCluster, client, directory, read_some, start_cluster, wait_for};
+use site::Site;
+use std::ffi::OsStr;
 use std::io::{self, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use synod::kv::{Action, Expires, Range, Txn};
 use synod_lab::cluster::local::REDIS_ADDRESS;
@@ -19,15 +28,26 @@ fn actions(output: &str) -> Vec<String> {
     output.lines().map(|line| Vec::from_iter(line.split('\t').take(2)).join(" ")).collect()
 }
 
-/// Runs `synod undo`, and `writer` between its plan and its first transaction. The command prints its plan before it
-/// writes, so a proxy holds back what it sends after its first output.
+/// Runs `synod undo`, and `writer` between its plan and its first transaction.
 fn undo_beside(cluster: &TestCluster, words: &[String], writer: impl FnOnce() + Send) -> Ran {
+    through_proxy(cluster, words, directory().path(), writer).0
+}
+
+/// As [`undo_beside`], with `folder` for its saved file. Also returns the bytes that the node has sent. The command prints its
+/// plan before it writes, so a proxy holds back what it sends after its first output.
+fn through_proxy(
+    cluster: &TestCluster,
+    words: impl IntoIterator<Item: AsRef<OsStr>>,
+    folder: &Path,
+    writer: impl FnOnce() + Send,
+) -> (Ran, u64) {
     let output = tempfile::NamedTempFile::new().expect("a file");
     let proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
     proxy.set_nonblocking(true).expect("a socket");
     let address = proxy.local_addr().expect("it is bound").to_string();
     let node = cluster.address(1);
-    let mut command = run::synod(["--endpoints", &address, "--timeout", "30s", "undo"]);
+    let mut command = run::synod(["--endpoints", &address, "undo"]);
+    command.env("SYNOD_TIMEOUT", "30s").env("TMPDIR", folder);
     command.args(words).stdout(output.reopen().expect("it exists")).stderr(Stdio::piped());
     let mut child = command.spawn().expect("it starts");
     let writer = Mutex::new(Some(writer));
@@ -45,12 +65,21 @@ fn undo_beside(cluster: &TestCluster, words: &[String], writer: impl FnOnce() + 
         }
         Ok(())
     };
+    let received = AtomicU64::new(0);
+    let reply = |mut far: TcpStream, mut near: TcpStream| -> io::Result<()> {
+        let mut bytes = vec![0; 1 << 16];
+        while let count @ 1.. = read_some(&mut far, &mut bytes)? {
+            received.fetch_add(count as u64, Ordering::SeqCst);
+            near.write_all(&bytes[..count])?;
+        }
+        Ok(())
+    };
     std::thread::scope(|scope| {
         wait_for("the undo ends", || {
             while let Ok((near, _)) = proxy.accept() {
                 let far = TcpStream::connect(node).expect("the node listens");
-                let [mut replies, mut back] = [&far, &near].map(|it| it.try_clone().expect("a descriptor"));
-                scope.spawn(move || io::copy(&mut replies, &mut back));
+                let [replies, back] = [&far, &near].map(|it| it.try_clone().expect("a descriptor"));
+                scope.spawn(move || reply(replies, back));
                 scope.spawn(move || (forward(near, &far), far.shutdown(Shutdown::Both)));
             }
             child.try_wait().expect("it is a child").is_some()
@@ -58,7 +87,7 @@ fn undo_beside(cluster: &TestCluster, words: &[String], writer: impl FnOnce() + 
     });
     let mut ran = Ran::end_of(child);
     ran.stdout = std::fs::read_to_string(output.path()).expect("text");
-    ran
+    (ran, received.into_inner())
 }
 
 /// Runs a line of the shell on a terminal. Returns its output, and the undo command in it.
@@ -104,9 +133,9 @@ fn an_undo_keeps_expiries_and_later_changes_and_names_what_it_cannot_restore() {
         "restore set",
         "restore ttl",
     ];
-    let undo = |more: &str| run(&format!("synod undo {brief}..{mistake} {more}"));
+    let undo = |more: &str| run(&format!("synod undo {brief}..{mistake} --partial {more}"));
     assert_eq!(actions(&undo("--dry-run").reports(1, "would change 4 keys").stdout), planned);
-    undo("--dry-run").reports(1, &format!("only a part of revision {mistake},"));
+    assert_eq!(actions(&run(&format!("synod undo {brief}..{mistake}")).stdout), ["conflict again"]);
     assert_eq!(run("synod list").stdout, "again\n");
     assert_eq!(actions(&undo("").reports(1, "1 key cannot be restored").stdout), planned);
     assert_eq!(run("synod list --values").stdout, "again\t2\nleased\t1\nplain\t1\nset\t\t(set)\nttl\t1\n");
@@ -139,7 +168,7 @@ fn a_prefix_returns_to_an_earlier_point_in_several_transactions() {
         synod(line).ok();
     }
     synod("undo --prefix app/ --to 2").reports(2, "--yes");
-    synod("undo --prefix app/ --to 2 --yes").reports(0, "this takes 2 transactions");
+    synod("undo --prefix app/ --to 2 --yes").reports(0, "this takes 3 transactions");
     assert!(values(&mut client) == before && client.get("other").expect("read").is_some());
     synod("undo --prefix app/ --to 2 --yes").reports(0, "nothing to undo");
     synod("undo --key other --to 1h --yes").reports(2, "--dry-run prints the revision");
@@ -176,7 +205,8 @@ fn the_printed_commands_undo_a_delete_and_then_the_import_before_it() {
     let (_, delete) = on_terminal(&cluster, "synod del --prefix my --yes");
 
     shell(&cluster, &delete.expect("a command")).reports(0, "changed 4 keys");
-    let undone = shell(&cluster, &import.expect("a command")).reports(1, "changed 3 keys");
+    let undone = shell(&cluster, &(import.expect("a command").trim_end().to_owned() + " --partial"))
+        .reports(1, "changed 3 keys");
     assert_eq!(
         actions(&undone.stdout),
         ["restore my app/a", "skip my app/b", "delete my app/new", "delete my app/set"]
@@ -185,7 +215,7 @@ fn the_printed_commands_undo_a_delete_and_then_the_import_before_it() {
 }
 
 #[test]
-fn a_delete_that_exceeds_the_history_is_undone_as_far_as_the_history_reaches() {
+fn a_delete_that_exceeds_the_history_is_undone_in_part_or_from_files() {
     let cluster = start_cluster(1, &["--history-bytes", "1MiB"]);
     let mut client = client(&cluster.addresses(), PATIENCE);
     // The deletes are revisions 4 to 6. The history holds one of them, and a part of another.
@@ -194,17 +224,17 @@ fn a_delete_that_exceeds_the_history_is_undone_as_far_as_the_history_reaches() {
         client.txn(Txn::default().then(puts)).expect("written");
     }
     let (said, offer) = on_terminal(&cluster, "synod del --prefix app/ --yes");
-    assert!(said.contains("only its last part"), "{said}");
-    assert_eq!(offer.as_deref(), Some("synod undo 6 --prefix app/"));
+    assert!(said.contains("does not hold this whole change"), "{said}");
+    assert_eq!(offer.as_deref(), Some("synod undo 4..6 --prefix app/"));
     shell(&cluster, "synod undo 4..5").reports(3, "compacted");
     shell(&cluster, "synod undo --to 3 --prefix app/ --yes").reports(3, "compacted");
     shell(&cluster, "synod undo 6 --prefix app/ --dry-run").reports(0, "would change 1000 keys");
     shell(&cluster, "synod undo 4..6").reports(1, "no longer has the changes up to revision 5");
+    assert_eq!(client.count(Range::default()).expect("read"), 0);
+    shell(&cluster, "synod undo 4..6 --partial").reports(1, "only the later ones");
     assert_eq!(client.count(Range::of_prefix("app/2/")).expect("read"), 1000);
-
-    client.put("large", vec![0; 2 << 20]).expect("written");
-    let (said, offer) = on_terminal(&cluster, "synod del --prefix large --yes");
-    assert!(said.contains("cannot be undone") && offer.is_none(), "{said}");
+    let from_files = format!("synod undo 4..6 --data-dir {}", cluster.data_dir(1).display());
+    shell(&cluster, &from_files).reports(0, "changed 2000 keys");
 }
 
 #[test]
@@ -215,19 +245,19 @@ fn keys_that_change_after_the_plan_cost_no_further_transaction() {
     let leased = [Action::grant("lease", Duration::from_secs(3600)), Action::put_with_lease("app/l", "old", "lease")];
     client.txn(Txn::default().then(keys().map(|key| Action::put(key, "old")).chain(leased))).expect("written");
     client.del_range(Range::default()).expect("deleted");
-    let ran = undo_beside(&cluster, &["2".into()], || {
+    let ran = undo_beside(&cluster, &["2".into(), "--partial".into()], || {
         let puts = keys().step_by(10).map(|key| Action::put(key, "new"));
         client.txn(Txn::default().then(puts).then([Action::Revoke { lease: "lease".into() }])).expect("written");
     });
-    ran.reports(1, "changed 450 keys in revision 4\n").reports(1, "51 keys cannot be restored");
+    ran.reports(1, "changed 450 keys in revision 4\n")
+        .reports(1, "50 keys cannot be restored")
+        .shows(1, "leave\tapp/l\t");
 
-    // Reading the keys again fails if one has become a collection.
+    // One of the keys becomes a collection.
     client.del_range(Range::default()).expect("deleted");
     let mut redis = Redis::connect(cluster.redis_address(1));
-    let ran = undo_beside(&cluster, &["5".into()], || drop(redis.ask("SADD app/007 x")));
-    assert!(
-        ran.reports(1, "changed 499 keys").stdout.ends_with("app/007\tthe key or its lease has changed meanwhile\n")
-    );
+    let ran = undo_beside(&cluster, &["5".into(), "--partial".into()], || drop(redis.ask("SADD app/007 x")));
+    assert!(ran.reports(1, "changed 499 keys").stdout.ends_with("app/007\tit has changed meanwhile\n"));
 }
 
 #[test]
@@ -246,7 +276,8 @@ fn the_changes_of_one_user_are_found_and_undone_except_for_a_forbidden_key() {
 
     let history = admin("synod history --user bob | grep -v was | cut -f1-3").ok().stdout;
     assert_eq!(history, "4\tdel\tapp/a\n4\tdel\tapp/b\n4\tdel\tapp/c\n6\tput\tapp/e\n");
-    let undone = bob("synod undo --to 3 --user bob --prefix app/ --yes").reports(1, "changed 3 keys");
+    bob("synod undo --to 3 --user bob --prefix app/ --yes").reports(1, "nothing was changed");
+    let undone = bob("synod undo --to 3 --user bob --prefix app/ --yes --partial").reports(1, "changed 3 keys");
     assert!(undone.stdout.contains("skip\tapp/b\tbob may not"), "{}", undone.stdout);
     assert_eq!(admin("synod list").stdout, "app/a\napp/c\napp/d\n");
 }
@@ -266,7 +297,7 @@ fn full_lease_costs_only_the_keys_that_do_not_fit() {
     let revision = client.txn(Txn::default().then(deletes)).expect("deleted").revision;
     client.txn(Txn::default().then(leased("new/", 1_022))).expect("written");
 
-    let undone = cluster.synod(["undo", &revision.to_string(), "--yes"]).run();
+    let undone = cluster.synod(["undo", &revision.to_string(), "--partial"]).run();
     assert_eq!(undone.stdout.matches("the lease is full").count(), 1, "{}", undone.stderr);
     assert_eq!(client.entries(Range::of_prefix("app/")).count(), 3, "{}", undone.stderr);
 }

@@ -66,7 +66,7 @@ impl Model {
         self.apply(&changes);
     }
 
-    /// What an undo of these revisions writes, and which keys it skips.
+    /// What an undo of these revisions would write, and its conflicts.
     fn plan(&self, undone: &[usize], prefix: &str, is_forced: bool) -> (Changes, BTreeSet<&'static str>) {
         let mut writes = Changes::new();
         let mut skipped = BTreeSet::new();
@@ -79,7 +79,9 @@ impl Model {
             if old == self.at(self.last(), key) {
                 continue;
             }
-            if is_untouched || is_forced {
+            let leaves_out_a_key = |at: &usize| self.0[*at].changed.iter().any(|other| !other.starts_with(prefix));
+            let is_one_sided = self.at(self.last(), key).is_some() && own.iter().any(leaves_out_a_key);
+            if (is_untouched && !is_one_sided) || is_forced {
                 writes.insert(key, old);
             } else {
                 skipped.insert(key);
@@ -127,6 +129,7 @@ fn an_undo_takes_back_what_the_model_does() {
         let undone = Vec::from_iter((first..=model.last()).filter(|at| is_to || *at == first || rng.bool()));
         let prefix = ["", "", "a/"][rng.usize(..3)];
         let is_forced = rng.u8(..6) == 0;
+        let is_partial = rng.bool();
         let mut words = Vec::from_iter(undone.chunk_by(|one, next| one + 1 == *next).map(|run| match run {
             [first, .., last] => format!("{first}..{last}"),
             _ => run[0].to_string(),
@@ -137,24 +140,32 @@ fn an_undo_takes_back_what_the_model_does() {
         }
         words.push(format!("--prefix={prefix}"));
         words.extend(is_forced.then(|| "--force".into()));
+        words.extend(is_partial.then(|| "--partial".into()));
+        words.extend((rng.u8(..3) == 0).then(|| format!("--data-dir={}", cluster.data_dir(1).display())));
 
         let planned_at = model.last();
         let (mut writes, mut skipped) = model.plan(&undone, prefix, is_forced);
+        if !is_partial && !skipped.is_empty() {
+            writes.clear();
+        }
         let meanwhile = if writes.is_empty() { 0 } else { rng.usize(..3) };
         let ran = undo_beside(&cluster, &words, || {
             for _ in 0..meanwhile {
                 model.write(&mut rng, &mut client);
             }
         });
-        skipped.extend(writes.keys().filter(|key| model.has_new_version(planned_at, key)));
-        writes.retain(|key, _| !skipped.contains(key));
+        // A key that someone else has deleted meanwhile needs no delete.
+        writes.retain(|key, state| state.is_some() || model.at(model.last(), key).is_some());
+        skipped.extend(writes.keys().filter(|key| !is_forced && model.has_new_version(planned_at, key)));
+        writes.retain(|key, _| !skipped.contains(key) && (is_partial || skipped.is_empty()));
         if !writes.is_empty() {
             model.apply(&writes);
         }
 
         let context = format!("undo {words:?} at revision {planned_at}: {ran:#?}");
         model.assert_matches(&mut client, &context);
-        let named = ran.stdout.lines().filter_map(|line| line.strip_prefix("skip\t")?.split('\t').next());
+        let action = if is_partial { "skip\t" } else { "conflict\t" };
+        let named = ran.stdout.lines().filter_map(|line| line.strip_prefix(action)?.split('\t').next());
         assert_eq!(BTreeSet::from_iter(named), skipped, "{context}");
         assert_eq!(ran.code, Some((!skipped.is_empty()).into()), "{context}");
     }

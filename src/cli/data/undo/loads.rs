@@ -1,130 +1,128 @@
 //! Writes the collections of an undo. Each key gets all of its elements in one revision, or none.
 //!
-//! A small collection whose key is absent takes one request, and several of those are in flight. Any other one is staged under
-//! a temporary key, and then moved.
+//! A small collection takes one request, unless its key must have a certain version. Any other one is staged under a temporary
+//! key, and then moved.
 
-use super::plan::{Step, Verdict};
-use super::state::Operation;
-use super::writes::{CHANGED, Writer};
-use crate::cli::Global;
+use super::journal::{Mark, Open};
+use super::state::{Operation, is_same_content};
+use super::versions::{Versions, Wanted};
+use super::writer::{CHANGED, EarlierRun, Stop, Writer};
 use crate::cli::collection_writes::entry::Entry;
 use crate::cli::collection_writes::large::{Outcome, Replacer};
 use crate::cli::collection_writes::loads::Loads;
 use crate::cli::collection_writes::requests::{as_plain_load, write};
-use synod_client::blocking::{Error, Pipeline};
+use std::{io, slice};
+use synod_client::blocking::Error;
 use synod_client::{Cause, End};
 use synod_proto::kv::{Answer, Load};
-use synod_proto::wire::{Code, Served};
+use synod_proto::wire::{Code, RequestOp, Served};
 
-/// The write of one collection.
-#[derive(Clone, Copy)]
-pub(super) struct Collection<'a> {
-    step: &'a Step,
-    entry: &'a Entry,
-    /// The version that the key must still have; 0: it must be absent.
-    version: u64,
+const MAY_BE_RESTORED: &str = "an earlier run may have restored it, and workers may have taken its jobs";
+
+fn entry_of(open: &Open) -> &Entry {
+    match &open.write.operation {
+        Operation::Load(entry) => entry,
+        Operation::Action(_) => unreachable!("a string or delete goes into a transaction"),
+    }
 }
 
-impl Collection<'_> {
-    pub(super) fn of(step: &Step) -> Option<Collection<'_>> {
-        let Verdict::Write { operation: Operation::Load(entry), version } = &step.verdict else { return None };
-        Some(Collection { step, entry, version: *version })
-    }
+impl Writer<'_> {
+    /// The only request that a collection needs. `None`: it must be written alone.
+    pub(super) fn load_request(&self, open: &Open) -> Option<RequestOp> {
+        let overwrites = self.overwrites(&open.write);
+        if open.was_sent || self.may_repeat_jobs(open) || (open.write.version != 0 && !overwrites) {
+            return None;
+        }
 
-    /// The only load that it needs. `None`: it must be staged.
-    fn single_load(self) -> Option<Load> {
-        let mut loads = Loads::of(self.entry);
+        let mut loads = Loads::of(entry_of(open));
         let first = loads.next()?;
-        (self.version == 0 && loads.next().is_none()).then_some(Load { if_absent: true, ..first })
-    }
-}
-
-/// Writes the collections until a request fails. A key that has changed since the plan, or that is refused for a reason of its
-/// own, is skipped.
-pub(super) fn write_all(global: &Global, writer: &mut Writer<'_>, collections: &[Collection<'_>]) -> Result<(), Error> {
-    let mut staged = write_small(writer, collections)?;
-    if staged.is_empty() {
-        return Ok(());
+        loads.next().is_none().then(|| write(Load { if_absent: !overwrites, ..first }))
     }
 
-    // The source of a `RENAME` gets its elements back before the target loses them.
-    staged.sort_by_key(|collection| collection.step.holds_collection);
-    let mut replacer = Replacer::new(global).map_err(Error::Io)?;
-    for Collection { step, entry, version } in staged {
-        if writer.skip_if_stranded(step) {
-            continue;
+    /// Whether this queue may have been restored since the plan, although no condition of its write would show that.
+    fn may_repeat_jobs(&self, open: &Open) -> bool {
+        let was_forced = self.journal.head.is_forced;
+        if !open.write.phase.has_queues() || (open.write.version != 0 && !was_forced) {
+            return false;
         }
-        match replacer.write_whole(entry, version).map_err(Error::Io)? {
-            Outcome::Moved(revision) => writer.count_collection(revision),
-            Outcome::Written => writer.skip_collection(step, "its TTL has ended meanwhile"),
-            Outcome::Exists | Outcome::Interrupted => writer.skip_collection(step, CHANGED),
-            // Smaller keys may still fit.
-            Outcome::Failed { end: End::NotDone(failure), .. } if failure.cause == Cause::Code(Code::NoSpace) => {
-                writer.skip_collection(step, &failure.detail);
-            }
-            Outcome::Failed { end, .. } => skip_or_stop(writer, step, end)?,
+        match &self.earlier_run {
+            EarlierRun::None => false,
+            _ if self.choices.is_forced => false,
+            EarlierRun::Wrote(keys) => keys.contains(open.write.key()) && (open.was_sent || !was_forced),
+            EarlierRun::Unknown => open.was_sent,
         }
     }
-    Ok(())
-}
 
-/// Writes the collections that take one request, and returns the others.
-fn write_small<'a>(writer: &mut Writer<'_>, collections: &[Collection<'a>]) -> Result<Vec<Collection<'a>>, Error> {
-    let mut pipeline = Pipeline::<Collection<'_>>::new(writer.client);
-    let mut collections = collections.iter();
-    let mut staged = Vec::new();
-    let mut failure = None;
-
-    loop {
-        while failure.is_none()
-            && pipeline.has_space()
-            && let Some(collection) = collections.next()
-        {
-            match collection.single_load() {
-                Some(load) => pipeline.submit(writer.client, write(load), *collection),
-                None => staged.push(*collection),
-            }
-        }
-
-        let Some(ended) = pipeline.wait(writer.client).map_err(Error::Io)? else {
-            return failure.map_or(Ok(staged), Err);
+    /// Notes the end of a [`Writer::load_request`].
+    pub(super) fn on_load(&mut self, open: &Open, end: End) -> Result<(), Stop> {
+        let done = match end {
+            End::Done(Served::Done(done)) if entry_of(open).has_field_ttls() => as_plain_load(done),
+            End::Done(Served::Done(done)) => Ok(done),
+            end => Err(end),
         };
-        writer.tally.unknown.extend(ended.write);
-        if let Err(error) = on_end(writer, ended.tag, ended.end)
-            // An unknown outcome matters more than a refusal.
-            && (failure.is_none() || error.is_maybe_done())
-        {
-            failure = Some(error);
-        }
+
+        let outcome = match done {
+            Ok(done) if matches!(done.answer, Answer::Exists { .. }) => Outcome::Exists,
+            Ok(done) => Outcome::Moved(done.revision),
+            Err(end) => Outcome::Failed { end, is_incomplete: false },
+        };
+        self.on_outcome(open, outcome)
     }
-}
 
-fn on_end(writer: &mut Writer<'_>, collection: Collection<'_>, end: End) -> Result<(), Error> {
-    let Collection { step, entry, .. } = collection;
-    let done = match end {
-        End::Done(Served::Done(done)) if entry.has_field_ttls() => as_plain_load(done),
-        End::Done(Served::Done(done)) => Ok(done),
-        end => Err(end),
-    };
-
-    match done {
-        Ok(done) if matches!(done.answer, Answer::Exists { .. }) => writer.skip_collection(step, CHANGED),
-        Ok(done) => writer.count_collection(done.revision),
-        Err(end) => return skip_or_stop(writer, step, end),
-    }
-    Ok(())
-}
-
-fn skip_or_stop(writer: &mut Writer<'_>, step: &Step, end: End) -> Result<(), Error> {
-    match end {
-        End::NotDone(failure)
-            if matches!(failure.cause, Cause::Code(Code::Forbidden | Code::Refused | Code::NotSupported)) =>
-        {
-            writer.skip_collection(step, &failure.detail);
-            Ok(())
+    pub(super) fn write_collection_alone(&mut self, open: &Open) -> Result<(), Stop> {
+        let may_repeat_jobs = self.may_repeat_jobs(open);
+        if (open.was_sent || may_repeat_jobs) && self.has_old_content(entry_of(open))? {
+            return Ok(self.mark(slice::from_ref(open), Mark::Done)?);
         }
-        End::NotDone(failure) => Err(Error::NotDone(failure)),
-        End::Unknown(failure) => Err(Error::Unknown(failure)),
-        End::Done(_) => Err(Error::Io(std::io::Error::other("unexpected reply to a load"))),
+        if may_repeat_jobs {
+            return Ok(self.conflict(open, MAY_BE_RESTORED)?);
+        }
+
+        self.mark(slice::from_ref(open), Mark::Sent)?;
+        self.journal.sync()?;
+        let version = (!self.overwrites(&open.write)).then_some(open.write.version);
+        let replacer = match &mut self.replacer {
+            Some(replacer) => replacer,
+            None => self.replacer.insert(Replacer::new(self.global)?),
+        };
+        let outcome = replacer.write_whole(entry_of(open), version).map_err(Error::Io)?;
+        self.on_outcome(open, outcome)
+    }
+
+    fn has_old_content(&mut self, entry: &Entry) -> Result<bool, Error> {
+        let mut present = Versions::default();
+        let wanted = Wanted { key: entry.key.clone(), version: 0, total_max: u64::MAX, must_be_kept: false };
+        present.read(self.client, vec![wanted], self.clock, self.memory)?;
+        Ok(present.only_content().is_some_and(|content| is_same_content(content, &entry.content)))
+    }
+
+    fn on_outcome(&mut self, open: &Open, outcome: Outcome) -> Result<(), Stop> {
+        let one = slice::from_ref(open);
+        let failure = match outcome {
+            Outcome::Moved(revision) => {
+                self.tally.written += 1;
+                self.tally.revisions.push(revision);
+                return Ok(self.mark(one, Mark::Done)?);
+            }
+            Outcome::Written => return Ok(self.leave(open, "its TTL has ended meanwhile")?),
+            Outcome::Exists | Outcome::Interrupted => None,
+            Outcome::Failed { end: End::NotDone(failure), .. } => Some(failure),
+            Outcome::Failed { end: End::Unknown(failure), .. } => return Err(Error::Unknown(failure).into()),
+            Outcome::Failed { end: End::Done(_), .. } => {
+                return Err(Error::Io(io::Error::other("unexpected reply to a load")).into());
+            }
+        };
+
+        self.unmark(one)?;
+        match failure {
+            None => self.conflict(open, CHANGED)?,
+            Some(failure)
+                if matches!(failure.cause, Cause::Code(Code::Forbidden | Code::Refused | Code::NotSupported)) =>
+            {
+                self.conflict(open, &failure.detail)?;
+            }
+            Some(failure) => return Err(Error::NotDone(failure).into()),
+        }
+        Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use super::state::State;
 use super::versions::page_of;
 use crate::cli::collection_writes::requests::node_status;
-use crate::cli::data::history::each_change;
+use crate::cli::data::history::{OTHER_SOURCES, each_change};
 use crate::cli::{Global, du};
 use bytes::Bytes;
 use synod_client::Cause;
@@ -24,6 +24,8 @@ const OLDER_NODE: &str = "the node runs a release before 0.13.0";
 struct Loss {
     key: Bytes,
     why: &'static str,
+    /// Whether an undo from files could restore it.
+    is_in_files: bool,
 }
 
 /// The warning before all keys with this prefix are deleted. `None`: an undo could restore all their collections.
@@ -60,7 +62,6 @@ pub(in crate::cli) fn forecast(global: &Global, prefix: &[u8]) -> Option<String>
 
 /// Names the collections that these revisions, which ascend, have ended for good. Their keys begin with `prefix`.
 pub(in crate::cli) fn warn(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) {
-    let Some(first) = revisions.first() else { return };
     let losses = match find(global, client, prefix, revisions) {
         Ok(losses) => losses,
         // Then this user can undo nothing of it, whatever its type.
@@ -68,17 +69,18 @@ pub(in crate::cli) fn warn(global: &Global, client: &mut Client, prefix: &[u8], 
         Err(error) => return print_note(format_args!("it is not known whether undo can restore all keys: {error}")),
     };
 
-    let Some(Loss { key, why }) = losses.first() else { return };
+    let Some(Loss { key, why, is_in_files }) = losses.first() else { return };
     let others = match losses.len() - 1 {
         0 => String::new(),
         count => format!(", nor {count} more"),
     };
     let key = quote(key);
-    let before = first - 1;
-    print_note(format_args!(
-        "`synod undo` cannot restore the Redis collection {key} ({why}){others}; \
-         `synod salvage good.snap --archive DIR --at {before}` recovers the old data from the log (docs/archive.md)"
-    ));
+    let next_step = if *is_in_files {
+        format!(". {OTHER_SOURCES}")
+    } else {
+        format!("; `synod salvage --at {}` recovers it from the log (docs/history.md)", revisions[0] - 1)
+    };
+    print_note(format_args!("`synod undo` cannot restore the Redis collection {key} ({why}){others}{next_step}"));
 }
 
 fn find(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) -> Result<Vec<Loss>, Error> {
@@ -129,7 +131,7 @@ fn probe(client: &mut Client, ended: Vec<(Bytes, State)>, why_not_kept: &'static
             && let Some((key, state)) = ended.next()
         {
             match state.obstacle(&key) {
-                Some(why) => losses.push(Loss { key, why }),
+                Some(why) => losses.push(Loss { key, why, is_in_files: false }),
                 None => {
                     let beyond_the_end =
                         RequestOp::Elements { key: key.clone(), version: state.version, rank: COUNT_MAX };
@@ -140,7 +142,7 @@ fn probe(client: &mut Client, ended: Vec<(Bytes, State)>, why_not_kept: &'static
 
         let Some(probed) = pipeline.wait(client).map_err(Error::Io)? else { return Ok(losses) };
         if page_of(probed.end)?.is_none() {
-            losses.push(Loss { key: probed.tag, why: why_not_kept });
+            losses.push(Loss { key: probed.tag, why: why_not_kept, is_in_files: true });
         }
     }
 }

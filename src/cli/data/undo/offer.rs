@@ -1,8 +1,9 @@
 //! The `synod undo` command that `del --prefix`, `import` and `sync` print.
 
+use super::losses;
 use super::revisions::Revisions;
-use super::{SALVAGE, losses};
 use crate::cli::Global;
+use crate::cli::data::history::OTHER_SOURCES;
 use crate::cli::global::cluster_flags;
 use std::io::{self, IsTerminal};
 use synod_client::blocking::Client;
@@ -23,8 +24,8 @@ pub(in crate::cli) fn offer(global: &Global, client: &mut Client, prefix: &[u8],
     io::stdout().is_terminal() && print_command(global, client, prefix, revisions, Affected::AnyKeys)
 }
 
-/// Prints the command that takes back these revisions, as far as the history still has them. All their keys begin with
-/// `prefix`, so the command needs no right to other keys. A warning names the collections that it would skip.
+/// Prints the command that takes back these revisions. All their keys begin with
+/// `prefix`, so the command needs no right to other keys. A warning says if the nodes' memory lacks a part of them.
 /// Returns whether it has printed one.
 pub(super) fn print_command(
     global: &Global,
@@ -42,20 +43,9 @@ pub(super) fn print_command(
     // answer, the command is printed anyway, because the user needs the revisions all the more.
     let read_before_first = RequestOp::Query(Query::Keys(Vec::new()).at(revisions[0] - 1));
     let answer = client.call(read_before_first);
-    if let Ok(Served::Compacted { after }) = answer {
-        revisions.retain(|revision| *revision > after);
-        let lost = if revisions.is_empty() {
-            "it cannot be undone"
-        } else {
-            "undo takes back only its last part"
-        };
-        print_error(&format!("the history (--history-bytes) does not hold this whole change, so {lost}; {SALVAGE}"));
-        if revisions.is_empty() {
-            return false;
-        }
-    }
-
-    if answer.is_ok() && affected == Affected::AnyKeys {
+    if let Ok(Served::Compacted { .. }) = answer {
+        print_error(&format!("the history (--history-bytes) does not hold this whole change. {OTHER_SOURCES}"));
+    } else if answer.is_ok() && affected == Affected::AnyKeys {
         losses::warn(global, client, prefix, &revisions);
     }
 

@@ -3,6 +3,9 @@
 use std::str::FromStr;
 use synod_proto::wire::bytes::COUNT_MAX;
 
+/// A summary lists at most this many runs of consecutive revisions.
+const LISTED_RUNS_MAX: usize = 100;
+
 /// Consecutive revisions, from 1 on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Revisions {
@@ -22,6 +25,17 @@ impl Revisions {
             _ => run[0].to_string(),
         });
         Vec::from_iter(runs).join(" ")
+    }
+
+    /// As [`Revisions::list`], but only the first and the last if other clients have written between them too often.
+    pub(super) fn short_list(revisions: &[u64]) -> String {
+        let gaps = revisions.windows(2).filter(|pair| pair[0] + 1 != pair[1]).count();
+        match revisions {
+            [first, .., last] if gaps >= LISTED_RUNS_MAX => {
+                format!("{first} to {last}, between those of other clients")
+            }
+            _ => Revisions::list(revisions),
+        }
     }
 }
 

@@ -1,6 +1,5 @@
 //! A key at one point of the history, and the write that brings that state back.
 
-use super::SALVAGE;
 use super::versions::Versions;
 use crate::cli::collection_writes::entry::Entry;
 use bytes::Bytes;
@@ -32,6 +31,16 @@ pub(super) enum Operation {
     Load(Entry),
 }
 
+/// Why a key does not get its old state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    /// The write would destroy or duplicate something. `--force` accepts that.
+    Risk,
+    /// Another source may have the old value.
+    NotInSource,
+    Unwritable,
+}
+
 impl State {
     pub(super) fn of(details: &Details, entry: &query::Entry) -> State {
         State { value: entry.typed_value(), version: entry.value.version, expires: details.expires.clone() }
@@ -39,6 +48,14 @@ impl State {
 
     pub(super) fn is_collection(&self) -> bool {
         matches!(self.value, TypedValue::Collection(_))
+    }
+
+    /// The id of its lease, unless that is known to have ended.
+    pub(super) fn lease(&self) -> Option<&Bytes> {
+        match &self.expires {
+            Some(Expires::WithLease(id)) => Some(id),
+            _ => None,
+        }
     }
 
     /// Why the key would be gone by now, if it had kept this state.
@@ -59,37 +76,47 @@ impl State {
         if key == LIBRARIES {
             return Some("it held the libraries of Redis functions");
         }
-        let has_lease = matches!(self.expires, Some(Expires::WithLease(_)));
-        has_lease.then_some("it had a lease")
+        self.lease().is_some().then_some("it had a lease")
     }
 
-    /// The operation that brings this state back, and its description; or why there is none.
-    pub(super) fn restoration(&self, key: &Bytes, versions: &Versions) -> Result<(Operation, String), String> {
+    /// The operation that gives `target` this state of `key`, and its description; or why there is none.
+    pub(super) fn restoration(
+        &self,
+        key: &Bytes,
+        target: &Bytes,
+        may_be_edited: bool,
+        versions: &Versions,
+    ) -> Result<(Operation, String), (Obstacle, String)> {
         let (ttl, lease, until) = match &self.expires {
             Some(Expires::Never) => (Ttl::Never, None, String::new()),
             Some(Expires::At(unix_ms)) => (Ttl::At(*unix_ms), None, format!(", until {}", format_date(*unix_ms))),
             Some(Expires::WithLease(id) | Expires::WithEndedLease(id)) => {
                 (Ttl::Never, Some(id.clone()), format!(", with the lease {}", quote(id)))
             }
-            None => return Err("the history does not say when it expires; see `export --at`".into()),
+            None => return Err((Obstacle::NotInSource, "the history does not say when it expires".into())),
         };
 
-        let key = key.clone();
         let (operation, shown) = match (&self.value, lease) {
             (TypedValue::String(value), None) => {
-                (Operation::Action(Action::Put { key, value: value.clone(), ttl }), shown_value(value))
+                (Operation::Action(Action::put_with_ttl(target.clone(), value.clone(), ttl)), shown_value(value))
             }
             (TypedValue::String(value), Some(lease)) => {
-                (Operation::Action(Action::PutWithLease { key, value: value.clone(), lease }), shown_value(value))
+                (Operation::Action(Action::put_with_lease(target.clone(), value.clone(), lease)), shown_value(value))
             }
             (TypedValue::Collection(name), _) => {
-                if let Some(why) = self.obstacle(&key) {
-                    return Err(format!("this {name} cannot be written again, because {why}"));
+                if let Some(why) = self.obstacle(key) {
+                    return Err((Obstacle::Unwritable, format!("this {name} cannot be written again, because {why}")));
                 }
-                let Some(content) = versions.content(&key, self.version).cloned() else {
-                    return Err(format!("the node has not kept this {name}; {SALVAGE}"));
+                let Some(content) = versions.content(key, self.version).cloned() else {
+                    // A replacement by another collection looks like an edit, if no node has kept the old one.
+                    let why = if may_be_edited {
+                        format!("the {name} was edited, and the history keeps no single edits")
+                    } else {
+                        format!("the nodes have not kept this {name}")
+                    };
+                    return Err((Obstacle::NotInSource, why));
                 };
-                (Operation::Load(Entry { key, content, ttl }), format!("the {name}"))
+                (Operation::Load(Entry { key: target.clone(), content, ttl }), format!("the {name}"))
             }
         };
         Ok((operation, format!("{shown} of version {}{until}", self.version)))
@@ -119,11 +146,16 @@ pub(super) fn is_same(key: &Bytes, one: Option<&State>, other: Option<&State>, v
         return true;
     }
 
-    match (versions.content(key, one.version), versions.content(key, other.version)) {
-        (Some(Content::ExpiringHash(one)), Some(Content::ExpiringHash(other))) => {
+    let contents = versions.content(key, one.version).zip(versions.content(key, other.version));
+    contents.is_some_and(|(one, other)| is_same_content(one, other))
+}
+
+pub(super) fn is_same_content(one: &Content, other: &Content) -> bool {
+    match (one, other) {
+        (Content::ExpiringHash(one), Content::ExpiringHash(other)) => {
             one.fields == other.fields && one.fields.iter().all(|(field, _)| is_alike(one.ttl(field), other.ttl(field)))
         }
-        (one, other) => one.is_some() && one == other,
+        _ => one == other,
     }
 }
 

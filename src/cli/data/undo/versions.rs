@@ -1,22 +1,27 @@
 //! Versions of collections, read into memory. An undo reads all of them before its first write, because its own writes can
 //! displace them from the nodes.
 //!
-//! The nodes bound the memory of ended collections, and so that of this process. A collection that exists now is read only to
-//! compare it with an ended one, and only if it is no longer.
+//! A collection that exists now is read only to compare it with an old one, and only if it is no longer.
 
+use super::room::Memory;
+use crate::cli::Global;
 use crate::cli::collection_writes::clock::Clock;
+use crate::cli::diagnosis::STATUS_TIMEOUT;
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::io;
 use synod_client::blocking::{Client, Error, Pipeline};
+use synod_client::probe::Survey;
 use synod_client::{Cause, End};
+use synod_engine::kv::ReplacedCollection;
 use synod_proto::kv::elements::ElementPage;
 use synod_proto::kv::{Answer, Done, Ttl};
 use synod_proto::wire::bytes::COUNT_MAX;
 use synod_proto::wire::{Code, RequestOp, Served};
 use synod_redis::dump::{Builder, Content, Element, visible_kind};
-use synod_redis::layout::{Kind, list};
+use synod_redis::layout::Kind;
 
-/// The versions that a node still had.
+/// The versions that a source had.
 #[derive(Default)]
 pub(super) struct Versions(BTreeMap<(Bytes, u64), Version>);
 
@@ -25,13 +30,15 @@ struct Version {
     content: Option<Content>,
     /// The number of stored elements.
     total: u64,
-    /// Whether it is a list to which `LPUSH` has added.
-    grows_left: bool,
+    /// Whether an edit has ended it. Only files have such versions.
+    was_edited: bool,
 }
 
 /// A version to read.
+#[derive(Clone)]
 pub(super) struct Wanted {
     pub(super) key: Bytes,
+    /// 0: the current one.
     pub(super) version: u64,
     /// It is left out if it has more stored elements.
     pub(super) total_max: u64,
@@ -46,23 +53,56 @@ struct Reading {
     builder: Option<Builder>,
     rank: u64,
     has_elements: bool,
-    grows_left: bool,
 }
 
 impl Versions {
+    /// As [`Versions::read`], but asks the other nodes for what the client's node lacks. That one may have restarted.
+    pub(super) fn read_anywhere(
+        &mut self,
+        global: &Global,
+        client: &mut Client,
+        mut wanted: Vec<Wanted>,
+        clock: Clock,
+        memory: &Memory,
+    ) -> Result<(), Error> {
+        self.read(client, wanted.clone(), clock, memory)?;
+        wanted.retain(|wanted| self.get(&wanted.key, wanted.version).is_none());
+        if wanted.is_empty() {
+            return Ok(());
+        }
+
+        let nodes = global.survey(STATUS_TIMEOUT).and_then(Survey::statuses).map_err(Error::Io)?;
+        for node in nodes.iter().filter(|node| node.answer.is_ok() && node.via.is_none() && node.stray.is_none()) {
+            let mut other = global.client_of_node(&node.address).map_err(Error::Io)?;
+            // A node that fails has none of them.
+            if let Err(error @ Error::Io(_)) = self.read(&mut other, wanted.clone(), clock, memory) {
+                return Err(error);
+            }
+            wanted.retain(|wanted| self.get(&wanted.key, wanted.version).is_none());
+        }
+        Ok(())
+    }
+
     /// Reads versions, several at a time. Those that the node does not have are left out.
-    pub(super) fn read(&mut self, client: &mut Client, wanted: Vec<Wanted>, clock: Clock) -> Result<(), Error> {
+    pub(super) fn read(
+        &mut self,
+        client: &mut Client,
+        wanted: Vec<Wanted>,
+        clock: Clock,
+        memory: &Memory,
+    ) -> Result<(), Error> {
         let mut wanted = wanted.into_iter();
         let mut pipeline = Pipeline::new(client);
         loop {
             while pipeline.has_space()
                 && let Some(wanted) = wanted.next()
             {
-                let reading = Reading { wanted, builder: None, rank: 0, has_elements: false, grows_left: false };
+                let reading = Reading { wanted, builder: None, rank: 0, has_elements: false };
                 pipeline.submit(client, reading.request(), reading);
             }
 
             let Some(ended) = pipeline.wait(client).map_err(Error::Io)? else { return Ok(()) };
+            memory.check().map_err(Error::Io)?;
             let mut reading = ended.tag;
             let Some(page) = page_of(ended.end)? else { continue };
             // The first answer may be that of the probe, which has no elements.
@@ -79,6 +119,52 @@ impl Versions {
         }
     }
 
+    /// Adds a version from files. Its fields that are due at `now_ms` are left out.
+    pub(super) fn add_replayed(
+        &mut self,
+        wanted: Wanted,
+        replaced: &ReplacedCollection,
+        now_ms: u64,
+        memory: &Memory,
+    ) -> io::Result<()> {
+        let collection = &replaced.collection;
+        let Some(kind) = visible_kind(collection.kind()) else { return Ok(()) };
+        let stored = collection.elements();
+
+        let mut builder = Builder::new(kind);
+        let mut has_elements = false;
+        let mut add = |element: Element<'_>| {
+            has_elements = true;
+            builder.add(&element).map_err(io::Error::other)?;
+            memory.check()
+        };
+
+        // Lists and streams are built again, so that they compare equal to the ones that an undo has written.
+        let mut unchanged = None;
+        if let Some(ttls) = collection.field_ttls() {
+            for ((field, value), deadline) in ttls.fields_from(0) {
+                match deadline.map(|deadline| replaced.date_of(deadline)) {
+                    None => add(Element::Field(field, value))?,
+                    Some(unix_ms) if unix_ms > now_ms => add(Element::ExpiringField(field, value, Ttl::At(unix_ms)))?,
+                    Some(_) => {}
+                }
+            }
+        } else if matches!(kind, Kind::List | Kind::Stream) {
+            stored.iter().filter_map(|(subkey, value)| Element::read(kind, subkey, value)).try_for_each(add)?;
+        } else {
+            unchanged = Some(Content::Collection(kind, stored.clone()));
+        }
+
+        let content = if has_elements {
+            Some(builder.into_content().map_err(io::Error::other)?)
+        } else {
+            unchanged
+        };
+        let total = collection.field_ttls().map_or(stored.len(), |ttls| ttls.field_count()) as u64;
+        self.0.insert((wanted.key, wanted.version), Version { content, total, was_edited: replaced.was_edited });
+        Ok(())
+    }
+
     fn get(&self, key: &Bytes, version: u64) -> Option<&Version> {
         self.0.get(&(key.clone(), version))
     }
@@ -88,7 +174,7 @@ impl Versions {
         self.get(key, version)?.content.as_ref()
     }
 
-    /// The number of stored elements. `None`: the node does not have the version.
+    /// The number of stored elements. `None`: no source has the version.
     pub(super) fn total(&self, key: &Bytes, version: u64) -> Option<u64> {
         Some(self.get(key, version)?.total)
     }
@@ -98,9 +184,13 @@ impl Versions {
         self.get(key, version).is_some_and(|version| version.content.is_none())
     }
 
-    /// Whether the version is a list whose newest elements are at its left end.
-    pub(super) fn grows_left(&self, key: &Bytes, version: u64) -> bool {
-        self.get(key, version).is_some_and(|version| version.grows_left)
+    pub(super) fn was_edited(&self, key: &Bytes, version: u64) -> bool {
+        self.get(key, version).is_some_and(|version| version.was_edited)
+    }
+
+    /// The elements of the only version that was asked for.
+    pub(super) fn only_content(&self) -> Option<&Content> {
+        self.0.values().next()?.content.as_ref()
     }
 }
 
@@ -113,11 +203,10 @@ impl Reading {
     /// Adds the next page, whose remaining TTLs count from `now_ms`. `None`: the version must be left out.
     fn add(&mut self, page: &ElementPage, now_ms: u64) -> Option<()> {
         let kind = visible_kind(page.kind)?;
-        let (first, _) = page.elements.first()?;
-        if page.total > self.wanted.total_max {
+        if page.elements.is_empty() || page.total > self.wanted.total_max {
             return None;
         }
-        self.grows_left |= kind == Kind::List && first[..] < list::nth(0)[..];
+        self.wanted.version = page.version;
 
         let builder = self.builder.get_or_insert_with(|| Builder::new(kind));
         for (subkey, value) in &page.elements {
@@ -138,7 +227,7 @@ impl Reading {
     fn finish(self) -> Option<((Bytes, u64), Version)> {
         let builder = self.builder?;
         let content = if self.has_elements { Some(builder.into_content().ok()?) } else { None };
-        let version = Version { content, total: self.rank, grows_left: self.grows_left };
+        let version = Version { content, total: self.rank, was_edited: false };
         Some(((self.wanted.key, self.wanted.version), version))
     }
 }

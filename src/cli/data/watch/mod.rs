@@ -10,7 +10,7 @@ mod burst;
 mod hook;
 mod present;
 
-use super::changes::Change;
+use super::changes::{Change, key_line};
 use crate::cli::data::show::show_error;
 use crate::cli::{CliError, CliResult, Exit, Global, Output, inherit};
 use backlog::Backlog;
@@ -24,7 +24,7 @@ use synod_client::blocking::{Client, Error, Watch};
 use synod_command::DataCommand;
 use synod_command::console::{is_output_closed, print_all, print_error};
 use synod_command::request::watched;
-use synod_proto::kv::{KeyChange, Range};
+use synod_proto::kv::{KeyChange, Range, RangeContent};
 use synod_proto::units::parse_positive_duration;
 
 /// While nothing changes, the watch looks after this time whether it was interrupted, or its output was closed.
@@ -48,6 +48,7 @@ struct Sink<'a> {
     action: Action<'a>,
     /// `--prev`: each change is an encoded transition.
     has_previous: bool,
+    is_keys_only: bool,
     is_long: bool,
 }
 
@@ -62,11 +63,12 @@ enum Action<'a> {
 /// # Errors
 /// The operating system failed this process, or a change cannot be written.
 pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand) -> CliResult {
-    let DataCommand::Watch { initial, debounce, prev, long, command: words, .. } = &mut command else {
+    let DataCommand::Watch { initial, debounce, prev, keys_only, long, command: words, .. } = &mut command else {
         return Err(CliError::usage("this command is not a watch"));
     };
     let has_present = *initial;
     let has_previous = *prev;
+    let is_keys_only = *keys_only;
     let is_long = *long;
     let words = std::mem::take(words);
     let quiet = debounce.as_deref().map(parse_quiet).transpose()?;
@@ -79,8 +81,14 @@ pub(super) fn run(global: &Global, client: &mut Client, mut command: DataCommand
         None => Start::Now,
     };
 
-    let sink = Sink { action, has_previous, is_long };
-    let range = if has_previous { range.with_previous() } else { range };
+    let sink = Sink { action, has_previous, is_keys_only, is_long };
+    let range = if has_previous {
+        range.with_previous()
+    } else if is_keys_only {
+        Range { content: RangeContent::Keys, ..range }
+    } else {
+        range
+    };
     match begin(client, range.with_details(), start) {
         Ok(begun) => {
             let (present, watch) = begun?;
@@ -221,10 +229,11 @@ impl Sink<'_> {
 
     /// Handles one change, or one burst. Returns an exit code if it was the last one.
     fn take(&self, burst: &Burst) -> io::Result<Option<Exit>> {
-        let change = Change::decode(&burst.last, self.has_previous)?;
+        let decode = || Change::decode(&burst.last, self.has_previous);
         let line = match &self.action {
-            Action::Run(hook, _) => return Ok(hook.run(&change, burst.count)),
-            Action::Print(output) => change.lines(*output, self.is_long),
+            Action::Run(hook, _) => return Ok(hook.run(&decode()?, burst.count)),
+            Action::Print(output) if self.is_keys_only => key_line(&burst.last, None, *output, self.is_long),
+            Action::Print(output) => decode()?.lines(*output, self.is_long),
         };
         match print_all(&line) {
             Ok(()) => Ok(None),

@@ -1,0 +1,178 @@
+//! Writes the strings and deletes of an undo, in transactions that require the planned version of each key.
+
+use super::journal::{Mark, Open};
+use super::present::each_present;
+use super::state::Operation;
+use super::writer::{Batch, CHANGED, Stop, Writer};
+use std::collections::{BTreeMap, BTreeSet};
+use std::slice;
+use synod_client::blocking::{Error, Pipeline, TxnDone};
+use synod_client::{Cause, Failure};
+use synod_command::console::print_error;
+use synod_proto::kv::query::Entry;
+use synod_proto::kv::{Action, ActionAnswer, Condition, Op, RangeContent, Test, Txn, TypedValue};
+use synod_proto::wire::{Code, RequestOp};
+
+/// Attempts of one transaction, each without the keys that have changed. Other clients may change its keys faster than
+/// that, so it is then split.
+const ATTEMPTS_MAX: usize = 3;
+
+/// Why a transaction has changed nothing.
+pub(super) enum Refusal {
+    /// A key has another version, or a lease has ended.
+    Changed,
+    /// One of its writes is not allowed, or has failed.
+    Write(String),
+}
+
+fn action_of(open: &Open) -> &Action {
+    open.write.action().expect("a transaction has no collection")
+}
+
+impl Writer<'_> {
+    pub(super) fn txn_request(&self, batch: &[Open]) -> RequestOp {
+        let mut txn = Txn::default();
+        for open in batch {
+            let action = action_of(open);
+            if !self.overwrites(&open.write) {
+                txn.conditions
+                    .push(Condition { key: action.key().clone(), test: Test::of_version(open.write.version) });
+            }
+            txn.conditions.extend(action.lease().cloned().map(Condition::lease));
+            txn.then.push(action.clone());
+        }
+        RequestOp::Write(Op::Txn(Box::new(txn)))
+    }
+
+    /// Notes the result of a transaction. `None`: it has run.
+    pub(super) fn on_txn(&mut self, batch: &[Open], result: Result<TxnDone, Error>) -> Result<Option<Refusal>, Stop> {
+        let refusal = match result {
+            Ok(done) if done.held => {
+                self.on_written(batch, done)?;
+                return Ok(None);
+            }
+            Ok(_) => Ok(Refusal::Changed),
+            Err(Error::NotDone(
+                failure @ Failure {
+                    cause: Cause::Code(Code::Forbidden | Code::NotSupported) | Cause::Rejected(_), ..
+                },
+            )) => Ok(Refusal::Write(failure.detail)),
+            Err(error) if error.is_maybe_done() => return Err(error.into()),
+            Err(error) => Err(error),
+        };
+        self.unmark(batch)?;
+        Ok(Some(refusal?))
+    }
+
+    fn on_written(&mut self, batch: &[Open], done: TxnDone) -> Result<(), Stop> {
+        // A transaction that changes nothing is answered with the revision of another client's write.
+        if done.answers.contains(&ActionAnswer::Done) {
+            self.tally.revisions.push(done.revision);
+        }
+
+        self.mark(batch, Mark::Done)?;
+        for (open, answer) in batch.iter().zip(done.answers) {
+            // A write fails alone if it is the only one, and before protocol version 8.
+            if let ActionAnswer::Failed(error) = answer {
+                self.unmark(slice::from_ref(open))?;
+                self.conflict(open, &error.to_string())?;
+            } else {
+                self.tally.written += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats a transaction that was refused. With `--partial`, it is halved until each write that fails is alone.
+    pub(super) fn write_txn_alone(&mut self, mut batch: Batch) -> Result<(), Stop> {
+        let mut why = CHANGED.to_owned();
+        for _ in 0..ATTEMPTS_MAX {
+            batch = self.without_changed(batch)?;
+            if batch.is_empty() || self.has_stopped() {
+                return Ok(());
+            }
+            match self.attempt(&batch)? {
+                None => return Ok(()),
+                Some(Refusal::Changed) => {}
+                Some(Refusal::Write(reason)) => {
+                    why = reason;
+                    break;
+                }
+            }
+        }
+
+        if let [open] = &batch[..] {
+            return Ok(self.conflict(open, &why)?);
+        }
+        if !self.choices.is_partial {
+            print_error(&format!("a key cannot be written: {why}"));
+            self.tally.conflicts += 1;
+            return Ok(());
+        }
+
+        // Rights belong to prefixes of keys and of leases. In this order, the forbidden writes end up in few halves.
+        batch.sort_by_key(|open| action_of(open).lease().cloned());
+        let second = batch.split_off(batch.len() / 2);
+        self.write_txn_alone(batch)?;
+        self.write_txn_alone(second)
+    }
+
+    fn attempt(&mut self, batch: &[Open]) -> Result<Option<Refusal>, Stop> {
+        self.mark(batch, Mark::Sent)?;
+        // Unlike `Client::txn`, a pipeline returns the answers if a write has failed without a rollback.
+        let mut pipeline = Pipeline::new(self.client);
+        let request = self.txn_request(batch);
+        pipeline.submit(self.client, request, ());
+        let ended = pipeline.wait(self.client).map_err(Error::Io)?.expect("one request is open");
+        self.on_txn(batch, ended.into_txn().1)
+    }
+
+    /// Reads the keys and leases again, and returns the writes whose conditions hold.
+    fn without_changed(&mut self, batch: Batch) -> Result<Batch, Stop> {
+        let content = |open: &Open| if open.was_sent { RangeContent::Tagged } else { RangeContent::Keys };
+        let keys = batch.iter().map(|open| (open.write.key().clone(), content(open)));
+        let mut present = BTreeMap::new();
+        each_present(self.client, keys, &mut |key, entry| {
+            present.extend(entry.map(|entry| (key.clone(), entry)));
+            Ok(())
+        })?;
+
+        let mut ended = BTreeSet::new();
+        for id in BTreeSet::from_iter(batch.iter().filter_map(|open| action_of(open).lease().cloned())) {
+            // A lease that the user may not read fails its write, too.
+            if matches!(self.client.lease(id.clone()), Ok(None)) {
+                ended.insert(id);
+            }
+        }
+
+        let mut rest = Batch::new();
+        for mut open in batch {
+            let entry = present.get(open.write.key());
+            if action_of(&open).lease().is_some_and(|id| ended.contains(id)) {
+                if entry.is_none() || open.write.version == 0 {
+                    self.leave(&open, "its lease has ended meanwhile")?;
+                    continue;
+                }
+                open.write.operation = Operation::Action(Action::del(open.write.key().clone()));
+            }
+
+            if self.overwrites(&open.write) || entry.map_or(0, |entry| entry.value.version) == open.write.version {
+                rest.push(open);
+            } else if has_old_state(&open, entry) {
+                self.mark(slice::from_ref(&open), Mark::Done)?;
+            } else {
+                self.conflict(&open, CHANGED)?;
+            }
+        }
+        Ok(rest)
+    }
+}
+
+/// Whether a key needs its write no more: someone has deleted it too, or an earlier run has restored it.
+fn has_old_state(open: &Open, present: Option<&Entry>) -> bool {
+    match (action_of(open).value(), present) {
+        (None, None) => true,
+        (Some(value), Some(present)) => open.was_sent && present.typed_value() == TypedValue::String(value.clone()),
+        (None, Some(_)) | (Some(_), None) => false,
+    }
+}

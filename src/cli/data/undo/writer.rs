@@ -1,0 +1,281 @@
+//! Sends the open writes of a journal, phase by phase and several requests at a time.
+//!
+//! A key that has changed since the plan, that the user may not write, or whose lease is full, is a conflict. That stops the
+//! undo, unless it has `--partial`. A request that meets one is repeated alone, to find the key.
+//!
+//! Not here: what is special to transactions (`transactions`), and to collections (`loads`).
+
+use super::decisions::is_lock_key;
+use super::journal::{Journal, Mark, Open};
+use super::report::step_line;
+use super::room::Memory;
+use super::write::{Phase, TxnSize, Write};
+use crate::cli::Global;
+use crate::cli::collection_writes::clock::Clock;
+use crate::cli::collection_writes::large::Replacer;
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use synod_client::WriteId;
+use synod_client::blocking::{Client, Ended, Error, Pipeline};
+use synod_command::console::{Progress, report};
+use synod_proto::wire::RequestOp;
+
+pub(super) const CHANGED: &str = "it has changed meanwhile";
+const STRANDED: &str = "it may have the elements of a key that was skipped";
+
+/// What the user has asked for in this run.
+#[derive(Clone, Copy)]
+pub(super) struct Choices {
+    pub(super) is_forced: bool,
+    pub(super) is_partial: bool,
+}
+
+/// What this run has done.
+#[derive(Default)]
+pub(super) struct Tally {
+    pub(super) written: u64,
+    pub(super) conflicts: u64,
+    /// The revisions that it has created.
+    pub(super) revisions: Vec<u64>,
+    /// The transactions that were in flight together, and may or may not take effect.
+    pub(super) unknown: Vec<WriteId>,
+}
+
+/// What an earlier run may have done with the queues that are still open.
+pub(super) enum EarlierRun {
+    /// This is the first run.
+    None,
+    /// Only these keys have got a value since [`Journal::revision`].
+    Wrote(BTreeSet<Bytes>),
+    /// The history no longer shows that.
+    Unknown,
+}
+
+/// Why the writes have ended early.
+pub(super) enum Stop {
+    Conflict,
+    Interrupted,
+    Failed(Error),
+    /// This process has failed, for example to write its journal.
+    Local(io::Error),
+}
+
+pub(super) struct Writer<'a> {
+    pub(super) global: &'a Global,
+    pub(super) client: &'a mut Client,
+    pub(super) journal: &'a mut Journal,
+    pub(super) memory: &'a Memory,
+    pub(super) clock: Clock,
+    pub(super) choices: Choices,
+    pub(super) earlier_run: EarlierRun,
+    pub(super) is_interrupted: &'a AtomicBool,
+    pub(super) progress: Progress,
+    pub(super) tally: Tally,
+    /// Whether a collection was skipped, or any key in an earlier run. `RENAME` may have moved its elements into any other.
+    pub(super) has_stranded_elements: bool,
+    /// It connects for the first collection that needs a staging key.
+    pub(super) replacer: Option<Replacer>,
+}
+
+/// The writes of one request: a transaction, or one collection. It is not empty.
+pub(super) type Batch = Vec<Open>;
+
+impl Writer<'_> {
+    pub(super) fn write_all(&mut self) -> Result<(), Stop> {
+        let done_before = self.journal.closed();
+        let mut pipeline = Pipeline::new(self.client);
+        let mut next = self.journal.next_open()?;
+        let mut previous_phase = None;
+
+        while let Some(phase) = next.as_ref().map(|open| open.write.phase) {
+            // The history of the earlier phases is long, and says nothing about the queues.
+            if phase == Phase::AbsentQueues
+                && previous_phase != Some(phase)
+                && matches!(self.earlier_run, EarlierRun::None)
+            {
+                let revision = self.tally.revisions.iter().copied().fold(self.journal.revision, u64::max);
+                self.journal.set_revision(revision)?;
+            }
+            previous_phase = Some(phase);
+
+            for batch in self.write_together(&mut pipeline, &mut next, phase, done_before)? {
+                self.check_going()?;
+                match batch[0].write.action() {
+                    Some(_) => self.write_txn_alone(batch)?,
+                    None => self.write_collection_alone(&batch[0])?,
+                }
+            }
+            self.check_conflicts()?;
+        }
+        Ok(())
+    }
+
+    /// Writes batches of one phase until some must be written alone, and returns those. No request is open afterwards.
+    fn write_together(
+        &mut self,
+        pipeline: &mut Pipeline<Batch>,
+        next: &mut Option<Open>,
+        phase: Phase,
+        done_before: u64,
+    ) -> Result<Vec<Batch>, Stop> {
+        let mut alone = Vec::new();
+        let mut stop = None;
+        loop {
+            // Queues go in waves, so that one sync covers the marks of many.
+            if stop.is_none() && alone.is_empty() && (pipeline.is_empty() || !phase.has_queues()) {
+                stop = self.fill(pipeline, next, phase, &mut alone).err();
+                if phase.has_queues() {
+                    self.journal.sync()?;
+                }
+            }
+
+            let Some(ended) = pipeline.wait(self.client).map_err(Error::Io)? else {
+                return stop.map_or(Ok(alone), Err);
+            };
+            self.tally.unknown.extend(ended.write);
+            match self.on_ended(ended) {
+                Ok(refused) => alone.extend(refused),
+                // An unknown outcome matters more than any other reason.
+                Err(new) if stop.is_none() || matches!(&new, Stop::Failed(error) if error.is_maybe_done()) => {
+                    stop = Some(new)
+                }
+                Err(_) => {}
+            }
+
+            let done = done_before + self.tally.written;
+            self.progress.show(|| format!("writing: {done} of {} keys", self.journal.head.writes));
+        }
+    }
+
+    /// Submits batches while the pipeline has space. One that cannot go there is added to `alone`, and ends the filling.
+    fn fill(
+        &mut self,
+        pipeline: &mut Pipeline<Batch>,
+        next: &mut Option<Open>,
+        phase: Phase,
+        alone: &mut Vec<Batch>,
+    ) -> Result<(), Stop> {
+        while pipeline.has_space() && next.as_ref().is_some_and(|open| open.write.phase == phase) {
+            self.check_going()?;
+            let batch = self.take_batch(next, phase)?;
+            if batch.is_empty() {
+                continue;
+            }
+
+            let Some(request) = self.request(&batch) else {
+                alone.push(batch);
+                break;
+            };
+            self.mark(&batch, Mark::Sent)?;
+            pipeline.submit(self.client, request, batch);
+        }
+        Ok(())
+    }
+
+    /// Takes the writes of the next request, without those that are no longer wanted.
+    fn take_batch(&mut self, next: &mut Option<Open>, phase: Phase) -> io::Result<Batch> {
+        let mut batch = Batch::new();
+        let mut size = TxnSize::default();
+        let now_ms = self.clock.unix_ms();
+        while let Some(open) =
+            next.take_if(|open| open.write.phase == phase && (size.add(&open.write) || batch.is_empty()))
+        {
+            *next = self.journal.next_open()?;
+            if open.write.version == 0 && open.write.has_expired(now_ms) {
+                self.leave(&open, "its TTL has ended meanwhile")?;
+            } else if open.write.ends_collection && self.has_stranded_elements && !self.overwrites(&open.write) {
+                self.conflict(&open, STRANDED)?;
+            } else {
+                batch.push(open);
+            }
+        }
+        Ok(batch)
+    }
+
+    /// `None`: the batch must be written alone.
+    fn request(&self, batch: &[Open]) -> Option<RequestOp> {
+        match batch[0].write.action() {
+            Some(_) => Some(self.txn_request(batch)),
+            None => self.load_request(&batch[0]),
+        }
+    }
+
+    /// Returns the batch if it was refused because of one of its keys.
+    fn on_ended(&mut self, ended: Ended<Batch>) -> Result<Option<Batch>, Stop> {
+        if ended.tag[0].write.action().is_some() {
+            let (batch, result) = ended.into_txn();
+            return Ok(self.on_txn(&batch, result)?.map(|_| batch));
+        }
+        self.on_load(&ended.tag[0], ended.end)?;
+        Ok(None)
+    }
+
+    fn check_going(&self) -> Result<(), Stop> {
+        self.check_conflicts()?;
+        if self.is_interrupted.load(Ordering::SeqCst) {
+            return Err(Stop::Interrupted);
+        }
+        Ok(self.memory.check()?)
+    }
+
+    fn check_conflicts(&self) -> Result<(), Stop> {
+        if self.has_stopped() { Err(Stop::Conflict) } else { Ok(()) }
+    }
+
+    /// Whether a conflict forbids any further write.
+    pub(super) fn has_stopped(&self) -> bool {
+        self.tally.conflicts > 0 && !self.choices.is_partial
+    }
+
+    /// Whether a write needs no particular version of its key. A lock that someone has taken meanwhile is never overwritten.
+    pub(super) fn overwrites(&self, write: &Write) -> bool {
+        (self.journal.head.is_forced || self.choices.is_forced) && !is_lock_key(write.key())
+    }
+
+    pub(super) fn mark(&mut self, batch: &[Open], mark: Mark) -> io::Result<()> {
+        self.journal.mark(batch.iter().map(|open| (open.index, mark)))
+    }
+
+    /// Notes that this run's request for a batch has certainly not run.
+    pub(super) fn unmark(&mut self, batch: &[Open]) -> io::Result<()> {
+        self.journal.mark(batch.iter().map(|open| (open.index, if open.was_sent { Mark::Sent } else { Mark::Pending })))
+    }
+
+    /// Ends a write whose key would be gone without the mistake too.
+    pub(super) fn leave(&mut self, open: &Open, why: &str) -> io::Result<()> {
+        self.print("leave", open.write.key(), why);
+        self.journal.mark([(open.index, Mark::Done)])
+    }
+
+    /// Reports a conflict. With `--partial`, that ends the write.
+    pub(super) fn conflict(&mut self, open: &Open, why: &str) -> io::Result<()> {
+        self.tally.conflicts += 1;
+        if !self.choices.is_partial {
+            self.print("conflict", open.write.key(), why);
+            return Ok(());
+        }
+
+        self.has_stranded_elements |= open.write.action().is_none();
+        self.print("skip", open.write.key(), why);
+        self.journal.mark([(open.index, Mark::Skipped)])
+    }
+
+    fn print(&mut self, action: &str, key: &[u8], words: &str) {
+        self.progress.end();
+        report(&step_line(self.global, action, key, words));
+    }
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Stop {
+        Stop::Failed(error)
+    }
+}
+
+impl From<io::Error> for Stop {
+    fn from(error: io::Error) -> Stop {
+        Stop::Local(error)
+    }
+}

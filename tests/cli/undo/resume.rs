@@ -1,0 +1,140 @@
+//! An undo that stops halfway, its saved file, and `--resume`.
+
+use super::{Site, actions};
+use crate::support::redis::Redis;
+use crate::support::run::Ran;
+use crate::support::wait_for;
+use std::os::unix::fs::PermissionsExt;
+
+/// The command that a stopped undo has printed, up to its flag.
+fn finishing_command(undo: &Ran) -> String {
+    let (_, command) = undo.stderr.rsplit_once("synod undo --resume ").unwrap_or_else(|| panic!("{undo:?}"));
+    format!("synod undo --resume {}", command.split_whitespace().next().expect("a file"))
+}
+
+/// Flushes jobs and two queues, and stops their undo by a new job in the second queue.
+fn stop_at_second_queue(site: &mut Site, value_bytes: usize) -> String {
+    site.fill("job:", 1_500, value_bytes);
+    site.write(&["RPUSH first old", "RPUSH second old", "FLUSHALL"]);
+    let mut producer = Redis::connect(site.cluster.redis_address(1));
+    let undo = site.undo_beside("--flush", move || producer.must("RPUSH second new"));
+
+    let undo = undo.shows(1, "conflict\tsecond\t").reports(1, "stopped after 1501 of 1502 keys");
+    finishing_command(&undo)
+}
+
+#[test]
+fn conflict_halfway_is_finished_without_a_repeated_job() {
+    // A small undo saves its file only when it stops.
+    for (value_bytes, flag, code, second) in [(1, "--partial", 1, "new"), (1_000, "--force", 0, "old")] {
+        let mut site = Site::start(&[]);
+        let resume = stop_at_second_queue(&mut site, value_bytes);
+        let [file] = &site.saved_files()[..] else { panic!("there is one file") };
+        assert_eq!(std::fs::metadata(file).expect("it exists").permissions().mode() & 0o777, 0o600);
+
+        site.write(&["LPOP first"]);
+        assert_eq!(actions(&site.run(&resume).reports(1, "--force").stdout), ["conflict second"]);
+        assert_eq!(site.run(&format!("{resume} {flag}")).code, Some(code));
+        assert_eq!([site.redis.ask("EXISTS first"), site.items("second")], [":0", second]);
+        assert_eq!(site.saved_files(), [""; 0]);
+    }
+}
+
+#[test]
+fn resumed_undo_revives_nothing_that_has_expired() {
+    let mut site = Site::start(&[]);
+    site.write(&["MSET a 1 b 1", "HSET part kept 1", "HSETEX part PX 5000 FIELDS 1 brief 1"]);
+    site.write(&["HSET taken f 1", "RPUSH list a", "PEXPIRE list 5000", "FLUSHALL", "SET clock 1 PX 5000"]);
+    let mut other = Redis::connect(site.cluster.redis_address(1));
+    let undo = site.undo_beside("--flush", move || other.must("HSET taken f 2"));
+
+    wait_for("the TTLs end", || site.redis.ask("EXISTS clock") == ":0");
+    site.run(&format!("{} --partial", finishing_command(&undo))).reports(1, "1 key cannot be restored");
+    assert_eq!([site.redis.ask("EXISTS list"), site.items("part")], [":0", "kept 1"]);
+}
+
+#[test]
+fn killed_undo_is_finished_without_its_source() {
+    let mut site = Site::start(&["--allow-faults"]);
+    site.fill("job:", 4_000, 1_000);
+    site.write(&["HSET hash f 1", "RPUSH queue a b"]);
+    let saved = site.run("synod export").ok().stdout;
+    site.write(&["FLUSHALL"]);
+
+    let killed = site.run(
+        "synod debug 1 fault slow-sync 200ms 1m; synod undo --flush >/dev/null &
+         until [ $(synod list --count) != 0 ]; do sleep 0.02; done; kill -9 $!; synod debug 1 fault clear",
+    );
+    assert!(site.count("") < 4_002);
+    site.restart_from_snapshot();
+
+    site.run(&finishing_command(&killed)).ok();
+    assert!(site.run("synod export").ok().stdout == saved);
+    assert_eq!(site.saved_files(), [""; 0]);
+}
+
+#[test]
+fn queue_of_an_unknown_write_is_not_restored_twice() {
+    let mut site = Site::start(&["--allow-faults"]);
+    site.write(&["RPUSH queue a b", "FLUSHALL"]);
+    let stall = site.cluster.synod(["debug", "1", "fault", "slow-sync", "4s", "1m"]);
+    let undo = site.undo_beside("--flush --timeout 2s", move || {
+        let mut stall = stall;
+        stall.output().expect("it runs");
+    });
+    site.run("synod debug 1 fault clear").ok();
+    let resume = finishing_command(&undo.reports(4, "stopped after 0 of 1 key"));
+
+    wait_for("the write takes effect", || site.redis.ask("EXISTS queue") == ":1");
+    site.write(&["LPOP queue", "LPOP queue"]);
+    site.run(&resume).shows(1, "an earlier run may have restored it");
+    assert_eq!(site.redis.ask("EXISTS queue"), ":0");
+}
+
+#[test]
+fn resumed_undo_remembers_the_conflicts_of_its_plan() {
+    let mut site = Site::start(&["--allow-faults"]);
+    site.write(&["MSET a 1 b 1", "FLUSHALL", "SET b 2"]);
+    let mut stall = site.cluster.synod(["debug", "1", "fault", "slow-sync", "4s", "1m"]);
+    let undo = site.undo_beside("--flush --partial --timeout 2s", move || drop(stall.output()));
+    site.run("synod debug 1 fault clear").ok();
+    site.run(&finishing_command(&undo)).reports(1, "1 key cannot be restored");
+}
+
+#[test]
+fn large_undo_needs_a_place_for_its_file() {
+    let mut site = Site::start(&[]);
+    site.fill("job:", 1_500, 1_000);
+    site.write(&["FLUSHALL"]);
+
+    site.run("TMPDIR=absent synod undo --flush").reports(3, "set TMPDIR");
+    site.run("TMPDIR=absent synod undo --flush --dry-run").ok();
+    assert_eq!(site.count(""), 0);
+    site.run("TMPDIR=absent synod undo --flush --key job:7").reports(0, "changed 1 key");
+}
+
+#[test]
+fn undo_that_exceeds_the_quota_changes_nothing() {
+    let mut site = Site::start(&["--quota", "4MiB"]);
+    site.fill("old:", 2_500, 1_000);
+    site.write(&["FLUSHALL"]);
+    site.fill("new:", 2_500, 1_000);
+
+    site.run("synod undo --flush").reports(3, "raise --quota");
+    assert_eq!(site.count("old:"), 0);
+}
+
+#[test]
+fn wrong_file_is_refused() {
+    let mut site = Site::start(&[]);
+    let resume = stop_at_second_queue(&mut site, 1);
+    Site::start(&[]).run(&resume).reports(6, "another cluster");
+
+    let file = &site.saved_files()[0];
+    let mut bytes = std::fs::read(file).expect("it can be read");
+    *bytes.last_mut().expect("it is not empty") ^= 1;
+    std::fs::write(file, bytes).expect("it can be written");
+    site.run(&format!("{resume} --force")).reports(3, "damaged");
+    site.run("echo text >other; synod undo --resume other").reports(2, "not a complete file");
+    assert_eq!(site.items("second"), "new");
+}
