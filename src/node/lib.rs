@@ -86,5 +86,5 @@ pub mod users_file;
 use synod_client::tls; // for `test_ca`
 
 pub use run::{Node, StartError};
-pub use secured_directory::LessSecure;
+pub use secured_directory::{LessSecure, has_required_tls};
 pub use server::{Server, ServerError};

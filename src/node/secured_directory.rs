@@ -11,6 +11,7 @@
 
 use crate::run::StartError;
 use std::io::ErrorKind;
+use std::path::Path;
 use synod_engine::storage::{Disk, Failure, Files, OpenError};
 use synod_gateway::config::{Config, Protection};
 
@@ -32,6 +33,11 @@ pub enum LessSecure {
          certificate read and write all keys with --users off (SYNOD_USERS=off)"
     )]
     NoUsers(String),
+}
+
+/// Whether the node in this data directory required TLS at its last start.
+pub fn has_required_tls(data_dir: &Path) -> bool {
+    data_dir.join(TLS_NAME).exists()
 }
 
 /// Whether a file with this name records a protection.

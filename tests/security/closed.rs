@@ -113,7 +113,7 @@ fn security_is_turned_off_by_one_explicit_start() {
 }
 
 #[test]
-fn local_cluster_runs_without_tls_after_a_run_with_it() {
+fn local_cluster_drops_tls_only_when_told_to() {
     let directory = support::directory();
     let ports = Ports::reserve();
     let run = |flags: &[&str], line: &str| {
@@ -126,10 +126,12 @@ fn local_cluster_runs_without_tls_after_a_run_with_it() {
             "--exec",
             line,
         ]);
-        cluster.args(flags).current_dir(&directory).run().ok().stdout
+        cluster.args(flags).current_dir(&directory).run()
     };
-    run(&["--tls"], "synod put color blue");
-    assert_eq!(run(&[], "synod get color"), "blue\n");
+    run(&["--tls"], "synod put color blue").ok();
+    run(&[], "synod get color").reports(2, "-- --tls-mode off");
+    run(&["--", "--tls-mode", "off"], "synod get color").shows(0, "blue");
+    run(&[], "synod get color").shows(0, "blue");
 }
 
 #[test]

@@ -73,11 +73,6 @@ pub struct Options {
 }
 
 impl Options {
-    /// The folder with the certificates, which exists once the cluster has run with TLS.
-    pub(super) fn certificates_dir(&self) -> PathBuf {
-        self.data_dir.join("certs")
-    }
-
     /// Gives each node a Redis port at [`LocalCluster::redis_address`], unless the flags already choose an address.
     pub(crate) fn serve_redis(&mut self) {
         self.add_default("--redis-listen", REDIS_ADDRESS);
@@ -99,6 +94,19 @@ impl Options {
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum ClusterError {
+    /// The cluster required TLS at its last run, and this one has no `--tls`.
+    #[error(
+        "the cluster in {data_dir:?} ran with TLS: start it with --tls (`make run-cluster TLS=1`), or turn TLS and users \
+         off by running this once: {synod:?} cluster --nodes {nodes} --data-dir {data_dir:?} -- --tls-mode off"
+    )]
+    Secured {
+        /// This program.
+        synod: PathBuf,
+        /// The number of nodes.
+        nodes: u16,
+        /// The directory of the cluster.
+        data_dir: PathBuf,
+    },
     /// A port that a node needs is in use.
     #[error(
         "port {port} ({purpose}) is taken on 127.0.0.1: stop what uses it, choose another --base-port, or use --temporary"
@@ -217,7 +225,7 @@ impl LocalCluster {
 
     /// Opens the certificates, or makes them at the first start.
     fn open_certificates(&self) -> Result<Folder, CertsError> {
-        let path = self.options.certificates_dir();
+        let path = self.options.data_dir.join("certs");
         if path.exists() {
             return Folder::open(&path);
         }

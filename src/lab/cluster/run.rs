@@ -114,7 +114,10 @@ pub fn run(args: &ClusterArgs) -> u8 {
 pub fn report(error: &ClusterError) -> u8 {
     console::print_note(format_args!("synod cluster: {error}"));
     match error {
-        ClusterError::PortTaken { .. } | ClusterError::CannotRun { .. } | ClusterError::Certificates(_) => 2,
+        ClusterError::PortTaken { .. }
+        | ClusterError::CannotRun { .. }
+        | ClusterError::Certificates(_)
+        | ClusterError::Secured { .. } => 2,
         ClusterError::Interrupted => 130,
         ClusterError::Ended { .. } | ClusterError::NoLeader | ClusterError::NotReady { .. } | ClusterError::Io(_) => 5,
     }
@@ -165,10 +168,10 @@ pub fn options(args: &ClusterArgs) -> Result<Options, ClusterError> {
     options.serve_redis();
     options.serve_api();
 
-    // The same directory serves runs with and without `--tls`, and its nodes remember the security of the last run.
+    // The nodes would refuse to start too, but their advice names flags and variables that this command does not take.
     let has_tls_flag = args.flags.iter().any(|flag| flag.starts_with("--tls-"));
-    if !args.tls && !has_tls_flag && options.certificates_dir().exists() {
-        options.flags.push("--tls-mode=off".into());
+    if !args.tls && !has_tls_flag && synod_node::has_required_tls(&options.data_dir.join("1")) {
+        return Err(ClusterError::Secured { synod: own, nodes: args.nodes, data_dir: options.data_dir });
     }
     Ok(options)
 }

@@ -11,8 +11,9 @@
 {{- end }}
 {{- end }}
 {{- if .Values.usersSecret }}
-{{- if .Values.users }}
-{{- fail "usersSecret and users are mutually exclusive: change the users in the Secret, and clear the text with --set users=" }}
+{{- /* A `false` that stays in the release would turn the users off as soon as usersSecret gets lost. */}}
+{{- if or .Values.users (kindIs "bool" .Values.users) }}
+{{- fail "usersSecret and users are mutually exclusive: change the users in the Secret, and clear the other value with --set users=" }}
 {{- end }}
 {{- if not (include "synod.requiresTls" .) }}
 {{- fail "usersSecret needs tls.secret and tls.mode=require, or anyone could connect as a node" }}
