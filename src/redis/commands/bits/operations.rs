@@ -87,35 +87,7 @@ fn mask(offset: usize) -> u8 {
 pub(super) fn count(value: &[u8], bits: Range<usize>) -> usize {
     let bytes = bits.start / 8..bits.end.div_ceil(8);
     let outside = (8 * bytes.start..bits.start).chain(bits.end..8 * bytes.end).filter(|offset| get(value, *offset));
-    count_ones(&value[bytes]) - outside.count()
-}
-
-/// Adds seven words at a time with carry-save adders, so that only three words need counting.
-fn count_ones(bytes: &[u8]) -> usize {
-    let (words, tail) = bytes.as_chunks::<8>();
-    let length = words.len() / 7;
-    let parts: [&[[u8; 8]]; 7] = std::array::from_fn(|part| &words[part * length..][..length]);
-
-    let mut count = 0_usize;
-    for index in 0..length {
-        let [a, b, c, d, e, f, g] = parts.map(|part| u64::from_le_bytes(part[index]));
-        let (first_ones, first_twos) = add_bitwise(a, b, c);
-        let (second_ones, second_twos) = add_bitwise(d, e, f);
-        let (ones, third_twos) = add_bitwise(first_ones, second_ones, g);
-        let (twos, fours) = add_bitwise(first_twos, second_twos, third_twos);
-
-        // Without overflow checks, the loop is vectorized.
-        let sum = ones.count_ones() as usize + 2 * twos.count_ones() as usize + 4 * fours.count_ones() as usize;
-        count = count.wrapping_add(sum);
-    }
-
-    let rest = words[7 * length..].iter().map(|word| u64::from_le_bytes(*word).count_ones());
-    count + rest.chain(tail.iter().map(|byte| byte.count_ones())).sum::<u32>() as usize
-}
-
-/// Adds the three bits at each position. Returns the low bits of these sums, and their carries.
-fn add_bitwise(a: u64, b: u64, c: u64) -> (u64, u64) {
-    (a ^ b ^ c, a & b | (a ^ b) & c)
+    simd_popcnt::popcnt(&value[bytes]) as usize - outside.count()
 }
 
 /// The position of the first bit among `bits` that equals `is_set`; `None`: there is none.
