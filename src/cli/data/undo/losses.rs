@@ -78,7 +78,8 @@ pub(in crate::cli) fn warn(global: &Global, client: &mut Client, prefix: &[u8], 
     let next_step = if *is_in_files {
         format!(". {OTHER_SOURCES}")
     } else {
-        format!("; `synod salvage --at {}` recovers it from the log (docs/history.md)", revisions[0] - 1)
+        let before = revisions[0] - 1;
+        format!("; `synod salvage good.snap --archive DIR --at {before}` recovers it from the log (docs/archive.md)")
     };
     print_note(format_args!("`synod undo` cannot restore the Redis collection {key} ({why}){others}{next_step}"));
 }
