@@ -10,7 +10,9 @@ mod rows;
 #[cfg(test)]
 mod tests;
 
-pub use rows::{Damage, Follower, GuessedLink, JoinAddress, KnownPeer, LastFlush, PeerDelay, TlsFailure};
+pub use rows::{
+    Damage, FlushRevisions, Follower, GuessedLink, JoinAddress, KnownPeer, LastFlush, PeerDelay, TlsFailure,
+};
 pub use synod_proto::voter_code::VoterCode;
 
 use serde::de::value::MapDeserializer;
@@ -162,6 +164,8 @@ pub struct StatusView {
     pub ended_collections_dropped_revision: Option<u64>,
     /// The last flush of each Redis database that had keys then. Only for users who may read all keys.
     pub flushes: Option<Vec<LastFlush>>,
+    /// The recent flushes of each Redis database, from which `synod undo` tells their deletes from others.
+    pub flush_revisions: Vec<FlushRevisions>,
     /// The node's current Unix time, from which reads of past revisions compute remaining TTLs.
     pub clock_unix_ms: Option<u64>,
     /// The duration of read leases. 0: they are off.

@@ -157,3 +157,14 @@ pub struct LastFlush {
     /// The user who flushed. `None`: the cluster had no users.
     pub user: Option<String>,
 }
+
+/// When one database was flushed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct FlushRevisions {
+    /// The number of the database.
+    pub db: u8,
+    /// The last revision before each of its flushes that the history reaches, newest first. At most 64.
+    pub revisions: Vec<u64>,
+}

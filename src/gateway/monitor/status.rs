@@ -4,7 +4,7 @@ use crate::faults::{Faults, millis};
 use crate::trace::report::micros;
 use std::time::{Duration, SystemTime};
 use synod_client::status::{
-    Damage, Follower, GuessedLink, JoinAddress, KnownPeer, LastFlush, PeerDelay, StatusView, TlsFailure,
+    Damage, FlushRevisions, Follower, GuessedLink, JoinAddress, KnownPeer, LastFlush, PeerDelay, StatusView, TlsFailure,
 };
 use synod_client::tls::date;
 use synod_engine::env::StorageStatus;
@@ -180,6 +180,7 @@ fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.ended_collections_limit_bytes = Some(ended.budget_bytes());
     view.ended_collections_dropped_revision = Some(ended.dropped_revision());
     view.flushes = Some(last_flushes(machine.state()));
+    view.flush_revisions = flush_revisions(machine.state());
     view.clock_unix_ms = Some(machine.unix_ms());
 
     view.quota_used_bytes = Some(quota.usage);
@@ -205,6 +206,19 @@ pub fn last_flushes(state: &State) -> Vec<LastFlush> {
         row.keys = flush.keys;
         row.unix_ms = flush.mark.unix_ms();
         row.user = state.user_of(flush.mark).map(String::from);
+        row
+    });
+    rows.collect()
+}
+
+fn flush_revisions(state: &State) -> Vec<FlushRevisions> {
+    /// For each database. A cache may be flushed thousands of times within the history.
+    const FLUSHES_MAX: usize = 64;
+
+    let rows = state.flush_revisions().map(|(db, revisions)| {
+        let mut row = FlushRevisions::default();
+        row.db = db;
+        row.revisions = revisions.take(FLUSHES_MAX).collect();
         row
     });
     rows.collect()

@@ -54,9 +54,12 @@ fn earlier_flush_is_named_by_the_log() {
     assert_eq!(actions(&site.run(&named).ok().stdout), ["restore __db1__:page", "restore order"]);
     site.run("synod undo --flush=1 --from db=0").reports(2, "no flush after revision 1");
 
-    // After a third flush, only the files know whether the first has included this database.
     site.write(&["SET other newer", "FLUSHDB"]);
-    site.run(&named).reports(1, "database 1 was flushed several times");
+    assert_eq!(actions(&site.run(&named).ok().stdout), ["restore __db1__:page", "restore order"]);
+
+    // No status shows that these are the first flushes of their database.
+    site.write(&["SELECT 2", "SET page 1", "FLUSHDB", "SET page 2", "FLUSHDB"]);
+    site.run(&named).reports(1, "database 2 was flushed several times");
     assert_eq!(actions(&site.run(&format!("{named} --from db=0")).ok().stdout), ["restore order"]);
     let from_files = site.run(&format!("{named} {}", site.data_dir())).ok();
     assert_eq!(actions(&from_files.stdout), ["restore __db1__:page", "restore order"]);
@@ -93,6 +96,34 @@ fn some_revisions_of_a_flush_need_partial() {
     assert_eq!(site.count(""), 0);
     site.run(&format!("{first} --prefix a: --dry-run")).reports(0, "would change 400 keys");
     site.run(&format!("{first} --partial")).reports(0, "changed 500 keys");
+}
+
+#[test]
+fn part_of_a_flush_is_noticed_after_later_flushes() {
+    let mut site = Site::start(&[]);
+    let before = site.fill("a:", 1_200, 1);
+    site.write(&["FLUSHALL"]);
+    let deleted = site.write(&["SET single 1", "DEL single"]);
+    site.write(&["SET b 1", "FLUSHALL", "SET c 1", "FLUSHALL"]);
+
+    site.run(&format!("synod undo {}", before + 1)).reports(1, &format!("`synod undo --flush={before}`"));
+    assert_eq!(site.count(""), 0);
+    site.run(&format!("synod undo {deleted}")).reports(0, "changed 1 key");
+    site.run(&format!("synod undo --flush={before}")).reports(0, "changed 1200 keys");
+}
+
+#[test]
+fn part_of_a_flush_is_noticed_by_the_user_of_a_prefix() {
+    let secured = Secured::start(1, &["owner write", "shop write=shop/"], &[]);
+    let mut owner = secured.redis("owner", 1);
+    owner.must_call(&["EVAL", "for key = 1, 800 do redis.call('set', 'shop/' .. key, '') end", "0"]);
+    let written = secured.synod("shop", "put shop/last 1 --output json").run().json();
+    let first = written["revision"].as_u64().expect("a number") + 1;
+    owner.must("FLUSHALL");
+
+    secured.synod("shop", &format!("undo {first} --prefix shop/")).run().reports(1, "only a part of a flush");
+    let whole = format!("undo {first}..{} --prefix shop/", first + 1);
+    secured.synod("shop", &whole).run().reports(0, "changed 801 keys");
 }
 
 #[test]

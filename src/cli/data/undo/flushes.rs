@@ -1,16 +1,16 @@
 //! What is known about past flushes, and so which deletes belong to one.
 //!
 //! A flush is named by the revision before it. A state has the last flush of each database, which also names the one before.
-//! A replay shows all flushes on its way.
+//! A status also names the earlier ones within the history, and a replay shows all flushes on its way.
 
 use std::collections::BTreeMap;
-use synod_client::status::LastFlush;
+use synod_client::status::{FlushRevisions, LastFlush};
 use synod_command::console::counted;
 use synod_command::render::quote;
 use synod_proto::kv::details::format_date;
 use synod_redis::database;
 
-/// By database and revision. `None`: only the database's next flush shows that there was this one.
+/// By database and revision. `None`: only its revision is known.
 #[derive(Clone, Default)]
 pub(super) struct Flushes(BTreeMap<(u8, u64), Option<LastFlush>>);
 
@@ -21,6 +21,14 @@ impl Flushes {
                 self.0.entry((record.db, record.previous_revision)).or_default();
             }
             self.0.insert((record.db, record.revision), Some(record));
+        }
+    }
+
+    pub(super) fn learn_revisions(&mut self, rows: &[FlushRevisions]) {
+        for row in rows {
+            for revision in &row.revisions {
+                self.0.entry((row.db, *revision)).or_default();
+            }
         }
     }
 
@@ -57,8 +65,8 @@ impl Flushes {
     /// The databases that were flushed so often since that nothing shows whether this flush has included them.
     pub(super) fn uncertain_databases(&self, flush: u64) -> impl Iterator<Item = u8> {
         (0..database::COUNT).filter(move |db| {
-            let next = self.0.range((*db, flush)..=(*db, u64::MAX)).next();
-            next.is_some_and(|((_, next), record)| *next > flush && record.is_none())
+            let oldest = self.0.range((*db, 0)..=(*db, u64::MAX)).next();
+            oldest.is_some_and(|((_, oldest), record)| *oldest > flush && record.is_none())
         })
     }
 

@@ -144,6 +144,7 @@ impl Undo<'_> {
         let status = node_status(client).ok_or_else(|| CliError::not_done("no node has answered with its status"))?;
         let mut flushes = Flushes::default();
         flushes.learn(status.flushes.clone().unwrap_or_default());
+        flushes.learn_revisions(&status.flush_revisions);
 
         let mut reader = Reader { global, client, files: args.files(), memory, is_partial: args.partial };
         let mistake = match (args.flush, args.to) {

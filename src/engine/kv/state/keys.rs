@@ -146,6 +146,11 @@ impl State {
         self.store.flushes.records()
     }
 
+    /// For each such database, the revisions before its flushes, newest first. They include all that the history reaches.
+    pub fn flush_revisions(&self) -> impl Iterator<Item = (u8, impl Iterator<Item = u64>)> {
+        self.store.flushes.recent().map(|(db, revisions)| (db, revisions.iter().rev().copied()))
+    }
+
     /// The number of keys that are flushed or due at `now`, or `limit` if there are more.
     pub(crate) fn count_due(&self, now: LogTime, limit: usize) -> usize {
         self.store.count_due(now, limit)

@@ -95,6 +95,11 @@ impl Flushes {
         recent.get(next).is_some_and(|before| *before < revision)
     }
 
+    /// Each database that has had a flush, with the revisions before its recent ones, in order.
+    pub(in crate::kv) fn recent(&self) -> impl Iterator<Item = (u8, &VecDeque<u64>)> {
+        self.recent.iter().map(|(db, revisions)| (*db, revisions))
+    }
+
     /// Makes `flush` the last one of its database.
     pub(in crate::kv) fn set_record(&mut self, flush: Flush) {
         self.records.insert(flush.db, flush);
