@@ -41,6 +41,20 @@ fn conflict_halfway_is_finished_without_a_repeated_job() {
 }
 
 #[test]
+fn repeated_undo_deletes_the_file_of_its_first_run() {
+    let mut site = Site::start(&[]);
+    stop_at_second_queue(&mut site, 1);
+
+    let other = site.write(&["SET other 1"]);
+    site.run(&format!("synod undo {other}")).ok();
+    site.run("synod undo --flush").shows(1, "conflict\tsecond\t");
+    assert_eq!(site.saved_files().len(), 1, "neither has finished that undo");
+
+    site.run("synod undo --flush --force").ok();
+    assert_eq!(site.saved_files(), [""; 0]);
+}
+
+#[test]
 fn resumed_undo_revives_nothing_that_has_expired() {
     let mut site = Site::start(&[]);
     site.write(&["MSET a 1 b 1", "HSET part kept 1", "HSETEX part PX 5000 FIELDS 1 brief 1"]);

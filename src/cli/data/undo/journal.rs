@@ -20,6 +20,7 @@ use synod_proto::kv::Range;
 
 /// It is written last, so that an incomplete file has none. The digit is the version of the format.
 const MAGIC: &[u8; 8] = b"SYNODUN1";
+const FILE_PREFIX: &str = "synod-undo-";
 const REVISION_OFFSET: u64 = 8;
 const HEAD_OFFSET: u64 = 16;
 const LENGTH_BYTES: u64 = 8;
@@ -34,6 +35,8 @@ const LARGE_BYTES_MIN: u64 = 1 << 20;
 /// What holds for all writes.
 pub(super) struct Head {
     pub(super) cluster_id: u64,
+    /// A checksum of what the user has asked for. A repeat of the undo has the same.
+    pub(super) request: u32,
     /// Whether the writes overwrite any version.
     pub(super) is_forced: bool,
     /// It has all their keys.
@@ -232,12 +235,25 @@ impl Journal {
     pub(super) fn delete(self) {
         self.storage.delete();
     }
+
+    /// Deletes the files that earlier runs of a finished undo have left. Resuming one could restore its queues a second time.
+    pub(super) fn delete_earlier(cluster_id: u64, request: u32) {
+        for entry in fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
+            if entry.file_name().as_encoded_bytes().starts_with(FILE_PREFIX.as_bytes())
+                && entry.file_type().is_ok_and(|kind| kind.is_file())
+                && let Ok(journal) = Journal::open(&entry.path())
+                && (journal.head.cluster_id, journal.head.request) == (cluster_id, request)
+            {
+                journal.delete();
+            }
+        }
+    }
 }
 
 impl Storage {
     /// A new file with mode 0600.
     fn create_file() -> io::Result<Storage> {
-        let (file, path) = tempfile::Builder::new().prefix("synod-undo-").tempfile()?.keep()?;
+        let (file, path) = tempfile::Builder::new().prefix(FILE_PREFIX).tempfile()?.keep()?;
         file.lock()?;
         Ok(Storage::File(file, path))
     }

@@ -82,6 +82,8 @@ struct Undo<'a> {
     client: Client,
     memory: Memory,
     summary: Summary,
+    /// See [`Head::request`].
+    request: u32,
 }
 
 pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
@@ -99,7 +101,7 @@ pub(in crate::cli) fn execute(global: &Global, args: &UndoArgs) -> CliResult {
     }
 
     let summary = Summary { is_dry: args.dry_run, ..Summary::default() };
-    let undo = Undo { global, args, client: global.client()?, memory: Memory::new(), summary };
+    let undo = Undo { global, args, client: global.client()?, memory: Memory::new(), summary, request: 0 };
     undo.run(&range).or_else(|error| error.show(global, range.is_one_key()))
 }
 
@@ -137,7 +139,7 @@ impl Undo<'_> {
 
     /// Reads the sources, and decides about each key. Also returns the revision up to which it has read.
     fn plan(&mut self, range: &Range) -> Result<(Vec<Step>, u64), UndoError> {
-        let Undo { global, args, client, memory, summary } = self;
+        let Undo { global, args, client, memory, summary, request } = self;
 
         // After a read, the node has applied every flush that was acknowledged before.
         client.revision()?;
@@ -165,6 +167,7 @@ impl Undo<'_> {
         }
 
         let selection = Selection { mistake, range: range.clone(), db: args.from, user: args.user.clone() };
+        *request = crc32fast::hash(format!("{selection:?} {:?}", args.into).as_bytes());
         let mut read = reader.read(Plan::new(selection, flushes, args.into))?;
         summary.lost_up_to = read.lost_up_to;
         check_plan(&mut reader, &read, args)?;
@@ -218,6 +221,7 @@ impl Undo<'_> {
 
         let head = Head {
             cluster_id: self.client.cluster_id().map_or(0, ClusterId::get),
+            request: self.request,
             is_forced: self.args.force && self.args.into.is_none(),
             range: self.args.into.map_or(range.clone(), |db| Range::of_prefix(database::prefix(db))),
             writes: writes.len() as u64,

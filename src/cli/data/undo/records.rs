@@ -18,6 +18,7 @@ const EXPIRING_HASH: u8 = 4;
 
 pub(super) fn encode_head(head: &Head, out: &mut Vec<u8>) {
     out.put_u64(head.cluster_id);
+    out.put_u32(head.request);
     out.put_u8(head.is_forced.into());
     put_bytes(out, &head.range.start);
     put_bytes(out, &head.range.end);
@@ -30,6 +31,7 @@ pub(super) fn decode_head(body: &Bytes) -> Option<Head> {
     let from = &mut body.clone();
     Some(Head {
         cluster_id: from.try_get_u64().ok()?,
+        request: from.try_get_u32().ok()?,
         is_forced: from.try_get_u8().ok()? != 0,
         range: Range { start: take_bytes(from)?, end: take_bytes(from)?, ..Range::default() },
         writes: from.try_get_u64().ok()?,

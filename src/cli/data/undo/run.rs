@@ -106,6 +106,9 @@ impl Run<'_> {
         summary.conflicts = if self.choices.is_partial { 0 } else { conflicts };
 
         let Some(stop) = stop else {
+            if summary.exit() == Exit::Done {
+                Journal::delete_earlier(journal.head.cluster_id, journal.head.request);
+            }
             journal.delete();
             summary.print(self.global);
             return Ok(summary.exit());

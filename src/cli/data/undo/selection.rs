@@ -4,7 +4,7 @@ use super::revisions::Revisions;
 use synod_proto::kv::Range;
 use synod_redis::database;
 
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(super) enum Mistake {
     /// There is at least one.
     Revisions(Vec<Revisions>),
@@ -14,7 +14,7 @@ pub(super) enum Mistake {
     Flush(u64),
 }
 
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(super) struct Selection {
     pub(super) mistake: Mistake,
     pub(super) range: Range,
