@@ -98,26 +98,31 @@ function keepLineEnds(event) {
   const { value, selectionStart, selectionEnd } = byId("value");
   const before = value.slice(0, selectionStart);
   const after = value.slice(selectionEnd);
+  const { writing } = valueArea;
   // Text that replaces the whole value brings its own layout and line ends.
-  if (before + after === "") {
-    const form = valueArea.writing.form === "escapes" ? "escapes" : "plain";
-    valueArea.writing = { text: value, form, isCrlf: false };
-  }
+  const isWhole = before + after === "";
+  if (writing.form === "json" && !isWhole) return;
+  const form = writing.form === "escapes" ? "escapes" : "plain";
+  const isCrlf = writing.isCrlf && !isWhole;
 
-  const { form, isCrlf } = valueArea.writing;
-  if (!hasReturns || form === "json") return;
-  if (!/\r(?!\n)/.test(pasted) && endsLinesWithCrlf(pasted) && (isCrlf || !(before + after).includes("\n"))) {
-    valueArea.writing = { ...valueArea.writing, isCrlf: true };
+  // The browser's Undo would take back only the text. So the page inserts whatever also changes the form or the line ends.
+  const insert = (head, tail, kind) => {
+    event.preventDefault();
+    keepDraft({ text: head + tail, ...kind });
+    byId("value").setSelectionRange(head.length, head.length);
+  };
+
+  const keepsOneKind = !/\r(?!\n)/.test(pasted) && endsLinesWithCrlf(pasted) && (isCrlf || !(before + after).includes("\n"));
+  if (!hasReturns || keepsOneKind) {
+    const kind = { form, isCrlf: isCrlf || hasReturns };
+    if (kind.form !== writing.form || kind.isCrlf !== writing.isCrlf) insert(before + pasted.replaceAll("\r\n", "\n"), after, kind);
     return;
   }
 
   // Only escapes can show line ends of several kinds.
-  event.preventDefault();
   const withEscapes = (text) => (form === "escapes" ? text : text.replaceAll("\\", "\\\\")).replaceAll("\r", "\\x0d");
   const kept = (text) => withEscapes(isCrlf ? text.replaceAll("\n", "\r\n") : text);
-  const head = kept(before) + withEscapes(pasted);
-  keepDraft({ text: head + kept(after), form: "escapes", isCrlf: false });
-  byId("value").setSelectionRange(head.length, head.length);
+  insert(kept(before) + withEscapes(pasted), kept(after), { form: "escapes", isCrlf: false });
 }
 
 function startValueArea() {

@@ -114,6 +114,20 @@ fn pasted_text_keeps_its_line_ends() {
 }
 
 #[test]
+fn undo_never_mixes_the_old_text_with_the_pasted_form() {
+    let mut editor = Editor::start();
+    for (old, pasted) in [("1\r\n2", "1x"), ("1\n2", "1\r\nx"), (r#"{"a":1}"#, "[1]")] {
+        editor.open(old).command("selectAll").paste(pasted).command("undo");
+        let saved = editor.mark("1").type_text("7").save();
+        assert!([old, pasted].contains(&saved.replace('7', "1").as_str()), "{old:?} was saved as {saved:?}");
+    }
+
+    // A paste that changes only the text can be taken back.
+    editor.open("1\r\n2").mark("2").paste("x\r\ny").command("undo");
+    assert_eq!(editor.mark("1").type_text("7").save(), "7\r\n2");
+}
+
+#[test]
 fn new_line_ends_like_the_others() {
     let mut editor = Editor::start();
     for (old, new) in [
