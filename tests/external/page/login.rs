@@ -123,6 +123,27 @@ fn second_user_gets_no_keys_of_the_first() {
 }
 
 #[test]
+fn back_leads_to_no_key_of_the_first_user() {
+    let company = Company::start();
+    // One entry of the tab's history comes from a link, and two from clicks.
+    company.cluster.synod(["put", "hr/bob", "1"]).run().ok();
+    let mut browser = company.visit("#keys/hr/bob", "hr");
+    for name in ["ann", "bob"] {
+        click_row(&mut browser, name);
+        wait_for_text(&mut browser, "key-name", name);
+    }
+    click(&mut browser, "sign-out");
+    sign_in(&mut browser, &company.secrets["shop"]);
+    browser.wait_for(&rows_are(&["chair"]));
+
+    for _ in 0..2 {
+        browser
+            .eval("new Promise((resolve) => { addEventListener('hashchange', () => resolve(true)); history.back(); })");
+        assert_eq!(browser.eval(HAS_WAGES), false);
+    }
+}
+
+#[test]
 fn second_user_gets_no_writes_of_the_first() {
     let company = Company::start();
     let mut browser = company.visit("", "ops");

@@ -14,12 +14,22 @@ function showAddress() {
   const { key } = editor;
   const hash = key === null ? "#keys" : KEY_ADDRESS + percentEncoded(key).replace(/%(2f|3a)/g, decodeURIComponent);
   byId("keys-tab").hash = hash;
-  if (session.tab === keysTab && keyInAddress() !== key) history.pushState(null, "", hash);
+  if (session.tab === keysTab && keyInAddress() !== key) history.pushState({ user: session.user }, "", hash);
+}
+
+/** `page-has-one-user`: The tab's history outlasts the page, so each entry names its user. That of another user loses its key. */
+function claimAddress() {
+  const { user } = session;
+  const isOwn = (history.state?.user ?? user) === user;
+  history.replaceState({ user }, "", isOwn ? location.href : "#keys");
 }
 
 function followAddress() {
+  if (browser.about === null) return;
+  claimAddress();
+
   const key = keyInAddress();
-  if (key === editor.key || browser.about === null) return;
+  if (key === editor.key) return;
   if (key === null) return showInspector("nothing");
   const { prefix, delimiter, folders } = listing;
   const names = delimiter !== "" && key.startsWith(prefix) ? key.slice(prefix.length).split(delimiter).slice(0, -1) : [];
