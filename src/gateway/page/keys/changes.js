@@ -56,7 +56,7 @@ const restoreVersion = (key, change, after) =>
 
     // An expired version is refused before any question, and also if it expires during one.
     ttlLeft();
-    await approve({ op: "restore", subject: key, version, verb: "Restore", what: `version ${old.version}` });
+    await approve({ op: "restore", subject: key, version, expiresAt: old.expiresAt, verb: "Restore", what: `version ${old.version}` });
     const ttl_ms = ttlLeft();
 
     const action = { op: "put", value_base64: btoa(old.value), ...(old.lease === undefined ? { ttl_ms } : { lease_base64: btoa(old.lease) }) };

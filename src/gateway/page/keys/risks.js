@@ -15,6 +15,7 @@ const UNSEEN_KEYS = "All keys that begin with this are deleted, also those that 
  * @property {number} [version] the one that the key must have; 0 if it must be absent
  * @property {string} [unmet] the message if it has another one
  * @property {boolean} [hasLease] whether a put attaches the key to a lease
+ * @property {number | null} [expiresAt] of the version that a restore brings back
  */
 
 /** @type {(key: string) => boolean} */
@@ -53,7 +54,7 @@ async function approve(change) {
  * @param {Change} change
  * @returns {Promise<string[]>}
  */
-async function risksOf({ op, subject, version, unmet = "the key has changed.", hasLease = false }) {
+async function risksOf({ op, subject, version, unmet = "the key has changed.", hasLease = false, expiresAt = null }) {
   if (op === "revoke") return revocationRisks(subject);
   if (op === "delete prefix") return [UNSEEN_KEYS, ...(await harmsBelow(subject)), ...(await lossOf("all of them", { prefix: subject }))];
 
@@ -61,8 +62,8 @@ async function risksOf({ op, subject, version, unmet = "the key has changed.", h
   if (version !== undefined && version !== (entry?.version ?? 0)) throw new Error(unmet);
 
   if (isLockKey(subject)) {
-    if (op === "restore") throw new Error("only its holder can take a lock again.");
-    if (entry === null && !hasLease) throw new Error("a lock without a lease would block everyone. Take it with synod lock.");
+    if (op === "restore" && isClaim({ key: subject, expiresAt })) throw new Error("only its holder can take a lock again.");
+    if (op !== "restore" && entry === null && !hasLease) throw new Error("a lock without a lease would block everyone. Take it with synod lock.");
     if (entry !== null && isClaim(entry)) {
       if (op === "expire") throw new Error("only its owner can renew a lock, or a place in its queue. You can delete the key.");
       return [harmTo(subject)];

@@ -273,6 +273,29 @@ fn restoring_a_lock_is_refused_at_once() {
 }
 
 #[test]
+fn plain_key_among_the_locks_is_restored() {
+    let (cluster, mut browser) = start(&API);
+    for (key, change) in [("lock/changed", "put lock/changed new"), ("lock/deleted", "del lock/deleted")] {
+        synod(&cluster, &format!("put {key} old"));
+        synod(&cluster, change);
+        select(&mut browser, key);
+        restore(&mut browser);
+        wait_for_text(&mut browser, "outcome", "Restored");
+        assert_eq!(synod(&cluster, &format!("get {key}")), "old\n");
+    }
+}
+
+#[test]
+fn restoring_a_plain_key_over_a_held_lock_gets_a_warning() {
+    let (cluster, mut browser) = start(&API);
+    synod(&cluster, "put lock/job notes");
+    take_lock(&cluster);
+    select(&mut browser, "lock/job");
+    restore(&mut browser);
+    answer(&mut browser, BREAKS_LOCK, "confirm-no");
+}
+
+#[test]
 fn restoring_an_ended_lease_is_refused_at_once() {
     let (cluster, mut browser) = start(&API);
     for line in ["lease grant 1h --id web", "put address 10.0.0.1 --lease web", "lease revoke web"] {
