@@ -15,8 +15,10 @@ pub(crate) const SLOTS_MAX: usize = 1000;
 #[derive(Clone, Debug, Default)]
 pub(super) struct SlotRecord {
     slot: Slot,
-    /// The highest ballot at which it was proposed to this node.
+    /// The highest ballot at which it was proposed to this node, apart from `offer`.
     ballot: Ballot,
+    /// A higher proposal, with its time. The node may never accept it, so the stored vote stands until it does.
+    offer: Option<(Ballot, Time)>,
     kind: Option<EntryKind>,
     bytes: u32,
     commands: u32,
@@ -52,7 +54,7 @@ impl SlotRecord {
     fn raise(&mut self, ballot: Ballot) {
         if ballot > self.ballot {
             self.ballot = ballot;
-            self.accept = None;
+            self.accept = self.offer.take_if(|(offered, _)| *offered == ballot).map(|(_, at)| at);
             self.synced = None;
             self.votes.clear();
         }
@@ -112,9 +114,14 @@ impl Slots {
 
     pub(super) fn accept(&mut self, at: Time, slot: Slot, ballot: Ballot) {
         let Some(record) = self.record(slot) else { return };
-        record.raise(ballot);
+        if record.synced.is_none() {
+            record.raise(ballot);
+        }
+
         if record.ballot == ballot {
             record.accept.get_or_insert(at); // a leader may send it again
+        } else if record.offer.is_none_or(|(offered, _)| offered < ballot) && record.ballot < ballot {
+            record.offer = Some((ballot, at));
         }
     }
 

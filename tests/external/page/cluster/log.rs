@@ -3,9 +3,10 @@
 use super::{FIELDS, follow, wait_for_role, watch};
 use crate::page::ask;
 use crate::page::browser::Browser;
-use crate::support::{connect, start_cluster};
+use crate::support::{TestCluster, connect, start_cluster};
 use serde_json::{Value, json};
 use std::io::Write;
+use std::net::TcpStream;
 use std::time::Duration;
 
 /// Selects the cell of a slot in the row of a node, once it has this state.
@@ -22,14 +23,10 @@ fn states_of(node: u16) -> String {
     )
 }
 
-#[test]
-fn lost_write_is_only_a_vote() {
-    let mut cluster = start_cluster(3, &["--allow-faults"]);
-    let old_leader = cluster.wait_for_leader();
+/// Cuts off the leader of three nodes, which votes for four writes, until the others have chosen another write.
+/// Returns the slot of that write, and the connections that wait for the four.
+fn outvote(cluster: &mut TestCluster, old_leader: u16) -> (Value, Vec<TcpStream>) {
     let other = old_leader % 3 + 1;
-    let mut browser = watch(&cluster, old_leader);
-    let old_ballot = cluster.status(old_leader).expect("it runs")["ballot"].take();
-    let old_ballot = old_ballot.as_str().expect("a ballot");
 
     // These writes take one slot each, and reach no other node.
     cluster.ask(old_leader, "fault isolate 10m").expect("it runs");
@@ -48,6 +45,19 @@ fn lost_write_is_only_a_vote() {
             serde_json::from_str::<Value>(reply.lines().next().unwrap_or_default()).unwrap_or_default()["slot"].take();
         slot.is_u64()
     });
+    (slot, waiting)
+}
+
+#[test]
+fn lost_write_is_only_a_vote() {
+    let mut cluster = start_cluster(3, &["--allow-faults"]);
+    let old_leader = cluster.wait_for_leader();
+    let other = old_leader % 3 + 1;
+    let mut browser = watch(&cluster, old_leader);
+    let old_ballot = cluster.status(old_leader).expect("it runs")["ballot"].take();
+    let old_ballot = old_ballot.as_str().expect("a ballot");
+
+    let (slot, _waiting) = outvote(&mut cluster, old_leader);
     select(&mut browser, &slot, other, "applied");
     browser.wait_for(&format!("!{FIELDS}['proposal of n{old_leader}']"));
     let fields = browser.eval(FIELDS);
@@ -59,6 +69,29 @@ fn lost_write_is_only_a_vote() {
     cluster.ask(old_leader, "fault clear").expect("it runs");
     browser.wait_for(&format!("{FIELDS}.writes === 'kept=2' && {FIELDS}.applied === 'n1 n2 n3'"));
     assert_eq!(browser.eval(&format!("JSON.stringify({FIELDS}).includes('lost')")), false);
+}
+
+#[test]
+fn older_vote_outlasts_a_proposal_that_is_not_accepted() {
+    let mut cluster = start_cluster(3, &["--allow-faults"]);
+    let old_leader = cluster.wait_for_leader();
+    let mut browser = watch(&cluster, old_leader);
+    let (kept, _waiting) = outvote(&mut cluster, old_leader);
+    let open = json!(kept.as_u64().expect("a slot") + 1);
+    select(&mut browser, &open, old_leader, "accepted");
+
+    // The new leader proposes the next slot to two nodes that ignore it.
+    let others = [old_leader % 3 + 1, (old_leader + 1) % 3 + 1];
+    let leads = cluster.status(others[0]).expect("it runs")["role"] == "leader";
+    let [leader, follower] = if leads { others } else { [others[1], others[0]] };
+    let mut writer = connect(cluster.debug_address(leader));
+    for (node, fault) in [(follower, "acceptor down 10m"), (old_leader, "clear"), (old_leader, "acceptor down 10m")] {
+        cluster.ask(node, &format!("fault {fault}")).expect("it runs");
+    }
+    writer.write_all(b"put open 3\n").expect("the node reads");
+
+    select(&mut browser, &open, leader, "accepted");
+    select(&mut browser, &open, old_leader, "older vote");
 }
 
 #[test]
