@@ -86,8 +86,8 @@ pub(super) fn check_no_part_of_flush(reader: &mut Reader<'_>, plan: &Plan) -> Re
 
         if !is_whole {
             return Err(UndoError::incomplete(format!(
-                "these revisions are only a part of a flush. `synod undo --flush={flush}` takes back all of it, and \
-                 --partial only this part"
+                "these revisions are only a part of a flush. Name all of them, or run `synod undo --flush={flush}` as a \
+                 user who may read all keys. --partial takes back only this part"
             )));
         }
     }

@@ -201,7 +201,11 @@ impl Undo<'_> {
         self.summary.transactions = write::put_in_order(&mut writes);
         self.announce();
 
+        let cluster_id = self.client.cluster_id().map_or(0, ClusterId::get);
         if self.args.dry_run || writes.is_empty() {
+            if !self.args.dry_run && self.summary.exit() == Exit::Done {
+                Journal::delete_earlier(cluster_id, self.request);
+            }
             self.summary.changed = writes.len() as u64;
             self.summary.print(self.global);
             return Ok(self.summary.exit());
@@ -220,7 +224,7 @@ impl Undo<'_> {
         }
 
         let head = Head {
-            cluster_id: self.client.cluster_id().map_or(0, ClusterId::get),
+            cluster_id,
             request: self.request,
             is_forced: self.args.force && self.args.into.is_none(),
             range: self.args.into.map_or(range.clone(), |db| Range::of_prefix(database::prefix(db))),
