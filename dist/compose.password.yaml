@@ -58,11 +58,16 @@ services:
   client:
     <<: *admin
     extends: { file: compose.yaml, service: client }
+  data-reader:
+    extends: { file: compose.yaml, service: data-reader }
+    environment: *tls
+    volumes: ["secured-data-1:/var/lib/synod", "tls-admin:/etc/synod:ro"]
   archive:
     <<: *admin
     extends: { file: compose.yaml, service: archive }
     depends_on: *credentials
   archive-reader:
+    <<: *admin
     extends: { file: compose.yaml, service: archive-reader }
 
   # Runs at every `up`. It creates the certificates and users that are missing, and gives each volume under /out its own

@@ -117,6 +117,15 @@ services:
     depends_on:
       init: { condition: service_completed_successfully }
 
+  # For `run --rm data-reader undo --flush --data-dir /var/lib/synod/data`. It has the volume of node 1, but not that
+  # node's memory limit. `up` does not start this service.
+  data-reader:
+    <<: *command
+    entrypoint: [synod]
+    logging: { driver: none } # its output has keys and values
+    scale: 0
+    volumes: ["data-1:/var/lib/synod"]
+
   # Copies the log continuously, so that any moment can be restored. COMPOSE_PROFILES=archive turns it on.
   # It is healthy while it stores files. `docker compose stop` ends it together with the nodes, so it can miss the last
   # writes and exit with code 3.

@@ -83,6 +83,18 @@ fn lose_the_ca(engine: &mut Engine<'_>) {
     assert_eq!(read(engine, "ca.crt"), ca);
 }
 
+/// Both readers need the admin's certificate for that.
+fn undo_from_files(engine: &mut Engine<'_>) {
+    succeeds(engine.run("docker compose up --wait"));
+    let written: serde_json::Value = serde_json::from_str(&synod(engine, "put mistake 1 --output json")).unwrap();
+    for (reader, source) in
+        [("data-reader", "--data-dir /var/lib/synod/data"), ("archive-reader", "--archive /var/lib/synod/archive")]
+    {
+        let undo = format!("docker compose run --rm -T {reader} undo {} --dry-run {source}", written["revision"]);
+        wait_until(reader, || engine.run(&undo).1.contains("\tmistake\t"));
+    }
+}
+
 #[test]
 fn every_procedure_works_with_a_password() {
     let Some(network) = Network::create() else { return };
@@ -118,6 +130,7 @@ fn every_procedure_works_with_a_password() {
     succeeds(engine.run(&format!("echo ARCHIVE_DIR={} >>dist/.env", shipped.display())));
     archive_and_salvage(&mut engine);
     assert!(shipped.join("archive").is_dir());
+    undo_from_files(&mut engine);
     assert_eq!(engine.run(&format!("grep -rlF {password} volumes shipped")), (1, String::new()));
 }
 
