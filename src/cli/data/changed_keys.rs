@@ -3,13 +3,12 @@
 //! A watch covers a range, and has both values of every change in it: 2.5 MB for each edit of a bitmap of ten million bits. So
 //! a watch of keys only first finds where the wanted changes are, and only those parts of the history are read in full.
 
-use super::changes::Change;
-use super::history::{each_change, each_changed_key};
+use super::changes::{Change, Outline};
+use super::history::{each_change, each_changed_key, is_compacted};
 use crate::cli::Global;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;
-use synod_client::Cause;
 use synod_client::blocking::{Client, Error};
 use synod_proto::kv::{Range, query};
 
@@ -17,14 +16,6 @@ use synod_proto::kv::{Range, query};
 const LARGE_CHANGE_BYTES_MIN: usize = 16 << 10;
 /// A range is split once the large changes of other keys exceed the wanted ones by this much.
 const WASTED_BYTES_MAX: usize = 1 << 20;
-
-/// A change without its values.
-#[derive(Clone, Copy)]
-pub(super) struct Outline<'a> {
-    pub(super) revision: u64,
-    pub(super) key: &'a [u8],
-    pub(super) is_removal: bool,
-}
 
 /// The revisions after one and up to another.
 #[derive(Clone, Copy)]
@@ -60,11 +51,6 @@ pub(super) fn each_outline(
         }
         read => read,
     }
-}
-
-/// Whether the nodes have dropped the changes that were asked for.
-pub(super) fn is_compacted(error: &Error) -> bool {
-    matches!(error, Error::NotDone(failure) if failure.cause == Cause::Compacted)
 }
 
 /// Visits the changes of each key within its span, with their previous values. Only those of one key come in order.

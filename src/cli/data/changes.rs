@@ -1,6 +1,5 @@
 //! A change as `history` and `watch` show it, with its time and user.
 
-use super::changed_keys::Outline;
 use super::show::line;
 use super::text;
 use crate::cli::Output;
@@ -17,6 +16,14 @@ pub(super) struct Change {
     pub(super) details: Details,
     /// `None`: the watch has no previous values.
     pub(super) before: Option<Before>,
+}
+
+/// A change without its values.
+#[derive(Clone, Copy)]
+pub(super) struct Outline<'a> {
+    pub(super) revision: u64,
+    pub(super) key: &'a [u8],
+    pub(super) is_removal: bool,
 }
 
 /// What a watch with previous values adds.

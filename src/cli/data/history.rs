@@ -1,6 +1,5 @@
 //! The recent past: `synod history`, which is a watch with an end, and `get --at`.
 
-use super::changed_keys::is_compacted;
 use super::changes::{Change, key_line};
 use super::hints::{key_hint, pattern_hint};
 use super::requests::run_pages;
@@ -333,4 +332,9 @@ pub(super) fn get(global: &Global, client: &mut Client, op: RequestOp, form: &Fo
     let (output, code) = show_reply(global, &form.read(served));
     print(&output)?;
     Ok(code)
+}
+
+/// Whether the nodes have dropped the changes that were asked for.
+pub(super) fn is_compacted(error: &Error) -> bool {
+    matches!(error, Error::NotDone(failure) if failure.cause == Cause::Compacted)
 }

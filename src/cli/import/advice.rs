@@ -1,11 +1,18 @@
 //! The commands that an import suggests: how to continue it, and how to import a key that it has left out.
 
 use super::ImportArgs;
-use super::merge::ListPlace;
 use crate::cli::Global;
 use crate::cli::global::cluster_flags;
 use crate::cli::shell_words::{flag, saved_key, shell_word};
 use std::os::unix::ffi::OsStrExt;
+
+/// How far the merge of a list has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ListPlace {
+    pub(super) line: u64,
+    /// The number of saved elements that were certainly added.
+    pub(super) elements: usize,
+}
 
 /// The words of the running command, quoted for a shell.
 pub(super) struct Advice {

@@ -1,13 +1,13 @@
 //! Finds out whether keys lack their files only because a checkout or a copy is incomplete.
 
 use super::folder::EmptyFolder;
+use super::git::{git, working_copy};
 use crate::cli::{CliError, CliResult};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::process::Command;
 use synod_command::console::counted;
 use synod_command::render::quote;
 
@@ -81,26 +81,6 @@ pub(super) fn check_sparse(folder: &Path, prefix: &[u8], deleted: &[&[u8]]) -> C
 fn with_prefix<'a>(keys: &'a [&'a [u8]], prefix: &[u8]) -> &'a [&'a [u8]] {
     let rest = &keys[keys.partition_point(|key| *key < prefix)..];
     &rest[..rest.partition_point(|key| key.starts_with(prefix))]
-}
-
-/// The root of the innermost working copy that has the folder with this real path.
-pub(super) fn working_copy(folder: &Path) -> Option<&Path> {
-    folder.ancestors().find(|above| above.join(".git").exists())
-}
-
-/// Runs git in `folder`, and returns its output. The error says why it has failed, or is not installed.
-pub(super) fn git(folder: &Path, arguments: &[&str]) -> Result<Vec<u8>, String> {
-    let mut git = Command::new("git");
-    // `core.fsmonitor` would let the repository's configuration start a program.
-    git.args(["-c", "core.fsmonitor="]).args(arguments).current_dir(folder);
-    // In a git hook, these describe the hook's repository.
-    git.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
-
-    let output = git.output().map_err(|error| error.to_string())?;
-    if !output.status.success() {
-        return Err(String::from_utf8_lossy(&output.stderr).lines().next().unwrap_or_default().to_owned());
-    }
-    Ok(output.stdout)
 }
 
 /// Whether git's configuration makes the checkout at `root` sparse. The file with the patterns proves nothing, because

@@ -1,10 +1,11 @@
 //! `synod sync`: makes a prefix equal to a folder, by default in one conditional transaction.
 //!
 //! * `folder`: reads the files. `private`: those that git ignores. `plan`: what happens to each key.
-//! * `checkout`: notices files that git has left out. `writes`: the transactions. `moves`: renamed files.
+//! * `checkout`: notices files that git has left out. `git`: runs it. `writes`: the transactions. `moves`: renamed files.
 
 mod checkout;
 mod folder;
+mod git;
 mod moves;
 mod plan;
 mod private;

@@ -2,7 +2,7 @@
 //!
 //! Git itself is asked, because only its index says which files are tracked although a pattern matches them.
 
-use super::checkout::{git, working_copy};
+use super::git::{git, working_copy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;

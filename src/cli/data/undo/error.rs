@@ -1,7 +1,6 @@
 //! Why an undo ends before it has written anything.
 
-use crate::cli::data::changed_keys::is_compacted;
-use crate::cli::data::history::OTHER_SOURCES;
+use crate::cli::data::history::{OTHER_SOURCES, is_compacted};
 use crate::cli::data::show::show_error;
 use crate::cli::{CliError, CliResult, Exit, Global};
 use std::{fmt, io};

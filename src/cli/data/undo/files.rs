@@ -6,8 +6,7 @@
 use super::plan::Plan;
 use super::room::Memory;
 use crate::cli::archive::{self, Catalog};
-use crate::cli::data::changed_keys::Outline;
-use crate::cli::data::changes::Change;
+use crate::cli::data::changes::{Change, Outline};
 use crate::cli::{CliError, CliResult, Exit, restore, salvage};
 use bytes::Bytes;
 use std::collections::BTreeMap;

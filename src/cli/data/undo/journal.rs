@@ -7,7 +7,7 @@
 //! The file has [`MAGIC`], the [`Journal::revision`], a record with the [`Head`], one [`Mark`] for each write, and a record for
 //! each write. A record is its length as a `u64`, its body, and the CRC-32 of that. Only the revision and the marks change.
 
-use super::records;
+use super::records::{self, Head};
 use super::room::{Memory, check_disk};
 use super::write::Write;
 use bytes::Bytes;
@@ -16,7 +16,6 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use synod_client::status::StatusView;
-use synod_proto::kv::Range;
 
 /// It is written last, so that an incomplete file has none. The digit is the version of the format.
 const MAGIC: &[u8; 8] = b"SYNODUN1";
@@ -31,22 +30,6 @@ const BUFFER_BYTES: usize = 1 << 20;
 const RECORD_OVERHEAD_BYTES: u64 = 48;
 /// An undo is large from this size on.
 const LARGE_BYTES_MIN: u64 = 1 << 20;
-
-/// What holds for all writes.
-pub(super) struct Head {
-    pub(super) cluster_id: u64,
-    /// A checksum of what the user has asked for. A repeat of the undo has the same.
-    pub(super) request: u32,
-    /// Whether the writes overwrite any version.
-    pub(super) is_forced: bool,
-    /// It has all their keys.
-    pub(super) range: Range,
-    pub(super) writes: u64,
-    /// The conflicts that `--partial` has left out of the plan.
-    pub(super) skipped: u64,
-    /// The plan lacks the named revisions up to this one.
-    pub(super) lost_up_to: Option<u64>,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mark {

@@ -1,6 +1,5 @@
 //! The bodies of the records in a journal. Integers are big-endian, and each byte string follows its length as a `u32`.
 
-use super::journal::Head;
 use super::state::Operation;
 use super::write::{Phase, Write};
 use crate::cli::collection_writes::entry::Entry;
@@ -15,6 +14,22 @@ const STRING: u8 = 1;
 const LEASED_STRING: u8 = 2;
 const COLLECTION: u8 = 3;
 const EXPIRING_HASH: u8 = 4;
+
+/// What holds for all writes.
+pub(super) struct Head {
+    pub(super) cluster_id: u64,
+    /// A checksum of what the user has asked for. A repeat of the undo has the same.
+    pub(super) request: u32,
+    /// Whether the writes overwrite any version.
+    pub(super) is_forced: bool,
+    /// It has all their keys.
+    pub(super) range: Range,
+    pub(super) writes: u64,
+    /// The conflicts that `--partial` has left out of the plan.
+    pub(super) skipped: u64,
+    /// The plan lacks the named revisions up to this one.
+    pub(super) lost_up_to: Option<u64>,
+}
 
 pub(super) fn encode_head(head: &Head, out: &mut Vec<u8>) {
     out.put_u64(head.cluster_id);

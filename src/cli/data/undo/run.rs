@@ -1,12 +1,14 @@
 //! Runs the writes of a journal, new or resumed. If they stop, it says what is done, and prints the command that finishes.
 
 use super::error::UndoError;
-use super::journal::{Head, Journal, Mark};
+use super::journal::{Journal, Mark};
+use super::records::Head;
 use super::report::{Summary, print_refusal};
 use super::room::Memory;
 use super::writer::{Choices, EarlierRun, Stop, Tally, Writer};
 use crate::cli::collection_writes::clock::Clock;
-use crate::cli::data::changed_keys::{Span, each_outline, is_compacted};
+use crate::cli::data::changed_keys::{Span, each_outline};
+use crate::cli::data::history::is_compacted;
 use crate::cli::data::show::{show_error, show_unknown_writes};
 use crate::cli::global::cluster_flags;
 use crate::cli::shell_words::flag;

@@ -7,6 +7,7 @@
 use super::part::{ListEnd, Saved};
 use super::{Conflict, MergeError};
 use crate::cli::collection_writes::requests::Requests;
+use crate::cli::import::advice::ListPlace;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,14 +18,6 @@ use synod_redis::layout::Kind;
 
 /// A list is read this many times if the node drops the version that is being read, as after a failover.
 const READS_MAX: u32 = 3;
-
-/// How far the merge of a list has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli::import) struct ListPlace {
-    pub(in crate::cli::import) line: u64,
-    /// The number of saved elements that were certainly added.
-    pub(in crate::cli::import) elements: usize,
-}
 
 /// The place in the last list whose merge has begun. The thread that handles signals reads it too.
 #[derive(Clone, Debug, Default)]

@@ -15,11 +15,11 @@
 mod lists;
 mod part;
 
-pub(super) use lists::{ListPlace, ListProgress};
+pub(super) use lists::ListProgress;
 pub(super) use part::ListEnd;
 
 use super::ImportArgs;
-use super::advice::Advice;
+use super::advice::{Advice, ListPlace};
 use super::locks::{LockKey, is_lock_key, look_at};
 use super::writer::Writer;
 use crate::cli::Global;
