@@ -83,7 +83,7 @@ impl Verb {
         self.help().0.contains("KEY…")
     }
 
-    /// [`Verb::help`], followed by the command's other forms.
+    /// `Verb::help`, followed by the command's other forms.
     pub fn forms(self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let others = LEASE_FORMS.into_iter().filter(move |_| self == Verb::Lease);
         [self.help()].into_iter().chain(others)

@@ -52,7 +52,7 @@ pub struct Program {
     /// The address of the Redis client, for the slow log; empty if it is unknown. `None`: the node has made up the commands.
     pub client: Option<Bytes>,
     /// Scripts that the executor may not know: their SHA-1 in lower-case hexadecimal, and their text. The entries of
-    /// [`Program::receipt_requests`] are among them.
+    /// `Program::receipt_requests` are among them.
     pub scripts: Vec<(Bytes, Bytes)>,
     /// The longest reply for which the client's node has reserved memory; `None`: any.
     pub reply_bytes_max: Option<u32>,

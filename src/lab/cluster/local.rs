@@ -246,7 +246,7 @@ impl LocalCluster {
         certificates.map_or_else(String::new, |folder| folder.exports(&Holder::User("admin".into())))
     }
 
-    /// The variables that [`LocalCluster::exports`] sets.
+    /// The variables that `LocalCluster::exports` sets.
     pub fn tls_variables(&self) -> Vec<(&'static str, PathBuf)> {
         let Some(folder) = &self.certificates else { return Vec::new() };
         let Files { ca, own } = folder.files(&Holder::User("admin".into()));
