@@ -17,10 +17,13 @@
 //!   it becomes spare.
 //!
 //! Disk usage (`directory-is-bounded`): two snapshots, and a third that is being written or spare. Between two of them
-//! the log grows by the larger of `--snapshot-bytes` and a quarter of a snapshot. While one is written, it grows by no
-//! more than that again before the older snapshot is removed. For a peer (`snapshot-in-transfer-stays`) it grows by no
-//! more than a snapshot and three times `--snapshot-bytes` in all. With data D and snapshot bytes S, this is below
+//! the log grows by an *interval*: the larger of `--snapshot-bytes` and a quarter of a snapshot. While one is written, it
+//! grows by no more than that again before the older snapshot is removed. For a peer (`snapshot-in-transfer-stays`) it grows
+//! by no more than a snapshot and three times `--snapshot-bytes` in all. With data D and snapshot bytes S, this is below
 //! `4·D + 6·S`. No snapshot lies inside a chain, so each of the three intervals may be longer by one chain.
+//!
+//! On a larger disk, an interval is a sixteenth of the disk, up to a whole snapshot. The bound then rises by three times
+//! that increase, to less than `6.25·D + 6·S`.
 //!
 //! A node that is behind needs more: the log of the votes above what it has applied, and everything after them until it
 //! has caught up, because no snapshot can replace these votes.
@@ -71,6 +74,12 @@ use write::{SnapshotWrite, WriteError};
 /// `snapshot-in-transfer-stays`: the log that is kept for a peer is at most this many times `--snapshot-bytes` longer
 /// than a snapshot.
 const SENDING_LOG: u64 = 3;
+
+/// The log may grow by this fraction of the disk between two snapshots. On a disk of four times the data, that is the
+/// quarter of a snapshot by which it may always grow.
+const INTERVALS_PER_DISK: u64 = 16;
+/// The log holds this many intervals: those before and after the newest snapshot, and one while the next is written.
+const INTERVALS_IN_LOG: u64 = 3;
 
 /// `copying-counts-as-work`: for the interval and the pace of snapshots, this many copied bytes count as one byte of the log.
 const COPIED_PER_LOG_BYTE: u64 = 4;
@@ -306,9 +315,16 @@ impl<Fs: Files> Snapshots<Fs> {
         }
     }
 
-    /// Bytes by which the log grows between two snapshots. For large snapshots this is more than `--snapshot-bytes`:
-    /// otherwise a node with much data would write little else.
+    /// Bytes by which the log grows between two snapshots. A longer log than a snapshot would save few writes, and slow
+    /// down a start.
     fn interval(&self) -> u64 {
+        let affordable = self.disk.bytes / INTERVALS_PER_DISK;
+        self.least_interval().max(affordable.min(self.newest_bytes()))
+    }
+
+    /// The interval on a small disk. For large snapshots this is more than `--snapshot-bytes`: otherwise a node with much
+    /// data would write little else.
+    fn least_interval(&self) -> u64 {
         self.snapshot_bytes.max(self.newest_bytes() / 4)
     }
 
@@ -336,7 +352,9 @@ impl<Fs: Files> Snapshots<Fs> {
     fn waits_for_peer(&self, context: &TurnContext<'_, Fs>) -> bool {
         let sent_at = self.transfer.sent_at();
         let is_sent = sent_at.is_some_and(|at| context.now.since(at) < SEND_TIMEOUT);
-        let log_bytes_max = self.newest_bytes() + SENDING_LOG * self.snapshot_bytes;
+        // Longer intervals must not use up the log that is kept for the peer.
+        let lengthening = INTERVALS_IN_LOG * (self.interval() - self.least_interval());
+        let log_bytes_max = self.newest_bytes() + SENDING_LOG * self.snapshot_bytes + lengthening;
         let copied = context.copied() - self.copied_at_begin; // `copying-counts-as-work`
         is_sent && context.storage.wal().bytes() + copied + self.interval() < log_bytes_max
     }

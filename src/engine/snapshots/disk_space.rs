@@ -45,7 +45,7 @@ pub(super) struct DiskState {
     /// When a file was last removed for lack of space; `None`: its space must have returned.
     pub(super) removed_at: Option<Time>,
     /// The free space, the log and the snapshots together, bytes. Only other programs change it.
-    bytes: u64,
+    pub(super) bytes: u64,
     /// When `bytes` is measured next.
     measure_at: Time,
     /// Whether the data has fitted at any time since the start. A store that starts far beyond its limit goes on taking

@@ -261,8 +261,8 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_SEGMENT_BYTES", value_name = "SIZE", default_value = "16MiB", value_parser = units::parse_size)]
     pub segment_bytes: u64,
 
-    /// Take a snapshot when the log has grown by this size, or by a quarter of the last snapshot if that is larger; the
-    /// older log is kept for a while. Higher values mean fewer snapshots and slower starts
+    /// Take a snapshot when the log has grown by this size, or by the size of the last snapshot if that is larger (down to
+    /// a quarter of it on a small disk); the older log is kept for a while. Higher values mean fewer snapshots and slower starts
     #[arg(long, env = "SYNOD_SNAPSHOT_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = units::parse_size)]
     pub snapshot_bytes: u64,
 

@@ -256,6 +256,7 @@ impl Checks {
     /// Checks the size of a node's directory at the end of a run. With two snapshots, the bound is:
     /// * four times the larger snapshot,
     /// * six times the log growth between two snapshots,
+    /// * three times what a large disk adds to that growth, which is then a whole snapshot instead of a quarter,
     /// * twice the log growth while a slot above the older snapshot waited to be applied (`log_growth`): a record that
     ///   does not fit leaves the rest of its segment unused.
     ///
@@ -301,7 +302,11 @@ impl Checks {
         match kept {
             [newest, .., older] => {
                 let largest = newest.bytes.max(older.bytes);
-                4 * largest + 6 * between + 2 * disk.log_growth.longest_above(older.slot, disk.written)
+                let lengthening = largest.saturating_sub(snapshot_bytes.max(largest / 4));
+                4 * largest
+                    + 6 * between
+                    + 3 * lengthening
+                    + 2 * disk.log_growth.longest_above(older.slot, disk.written)
             }
             _ => 4 * disk.written + 4 * segment_bytes + 2 * kept.first().map_or(0, |only| only.bytes),
         }

@@ -53,13 +53,21 @@ struct Writer {
 
 /// A node on the directory that leads.
 fn begin(disk: &SimDisk) -> Result<(Turn<SimDisk>, RecordingEnvironment), RecoverError> {
+    begin_with(disk, |_| {})
+}
+
+fn begin_with(
+    disk: &SimDisk,
+    change: impl FnOnce(&mut Settings),
+) -> Result<(Turn<SimDisk>, RecordingEnvironment), RecoverError> {
     let options = Options {
         segment_bytes: SEGMENT_BYTES,
         snapshot_bytes: 2 * u64::from(SEGMENT_BYTES),
         ..Options::new(NodeId(1), "test", 7)
     };
-    let settings =
+    let mut settings =
         Settings { cluster_name: "test".into(), cache_bytes: 0, ..Settings::new(NodeId(1), vec![NodeId(1)]) };
+    change(&mut settings);
     let (turn, _) = recover::recover(disk.clone(), &options, settings, |_| {})?;
     Ok((turn, RecordingEnvironment::default()))
 }
@@ -276,6 +284,32 @@ fn segments_that_were_taken_away_by_somebody_else_are_missed() {
         panic!("it started on {:?}", segments(&disk));
     };
     assert!(matches!(why, OpenError::Missing { .. } | OpenError::NoSnapshot { .. }), "{first}: {why}");
+}
+
+/// Overwrites a store of 1 MB on a disk that holds it `copies` times. Returns the longest log after the newest snapshot, as a
+/// percentage of the data. That is the interval, and a few writes while the next snapshot is written.
+fn longest_log_percent(copies: u64) -> u64 {
+    const VALUES: u64 = 250;
+    const VALUE_BYTES: u64 = 4_000;
+    let disk = SimDisk::new(5);
+    disk.set_capacity(copies * VALUES * VALUE_BYTES);
+    let (mut turn, mut env) = begin_with(&disk, |settings| settings.disk_reserve = 1 << 16).unwrap();
+    let mut writer = Writer::default();
+    writer.work(&mut turn, &mut env, 0).unwrap();
+
+    let mut log_bytes_max = 0;
+    for number in 1..=3 * VALUES {
+        let op = put(format!("large-{}", number % VALUES), vec![b'v'; VALUE_BYTES as usize]);
+        writer.ask(&mut turn, &mut env, numbered(number, op)).unwrap();
+        log_bytes_max = log_bytes_max.max(turn.storage_status().snapshots.log_bytes);
+    }
+    100 * log_bytes_max / (VALUES * VALUE_BYTES)
+}
+
+#[test]
+fn interval_is_a_sixteenth_of_the_disk_up_to_a_snapshot() {
+    let percents = [5, 8, 16, 1_000].map(longest_log_percent);
+    assert!(matches!(percents, [30..=45, 49..=64, 99..=114, 99..=114]), "{percents:?}");
 }
 
 /// A node that has begun to write a requested snapshot.

@@ -87,7 +87,8 @@ fn scaled_cluster(case: Case, seed: u64) -> SickCluster {
     thresholds.paxos.ahead_bytes /= SCALE;
     cluster.scenario.set_thresholds(thresholds);
 
-    let snapshot_bytes = if case.needs_snapshot { MISSED_BYTES / 3 } else { 100 * MISSED_BYTES };
+    // Each snapshot has twice the data of the one before. The older of the last two must lie beyond what a leader keeps for a peer.
+    let snapshot_bytes = if case.needs_snapshot { MISSED_BYTES / 6 } else { 100 * MISSED_BYTES };
     for node in cluster.scenario.ids() {
         cluster.scenario.set_log_sizes(node, SEGMENT_BYTES / 2, snapshot_bytes as u64);
         cluster.scenario.set_sync_time(node, Duration::from_millis(2));
