@@ -188,6 +188,9 @@ pub(super) fn notes(status: &StatusView) -> Vec<String> {
     if status.disk_stalled {
         notes.push("waits for its disk".into());
     }
+    if status.snapshot_delays_writes {
+        notes.push("writes wait for a snapshot".into());
+    }
     if !status.faults.is_empty() {
         notes.push(format!("faults: {}", cell(&status.faults)));
     }

@@ -30,6 +30,10 @@ pub(crate) const MEMORY_EVERY: Duration = Duration::from_millis(25);
 /// While a snapshot is written, each turn writes as many bytes of it as were appended to the log: at least one block,
 /// and at most this many.
 pub(crate) const SNAPSHOT_SLICE_MAX_BYTES: u64 = 1 << 20;
+/// `snapshot-outruns-copies`: a turn writes up to this many slices of a snapshot that must hurry.
+pub(crate) const HURRIED_SLICES_MAX: u64 = 8;
+/// `snapshot-outruns-copies`: entries wait while their copies exceed by this much what a snapshot has earned.
+pub(crate) const COPIED_AHEAD_BYTES: u64 = 8 << 20;
 /// A snapshot is synced after this many bytes. Most of them are on the disk by then, because writeback starts after
 /// each block.
 pub(crate) const SNAPSHOT_SYNC_BYTES: u64 = 32 << 20;

@@ -53,7 +53,7 @@ pub use info::{Offer, SnapshotInfo, SnapshotView};
 
 use super::damage::DamageLog;
 use super::fatal::Fatal;
-use super::limits::{PEER_LOG_CHECK_EVERY, SEND_TIMEOUT, SNAPSHOT_RETRY_AFTER};
+use super::limits::{HURRIED_SLICES_MAX, PEER_LOG_CHECK_EVERY, SEND_TIMEOUT, SNAPSHOT_RETRY_AFTER};
 use crate::kv::State;
 use crate::kv::item::{Mismatch, Summary};
 use crate::machine::{Directive, Machine, Note, TURN_COPIED_BYTES};
@@ -373,6 +373,7 @@ impl<Fs: Files> Snapshots<Fs> {
 
         let since = context.storage.wal().end().unwrap_or(self.since);
         let header = context.begin_snapshot();
+        context.machine.snapshot_access().pace(&self.thresholds);
         self.is_requested = false;
         self.owed_bytes = 0;
         self.copied_at_begin = context.copied();
@@ -409,9 +410,13 @@ impl<Fs: Files> Snapshots<Fs> {
         let for_copies = (context.copied() - self.copied_and_paid).min(TURN_COPIED_BYTES / COPIED_PER_LOG_BYTE);
         self.copied_and_paid += for_copies;
         let owed_bytes = if self.is_urgent() { u64::MAX } else { self.owed_bytes };
-        let bytes = owed_bytes.min(self.thresholds.snapshot_slice_bytes).max(for_copies);
+        let slice_bytes = self.thresholds.snapshot_slice_bytes;
+        // `snapshot-outruns-copies`
+        let overdue_bytes = context.machine.state().snapshot_overdue_bytes().min(HURRIED_SLICES_MAX * slice_bytes);
+        let bytes = owed_bytes.min(slice_bytes).max(for_copies).max(overdue_bytes);
 
         let written = write.step(bytes, &self.thresholds, context.machine);
+        context.machine.snapshot_access().note_written(write.written_bytes());
         self.owed_bytes = self.owed_bytes.saturating_sub(write.written_bytes() - before);
         match written {
             Ok(()) => {}

@@ -4,7 +4,7 @@
 //! Not here: limits that are in `Settings`, or that follow the size of a segment.
 
 use crate::limits::{
-    CHUNKS_WAITING_MAX, FILE_CUT_BYTES, REPAIR_TURN_BYTES, SERVE_TURN_BYTES, SNAPSHOT_FREE_ITEMS,
+    CHUNKS_WAITING_MAX, COPIED_AHEAD_BYTES, FILE_CUT_BYTES, REPAIR_TURN_BYTES, SERVE_TURN_BYTES, SNAPSHOT_FREE_ITEMS,
     SNAPSHOT_SLICE_MAX_BYTES, SNAPSHOT_SYNC_BYTES, TRANSFERS_WAITING_MAX,
 };
 use crate::storage::AHEAD_SLICE_BYTES;
@@ -22,6 +22,9 @@ pub struct Thresholds {
     pub snapshot_slice_bytes: u64,
     pub snapshot_sync_bytes: u64,
     pub snapshot_free_items: usize,
+    /// The most data of which a second copy fits into memory (`snapshot-outruns-copies`). A real node lowers this one too.
+    pub unpaced_bytes: u64,
+    pub copied_ahead_bytes: u64,
     pub file_cut_bytes: u64,
     pub serve_turn_bytes: u64,
     pub repair_turn_bytes: usize,
@@ -30,7 +33,7 @@ pub struct Thresholds {
 }
 
 impl Thresholds {
-    /// The thresholds of a real node.
+    /// The thresholds of a real node with unlimited memory.
     pub const REAL: Thresholds = Thresholds {
         paxos: replica::Thresholds::REAL,
         ahead_slice_bytes: AHEAD_SLICE_BYTES,
@@ -38,6 +41,8 @@ impl Thresholds {
         snapshot_slice_bytes: SNAPSHOT_SLICE_MAX_BYTES,
         snapshot_sync_bytes: SNAPSHOT_SYNC_BYTES,
         snapshot_free_items: SNAPSHOT_FREE_ITEMS,
+        unpaced_bytes: u64::MAX,
+        copied_ahead_bytes: COPIED_AHEAD_BYTES,
         file_cut_bytes: FILE_CUT_BYTES,
         serve_turn_bytes: SERVE_TURN_BYTES,
         repair_turn_bytes: REPAIR_TURN_BYTES,

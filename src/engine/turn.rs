@@ -175,7 +175,7 @@ impl<F: Files> Turn<F> {
         self.never_blocks = true;
     }
 
-    /// Replaces the thresholds, before [`Turn::start`]. For simulations.
+    /// Replaces the thresholds, before [`Turn::start`].
     pub fn set_thresholds(&mut self, thresholds: Thresholds) {
         self.machine.set_thresholds(thresholds.paxos);
         self.storage.wal_mut().set_ahead_slice_bytes(thresholds.ahead_slice_bytes);

@@ -2,6 +2,8 @@
 
 use synod_engine::machine::Quota;
 use synod_engine::memory_shares::Share;
+use synod_engine::thresholds::Thresholds;
+use synod_gateway::config::Config;
 
 /// Smallest `--queue-bytes`: the largest request must fit.
 pub(super) const QUEUE_BYTES_MIN: u64 = 4 << 20;
@@ -35,13 +37,27 @@ impl Given {
         let buffer = size(self.buffer, Share::Buffers);
         let queue = size(self.queue, Share::Queues);
         let cache = size(self.cache, Share::LogCache);
-        let default = memory.map_or(Quota::NONE.bytes, |memory| {
-            let left = [buffer, queue, cache, OTHER_BYTES].into_iter().fold(memory, u64::saturating_sub);
-            (left / 2).max(memory / 16) // a snapshot may copy all data
-        });
+        let default = memory.map_or(Quota::NONE.bytes, |memory| part_for_data(memory, [buffer, queue, cache], 1, 2));
         let quota = Quota { bytes: self.quota.unwrap_or(default), is_explicit: self.quota.is_some() };
         Sizes { buffer, queue, cache, quota }
     }
+}
+
+/// The engine's thresholds for a node with this `memory`. Whatever its quota is, it paces the snapshots of data that does not
+/// fit twice.
+pub(super) fn thresholds(config: &Config, memory: Option<u64>) -> Thresholds {
+    let mut thresholds = Thresholds::REAL;
+    if let Some(memory) = memory {
+        let buffers = [config.buffer_bytes, config.queue_bytes, config.cache_bytes].map(|bytes| bytes as u64);
+        thresholds.unpaced_bytes = part_for_data(memory, buffers, 1, 2);
+    }
+    thresholds
+}
+
+/// A fraction of what `buffers` and the program leave of `memory`, but at least a sixteenth of all memory.
+fn part_for_data(memory: u64, buffers: [u64; 3], numerator: u64, denominator: u64) -> u64 {
+    let left = buffers.into_iter().fold(memory.saturating_sub(OTHER_BYTES), u64::saturating_sub);
+    (left / denominator * numerator).max(memory / 16)
 }
 
 /// `--history-bytes`, or its default. It does not reduce the quota, because the history yields its memory to data.

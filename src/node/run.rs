@@ -1,6 +1,7 @@
 //! A node from start to end: combines directory, sockets and machine, and runs turns until it is asked to stop.
 
 use super::limits::SHUTDOWN_TIMEOUT;
+use super::memory;
 use super::ownership;
 use super::rlimit;
 use super::secured_directory::{self, LessSecure};
@@ -165,6 +166,7 @@ impl Node {
         let mut turn = open_directory(disk.clone(), &config, seed)?;
         secured_directory::record(&disk, &config).map_err(StartError::Directory)?;
         turn.set_executor(server.executor());
+        turn.set_thresholds(memory::thresholds(&config, synod_platform::memory_limit()));
 
         log_cache(turn.machine());
         log_quota(turn.machine());

@@ -48,8 +48,15 @@ fn stream_if_lowered(options: &RunOptions) -> Option<Rng> {
 pub(super) fn lower(cluster: &mut Cluster) {
     let Some(mut rng) = stream_if_lowered(&cluster.options) else { return };
     let thresholds = draw(&cluster.nodes[0].settings, &mut rng);
+    let mut memory_rng = cluster.prng.stream(Stream::Settings, 40, 1);
+    let is_memory_short = memory_rng.bool();
     for node in &mut cluster.nodes {
         node.thresholds = thresholds;
+        // Each node has its own memory, so those that pace their snapshots run beside those that do not.
+        if is_memory_short {
+            shrink(&mut node.thresholds.unpaced_bytes, 6..=13, &mut memory_rng);
+            shrink(&mut node.thresholds.copied_ahead_bytes, 0..=8, &mut memory_rng);
+        }
         if rng.bool() {
             create_small_first_segment(node, rng.u64(..));
         }

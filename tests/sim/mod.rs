@@ -14,6 +14,7 @@ mod liveness;
 mod maintenance;
 mod members;
 mod open_votes;
+mod pacing;
 mod playground;
 mod pubsub;
 mod read_leases;

@@ -5,7 +5,7 @@
 //! Each run counts the rare paths that it takes. `make test` runs the seeds of `seeds.txt`, and fails if
 //! they together miss a path that is listed here. `make seeds` takes about a minute.
 
-use super::{members, open_votes, run, transfers};
+use super::{members, open_votes, pacing, run, transfers};
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
@@ -91,7 +91,7 @@ fn threshold_events() -> Vec<String> {
     let fields = text.lines().filter_map(|line| line.trim().strip_suffix(',')?.split_once(": "));
     let mut events = Vec::from_iter(fields.map(|(name, _)| format!("over {name}")));
     assert!(transfers::CROSSED.iter().all(|crossed| events.iter().any(|event| event == crossed)), "{events:?}");
-    let in_scenarios = [&transfers::CROSSED[..], &members::CROSSED, &[open_votes::CROSSED]].concat();
+    let in_scenarios = [&transfers::CROSSED[..], &members::CROSSED, &pacing::CROSSED, &[open_votes::CROSSED]].concat();
     events.retain(|event| !in_scenarios.contains(&event.as_str()));
     events
 }

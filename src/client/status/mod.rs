@@ -199,6 +199,8 @@ pub struct StatusView {
     pub snapshot_written: Option<u64>,
     /// The expected size of that snapshot, in bytes.
     pub snapshot_expected: Option<u64>,
+    /// Whether writes have had to wait for that snapshot, because a second copy of the data would not fit into memory.
+    pub snapshot_delays_writes: bool,
     /// The slot of the snapshot that the node is fetching.
     pub installing_slot: Option<u64>,
     /// The bytes of that snapshot that have arrived.

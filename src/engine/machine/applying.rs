@@ -2,6 +2,8 @@
 //!
 //! Invariants:
 //! * `apply-without-holes`: Entries are applied in slot order without gaps. One that cannot be applied stops the node.
+//! * `waiting-entries-are-bounded`: While entries wait for a snapshot (`snapshot-outruns-copies`), a node takes on no more of
+//!   them than for a slow disk. Otherwise they would take the memory that the wait is to save.
 //!
 //! Not here: how much one turn applies (`work`).
 
@@ -150,8 +152,8 @@ impl Applier {
 
     /// Applies the next chosen entry, and answers the clients that wait for it.
     ///
-    /// The entry is left to the next turn if this turn has used up its time, or if the entry needs a pause that has
-    /// not been granted yet.
+    /// The entry is left to the next turn if this turn has used up its time, if a snapshot must catch up first, or if
+    /// the entry needs a pause that has not been granted yet.
     fn try_next(
         &mut self,
         now: Time,
@@ -161,7 +163,7 @@ impl Applier {
         clients: &mut Clients,
         directives: &mut Vec<Directive>,
     ) -> Result<Step, String> {
-        if !self.work.has_time() {
+        if !self.work.has_time() || state.is_snapshot_behind() {
             return Ok(self.pause(&consensus.replica));
         }
         let Some((slot, entry)) = consensus.replica.learner().peek_to_apply() else {
@@ -272,6 +274,14 @@ impl Applier {
         consensus.replica.note_digest(slot, state.digest());
         Ok((!is_void).then_some(applied))
     }
+}
+
+/// `waiting-entries-are-bounded`: whether this node must neither propose nor accept further entries.
+#[inline]
+pub(super) fn is_backed_up(state: &State, replica: &Replica, backlog_bytes: usize) -> bool {
+    let learner = replica.learner();
+    // A snapshot that has just caught up is behind again a few entries later.
+    state.has_snapshot_been_behind() && learner.recent_bytes() - learner.cached_bytes() >= backlog_bytes
 }
 
 /// Tells the operator of each flush since the store had `revision`, because an undo must know where it began.

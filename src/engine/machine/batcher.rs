@@ -6,6 +6,7 @@
 use super::admission::quota::QuotaCheck;
 use super::admission::reply_room::ReplyRoom;
 use super::admission::{Admission, Disks};
+use super::applying::is_backed_up;
 use super::batch_wait::{BatchWait, Disk, WRITES_MIN};
 use super::chains;
 use super::clients::{Clients, NextEntry};
@@ -30,6 +31,7 @@ pub(super) struct Batcher {
     pub(super) quota_refusals: u64,
     /// See [`Settings`].
     disk_reserve: u64,
+    backlog_bytes: usize,
     fast_sync: Duration,
     heartbeat: Duration,
 }
@@ -55,6 +57,7 @@ impl Batcher {
             sync_times: SyncTimes::default(),
             quota_refusals: 0,
             disk_reserve: settings.disk_reserve,
+            backlog_bytes: settings.backlog_bytes,
             fast_sync: settings.fast_sync,
             heartbeat: settings.heartbeat,
         }
@@ -110,6 +113,9 @@ impl Batcher {
         // `changes-name-their-author`: a batch after the upgrade must have the format of the new version.
         let is_upgrading = clients.writes.awaits(EntryKind::Version);
         if is_upgrading || leadership.holds_writes() || !consensus.replica.has_window() {
+            return None;
+        }
+        if is_backed_up(state, &consensus.replica, self.backlog_bytes) {
             return None;
         }
 

@@ -386,7 +386,9 @@ impl Machine {
     /// Whether work is left to the next turn, which should follow at once: entries to apply, pages to answer, programs to
     /// run, or changes to report.
     pub(crate) fn is_pausing(&self) -> bool {
-        self.applier.is_pausing() || self.clients.is_pausing() || self.watches.has_more()
+        // Entries that wait for a snapshot need no turn of their own. The snapshot asks for one, unless a sync is running.
+        let has_entries = self.applier.is_pausing() && !self.state.is_snapshot_behind();
+        has_entries || self.clients.is_pausing() || self.watches.has_more()
     }
 
     /// Whether a clean end was asked for.

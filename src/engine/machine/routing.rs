@@ -5,7 +5,7 @@
 
 use super::admission::availability::Availability;
 use super::admission::memory::Memory;
-use super::applying::Step;
+use super::applying::{Step, is_backed_up};
 use super::batcher::BatchTerms;
 use super::clients::{Caller, Requester, reply};
 use super::consensus::Consensus;
@@ -370,6 +370,12 @@ impl Machine {
             Message::Pause { ms } => {
                 clients.runner.pauses.on_pause(now, from, Duration::from_millis(ms.into()), consensus);
             }
+            // `waiting-entries-are-bounded`: the message counts as lost.
+            Message::Accept { .. } | Message::Chosen { .. }
+                if is_backed_up(state, &consensus.replica, self.settings.backlog_bytes) =>
+            {
+                return;
+            }
             _ => {}
         }
 
@@ -545,6 +551,13 @@ impl Machine {
                 && self.hand_over(now, Cause::SlowDisk { hangs: slow.hangs }).is_some()
             {
                 self.consensus.out.note(Note::DiskTrails { by: slow.lag });
+            }
+            // A leader that waits for its snapshot may propose nothing, so that no late vote shows its hanging disk.
+            if self.state.is_snapshot_behind()
+                && self.replica().leads_since().is_some()
+                && self.replica().is_stalled(now)
+            {
+                self.hand_over(now, Cause::SlowDisk { hangs: true });
             }
         }
         self.clients.on_deadline(now, &self.consensus.agreement(), directives);

@@ -15,6 +15,7 @@ use super::io::{Directive, Note};
 use super::translate;
 use crate::kv::State;
 use crate::kv::item::{ItemRef, Mismatch, Summary};
+use crate::thresholds::Thresholds;
 use std::time::Duration;
 use synod_paxos::replica::HardState;
 use synod_paxos::rules::Rules;
@@ -56,6 +57,16 @@ impl SnapshotAccess<'_> {
         give: &mut dyn FnMut(ItemRef<'_>) -> usize,
     ) -> Result<bool, Mismatch> {
         self.state.next_of_snapshot(bytes_max, give)
+    }
+
+    /// See [`State::pace_snapshot`].
+    pub(crate) fn pace(&mut self, thresholds: &Thresholds) {
+        self.state.pace_snapshot(thresholds);
+    }
+
+    /// See [`State::note_snapshot_written`].
+    pub(crate) fn note_written(&mut self, bytes: u64) {
+        self.state.note_snapshot_written(bytes);
     }
 
     /// Ends a snapshot that is not completed.

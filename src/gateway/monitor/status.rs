@@ -189,6 +189,7 @@ fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.quota_lowered = quota.lowest_limit().is_lowered();
     view.quota_enforced = true; // `synod` of 0.13.0 reads it
     view.own_quota_bytes = Some(quota.own);
+    view.snapshot_delays_writes = machine.state().has_snapshot_been_behind();
 
     view.evict = machine.evictor().prefixes().iter().map(ToString::to_string).collect();
     view.evicted_keys = Some(machine.evictor().evicted_keys());

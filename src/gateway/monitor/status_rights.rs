@@ -15,6 +15,7 @@ const PUBLIC: &[&str] = &[
     "clock_unix_ms", "lagging", "oldest_revision", "lease_ms", "lease_left_ms", "lease_holder", "lease_bound_ms",
     "lease_reads", "positions_asked", "positions_told", "position_reads", "snapshot_slot", "snapshot_bytes",
     "snapshot_age_ms", "snapshot_log_bytes", "snapshot_taking", "snapshot_written", "snapshot_expected",
+    "snapshot_delays_writes",
     "installing_slot", "installing_received", "installing_bytes", "protocol_version", "protocol_version_max",
     "upgrade_obstacle", "upgrade_proposed", "quota_bytes", "quota_node", "quota_lowered", "quota_enforced",
     "own_quota_bytes", "memory_used_bytes", "memory_limit_bytes", "tls_mode", "tls_failures", "certificate_expires",

@@ -177,7 +177,12 @@ impl Crossings {
             self.has_rewritten = true;
         }
 
-        self.keys = turn.machine().state().keys();
+        let state = turn.machine().state();
+        let is_paced = state.data_usage() > limits.unpaced_bytes && turn.storage_status().snapshots.under_way.is_some();
+        self.count("over unpaced_bytes", is_paced);
+        self.count("over copied_ahead_bytes", state.has_snapshot_been_behind());
+
+        self.keys = state.keys();
         for name in self.crossed.drain(..) {
             counts.mark(name);
         }

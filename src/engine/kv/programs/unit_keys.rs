@@ -313,7 +313,9 @@ impl Drafts for UnitKeys<'_> {
         for (subkey, value) in run {
             self.overlay.garbage.note_element(subkey, value);
         }
-        self.change_elements(at, 0, |elements, touched| elements.insert_all(run, touched));
+        self.change_elements(at, 0, |elements, touched| {
+            elements.insert_all(run, touched);
+        });
     }
 
     fn cut(&mut self, at: Located<'_>, rank: usize, count: usize) {

@@ -2,9 +2,12 @@
 //!
 //! The store hands over the old version of each key that it changes before the snapshot has reached it. A collection is
 //! read from a clone, element by element, so no slice depends on its size.
+//!
+//! The capture also counts the memory that changes allocate meanwhile, for `snapshot-outruns-copies`.
 
 use crate::kv::collection::Collection;
 use crate::kv::collection::tree::Garbage;
+use crate::kv::cost::usage::KEY_OVERHEAD_BYTES;
 use crate::kv::data::item::ItemRef;
 use crate::kv::data::mark::Mark;
 use crate::kv::data::paged::PagedString;
@@ -30,6 +33,8 @@ pub(in crate::kv) struct MapCapture {
     open: Option<(Collection, usize)>,
     /// The mark of the last key that was read.
     mark: Mark,
+    /// The memory that changes have allocated since the beginning, less that of strings which they have surely freed.
+    pub(super) allocated_bytes: u64,
 }
 
 /// An entry that is ordered by its key, so that the key needs no second copy.
@@ -71,12 +76,24 @@ struct Slice<'g> {
 
 impl MapCapture {
     pub(in crate::kv) fn new(revision: u64) -> MapCapture {
-        MapCapture { revision, passed: None, kept: BTreeSet::new(), open: None, mark: Mark::NONE }
+        MapCapture { revision, passed: None, kept: BTreeSet::new(), open: None, mark: Mark::NONE, allocated_bytes: 0 }
     }
 
     /// Whether the snapshot contains this version of a key, and has not read it yet.
     pub(in crate::kv) fn needs(&self, key: &[u8], stored: &Stored) -> bool {
         self.passed.as_deref().is_none_or(|passed| key > passed) && stored.version() <= self.revision
+    }
+
+    /// Counts a write that sets `key` to `value`, which is empty for pages and elements, in place of `old`. A string counts
+    /// even if it shares its bytes with the old one, so that the next write may assume that it frees them.
+    pub(super) fn count_write(&mut self, key: &[u8], value: &[u8], old: Option<&Stored>) {
+        let bytes = |value_bytes: usize| (key.len() + value_bytes) as u64 + KEY_OVERHEAD_BYTES;
+        let freed_bytes = match old {
+            // Other versions may share the pages of a string.
+            Some(old) if !self.needs(key, old) => bytes(if old.paged().is_some() { 0 } else { old.string().len() }),
+            _ => 0,
+        };
+        self.allocated_bytes += bytes(value.len()).saturating_sub(freed_bytes);
     }
 
     /// Keeps a version that the snapshot [needs](MapCapture::needs).

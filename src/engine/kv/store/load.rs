@@ -46,8 +46,9 @@ impl Store {
             _ => Collection::new(load.kind),
         };
         for (subkey, value) in &load.elements {
-            collection.insert(&[(subkey.as_ref(), value.as_ref())]);
-            self.garbage.note_element(subkey.as_ref(), value.as_ref());
+            let element = [(subkey.as_ref(), value.as_ref())];
+            let copied_bytes = collection.insert(&element);
+            self.note_edit(&element, copied_bytes);
         }
 
         let expiry = lifetime.map(|lifetime| Expiry::of(lifetime, 0));

@@ -258,16 +258,15 @@ impl Drafts for Staged<'_> {
 
     fn insert(&mut self, at: Located<'_>, run: &[Element<'_>]) {
         if let Some(collection) = self.edit(at).and_then(Draft::collection) {
-            collection.insert(run);
-        }
-        for (subkey, value) in run {
-            self.store.garbage.note_element(subkey, value);
+            let copied_bytes = collection.insert(run);
+            self.store.note_edit(run, copied_bytes);
         }
     }
 
     fn cut(&mut self, at: Located<'_>, rank: usize, count: usize) {
         if let Some(collection) = self.edit(at).and_then(Draft::collection) {
-            collection.cut(rank, count);
+            let copied_bytes = collection.cut(rank, count);
+            self.store.note_edit(&[], copied_bytes);
         }
         self.store.garbage.note_change();
     }

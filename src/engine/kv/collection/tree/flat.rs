@@ -31,6 +31,12 @@ impl Flat {
         self.0[offset_after(self.0.as_rchunks().1)..].as_chunks().0
     }
 
+    /// The memory that a change does not free, because a clone shares it.
+    #[inline]
+    pub(super) fn shared_bytes(&self) -> usize {
+        if Arc::strong_count(&self.0) > 1 { self.0.len() } else { 0 }
+    }
+
     pub(super) fn len(&self) -> usize {
         self.ends().len() / 2
     }

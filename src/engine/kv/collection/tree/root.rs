@@ -2,7 +2,7 @@
 
 use super::flat::{self, Flat};
 use super::leaf::Leaf;
-use super::node::{Edges, Element, Node, Touched};
+use super::node::{Edges, Element, Node, Touched, unshare};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -30,8 +30,9 @@ impl Root {
         }
     }
 
-    /// Inserts the elements in their order.
-    pub(super) fn insert(&mut self, mut run: &[Element<'_>], touched: &mut Touched<'_>) {
+    /// Inserts the elements in their order. Returns the bytes that were copied because a clone shares them.
+    pub(super) fn insert(&mut self, mut run: &[Element<'_>], touched: &mut Touched<'_>) -> usize {
+        let mut copied_bytes = 0;
         let mut lone_descents = 0;
         let skips_flat = run.len() > flat::LEN_MAX && self.node().is_none();
 
@@ -42,7 +43,8 @@ impl Root {
                     // places only one, the whole run is offered only once in `PROBE_EVERY` descents.
                     let offered = if lone_descents % PROBE_EVERY == 0 { run.len() } else { 1 };
                     let mut left = &run[..offered];
-                    if let (_, Some(right)) = Arc::make_mut(node).insert(&mut left, Edges::BOTH, touched) {
+                    let root = unshare(node, &mut copied_bytes);
+                    if let (_, Some(right)) = root.insert(&mut left, Edges::BOTH, touched, &mut copied_bytes) {
                         *node = Arc::new(Node::above(node.clone(), right));
                     }
 
@@ -51,6 +53,7 @@ impl Root {
                     run = &run[taken..];
                 }
                 Root::Flat(flat) => {
+                    copied_bytes += flat.shared_bytes();
                     let found = flat.find(key);
                     let (Ok(index) | Err(index)) = found;
                     if !skips_flat
@@ -83,23 +86,27 @@ impl Root {
         {
             *self = Root::Flat(flat);
         }
+        copied_bytes
     }
 
-    /// The elements must exist.
-    pub(super) fn cut(&mut self, ranks: Range<usize>, removed: &mut dyn FnMut(&[u8], &[u8])) {
+    /// The elements must exist. Returns the bytes that were copied because a clone shares them.
+    pub(super) fn cut(&mut self, ranks: Range<usize>, removed: &mut dyn FnMut(&[u8], &[u8])) -> usize {
+        let mut copied_bytes = 0;
         match self {
             Root::Flat(flat) => {
+                copied_bytes += flat.shared_bytes();
                 for (key, value) in ranks.clone().map(|index| flat.at(index)) {
                     removed(key, value);
                 }
                 *flat = flat.spliced(ranks, None).expect("fewer elements fit too");
             }
             Root::Node(node) => {
-                Arc::make_mut(node).cut(ranks, removed);
+                unshare(node, &mut copied_bytes).cut(ranks, removed, &mut copied_bytes);
                 while let Some(child) = node.only_child() {
                     *node = child;
                 }
             }
         }
+        copied_bytes
     }
 }

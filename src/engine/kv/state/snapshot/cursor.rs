@@ -3,6 +3,7 @@
 //! Not here: the copies of what changes while a snapshot is read. Each table keeps its own (`store::capture`,
 //! `clients::records`).
 
+use super::pace::Pace;
 use crate::kv::clients::ClientRecords;
 use crate::kv::clients::session::Sessions;
 use crate::kv::clients::users::Users;
@@ -29,6 +30,8 @@ pub(in crate::kv) struct SnapshotCursor {
     /// Sum of the digests of all items read so far.
     sum: u64,
     parts: DataParts,
+    /// `None`: changes may copy all data.
+    pub(super) pace: Option<Pace>,
 }
 
 impl SnapshotCursor {
@@ -46,6 +49,7 @@ impl SnapshotCursor {
             users: 1..users as u16 + 1,
             sum: 0,
             parts: DataParts::default(),
+            pace: None,
         }
     }
 
