@@ -5,7 +5,7 @@ use clap::error::ErrorKind;
 use std::process::ExitCode;
 use synod_node::flags::{self, Arguments};
 use synod_node::signals::Signals;
-use synod_node::{Node, help, logging, service_manager};
+use synod_node::{Node, help, logging, restart, service_manager};
 
 const EXIT_FATAL: u8 = 1;
 const EXIT_USAGE: u8 = 2;
@@ -17,6 +17,7 @@ const SINGLE_NODE: &str = "for a cluster of one node, set SYNOD_ID=1 and SYNOD_C
                            (docs/deployment.md, \"A single container\")";
 
 fn main() -> ExitCode {
+    restart::name_process();
     let arguments = match help::definition().try_get_matches().and_then(|matches| Arguments::from_arg_matches(&matches))
     {
         Ok(arguments) => arguments,

@@ -37,7 +37,7 @@
 //! | `peer_addresses`, `address`, `resolver` | where peers are |
 //! | [`flags`], [`help`], [`cluster_list`], [`own_id`], `memory`, [`environment`] | the command line and its defaults |
 //! | `certificates`, [`users_file`], `file_watch` | files that may change while the node runs |
-//! | [`logging`], `log_queue`, [`signals`], [`service_manager`], [`rlimit`], `memory_meter` | the process |
+//! | [`logging`], `log_queue`, [`signals`], [`service_manager`], [`rlimit`], [`restart`], `memory_meter` | the process |
 //! | [`certs`], [`file_replace`] | for the commands and tools: making certificates, replacing files |
 //!
 //! Not here: the order of a turn ([`synod_engine::turn`]), and any client protocol ([`synod_gateway`]).
@@ -67,6 +67,7 @@ mod ownership;
 mod peer_addresses;
 mod pending_ids;
 mod resolver;
+pub mod restart;
 pub mod rlimit;
 mod run;
 mod secured_directory;

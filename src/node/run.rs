@@ -3,6 +3,7 @@
 use super::limits::SHUTDOWN_TIMEOUT;
 use super::memory;
 use super::ownership;
+use super::restart;
 use super::rlimit;
 use super::secured_directory::{self, LessSecure};
 use super::server::{Server, ServerError};
@@ -223,13 +224,36 @@ impl Node {
         Ok(flow == Flow::Finished || overdue)
     }
 
-    /// Runs turns until a requested clean end is complete. Everything that was written is synced then.
+    /// Runs turns until a requested clean end is complete. Everything that was written is synced then. A node that must
+    /// [restart] replaces the process, so this is for `synodd`, not for tests.
     ///
     /// # Errors
     /// [`Fatal`]: the process must end, non-zero.
     pub fn run(mut self) -> Result<(), Fatal> {
+        match self.run_to_end() {
+            Err(Fatal::NeedsRestart) => self.restart(),
+            ended => ended,
+        }
+    }
+
+    fn run_to_end(&mut self) -> Result<(), Fatal> {
         while !self.turn()? {}
         self.send_last_replies()
+    }
+
+    /// Continues from a fetched snapshot in a new start, unless the node was asked to end. The new start would not know that.
+    fn restart(&mut self) -> Result<(), Fatal> {
+        if self.server.is_asked_to_end() {
+            log::info!("ended");
+            return Ok(());
+        }
+
+        log::info!(
+            "the fetched snapshot does not fit into memory beside the old data, so this node restarts to load it"
+        );
+        let error = restart::execute_again();
+        log::error!("this node cannot restart itself: {error}");
+        Err(Fatal::NeedsRestart)
     }
 
     /// Sends the last replies. The turns that this takes also sync the remaining records.

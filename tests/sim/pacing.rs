@@ -6,9 +6,9 @@ use std::time::Duration;
 use synod_engine::thresholds::Thresholds;
 use synod_gateway::Port;
 use synod_paxos::NodeId;
-use synod_proto::versions::PROTOCOL_VERSION_MAX;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_sim::Scenario;
-use synod_sim::scenario::Served;
+use synod_sim::scenario::{Served, Socket};
 
 /// The thresholds that the tests cross.
 pub(super) const CROSSED: [&str; 2] = ["over unpaced_bytes", "over copied_ahead_bytes"];
@@ -50,6 +50,7 @@ impl Load {
         cluster.set_thresholds(thresholds(unpaced_bytes));
         cluster.change_settings(|settings| {
             settings.version = version;
+            settings.cache_bytes = 1 << 10;
             settings.batch_bytes = WINDOW_BYTES / 2;
             settings.window_bytes = WINDOW_BYTES;
             settings.backlog_bytes = BACKLOG_BYTES;
@@ -66,7 +67,7 @@ impl Load {
     }
 
     /// Sends a write for every key at once, the last key first, because a snapshot reaches that one last.
-    fn send(&mut self) -> Vec<synod_sim::scenario::Socket> {
+    fn send(&mut self) -> Vec<Socket> {
         self.rounds += 1;
         let pair = |key| format!(" k{key:03} {}-{key}{}", self.rounds, "+".repeat(VALUE_BYTES));
         let pairs = Vec::from_iter((0..KEYS).rev().map(pair));
@@ -113,7 +114,10 @@ impl Load {
     fn assert_paced(&self) {
         assert!(CROSSED.iter().all(|event| self.cluster.count(event) > 0));
         let waiting_bytes = self.waiting_bytes_max.get();
-        assert!(waiting_bytes <= BACKLOG_BYTES + 2 * WINDOW_BYTES, "waiting-entries-are-bounded: {waiting_bytes} bytes");
+        assert!(
+            waiting_bytes <= BACKLOG_BYTES + 2 * WINDOW_BYTES,
+            "waiting-entries-are-bounded: {waiting_bytes} bytes"
+        );
     }
 
     fn restart(&mut self, node: NodeId) {
@@ -186,4 +190,28 @@ fn waiting_leader_hands_over_when_its_disk_hangs() {
     let has_successor = |cluster: &Scenario| cluster.leader().is_some_and(|node| node != leader);
     assert!(load.cluster.run_until(Duration::from_secs(2), has_successor).is_some());
     assert!(load.cluster.served(Served::ByAny, PATIENCE).is_some());
+}
+
+#[test]
+fn far_behind_node_restarts_only_if_two_states_do_not_fit() {
+    for (unpaced_bytes, restarts, installs) in [(SHORT, 1, 0), (PLENTY, 0, 1)] {
+        let mut load = Load::new(unpaced_bytes, PROTOCOL_VERSION_MAX);
+        let [behind, _] = load.followers;
+        load.cluster.run_for(Duration::from_secs(1));
+        load.cluster.kill(behind);
+        load.cluster.run_for(Duration::from_secs(6)); // until the leader keeps no log for it
+        for _ in 0..6 {
+            load.overwrite();
+        }
+        load.cluster.run_for(Duration::from_secs(1));
+
+        let events = ["restarts for a snapshot", "installs a snapshot"];
+        let before = events.map(|event| load.cluster.count(event));
+        load.cluster.start(behind);
+        let written = load.cluster.status(load.leader).applied;
+        let has_caught_up =
+            |cluster: &Scenario| cluster.machine(behind).is_some_and(|node| node.state().applied() >= written);
+        assert!(load.cluster.run_until(PATIENCE, has_caught_up).is_some());
+        assert_eq!(events.map(|event| load.cluster.count(event)), [before[0] + restarts, before[1] + installs]);
+    }
 }

@@ -9,6 +9,7 @@ use crate::machine::Machine;
 use crate::storage::snapshot::{BLOCK_BYTES_MAX, Header, Loading, SnapshotReader, temporary_name};
 use crate::storage::unreadable::Retry;
 use crate::storage::{Failure, File, Files, OpenError};
+use crate::thresholds::Thresholds;
 use std::io::IoSlice;
 
 /// A file under its temporary name.
@@ -18,7 +19,7 @@ pub(super) struct FetchedFile<F> {
     file: F,
     unsynced_bytes: u64,
     stage: Stage<F>,
-    /// Whether there is enough memory, as far as is known, to load the snapshot's state beside the old state.
+    /// False once the measured memory has run short while the snapshot's state was loaded beside the old state.
     may_load: bool,
 }
 
@@ -88,21 +89,22 @@ impl<F: File> FetchedFile<F> {
     pub(super) fn step<Fs: Files<File = F>>(
         &mut self,
         files: &Fs,
-        sync_bytes: u64,
+        thresholds: &Thresholds,
         machine: &Machine,
     ) -> Result<Option<Proven>, Defect> {
-        self.sync(files, sync_bytes)?;
+        self.sync(files, thresholds.snapshot_sync_bytes)?;
 
         match std::mem::replace(&mut self.stage, Stage::Receiving) {
             Stage::Receiving => {}
             Stage::Syncing => {
                 let reader = SnapshotReader::open_with(files, &temporary_name(self.offer.slot), Retry::NoWait)?;
-                self.stage = if self.may_load {
+                let summary = reader.header().summary;
+                let fits = machine.state().fits_beside(&summary, self.offer.bytes, thresholds.unpaced_bytes);
+                self.stage = if self.may_load && fits {
                     Stage::Loading(Box::new(Loading::of(reader, machine.empty_state())))
                 } else {
                     // The state would not fit into memory beside the old one, so the file is only verified.
-                    let checker = Checker::new(reader.header().summary);
-                    Stage::Checking(Box::new((reader, checker)))
+                    Stage::Checking(Box::new((reader, Checker::new(summary))))
                 };
             }
             Stage::Loading(loading) => self.stage = self.load(loading, machine)?,

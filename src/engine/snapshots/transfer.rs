@@ -395,7 +395,7 @@ impl<F: File> SnapshotTransfer<F> {
     ) -> Result<Option<(Slot, State)>, Fatal> {
         let Some(fetch) = &mut self.fetch else { return Ok(None) };
         let slot = fetch.offer.slot;
-        match fetch.file.step(context.files, self.thresholds.snapshot_sync_bytes, context.machine) {
+        match fetch.file.step(context.files, &self.thresholds, context.machine) {
             Ok(None) => {}
             Ok(Some(Proven::Checked)) => match publish(context.files, slot) {
                 Ok(()) => return Err(Fatal::NeedsRestart),

@@ -279,6 +279,12 @@ impl Server {
         self.ending_since
     }
 
+    /// Whether a clean shutdown has begun, or a signal for one has arrived since the last poll.
+    pub(crate) fn is_asked_to_end(&mut self) -> bool {
+        let is_signalled = self.signals.as_mut().is_some_and(|signals| signals.take().end);
+        is_signalled || self.ending_since.is_some() || self.drains_until.is_some()
+    }
+
     /// Begins a clean shutdown, as SIGTERM does. Redis clients are drained first.
     pub fn end(&mut self, why: &str) {
         if self.ending_since.is_some() || self.drains_until.is_some() {

@@ -27,6 +27,9 @@ use synod_proto::wire::{Frame, Hello, frame};
 /// because the node's clock and disk may be slow.
 const LEADS_UNHEARD: Duration = Duration::from_secs(3);
 
+/// A process that restarts itself is back within this time, microseconds.
+const OWN_RESTART_US: u64 = 10_000;
+
 impl Cluster {
     pub(crate) fn start(&mut self, node: usize) -> Result<(), Violation> {
         if self.nodes[node].is_up() {
@@ -216,8 +219,13 @@ impl Cluster {
                 self.shared.counts.borrow_mut().mark("ends for lack of space");
                 StopCause::Killed
             }
-            // The next start repairs the damage, or loads the fetched snapshot.
-            Exit::Damaged | Exit::NeedsRestart => StopCause::Killed,
+            // The next start repairs the damage.
+            Exit::Damaged => StopCause::Killed,
+            Exit::NeedsRestart => {
+                self.shared.counts.borrow_mut().mark("restarts for a snapshot");
+                self.stop_process_for(node, StopCause::Killed, OWN_RESTART_US);
+                return Ok(());
+            }
             Exit::Outdated => {
                 self.shared.counts.borrow_mut().mark("needs a newer build");
                 self.nodes[node].upgrade();

@@ -108,6 +108,11 @@ impl SimNode {
         }
     }
 
+    fn has_limited_memory(&self) -> bool {
+        self.thresholds.unpaced_bytes < u64::MAX
+            || self.process.as_ref().is_some_and(|process| process.env.heap.is_some())
+    }
+
     fn is_acceptor_down(&self) -> bool {
         self.machine().is_some_and(|machine| machine.replica().acceptor().is_none())
     }
@@ -125,9 +130,7 @@ impl SimNode {
             (Fatal::Storage(_), None) if self.deleted_after.is_some() && self.is_acceptor_down() => Ok(Exit::Damaged),
             (Fatal::Storage(_), _) if self.is_full => Ok(Exit::NoSpace),
             (Fatal::Storage(_), Some(ending)) => Ok(ending),
-            (Fatal::NeedsRestart, _) if self.process.as_ref().is_some_and(|process| process.env.heap.is_some()) => {
-                Ok(Exit::NeedsRestart)
-            }
+            (Fatal::NeedsRestart, _) if self.has_limited_memory() => Ok(Exit::NeedsRestart),
             (Fatal::Halt(reason), _) if self.is_told_to_upgrade(reason) => Ok(Exit::Outdated),
             _ => Err(Violation { rule: "halt-needs-cause", text: format!("{} ends itself: {fatal}", self.id) }),
         }

@@ -61,7 +61,7 @@ impl Pace {
 /// all the time.
 fn head_start_bytes(usage: u64, unpaced_bytes: u64) -> u64 {
     let at_threshold = unpaced_bytes - unpaced_bytes / DATA_PER_COPIES;
-    let lost = scaled(at_threshold, (usage - unpaced_bytes) * HEAD_START_FRACTION, unpaced_bytes);
+    let lost = scaled(at_threshold, (usage - unpaced_bytes).saturating_mul(HEAD_START_FRACTION), unpaced_bytes);
     at_threshold.saturating_sub(lost)
 }
 
@@ -72,6 +72,22 @@ fn scaled(bytes: u64, numerator: u64, denominator: u64) -> u64 {
 }
 
 impl State {
+    /// Whether the state of a snapshot, whose file has `file_bytes`, may be loaded beside this one. This one then counts like
+    /// the copies for a snapshot of that state, because it leaves the same gaps in the heap.
+    pub(crate) fn fits_beside(&self, fetched: &Summary, file_bytes: u64, unpaced_bytes: u64) -> bool {
+        // A summary does not count the elements of collections. Their overhead in memory is about twice that in the file.
+        let of_elements = file_bytes.saturating_sub(fetched.bytes).saturating_mul(2);
+        let overhead = of_elements.max(fetched.keys.saturating_mul(KEY_OVERHEAD_BYTES));
+        let usage = fetched.bytes.saturating_add(overhead);
+
+        let spare_bytes = if usage <= unpaced_bytes {
+            unpaced_bytes.saturating_add(unpaced_bytes - usage)
+        } else {
+            head_start_bytes(usage, unpaced_bytes) + usage / DATA_PER_COPIES
+        };
+        self.data_usage() <= spare_bytes
+    }
+
     /// Paces the snapshot that was just begun.
     pub(crate) fn pace_snapshot(&mut self, thresholds: &Thresholds) {
         let pace = Pace {

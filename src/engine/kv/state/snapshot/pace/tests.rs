@@ -209,3 +209,17 @@ fn whole_snapshot_earns_a_quarter_of_the_data() {
     let percent = 100 * changes_until_behind(&mut log, overwrite).unwrap() / KEYS;
     assert!((25..=28).contains(&percent), "{percent} percent of the keys");
 }
+
+#[test]
+fn fetched_state_is_loaded_only_beside_one_that_leaves_it_space() {
+    let log = strings();
+    let usage = log.state.data_usage();
+    // The sizes of the old and of the fetched data are percentages of `unpaced_bytes`.
+    for (old, fetched, fits) in [(95, 95, true), (130, 60, true), (130, 80, false), (30, 133, true), (40, 133, false)] {
+        let unpaced_bytes = usage * 100 / old;
+        let bytes = unpaced_bytes * fetched / 100;
+        let summary = Summary { keys: 1, bytes, ..Summary::default() };
+        assert_eq!(log.state.fits_beside(&summary, bytes, unpaced_bytes), fits, "{old}% and {fetched}%");
+        assert!(log.state.fits_beside(&summary, bytes, u64::MAX));
+    }
+}
