@@ -37,7 +37,8 @@ impl Given {
         let buffer = size(self.buffer, Share::Buffers);
         let queue = size(self.queue, Share::Queues);
         let cache = size(self.cache, Share::LogCache);
-        let default = memory.map_or(Quota::NONE.bytes, |memory| part_for_data(memory, [buffer, queue, cache], 1, 2));
+        // `snapshot-outruns-copies`: the last third holds the copies for a snapshot, and the gaps in the heap.
+        let default = memory.map_or(Quota::NONE.bytes, |memory| part_for_data(memory, [buffer, queue, cache], 2, 3));
         let quota = Quota { bytes: self.quota.unwrap_or(default), is_explicit: self.quota.is_some() };
         Sizes { buffer, queue, cache, quota }
     }
@@ -57,7 +58,7 @@ pub(super) fn thresholds(config: &Config, memory: Option<u64>) -> Thresholds {
 /// A fraction of what `buffers` and the program leave of `memory`, but at least a sixteenth of all memory.
 fn part_for_data(memory: u64, buffers: [u64; 3], numerator: u64, denominator: u64) -> u64 {
     let left = buffers.into_iter().fold(memory.saturating_sub(OTHER_BYTES), u64::saturating_sub);
-    (left / denominator * numerator).max(memory / 16)
+    (left.saturating_mul(numerator) / denominator).max(memory / 16)
 }
 
 /// `--history-bytes`, or its default. It does not reduce the quota, because the history yields its memory to data.
@@ -78,8 +79,8 @@ mod tests {
 
     #[test]
     fn defaults_follow_the_memory() {
-        assert_eq!(mebibytes(Given::default(), 8192), [256, 64, 64, 3872]);
-        assert_eq!(mebibytes(Given::default(), 256), [32, 32, 32, 48]);
+        assert_eq!(mebibytes(Given::default(), 8192), [256, 64, 64, 5162]);
+        assert_eq!(mebibytes(Given::default(), 256), [32, 32, 32, 64]);
         assert_eq!(mebibytes(Given::default(), 16), [8, 4, 2, 1]);
         assert_eq!([256, 8192].map(|memory| history_bytes(None, Some(memory * MIB))), [8 << 20, 32 << 20]);
         assert_eq!(Given::default().with_defaults(None).quota, Quota::NONE);
@@ -89,7 +90,7 @@ mod tests {
     fn given_sizes_are_kept_and_reduce_the_default_quota() {
         let buffer = Some(100 * MIB);
         let quota = Some(900 * MIB);
-        assert_eq!(mebibytes(Given { buffer, ..Given::default() }, 512), [100, 64, 64, 110]);
+        assert_eq!(mebibytes(Given { buffer, ..Given::default() }, 512), [100, 64, 64, 146]);
         let cache = Some(u64::MAX);
         assert_eq!(mebibytes(Given { cache, ..Given::default() }, 512)[3], 32);
         let given = Given { quota, ..Given::default() };

@@ -20,7 +20,7 @@ clusterDomain: cluster.local
 # Use "[::]" if pods have IPv6 addresses.
 listenHost: 0.0.0.0
 
-# The memory limit and request of each node. Its memory quota follows from this: 1Gi leaves 352 MiB for data.
+# The memory limit and request of each node. Its memory quota follows from this: 1Gi leaves 469 MiB for data.
 memory: 1Gi
 # The CPU request. There is no limit, because a throttled leader misses heartbeats.
 cpu: 250m

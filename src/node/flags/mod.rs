@@ -276,8 +276,8 @@ pub struct Arguments {
     pub scrub_bytes_per_second: u64,
 
     /// Memory limit for keys, values and cached replies. Above it, writes fail with `no_space` and deletes
-    /// still work. The lowest quota of all voters applies [default: half of the memory left after the three limits below
-    /// and 64MiB]
+    /// still work. The lowest quota of all voters applies [default: two thirds of the memory left after the three limits
+    /// below and 64MiB]
     #[arg(long, env = "SYNOD_QUOTA", value_name = "SIZE", value_parser = units::parse_size)]
     pub quota: Option<u64>,
 

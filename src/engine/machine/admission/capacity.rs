@@ -207,7 +207,7 @@ impl Capacity {
     ///
     /// * The keys fit that quota only without a margin. Small keys take more than they count, and the entries that bring
     ///   them leave gaps in the heap, so a measurement would come too late.
-    /// * The measured memory runs short, as when a flood fills every buffer while a snapshot holds a copy of the data.
+    /// * The measured memory runs short, as when a flood fills every buffer while a snapshot holds its copies.
     pub(in crate::machine) fn log_cache_bytes(&self, setting: usize, state: &State) -> usize {
         if self.quota.is_explicit {
             return setting;
