@@ -27,6 +27,7 @@ pub struct Learner {
     /// The newest entries of the prefix: all that are not applied, and older ones within `cache_bytes`.
     recent: VecDeque<Entry>,
     recent_bytes: usize,
+    unapplied_bytes: usize,
     cache_bytes: usize,
     /// The highest slot that any node reported as chosen.
     observed_upto: Slot,
@@ -44,6 +45,7 @@ impl Learner {
             after_gap_bytes: 0,
             recent: VecDeque::new(),
             recent_bytes: 0,
+            unapplied_bytes: 0,
             cache_bytes,
             observed_upto: base,
             log_time: LogTime::default(),
@@ -107,10 +109,12 @@ impl Learner {
 
     /// Bytes of the applied entries in memory; always within the limit.
     pub fn cached_bytes(&self) -> usize {
-        let unapplied_count = self.chosen_upto.0.saturating_sub(self.applied.0) as usize;
-        let unapplied = self.recent.iter().rev().take(unapplied_count);
-        let unapplied_bytes: usize = unapplied.map(|entry| entry.body.len()).sum();
-        self.recent_bytes - unapplied_bytes
+        self.recent_bytes - self.unapplied_bytes
+    }
+
+    /// Bytes of the entries of the prefix that are not applied.
+    pub fn unapplied_bytes(&self) -> usize {
+        self.unapplied_bytes
     }
 
     /// Bytes of the chosen entries after the first gap.
@@ -166,6 +170,8 @@ impl Learner {
 
         self.chosen_upto = self.chosen_upto.max(upto);
         self.applied = self.applied.max(upto);
+        let unapplied = self.recent.iter().rev().take(self.chosen_upto.0.saturating_sub(self.applied.0) as usize);
+        self.unapplied_bytes = unapplied.map(|entry| entry.body.len()).sum();
         self.log_time = self.log_time.max(log_time);
         self.observe(upto);
         // The snapshot may have closed the gap before entries that are already known.
@@ -178,6 +184,9 @@ impl Learner {
             self.chosen_upto = self.chosen_upto.next();
             self.after_gap_bytes -= entry.body.len();
             self.recent_bytes += entry.body.len();
+            if self.chosen_upto > self.applied {
+                self.unapplied_bytes += entry.body.len();
+            }
             self.recent.push_back(entry);
         }
     }
@@ -207,6 +216,9 @@ impl Learner {
     /// The next entry to apply. It counts as applied from now on.
     pub fn next_to_apply(&mut self) -> Option<(Slot, Entry)> {
         let (slot, entry) = self.peek_to_apply()?;
+        if slot <= self.chosen_upto {
+            self.unapplied_bytes -= entry.body.len();
+        }
         self.applied = slot;
         self.trim();
         Some((slot, entry))

@@ -279,9 +279,8 @@ impl Applier {
 /// `waiting-entries-are-bounded`: whether this node must neither propose nor accept further entries.
 #[inline]
 pub(super) fn is_backed_up(state: &State, replica: &Replica, backlog_bytes: usize) -> bool {
-    let learner = replica.learner();
     // A snapshot that has just caught up is behind again a few entries later.
-    state.has_snapshot_been_behind() && learner.recent_bytes() - learner.cached_bytes() >= backlog_bytes
+    state.has_snapshot_been_behind() && replica.learner().unapplied_bytes() >= backlog_bytes
 }
 
 /// Tells the operator of each flush since the store had `revision`, because an undo must know where it began.

@@ -97,6 +97,15 @@ fn prepare_is_repeated_until_the_campaign_times_out() {
 }
 
 #[test]
+fn prepare_is_repeated_at_once_on_a_new_connection() {
+    let mut cluster = Cluster::new(config(3));
+    cluster.campaign(1);
+    cluster.network.clear();
+    cluster.link_up(1, 2);
+    assert_eq!(cluster.receivers("PREPARE"), [2]);
+}
+
+#[test]
 fn prepare_waits_for_the_sync_of_its_ballot() {
     let mut cluster = Cluster::new(config(3));
     cluster.node(1).holds_syncs = true;
