@@ -7,7 +7,7 @@
 
 use crate::kv::collection::Collection;
 use crate::kv::collection::tree::Garbage;
-use crate::kv::cost::usage::KEY_OVERHEAD_BYTES;
+use crate::kv::cost::usage::{COLLECTION_OVERHEAD_BYTES, KEY_OVERHEAD_BYTES};
 use crate::kv::data::item::ItemRef;
 use crate::kv::data::mark::Mark;
 use crate::kv::data::paged::PagedString;
@@ -29,8 +29,8 @@ pub(in crate::kv) struct MapCapture {
     revision: u64,
     passed: Option<Vec<u8>>,
     kept: BTreeSet<ByKey>,
-    /// The collection of the last key, and the rank of its next element, until all of them were read.
-    open: Option<(Collection, usize)>,
+    /// The elements of the last key that were not read yet.
+    open: Option<Collection>,
     /// The mark of the last key that was read.
     mark: Mark,
     /// The memory that changes have allocated since the beginning, less that of strings which they have surely freed.
@@ -88,12 +88,15 @@ impl MapCapture {
     /// even if it shares its bytes with the old one, so that the next write may assume that it frees them.
     pub(super) fn count_write(&mut self, key: &[u8], value: &[u8], old: Option<&Stored>) {
         let bytes = |value_bytes: usize| (key.len() + value_bytes) as u64 + KEY_OVERHEAD_BYTES;
-        let freed_bytes = match old {
+        let new_bytes = bytes(value.len());
+        self.allocated_bytes += match old {
             // Other versions may share the pages of a string.
-            Some(old) if !self.needs(key, old) => bytes(if old.paged().is_some() { 0 } else { old.string().len() }),
-            _ => 0,
+            Some(old) if !self.needs(key, old) => {
+                new_bytes.saturating_sub(bytes(if old.paged().is_some() { 0 } else { old.string().len() }))
+            }
+            Some(old) if old.collection().is_some() => new_bytes + COLLECTION_OVERHEAD_BYTES,
+            _ => new_bytes,
         };
-        self.allocated_bytes += bytes(value.len()).saturating_sub(freed_bytes);
     }
 
     /// Keeps a version that the snapshot [needs](MapCapture::needs).
@@ -128,9 +131,9 @@ impl MapCapture {
 
         loop {
             // The elements of a collection directly follow its key, and may take several slices.
-            if let Some((collection, rank)) = &mut self.open
-                && slice.add_elements(collection, rank)
-                && let Some((collection, _)) = self.open.take()
+            if let Some(collection) = &mut self.open
+                && slice.add_elements(collection)
+                && let Some(collection) = self.open.take()
             {
                 collection.retire(garbage);
             }
@@ -164,8 +167,7 @@ impl MapCapture {
     /// Ends the snapshot early.
     pub(in crate::kv) fn retire(self, garbage: &mut Garbage) {
         let kept = self.kept.into_iter().filter_map(|kept| kept.0.into_collection());
-        let open = self.open.map(|(collection, _)| collection);
-        for collection in kept.chain(open) {
+        for collection in kept.chain(self.open) {
             collection.retire(garbage);
         }
     }
@@ -177,26 +179,33 @@ impl Slice<'_> {
     }
 
     /// Returns the collection whose elements must follow.
-    fn add_key(&mut self, stored: &Stored) -> Option<(Collection, usize)> {
+    fn add_key(&mut self, stored: &Stored) -> Option<Collection> {
         if std::mem::replace(self.mark, stored.mark()) != stored.mark() {
             let bytes = (self.give)(ItemRef::Mark(stored.mark()));
             self.count(bytes);
         }
         let bytes = stored.with_item(&mut *self.give);
         self.count(bytes);
-        stored.collection().map(|collection| (collection.clone(), 0))
+        stored.collection().cloned()
     }
 
-    /// Adds elements from `rank` on, and advances it. Returns whether the last one was added.
-    fn add_elements(&mut self, collection: &Collection, rank: &mut usize) -> bool {
-        for (subkey, value) in collection.elements().ranks(*rank..usize::MAX) {
+    /// Adds the first elements, and returns whether that was all of them. Otherwise it removes them, so that the store no
+    /// longer copies their leaves.
+    fn add_elements(&mut self, unread: &mut Collection) -> bool {
+        let mut count = 0;
+        for (subkey, value) in unread.elements().ranks(0..usize::MAX) {
             if self.bytes_left == 0 {
-                return false;
+                break;
             }
             let bytes = (self.give)(ItemRef::Element { subkey, value });
             self.count(bytes);
-            *rank += 1;
+            count += 1;
         }
-        true
+
+        let is_all = count == unread.elements().len();
+        if !is_all {
+            unread.elements_mut().cut(0, count, |_, _| {});
+        }
+        is_all
     }
 }

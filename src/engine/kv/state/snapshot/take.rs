@@ -39,7 +39,8 @@ impl State {
     }
 
     /// Begins a snapshot of the current state. Entries that are applied later do not change it. Ends an earlier
-    /// snapshot. Needs memory for everything that changes before it was read, at most as much as the current state.
+    /// snapshot. Needs memory for everything that changes before it was read, at most as much as the current state
+    /// unless it is paced.
     pub fn begin_snapshot(&mut self) -> Summary {
         let summary = self.summary();
         self.sessions.begin_capture(self.applied);

@@ -201,6 +201,21 @@ fn written_keys_are_not_copied() {
 }
 
 #[test]
+fn written_fields_of_a_large_hash_are_not_copied() {
+    let mut log = large_hash();
+    begin(&mut log, 133);
+    for _ in 0..KEYS / 2 {
+        log.state.next_of_snapshot(1, &mut |_| 1).unwrap();
+    }
+    // Each field is in another leaf.
+    for number in (0..KEYS / 2 - 100).step_by(20) {
+        set_field(&mut log, number);
+    }
+    assert!(!log.state.is_snapshot_behind());
+    assert!(changes_until_behind(&mut log, set_field).is_some_and(|count| count < 10));
+}
+
+#[test]
 fn whole_snapshot_earns_a_quarter_of_the_data() {
     let mut log = strings();
     begin(&mut log, 133);
