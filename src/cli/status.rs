@@ -309,6 +309,15 @@ id  address  role      leader  ballot  applied  lag  peers  note
     }
 
     #[test]
+    fn a_note_says_that_writes_wait_for_a_snapshot() {
+        let notes_if = |waits: bool| {
+            let status = json!({ "id": 1, "voter": true, "has_quorum": true, "snapshot_delays_writes": waits });
+            notes(&StatusView::from_json(&status))
+        };
+        assert_eq!([false, true].map(notes_if), [vec![], vec!["writes wait for a snapshot"]]);
+    }
+
+    #[test]
     fn a_line_says_what_is_left_to_do_for_a_newer_version() {
         let status = |role: &str, version: u16, obstacle: Option<&str>, proposed: bool| {
             answer(json!({

@@ -2,8 +2,6 @@
 
 use synod_engine::machine::Quota;
 use synod_engine::memory_shares::Share;
-use synod_engine::thresholds::Thresholds;
-use synod_gateway::config::Config;
 
 /// Smallest `--queue-bytes`: the largest request must fit.
 pub(super) const QUEUE_BYTES_MIN: u64 = 4 << 20;
@@ -28,6 +26,8 @@ pub(super) struct Sizes {
     pub(super) queue: u64,
     pub(super) cache: u64,
     pub(super) quota: Quota,
+    /// The most data that fits twice. Whatever its quota is, a node paces the snapshots of more.
+    pub(super) unpaced: u64,
 }
 
 impl Given {
@@ -37,28 +37,16 @@ impl Given {
         let buffer = size(self.buffer, Share::Buffers);
         let queue = size(self.queue, Share::Queues);
         let cache = size(self.cache, Share::LogCache);
+        let part_for_data = |numerator: u64, denominator: u64| {
+            memory.map_or(u64::MAX, |memory| {
+                let left = [buffer, queue, cache, OTHER_BYTES].into_iter().fold(memory, u64::saturating_sub);
+                (left.saturating_mul(numerator) / denominator).max(memory / 16)
+            })
+        };
         // `snapshot-outruns-copies`: the last third holds the copies for a snapshot, and the gaps in the heap.
-        let default = memory.map_or(Quota::NONE.bytes, |memory| part_for_data(memory, [buffer, queue, cache], 2, 3));
-        let quota = Quota { bytes: self.quota.unwrap_or(default), is_explicit: self.quota.is_some() };
-        Sizes { buffer, queue, cache, quota }
+        let quota = Quota { bytes: self.quota.unwrap_or(part_for_data(2, 3)), is_explicit: self.quota.is_some() };
+        Sizes { buffer, queue, cache, quota, unpaced: part_for_data(1, 2) }
     }
-}
-
-/// The engine's thresholds for a node with this `memory`. Whatever its quota is, it paces the snapshots of data that does not
-/// fit twice.
-pub(super) fn thresholds(config: &Config, memory: Option<u64>) -> Thresholds {
-    let mut thresholds = Thresholds::REAL;
-    if let Some(memory) = memory {
-        let buffers = [config.buffer_bytes, config.queue_bytes, config.cache_bytes].map(|bytes| bytes as u64);
-        thresholds.unpaced_bytes = part_for_data(memory, buffers, 1, 2);
-    }
-    thresholds
-}
-
-/// A fraction of what `buffers` and the program leave of `memory`, but at least a sixteenth of all memory.
-fn part_for_data(memory: u64, buffers: [u64; 3], numerator: u64, denominator: u64) -> u64 {
-    let left = buffers.into_iter().fold(memory.saturating_sub(OTHER_BYTES), u64::saturating_sub);
-    (left.saturating_mul(numerator) / denominator).max(memory / 16)
 }
 
 /// `--history-bytes`, or its default. It does not reduce the quota, because the history yields its memory to data.
@@ -84,6 +72,7 @@ mod tests {
         assert_eq!(mebibytes(Given::default(), 16), [8, 4, 2, 1]);
         assert_eq!([256, 8192].map(|memory| history_bytes(None, Some(memory * MIB))), [8 << 20, 32 << 20]);
         assert_eq!(Given::default().with_defaults(None).quota, Quota::NONE);
+        assert_eq!(Given::default().with_defaults(Some(1024 * MIB)).unpaced, 352 * MIB);
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! A node from start to end: combines directory, sockets and machine, and runs turns until it is asked to stop.
 
 use super::limits::SHUTDOWN_TIMEOUT;
-use super::memory;
 use super::ownership;
 use super::restart;
 use super::rlimit;
@@ -16,8 +15,10 @@ use synod_engine::machine::{Machine, Settings};
 use synod_engine::recover::{self, Progress, RecoverError};
 use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::{Disk, OpenError, Options};
+use synod_engine::thresholds::Thresholds;
 use synod_engine::turn::{Flow, Turn};
 use synod_gateway::Port;
+use synod_gateway::access::Password;
 use synod_gateway::config::{Config, TlsMode};
 use synod_paxos::rules::Rules;
 use synod_paxos::{NodeId, Slot};
@@ -32,6 +33,8 @@ const LAST_REPLIES_PAUSE: Duration = Duration::from_millis(5);
 pub struct Node {
     pub(super) turn: Turn<Disk>,
     pub(super) server: Server,
+    /// For a [restart].
+    redis_password: Option<Password>,
 }
 
 /// Why a node could not start.
@@ -167,7 +170,9 @@ impl Node {
         let mut turn = open_directory(disk.clone(), &config, seed)?;
         secured_directory::record(&disk, &config).map_err(StartError::Directory)?;
         turn.set_executor(server.executor());
-        turn.set_thresholds(memory::thresholds(&config, synod_platform::memory_limit()));
+        let mut thresholds = Thresholds::REAL;
+        thresholds.unpaced_bytes = config.unpaced_bytes;
+        turn.set_thresholds(thresholds);
 
         log_cache(turn.machine());
         log_quota(turn.machine());
@@ -175,7 +180,7 @@ impl Node {
         warn_of_risky_flags(&config);
 
         turn.start(&mut server).map_err(StartError::Fatal)?;
-        Ok(Node { turn, server })
+        Ok(Node { turn, server, redis_password: config.redis_password })
     }
 
     /// Handles the signals of this process. For `synodd`, not for tests.
@@ -243,15 +248,16 @@ impl Node {
 
     /// Continues from a fetched snapshot in a new start, unless the node was asked to end. The new start would not know that.
     fn restart(&mut self) -> Result<(), Fatal> {
+        log::info!(
+            "the fetched snapshot does not fit into memory beside the old data, so this node restarts to load it"
+        );
+        log::logger().flush();
         if self.server.is_asked_to_end() {
             log::info!("ended");
             return Ok(());
         }
 
-        log::info!(
-            "the fetched snapshot does not fit into memory beside the old data, so this node restarts to load it"
-        );
-        let error = restart::execute_again();
+        let Err(error) = restart::execute_again(self.redis_password);
         log::error!("this node cannot restart itself: {error}");
         Err(Fatal::NeedsRestart)
     }

@@ -76,6 +76,7 @@ capabilities! {
     8 WholeTransactions "transactions that change nothing if a write of a key fails",
     8 Flushes "atomic flushes of any size",
     8 LogMarks "peers that remember how far each other's log went",
+    8 PacedSnapshots "more data than fits into a node's memory twice",
 }
 
 impl Capability {

@@ -3,6 +3,7 @@
 use super::open_votes::{MILLISECOND, PATIENCE, roles};
 use std::cell::Cell;
 use std::time::Duration;
+use synod_engine::storage::sim::SimDisk;
 use synod_engine::thresholds::Thresholds;
 use synod_gateway::Port;
 use synod_paxos::NodeId;
@@ -87,8 +88,7 @@ impl Load {
         let waiting_bytes_max = &self.waiting_bytes_max;
         self.cluster.run_until(PATIENCE, |cluster| {
             for machine in cluster.ids().into_iter().filter_map(|node| cluster.machine(node)) {
-                let learner = machine.replica().learner();
-                waiting_bytes_max.set(waiting_bytes_max.get().max(learner.recent_bytes() - learner.cached_bytes()));
+                waiting_bytes_max.set(waiting_bytes_max.get().max(machine.replica().learner().unapplied_bytes()));
             }
             !sockets.iter().any(|socket| cluster.is_open(*socket))
         });
@@ -120,6 +120,10 @@ impl Load {
         );
     }
 
+    fn shows_wait(&mut self, node: NodeId) -> bool {
+        self.cluster.command(node, "json status", PATIENCE).contains(r#""snapshot_delays_writes":true"#)
+    }
+
     fn restart(&mut self, node: NodeId) {
         self.cluster.kill(node);
         self.cluster.start(node);
@@ -143,6 +147,7 @@ fn store_that_fits_twice_never_waits() {
     load.run(|_| {});
     assert!(load.cluster.count("truncates its log") > 0);
     assert!(CROSSED.iter().all(|event| load.cluster.count(event) == 0));
+    assert!(!load.shows_wait(load.leader));
 }
 
 /// The snapshot keeps the flushed keys while new ones take their place.
@@ -187,6 +192,7 @@ fn waiting_leader_hands_over_when_its_disk_hangs() {
     }
 
     load.cluster.hang_disk(leader, Duration::from_secs(60));
+    assert!(load.shows_wait(leader));
     let has_successor = |cluster: &Scenario| cluster.leader().is_some_and(|node| node != leader);
     assert!(load.cluster.run_until(Duration::from_secs(2), has_successor).is_some());
     assert!(load.cluster.served(Served::ByAny, PATIENCE).is_some());
@@ -214,4 +220,37 @@ fn far_behind_node_restarts_only_if_two_states_do_not_fit() {
         assert!(load.cluster.run_until(PATIENCE, has_caught_up).is_some());
         assert_eq!(events.map(|event| load.cluster.count(event)), [before[0] + restarts, before[1] + installs]);
     }
+}
+
+/// A node of the last release may return until the upgrade is finished, and it needs memory for its data twice.
+#[test]
+fn higher_quota_waits_for_the_upgrade_and_stays_beside_an_empty_node() {
+    const QUOTAS: [u64; 2] = [3 << 20, 4 << 20];
+    let mut load = Load::new(u64::MAX, PROTOCOL_VERSION_MAX - 1);
+    load.cluster.change_settings(|settings| {
+        settings.version = PROTOCOL_VERSION_MAX;
+        settings.quota_before_upgrade = QUOTAS[0];
+        settings.quota.bytes = QUOTAS[1];
+    });
+    for node in load.cluster.ids() {
+        load.restart(node);
+    }
+    let cluster = &mut load.cluster;
+    let quota = |cluster: &Scenario, node| cluster.status(node).quota.lowest.0;
+    cluster.run_for(Duration::from_secs(1));
+    assert!(
+        cluster.ids().into_iter().all(|node| [quota(cluster, node), cluster.status(node).quota.own] == [QUOTAS[0]; 2])
+    );
+
+    let leader = cluster.leader().unwrap();
+    assert!(cluster.command(leader, "finish-upgrade", PATIENCE).starts_with("protocol"));
+    cluster.run_for(Duration::from_secs(1));
+    assert!(cluster.ids().into_iter().all(|node| quota(cluster, node) == QUOTAS[1]));
+
+    // Its state has the first version until it has caught up.
+    let emptied = cluster.ids().into_iter().find(|node| *node != leader).unwrap();
+    cluster.set_directory(emptied, SimDisk::new(1));
+    cluster.start(emptied);
+    assert_eq!(cluster.run_until(Duration::from_secs(5), |cluster| quota(cluster, leader) != QUOTAS[1]), None);
+    assert_eq!(cluster.status(emptied).applied, cluster.status(leader).applied);
 }

@@ -243,7 +243,7 @@ impl Machine {
     }
 
     pub(super) fn own_progress(&self, now: Time) -> Progress {
-        let quota_bytes = self.capacity.own_quota_bytes();
+        let quota_bytes = self.limits().own_quota_bytes();
         let sync_median = self.batcher.sync_times.median();
         own_progress(now, &self.consensus, self.state.applied(), quota_bytes, sync_median, self.is_ending())
     }

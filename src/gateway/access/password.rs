@@ -30,6 +30,16 @@ impl Password {
         }
     }
 
+    /// The hash, for the process that continues this one.
+    pub fn to_kept(self) -> String {
+        self.hash.to_hex()
+    }
+
+    /// The inverse of [`Password::to_kept`]. The first start has logged the warnings.
+    pub fn from_kept(text: &str) -> Option<Password> {
+        Some(Password { hash: SecretHash::from_hex(text)?, is_short: false, has_outer_space: false })
+    }
+
     /// Checks that the password has a user to sign in as.
     pub fn check_user(users: &Users) -> Result<(), String> {
         if users.iter().any(|user| user.name == DEFAULT_USER) {

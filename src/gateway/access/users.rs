@@ -294,7 +294,11 @@ impl SecretHash {
         SecretHash(sha256(bytes))
     }
 
-    fn from_hex(text: &str) -> Option<SecretHash> {
+    pub(super) fn to_hex(self) -> String {
+        hex::encode(self.0)
+    }
+
+    pub(super) fn from_hex(text: &str) -> Option<SecretHash> {
         let mut hash = [0; 32];
         hex::decode_to_slice(text, &mut hash).ok()?;
         Some(SecretHash(hash))
@@ -311,7 +315,7 @@ pub fn sha256(bytes: &[u8]) -> [u8; 32] {
 /// As in the users file.
 impl fmt::Display for SecretHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{HASH_BEGINNING}{}", hex::encode(self.0))
+        write!(f, "{HASH_BEGINNING}{}", self.to_hex())
     }
 }
 

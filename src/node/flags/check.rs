@@ -6,7 +6,7 @@
 
 use super::{Arguments, TlsChoice, UsageError, password};
 use crate::memory::{self, BUFFER_BYTES_MIN, QUEUE_BYTES_MIN};
-use crate::own_id;
+use crate::{own_id, restart};
 use std::time::Duration;
 use synod_client::probe::DEBUG_PORT_OFFSET;
 use synod_client::tls::Files;
@@ -72,7 +72,10 @@ impl Arguments {
         if users.is_some() && tls.as_ref().is_none_or(|tls| tls.mode != TlsMode::Require) {
             return Err(UsageError::Users { has_tls: tls.is_some() });
         }
-        let redis_password = password::read(std::env::var_os(password::VARIABLE), self.redis_password_file.as_deref())?;
+        let redis_password = match restart::kept_password() {
+            None => password::read(std::env::var_os(password::VARIABLE), self.redis_password_file.as_deref())?,
+            kept => kept,
+        };
         if users.is_none() && (self.redis_plaintext || redis_password.is_some()) {
             let given = if self.redis_plaintext { "--redis-plaintext" } else { "a Redis password" };
             return Err(UsageError::OtherPortsOpen { given });
@@ -128,6 +131,7 @@ impl Arguments {
             scrub_bytes_per_second: self.scrub_bytes_per_second,
             disk_reserve: self.disk_reserve,
             quota: sizes.quota,
+            unpaced_bytes: sizes.unpaced,
             queue_bytes: usize::try_from(sizes.queue).unwrap_or(usize::MAX),
             buffer_bytes: usize::try_from(sizes.buffer).unwrap_or(usize::MAX),
             cache_bytes: usize::try_from(sizes.cache).unwrap_or(usize::MAX),

@@ -275,7 +275,7 @@ pub struct Arguments {
     #[arg(long, env = "SYNOD_SCRUB_BYTES_PER_SECOND", value_name = "SIZE", default_value = "1MiB", value_parser = units::parse_size)]
     pub scrub_bytes_per_second: u64,
 
-    /// Memory limit for keys, values and cached replies. Above it, writes fail with `no_space` and deletes
+    /// Memory limit for keys and values. Above it, writes fail with `no_space` and deletes
     /// still work. The lowest quota of all voters applies [default: two thirds of the memory left after the three limits
     /// below and 64MiB]
     #[arg(long, env = "SYNOD_QUOTA", value_name = "SIZE", value_parser = units::parse_size)]

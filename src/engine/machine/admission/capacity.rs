@@ -32,6 +32,7 @@ use crate::machine::health::reports::Reports;
 use crate::machine::identity::Identity;
 use crate::machine::io::{Note, Settings};
 use synod_paxos::{Membership, NodeId, Replica};
+use synod_proto::versions::Capability;
 use synod_proto::wire::QuotaLimit;
 use synod_proto::wire::body::BODY_BYTES_MAX;
 
@@ -53,6 +54,8 @@ const SCALED_UNIT_BYTES_MIN: u64 = 16 << 10;
 pub(in crate::machine) struct Capacity {
     node: NodeId,
     quota: Quota,
+    /// See [`Settings`].
+    quota_before_upgrade: u64,
     memory: RealMemory,
     /// A cap on the space for cached replies, below what any quota would allow. For tests.
     pub(in crate::machine) reply_room_limit: u64,
@@ -138,6 +141,7 @@ impl Capacity {
         Capacity {
             node: settings.node,
             quota: settings.quota,
+            quota_before_upgrade: settings.quota_before_upgrade,
             memory: RealMemory::default(),
             reply_room_limit: u64::MAX,
             history_limit: HISTORY_BYTES,
@@ -171,18 +175,13 @@ impl Capacity {
         self.entry_bytes = bytes.min(BODY_BYTES_MAX);
     }
 
-    /// The quota that this node applies and reports.
-    pub(in crate::machine) fn own_quota_bytes(&self) -> u64 {
-        self.memory.quota(self.quota.bytes).bytes()
-    }
-
     /// Takes a measurement. Returns the note for the operator if a shortage begins or ends.
     pub(in crate::machine) fn measure(&mut self, memory: Memory, state: &State) -> Option<Note> {
         let usage = state.usage();
         let past_bytes = state.history_bytes() as u64 + state.ended_collections().bytes();
         let is_short = self.memory.measure(memory, usage, past_bytes, self.quota.bytes)?;
         Some(if is_short {
-            Note::MemoryShort { memory, usage, quota: self.own_quota_bytes() }
+            Note::MemoryShort { memory, usage, quota: self.memory.quota(self.quota.bytes).bytes() }
         } else {
             Note::MemoryAvailable
         })
@@ -219,13 +218,32 @@ impl Capacity {
 }
 
 impl Limits<'_> {
+    /// This node's quota by its flags and the cluster's version. A node that is catching up has that version from its peers,
+    /// or it would lower the quota of an upgraded cluster.
+    #[inline]
+    fn configured_quota_bytes(&self) -> u64 {
+        let Capacity { quota, quota_before_upgrade, .. } = self.capacity;
+        let version = self.state.version().max(self.identity.links.reported_version());
+        let may_roll_back = !Capability::PacedSnapshots.is_in(version) && self.identity.is_founded();
+        if may_roll_back { quota.bytes.min(*quota_before_upgrade) } else { quota.bytes }
+    }
+
+    /// The quota that this node applies and reports.
+    pub(in crate::machine) fn own_quota_bytes(&self) -> u64 {
+        self.capacity.memory.quota(self.configured_quota_bytes()).bytes()
+    }
+
     /// The usage, and the quotas that this node knows of.
     pub fn quota(&self) -> QuotaView {
-        let own = (self.capacity.own_quota_bytes(), self.capacity.node);
+        let own = (self.own_quota_bytes(), self.capacity.node);
         let voters = self.members.voters().iter();
         let reported = voters.filter_map(|node| Some((self.reports.of(*node)?.quota_bytes, *node)));
 
-        QuotaView { usage: self.state.usage(), own: self.capacity.quota.bytes, lowest: reported.fold(own, Ord::min) }
+        QuotaView {
+            usage: self.state.usage(),
+            own: self.configured_quota_bytes(),
+            lowest: reported.fold(own, Ord::min),
+        }
     }
 
     /// The quota by which this node refuses writes while it leads, and the node whose quota it is.
@@ -239,7 +257,7 @@ impl Limits<'_> {
         let own = self.capacity.node;
         let peers = self.members.voters().iter().filter(|node| **node != own);
         let reported = peers.filter_map(|node| Some(self.unit_memory_at(*node, self.reports.of(*node)?.quota_bytes)));
-        let own_memory = self.unit_memory_at(own, self.capacity.own_quota_bytes());
+        let own_memory = self.unit_memory_at(own, self.own_quota_bytes());
         let mut least = UnitMemory::UNLIMITED;
         let mut least_measured = UnitMemory::UNLIMITED;
         for memory in reported.chain([own_memory]) {

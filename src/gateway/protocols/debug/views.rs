@@ -256,6 +256,7 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         allow_faults,
         acceptor_failures,
         exit_with_parent: _, // only for launchers
+        unpaced_bytes: _,    // follows from the memory
         fast_sync: _,        // only for tests
     } = &context.shared.config;
 
