@@ -46,6 +46,13 @@ pub fn catch_up(case: Case, seed: u64) {
 
     cluster.scenario.kill(member);
     cluster.fill(leader, MISSED_BYTES);
+    if case.needs_snapshot {
+        // The peers keep their logs for the member until they have taken this third snapshot.
+        for peer in &nodes[..2] {
+            cluster.scenario.command(*peer, "snapshot", PROMPT);
+        }
+        cluster.run_for(Duration::from_secs(1));
+    }
     cluster.sicken(member, Illness::Link(LinkIllness::Ordinary(SITE)));
     cluster.scenario.start(member);
 
@@ -87,8 +94,7 @@ fn scaled_cluster(case: Case, seed: u64) -> SickCluster {
     thresholds.paxos.ahead_bytes /= SCALE;
     cluster.scenario.set_thresholds(thresholds);
 
-    // Each snapshot has twice the data of the one before. The older of the last two must lie beyond what a leader keeps for a peer.
-    let snapshot_bytes = if case.needs_snapshot { MISSED_BYTES / 6 } else { 100 * MISSED_BYTES };
+    let snapshot_bytes = if case.needs_snapshot { MISSED_BYTES / 3 } else { 100 * MISSED_BYTES };
     for node in cluster.scenario.ids() {
         cluster.scenario.set_log_sizes(node, SEGMENT_BYTES / 2, snapshot_bytes as u64);
         cluster.scenario.set_sync_time(node, Duration::from_millis(2));
