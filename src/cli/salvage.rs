@@ -15,6 +15,7 @@ use std::time::UNIX_EPOCH;
 use synod_command::console::{Progress, counted, print_note};
 use synod_command::text::escape;
 use synod_engine::archive::is_misdated;
+use synod_engine::kv::State;
 use synod_engine::kv::item::Summary;
 use synod_engine::salvage::{
     AfterGap, Coverage, OnDamage, Options, RestorePoint, SalvageError, Salvaged, Source, Span, Target, describe_gaps,
@@ -143,9 +144,10 @@ fn from_archive(
     let mut findings = catalog.findings();
     let restored = archive::restore(&catalog, target, &mut findings, progress);
     progress.end();
-    let warnings = Vec::from_iter(findings.iter().map(|finding| finding.words.clone()));
+    let mut warnings = Vec::from_iter(findings.iter().map(|finding| finding.words.clone()));
     let Restored { mut state, origin, complete_unix_ms } = restored.inspect_err(|_| warn(&warnings))?;
 
+    warnings.extend(flush_warning(args, &state));
     let reached = RestorePoint::of(&state);
     let written =
         write(output, &state.summary(), reached, progress, |file, path| write_backup(&mut state, &origin, file, path))?;
@@ -158,6 +160,16 @@ fn from_archive(
     json["archive_end"] = complete.into();
     json["findings"] = findings.iter().map(Finding::as_json).collect();
     Ok(Report { text, json, reached, warnings })
+}
+
+/// The history shows the delete of a flushed key at a later revision than the flush. So the revision before that delete
+/// looks like a good one, and is not.
+fn flush_warning(args: &SalvageArgs, state: &State) -> Option<String> {
+    let before = args.at.and(state.revision_before_unfinished_flushes())?;
+    let revision = state.revision();
+    Some(format!(
+        "revision {revision} is within a flush, so the backup has none of its keys. For them, use --at {before}"
+    ))
 }
 
 fn warn(warnings: &[String]) {
@@ -357,7 +369,7 @@ fn voters_read(coverage: &Coverage) -> String {
 
 /// Lists the damage that was found, and every reason why the backup may lack writes.
 fn warnings(args: &SalvageArgs, salvaged: &Salvaged) -> Vec<String> {
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(flush_warning(args, &salvaged.state));
     for source in &salvaged.sources {
         if let Some(why) = source.lost_state {
             warnings.push(format!("{} does not count as a voter: {why}", source.directory));

@@ -357,9 +357,10 @@ fn backup_from_within_a_removal_exports_no_flushed_key() {
     site.cluster.nodes.kill_node(1);
 
     let data = site.cluster.nodes.data_dir(1).display().to_string();
-    let exported_keys = |revision: u64| {
+    let keys_and_advice = |revision: u64| {
         let line = format!("synod salvage - --force --data-dir {data} --at {revision} | synod export --backup -");
-        site.run(&line).ok().stdout.lines().count()
+        let ran = site.run(&line).ok();
+        (ran.stdout.lines().count(), ran.stderr.contains(&format!("use --at {before}\n")))
     };
-    assert_eq!([before, before + 1].map(exported_keys), [20_001, 0]);
+    assert_eq!([before, before + 1].map(keys_and_advice), [(20_001, false), (0, true)]);
 }

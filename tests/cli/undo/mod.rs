@@ -225,7 +225,7 @@ fn a_delete_that_exceeds_the_history_is_undone_in_part_or_from_files() {
     }
     let (said, offer) = on_terminal(&cluster, "synod del --prefix app/ --yes");
     assert!(said.contains("does not hold this whole change"), "{said}");
-    assert_eq!(offer.as_deref(), Some("synod undo 4..6 --prefix app/"));
+    assert!(offer.is_none() && said.contains("add one of these flags to: synod undo 4..6 --prefix app/"), "{said}");
     shell(&cluster, "synod undo 4..5").reports(3, "compacted");
     shell(&cluster, "synod undo --to 3 --prefix app/ --yes").reports(3, "compacted");
     shell(&cluster, "synod undo 6 --prefix app/ --dry-run").reports(0, "would change 1000 keys");

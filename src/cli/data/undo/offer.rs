@@ -43,13 +43,17 @@ pub(super) fn print_command(
     // answer, the command is printed anyway, because the user needs the revisions all the more.
     let read_before_first = RequestOp::Query(Query::Keys(Vec::new()).at(revisions[0] - 1));
     let answer = client.call(read_before_first);
+    let command = with_scope(&format!("synod undo {}", Revisions::list(&revisions)), global, prefix);
     if let Ok(Served::Compacted { .. }) = answer {
+        // As it is, the command would change nothing.
         print_error(&format!("the history (--history-bytes) does not hold this whole change. {OTHER_SOURCES}"));
-    } else if answer.is_ok() && affected == Affected::AnyKeys {
-        losses::warn(global, client, prefix, &revisions);
+        print_note(format_args!("to take it back, add one of these flags to: {command}"));
+        return true;
     }
 
-    let command = with_scope(&format!("synod undo {}", Revisions::list(&revisions)), global, prefix);
+    if answer.is_ok() && affected == Affected::AnyKeys {
+        losses::warn(global, client, prefix, &revisions);
+    }
     print_note(format_args!("to take it back: {command}"));
     true
 }

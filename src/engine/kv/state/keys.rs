@@ -140,6 +140,11 @@ impl State {
         self.store.flushes.keys()
     }
 
+    /// The last revision before the flushes that have left those keys.
+    pub fn revision_before_unfinished_flushes(&self) -> Option<u64> {
+        self.store.flushes.unfinished().map(|flush| flush.revision).min()
+    }
+
     /// The last flush of each database that has had one.
     #[inline]
     pub fn last_flushes(&self) -> impl Iterator<Item = Flush> {

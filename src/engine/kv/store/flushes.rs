@@ -70,6 +70,11 @@ impl Flushes {
         self.records.values().copied()
     }
 
+    /// The last flush of each database that still stores flushed keys.
+    pub(in crate::kv) fn unfinished(&self) -> impl Iterator<Item = Flush> {
+        self.records().filter(|flush| self.leftovers.contains_key(&flush.db))
+    }
+
     pub(super) fn record(&self, db: u8) -> Option<Flush> {
         self.records.get(&db).copied()
     }
