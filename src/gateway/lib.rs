@@ -57,7 +57,7 @@
 //! | [`access`], `rights`, `redactor` | users; the rights that each request needs; what diagnostic output hides from a user |
 //! | [`front`], `local_client` | how `synod-redis-front` adds the Redis ports; retries |
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
-//! | [`page`], `sizes` | the web UI; the memory of folders and keys |
+//! | [`page`], `sizes`, `common_headers` | the web UI; the memory of folders and keys; the date of HTTP responses |
 //! | `traffic`, [`views`] | the recent requests and bytes of each client; the answers of `du` and `top` |
 //! | [`config`], [`first_line`] | the node's settings; clients on the wrong port |
 //!
@@ -84,6 +84,7 @@ mod audit;
 mod budget;
 mod client;
 mod cluster;
+mod common_headers;
 mod context;
 mod driver;
 mod gateway;

@@ -4,6 +4,7 @@ use crate::access::users::sha256;
 use crate::access::{Password, Users};
 use crate::budget::Budget;
 use crate::cluster::Queries;
+use crate::common_headers::CommonHeaders;
 use crate::config::Config;
 use crate::faults::Faults;
 use crate::front::Front;
@@ -46,6 +47,7 @@ pub struct Shared {
     pub(crate) followers: BTreeSet<u64>,
     /// The new events as text or JSON, by the position that they follow. Followers share these bytes within one flush.
     pub(crate) feeds: BTreeMap<(Position, bool), Bytes>,
+    pub(crate) common_headers: CommonHeaders,
     /// Whether other machines can reach the debug port.
     pub(crate) is_debug_remote: bool,
     /// The node is shutting down.
@@ -77,6 +79,7 @@ impl Shared {
             actions: Vec::new(),
             followers: BTreeSet::new(),
             feeds: BTreeMap::new(),
+            common_headers: CommonHeaders::default(),
             is_debug_remote: false,
             is_ending: false,
             started_unix_ms: unix_us / 1000,

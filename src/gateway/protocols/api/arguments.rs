@@ -92,6 +92,10 @@ pub(super) fn shown(text: &str) -> String {
 
 /// Decodes the percent escapes of a part of a URL.
 fn percent_decoded(text: &str) -> Result<Bytes, ApiError> {
+    if !text.contains('%') {
+        return Ok(Bytes::copy_from_slice(text.as_bytes()));
+    }
+
     // A client that does not encode its keys would reach the wrong key as soon as two such digits follow by chance.
     let is_escape =
         |rest: &str| rest.get(..2).is_some_and(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()));

@@ -6,10 +6,8 @@ use super::json::Object;
 use crate::client::State;
 use crate::context::Context;
 use crate::limits::FRAME_TIMEOUT;
-use crate::protocols::http::date::DateHeader;
 use crate::protocols::http::head::{HEAD_BYTES_MAX, HEADERS_MAX, NOTHING_RUNS, ResponseHead};
 use bytes::Bytes;
-use std::io::Write;
 use synod_client::{Cause, ClusterId};
 use synod_proto::kv::{ActionError, FailedWrite};
 use synod_proto::wire::Code;
@@ -51,13 +49,6 @@ pub(super) struct EventSource {
 impl Delivery {
     pub(super) const LAST: Delivery =
         Delivery { is_head: false, is_last: true, is_http_1_1: false, event_source: None, cluster: None };
-
-    /// The parts of the header `Synod-Cluster`, with its line end. They are empty if there is no cluster to name.
-    pub(super) fn cluster_header(self, digits: &mut [u8; 16]) -> [&str; 3] {
-        let Some(cluster) = self.cluster else { return [""; 3] };
-        write!(&mut digits[..], "{cluster}").expect("an id has 16 digits");
-        ["Synod-Cluster: ", str::from_utf8(digits).expect("digits are ASCII"), "\r\n"]
-    }
 }
 
 #[derive(Debug)]
@@ -146,8 +137,9 @@ impl Response {
         }
 
         context.shared.monitor.metrics.http += 1;
-        let date = DateHeader(context.unix_us());
-        context.client.buffers.output.push_with(|out| self.write_head(out, delivery, Some(date)));
+        let unix_us = context.unix_us();
+        let common_headers = context.shared.common_headers.at(unix_us, delivery.cluster);
+        context.client.buffers.output.push_with(|out| self.write_head(out, delivery, common_headers));
         if !delivery.is_head {
             context.write_shared(self.body);
         }
@@ -167,18 +159,15 @@ impl Response {
     /// The bytes of a response after which the connection closes.
     pub(super) fn last_bytes(self) -> Bytes {
         let mut out = Vec::new();
-        self.write_head(&mut out, Delivery::LAST, None);
+        self.write_head(&mut out, Delivery::LAST, "");
         out.extend_from_slice(&self.body);
         out.into()
     }
 
-    fn write_head(&self, out: &mut Vec<u8>, delivery: Delivery, date: Option<DateHeader>) {
-        let mut digits = [0; 16];
-        let [name, cluster, line_end] = delivery.cluster_header(&mut digits);
+    fn write_head(&self, out: &mut Vec<u8>, delivery: Delivery, common_headers: &str) {
         let head = ResponseHead {
             status: self.status,
-            date,
-            headers: &[&self.headers, NO_EMBEDDING, name, cluster, line_end],
+            headers: &[common_headers, &self.headers, NO_EMBEDDING],
             content_type: self.content_type,
             content_length: self.content_type.map(|_| self.body.len()),
             policy: NOTHING_RUNS,

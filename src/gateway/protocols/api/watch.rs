@@ -14,7 +14,6 @@ use super::keys::{Item, write_provenance};
 use super::response::{ApiError, Delivery, NO_EMBEDDING, Response};
 use crate::context::Context;
 use crate::monitor::drops::DropReason;
-use crate::protocols::http::date::DateHeader;
 use crate::protocols::http::head::{NOTHING_RUNS, ResponseHead};
 use bytes::Bytes;
 use synod_client::tasks::scan::{Scan, Update};
@@ -293,13 +292,12 @@ impl Stream {
     fn send_head(&self, context: &mut Context<'_>) {
         context.shared.monitor.metrics.http += 1;
         let chunked = if self.delivery.is_http_1_1 { "Transfer-Encoding: chunked\r\n" } else { "" };
-        let mut digits = [0; 16];
-        let [name, cluster, line_end] = self.delivery.cluster_header(&mut digits);
+        let unix_us = context.unix_us();
+        let common_headers = context.shared.common_headers.at(unix_us, self.delivery.cluster);
 
         let head = ResponseHead {
             status: "200 OK",
-            date: Some(DateHeader(context.unix_us())),
-            headers: &[NO_EMBEDDING, chunked, name, cluster, line_end, "X-Accel-Buffering: no\r\n"],
+            headers: &[common_headers, NO_EMBEDDING, chunked, "X-Accel-Buffering: no\r\n"],
             content_type: Some("text/event-stream"),
             content_length: None,
             policy: NOTHING_RUNS,

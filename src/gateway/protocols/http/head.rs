@@ -2,11 +2,9 @@
 //!
 //! Not here: routes, bodies, and the status and text of a refusal. Each port has its own.
 
-use super::date::DateHeader;
 use crate::config::split_port;
 use httparse::{Header, Request, Status};
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::mem::MaybeUninit;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -45,7 +43,6 @@ pub(crate) enum HeadError {
 pub(crate) struct ResponseHead<'a> {
     /// `200 OK` and the like.
     pub(crate) status: &'a str,
-    pub(crate) date: Option<DateHeader>,
     /// Further headers, each with its line end.
     pub(crate) headers: &'a [&'a str],
     /// `None`: it has no body.
@@ -159,9 +156,6 @@ impl ResponseHead<'_> {
     /// Appends the head, with the headers that keep browsers from caching or sniffing the response.
     pub(crate) fn write(&self, out: &mut Vec<u8>) {
         push_line(out, "HTTP/1.1 ", self.status);
-        if let Some(date) = self.date {
-            write!(out, "{date}").expect("writing to a Vec cannot fail");
-        }
         for header in self.headers {
             out.extend_from_slice(header.as_bytes());
         }

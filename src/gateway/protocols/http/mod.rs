@@ -3,7 +3,6 @@
 //! * `head`: what all ports that speak HTTP share.
 //! * [`request`]: from the bytes of a request to those of its response, with the rules for browsers.
 
-pub(super) mod date;
 pub(super) mod head;
 pub mod request;
 
@@ -28,7 +27,6 @@ use crate::redactor::Redactor;
 use crate::session::{ProtocolSession, Step};
 use crate::trace::words;
 use bytes::Bytes;
-use date::DateHeader;
 use request::{Hosts, HttpRequest, Page, Response, Site};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -139,7 +137,7 @@ impl HttpSession {
         context.shared.monitor.metrics.http += 1;
         context.client.buffers.discard_input();
         match parsed {
-            Err(refusal) => context.finish(DateHeader(context.unix_us()).add_to(refusal)),
+            Err(refusal) => finish_with_date(context, refusal),
             Ok(request) => {
                 let response = self.deny(context, &request).or_else(|| self.answer(context, node, &request));
                 self.waiting = Some(request);
@@ -157,7 +155,7 @@ impl HttpSession {
             response = response.and_header(&user_header(context));
         }
         if let Some(request) = self.waiting.take() {
-            context.finish(DateHeader(context.unix_us()).add_to(response.encode(request.is_head)));
+            finish_with_date(context, response.encode(request.is_head));
         }
     }
 
@@ -344,4 +342,12 @@ fn command_json(node: NodeId, reply: &[u8]) -> String {
         Some(ReplyEnd::Ok) | None => (None, end.trim_start_matches("OK").trim_start().to_owned()),
     };
     json!({ "node": node.0, "code": code, "text": text, "reply": view }).to_string()
+}
+
+/// Sends the last response of a connection.
+fn finish_with_date(context: &mut Context<'_>, mut response: String) {
+    let after_status = response.find('\n').map_or(0, |end| end + 1);
+    let unix_us = context.unix_us();
+    response.insert_str(after_status, context.shared.common_headers.at(unix_us, None));
+    context.finish(response);
 }

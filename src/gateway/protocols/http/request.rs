@@ -290,7 +290,6 @@ impl Response {
     pub fn encode(self, is_head: bool) -> String {
         let head = ResponseHead {
             status: self.status,
-            date: None,
             headers: &[&self.headers],
             content_type: Some(self.content_type),
             content_length: Some(self.body.len()),

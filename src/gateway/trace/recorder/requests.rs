@@ -168,7 +168,7 @@ impl Requests {
     }
 
     /// Ends an open request, and returns the place of its record.
-    #[inline]
+    #[inline(always)]
     fn close(&mut self, id: RequestId) -> Option<u32> {
         let is_it = |place: &u32| self.records[*place as usize].id == id;
         let found = self.places.find_entry(hash(&self.hasher, id), is_it).ok()?;
