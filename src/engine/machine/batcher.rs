@@ -75,7 +75,7 @@ impl Batcher {
     }
 
     pub(super) fn update_wait(&mut self, now: Time, replica: &Replica, clients: &Clients) {
-        self.batch_wait.update(now, replica.learner().chosen_upto(), clients.waiting().writes);
+        self.batch_wait.update(now, replica.learner().chosen_upto(), clients.queued_writes());
     }
 
     /// The stamps for the next batch, if writes wait and one can be proposed now.

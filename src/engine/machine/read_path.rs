@@ -67,8 +67,7 @@ impl ReadPath<'_> {
     /// Answers the reads whose index is applied.
     #[inline]
     pub(super) fn answer(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        let waiting = self.clients.waiting();
-        if waiting.reads + waiting.read_index_requests == 0 {
+        if !self.clients.has_reads() {
             return;
         }
 

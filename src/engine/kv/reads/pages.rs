@@ -101,8 +101,9 @@ impl State {
 
         let Some(bounds) = bounds_of(range) else { return };
         let entries = range_order(range, self.store().unflushed_range(bounds));
+        let has_due_keys = self.has_expiry_backlog();
         filling.walk(range, entries, |filling, key, stored| {
-            if self.hides(stored) {
+            if has_due_keys && self.hides(stored) {
                 filling.skipped += 1;
             } else {
                 filling.push(self, key, stored, range.content, now);

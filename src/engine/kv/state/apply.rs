@@ -193,7 +193,7 @@ impl State {
             self.clients.prefetch(commands);
         }
         self.store.prefetch(commands);
-        if !self.is_prefetched {
+        if !self.is_prefetched && self.store.collections() > 0 {
             self.store.prefetch_insertions(commands);
         }
     }

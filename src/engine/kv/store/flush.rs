@@ -13,6 +13,7 @@ use crate::kv::data::item::Flush;
 use crate::kv::data::stored::Stored;
 use crate::kv::tables::key::Key;
 use crate::kv::tables::ordered_map::Keyed;
+use either::Either;
 use std::collections::BTreeSet;
 use std::ops::Bound::Unbounded;
 use synod_proto::kv::command::{Command, Op};
@@ -150,11 +151,11 @@ impl Store {
         &'s self,
         bounds: Bounds<'b>,
     ) -> impl DoubleEndedIterator<Item = (&'s [u8], &'s Stored)> + 'b {
-        let has_flushed_keys = self.flushes.has_keys();
-        let whole = (!has_flushed_keys).then(|| self.map.range(bounds));
-        let in_stretches = has_flushed_keys.then(|| self.range_in_stretches(bounds));
-
-        let keys = whole.into_iter().flatten().chain(in_stretches.into_iter().flatten());
+        let keys = if self.flushes.has_keys() {
+            Either::Left(self.range_in_stretches(bounds))
+        } else {
+            Either::Right(self.map.range(bounds))
+        };
         keys.map(|stored| (stored.key(), stored))
     }
 

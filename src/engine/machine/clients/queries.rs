@@ -1,5 +1,6 @@
 //! What the event loop and the gateway ask about the requests that wait. Reads only.
 
+use super::slow_queue::Kind;
 use super::write_queue::request_bytes;
 use super::{Clients, ReadIndexCounts};
 use crate::kv::WriteCost;
@@ -16,8 +17,18 @@ const FEW_READS: usize = 4;
 impl Clients {
     /// Whether requests wait for a slot to be applied.
     pub(crate) fn await_apply(&self) -> bool {
-        let waiting = self.waiting();
-        waiting.proposed_batches + waiting.reads + waiting.read_index_requests > 0
+        self.writes.proposed_batches() > 0 || self.has_reads()
+    }
+
+    #[inline]
+    pub(in crate::machine) fn queued_writes(&self) -> usize {
+        self.writes.queue().len()
+    }
+
+    /// Whether reads wait, or the requests of peers for a read index.
+    #[inline]
+    pub(in crate::machine) fn has_reads(&self) -> bool {
+        self.reads.len() > 0 || self.runner.slow.len_of(Kind::Read) > 0 || self.reads.pending_requests() > 0
     }
 
     /// Whether nothing waits except a few reads, which take one round trip to peers and no sync. Then polling

@@ -65,6 +65,7 @@ impl Run<'_> {
     }
 
     /// The memory that this unit takes at a node, if the log holds `reply_bytes` beside its effects.
+    #[inline]
     fn footprint_bytes(&self, reply_bytes: usize) -> u64 {
         let logged_bytes = self.effect_bytes() - self.unit_start + reply_bytes;
         self.footprint.total(logged_bytes, self.keys.usage_before())
@@ -658,6 +659,7 @@ impl View for Run<'_> {
         checked
     }
 
+    #[inline]
     fn undo_unit(&mut self) {
         if self.effect_bytes() > self.unit_start {
             self.keys.overlay.effects.truncate(self.unit_start);
