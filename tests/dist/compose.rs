@@ -150,6 +150,11 @@ fn the_cluster_is_founded_once_is_restored_and_grows() {
         assert!(browse(&engine, &machine, port, &request).1.contains("blue"), "the libraries' default address");
     }
     back_up_and_restore(&mut engine);
+    synod(&mut engine, "del color");
+    let export = documented("export keys from a backup with Compose").replace("app/", "color");
+    succeeds(engine.run(&format!("backup=monday.snap\n{export}")));
+    succeeds(engine.run(documented("import missing keys with Compose")));
+    assert!(synod(&mut engine, "get color").contains("blue"));
     add_a_node(&mut engine);
 
     engine.edit(OPEN_FILE, "3=synod-3:7001", "3=synod-3:7001,4=synod-4:7001");
