@@ -486,3 +486,22 @@ fn far_behind_voter_is_spared_again_once_a_slot_is_chosen_without_it() {
     cluster.propose(1, entry(b"b"));
     assert_eq!(cluster.receivers("ACCEPT"), [2]);
 }
+
+#[test]
+fn entries_count_as_unapplied_until_they_are_applied_or_in_a_snapshot() {
+    let mut learner = Learner::new(Slot::ZERO, 100, Rules::KEPT);
+    for (slot, body) in [(1, &b"a"[..]), (2, b"bc"), (3, b"defg"), (5, b"after the gap")] {
+        learner.learn(Slot(slot), &entry(body));
+    }
+    assert_eq!(learner.unapplied_bytes(), 7);
+    learner.next_to_apply();
+    assert_eq!((learner.unapplied_bytes(), learner.cached_bytes()), (6, 1));
+    learner.skip_to(Slot(2), LogTime::default());
+    assert_eq!((learner.unapplied_bytes(), learner.cached_bytes()), (4, 0));
+
+    let mut careless = Learner::new(Slot::ZERO, 100, Rules { apply_without_holes: false, ..Rules::KEPT });
+    careless.learn(Slot(2), &entry(b"bc"));
+    careless.next_to_apply();
+    careless.learn(Slot(1), &entry(b"a"));
+    assert_eq!(careless.unapplied_bytes(), 0);
+}

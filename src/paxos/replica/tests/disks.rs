@@ -72,6 +72,7 @@ fn applied_entry_uses_space_on_each_disk() {
             cluster[id].set_free_bytes(1000);
         }
         cluster.run(ms(150));
+        assert_eq!(cluster[1].peer_progress()[0].1.free_bytes, 1000);
         cluster[1].use_disk_space(400);
         assert_eq!([600, 601].map(|bytes| cluster[1].has_reported_room(bytes)), [true, false], "{small_disks:?}");
     }
