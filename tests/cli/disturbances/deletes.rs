@@ -57,7 +57,9 @@ mod slow {
             site.run("synod put k/-other 1").ok();
             std::thread::sleep(TIMEOUT);
             let (code, output) = halted.finish();
-            assert!(matches!(code, Some(0 | 3)), "{output}");
+            // A sync that gets through notices the other key.
+            let has_noticed = code == Some(1) && output.contains("another writer has added one");
+            assert!(has_noticed || matches!(code, Some(0 | 3)), "{output}");
             assert_undone(&site, &output);
         }
     }
