@@ -159,7 +159,7 @@ impl QuorumReport {
 /// Splits a promise into parts whose entries take at most `part_bytes`. A larger entry gets a part of its own.
 pub(crate) fn split_promise(mut promise: message::Promise, part_bytes: usize) -> Vec<message::Promise> {
     let accepted = std::mem::take(&mut promise.accepted);
-    let empty_part = |first: Slot| message::Promise { first, last: first.prev(), is_last: false, ..promise.clone() };
+    let empty_part = |first: Slot| message::Promise { first, is_last: false, ..promise.clone() };
 
     let mut parts = Vec::new();
     let mut part = empty_part(promise.first);

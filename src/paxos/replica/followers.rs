@@ -206,12 +206,10 @@ impl Followers {
         Some(peer.capacity_bytes >= bytes.saturating_add(self.proposed.bytes))
     }
 
-    /// The follower with the longest chosen prefix among those that have answered since `heard_since`, have enough disk
-    /// space and are not stalled. The lowest id wins a tie.
-    pub(super) fn successor(&self, heard_since: Time, free_bytes_min: u64) -> Option<NodeId> {
-        let candidates = self
-            .progress()
-            .filter(|(_, peer)| peer.heard_at >= heard_since && peer.free_bytes >= free_bytes_min && !peer.is_stalled);
+    /// The follower with the longest chosen prefix among those that have answered since `heard_since` and are not
+    /// stalled. The lowest id wins a tie.
+    pub(super) fn successor(&self, heard_since: Time) -> Option<NodeId> {
+        let candidates = self.progress().filter(|(_, peer)| peer.heard_at >= heard_since && !peer.is_stalled);
         let (node, _) = candidates.max_by_key(|(node, peer)| (peer.chosen_upto, Reverse(*node)))?;
         Some(node)
     }
