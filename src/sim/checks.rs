@@ -98,7 +98,6 @@ use synod_engine::kv::state::State;
 use synod_paxos::time::Time;
 use synod_paxos::{Ballot, Entry, Incarnation, NodeId, Slot, Start};
 use synod_proto::kv::{Done, EntryContent, Stamp};
-use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 use synod_proto::wire::{Record, body};
 use time::TimeCheck;
 use upgrades::Builds;
@@ -147,6 +146,8 @@ pub(super) struct Checks {
     elections: Elections,
     time: TimeCheck,
     void_entries: u64,
+    /// The commands that have run under the oldest version that nodes serve.
+    commands_at_floor: u64,
     /// The number of recoveries that have copied a chosen entry at a lower ballot than the one that chose it.
     stale_copies: u64,
     chains: chains::ChainCounts,
@@ -333,6 +334,7 @@ impl Checks {
             elections: Elections::new(nodes),
             time: TimeCheck::new(nodes),
             void_entries: 0,
+            commands_at_floor: 0,
             stale_copies: 0,
             chains: chains::ChainCounts::default(),
             acknowledged: Acknowledged::default(),
@@ -456,7 +458,7 @@ impl Checks {
         counts.marks("a user holds many replies", self.reply_room.large_shares);
         counts.marks("void entries", self.void_entries);
         counts.marks("recovers a stale copy", self.stale_copies);
-        counts.marks("clusters at the floor", u64::from(self.version() == PROTOCOL_VERSION_MIN));
+        counts.marks("commands at the floor", self.commands_at_floor);
     }
 
     /// End of the chosen prefix.

@@ -76,7 +76,7 @@ const EVENTS: &[&str] = &[
     "loads overtaken",
     "settled: it ran",
     "settled: it never runs",
-    "clusters at the floor",
+    "commands at the floor",
     "counts downtime",
     "needs a newer build",
     "refused by the quota",

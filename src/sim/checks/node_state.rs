@@ -16,6 +16,7 @@ use synod_engine::storage::{DAMAGED_SUFFIX, Files};
 use synod_paxos::{EntryKind, NodeId, Role, Slot};
 use synod_proto::kv::Applied;
 use synod_proto::kv::EntryContent;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 
 /// The keys, leases and client records whose indexes are checked for each applied slot, on average.
 const INDEXED_PER_SLOT: u64 = 4;
@@ -194,6 +195,9 @@ impl Checks {
             self.digests.push((self.reference.digest(), self.reference.content()));
             self.log_bytes.push((slot, total_bytes(&self.log_bytes) + entry.body.len()));
             self.void_entries += u64::from(is_void && !content.commands().is_empty());
+            if self.reference.version() == PROTOCOL_VERSION_MIN {
+                self.commands_at_floor += outcomes.len() as u64;
+            }
 
             if is_void && !outcomes.is_empty() {
                 let text =
