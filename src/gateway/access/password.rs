@@ -30,14 +30,19 @@ impl Password {
         }
     }
 
-    /// The hash, for the process that continues this one.
+    /// One line for the process that continues this one. It has the hash, but not the password.
     pub fn to_kept(self) -> String {
-        self.hash.to_hex()
+        format!("{} {} {}", self.hash.to_hex(), self.is_short, self.has_outer_space)
     }
 
-    /// The inverse of [`Password::to_kept`]. The first start has logged the warnings.
+    /// The inverse of [`Password::to_kept`].
     pub fn from_kept(text: &str) -> Option<Password> {
-        Some(Password { hash: SecretHash::from_hex(text)?, is_short: false, has_outer_space: false })
+        let mut words = text.split(' ');
+        Some(Password {
+            hash: SecretHash::from_hex(words.next()?)?,
+            is_short: words.next()?.parse().ok()?,
+            has_outer_space: words.next()?.parse().ok()?,
+        })
     }
 
     /// Checks that the password has a user to sign in as.
@@ -89,6 +94,14 @@ mod tests {
             [("a b", false), ("a ", true), ("a\n  ", true), ("\ta", true), ("a\u{a0}", true)]
         {
             assert_eq!(Password::new(password.as_bytes()).has_outer_space(), is_suspicious, "{password:?}");
+        }
+    }
+
+    #[test]
+    fn a_kept_password_keeps_its_warnings() {
+        for password in ["short", "long enough, but with a space ", "long enough, and without one"] {
+            let password = Password::new(password.as_bytes());
+            assert_eq!(Password::from_kept(&password.to_kept()), Some(password));
         }
     }
 
