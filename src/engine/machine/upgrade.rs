@@ -54,9 +54,8 @@ impl<'a> Upgrade<'a> {
         self.known_version().max(self.floor())
     }
 
-    /// The highest version that is known to be in force. A node that is catching up has it from its peers.
     fn known_version(&self) -> u16 {
-        self.state.version().max(self.consensus.identity.links.reported_version())
+        self.consensus.identity.links.known_version(self.state.version())
     }
 
     /// The oldest version at which this node serves. Only the stage has nodes whose newest version is lower: those of the

@@ -223,7 +223,7 @@ impl Limits<'_> {
     #[inline]
     fn configured_quota_bytes(&self) -> u64 {
         let Capacity { quota, quota_before_upgrade, .. } = self.capacity;
-        let version = self.state.version().max(self.identity.links.reported_version());
+        let version = self.identity.links.known_version(self.state.version());
         let may_roll_back = !Capability::PacedSnapshots.is_in(version) && self.identity.is_founded();
         if may_roll_back { quota.bytes.min(*quota_before_upgrade) } else { quota.bytes }
     }

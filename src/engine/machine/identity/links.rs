@@ -100,9 +100,10 @@ impl Links {
         self.versions.get(&peer).copied()
     }
 
-    /// A version that is in force, although this node may not have applied its entry yet.
-    pub(in crate::machine) fn reported_version(&self) -> u16 {
-        self.reported_version
+    /// The highest version that is known to be in force. A node that is catching up has it from its peers, before it is
+    /// the `applied` one.
+    pub(in crate::machine) fn known_version(&self, applied: u16) -> u16 {
+        applied.max(self.reported_version)
     }
 
     /// The address of a node's debug port; empty if it is off, or if this node never met it.
