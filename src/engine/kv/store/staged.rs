@@ -51,13 +51,15 @@ impl Store {
     ) -> Option<LogTime> {
         let mut staged = Staged { store: self, now };
 
-        // Consecutive insertions into one collection are applied together.
+        // Consecutive insertions into one collection are applied together. Their key is encoded once, so it is the same slice.
         let mut run = SmallVec::<[Element<'_>; 8]>::new();
         let mut run_key: &[u8] = b"";
         for effect in effects {
             let Some(key) = effect.changed_key() else { continue };
             match effect {
-                Effect::Insert { subkey, value, .. } if key == run_key && run.len() < draft::RUN_LEN_MAX => {
+                Effect::Insert { subkey, value, .. }
+                    if std::ptr::eq(key, run_key) && run.len() < draft::RUN_LEN_MAX =>
+                {
                     run.push((subkey, value));
                 }
                 _ => {
