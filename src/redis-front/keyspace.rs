@@ -283,8 +283,12 @@ impl Scan {
     /// Reads on from this name, or from the first that may match.
     fn go_to(&mut self, name: &Bytes) {
         let all = keys_like(self.pages.db, self.options.pattern.as_deref().unwrap_or_default());
-        let start = all.start.clone().max(database::stored_key(self.pages.db, name));
-        self.pages.range = all.contains(&start).then_some(Range { start, ..all });
+        let start = database::stored_key(self.pages.db, name);
+        self.pages.range = if all.contains(&start) {
+            Some(Range { start, ..all })
+        } else {
+            (start < all.start).then_some(all)
+        };
     }
 
     fn limit(&self) -> u32 {
@@ -333,7 +337,11 @@ impl Scan {
     }
 
     fn add(&mut self, keys: Vec<Bytes>) {
-        self.keys.extend(keys);
+        if self.keys.is_empty() {
+            self.keys = keys;
+        } else {
+            self.keys.extend(keys);
+        }
         let has_more = self.pages.range.is_some();
         // The last key that was read begins the next page, so the scan needs at least two keys to advance.
         self.is_read = !has_more || self.keys.len() >= 2;

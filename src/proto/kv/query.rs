@@ -190,7 +190,8 @@ impl Range {
 
     /// Whether a key is within the bounds.
     pub fn contains(&self, key: &[u8]) -> bool {
-        key >= &*self.start && (self.end.is_empty() || key < &*self.end)
+        // With AVX-512, `memcmp` takes over 100 ns for an empty string, because its pointer leads to no page.
+        (self.start.is_empty() || key >= &*self.start) && (self.end.is_empty() || key < &*self.end)
     }
 }
 

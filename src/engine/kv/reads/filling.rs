@@ -220,10 +220,10 @@ type Bounds<'r> = (Bound<&'r [u8]>, Bound<&'r [u8]>);
 
 /// `None`: the range is empty.
 pub(super) fn bounds_of(range: &Range) -> Option<Bounds<'_>> {
-    let end = match &*range.end {
-        [] => Bound::Unbounded,
-        end if end <= &*range.start => return None,
-        end => Bound::Excluded(end),
-    };
-    Some((Bound::Included(&range.start), end))
+    match (&*range.start, &*range.end) {
+        ([], []) => Some((Bound::Unbounded, Bound::Unbounded)),
+        ([], end) => Some((Bound::Unbounded, Bound::Excluded(end))),
+        (start, []) => Some((Bound::Included(start), Bound::Unbounded)),
+        (start, end) => (start < end).then_some((Bound::Included(start), Bound::Excluded(end))),
+    }
 }
