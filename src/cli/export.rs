@@ -37,7 +37,7 @@ use synod_command::render::{put_bytes, quote};
 use synod_command::text::escape;
 use synod_engine::kv::Expiry;
 use synod_engine::kv::databases;
-use synod_engine::kv::item::Item;
+use synod_engine::kv::item::ItemRef;
 use synod_engine::storage::snapshot::SnapshotReader;
 use synod_engine::storage::{Failure, backup};
 use synod_proto::kv::command::KEY_BYTES_MAX;
@@ -310,26 +310,27 @@ fn from_backup(file: File, name: &str, prefix: &[u8], mut wanted: BTreeSet<Vec<u
                 };
 
                 // The elements of a collection follow its head, so any other item ends it.
-                if let Some(ended) = collection.take_if(|_| !matches!(item, Item::Element { .. })) {
+                if let Some(ended) = collection.take_if(|_| !matches!(item, ItemRef::Element { .. })) {
                     expired.extend(ended.finish(header.summary.log_time, &mut lines));
                 }
 
                 match (item, &mut collection) {
-                    (Item::Element { subkey, value }, Some(collection)) => collection.push(&subkey, &value, &mut lines),
-                    (Item::Lease { head, .. }, _) => ttls.add_lease(head),
-                    (Item::Flush(flush), _) => ttls.add_flush(flush),
-                    (Item::Key { key, value, expiry }, _) => {
+                    (ItemRef::Element { subkey, value }, Some(collection)) => {
+                        collection.push(subkey, value, &mut lines)
+                    }
+                    (ItemRef::Lease { head, .. }, _) => ttls.add_lease(head),
+                    (ItemRef::Flush(flush), _) => ttls.add_flush(flush),
+                    (ItemRef::Key { key, value, expiry }, _) => {
                         lines.extend(
-                            select(&key, value.version, expiry)
+                            select(key, value.version, expiry)
                                 .into_iter()
-                                .flat_map(|ttl_ms| line(&key, &value.value, ttl_ms, unix_ms)),
+                                .flat_map(|ttl_ms| line(key, value.value, ttl_ms, unix_ms)),
                         );
                     }
-                    (Item::Collection { key, head }, _) => {
-                        let selected = select(&key, head.version, head.expiry);
-                        collection = selected
-                            .map(|ttl_ms| SavedCollection::new(&key, head.kind, ttl_ms, unix_ms))
-                            .transpose()?;
+                    (ItemRef::Collection { key, head }, _) => {
+                        let selected = select(key, head.version, head.expiry);
+                        collection =
+                            selected.map(|ttl_ms| SavedCollection::new(key, head.kind, ttl_ms, unix_ms)).transpose()?;
                     }
                     _ => {}
                 }

@@ -4,7 +4,7 @@ use super::collection_writes::entry::unix_ms;
 use std::collections::BTreeMap;
 use std::fs::File;
 use synod_engine::kv::field_ttls::FieldTtls;
-use synod_engine::kv::item::{Flush, Item, LeaseHead, Summary};
+use synod_engine::kv::item::{Flush, ItemRef, LeaseHead, Summary};
 use synod_engine::kv::{Expiry, LeaseNumber, Lifetime, Tree, databases};
 use synod_engine::storage::snapshot::SnapshotReader;
 use synod_engine::storage::{OpenError, backup};
@@ -85,22 +85,22 @@ impl Expiries {
 
         while let Some(block) = reader.next_block()? {
             let read = block.for_each(|item| {
-                if let Some(ended) = hash.take_if(|_| !matches!(item, Item::Element { .. })) {
+                if let Some(ended) = hash.take_if(|_| !matches!(item, ItemRef::Element { .. })) {
                     expiries.add(hash_ttl_ms(&ttls, ended), age_ms);
                 }
 
                 match (item, &mut hash) {
-                    (Item::Element { subkey, value }, Some((_, elements))) => _ = elements.insert(&subkey, &value),
-                    (Item::Lease { head, .. }, _) => ttls.add_lease(head),
-                    (Item::Flush(flush), _) => ttls.add_flush(flush),
-                    (Item::Key { key, value, expiry }, _) => {
-                        expiries.add(ttls.ttl_ms(&key, value.version, expiry), age_ms)
+                    (ItemRef::Element { subkey, value }, Some((_, elements))) => _ = elements.insert(subkey, value),
+                    (ItemRef::Lease { head, .. }, _) => ttls.add_lease(head),
+                    (ItemRef::Flush(flush), _) => ttls.add_flush(flush),
+                    (ItemRef::Key { key, value, expiry }, _) => {
+                        expiries.add(ttls.ttl_ms(key, value.version, expiry), age_ms)
                     }
-                    (Item::Collection { key, head }, _) if head.kind == EXPIRING_HASH => {
-                        hash = Some((ttls.ttl_ms(&key, head.version, head.expiry), Tree::default()));
+                    (ItemRef::Collection { key, head }, _) if head.kind == EXPIRING_HASH => {
+                        hash = Some((ttls.ttl_ms(key, head.version, head.expiry), Tree::default()));
                     }
-                    (Item::Collection { key, head }, _) => {
-                        expiries.add(ttls.ttl_ms(&key, head.version, head.expiry), age_ms)
+                    (ItemRef::Collection { key, head }, _) => {
+                        expiries.add(ttls.ttl_ms(key, head.version, head.expiry), age_ms)
                     }
                     _ => {}
                 }

@@ -63,7 +63,7 @@ impl Store {
         let mut items = Reader::copying(&bytes);
         while items.left() > 0 {
             let item = take_item(&mut items).expect("the item decodes");
-            loader.add(item).expect("the item loads");
+            loader.add(item.as_ref()).expect("the item loads");
         }
         assert_eq!(loader.finish().expect("the snapshot loads").summary(), summary);
     }

@@ -127,6 +127,7 @@ impl Applier {
             let whole = batch.as_ref().unwrap_or(&entry);
             let (stamp, content) = translate::content(slot, whole, self.version_max)?;
             self.apply_entry(DecodedEntry { slot, entry: whole, stamp, content: &content }, state, consensus, writes)?;
+            state.forget_notices(); // nobody has subscribed yet
         }
         Ok(())
     }

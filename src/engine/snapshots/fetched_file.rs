@@ -148,7 +148,7 @@ impl<F: File> FetchedFile<F> {
             return Ok(Stage::Proven(Proven::Checked));
         };
 
-        let checked = block.for_each(|item| checker.add(&item).map_err(|error| error.to_string()));
+        let checked = block.for_each(|item| checker.add(item).map_err(|error| error.to_string()));
         checked.map_err(|what| reader.damage(begin, what))?;
         Ok(Stage::Checking(checking))
     }

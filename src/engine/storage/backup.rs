@@ -75,8 +75,8 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
             break;
         };
         let checked = block.for_each(|item| {
-            let among_keys = if item.is_data() { keys.add(&item) } else { Ok(()) };
-            whole.add(&item).and(among_keys).map_err(|error| error.to_string())
+            let among_keys = if item.is_data() { keys.add(item) } else { Ok(()) };
+            whole.add(item).and(among_keys).map_err(|error| error.to_string())
         });
         checked.map_err(|what| reader.damage(at, what))?;
     }
@@ -175,7 +175,7 @@ fn write_keys<F: File, Fs: Files>(file: F, path: &str, proven: &Proven, files: &
         let mut failed: Option<Failure> = None;
         let given = block.for_each(|item| {
             if item.is_data() {
-                writer.add(item.as_ref());
+                writer.add(item);
             }
             if writer.room() == 0
                 && let Err(failure) = writer.write_block()

@@ -15,7 +15,7 @@ use crate::kv::session::IN_FLIGHT_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{Done, Expiry, LeaseNumber, Mark, SessionRef, UserNumber};
 use synod_paxos::{Configuration, LogTime, Slot};
-use synod_proto::wire::answer::{put_answer, put_versioned, take_answer, take_versioned};
+use synod_proto::wire::answer::{put_answer, put_versioned, take_answer, take_value_ref};
 use synod_proto::wire::bytes::{DecodeError, Field, Reader, Writer};
 
 const KIND_SESSION: u8 = 1;
@@ -152,70 +152,82 @@ fn put_session(head: &SessionHead, out: &mut Writer<'_>) {
     out.length16(head.replies);
 }
 
-/// Reads the next item. Its byte strings are copies if the reader copies.
+/// Reads the next item, as a copy.
+///
+/// # Errors
+/// As [`with_next_item`].
+pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
+    with_next_item(from, |item| item.to_owned())
+}
+
+/// Reads the next item, and shows it to `give`. Keys, values and elements are not copied.
 ///
 /// # Errors
 /// Any [`DecodeError`]; the bytes after it are unusable.
-pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
-    match from.u8("item kind")? {
-        KIND_CONFIGURATION => Ok(Item::Configuration(Configuration::take(from, "configuration")?.into())),
-        KIND_USER => Ok(Item::User {
+pub(crate) fn with_next_item<T>(from: &mut Reader<'_>, give: impl FnOnce(ItemRef<'_>) -> T) -> Result<T, DecodeError> {
+    let configuration: Configuration;
+    let done: Done;
+    Ok(give(match from.u8("item kind")? {
+        KIND_CONFIGURATION => {
+            configuration = Configuration::take(from, "configuration")?;
+            ItemRef::Configuration(&configuration)
+        }
+        KIND_USER => ItemRef::User {
             number: UserNumber(from.u16("user number")?),
-            name: from.str8(USER_NAME_BYTES_MAX, "user name")?.into(),
-        }),
-        KIND_OWNER => Ok(Item::Owner(UserNumber(from.u16("owner")?))),
-        KIND_LAST_CHANGE => Ok(Item::LastChange { unix_ms: from.count("last change")? }),
-        KIND_MARK => Ok(Item::Mark(Mark::from_word(from.u64("mark")?))),
-        KIND_FLUSH => Ok(Item::Flush(Flush {
+            name: from.str8(USER_NAME_BYTES_MAX, "user name")?,
+        },
+        KIND_OWNER => ItemRef::Owner(UserNumber(from.u16("owner")?)),
+        KIND_LAST_CHANGE => ItemRef::LastChange { unix_ms: from.count("last change")? },
+        KIND_MARK => ItemRef::Mark(Mark::from_word(from.u64("mark")?)),
+        KIND_FLUSH => ItemRef::Flush(Flush {
             db: from.u8("database")?,
             revision: from.count("revision")?,
             previous_revision: from.count("previous revision")?,
             keys: from.count("keys")?,
             mark: Mark::from_word(from.u64("mark")?),
-        })),
-        KIND_SESSION => take_session(from).map(Item::Session),
-        KIND_CLIENT => take_client(from).map(Item::Client),
-        KIND_REPLY => take_reply(from, false),
-        KIND_CLIENT_REPLY => take_reply(from, true),
-        KIND_KEY => take_key(from, false),
-        KIND_EXPIRING_KEY => take_key(from, true),
-        KIND_LEASE => take_lease(from),
-        KIND_COLLECTION => take_collection(from),
-        KIND_ELEMENT => {
-            Ok(Item::Element { subkey: take_part(from, "subkey")?, value: take_part(from, "element value")? })
+        }),
+        KIND_SESSION => ItemRef::Session(take_session(from)?),
+        KIND_CLIENT => ItemRef::Client(take_client(from)?),
+        kind @ (KIND_REPLY | KIND_CLIENT_REPLY) => {
+            let number = from.count("reply number")?;
+            let valid_until = (kind == KIND_CLIENT_REPLY).then(|| LogTime::take(from, "valid_until")).transpose()?;
+            done = take_done(from)?;
+            ItemRef::Reply { number, valid_until, done: &done }
         }
-        byte => Err(DecodeError::Unknown { field: "item kind", byte }),
-    }
+        kind @ (KIND_KEY | KIND_EXPIRING_KEY) => take_key(from, kind == KIND_EXPIRING_KEY)?,
+        KIND_LEASE => take_lease(from)?,
+        KIND_COLLECTION => take_collection(from)?,
+        KIND_ELEMENT => {
+            ItemRef::Element { subkey: take_part(from, "subkey")?, value: take_part(from, "element value")? }
+        }
+        byte => return Err(DecodeError::Unknown { field: "item kind", byte }),
+    }))
 }
 
-fn take_reply(from: &mut Reader<'_>, is_of_client: bool) -> Result<Item, DecodeError> {
-    Ok(Item::Reply {
-        number: from.count("reply number")?,
-        valid_until: if is_of_client { Some(LogTime::take(from, "valid_until")?) } else { None },
-        done: Done {
-            slot: Slot::take(from, "reply slot")?,
-            revision: from.count("reply revision")?,
-            answer: take_answer(from)?,
-        },
+fn take_done(from: &mut Reader<'_>) -> Result<Done, DecodeError> {
+    Ok(Done {
+        slot: Slot::take(from, "reply slot")?,
+        revision: from.count("reply revision")?,
+        answer: take_answer(from)?,
     })
 }
 
-fn take_name(from: &mut Reader<'_>) -> Result<Box<[u8]>, DecodeError> {
+fn take_name<'a>(from: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
     let length = usize::from(from.u16("key length")?);
     if length == 0 || length > KEY_BYTES_MAX {
         let field = "key length";
         let value = length as u64;
         return Err(DecodeError::OutOfRange { field, value });
     }
-    from.slice(length, "key").map(Box::from)
+    from.slice(length, "key")
 }
 
-fn take_part(from: &mut Reader<'_>, field: &'static str) -> Result<Box<[u8]>, DecodeError> {
+fn take_part<'a>(from: &mut Reader<'a>, field: &'static str) -> Result<&'a [u8], DecodeError> {
     let length = from.u32(field)?;
-    from.slice(length as usize, field).map(Box::from)
+    from.slice(length as usize, field)
 }
 
-fn take_lease(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
+fn take_lease<'a>(from: &mut Reader<'a>) -> Result<ItemRef<'a>, DecodeError> {
     let id = take_name(from)?;
     let field = "lease number";
     let head = LeaseHead {
@@ -226,11 +238,11 @@ fn take_lease(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
         ttl_ms: from.count("lease ttl")?,
         deadline: LogTime(from.u64("lease deadline")?),
     };
-    Ok(Item::Lease { id, head })
+    Ok(ItemRef::Lease { id, head })
 }
 
-fn take_collection(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
-    Ok(Item::Collection {
+fn take_collection<'a>(from: &mut Reader<'a>) -> Result<ItemRef<'a>, DecodeError> {
+    Ok(ItemRef::Collection {
         key: take_name(from)?,
         head: CollectionHead {
             kind: from.u8("collection kind")?,
@@ -246,10 +258,10 @@ fn take_collection(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
     })
 }
 
-fn take_key(from: &mut Reader<'_>, expires: bool) -> Result<Item, DecodeError> {
-    Ok(Item::Key {
+fn take_key<'a>(from: &mut Reader<'a>, expires: bool) -> Result<ItemRef<'a>, DecodeError> {
+    Ok(ItemRef::Key {
         key: take_name(from)?,
-        value: take_versioned(from)?,
+        value: take_value_ref(from)?,
         expiry: if expires { Some(Expiry::from_word(from.u64("expiry")?)) } else { None },
     })
 }

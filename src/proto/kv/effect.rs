@@ -77,6 +77,9 @@ pub struct Effects<B = Bytes> {
     /// Whether the program set its deadlines only under a condition, as when it takes a lock. A single voter then does
     /// not count its downtime towards them, so that a lock does not expire early.
     pub is_conditional: bool,
+    /// False only if no effect [may touch a string](Effect::may_touch_string), so that estimates can skip thousands of
+    /// elements. It is not encoded: the writer and the decoder derive it.
+    pub may_touch_strings: bool,
     /// The effects in order, as [`EffectWriter`](crate::wire::effect::EffectWriter) encodes them.
     pub encoded: B,
     /// The program's reply; `None`: too large for the log.
@@ -120,6 +123,23 @@ impl<'a> Effect<'a> {
             | Effect::Insert { key, .. }
             | Effect::Cut { key, .. } => Some(key),
             Effect::Publish { .. } | Effect::ShardPublish { .. } | Effect::Event { .. } | Effect::Flush { .. } => None,
+        }
+    }
+
+    /// Whether it may set a string, or make a node copy one.
+    #[inline]
+    pub fn may_touch_string(&self) -> bool {
+        match self {
+            Effect::Put { .. } | Effect::Write { .. } | Effect::SetDeadline { .. } | Effect::Copy { .. } => true,
+            Effect::Remove { .. }
+            | Effect::Create { .. }
+            | Effect::SetKind { .. }
+            | Effect::Insert { .. }
+            | Effect::Cut { .. }
+            | Effect::Publish { .. }
+            | Effect::ShardPublish { .. }
+            | Effect::Event { .. }
+            | Effect::Flush { .. } => false,
         }
     }
 

@@ -16,7 +16,7 @@ use crate::kv::{Answer, Done, KeyChange, KeyChanges, Page, Previous, Versioned};
 use std::sync::Arc;
 use synod_paxos::{NodeId, Slot};
 
-pub use super::key_value::{put_versioned, take_versioned};
+pub use super::key_value::{put_versioned, take_value_ref, take_versioned};
 
 const CLASS_DONE: u8 = 1;
 const CLASS_NOT_DONE: u8 = 2;

@@ -42,6 +42,7 @@ pub struct EffectWriter {
     bytes: Vec<u8>,
     /// Where the key of the last effect is; empty: the next key is written in full.
     last_key: Range<usize>,
+    may_touch_strings: bool,
 }
 
 /// The effects in an encoded list. Ends after an error.
@@ -57,6 +58,12 @@ impl EffectWriter {
         &self.bytes
     }
 
+    /// See [`Effects::may_touch_strings`]. Effects that were dropped still count.
+    #[inline]
+    pub fn may_touch_strings(&self) -> bool {
+        self.may_touch_strings
+    }
+
     /// Takes the encoded effects.
     pub fn finish(self) -> Bytes {
         self.bytes.into()
@@ -69,6 +76,7 @@ impl EffectWriter {
         }
         let encoded = Bytes::copy_from_slice(&self.bytes);
         self.truncate(0);
+        self.may_touch_strings = false;
         encoded
     }
 
@@ -81,6 +89,7 @@ impl EffectWriter {
     /// Appends an effect, unless it exceeds a limit.
     pub fn push(&mut self, effect: Effect<'_>) -> Result<(), EffectError> {
         effect.check()?;
+        self.may_touch_strings |= effect.may_touch_string();
 
         // A large effect gets just the space that it needs. Doubling the buffer would leave capacity that no memory
         // estimate counts.
@@ -288,20 +297,22 @@ pub(super) fn take_effects<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Resu
     let base = Slot::take(from, "base")?;
     let is_conditional = from.flag("conditional")?;
     let encoded: B = take_value(from, "effects")?;
-    check_all(encoded.as_ref())?;
+    let may_touch_strings = check_all(encoded.as_ref())?;
     let reply = if from.flag("has reply")? {
         Some(take_at_most(from, PROGRAM_REPLY_BYTES_MAX, "reply")?)
     } else {
         None
     };
-    Ok(Effects { base, is_conditional, encoded, reply })
+    Ok(Effects { base, is_conditional, may_touch_strings, encoded, reply })
 }
 
-fn check_all(encoded: &[u8]) -> Result<(), DecodeError> {
+/// Returns [`Effects::may_touch_strings`].
+fn check_all(encoded: &[u8]) -> Result<bool, DecodeError> {
+    let mut may_touch_strings = false;
     for effect in EffectReader::new(encoded) {
-        effect?;
+        may_touch_strings |= effect?.may_touch_string();
     }
-    Ok(())
+    Ok(may_touch_strings)
 }
 
 fn take_at_most<'a, B: ByteString<'a>>(

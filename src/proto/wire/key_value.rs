@@ -43,3 +43,9 @@ pub fn take_versioned(from: &mut Reader<'_>) -> Result<Versioned, DecodeError> {
     let value = take_value(from, "value")?;
     Ok(Versioned { value, created, version })
 }
+
+/// Like [`take_versioned`], without a copy of the value.
+#[inline]
+pub fn take_value_ref<'a>(from: &mut Reader<'a>) -> Result<ValueRef<'a>, DecodeError> {
+    Ok(ValueRef { created: from.count("created")?, version: from.count("version")?, value: take_value(from, "value")? })
+}

@@ -60,7 +60,13 @@ fn effects(stamp: Stamp) -> Entry {
         writer: Writer::Client { id: 0x0123_4567_89ab_cdef_fedc_ba98_7654_3210, valid_until: LogTime(66_250) },
         number: 4,
         low: 3,
-        op: Op::Effects(Effects { base: Slot(8), is_conditional: false, encoded: writer.finish(), reply: None }),
+        op: Op::Effects(Effects {
+            base: Slot(8),
+            is_conditional: false,
+            may_touch_strings: writer.may_touch_strings(),
+            encoded: writer.finish(),
+            reply: None,
+        }),
     });
     batch.seal()
 }

@@ -54,6 +54,7 @@ impl OpenValues {
                     }
                 }
             }
+            Op::Effects(effects) if !effects.may_touch_strings => {}
             Op::Effects(effects) => {
                 for effect in effects.iter() {
                     match effect {

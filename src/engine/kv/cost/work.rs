@@ -48,6 +48,7 @@ impl State {
         is_replaced: impl Fn(&Stored) -> bool,
     ) -> usize {
         match op {
+            Op::Effects(effects) if !effects.may_touch_strings => 0,
             Op::Txn(_) | Op::Effects(_) => self.rebuilt_by_edits(op, Measure::Work, open, is_replaced),
             Op::Open
             | Op::Close

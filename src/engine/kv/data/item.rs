@@ -302,14 +302,6 @@ pub struct Mismatch {
 }
 
 impl Item {
-    /// Whether it is a user, a lease or a part of the map, which a restore keeps.
-    pub fn is_data(&self) -> bool {
-        !matches!(
-            self,
-            Item::Configuration(_) | Item::Session(_) | Item::Client(_) | Item::Owner(_) | Item::Reply { .. }
-        )
-    }
-
     /// Borrows the item.
     pub fn as_ref(&self) -> ItemRef<'_> {
         match self {
@@ -333,6 +325,18 @@ impl Item {
 }
 
 impl ItemRef<'_> {
+    /// Whether it is a user, a lease or a part of the map, which a restore keeps.
+    pub fn is_data(self) -> bool {
+        !matches!(
+            self,
+            ItemRef::Configuration(_)
+                | ItemRef::Session(_)
+                | ItemRef::Client(_)
+                | ItemRef::Owner(_)
+                | ItemRef::Reply { .. }
+        )
+    }
+
     /// Copies the item.
     pub fn to_owned(self) -> Item {
         match self {

@@ -116,7 +116,7 @@ impl Notices {
 
     /// Drops the notices up to slot `old`, and then the oldest ones until the rest fit the memory limit. Only a turn
     /// that catches up with the log adds enough to exceed that limit.
-    fn forget(&mut self, old: Slot) {
+    pub(in crate::kv) fn forget(&mut self, old: Slot) {
         let bytes_max = Share::Notices.bytes(self.memory_bytes) + self.headroom.bytes();
         while self.recent.front().is_some_and(|first| first.slot <= old || self.bytes > bytes_max)
             && let Some(first) = self.recent.pop_front()

@@ -74,6 +74,8 @@ pub struct Ran {
     pub encoded: Bytes,
     /// See [`View::mark_conditional`].
     pub is_conditional: bool,
+    /// See [`Effects::may_touch_strings`].
+    pub may_touch_strings: bool,
     /// The most that they add to the usage, bytes.
     pub growth: u64,
     /// The steps that it took.
@@ -86,6 +88,7 @@ pub struct Ran {
 pub(crate) struct Ended {
     pub(crate) encoded: Bytes,
     pub(crate) is_conditional: bool,
+    pub(crate) may_touch_strings: bool,
     pub(crate) has_flushed: bool,
     pub(crate) steps: u64,
     /// See [`WriteCost::memory_bytes`](crate::kv::WriteCost::memory_bytes).
@@ -96,7 +99,13 @@ pub(crate) struct Ended {
 impl Ran {
     /// What the log holds of the program, which ran after slot `base`.
     pub fn effects(&self, base: Slot, reply: Option<Bytes>) -> Effects {
-        Effects { base, is_conditional: self.is_conditional, encoded: self.encoded.clone(), reply }
+        Effects {
+            base,
+            is_conditional: self.is_conditional,
+            may_touch_strings: self.may_touch_strings,
+            encoded: self.encoded.clone(),
+            reply,
+        }
     }
 }
 
@@ -192,15 +201,25 @@ impl<'a> Run<'a> {
 
     /// Ends the program. A unit that has not ended is undone.
     pub fn finish(mut self) -> Ran {
-        let Ended { encoded, is_conditional, steps, waits_for, .. } = self.end();
-        Ran { overlay: *self.keys.overlay, encoded, is_conditional, growth: self.growth, steps, waits_for }
+        let Ended { encoded, is_conditional, may_touch_strings, steps, waits_for, .. } = self.end();
+        Ran {
+            overlay: *self.keys.overlay,
+            encoded,
+            is_conditional,
+            may_touch_strings,
+            growth: self.growth,
+            steps,
+            waits_for,
+        }
     }
 
     /// The same, if [`Run::into_overlay`] follows.
     pub(crate) fn end(&mut self) -> Ended {
         self.undo_unit();
         self.keys.finish();
+        let may_touch_strings = self.keys.overlay.effects.may_touch_strings();
         Ended {
+            may_touch_strings,
             encoded: self.keys.overlay.effects.take(),
             is_conditional: self.is_conditional,
             has_flushed: self.has_flushed,

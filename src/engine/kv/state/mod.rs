@@ -180,6 +180,11 @@ impl State {
         while self.free_garbage() {}
     }
 
+    /// Drops all messages and events so far.
+    pub(crate) fn forget_notices(&mut self) {
+        self.notices.forget(self.applied);
+    }
+
     /// The lowest revision for which [`State::changes_after`] has an answer.
     pub(crate) fn changes_known_after(&self) -> u64 {
         self.store.recent.complete_after()

@@ -59,13 +59,14 @@ impl Expiries {
 
         let order = (expiry, version);
         let due = Due { expiry, version, place };
-        if self.chunks.range(..=order).next_back().is_none() {
-            // The key comes before all chunks. Lower the bound of the first chunk to it, or create that chunk.
-            let first = self.chunks.pop_first().map_or_else(Vec::new, |(_, first)| first);
-            self.chunks.insert(order, first);
-        }
-
-        let (_, chunk) = self.chunks.range_mut(..=order).next_back().expect("one begins here");
+        let chunk = match self.chunks.range_mut(..=order).next_back() {
+            Some((_, chunk)) => chunk,
+            None => {
+                // The key comes before all chunks. Lower the bound of the first chunk to it, or create that chunk.
+                let first = self.chunks.pop_first().map_or_else(Vec::new, |(_, first)| first);
+                self.chunks.entry(order).or_insert(first)
+            }
+        };
         let at = match chunk.binary_search_by_key(&order, Due::order) {
             Ok(at) => {
                 chunk[at] = due;

@@ -54,17 +54,37 @@ fn floor(key: &[u8]) -> Floor {
 impl Order {
     /// Adds the newest key of the map, which has the next free place, to the order.
     pub(super) fn push(&mut self, keys: &impl Keys) {
+        let key = self.newest_key(keys);
+        let (_, &id) = self.run_of(key).expect("no key is below the first bound");
+        let at = self.runs[id as usize].find(key, keys).expect_err("map-indexes-agree: a key stands there once");
+        self.insert(id, at, key, keys);
+    }
+
+    /// Like [`Order::push`], for a key that is above all others, and so needs no search.
+    pub(super) fn push_highest(&mut self, keys: &impl Keys) {
+        let key = self.newest_key(keys);
+        let (_, &id) = self.by_floor.last_key_value().expect("there is a first run");
+        let slots = &self.runs[id as usize].slots;
+        assert!(slots.last().is_none_or(|last| keys.key_at(last.1) < key), "map-indexes-agree: a key is out of order");
+        self.insert(id, slots.len(), key, keys);
+    }
+
+    /// The key that is to be added. Before the first one, this creates the first run.
+    #[inline(always)]
+    fn newest_key<'k>(&mut self, keys: &'k impl Keys) -> &'k [u8] {
         if self.runs.is_empty() {
             self.add(b"", Run::default());
         }
+        keys.key_at(self.by_place.len() as Place)
+    }
 
+    /// Inserts the newest key into a run, at the index `at`.
+    #[inline(always)]
+    fn insert(&mut self, id: RunId, at: usize, key: &[u8], keys: &impl Keys) {
         let place = self.by_place.len() as Place;
-        let key = keys.key_at(place);
-        let (_, &id) = self.run_of(key).expect("no key is below the first bound");
         self.by_place.push(id);
 
         let run = &mut self.runs[id as usize];
-        let at = run.find(key, keys).expect_err("map-indexes-agree: a key stands there once");
         if run.slots.len() == run.slots.capacity() {
             run.slots.reserve_exact(GROWTH_KEYS);
         }

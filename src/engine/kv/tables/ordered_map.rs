@@ -120,18 +120,18 @@ impl<E: Keyed, const SHARDS: usize> OrderedMap<E, SHARDS> {
     /// # Panics
     /// If the key exists.
     pub(in crate::kv) fn insert(&mut self, entry: E) -> Place {
-        let (hash, place) = self.put_in_order(entry);
+        let (hash, place) = self.put_in_order(entry, Order::push);
         self.put_in_table(hash, place);
         place
     }
 
-    /// Inserts many new keys. The table reads memory for several of them at once.
+    /// Inserts many keys that ascend from above the last one. The table reads memory for several of them at once.
     ///
     /// # Panics
-    /// If one of the keys exists.
+    /// If one of the keys is out of order.
     pub(in crate::kv) fn extend(&mut self, entries: impl Iterator<Item = E>) {
         let mut places = Vec::with_capacity(entries.size_hint().0);
-        places.extend(entries.map(|entry| self.put_in_order(entry)));
+        places.extend(entries.map(|entry| self.put_in_order(entry, Order::push_highest)));
         for (hash, place) in places {
             self.put_in_table(hash, place);
         }
@@ -213,10 +213,10 @@ impl<E: Keyed, const SHARDS: usize> OrderedMap<E, SHARDS> {
     }
 
     /// The first half of an insertion. The caller must add the returned hash and place to the table.
-    fn put_in_order(&mut self, entry: E) -> (u64, Place) {
+    fn put_in_order(&mut self, entry: E, push: impl FnOnce(&mut Order, &Entries<E>)) -> (u64, Place) {
         let hash = self.hasher.hash_one(entry.key());
         let place = self.entries.push(entry);
-        self.order.push(&self.entries);
+        push(&mut self.order, &self.entries);
         (hash, place)
     }
 
@@ -445,7 +445,7 @@ mod tests {
     #[test]
     fn many_keys_at_once_are_found_and_no_shard_with_room_for_them_grows() {
         let keys = 40 * MANY_SHARDS as u64;
-        let mut map = map_of([1, keys + 7].into_iter());
+        let mut map = map_of([0, 1].into_iter());
         let room = 2 * keys as usize; // no shard has more than twice its share
         for part in 0..=MANY_SHARDS {
             map.reserve(part, room);
@@ -456,8 +456,14 @@ mod tests {
         map.extend((2..keys).map(|key| entry(key, key + 1)));
         assert_eq!(capacities(&map), before);
         map.extend(std::iter::empty());
-        let model = (1..keys).chain([keys + 7]).map(|key| (key, key + 1)).collect();
+        let model = (0..keys).map(|key| (key, key + 1)).collect();
         assert_same(&map, &model);
+    }
+
+    #[test]
+    #[should_panic(expected = "a key is out of order")]
+    fn extending_by_a_lower_key_panics() {
+        map_of([1, 3].into_iter()).extend([entry(2, 0)].into_iter());
     }
 
     #[test]

@@ -520,7 +520,7 @@ fn snapshot(
 
 fn load(summary: item::Summary, items: Vec<Item>) -> Result<State, LoadError> {
     let mut loader = Loader::new(summary, State::new());
-    items.into_iter().try_for_each(|item| loader.add(item))?;
+    items.into_iter().try_for_each(|item| loader.add(item.as_ref()))?;
     loader.finish()
 }
 

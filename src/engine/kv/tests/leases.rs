@@ -320,7 +320,7 @@ fn a_snapshot_has_the_leases_of_its_slot_and_continues_like_the_original() {
         let mut loader = Loader::new(summary, State::new());
         let mut checker = Checker::new(summary);
         for item in &still {
-            checker.add(item).and(loader.add(item.clone())).unwrap();
+            checker.add(item.as_ref()).and(loader.add(item.as_ref())).unwrap();
         }
         checker.finish().unwrap();
         let mut copy = log.clone();
@@ -346,8 +346,8 @@ fn a_key_without_its_lease_is_refused_in_a_snapshot() {
     let summary = log.state.summary();
     let items = snapshot(&mut log, |_| {});
     let key = items.last().unwrap();
-    assert_eq!(Checker::new(summary).add(key), Err(LoadError::Order));
-    assert_eq!(Loader::new(summary, State::new()).add(key.clone()), Err(LoadError::Order));
+    assert_eq!(Checker::new(summary).add(key.as_ref()), Err(LoadError::Order));
+    assert_eq!(Loader::new(summary, State::new()).add(key.as_ref()), Err(LoadError::Order));
 }
 
 #[test]
@@ -361,8 +361,8 @@ fn two_leases_with_one_id_are_refused_in_a_snapshot() {
         let deadline = LogTime(9_000);
         let head = item::LeaseHead { number, ttl_ms: 5, deadline };
         let lease = Item::Lease { id, head };
-        assert_eq!(checker.add(&lease), expected);
-        assert_eq!(loader.add(lease), expected);
+        assert_eq!(checker.add(lease.as_ref()), expected);
+        assert_eq!(loader.add(lease.as_ref()), expected);
     }
 }
 

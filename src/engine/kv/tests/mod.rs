@@ -29,8 +29,8 @@ fn loader_of(state: &mut State, summary: Summary) -> impl Fn(fn(&Item) -> bool) 
         let mut loader = Loader::new(summary, State::new());
         let mut checker = Checker::new(summary);
         let kept = || items.iter().filter(|item| is_kept(item));
-        let checked = kept().try_for_each(|item| checker.add(item)).and_then(|()| checker.finish());
-        let loaded = kept().try_for_each(|item| loader.add(item.clone())).and_then(|()| loader.finish());
+        let checked = kept().try_for_each(|item| checker.add(item.as_ref())).and_then(|()| checker.finish());
+        let loaded = kept().try_for_each(|item| loader.add(item.as_ref())).and_then(|()| loader.finish());
         assert_eq!(checked.is_ok(), loaded.is_ok());
         loaded.ok()
     }

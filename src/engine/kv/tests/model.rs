@@ -327,7 +327,7 @@ fn reload(replay: &mut Replay, meanwhile: &[(u64, Vec<Drawn>)]) -> (Summary, Sta
     }
     let mut loader = Loader::new(summary, State::new());
     for item in items {
-        loader.add(item).expect("in order");
+        loader.add(item.as_ref()).expect("in order");
     }
     (summary, loader.finish().expect("a snapshot can be loaded"))
 }

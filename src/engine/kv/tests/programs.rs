@@ -12,6 +12,7 @@ use fastrand::Rng;
 use std::num::NonZeroU64;
 use std::ops::{Bound, ControlFlow};
 use synod_paxos::{Ballot, LogTime, NodeId, Slot};
+use synod_proto::wire::body::Batch;
 use synod_proto::wire::bytes::Reader;
 use synod_proto::wire::effect::{EffectReader, EffectWriter};
 
@@ -69,6 +70,39 @@ fn random_effect(rng: &mut Rng, now: LogTime) -> Effect<'static> {
     }
 }
 
+#[test]
+fn estimates_skip_only_effects_that_add_nothing() {
+    let rng = &mut Rng::with_seed(1);
+    let mut log = Programs::new();
+    log.run(|view| ["a", "b", "c"].map(|key| set(view, key.as_bytes(), b"a string").unwrap()));
+    let estimates = |op: &Op| {
+        let mut values = OpenValues::default();
+        values.note(op);
+        (log.state.rebuilt_bytes(op, |_| OpenLength::default(), |_| false), format!("{values:?}"))
+    };
+
+    let mut writer = EffectWriter::default();
+    let mut skipped = 0;
+    for _ in 0..300 {
+        for _ in 0..rng.usize(..4) {
+            writer.push(random_effect(rng, log.now)).unwrap();
+        }
+        let may_touch_strings = writer.may_touch_strings();
+        let effects =
+            Effects { base: Slot(1), is_conditional: false, may_touch_strings, encoded: writer.take(), reply: None };
+        let unskipped = Op::Effects(Effects { may_touch_strings: true, ..effects.clone() });
+        let command = command(1, Op::Effects(effects));
+        assert_eq!(estimates(&command.op), estimates(&unskipped));
+
+        let mut batch = Batch::new(LogTime(1), Some(1), 0);
+        batch.try_push(&command).unwrap();
+        let decoded = batch.commands_since(0).next().unwrap().op;
+        assert!(matches!(decoded, Op::Effects(decoded) if decoded.may_touch_strings == may_touch_strings));
+        skipped += usize::from(!may_touch_strings);
+    }
+    assert!((100..250).contains(&skipped), "{skipped}");
+}
+
 /// The encoded items of a snapshot. `between` runs after each slice.
 fn snapshot(log: &mut Programs, slice_bytes: usize, mut between: impl FnMut(&mut Programs)) -> Vec<u8> {
     let mut bytes = Vec::new();
@@ -87,8 +121,8 @@ fn items(bytes: &[u8]) -> Vec<Item> {
 fn load(summary: item::Summary, items: Vec<Item>) -> Result<State, snapshot::LoadError> {
     let mut loader = Loader::new(summary, State::new());
     let mut checker = Checker::new(summary);
-    let checked = items.iter().try_for_each(|item| checker.add(item)).and_then(|()| checker.finish());
-    let loaded = items.into_iter().try_for_each(|item| loader.add(item)).and_then(|()| loader.finish());
+    let checked = items.iter().try_for_each(|item| checker.add(item.as_ref())).and_then(|()| checker.finish());
+    let loaded = items.into_iter().try_for_each(|item| loader.add(item.as_ref())).and_then(|()| loader.finish());
     assert_eq!(checked.is_ok(), loaded.is_ok(), "{checked:?}");
     loaded
 }
@@ -110,6 +144,7 @@ fn effects(base: u64, value: &str) -> Op {
     Op::Effects(Effects {
         base: Slot(base),
         is_conditional: false,
+        may_touch_strings: true,
         encoded: writer.finish(),
         reply: Some(Bytes::copy_from_slice(value)),
     })
@@ -139,8 +174,13 @@ fn the_digest_of_each_version_is_fixed_and_covers_values_and_messages() {
     let of = |version, effect| {
         let mut writer = EffectWriter::default();
         writer.push(effect).unwrap();
-        let effects =
-            Effects { base: Slot(2), is_conditional: false, encoded: writer.finish(), reply: Some(":1".into()) };
+        let effects = Effects {
+            base: Slot(2),
+            is_conditional: false,
+            may_touch_strings: true,
+            encoded: writer.finish(),
+            reply: Some(":1".into()),
+        };
         digest_after(version, Op::Effects(effects))
     };
     let put = |value| Effect::Put { key: b"k", value, deadline: Deadline::Never };
@@ -326,7 +366,13 @@ fn effects_decode_as_they_were_encoded_and_damaged_ones_never_panic() {
         let encoded = bytes.into();
         let base = Slot(0);
         let reply = None;
-        Programs::new().write(Op::Effects(Effects { base, is_conditional: true, encoded, reply }));
+        Programs::new().write(Op::Effects(Effects {
+            base,
+            is_conditional: true,
+            may_touch_strings: true,
+            encoded,
+            reply,
+        }));
     }
 }
 
@@ -396,6 +442,26 @@ fn a_collection_that_is_due_behind_many_keys_is_created_again_without_its_deadli
     assert_eq!((stored.expiry(), stored.created()), (None, log.state.revision()));
     assert_eq!(stored.collection().unwrap().elements().len(), 1);
     assert!(log.state.has_expiry_backlog());
+}
+
+/// A loader lists deadlines in groups. These keys fill one group and begin another.
+#[test]
+fn loaded_keys_keep_their_order_of_expiry() {
+    let rng = &mut Rng::with_seed(1);
+    let mut log = Programs::new();
+    let now = log.now;
+    for _ in 0..70 {
+        log.run(|view| {
+            for _ in 0..1_000 {
+                let deadline = [Deadline::Never, Deadline::At(LogTime(now.0 + rng.u64(1_000..9_000)))][rng.usize(..2)];
+                view.emit(Effect::Put { key: &rng.u64(..).to_be_bytes(), value: b"", deadline }).unwrap();
+            }
+        });
+    }
+
+    let summary = log.state.summary();
+    let loaded = load(summary, items(&snapshot(&mut log, usize::MAX, |_| {}))).unwrap();
+    assert_eq!((loaded.keys(), testing::wrong_index(&loaded)), (70_000, None));
 }
 
 #[test]

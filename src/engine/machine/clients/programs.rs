@@ -265,8 +265,13 @@ impl Programs {
         let call = Call { room: Some(room), ..call };
         let (end, ran) = runner.write(call, state, &mut self.overlay, terms);
 
-        let mut effects =
-            Effects { base: state.applied(), is_conditional: ran.is_conditional, encoded: ran.encoded, reply: None };
+        let mut effects = Effects {
+            base: state.applied(),
+            is_conditional: ran.is_conditional,
+            may_touch_strings: ran.may_touch_strings,
+            encoded: ran.encoded,
+            reply: None,
+        };
         let mut large_reply = None;
         match end {
             End::Reply(reply) => {

@@ -163,7 +163,7 @@ impl<'a, F: File> Walk<'a, F> {
                 Ok(item) => item,
                 Err(error) => return self.damage(offset, DamageKind::SnapshotBlock, error.to_string(), give),
             };
-            let checked = self.checker.as_mut().map_or(Ok(()), |checker| checker.add(&item));
+            let checked = self.checker.as_mut().map_or(Ok(()), |checker| checker.add(item.as_ref()));
             give(self.path, offset, Part::Item(item))?;
             if let Err(error) = checked
                 && !self.is_damaged

@@ -6,9 +6,9 @@ use super::layout::{
     BLOCK_HEAD_BYTES, BLOCK_MAGIC, BlockHead, HEADER_BYTES_MAX, Header, TRAILER_BYTES, TRAILER_MAGIC, Trailer,
     check_header, check_prefix, damage_of,
 };
-use crate::kv::item::Item;
+use crate::kv::item::ItemRef;
 use crate::storage::buffer::resize;
-use crate::storage::state_codec::take_item;
+use crate::storage::state_codec::with_next_item;
 use crate::storage::unreadable::{self, Retry};
 use crc32fast::Hasher;
 use synod_proto::wire::bytes::Reader;
@@ -48,10 +48,10 @@ impl Block<'_> {
     ///
     /// # Errors
     /// A description of the fault, from the decoder or from `give`.
-    pub fn for_each(&self, mut give: impl FnMut(Item) -> Result<(), String>) -> Result<(), String> {
+    pub fn for_each(&self, mut give: impl FnMut(ItemRef<'_>) -> Result<(), String>) -> Result<(), String> {
         let mut from = Reader::copying(self.bytes);
         for _ in 0..self.items {
-            give(take_item(&mut from).map_err(|error| error.to_string())?)?;
+            with_next_item(&mut from, &mut give).map_err(|error| error.to_string())??;
         }
         from.finish().map_err(|error| error.to_string())
     }

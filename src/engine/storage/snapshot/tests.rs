@@ -114,7 +114,13 @@ pub(in crate::storage) fn state_of_version_6(keys: u64, value_bytes: usize) -> S
     ] {
         encoded.push(effect).unwrap();
     }
-    let effects = Effects { base: state.applied(), is_conditional: true, encoded: encoded.finish(), reply: None };
+    let effects = Effects {
+        base: state.applied(),
+        is_conditional: true,
+        may_touch_strings: true,
+        encoded: encoded.finish(),
+        reply: None,
+    };
     let writer = Writer::Client { id: 11, valid_until: LogTime(5_000) };
     let commands = vec![Command { writer, number: 1, low: 1, op: Op::Effects(effects) }];
     let content = EntryContent::Commands { unix_ms: Some(crate::kv::testing::UNIX_MS), commands };
@@ -145,7 +151,13 @@ pub(in crate::storage) fn state_of_version_8(keys: u64, value_bytes: usize) -> S
         let mut encoded = EffectWriter::default();
         encoded.push(Effect::Create { key: b"__db3__:jobs", kind: 1 }).unwrap();
         encoded.push(Effect::Flush { databases: 1 << 3 }).unwrap();
-        let effects = Effects { base: state.applied(), is_conditional: false, encoded: encoded.finish(), reply: None };
+        let effects = Effects {
+            base: state.applied(),
+            is_conditional: false,
+            may_touch_strings: true,
+            encoded: encoded.finish(),
+            reply: None,
+        };
         let writer = Writer::Client { id: 13, valid_until: LogTime(5_000) };
         let commands = vec![Command { writer, number, low: number, op: Op::Effects(effects) }];
         let content = EntryContent::Commands { unix_ms: Some(crate::kv::testing::UNIX_MS), commands };
