@@ -9,6 +9,7 @@ use crate::time::Time;
 
 impl Replica {
     /// Starts to take part. No leader is known, so the first campaign begins after one to two election timeouts.
+    /// Even the only voter waits that long, so that a read replica can first tell it that its disk is an old copy.
     pub fn start(&mut self, now: Time) {
         self.forget_chosen();
         self.election.wait_for_leader(now);
