@@ -155,7 +155,7 @@ fn put_session(head: &SessionHead, out: &mut Writer<'_>) {
 /// Reads the next item, as a copy.
 ///
 /// # Errors
-/// As [`with_next_item`].
+/// Any [`DecodeError`]; the bytes after it are unusable.
 pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
     with_next_item(from, |item| item.to_owned())
 }
