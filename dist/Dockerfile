@@ -17,7 +17,7 @@
 #
 # BUILDER needs Rust and a C++ compiler. BASE needs C and C++ libraries at least as new as BUILDER's. Scheduled backups,
 # the Compose files and the chart's maintenance mode also need a shell and basic tools such as date, find, rm and sleep.
-ARG BUILDER=docker.io/library/rust:1-bookworm
+ARG BUILDER=docker.io/library/rust:1.100-bookworm
 ARG BASE=docker.io/library/debian:bookworm-slim
 
 FROM ${BUILDER} AS build

@@ -21,7 +21,7 @@
 #define CLOCKS 8
 
 // CLOCK_MONOTONIC of the event loop, in nanoseconds. Zero in other threads, which keep the real clocks.
-static __thread long loop_time;
+static thread_local long loop_time;
 
 int epoll_wait(int poll, void *events, int count, int timeout_ms) {
     if (!loop_time) {
@@ -30,15 +30,15 @@ int epoll_wait(int poll, void *events, int count, int timeout_ms) {
         loop_time = now.tv_sec * SECOND + now.tv_nsec;
     }
     int wait_ms = timeout_ms > 0 ? timeout_ms + PATIENCE_MS : timeout_ms;
-    int found = syscall(SYS_epoll_pwait, poll, events, count, wait_ms, NULL, 8);
+    int found = syscall(SYS_epoll_pwait, poll, events, count, wait_ms, nullptr, 8);
     loop_time += found == 0 && timeout_ms > 0 ? timeout_ms * (SECOND / 1000) : POLL_TIME;
     return found;
 }
 
 // The other clocks are real, but stand still between two polls.
 int clock_gettime(clockid_t id, struct timespec *now) {
-    static __thread struct timespec held[CLOCKS];
-    static __thread long held_at[CLOCKS];
+    static thread_local struct timespec held[CLOCKS];
+    static thread_local long held_at[CLOCKS];
     if (!loop_time || id < 0 || id >= CLOCKS) return syscall(SYS_clock_gettime, id, now);
     if (id == CLOCK_MONOTONIC) {
         *now = (struct timespec){loop_time / SECOND, loop_time % SECOND};

@@ -103,7 +103,7 @@ impl Counter {
     fn compile_clock(&self) -> PathBuf {
         let library = self.directory.path().join("clock.so");
         let mut compiler = Command::new("cc");
-        compiler.args(["-O2", "-shared", "-fPIC", "-ftls-model=initial-exec", "-o"]).arg(&library);
+        compiler.args(["-O2", "-std=c23", "-shared", "-fPIC", "-ftls-model=initial-exec", "-o"]).arg(&library);
         let status = compiler.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/benches/figures/clock.c")).status();
         assert!(status.is_ok_and(|status| status.success()), "this benchmark needs a C compiler named cc");
         library

@@ -47,6 +47,7 @@ mod sentinel;
 mod settings;
 mod sick_leader;
 mod size;
+#[expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
 #[path = "../../tests/support/mod.rs"]
 mod support;
 

@@ -234,7 +234,7 @@ impl SeedRuns {
         if self.has_failed.load(Ordering::Relaxed) || self.is_stdout_closed.load(Ordering::Relaxed) {
             return None;
         }
-        self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).ok()?;
+        self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).ok()?;
         Some(self.next.fetch_add(1, Ordering::Relaxed))
     }
 

@@ -2,8 +2,6 @@
 //!
 //! A test fails if that file has a parameter, field or successful response that no exchange has shown.
 
-#![expect(clippy::unwrap_used, reason = "the panic shows the line")]
-
 mod browsing;
 mod client;
 mod generated;

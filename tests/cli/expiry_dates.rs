@@ -1,7 +1,5 @@
 //! A key expires at its date, whatever file it has passed through.
 
-#![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
-
 use crate::support::archiver::Archiver;
 use crate::support::redis::Redis;
 use crate::support::run::{Ran, Run, synod};

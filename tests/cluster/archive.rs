@@ -1,7 +1,5 @@
 //! `synod archive` and `salvage --at` with real nodes. Damaged archives are in `released::archive`.
 
-#![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
-
 use crate::support::archiver::{Archiver, check, files};
 use crate::support::redis::{REDIS_FLAGS, Redis};
 use crate::support::run::{Ran, Run, synod};

@@ -1,7 +1,5 @@
 //! Data means the same in every interface. `tests/api` has the HTTP cases.
 
-#![expect(clippy::unwrap_used, reason = "the panic shows the line")]
-
 use crate::support::process::Process;
 use crate::support::run::{Run, lines_of};
 use crate::support::{PATIENCE, RawClient, TestCluster, client, start_cluster};

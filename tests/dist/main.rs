@@ -4,8 +4,6 @@
 //! kubelet: those tests start each program in namespaces, with the command, variables, user and mounts that the files give
 //! it. `BUILT` may name a directory with other builds of `synod` and `synodd`.
 
-#![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
-
 mod archive;
 mod chart;
 mod compose;

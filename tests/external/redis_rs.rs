@@ -1,7 +1,5 @@
 //! The `redis` crate, as a program would use it.
 
-#![expect(clippy::unwrap_used, reason = "the location of a failure says enough")]
-
 use crate::support::redis::{INCREMENTS_MIN, REDIS_FLAGS, Restarts};
 use crate::support::{TestCluster, start_default_cluster};
 use redis::sentinel::{SentinelClient, SentinelServerType};

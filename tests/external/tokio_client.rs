@@ -1,7 +1,5 @@
 //! The async client under tokio, against real nodes.
 
-#![expect(clippy::unwrap_used, reason = "the location of a failure says enough")]
-
 use crate::support::{TestCluster, client, start_default_cluster};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};

@@ -1,7 +1,5 @@
 //! Large values and large requests at real nodes, through a follower and on every port.
 
-#![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
-
 use crate::support::http;
 use crate::support::redis::{bulk, resp};
 use crate::support::run::Run;

@@ -1,7 +1,5 @@
 //! When the alerts of `dist/synod-rules.yml` fire, according to `promtool test rules`.
 
-#![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
-
 use super::http::RULES;
 use crate::support::run::Run;
 use crate::support::{http_get, prepare};

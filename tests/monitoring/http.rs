@@ -1,7 +1,5 @@
 //! The HTTP endpoints for monitoring at real nodes, and the Prometheus configuration in `docs/operations.md`.
 
-#![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
-
 use super::prometheus::DASHBOARD;
 use crate::support::{PATIENCE, TestCluster, http_get as get, start_cluster, start_default_cluster};
 use std::collections::BTreeSet;

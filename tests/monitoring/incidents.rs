@@ -1,7 +1,5 @@
 //! Common incidents, on each port. The commands of `docs/troubleshooting.md` must name the culprit.
 
-#![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
-
 use crate::support::http::{Request, Response};
 use crate::support::process::Process;
 use crate::support::redis::Redis;

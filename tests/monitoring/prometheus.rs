@@ -1,7 +1,5 @@
 //! A real Prometheus scrapes a cluster, and evaluates every query of the dashboard and of the alerts.
 
-#![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
-
 use super::http::{RULES, block};
 use crate::support::http::Request;
 use crate::support::process::Process;

@@ -1,7 +1,5 @@
 //! What nodes ask each other for traces and for the page, at real nodes.
 
-#![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
-
 use crate::support::{PATIENCE, TestCluster, http_get, http_post, start_cluster};
 use serde_json::Value;
 

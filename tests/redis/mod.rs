@@ -2,8 +2,6 @@
 //!
 //! [`programs`] has the tests with clients in other languages, and `tests/external` those with the Rust client.
 
-#![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
-
 mod applications;
 mod failover;
 mod flush;

@@ -3,8 +3,6 @@
 //! Its two folders have all types, a script, a TTL, a lease and a user. `archive-0.8.0.jsonl` is the cluster's own export at
 //! [`GOOD`], after which the collections were deleted.
 
-#![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
-
 use crate::support::archiver::{check, files};
 use crate::support::directory;
 use crate::support::ports::Ports;

@@ -1,7 +1,5 @@
 //! A real node still shows every field of the status and every metric that 0.5.0 showed, in the same form.
 
-#![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
-
 use crate::support::{http_get, start_cluster};
 use serde_json::Value;
 use std::mem::discriminant;

@@ -3,8 +3,6 @@
 //! The programs of the commit in `facts.json` wrote each fixture (`tests/upgrade/stored.rs`). Disk formats 3 to 9 come with
 //! backups of formats 1 to 7.
 
-#![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
-
 use crate::support::stored::Stored;
 use crate::support::{directory, read_hex};
 use std::fs;

@@ -156,6 +156,6 @@ pub fn read_to(part: &str, from: &mut impl Read) -> String {
 pub fn with_slow_clock<'a>(command: &'a mut Command, place: &Path) -> &'a mut Command {
     let library = place.join("slow.so");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/slow_clock.c");
-    Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).run().ok();
+    Command::new("cc").args(["-std=c23", "-shared", "-fPIC", source, "-o"]).arg(&library).run().ok();
     command.env("LD_PRELOAD", library)
 }

@@ -1,4 +1,5 @@
 // Loaded with LD_PRELOAD. It sets the wall clock of one process back by an hour.
+#define _GNU_SOURCE
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>

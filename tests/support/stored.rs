@@ -5,8 +5,6 @@
 //! [`SAMPLES`] are written twice. Those in the folder `early/` precede the snapshot, the backup and the start of the
 //! archiver. Those in `late/` are only in the logs, so they must be replayed.
 
-#![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
-
 use super::run::{Run, synod};
 use super::{TestCluster, archiver, directory, launch_in};
 use serde_json::{Value, json};

@@ -3,8 +3,6 @@
 //! To keep such files as a fixture of `tests/released`, after the first release of a new disk format:
 //! `FIXTURE_OF=COMMIT cargo test --test upgrade record_fixture -- --ignored`, with the programs in `target/releases/COMMIT`.
 
-#![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
-
 use crate::builds::{Build, Release};
 use crate::support::archiver::Archiver;
 use crate::support::redis::Redis;

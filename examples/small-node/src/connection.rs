@@ -105,7 +105,7 @@ impl Connection {
     }
 
     pub fn send_line(&mut self, line: &str) {
-        self.output.extend(line.bytes().chain([b'\n']));
+        self.output.extend(line.bytes().chain(*b"\n"));
     }
 
     /// Buffers a frame. Beyond the limit it is dropped, and the next `flush` fails.

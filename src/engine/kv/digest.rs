@@ -228,7 +228,7 @@ impl Digest {
                     self.word(3);
                     self.word(value.created);
                     self.word(value.version);
-                    self.word(ttl_ms.map_or(u64::MAX, |ms| ms));
+                    self.word(ttl_ms.unwrap_or(u64::MAX));
                 }
                 ActionAnswer::Number(number) => {
                     self.word(4);

@@ -417,7 +417,7 @@ impl LocalCluster {
         // Log lines of the node's earlier process that were not read yet are kept.
         let mut unread = Vec::new();
         if let Some(earlier) = self.nodes.get_mut(&id) {
-            earlier.read_log(|line| unread.extend(line.bytes().chain([b'\n'])));
+            earlier.read_log(|line| unread.extend(line.bytes().chain(*b"\n")));
         }
         self.nodes.insert(id, NodeProcess { child: Some(child), log: Some(log), unread });
         Ok(())

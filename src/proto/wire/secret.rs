@@ -25,7 +25,7 @@ impl Secret {
     /// The secret of these random bits.
     pub fn of_bits(bits: [u8; DIGITS_COUNT * 5 / 8]) -> Secret {
         let mut text = String::from(BEGINNING);
-        for group in bits.chunks_exact(5) {
+        for group in bits.as_chunks::<5>().0 {
             let group = group.iter().fold(0u64, |bits, byte| (bits << 8) | u64::from(*byte));
             let digit = |place: u32| char::from(DIGITS[(group >> (5 * place)) as usize % DIGITS.len()]);
             text.extend((0..8).rev().map(digit));

@@ -56,7 +56,7 @@ fn add(cx: &mut CommandContext<'_>, name: &Bytes, members: &[Bytes]) -> Result<u
         }
 
         let set = cx.collection(&key, Set)?;
-        let mut new = SmallVec::<[&[u8]; 4]>::with_capacity(members.len());
+        let mut new = SmallVec::<&[u8], 4>::with_capacity(members.len());
         new.extend(
             members.iter().map(|member| &member[..]).filter(|member| set.is_none_or(|set| !set.contains(member))),
         );

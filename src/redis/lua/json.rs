@@ -336,7 +336,7 @@ impl Decoder<'_> {
 
 /// The character of one `\uXXXX`, or of two that are a surrogate pair, and the length of that text.
 fn unicode_escape(text: &[u8]) -> Option<(char, usize)> {
-    let units = text.chunks_exact(6).take(2).map_while(|escape| {
+    let units = text.as_chunks::<6>().0.iter().take(2).map_while(|escape| {
         let mut digits = escape.strip_prefix(b"\\u")?.iter();
         digits.try_fold(0, |unit, digit| Some(unit * 16 + char::from(*digit).to_digit(16)? as u16))
     });

@@ -193,7 +193,7 @@ impl HttpClients {
     fn on_bytes(&mut self, cluster: &mut Cluster, client: usize, bytes: &[u8]) -> Result<(), Violation> {
         let state = self.get(client);
         let verdict = state.counter.receive(bytes, &mut state.rng);
-        for mark in state.counter.marks.drain(..).collect::<Vec<_>>() {
+        for mark in std::mem::take(&mut state.counter.marks) {
             cluster.shared.counts.borrow_mut().mark(mark);
         }
 

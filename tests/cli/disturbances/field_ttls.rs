@@ -1,7 +1,5 @@
 //! Hashes with field TTLs in restarts, backups, the archive, exports and imports, also at the limits of a cluster.
 
-#![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
-
 use super::site::Site;
 use crate::support::archiver::Archiver;
 use crate::support::run::Run;

@@ -68,7 +68,11 @@ impl Disk {
     pub(super) fn new(root: &Path, ignored: &'static [&'static str]) -> Disk {
         let library = directory();
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/power_cut/stop_at_sync.c");
-        Command::new("cc").args(["-shared", "-fPIC", "-o", "stop.so", source]).current_dir(&library).run().ok();
+        Command::new("cc")
+            .args(["-std=c23", "-shared", "-fPIC", "-o", "stop.so", source])
+            .current_dir(&library)
+            .run()
+            .ok();
         let mut disk = Disk { root: id_of(&root.metadata().unwrap()), inodes: BTreeMap::new(), ignored, library };
         disk.add(root);
         disk.read();

@@ -1,7 +1,5 @@
 //! The files that tools write survive a power cut or a kill at any moment.
 
-#![expect(clippy::unwrap_used, reason = "a failed step panics with its location")]
-
 mod disk;
 
 use super::backup::golden_backup;

@@ -1,8 +1,6 @@
 //! Runs the table of `docs/reference/interfaces.md`. Every cell starts from the same data, and must show and change the
 //! same as the others in its row.
 
-#![expect(clippy::unwrap_used, reason = "the panic shows the line")]
-
 use super::browser::Browser;
 use super::keys::{API, rows_are};
 use crate::support::process::Process;

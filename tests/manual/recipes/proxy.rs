@@ -1,7 +1,5 @@
 //! Runs the nginx configuration of `docs/http.md` while nodes are killed.
 
-#![expect(clippy::unwrap_used, reason = "the panic shows the line")]
-
 use super::page;
 use crate::support::background::Background;
 use crate::support::http::Request;

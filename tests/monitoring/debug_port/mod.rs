@@ -1,7 +1,6 @@
 //! Tests of the debug port of real nodes over plain sockets, as with `nc`.
 
 #![expect(clippy::disallowed_methods, reason = "real processes run by the real clock")]
-#![expect(clippy::unwrap_used, reason = "where a test cannot go on, it says where it stood")]
 
 mod connection;
 mod fields;

@@ -12,7 +12,14 @@ fn acknowledged_writes_survive_power_cuts() {
     let mut cluster = Cluster::prepare();
     let library = cluster.folder.join("synced_bytes.so");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/processes/synced_bytes.c");
-    assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status().unwrap().success());
+    assert!(
+        Command::new("cc")
+            .args(["-std=c23", "-shared", "-fPIC", source, "-o"])
+            .arg(&library)
+            .status()
+            .unwrap()
+            .success()
+    );
     cluster.variables.push(("LD_PRELOAD", library));
     cluster.start_and_meet();
 

@@ -1,5 +1,6 @@
 // Loaded with LD_PRELOAD. In place of each sync of a file, it records that file's length in FILE.synced. A test can then
 // cut the file back to what a power cut would leave.
+#define _GNU_SOURCE
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>

@@ -32,7 +32,8 @@ pub(in crate::cli::import) fn whole_base(directory: &Path) -> Result<PathBuf, St
     let mut command_bytes = 0u64;
     for line in lines.lines().map(str::trim) {
         let words = shlex::split(line).unwrap_or_else(|| vec![line.into()]);
-        let field = |name: &str| words.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1].as_str());
+        let field =
+            |name: &str| words.as_chunks().0.iter().find(|[key, _]| key == name).map(|[_, value]| value.as_str());
         // The types in a manifest are `b` for the base, `i` for later commands, and `h` for history. A base that is no
         // dump consists of commands too.
         match (field("file").map(|name| directory.join(name)), field("type")) {

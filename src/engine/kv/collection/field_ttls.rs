@@ -27,7 +27,7 @@ const BY_TIME: [u8; HEAD_BYTES] = head(b't');
 const SHORT_BYTES_MAX: usize = 64;
 
 /// A subkey of either index.
-pub type Subkey = SmallVec<[u8; SHORT_BYTES_MAX]>;
+pub type Subkey = SmallVec<u8, SHORT_BYTES_MAX>;
 
 const fn head(index: u8) -> [u8; HEAD_BYTES] {
     let mut head = [0xff; HEAD_BYTES];
@@ -58,7 +58,9 @@ fn joined<const N: usize>(parts: [&[u8]; N]) -> Subkey {
         space.copy_from_slice(part);
         len += part.len();
     }
-    Subkey::from_buf_and_len(bytes, len)
+    let mut subkey = Subkey::from(bytes);
+    subkey.truncate(len);
+    subkey
 }
 
 /// The elements of such a hash. No method panics on malformed ones.

@@ -52,7 +52,7 @@ impl Store {
         let mut staged = Staged { store: self, now };
 
         // Consecutive insertions into one collection are applied together. Their key is encoded once, so it is the same slice.
-        let mut run = SmallVec::<[Element<'_>; 8]>::new();
+        let mut run = SmallVec::<Element<'_>, 8>::new();
         let mut run_key: &[u8] = b"";
         for effect in effects {
             let Some(key) = effect.changed_key() else { continue };

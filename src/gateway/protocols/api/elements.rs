@@ -184,7 +184,7 @@ fn write_element(object: &mut Object<'_>, element: Element<'_>) {
         }
         Element::Entry(id, words) => {
             object.value("id", &id.to_string());
-            object.array("fields", words.chunks_exact(2), |object, pair| write_field(object, pair[0], pair[1]));
+            object.array("fields", words.as_chunks().0, |object, [name, value]| write_field(object, name, value));
         }
         // These elements lie outside the ranks that are shown.
         Element::Counters(_) | Element::Group(..) | Element::Consumer(..) | Element::Pending(..) => {}

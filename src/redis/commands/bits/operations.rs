@@ -102,7 +102,8 @@ pub(super) fn position(value: &[u8], is_set: bool, bits: Range<usize>) -> Option
     while offset < bits.end {
         // Skip whole blocks, and then whole bytes, that cannot contain the bit.
         let rest = &value[offset / 8..bits.end.div_ceil(8)];
-        let blocks = BLOCK_BYTES * rest.chunks_exact(BLOCK_BYTES).take_while(|block| *block == skipped).count();
+        let blocks =
+            BLOCK_BYTES * rest.as_chunks::<BLOCK_BYTES>().0.iter().take_while(|block| **block == skipped).count();
         match blocks + rest[blocks..].iter().take_while(|byte| **byte == skipped[0]).count() {
             0 if get(value, offset) == is_set => return Some(offset),
             0 => offset += 1,

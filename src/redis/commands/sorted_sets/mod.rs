@@ -261,7 +261,7 @@ impl AddOptions {
 
 fn add(cx: &mut CommandContext<'_>, args: &[Bytes], is_increment: bool) -> Result<Reply, Error> {
     let (options, pairs) = AddOptions::parse(&args[1..], is_increment)?;
-    let mut given = SmallVec::<[Scored<'_>; 2]>::with_capacity(pairs.len());
+    let mut given = SmallVec::<Scored<'_>, 2>::with_capacity(pairs.len());
     for [score, member] in pairs {
         given.push((member, number::double(score)?));
     }
@@ -283,7 +283,7 @@ fn add_scored(
         run.sort_by_key(|(member, _)| *member);
         let members = Members::of(cx, &key)?;
         let length = members.len();
-        let mut written = SmallVec::<[Scored<'_>; 2]>::new();
+        let mut written = SmallVec::<Scored<'_>, 2>::new();
         let mut old_ranks = Vec::new();
 
         // A member that is named several times gets its scores one after the other.

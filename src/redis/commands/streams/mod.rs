@@ -121,10 +121,10 @@ impl Stream {
     }
 }
 
-fn id_text(id: Id) -> SmallVec<[u8; 41]> {
-    let mut text = SmallVec::from_slice(itoa::Buffer::new().format(id.ms()).as_bytes());
+fn id_text(id: Id) -> SmallVec<u8, 41> {
+    let mut text = SmallVec::from(itoa::Buffer::new().format(id.ms()).as_bytes());
     text.push(b'-');
-    text.extend_from_slice(itoa::Buffer::new().format(id.sequence()).as_bytes());
+    text.extend(itoa::Buffer::new().format(id.sequence()).as_bytes());
     text
 }
 

@@ -185,9 +185,9 @@ fn key(cx: &mut CommandContext<'_>) -> Result<Key, Error> {
     cx.with_all_rights(|cx| cx.key_in(0, &Bytes::from_static(LIBRARIES)))
 }
 
-fn function_field(name: &[u8]) -> SmallVec<[u8; 64]> {
-    let mut field = SmallVec::from_slice(FUNCTION);
-    field.extend_from_slice(name);
+fn function_field(name: &[u8]) -> SmallVec<u8, 64> {
+    let mut field = SmallVec::from(FUNCTION);
+    field.extend(name);
     field.make_ascii_lowercase();
     field
 }

@@ -183,7 +183,8 @@ impl Field {
             (Command::Get | Command::GetAndExpire(_) | Command::GetAndDelete, [item]) => *item == shown,
             (Command::GetAll | Command::Random, pairs) => {
                 let name = Reply::Bulk(self.name.clone());
-                pairs.chunks_exact(2).find(|pair| pair[0] == name).map_or(&Reply::Null, |pair| &pair[1]) == &shown
+                pairs.as_chunks().0.iter().find(|[field, _]| *field == name).map_or(&Reply::Null, |[_, value]| value)
+                    == &shown
             }
             (Command::Scan, [_, pairs]) => self.fits(Command::GetAll, pairs, value),
             (Command::Set(_) | Command::SetIfAbsent(..), _) => *reply == Reply::Number(value.is_none().into()),

@@ -50,9 +50,9 @@ pub(super) fn rectangle(width: &[u8], height: &[u8], unit: &[u8]) -> Result<(Sha
 }
 
 /// A distance with four decimals. `format!` would take longer than computing the distance.
-pub(super) fn distance(value: f64) -> SmallVec<[u8; 16]> {
+pub(super) fn distance(value: f64) -> SmallVec<u8, 16> {
     let scaled = (value * 10_000.0).round_ties_even() as u64;
-    let mut text = SmallVec::from_slice(itoa::Buffer::new().format(scaled / 10_000).as_bytes());
+    let mut text = SmallVec::from(itoa::Buffer::new().format(scaled / 10_000).as_bytes());
     text.push(b'.');
     text.extend([1000, 100, 10, 1].map(|unit| b'0' + (scaled / unit % 10) as u8));
     text
