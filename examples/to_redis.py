@@ -10,9 +10,9 @@ Exit code 0: everything was copied. 1: some keys or libraries were not. 2: nothi
 
 import argparse
 import sys
-from collections.abc import Iterable, Iterator
-from itertools import islice
-from typing import Any, TypeVar
+from collections.abc import Sequence
+from itertools import batched
+from typing import Any
 
 from redis import ConnectionPool, Redis, RedisError, ResponseError
 
@@ -24,8 +24,6 @@ BATCH = 100
 # The answers of PTTL that are no times.
 NO_TTL, NO_KEY = -1, -2
 
-T = TypeVar("T")
-
 
 def connect(url: str, database: int) -> Redis:
     pool = ConnectionPool.from_url(url, socket_timeout=60)
@@ -33,13 +31,7 @@ def connect(url: str, database: int) -> Redis:
     return Redis(connection_pool=pool)
 
 
-def batches(items: Iterable[T]) -> Iterator[list[T]]:
-    rest = iter(items)
-    while batch := list(islice(rest, BATCH)):
-        yield batch
-
-
-def copy_whole(source: Redis, target: Redis, keys: list[Any]) -> dict[bytes, Exception]:
+def copy_whole(source: Redis, target: Redis, keys: Sequence[Any]) -> dict[bytes, Exception]:
     """Copies keys with DUMP and RESTORE. Returns those that either server refused."""
     reads = source.pipeline(transaction=False)
     writes = target.pipeline(transaction=False)
@@ -86,14 +78,14 @@ def copy_in_parts(source: Redis, target: Redis, key: bytes, refusal: Exception) 
         for start in range(0, source.llen(key), BATCH):
             target.rpush(key, *source.lrange(key, start, start + BATCH - 1))
     elif kind == b"set":
-        for members in batches(source.sscan_iter(key, count=BATCH)):
+        for members in batched(source.sscan_iter(key, count=BATCH), BATCH, strict=False):
             target.sadd(key, *members)
     elif kind == b"hash":
-        for fields in batches(source.hscan_iter(key, count=BATCH)):
+        for fields in batched(source.hscan_iter(key, count=BATCH), BATCH, strict=False):
             target.hset(key, mapping=dict(fields))
             copy_field_ttls(source, target, key, list(dict(fields)))
     elif kind == b"zset":
-        for scores in batches(source.zscan_iter(key, count=BATCH)):
+        for scores in batched(source.zscan_iter(key, count=BATCH), BATCH, strict=False):
             target.zadd(key, dict(scores))
     else:
         raise refusal
@@ -104,8 +96,8 @@ def copy_in_parts(source: Redis, target: Redis, key: bytes, refusal: Exception) 
 def copy_database(source: Redis, target: Redis, database: int) -> int:
     """Returns the number of keys that could not be copied."""
     missing = 0
-    keys = []
-    for keys in batches(source.scan_iter(count=BATCH)):
+    keys: Sequence[bytes] = ()
+    for keys in batched(source.scan_iter(count=BATCH), BATCH, strict=False):
         # The replies to a batch can be too large together, so each key gets a second try alone.
         for key in copy_whole(source, target, keys):
             try:

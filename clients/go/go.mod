@@ -1,3 +1,3 @@
 module synod.invalid/synod
 
-go 1.23
+go 1.27

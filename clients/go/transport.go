@@ -162,9 +162,7 @@ func canceled(ctx context.Context) *Error {
 
 func randomKey() string {
 	var key [16]byte
-	if _, err := rand.Read(key[:]); err != nil {
-		panic(err) // the system has no randomness, which is fatal in crypto/rand itself since Go 1.24
-	}
+	rand.Read(key[:]) // never fails
 	return hex.EncodeToString(key[:])
 }
 

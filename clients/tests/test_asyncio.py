@@ -342,7 +342,7 @@ async def test_call_right_after_a_node_has_closed_tls(tmp_path):
         for client in clients:
             await client.count()
         cluster.kill(0)  # all clients see the end of their connection in the same iteration
-        await asyncio.gather(*map(call, range(6), clients))
+        await asyncio.gather(*map(call, range(6), clients, strict=True))
         for client in clients:
             await client.close()
 

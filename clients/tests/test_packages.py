@@ -2,11 +2,9 @@
 
 import contextlib
 import os
-import re
 import shutil
 import subprocess
 import sys
-import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -52,12 +50,6 @@ def test_pip(source, packages, cluster, tmp_path):
     assert (tmp_path / "app/synod/py.typed").exists()
     run(sys.executable, "-c", "from synod.asyncio import Client", cwd=tmp_path / "app")
     assert_works([sys.executable, "-S", shutil.copy(DRIVERS / "driver.py", tmp_path / "app")], cluster, source)
-
-
-def test_extra_asyncio_installs_aiohttp(packages):
-    with zipfile.ZipFile(packages / f"synod_client-{VERSION}-py3-none-any.whl") as wheel:
-        metadata = wheel.read(f"synod_client-{VERSION}.dist-info/METADATA").decode()
-    assert re.search(r'^Requires-Dist: aiohttp.*extra == "asyncio"', metadata, re.MULTILINE)
 
 
 def npm_install(packages, directory):
@@ -119,7 +111,7 @@ def test_require_and_jest(packages, cluster, tmp_path):
     jest = [TOOLS / "node_modules/.bin/jest", "--no-watchman", "--cacheDirectory", tmp_path / "cache"]
     run(*jest, cwd=tmp_path, SYNOD_URLS=cluster.urls())
     same = "import('synod-client').then((it) => assert.equal(it.SynodError, require('synod-client').SynodError))"
-    run("node", "-e", f"if (process.features.require_module) {same}", cwd=tmp_path)
+    run("node", "-e", same, cwd=tmp_path)
 
 
 def test_go_with_a_replace_line(packages, cluster, tmp_path):

@@ -1,7 +1,5 @@
 """The cluster that a client stays with: the pinned one, or else the first that answers."""
 
-from __future__ import annotations
-
 import os
 import re
 

@@ -1,11 +1,9 @@
 """The blocking client. It runs the same coroutines as the asyncio client, as `_runtime.py` explains."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING
+from typing import Self
 
 from ._data import Entry, Event, Holder, If, Op, Snapshot, TxnResult
 from ._errors import LockHeldError, SynodError
@@ -17,9 +15,6 @@ from ._settings import Settings
 from ._threads import ThreadRuntime, run
 from ._transport import Transport
 from ._watch import Follower, Watch
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 class Client:
@@ -121,7 +116,7 @@ class Client:
 
     def watch(
         self, key: str | bytes, *, prefix: bool = False, after: int | None = None, initial: bool = False
-    ) -> Generator[Event, None, None]:
+    ) -> Generator[Event]:
         """Yields every change of a key, or of the keys with that prefix, once and in order, through any outage.
 
         It begins after the revision `after`, or else when the loop has first reached a node. It ends when the client is
@@ -133,7 +128,7 @@ class Client:
             while event := run(watch.next()):
                 yield event
 
-    def follow(self, prefix: str | bytes) -> Generator[Snapshot, None, None]:
+    def follow(self, prefix: str | bytes) -> Generator[Snapshot]:
         """Yields a copy of the keys with a prefix, now and after each change, until the client is closed.
 
         Each copy shows one revision. A slow loop skips outdated copies. If no node has the next change any more, it

@@ -1,7 +1,5 @@
 """The parts of requests and results, and their JSON."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import math

@@ -1,7 +1,5 @@
 """The locks that a client holds. `_sentry.py` has the job that checks them."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """HTTP on a blocking socket."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl
@@ -34,7 +32,7 @@ class Connection:
         self._set_timeout(timeout)
         try:
             self._socket.sendall(data)
-        except (BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
+        except BrokenPipeError, ConnectionResetError, ssl.SSLEOFError:
             pass  # a node that refuses a large body answers before it has all of it
 
     def is_quiet(self) -> bool:
@@ -52,7 +50,7 @@ class Connection:
         self._set_timeout(timeout)
         try:
             data = self._socket.recv(READ_BYTES)
-        except (BlockingIOError, ssl.SSLWantReadError):
+        except BlockingIOError, ssl.SSLWantReadError:
             raise TimeoutError("timed out") from None
         if not data:
             raise EndOfStreamError

@@ -1,7 +1,5 @@
 """Reads and writes of keys. The asyncio client inherits them, and the blocking client runs them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 
@@ -118,7 +116,7 @@ def raise_failed_write(body: Json, reply: Json) -> None:
     for index, (action, answer) in enumerate(zip(body.get(branch, ()), reply["answers"], strict=False)):
         if answer["answer"] == "failed" and action["op"] in KEY_WRITES:
             failure = f"{branch}[{index}] ({action['op']}) failed"
-            if any(map(has_written, body[branch], reply["answers"])):
+            if any(map(has_written, body[branch], reply["answers"], strict=False)):
                 raise UnknownOutcomeError(answer["error"], f"{failure}, but other actions have taken effect")
             raise NotDoneError(answer["error"], f"{failure}, and nothing was changed")
 

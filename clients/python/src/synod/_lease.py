@@ -1,7 +1,5 @@
 """Leases that renew themselves."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

@@ -7,8 +7,6 @@ ones. It can pass only those that join at the same time: `DIRECT_MAX` that do so
 `JOINS_MAX` others. A waiter whose place was deleted starts over, so that the line keeps the order of the queue.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -1,7 +1,5 @@
 """Waits for a lock in the cluster's queue."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import socket

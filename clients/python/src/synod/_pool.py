@@ -1,14 +1,12 @@
 """The connections of a client, for both runtimes."""
 
-from __future__ import annotations
-
 import os
 import select
 import ssl
 import threading
 import time
 from collections import defaultdict, deque
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from ._settings import Node
 
@@ -33,10 +31,7 @@ class Connection(Protocol):
     def close(self) -> None: ...
 
 
-C = TypeVar("C", bound=Connection)
-
-
-class Pool(Generic[C]):
+class Pool[C: Connection]:
     def __init__(self, calls_max: int) -> None:
         self._idle_max = calls_max + SPARE_CONNECTIONS  # for each node
         self._mutex = threading.RLock()

@@ -3,8 +3,6 @@
 Each attempt timeout has its own queue, so that a short lease never waits while longer ones wait for a silent node.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import defaultdict, deque
 from dataclasses import dataclass, field

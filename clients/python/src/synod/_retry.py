@@ -1,7 +1,5 @@
 """The rule for retries, without I/O. `clients/tests/retries.json` has its cases, for every language."""
 
-from __future__ import annotations
-
 from typing import Literal, NamedTuple
 
 from ._errors import CompactedError, NotDoneError, SynodError, UnavailableError, UnknownOutcomeError

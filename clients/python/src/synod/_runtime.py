@@ -4,8 +4,6 @@ The rules for retries, outcomes, watches and leases exist once, as coroutines th
 in `asyncio/_runtime.py` suspends them. The one in `_threads.py` blocks instead, so they need no event loop there.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Coroutine
 from dataclasses import dataclass

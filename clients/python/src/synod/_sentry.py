@@ -4,8 +4,6 @@ One job checks all of a client's locks with shared reads. A failure here loses n
 would keep a connection that the renewals may need.
 """
 
-from __future__ import annotations
-
 import contextlib
 
 from ._data import Op

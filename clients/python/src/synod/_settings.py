@@ -1,7 +1,5 @@
 """A client's options, with their defaults from the environment."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 import math

@@ -1,7 +1,5 @@
 """What the watches of one client share: turns for opening a stream, and the news that a node is frozen."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

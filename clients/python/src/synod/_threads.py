@@ -1,12 +1,10 @@
 """The runtime of the blocking client: threads and a pool of connections. Its coroutines block, and never suspend."""
 
-from __future__ import annotations
-
 import ssl
 import threading
 import time
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from ._http import Connection, Response
 from ._pool import Pool
@@ -14,10 +12,8 @@ from ._runtime import Job, Message, NotSentError
 from ._settings import Node
 from ._wire import encode
 
-T = TypeVar("T")
 
-
-def run(coroutine: Coroutine[Any, Any, T]) -> T:
+def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine that awaits only this runtime."""
     try:
         coroutine.send(None)

@@ -1,7 +1,5 @@
 """Sends a request to one node after another, until it has a result or its time is over."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math
@@ -381,7 +379,7 @@ def refusal(host: str, status: int, data: bytes) -> SynodError:
     try:
         fields = json.loads(data)
         code, message, is_not_done = fields["error"], fields["message"], fields["outcome"] == "not_done"
-    except (ValueError, KeyError, TypeError):  # the response comes from a proxy, or from another port of the node
+    except ValueError, KeyError, TypeError:  # the response comes from a proxy, or from another port of the node
         code, message, is_not_done = "http", f"status {status}", status < 500
         if text := EXPLANATION.match(data):
             message += ": " + text[0].decode()

@@ -1,7 +1,5 @@
 """Limits how many calls use the network at once. The others wait in the order of their arrival."""
 
-from __future__ import annotations
-
 import threading
 from collections import OrderedDict
 from collections.abc import Callable

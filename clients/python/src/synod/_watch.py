@@ -1,7 +1,5 @@
 """Watches that continue at another node, and the copy of keys that `follow` keeps with one."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

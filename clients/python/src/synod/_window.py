@@ -4,8 +4,6 @@ On a thin link, many at once would all run into the attempt timeout, and be sent
 link has carried in half of that time.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import OrderedDict

@@ -3,8 +3,6 @@
 `http.client` and aiohttp need more time for a request than this library needs for a whole call.
 """
 
-from __future__ import annotations
-
 import re
 
 from ._runtime import Message

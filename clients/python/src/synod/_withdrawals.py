@@ -4,8 +4,6 @@ Their places block the lock's queue, so the revocations do not wait behind the c
 transactions, and so need few connections.
 """
 
-from __future__ import annotations
-
 import threading
 from dataclasses import dataclass
 

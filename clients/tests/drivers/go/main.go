@@ -53,13 +53,11 @@ func burst(calls int64, call func() (int64, error)) int64 {
 	var successes atomic.Int64
 	var all sync.WaitGroup
 	for range calls {
-		all.Add(1)
-		go func() {
-			defer all.Done()
+		all.Go(func() {
 			if _, err := call(); err == nil {
 				successes.Add(1)
 			}
-		}()
+		})
 	}
 	all.Wait()
 	return successes.Load()

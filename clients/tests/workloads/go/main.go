@@ -36,11 +36,9 @@ func run(ctx context.Context, client *synod.Client, step, name string) {
 	case "gets":
 		var all sync.WaitGroup
 		for range 8 {
-			all.Add(1)
-			go func() {
-				defer all.Done()
+			all.Go(func() {
 				check(client.Get(ctx, name))
-			}()
+			})
 		}
 		all.Wait()
 	case "writes":

@@ -1,11 +1,9 @@
 """The asyncio client. It awaits the same coroutines as the blocking client, as `synod/_runtime.py` explains."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Self
 
 from .._data import Entry, Event, Snapshot
 from .._errors import LockHeldError, SynodError
@@ -18,11 +16,6 @@ from .._watch import Follower, Watch
 from ._gets import Gets
 from ._items import Items, async_generator_function
 from ._runtime import TaskRuntime
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
-
-L = TypeVar("L", bound="Lease")
 
 
 class Client(Keys):
@@ -66,19 +59,19 @@ class Client(Keys):
     @async_generator_function
     def list(
         self, prefix: str | bytes = "", *, limit: int | None = None, at: int | None = None
-    ) -> AsyncGenerator[Entry, None]:
+    ) -> AsyncGenerator[Entry]:
         """Yields the keys with a prefix in order, or the first `limit` of them, at the current revision or at `at`."""
         return Items(Listing(self._transport, prefix, limit, at))
 
     @async_generator_function
     def watch(
         self, key: str | bytes, *, prefix: bool = False, after: int | None = None, initial: bool = False
-    ) -> AsyncGenerator[Event, None]:
+    ) -> AsyncGenerator[Event]:
         """Yields every change of a key, or of the keys with that prefix, once and in order, through any outage."""
         return Items(Watch(self._transport, key, prefix, after, initial))
 
     @async_generator_function
-    def follow(self, prefix: str | bytes) -> AsyncGenerator[Snapshot, None]:
+    def follow(self, prefix: str | bytes) -> AsyncGenerator[Snapshot]:
         """Yields a copy of the keys with a prefix, now and after each change. A slow loop skips outdated copies."""
         return Items(Follower(self._transport, prefix))
 
@@ -145,7 +138,7 @@ class Lock(Lease):
         self.token = token
 
 
-class Pending(Coroutine[Any, Any, L]):
+class Pending[L: Lease](Coroutine[Any, Any, L]):
     """A coroutine that returns a lease or lock, and that also works in `async with`."""
 
     def __init__(self, coroutine: Coroutine[Any, Any, L]) -> None:

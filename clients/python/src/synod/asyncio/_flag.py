@@ -1,10 +1,4 @@
-"""A wait with a timeout.
-
-`asyncio.timeout` cancels the caller's task instead. Before Python 3.11.3, it can confuse that with a cancellation by
-the program.
-"""
-
-from __future__ import annotations
+"""An event whose wait has a timeout. Unlike `asyncio.Event`, it belongs to no loop."""
 
 import asyncio
 import math

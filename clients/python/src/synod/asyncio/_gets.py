@@ -4,8 +4,6 @@ It is sent after all of them have begun, so each is linearizable. It has one att
 then sends a request of its own, and so has its own retries and errors.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,11 +1,8 @@
 """HTTP on a transport of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
-import socket
 import ssl
 from collections.abc import Callable
 from typing import cast
@@ -54,9 +51,9 @@ class Connection(asyncio.BufferedProtocol):
         """Waits until the connection opens, or its buffer grows. With a timeout of 0, the loop polls it once."""
         if self._error:
             raise self._error
-        if self._is_paused and self._transport and self._socket():
+        if self._is_paused and (transport := self._open_transport()):
             self._is_paused = False
-            self._transport.resume_reading()
+            transport.resume_reading()
         self._waits_until = self._loop.time() + timeout
         if self._waits_until < self._timer_due:
             self._set_timer(self._waits_until)
@@ -65,11 +62,12 @@ class Connection(asyncio.BufferedProtocol):
 
     def is_ready(self) -> bool:
         """Whether the connection is open and has sent everything. A refusal can arrive before that."""
-        return bool(self._transport and self._socket() and not self._transport.get_write_buffer_size())
+        transport = self._open_transport()
+        return bool(transport and not transport.get_write_buffer_size())
 
     def is_quiet(self) -> bool:
         # The loop may not have run since the node closed the connection.
-        sock = self._socket()
+        sock = self._transport and self._transport.get_extra_info("socket")
         return bool(sock and self.is_ready() and not self.buffer and not is_readable(sock.fileno()))
 
     def interrupt(self) -> None:
@@ -104,11 +102,10 @@ class Connection(asyncio.BufferedProtocol):
         self._set_timer(math.inf)
         self._wake(self._error)
 
-    def _socket(self) -> socket.socket | None:
-        """In Python 3.10, a TLS transport loses its socket before `connection_lost`, and its methods then fail."""
+    def _open_transport(self) -> asyncio.Transport | None:
         if self._error or not self._transport or self._transport.is_closing():
             return None
-        return cast("socket.socket | None", self._transport.get_extra_info("socket"))
+        return self._transport
 
     def _wake(self, error: Exception | None) -> None:
         if self._waiter is None or self._waiter.done():

@@ -1,24 +1,19 @@
 """The iterators of `list`, `watch` and `follow`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
 import inspect
 import types
 from collections.abc import AsyncGenerator, Callable
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 # How long a watch keeps its connection after a cancellation. A later step connects again, and misses nothing.
 LINGER_SECONDS = 1.0
 
-T_co = TypeVar("T_co", covariant=True)
-F = TypeVar("F", bound=Callable[..., object])
 
-
-class Source(Protocol[T_co]):
-    async def next(self) -> T_co | None:
+class Source[T](Protocol):
+    async def next(self) -> T | None:
         """None: there are no more items. A cancellation loses no item."""
 
     def must_open(self) -> bool:
@@ -28,14 +23,14 @@ class Source(Protocol[T_co]):
         """Closes the connection, if there is one. `next` still works."""
 
 
-class Items(AsyncGenerator[T_co, None]):
+class Items[T](AsyncGenerator[T]):
     """An async generator that survives the cancellation of a step. A native one would silently end."""
 
-    def __init__(self, source: Source[T_co]) -> None:
+    def __init__(self, source: Source[T]) -> None:
         self._source = source
         self._loop: asyncio.AbstractEventLoop | None = None
         self._linger: asyncio.TimerHandle | None = None
-        self._opening: asyncio.Task[T_co | None] | None = None
+        self._opening: asyncio.Task[T | None] | None = None
         self._is_running = False
         self._has_ended = False
 
@@ -44,7 +39,7 @@ class Items(AsyncGenerator[T_co, None]):
         """Programs recognize these iterators with `inspect.isasyncgen`."""
         return types.AsyncGeneratorType
 
-    async def asend(self, value: None) -> T_co:
+    async def asend(self, value: None) -> T:
         self._check_idle()
         self._loop = asyncio.get_running_loop()
         if self._linger:
@@ -63,7 +58,7 @@ class Items(AsyncGenerator[T_co, None]):
         finally:
             self._is_running = False
 
-    async def athrow(self, kind: Any, value: Any = None, traceback: Any = None) -> T_co:
+    async def athrow(self, kind: Any, value: Any = None, traceback: Any = None) -> T:
         self._check_idle()
         self._end()
         raise value if isinstance(value, BaseException) else kind
@@ -73,7 +68,7 @@ class Items(AsyncGenerator[T_co, None]):
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(self._source.close)
 
-    async def _next(self) -> T_co | None:
+    async def _next(self) -> T | None:
         """A step that opens the stream runs in a task, so that it completes even if every wait for it is too short."""
         while self._opening or self._source.must_open():
             if not (step := self._opening):
@@ -122,5 +117,5 @@ class ItemsFunction:
         return self._function(*arguments, **options)
 
 
-def async_generator_function(function: F) -> F:
+def async_generator_function[F: Callable[..., object]](function: F) -> F:
     return cast(F, ItemsFunction(function))

@@ -3,8 +3,6 @@
 `loop.getaddrinfo` would wait behind the program's jobs in the default executor, and a lock would be lost meanwhile.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress

@@ -1,7 +1,5 @@
 """The runtime of the asyncio client: tasks, and connections on the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl
