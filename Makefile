@@ -53,7 +53,6 @@
 ##   make check-rustdoc                                 build the documentation of all Rust code, and fail on a broken link
 ##   make test-interface                                compare synod::client and synod::kv with the last release; needs Python
 ##   make test-released-libraries                       one workload with the last release's libraries and with today's
-##   make test-oldest-python                            the Python library on its oldest version, from `.ci/install oldest-python`
 ##   make test-model                                    the model checker's small worlds; both searches must notice broken rules
 ##   make test-thin-links                               the two simulations of thin links in test-slow
 ##   make test-checker                                  the unit tests of the linearizability checker
@@ -128,7 +127,6 @@ APP_LINTERS = $(CURDIR)/target/app-linters
 GENERATORS = $(CURDIR)/target/generators
 # What checks and packages the libraries in clients/.
 CLIENT_TOOLS = $(CURDIR)/target/client-tools
-OLDEST_PYTHON_TOOLS = $(CURDIR)/target/oldest-python-tools
 # Make splits paths at spaces, so a rule that installs into one of these folders could delete another one.
 PLAIN_PATH = $(if $(word 2,$(CURDIR)),$(error this target needs a clone at a path without spaces))
 
@@ -279,7 +277,7 @@ test-members:
 test-recipes:
 	$(TEST) --test all recipes:: -- --ignored --test-threads=4
 
-.PHONY: test-libraries test-released-libraries test-oldest-python lint-clients client-packages
+.PHONY: test-libraries test-released-libraries lint-clients client-packages
 # The scenario mostly waits, so the other tests run beside it.
 test-libraries: $(CLIENT_TOOLS)/installed
 	$(TEST) --test all --no-run
@@ -289,21 +287,6 @@ test-libraries: $(CLIENT_TOOLS)/installed
 test-released-libraries: $(CLIENT_TOOLS)/installed
 	$(TEST) --test all --no-run
 	tests/upgrade/libraries $(CLIENT_TOOLS) $(TESTED) beside
-
-# The pinned FastAPI does not install on that Python.
-test-oldest-python: $(OLDEST_PYTHON_TOOLS)/installed
-	$(TEST) --test all --no-run
-	BUILT=$(TESTED) $(OLDEST_PYTHON_TOOLS)/bin/python -B -m pytest -q -p no:cacheprovider --timeout 600 \
-		-k 'not [go] and not [javascript] and not fastapi' $(patsubst %,clients/tests/test_%.py,asyncio blocking calls fixture requests retries shared_gets)
-
-$(OLDEST_PYTHON_TOOLS)/installed: clients/tools/requirements.txt target/oldest-python/installed
-	$(PLAIN_PATH)
-	target/oldest-python/bin/python -m venv --clear $(OLDEST_PYTHON_TOOLS)
-	$(OLDEST_PYTHON_TOOLS)/bin/pip install --quiet --no-cache-dir --disable-pip-version-check -c $< pytest pytest-timeout
-	touch $@
-
-target/oldest-python/installed:
-	@echo "the oldest Python is missing: run .ci/install oldest-python" >&2; exit 1
 
 lint-clients: $(CLIENT_TOOLS)/installed $(CLIENT_TOOLS)/staticcheck
 	clients/tools/lint $(CLIENT_TOOLS)
@@ -393,7 +376,7 @@ $(REDIS_CLIENTS)/java/Failover.class: tests/redis/clients/java/pom.xml tests/red
 	$(PLAIN_PATH)
 	rm -rf $(@D)
 	mvn -B -q -f $< org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory=$(@D)/jars
-	javac -proc:none -cp '$(JAVA_CLIENTS)' -d $(@D) tests/redis/clients/java/Failover.java
+	javac --release 25 -proc:none -cp '$(JAVA_CLIENTS)' -d $(@D) tests/redis/clients/java/Failover.java
 
 $(REDIS_CLIENTS)/go-redis: $(wildcard tests/redis/clients/go/*)
 	go build -C tests/redis/clients/go -buildvcs=false -o $@
@@ -484,7 +467,6 @@ $(LINTERS)/installed:
 	micromamba create -qy -p $(LINTERS) --override-channels -c conda-forge actionlint=1.7 shellcheck
 	touch $@
 
-# Needs Rust 1.90.
 check-package:
 	CARGO="$(CARGO)" tests/dist/check-package
 

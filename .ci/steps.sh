@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # What the scripts in .ci share: where the installed programs are, and how steps are run and timed.
 
-PATH=$PWD/target/go/bin:$PWD/target/unpacked/usr/bin:$PWD/target/unpacked/usr/sbin:$PATH:$PWD/target/dist-tools/bin:$PWD/target/opentofu/bin
+PATH=$PWD/target/unpacked/usr/bin:$PWD/target/unpacked/usr/sbin:$PATH:$PWD/target/dist-tools/bin:$PWD/target/opentofu/bin
 LD_LIBRARY_PATH=$PWD/target/unpacked/usr/lib/$(uname -m)-linux-gnu
 export LD_LIBRARY_PATH
 export CONTAINERS_HELPER_BINARY_DIR=$PWD/target/unpacked/usr/lib/podman

@@ -17,16 +17,26 @@ jobs:
     timeout-minutes: 45
     env:
       # A newer Clippy has new warnings, which would fail changes that did not cause them.
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      # The runner has a C++ compiler, Python, Ruby and Node.js. The linters also need these two.
+      # The runner has Ruby.
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - uses: mamba-org/setup-micromamba@v3
+        with:
+          environment-name: compilers
+          create-args: gcc=16 gxx=16
       - run: make lint test
+        shell: bash -el {0}

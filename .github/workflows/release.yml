@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 60
     # The scripts need root on Debian, and make namespaces. benches/instructions.txt names this compiler.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -28,11 +28,18 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+          cache: false
       - uses: mamba-org/setup-micromamba@v3
-      - run: apt-get update -q && apt-get install -qy python3-venv
+        with:
+          environment-name: compilers
+          create-args: gcc=16 gxx=16 python=3.15 openjdk=25 maven=3.10
       - run: git config --global --add safe.directory '*' && rustup component add clippy rustfmt
       - run: .ci/${{ matrix.script }}
+        shell: bash -el {0}
 
   build:
     needs: check
@@ -50,7 +57,14 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
+      - run: rustup default 1.100
       - run: make release
       - run: make image
       - uses: actions/upload-artifact@v6

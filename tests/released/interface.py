@@ -47,7 +47,7 @@ class Interface:
         self.paths = list(self.walk(root, Item(root, str(self.crates[root]["root"]))))
         self.names: dict[Item | str, str] = {}
 
-    def statements(self, release: "Interface", modules: Sequence[str]) -> set[str]:
+    def statements(self, release: Interface, modules: Sequence[str]) -> set[str]:
         """Describes the items in `modules`. Each has its shortest path in `release`, so a move changes nothing."""
 
         def is_promised(path: str) -> bool:
