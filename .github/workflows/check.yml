@@ -38,5 +38,5 @@ jobs:
         with:
           environment-name: compilers
           create-args: gcc=16 gxx=16
+      - run: echo "$MAMBA_ROOT_PREFIX/envs/compilers/bin" >>"$GITHUB_PATH"
       - run: make lint test
-        shell: bash -el {0}

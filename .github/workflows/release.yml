@@ -36,10 +36,10 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           environment-name: compilers
-          create-args: gcc=16 gxx=16 python=3.15 openjdk=25 maven=3.10
+          create-args: gcc=16 gxx=16 python=3.15 openjdk=25 maven
+      - run: echo "$MAMBA_ROOT_PREFIX/envs/compilers/bin" >>"$GITHUB_PATH"
       - run: git config --global --add safe.directory '*' && rustup component add clippy rustfmt
       - run: .ci/${{ matrix.script }}
-        shell: bash -el {0}
 
   build:
     needs: check
