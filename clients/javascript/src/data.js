@@ -28,7 +28,7 @@ import { isUint8Array } from 'node:util/types';
  * @property {string} value
  * @property {number} version
  * @property {number} number The sum after `incr`, or the length after `append`. Beyond 2 ** 53, it throws.
- * @property {string} [error] Why a `get` has failed, such as `too_large`. The other actions have still run.
+ * @property {string | undefined} [error] Why a `get` has failed, such as `too_large`. The other actions have still run.
  */
 
 /** @typedef {{ held: boolean, answers: Answer[], revision: number }} TxnResult */
@@ -37,9 +37,10 @@ import { isUint8Array } from 'node:util/types';
  * @typedef {object} Entry A key that was read.
  * @property {string} key
  * @property {string} value Empty if `list` has found a Redis collection, whose elements this library cannot read.
- * @property {string} [type] `string`, or the type of a Redis collection: `hash`, `list`, `set`, `zset` or `stream`.
+ * @property {string | undefined} [type] `string`, or the type of a Redis collection: `hash`, `list`, `set`, `zset` or
+ *   `stream`.
  * @property {number} version The revision of the key's last change.
- * @property {number} [ttlMs] The remaining time, if the key expires.
+ * @property {number | undefined} [ttlMs] The remaining time, if the key expires.
  * @property {number} revision The store's revision at the read. A watch after it reports every later change.
  */
 
@@ -47,14 +48,15 @@ import { isUint8Array } from 'node:util/types';
  * @typedef {object} Change
  * @property {string} key
  * @property {string | undefined} value Undefined if the key was deleted or has expired. Empty for a Redis collection.
- * @property {string} [type] As in an entry, unless the key is gone.
+ * @property {string | undefined} [type] As in an entry, unless the key is gone.
  */
 
 /**
  * @typedef {object} WatchEvent All watched changes of one revision.
  * @property {number} revision
  * @property {Change[]} changes
- * @property {boolean} [isInitial] The first event of a watch with `initial` has one change for each key that exists.
+ * @property {boolean | undefined} [isInitial] The first event of a watch with `initial` has one change for each key
+ *   that exists.
  */
 
 /**

@@ -10,10 +10,10 @@ import { Sentry } from './sentry.js';
 
 /**
  * @typedef {object} LockOptions
- * @property {number} [ttlMs] At least 3 s, and 10 s by default.
- * @property {string} [holder] Tells people who has the lock. The default is the host name.
- * @property {boolean} [strict] If false, `withLock` and `release` throw no `LockLostError` for a lost lock.
- * @property {AbortSignal} [signal] Ends the wait. It has no effect on a lock that is held.
+ * @property {number | undefined} [ttlMs] At least 3 s, and 10 s by default.
+ * @property {string | undefined} [holder] Tells people who has the lock. The default is the host name.
+ * @property {boolean | undefined} [strict] If false, `withLock` and `release` throw no `LockLostError` for a lost lock.
+ * @property {AbortSignal | undefined} [signal] Ends the wait. It has no effect on a lock that is held.
  */
 
 /** @typedef {{ name: string, token: number }} Holder Who has a lock. `name` is the option `holder`. */

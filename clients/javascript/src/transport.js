@@ -20,15 +20,22 @@ import { SMALL_BYTES_MAX, THIN_LINK_BYTES, Window } from './window.js';
 
 /**
  * @typedef {object} ClientOptions The files that the variables name are read again after a failed attempt.
- * @property {Urls} [urls] The nodes' HTTP API. The default is `SYNOD_URLS`, or the local cluster.
- * @property {string} [secret] A user's secret. The default is `SYNOD_SECRET`, or the content of `SYNOD_SECRET_FILE`.
- * @property {import('node:tls').SecureContextOptions} [tls] The default uses `SYNOD_TLS_CA`, `_CERT` and `_KEY`.
- * @property {number} [timeoutMs] How long an operation is retried: 10 s by default, and at most 55 s.
- * @property {number} [attemptTimeoutMs] How long a node may take before the next one is tried: 2 s by default.
- * @property {(error: SynodError) => void} [onRetry] Gets each failure after which the client tries another node.
- * @property {number} [callsMax] How many calls run at once: 64 by default. Further ones wait for their turn.
- * @property {number} [turnTimeoutMs] How long a call may wait for its turn: by default, while other calls get answers.
- * @property {string} [clusterId] The only cluster to use: by default `SYNOD_CLUSTER_ID`, or the first that answers.
+ * @property {Urls | undefined} [urls] The nodes' HTTP API. The default is `SYNOD_URLS`, or the local cluster.
+ * @property {string | undefined} [secret] A user's secret. The default is `SYNOD_SECRET`, or the content of
+ *   `SYNOD_SECRET_FILE`.
+ * @property {import('node:tls').SecureContextOptions | undefined} [tls] The default uses `SYNOD_TLS_CA`, `_CERT` and
+ *   `_KEY`.
+ * @property {number | undefined} [timeoutMs] How long an operation is retried: 10 s by default, and at most 55 s.
+ * @property {number | undefined} [attemptTimeoutMs] How long a node may take before the next one is tried: 2 s by
+ *   default.
+ * @property {((error: SynodError) => void) | undefined} [onRetry] Gets each failure after which the client tries
+ *   another node.
+ * @property {number | undefined} [callsMax] How many calls run at once: 64 by default. Further ones wait for their
+ *   turn.
+ * @property {number | undefined} [turnTimeoutMs] How long a call may wait for its turn: by default, while other calls
+ *   get answers.
+ * @property {string | undefined} [clusterId] The only cluster to use: by default `SYNOD_CLUSTER_ID`, or the first that
+ *   answers.
  */
 
 /**
