@@ -170,9 +170,9 @@ impl Session {
     }
 }
 
-/// A program of this build. Cargo's variable for `small-node` has a hyphen, which a shell around the compiler drops.
+/// A program of this build. The variable is read at run time, because a shell around the compiler drops names with a hyphen.
 pub fn built(name: &str) -> PathBuf {
-    std::env::current_exe().unwrap().parent().unwrap().with_file_name(name)
+    PathBuf::from(std::env::var_os("CARGO_BIN_EXE_small-node").unwrap()).with_file_name(name)
 }
 
 pub fn others(id: u16) -> Vec<u16> {
