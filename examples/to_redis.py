@@ -4,7 +4,7 @@
     pip install redis
     python3 to_redis.py redis://db1:7201 redis://cache:6379
 
-Stop the applications first, because the keys are not read at one moment.
+It needs Python 3.15. Stop the applications first, because the keys are not read at one moment.
 Exit code 0: everything was copied. 1: some keys or libraries were not. 2: nothing was written.
 """
 
