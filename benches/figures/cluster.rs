@@ -26,6 +26,8 @@ pub(crate) const KEYS: usize = 10_000;
 const LOADED_BYTES_MAX: usize = 64 << 20;
 /// Time limit for a restarted node to catch up, also with an empty disk.
 const RETURN_MAX: Duration = Duration::from_secs(600);
+/// Time limit for a snapshot of a large store.
+pub(crate) const SNAPSHOT_MAX: Duration = Duration::from_secs(600);
 /// A node has caught up if it lags by at most this number of slots, which a load produces within milliseconds.
 const LAG_MAX: u64 = 200;
 
@@ -154,6 +156,14 @@ impl Cluster {
     /// The highest value of a number in the status of the running nodes.
     pub(crate) fn highest(&self, name: &str) -> f64 {
         self.ids().into_iter().filter_map(|id| self.status(id)?[name].as_f64()).fold(f64::NAN, f64::max)
+    }
+
+    /// Waits until no node writes a snapshot, which would slow another subject down.
+    pub(crate) fn wait_for_snapshots(&mut self) {
+        let is_quiet = self.wait_until(SNAPSHOT_MAX, |nodes| {
+            nodes.ids().into_iter().all(|id| nodes.status(id).is_some_and(|status| status["snapshot_taking"].is_null()))
+        });
+        assert!(is_quiet, "a snapshot does not end");
     }
 
     pub(crate) fn kill(&mut self, node: u16) {

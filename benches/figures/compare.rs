@@ -132,8 +132,8 @@ fn measure(
         let name = format!("{condition}, {}", load.0);
         driver.row(rounds, &mut clients, (&name, &targets(&name)), |groups| generator::measure(groups, warmup, span))
     };
-    let is_selected = |load: &&Load| settings.loads.is_empty() || settings.loads.iter().any(|name| name == load.0);
-    loads.iter().filter(is_selected).map(|load| (load.0, row(*load).spread("p50, ms").median())).collect()
+    let selected = loads.iter().filter(|load| settings.selects(load.0));
+    selected.map(|load| (load.0, row(*load).spread("p50, ms").median())).collect()
 }
 
 pub(crate) fn disks(settings: &Settings, driver: &mut Driver) {

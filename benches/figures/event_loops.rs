@@ -30,7 +30,7 @@ pub(crate) fn event_loops(settings: &Settings, driver: &mut Driver) {
     let etcd = Etcd::start(&settings.etcd, Delays::default());
     let seconds = settings.span_or(2.5).as_secs_f64().to_string();
     for (name, program, load, target) in LOADS {
-        if !settings.loads.is_empty() && !settings.loads.iter().any(|selected| selected == name) {
+        if !settings.selects(name) {
             continue;
         }
         let follower = synod.follower();

@@ -189,7 +189,7 @@ fn charge_us(store: &mut Store, requests: Vec<Request>) -> f64 {
 /// `LOADS` selects commands by name, and `SIZES` gives the elements of a key.
 pub(crate) fn every_command(settings: &Settings, driver: &mut Driver) {
     let mut loads = Load::all();
-    loads.retain(|load| settings.loads.is_empty() || settings.loads.iter().any(|name| name == load.name()));
+    loads.retain(|load| settings.selects(load.name()));
     assert!(!loads.is_empty(), "LOADS names no command");
     let mut ratios = Vec::new();
     for &elements in list_or(&settings.sizes, &ELEMENTS) {

@@ -265,8 +265,7 @@ pub(crate) fn cost(settings: &Settings, driver: &mut Driver) {
 
 /// `put-64`: 64 clients put in one batch. `SET-16`: each client has 16 in flight. The profiles are for `callgrind_annotate`.
 pub(crate) fn instructions(settings: &Settings, driver: &mut Driver) {
-    let loads =
-        Vec::from_iter(Load::all().filter(|load| settings.loads.is_empty() || settings.loads.contains(&load.name())));
+    let loads = Vec::from_iter(Load::all().filter(|load| settings.selects(&load.name())));
     assert!(!loads.is_empty(), "LOADS names none of {:?}", Vec::from_iter(Load::all().map(Load::name)));
     let mut builds = vec![("this", settings.synodd())];
     builds.extend(settings.older_synodd().map(|synodd| ("older", synodd)));

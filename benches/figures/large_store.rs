@@ -1,7 +1,7 @@
 //! Three nodes with ten million strings of 16 bytes under keys of 16 bytes. `SYNOD_RELEASE_DIR` adds an older build.
 
 use crate::background::{Writes, beside};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, SNAPSHOT_MAX};
 use crate::conditions::Delays;
 use crate::driver::{Bound, Driver, Target};
 use crate::failover::{Failure, fail};
@@ -20,7 +20,6 @@ const PARTS: usize = 10;
 const BATCH_KEYS: usize = 1_000;
 /// The distance between two new keys. It is a prime that must not divide the number of keys.
 const STRIDE: usize = 3_141_601;
-const SNAPSHOT_MAX: Duration = Duration::from_secs(600);
 const NOT_HIGHER: &[Target] = &[("older", Bound::AtMost(1.25))];
 const NOT_LOWER: &[Target] = &[("older", Bound::AtLeast(0.8))];
 
@@ -46,16 +45,8 @@ impl Store {
             self.longest = self.longest.max(sent.elapsed());
         }
         self.keys += all / PARTS;
-        self.settle();
+        self.cluster.wait_for_snapshots();
         Figures::of(RATE, (all / PARTS) as f64 / took.as_secs_f64())
-    }
-
-    /// Waits until no node writes a snapshot, which would slow the other build down.
-    fn settle(&mut self) {
-        let is_quiet = self.cluster.wait_until(SNAPSHOT_MAX, |nodes| {
-            nodes.ids().into_iter().all(|id| nodes.status(id).is_some_and(|status| status["snapshot_taking"].is_null()))
-        });
-        assert!(is_quiet, "a snapshot does not end");
     }
 
     fn memory(&mut self) -> Figures {
@@ -68,7 +59,7 @@ impl Store {
         let pool = self.cluster.pool(64);
         let began = now();
         let (writes, ()) = beside(|work| Writes::run(pool, self.keys, VALUE.len(), work), || self.cluster.rest(span));
-        self.settle();
+        self.cluster.wait_for_snapshots();
         writes.latencies(began, began + span).figures(span)
     }
 

@@ -42,7 +42,7 @@ pub(crate) fn libraries(settings: &Settings, driver: &mut Driver) {
     let sources = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/libraries");
     Command::new("go").args(["build", "-C", sources, "-buildvcs=false", "-o"]).arg(&program).run().ok();
     for (name, load, target) in LOADS {
-        if !settings.loads.is_empty() && !settings.loads.iter().any(|selected| selected == name) {
+        if !settings.selects(name) {
             continue;
         }
         let start = |synodd: PathBuf| {

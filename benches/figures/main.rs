@@ -42,6 +42,7 @@ mod matrix;
 mod queues;
 mod redis;
 mod redis_server;
+mod restart;
 mod scaled_loads;
 mod sentinel;
 mod settings;
@@ -88,6 +89,7 @@ const TABLES: &[Table] = &[
     ("mass-expiry", "how long writes wait while a million keys or hash fields expire", mass_expiry::mass_expiry),
     ("flush", "the reply time of FLUSHDB with millions of keys, and how long other writes wait", flush::flush),
     ("growth", "CPU time of commands on ten times the data; needs redis-benchmark", size::growth),
+    ("restart", "the time to start again after steady overwrites, beside Redis", restart::restart),
     ("large-store", "memory, rates, pauses and restarts with ten million keys; needs 12 GiB", large_store::large_store),
     ("instructions", "instructions and system calls per operation; needs valgrind, strace", instructions::instructions),
     ("cost", "instructions per operation, against benches/instructions.txt; needs valgrind", instructions::cost),

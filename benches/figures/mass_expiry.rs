@@ -33,7 +33,7 @@ const REMOVAL_MAX: Duration = Duration::from_secs(600);
 
 pub(crate) fn mass_expiry(settings: &Settings, driver: &mut Driver) {
     for load @ (name, ..) in LOADS {
-        if settings.loads.is_empty() || settings.loads.contains(&name.into()) {
+        if settings.selects(name) {
             driver.alone(settings.rounds_or(3), name, || measure(settings, load));
         }
     }

@@ -306,14 +306,13 @@ fn rates(settings: &Settings, driver: &mut Driver) {
 }
 
 pub(crate) fn queues(settings: &Settings, driver: &mut Driver) {
-    let is_selected = |name: &str| settings.loads.is_empty() || settings.loads.iter().any(|load| load == name);
     let kills = settings.kills.unwrap_or(20);
     for load in [(Fault::Kill, kills, "kills"), (Fault::Cut, VOTERS.len(), "partitions")] {
-        if is_selected(load.2) {
+        if settings.selects(load.2) {
             faults(settings, driver, load);
         }
     }
-    if is_selected("rates") {
+    if settings.selects("rates") {
         rates(settings, driver);
     }
 }

@@ -15,8 +15,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct RedisServer {
     process: Child,
     pub(crate) address: SocketAddr,
-    _wrapper: Wrapper,
-    _directory: tempfile::TempDir,
+    wrapper: Wrapper,
+    directory: tempfile::TempDir,
 }
 
 impl RedisServer {
@@ -24,16 +24,8 @@ impl RedisServer {
         let directory = tempfile::tempdir().expect("the system has room for a directory");
         let wrapper = Wrapper::slow_syncs(program, sync_delay);
         let [address] = free_addresses();
-        let options = "--bind 127.0.0.1 --appendonly yes --appendfsync always --save  --port";
-        let process = Command::new(&wrapper.path)
-            .args(options.split(' '))
-            .arg(address.port().to_string())
-            .arg("--dir")
-            .arg(directory.path())
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("the script runs");
-        let redis = RedisServer { process, address, _wrapper: wrapper, _directory: directory };
+        let process = spawn(&wrapper.path, address, directory.path());
+        let redis = RedisServer { process, address, wrapper, directory };
         for _ in 0..START_TRIES {
             if TcpStream::connect(address).is_ok() {
                 return redis;
@@ -43,9 +35,31 @@ impl RedisServer {
         panic!("{} does not listen", program.display());
     }
 
+    pub(crate) fn kill(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+
+    /// Starts a killed server from its files. Does not wait for it.
+    pub(crate) fn start_again(&mut self) {
+        self.process = spawn(&self.wrapper.path, self.address, self.directory.path());
+    }
+
     pub(crate) fn client(&self) -> Client {
         Client { stream: connect(self.address), reply: Vec::new() }
     }
+}
+
+fn spawn(program: &Path, address: SocketAddr, directory: &Path) -> Child {
+    let options = "--bind 127.0.0.1 --appendonly yes --appendfsync always --save  --port";
+    Command::new(program)
+        .args(options.split(' '))
+        .arg(address.port().to_string())
+        .arg("--dir")
+        .arg(directory)
+        .stdout(Stdio::null())
+        .spawn()
+        .expect("the script runs")
 }
 
 /// Connects to the Redis port of any store.
@@ -57,8 +71,7 @@ pub(crate) fn connect(address: SocketAddr) -> TcpStream {
 
 impl Drop for RedisServer {
     fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        self.kill();
     }
 }
 

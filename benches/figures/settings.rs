@@ -42,7 +42,7 @@ pub(crate) struct Settings {
     /// Bytes of a value. Tables other than matrix take the first. every-command: elements of a key
     #[arg(long, env = "SIZES", value_delimiter = ' ')]
     pub(crate) sizes: Vec<usize>,
-    /// redis, three-copies, memory, mass-expiry, flush, growth: number of keys or elements
+    /// redis, three-copies, memory, mass-expiry, flush, growth, restart: number of keys or elements
     #[arg(long, env = "KEYS")]
     keys: Option<usize>,
     /// matrix: presets of `synod bench`
@@ -61,7 +61,8 @@ pub(crate) struct Settings {
     #[arg(long, env = "STORES", value_delimiter = ' ', default_value = "etcd redis")]
     pub(crate) stores: Vec<Store>,
     /// disks, links, libraries, event-loops, instructions: only these loads, such as `w64`, `HSET-16`, or `r1+w8` for a reader beside eight writers.
-    /// every-command: names of commands. queues: `kills`, `partitions` or `rates`. mass-expiry: `keys`, `one-hash` or `many-hashes`
+    /// every-command: names of commands. queues: `kills`, `partitions` or `rates`. mass-expiry: `keys`, `one-hash` or `many-hashes`.
+    /// restart: `sessions`, `counters` or `pages`
     #[arg(long, env = "LOADS", value_delimiter = ' ')]
     pub(crate) loads: Vec<String>,
     /// disks: milliseconds added to every sync
@@ -118,6 +119,11 @@ pub(crate) fn list_or<'a>(list: &'a [usize], default: &'a [usize]) -> &'a [usize
 }
 
 impl Settings {
+    /// Whether `LOADS` is empty or names this load.
+    pub(crate) fn selects(&self, load: &str) -> bool {
+        self.loads.is_empty() || self.loads.iter().any(|name| name == load)
+    }
+
     pub(crate) fn rounds_or(&self, default: usize) -> usize {
         self.pairs.unwrap_or(default)
     }
