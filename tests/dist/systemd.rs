@@ -148,7 +148,9 @@ fn a_released_installation_is_upgraded_without_losing_the_majority() {
     let directory = tempfile::tempdir().unwrap();
     // The old package is built with the current programs. Its version is set by hand, so that apt sees an upgrade.
     let script = released.path().join("dist/deb/build");
-    write(&script, fs::read_to_string(&script).unwrap().replace("\nmaintainer=", "\nversion=0.13.0\nmaintainer="));
+    // So are its dependencies, which that script cannot find for a compiler from outside Debian.
+    let by_hand = "\nversion=0.13.0\nDEB_DEPENDS=libstdc++6\nmaintainer=";
+    write(&script, fs::read_to_string(&script).unwrap().replace("\nmaintainer=", by_hand));
     let old_package = build_package(released.path(), directory.path());
     let site = Site::new(&network, directory.path(), 3);
     let leave_open = documented("leave a node open");

@@ -97,7 +97,8 @@ pub(crate) fn make_root(root: &Path, names: &str) {
         fs::copy(from, to).unwrap();
     };
     let mut ldd = Command::new("ldd");
-    ldd.env_remove("LD_LIBRARY_PATH");
+    // A compiler from outside Debian has its libraries in a directory that the root's loader does not search.
+    ldd.env("LD_LIBRARY_PATH", format!("/lib/{}-linux-gnu", std::env::consts::ARCH));
     ldd.args(["synod", "synodd"].map(|name| programs().join(name)));
     for name in names.split(' ') {
         let program = Path::new("/bin").join(name);
