@@ -471,10 +471,9 @@ check-package:
 	CARGO="$(CARGO)" tests/dist/check-package
 
 # Nothing is linked, so `true` can stand in for the C tools that the build script of `ring` calls.
-# The Rust that `.ci/install macos` gets from conda-forge may be older than Cargo.toml asks for.
 check-macos:
 	CC_aarch64_apple_darwin=true CXX_aarch64_apple_darwin=true AR_aarch64_apple_darwin=true \
-		$(CARGO) check --locked --ignore-rust-version --target aarch64-apple-darwin
+		$(CARGO) check --locked --target aarch64-apple-darwin
 
 .PHONY: seeds
 seeds:

@@ -73,8 +73,3 @@ concurrently() {
 without_native_code() {
   HOST_CC=true HOST_CXX=true HOST_AR=true "$@"
 }
-
-# with_toolchain NAME COMMAND...: runs a command with the Rust toolchain in target/NAME, and a build directory of its own.
-with_toolchain() {
-  PATH=$PWD/target/$1/toolchain/bin:$PATH CARGO_TARGET_DIR=$PWD/target/$1/build "${@:2}"
-}
