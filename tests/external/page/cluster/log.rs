@@ -28,7 +28,7 @@ fn states_of(node: u16) -> String {
 fn outvote(cluster: &mut TestCluster, old_leader: u16) -> (Value, Vec<TcpStream>) {
     let other = old_leader % 3 + 1;
 
-    // These writes take one slot each, and reach no other node.
+    // These writes reach no other node. They take one slot each, unless a busy node puts two into one batch.
     cluster.ask(old_leader, "fault isolate 10m").expect("it runs");
     let mut waiting = Vec::new();
     for _ in 0..4 {
@@ -62,7 +62,8 @@ fn lost_write_is_only_a_vote() {
     browser.wait_for(&format!("!{FIELDS}['proposal of n{old_leader}']"));
     let fields = browser.eval(FIELDS);
     assert_eq!(fields["writes"], "not known to this page's node", "{fields}");
-    assert_eq!(fields[format!("vote of n{old_leader}")], "lost=1", "{fields}");
+    let vote = fields[format!("vote of n{old_leader}")].as_str().unwrap_or_default();
+    assert!(vote.split(", ").all(|write| write == "lost=1"), "{fields}");
     assert_eq!(fields[format!("accepted at {old_ballot}")], format!("n{old_leader}"), "{fields}");
     assert_eq!(fields["accepted"], Value::Null, "{fields}");
 
