@@ -47,17 +47,20 @@ const ITEM_BYTES_MIN: usize = 3;
 
 /// Bytes of a transaction in a command.
 pub(super) fn txn_bytes(txn: &Txn) -> usize {
-    let conditions = txn.conditions.iter().map(|condition| {
+    // Each of the three lists begins with a count of two bytes.
+    let mut bytes = 3 * 2;
+
+    for condition in &txn.conditions {
         let test = match &condition.test {
             Test::Absent | Test::Exists | Test::Lease => 0,
             Test::Number { .. } => 1 + 8,
             Test::Value(value) => 4 + value.len(),
             Test::Version(_) => 8,
         };
-        ITEM_BYTES_MIN + condition.key.len() + test
-    });
+        bytes += ITEM_BYTES_MIN + condition.key.len() + test;
+    }
 
-    let actions = txn.actions().map(|action| {
+    for action in txn.actions() {
         let fields = match action {
             Action::Get { .. } | Action::Del { .. } | Action::KeepAlive { .. } | Action::Revoke { .. } => 0,
             Action::PutWithLease { value, lease, .. } => 4 + value.len() + 2 + lease.len(),
@@ -69,11 +72,9 @@ pub(super) fn txn_bytes(txn: &Txn) -> usize {
             Action::Append { suffix, .. } => 4 + suffix.len(),
             Action::SetRange { part, .. } => 4 + 4 + part.len(),
         };
-        ITEM_BYTES_MIN + action.key().len() + fields
-    });
-
-    // Each of the three lists begins with a count of two bytes.
-    3 * 2 + conditions.sum::<usize>() + actions.sum::<usize>()
+        bytes += ITEM_BYTES_MIN + action.key().len() + fields;
+    }
+    bytes
 }
 
 pub(super) fn put_txn(txn: &Txn, out: &mut Writer<'_>) {

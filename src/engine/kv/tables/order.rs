@@ -6,6 +6,7 @@
 use super::key::Key;
 use super::ordered_map::Place;
 use super::prefix::{Prefix, common_len};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
@@ -23,7 +24,37 @@ pub(super) trait Keys {
 type RunId = u32;
 
 /// A key after its first bytes as a number, which decides most comparisons in a few instructions.
-type Floor = (u128, Key);
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Floor {
+    head: u128,
+    key: Key,
+}
+
+impl Ord for Floor {
+    /// A search passes several lower floors for each higher one, so that case is tested first.
+    #[inline]
+    fn cmp(&self, other: &Floor) -> Ordering {
+        if self.head > other.head {
+            Ordering::Greater
+        } else if self.head < other.head {
+            Ordering::Less
+        } else {
+            compare_whole(&self.key, &other.key)
+        }
+    }
+}
+
+impl PartialOrd for Floor {
+    fn partial_cmp(&self, other: &Floor) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// Inlined, this rare case would take registers from every step of a search.
+#[inline(never)]
+fn compare_whole(key: &Key, other: &Key) -> Ordering {
+    key[..].cmp(&other[..])
+}
 
 /// Places in the order of their keys.
 #[derive(Clone, Debug, Default)]
@@ -48,7 +79,7 @@ fn floor(key: &[u8]) -> Floor {
     let mut first = [0; size_of::<u128>()];
     let len = key.len().min(first.len());
     first[..len].copy_from_slice(&key[..len]);
-    (u128::from_be_bytes(first), key.into())
+    Floor { head: u128::from_be_bytes(first), key: key.into() }
 }
 
 impl Order {
@@ -204,7 +235,7 @@ impl Order {
     #[cold]
     fn merge_around(&mut self, key: &[u8], keys: &impl Keys) {
         if let Some((next, _)) = self.by_floor.range((Excluded(floor(key)), Unbounded)).next() {
-            self.merge_with_previous(&next.1.clone(), keys);
+            self.merge_with_previous(&next.key.clone(), keys);
         }
         self.merge_with_previous(key, keys);
     }

@@ -80,7 +80,10 @@ impl Ticket {
         rest.put_u128(self.client);
         rest.put_u64(self.number);
         rest.put_u64(self.issued.0);
-        ["Synod-Ticket: ", &URL_SAFE_NO_PAD.encode(bytes), "\r\n"].concat()
+
+        let mut encoded = [0; 2 * TICKET_BYTES];
+        let length = URL_SAFE_NO_PAD.encode_slice(bytes, &mut encoded).expect("base64 adds only a third");
+        ["Synod-Ticket: ", str::from_utf8(&encoded[..length]).expect("base64 is ASCII"), "\r\n"].concat()
     }
 
     /// The name of the write that uses this ticket. Its ranges are checked like those of any other write.
