@@ -98,7 +98,7 @@ pub(crate) fn make_root(root: &Path, names: &str) {
     };
     let mut ldd = Command::new("ldd");
     // A compiler from outside Debian has its libraries in a directory that the root's loader does not search.
-    ldd.env("LD_LIBRARY_PATH", format!("/lib/{}-linux-gnu", std::env::consts::ARCH));
+    ldd.env("LD_LIBRARY_PATH", format!("/lib/{}-linux-gnu", env::consts::ARCH));
     ldd.args(["synod", "synodd"].map(|name| programs().join(name)));
     for name in names.split(' ') {
         let program = Path::new("/bin").join(name);
