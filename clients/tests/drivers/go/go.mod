@@ -2,6 +2,6 @@ module driver
 
 go 1.27
 
-require synod.invalid/synod v0.14.0
+require synod.invalid/synod v0.15.0
 
 replace synod.invalid/synod => ../../../go
