@@ -77,6 +77,8 @@ capabilities! {
     8 Flushes "atomic flushes of any size",
     8 LogMarks "peers that remember how far each other's log went",
     8 PacedSnapshots "more data than fits into a node's memory twice",
+
+    9 LeaseGrace "leases that outlast an outage",
 }
 
 impl Capability {

@@ -156,7 +156,7 @@ fn keys_are_listed_expired_counted_and_changed_together() {
         ("del --prefix user:", 2, "", "--yes"),
         ("del --prefix user: --yes", 0, "removed 2 keys\n", "to take it back: synod undo "),
         ("del --prefix user: --yes", 0, "removed 0 keys\n", ""),
-        ("finish-upgrade", 0, "the cluster uses version 8 of the protocol\n", ""),
+        ("finish-upgrade", 0, "the cluster uses version 9 of the protocol\n", ""),
         ("settle nonsense", 2, "", "not a token"),
         ("list", 0, "n\n", ""),
     ] {
@@ -289,7 +289,7 @@ fn every_data_command_prints_json() {
         (&txn, "/answers/1/number", "6"),
         ("del a none", "/answers/1/answer", "\"not_found\""),
         ("del --prefix b --yes", "/count", "1"),
-        ("finish-upgrade", "/protocol", "8"),
+        ("finish-upgrade", "/protocol", "9"),
     ] {
         let object = command(&node.endpoint, &["--output", "json"]).args(line.split(' ')).run().json();
         let found = object.pointer(name).unwrap_or(&serde_json::Value::Null);

@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn success_of_an_old_leader_is_refused() {
         let End::NotDone(failure) = members(7, [8, 8, 7]).check(answer(7)) else { panic!("it succeeds") };
-        assert!(failure.detail.ends_with("version 8 is not in use yet: older builds run on: n3"), "{failure:?}");
+        assert!(failure.detail.ends_with("version 9 is not in use yet: older builds run on: n3"), "{failure:?}");
     }
 
     #[test]

@@ -218,7 +218,8 @@ impl<Fs: Files> Storage<Fs> {
             5 => format::DISK_FORMAT_OF_VERSION_5,
             6 => format::DISK_FORMAT_OF_VERSION_6,
             7 => format::DISK_FORMAT_OF_VERSION_7,
-            8.. => DISK_FORMAT,
+            8 => format::DISK_FORMAT_OF_VERSION_8,
+            9.. => DISK_FORMAT,
         };
 
         if self.identity.format >= format {

@@ -17,7 +17,7 @@ pub const ADDRESS_BYTES_MAX: usize = 255;
 /// Lowest protocol version that this build speaks with clients and peers, and at which it serves. Stored data may be older.
 pub const PROTOCOL_VERSION_MIN: u16 = 6;
 /// Highest protocol version that this build supports.
-pub const PROTOCOL_VERSION_MAX: u16 = 8;
+pub const PROTOCOL_VERSION_MAX: u16 = 9;
 /// Feature bit: the node's cluster uses read leases, and its HELLO has their length after the roster. The bit is
 /// offered only in such clusters.
 pub const FEATURE_READ_LEASES: u64 = 4;

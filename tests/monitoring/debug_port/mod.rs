@@ -261,7 +261,7 @@ fn every_data_command_works_on_one_line() {
         ("expire user:2 1h", "slot "),
         ("ttl user:2", "ttl_ms 3"),
         ("txn if user:1 = ann; put user:1 eve; get user:1; else; get user:2", "held true"),
-        ("finish-upgrade", "protocol 8"),
+        ("finish-upgrade", "protocol 9"),
         ("del user:1 user:2", "held true"),
     ] {
         let reply = nc.ok(line);

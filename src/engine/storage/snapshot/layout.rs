@@ -12,7 +12,7 @@ use synod_proto::wire::bytes::{DecodeError, Field, Reader};
 /// First bytes of every snapshot.
 pub const SNAPSHOT_MAGIC: &[u8; 8] = b"SYNODSNP";
 /// The newest format that this build reads. A snapshot has the format of the version of the protocol in force.
-pub(crate) const SNAPSHOT_FORMAT: u32 = 8;
+pub(crate) const SNAPSHOT_FORMAT: u32 = 9;
 /// The format without a [`Timeline`].
 const FORMAT_2: u32 = 2;
 /// The format without clients of version 2.

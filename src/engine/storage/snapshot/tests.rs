@@ -167,6 +167,14 @@ pub(in crate::storage) fn state_of_version_8(keys: u64, value_bytes: usize) -> S
     state
 }
 
+/// The same state after a change to version 9.
+pub(in crate::storage) fn state_of_version_9(keys: u64, value_bytes: usize) -> State {
+    let mut state = state_of_version_8(keys, value_bytes);
+    let stamp = Stamp { time: state.log_time(), ballot: state.timeline().ballot, latest_unix_ms: 0 };
+    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(9), &mut Vec::new());
+    state
+}
+
 pub(in crate::storage) fn header(summary: Summary) -> Header {
     Header { cluster_id: 0xc1, summary, config: 1, members: vec![NodeId(1), NodeId(2), NodeId(3)], taken_unix_ms: 0 }
 }

@@ -1,7 +1,7 @@
 //! Files of every disk format that this build reads. They are in `storage/tests/golden/`, in hex, so that a diff shows a
 //! changed byte.
 //!
-//! The tests compare the files of the formats that this build writes byte for byte: 3 to 10, as the version of the
+//! The tests compare the files of the formats that this build writes byte for byte: 3 to 11, as the version of the
 //! protocol demands. `RECORD=1` writes them again: only after a deliberate change of the format, and with a new format
 //! number if old bytes get another meaning. Files of older formats never change: a build reads them or refuses them by
 //! name. Format 1 had the first eight kinds of records and no snapshots. Format 2 had zeros after the last unit of every
@@ -168,6 +168,7 @@ fn units_of(format: u32) -> Vec<Vec<Record>> {
         upgrade(after_chain.0 + 2, 18, 6),
         upgrade(after_chain.0 + 3, 19, 7),
         upgrade(after_chain.0 + 4, 20, 8),
+        upgrade(after_chain.0 + 5, 21, 9),
     ];
     // The third format added no record.
     let count = if format < 3 { format } else { format - 1 };
@@ -230,7 +231,7 @@ fn this_build_writes_the_present_formats_byte_for_byte() {
 }
 
 /// The states in the golden snapshots.
-fn snapshots() -> [(u32, State); 8] {
+fn snapshots() -> [(u32, State); 9] {
     [
         (1, snapshot::tests::state(3, 20)),
         (2, snapshot::tests::state_of_version_2(3, 20)),
@@ -239,7 +240,8 @@ fn snapshots() -> [(u32, State); 8] {
         (5, snapshot::tests::state_of_version_5(3, 20)),
         (6, snapshot::tests::state_of_version_6(3, 20)),
         (7, snapshot::tests::state_of_version_7(3, 20)),
-        (snapshot::SNAPSHOT_FORMAT, snapshot::tests::state_of_version_8(3, 20)),
+        (8, snapshot::tests::state_of_version_8(3, 20)),
+        (snapshot::SNAPSHOT_FORMAT, snapshot::tests::state_of_version_9(3, 20)),
     ]
 }
 
@@ -361,5 +363,5 @@ fn every_golden_file_is_shown_without_damage() {
         assert_eq!(formats.iter().map(u32::to_string).collect::<Vec<_>>(), [stated], "{name}");
         shown += 1;
     }
-    assert_eq!(shown, 28, "files in storage/tests/golden");
+    assert_eq!(shown, 31, "files in storage/tests/golden");
 }
