@@ -89,6 +89,23 @@ def test_lost_lock_without_renewals():
             lock.release()
 
 
+def test_block_of_a_lease_reports_an_unnoticed_loss(client):
+    with client.lease(60):
+        pass
+    with client.lease(1) as lease:
+        lease.release()
+
+    with (
+        scripted(response({"id": "1"}), None) as (url, _),
+        synod.Client(url) as silent,
+        pytest.raises(synod.LeaseLostError),
+        silent.lease(0.5),
+    ):
+        time.sleep(0.5)
+    with scripted(response({"id": "1"}), None) as (url, _), synod.Client(url) as silent, silent.lease(0.5) as lease:
+        assert lease.wait_lost(PATIENCE)
+
+
 def test_lock_wait_ends_in_an_outage():
     with (
         scripted(response({"id": "lock/k/1"}), None) as (url, _),

@@ -4,6 +4,7 @@ from ._client import Client, Lease, Lock
 from ._data import Answer, Change, Entry, Event, Holder, If, Op, Snapshot, TxnResult, to_bytes
 from ._errors import (
     CompactedError,
+    LeaseLostError,
     LockHeldError,
     LockLostError,
     NotDoneError,
@@ -22,6 +23,7 @@ __all__ = [
     "Holder",
     "If",
     "Lease",
+    "LeaseLostError",
     "Lock",
     "LockHeldError",
     "LockLostError",

@@ -185,7 +185,7 @@ class Lease(BaseLease):
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Waits until `held` is false, for at most `timeout` seconds. Returns whether it is false."""
-        return run(self._keeper.wait_lost(timeout))
+        return run(self._keeper.show_loss(timeout))
 
     def release(self) -> None:
         """Revokes the lease, which deletes its keys. If the cluster cannot be reached, the lease expires instead."""
@@ -195,7 +195,7 @@ class Lease(BaseLease):
         return self
 
     def __exit__(self, *exception: object) -> None:
-        run(self._keeper.release(exception[1] if exception else None))
+        run(self._keeper.leave_block(exception[1] if exception else None))
 
 
 class Lock(Lease):

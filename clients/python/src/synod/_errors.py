@@ -33,5 +33,9 @@ class LockHeldError(NotDoneError):
     """Someone else had the lock, or was ahead in its queue, for the whole wait."""
 
 
+class LeaseLostError(SynodError):
+    """A lease was lost within its `with` block, which has not noticed that. Its keys may have been gone meanwhile."""
+
+
 class LockLostError(SynodError):
     """A lock was lost before its release. What its block has done stays done."""

@@ -7,7 +7,7 @@ import threading
 import time
 
 from ._data import If, Json, field, milliseconds, text_of
-from ._errors import LockLostError, NotDoneError, SynodError, UnavailableError
+from ._errors import LeaseLostError, LockLostError, NotDoneError, SynodError, UnavailableError
 from ._held import HeldLock
 from ._renewals import Renewal
 from ._runtime import CLEANUP_SECONDS_MAX
@@ -31,9 +31,11 @@ class Keeper:
         self._transport = transport
         self._ttl = ttl
         self._renewed = renewed
+        self._is_lock = "version" in fence.json
         self._is_strict = is_strict
         self._was_lost: bool | None = None  # None: not released yet
         self._is_abandoned = False  # the renewals have ended only because the client was closed
+        self._has_shown_loss = False  # the program has asked, and knows that the lease has ended
         self._pid = os.getpid()
         self._ended = transport.runtime.flag()
         self._mutex = threading.RLock()
@@ -45,6 +47,23 @@ class Keeper:
             return 0
         with self._mutex:
             return 0 if self._ended.is_set() else self._until_loss()
+
+    def show_held(self) -> bool:
+        """Whether the lease is held, as an answer to the program."""
+        is_held = self.left() > 0
+        self._has_shown_loss = not is_held
+        return is_held
+
+    async def show_loss(self, timeout: float | None) -> bool:
+        await self.wait_lost(timeout)
+        return not self.show_held()
+
+    async def leave_block(self, error: object) -> None:
+        """Releases the lease at the end of a `with` block, and reports a loss that the program does not know."""
+        is_unnoticed = self._was_lost is None and not self._has_shown_loss and not self._is_lock
+        await self.release(error)
+        if is_unnoticed and self._was_lost and error is None:
+            raise LeaseLostError("lease_lost", f"the lease {self.id!r} was lost before its block ended")
 
     async def wait_lost(self, timeout: float | None) -> bool:
         until = math.inf if timeout is None else time.monotonic() + timeout
@@ -86,11 +105,10 @@ class Keeper:
             self._was_lost = True
 
     async def _keep(self) -> None:
-        is_lock = "version" in self.fence.json
         lock = None
         try:
             # Many locks are released before their first check, and then cost no further job.
-            if is_lock and not await self.wait_lost(min(CHECK_PAUSE, self._until_renewal())):
+            if self._is_lock and not await self.wait_lost(min(CHECK_PAUSE, self._until_renewal())):
                 key = text_of(self.fence.json, "key")
                 lock = HeldLock(key, self.fence.json["version"], self._ended, self._until_renewal)
                 guard(self._transport, lock)
@@ -133,7 +151,7 @@ class BaseLease:
     @property
     def held(self) -> bool:
         """Turns false for good on release, on loss, or when 70% of the TTL has passed without a renewal."""
-        return self._keeper.left() > 0
+        return self._keeper.show_held()
 
 
 def attempt_timeout(transport: Transport, ttl: float) -> float:

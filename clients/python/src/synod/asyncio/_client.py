@@ -117,7 +117,7 @@ class Lease(BaseLease):
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """Waits until `held` is false, for at most `timeout` seconds. Returns whether it is false."""
-        return await self._keeper.wait_lost(timeout)
+        return await self._keeper.show_loss(timeout)
 
     async def release(self) -> None:
         """Revokes the lease, even if the task is cancelled meanwhile. Without a cluster, the lease expires instead."""
@@ -127,7 +127,7 @@ class Lease(BaseLease):
         return self
 
     async def __aexit__(self, *exception: object) -> None:
-        await self._keeper.release(exception[1])
+        await self._keeper.leave_block(exception[1])
 
 
 class Lock(Lease):
