@@ -20,6 +20,8 @@ pub enum EntryKind {
     Unknown(u8),
     /// A part of a batch that is too large for one entry.
     Part,
+    /// More time for leases after an outage.
+    Grace,
 }
 
 /// One entry of the log. The leader that first proposes it encodes the body once, and the same bytes go to every peer
@@ -40,9 +42,9 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Whether it has no stamp: a new leader's barrier, the filler of a gap, or a configuration.
+    /// Whether it has no stamp: a new leader's barrier, the filler of a gap, a configuration or a grace.
     pub fn is_unstamped(&self) -> bool {
-        matches!(self.kind, EntryKind::Noop | EntryKind::Config) && self.stamp == LogTime(0)
+        matches!(self.kind, EntryKind::Noop | EntryKind::Config | EntryKind::Grace) && self.stamp == LogTime(0)
     }
 }
 
@@ -67,6 +69,7 @@ impl fmt::Display for Entry {
             EntryKind::Batch => write!(f, "batch({} B crc={:08x})", self.body.len(), self.crc),
             EntryKind::Config => write!(f, "config({} B)", self.body.len()),
             EntryKind::Version => write!(f, "version"),
+            EntryKind::Grace => write!(f, "grace"),
             EntryKind::Part => write!(f, "part({} B crc={:08x})", self.body.len(), self.crc),
             EntryKind::Unknown(kind) => write!(f, "kind-{kind}({} B)", self.body.len()),
         }

@@ -443,6 +443,7 @@ impl Checks {
         counts.marks("leases renewed", leases.renewals);
         counts.marks("leases revoked with keys", leases.revokes);
         counts.marks("leases expired with keys", leases.expiries);
+        counts.marks("leases with a grace", leases.graces);
         counts.marks("programs on leased keys", leases.effects);
 
         counts.marks("transactions", self.operations.transactions());

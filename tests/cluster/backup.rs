@@ -343,3 +343,19 @@ fn relay(one: TcpStream, other: TcpStream) {
         std::thread::spawn(move || std::io::copy(&mut &*from, &mut &*to).and(to.shutdown(Shutdown::Both)));
     }
 }
+
+#[test]
+fn restore_gives_no_lease_a_grace() {
+    let mut cluster = start_cluster(1, &[]);
+    let backup = cluster.data_dir(1).with_file_name("backup");
+    cluster.synod(["txn", "-"]).run_with("lease grant 3s --id web\nput web 1 --lease web\n").ok();
+    cluster.synod(["backup"]).arg(&backup).run().ok();
+    cluster.kill_all();
+    cluster.rest(Duration::from_secs(5));
+
+    std::fs::remove_dir_all(cluster.data_dir(1)).expect("it can be removed");
+    cluster.synod(["restore"]).arg(&backup).arg("--data-dir").arg(cluster.data_dir(1)).run().ok();
+    cluster.start_node(1).expect("it can be run");
+    cluster.wait_for_leader();
+    assert_eq!(cluster.synod(["get", "web"]).run().code, Some(1));
+}

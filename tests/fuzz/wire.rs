@@ -308,6 +308,10 @@ fn describe_entry(bytes: &[u8]) -> String {
             assert_eq!(body::content::<Bytes>(&again), Ok(EntryContent::Config(next)));
             "a configuration".into()
         }
+        Ok((stamp, EntryContent::Grace(grace))) => {
+            assert_eq!(body::content::<Bytes>(&body::grace(stamp.ballot, grace)), Ok(EntryContent::Grace(grace)));
+            "a grace".into()
+        }
         Ok((stamp, EntryContent::Part(Part { first, last, bytes }))) => {
             let again = body::part(stamp.ballot, &Part { first, last, bytes: &bytes });
             let joined = body::join(bytes.to_vec()).and_then(|batch| body::commands(&batch));

@@ -14,6 +14,7 @@ mod liveness;
 mod maintenance;
 mod members;
 mod open_votes;
+mod outages;
 mod pacing;
 mod playground;
 mod pubsub;

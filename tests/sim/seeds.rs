@@ -74,6 +74,7 @@ const EVENTS: &[&str] = &[
     "leases renewed",
     "leases revoked with keys",
     "leases expired with keys",
+    "leases with a grace",
     "programs on leased keys",
 ];
 

@@ -33,6 +33,7 @@ const KIND_OWNER: u8 = 12;
 const KIND_LAST_CHANGE: u8 = 13;
 const KIND_MARK: u8 = 14;
 const KIND_FLUSH: u8 = 15;
+const KIND_LEASE_WITH_GRACE: u8 = 16;
 
 /// Upper bound on the bytes of an item: an element, and its other fields.
 pub(crate) const ITEM_BYTES_MAX: usize = ELEMENT_BYTES_MAX + 128;
@@ -98,7 +99,7 @@ pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
             put_answer(&done.answer, &mut out);
         }
         ItemRef::Lease { id, head } => {
-            out.u8(KIND_LEASE);
+            out.u8(if head.has_grace { KIND_LEASE_WITH_GRACE } else { KIND_LEASE });
             out.length16(id.len());
             out.slice(id);
             out.u64(head.number.0);
@@ -195,7 +196,7 @@ pub(crate) fn with_next_item<T>(from: &mut Reader<'_>, give: impl FnOnce(ItemRef
             ItemRef::Reply { number, valid_until, done: &done }
         }
         kind @ (KIND_KEY | KIND_EXPIRING_KEY) => take_key(from, kind == KIND_EXPIRING_KEY)?,
-        KIND_LEASE => take_lease(from)?,
+        kind @ (KIND_LEASE | KIND_LEASE_WITH_GRACE) => take_lease(from, kind == KIND_LEASE_WITH_GRACE)?,
         KIND_COLLECTION => take_collection(from)?,
         KIND_ELEMENT => {
             ItemRef::Element { subkey: take_part(from, "subkey")?, value: take_part(from, "element value")? }
@@ -227,7 +228,7 @@ fn take_part<'a>(from: &mut Reader<'a>, field: &'static str) -> Result<&'a [u8],
     from.slice(length as usize, field)
 }
 
-fn take_lease<'a>(from: &mut Reader<'a>) -> Result<ItemRef<'a>, DecodeError> {
+fn take_lease<'a>(from: &mut Reader<'a>, has_grace: bool) -> Result<ItemRef<'a>, DecodeError> {
     let id = take_name(from)?;
     let field = "lease number";
     let head = LeaseHead {
@@ -237,6 +238,7 @@ fn take_lease<'a>(from: &mut Reader<'a>) -> Result<ItemRef<'a>, DecodeError> {
         },
         ttl_ms: from.count("lease ttl")?,
         deadline: LogTime(from.u64("lease deadline")?),
+        has_grace,
     };
     Ok(ItemRef::Lease { id, head })
 }
@@ -339,6 +341,7 @@ mod tests {
             },
             Item::Key { key: b"k".as_slice().into(), value: value.clone(), expiry: None },
             Item::Key { key: b"l".as_slice().into(), value, expiry: Some(Expiry::new(LogTime(9_000), 3)) },
+            lease(LeaseNumber::LOADED_MAX - 1),
             lease(LeaseNumber::LOADED_MAX),
             Item::LastChange { unix_ms: 7 },
             Item::Flush(Flush { db: 2, revision: 9, previous_revision: 4, keys: 3, mark: Mark::from_word(5) }),
@@ -355,7 +358,7 @@ mod tests {
         let id = b"id".as_slice().into();
         let number = LeaseNumber(number);
         let deadline = LogTime(9_000);
-        let head = LeaseHead { number, ttl_ms: 5, deadline };
+        let head = LeaseHead { number, ttl_ms: 5, deadline, has_grace: number.0 % 2 == 0 };
         Item::Lease { id, head }
     }
 

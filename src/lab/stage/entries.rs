@@ -14,13 +14,13 @@ pub(super) fn is_same_value(one: &Entry, other: &Entry) -> bool {
     one == other || operations(one).is_some_and(|ops| Some(ops) == operations(other))
 }
 
-/// `None`: the entry holds no commands, but a configuration, a version or a part of a chain.
+/// `None`: the entry holds no commands, but a configuration, a version, a part of a chain or a grace.
 fn operations(entry: &Entry) -> Option<Vec<Op>> {
     match decoded(entry).1 {
         EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => {
             Some(commands.into_iter().map(|command| command.op).collect())
         }
-        EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) => None,
+        EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) | EntryContent::Grace(_) => None,
     }
 }
 
@@ -29,6 +29,7 @@ pub(super) fn value_of(entry: &Entry) -> String {
     match decoded(entry).1 {
         EntryContent::Version(_) => "setup".into(),
         EntryContent::Part(_) => "a part".into(),
+        EntryContent::Grace(_) => "a grace".into(),
         EntryContent::Config(next) => format!("members {}", next.number),
         EntryContent::Commands { commands, .. } if commands.is_empty() => "no-op".into(),
         EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => {

@@ -107,6 +107,17 @@ pub enum EntryContent<B = Bytes> {
         /// One for each command.
         authors: Vec<Author>,
     },
+    /// Version 9: more time for the leases that an outage would end.
+    Grace(Grace),
+}
+
+/// The end of an outage. Short leases that are about to end start their TTL again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Grace {
+    /// The log time at which service resumes, and from which the TTLs count.
+    pub resumed: LogTime,
+    /// The latest deadline of a lease that gets the grace.
+    pub due_by: LogTime,
 }
 
 /// One entry of a *chain*: a batch whose body is cut into parts, in consecutive slots. `B`: as in [`Command`].
@@ -140,7 +151,7 @@ impl<B> EntryContent<B> {
     pub fn commands(&self) -> &[Command<B>] {
         match self {
             EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => commands,
-            EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) => &[],
+            EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) | EntryContent::Grace(_) => &[],
         }
     }
 
@@ -157,7 +168,7 @@ impl<B> EntryContent<B> {
         match self {
             EntryContent::Commands { unix_ms, .. } => *unix_ms,
             EntryContent::Authored { unix_ms, .. } => Some(*unix_ms),
-            EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) => None,
+            EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) | EntryContent::Grace(_) => None,
         }
     }
 }

@@ -17,9 +17,13 @@ pub fn keeps_its_lease(key: &[u8]) -> bool {
     key.starts_with(PREFIX.as_bytes())
 }
 
+/// Whether a key or lease of this name belongs to a lock or to one of its waiters.
+pub fn is_of_lock(name: &[u8]) -> bool {
+    name.starts_with(PREFIX.as_bytes()) || name.starts_with(QUEUE_PREFIX.as_bytes())
+}
+
 /// Whether `txn` adds nothing but small, expiring keys of locks and their waiters, and the leases of those.
 pub fn adds_only_locks(txn: &Txn) -> bool {
-    let is_of_lock = |name: &[u8]| name.starts_with(PREFIX.as_bytes()) || name.starts_with(QUEUE_PREFIX.as_bytes());
     let is_lock = |key: &[u8], value: &[u8]| is_of_lock(key) && value.len() <= VALUE_BYTES_MAX;
     txn.actions().all(|action| match action {
         Action::Grant { lease, .. } => is_of_lock(lease),

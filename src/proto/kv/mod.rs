@@ -26,7 +26,7 @@ mod value;
 
 pub use author::{Author, UserNumber};
 pub use command::{
-    Answer, Applied, Command, Done, EntryContent, Expect, Op, Part, Previous, Refusal, SessionRef, Stamp,
+    Answer, Applied, Command, Done, EntryContent, Expect, Grace, Op, Part, Previous, Refusal, SessionRef, Stamp,
     TIMELINE_VERSION, ValueRef, Versioned, Writer,
 };
 pub use details::{ChangeCause, DetailedTransition, Details, Expires, Provenance};

@@ -12,6 +12,7 @@
 //! * A change of the version in force has `version u16`.
 //! * A configuration has its members (`configuration`). It is always of format 3.
 //! * A part of a chain has `first slot | last slot | bytes`. It is always of format 3.
+//! * A grace has `resumed u64 | due by u64`. It is always of format 3.
 //!
 //! All kinds, also future ones, begin with the same ten bytes, so a node can store, forward and order an entry of an
 //! unknown kind. It cannot apply one. The CRC-32 of a body is computed once, with the body, and is sent and stored
@@ -23,7 +24,7 @@
 use super::bytes::{ByteString, DecodeError, Field, Reader, Writer};
 use super::command;
 use crate::kv::{
-    Author, Command, EntryContent, Part, Stamp, command::KEY_BYTES_MAX, command::SMALL_VALUE_BYTES_MAX,
+    Author, Command, EntryContent, Grace, Part, Stamp, command::KEY_BYTES_MAX, command::SMALL_VALUE_BYTES_MAX,
     txn::SMALL_TXN_BYTES_MAX,
 };
 use byteorder::{BigEndian, ByteOrder};
@@ -61,6 +62,7 @@ const KIND_NOOP: u8 = 2;
 const KIND_CONFIG: u8 = 3;
 const KIND_VERSION: u8 = 4;
 const KIND_PART: u8 = 5;
+const KIND_GRACE: u8 = 6;
 /// The format of commands that are not Synod's.
 const FORMAT_FOREIGN: u8 = 0;
 /// The original format, from version 1 of the protocol.
@@ -228,6 +230,17 @@ pub fn config(ballot: Ballot, next: &Configuration) -> Entry {
     seal(EntryKind::Config, stamp.time, body)
 }
 
+/// The entry by which the leader of `ballot` gives leases their grace. It has no stamp.
+pub fn grace(ballot: Ballot, grace: Grace) -> Entry {
+    let stamp = Stamp { ballot, ..Stamp::default() };
+    let mut body = Vec::new();
+    put_head_with_ballot(&mut body, KIND_GRACE, stamp, 0);
+    let mut writer = Writer::new(&mut body);
+    grace.resumed.put(&mut writer);
+    grace.due_by.put(&mut writer);
+    seal(EntryKind::Grace, stamp.time, body)
+}
+
 /// A part of a chain that the leader of `ballot` proposes. It has no stamp, because the batch in the chain has one.
 pub fn part(ballot: Ballot, part: &Part<&[u8]>) -> Entry {
     let stamp = Stamp { ballot, ..Stamp::default() };
@@ -280,7 +293,9 @@ pub fn parse(body: Bytes, crc: u32) -> Result<Entry, DecodeError> {
 pub fn commands(entry: &Entry) -> Result<Vec<Command>, DecodeError> {
     match content(entry)? {
         EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => Ok(commands),
-        EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) => Ok(Vec::new()),
+        EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) | EntryContent::Grace(_) => {
+            Ok(Vec::new())
+        }
     }
 }
 
@@ -319,10 +334,8 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
 
     let unix_ms = match (kind, format) {
         (EntryKind::Batch, FORMAT_WITH_TIME) => Some(reader.count("unix time")?),
-        (
-            EntryKind::Batch | EntryKind::Noop | EntryKind::Config | EntryKind::Version | EntryKind::Part,
-            FORMAT_WITH_BALLOT,
-        ) => Some(take_origin(&mut reader, &mut stamp)?),
+        (EntryKind::Unknown(_), _) => None,
+        (_, FORMAT_WITH_BALLOT) => Some(take_origin(&mut reader, &mut stamp)?),
         _ => None,
     };
 
@@ -342,8 +355,9 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
             EntryContent::Config(Arc::new(Configuration::take(&mut reader, "configuration")?))
         }
         (EntryKind::Part, FORMAT_WITH_BALLOT) => EntryContent::Part(take_part(&mut reader)?),
+        (EntryKind::Grace, FORMAT_WITH_BALLOT) => EntryContent::Grace(take_grace(&mut reader)?),
         (EntryKind::Unknown(byte), _) => return Err(unknown_kind(byte)),
-        (EntryKind::Batch | EntryKind::Noop | EntryKind::Config | EntryKind::Version | EntryKind::Part, byte) => {
+        (_, byte) => {
             let field = "entry format";
             return Err(DecodeError::Unknown { field, byte });
         }
@@ -372,6 +386,10 @@ fn take_part<'a, B: ByteString<'a>>(reader: &mut Reader<'a>) -> Result<Part<B>, 
         return Err(DecodeError::OutOfRange { field: "last slot", value: last.0 });
     }
     Ok(Part { first, last, bytes: B::take(reader, reader.left(), "part")? })
+}
+
+fn take_grace(reader: &mut Reader<'_>) -> Result<Grace, DecodeError> {
+    Ok(Grace { resumed: LogTime::take(reader, "resumed")?, due_by: LogTime::take(reader, "due by")? })
 }
 
 fn unknown_kind(byte: u8) -> DecodeError {
@@ -426,6 +444,7 @@ fn take_head(reader: &mut Reader<'_>) -> Result<(EntryKind, u8, LogTime), Decode
         KIND_CONFIG => EntryKind::Config,
         KIND_VERSION => EntryKind::Version,
         KIND_PART => EntryKind::Part,
+        KIND_GRACE => EntryKind::Grace,
         other => EntryKind::Unknown(other),
     };
 

@@ -142,6 +142,9 @@ impl Expected {
         if matches!(content, EntryContent::Commands { .. } | EntryContent::Authored { .. }) {
             self.delete_flushed(content.commands());
         }
+        if let EntryContent::Grace(grace) = content {
+            self.give_grace(*grace);
+        }
         true
     }
 

@@ -174,6 +174,9 @@ impl Checks {
                     Err(violation) => self.report(violation.rule, violation.text)?,
                 }
             }
+            if let (EntryContent::Grace(_), Some(created)) = (content, created) {
+                self.time.on_grace(slot, created, &self.expected);
+            }
 
             let excess = Excess::of(slot, content.commands(), &self.programs)?;
             let data_before = data_bytes(&self.reference);

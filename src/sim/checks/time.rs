@@ -212,18 +212,17 @@ impl TimeCheck {
     /// Records, for each key and lease with a TTL that `op` has written, until when it must live and by when it must be
     /// gone.
     fn note_lifetimes(&mut self, slot: Slot, op: &Op, arrived: Time, created: Time, after: &Expected) {
-        let (is_conditional, keys) = match op {
+        let keys: Vec<Bytes> = match op {
             Op::Effects(effects) => {
-                let keys = effects.iter().filter_map(|effect| effect.changed_key());
-                (effects.is_conditional, Vec::from_iter(keys.map(Bytes::copy_from_slice)))
+                effects.iter().filter_map(|effect| effect.changed_key()).map(Bytes::copy_from_slice).collect()
             }
-            op => (matches!(op, Op::Txn(txn) if !txn.conditions.is_empty()), op.keys().cloned().collect()),
+            op => op.keys().cloned().collect(),
         };
 
-        // A single voter trusts its own wall clock, except for locks.
-        let is_promised = is_conditional || !(self.is_single_voter && self.errors.has_jumps);
+        // A single voter trusts its own wall clock.
+        let is_promised = !(self.is_single_voter && self.errors.has_jumps);
         let rate = self.errors.rate_ppm;
-        let lifetime = |expiry, ttl: Duration, is_promised| Lifetime {
+        let lifetime = |expiry, ttl: Duration| Lifetime {
             expiry,
             slot,
             until: if is_promised {
@@ -240,7 +239,7 @@ impl TimeCheck {
             let Some((version, expiry, ttl)) = after.ttl_of(key) else {
                 continue;
             };
-            let new = after.has_new_ttl(key).then(|| lifetime(expiry, ttl, is_promised));
+            let new = after.has_new_ttl(key).then(|| lifetime(expiry, ttl));
             if let Some(lifetime) = new.or(known) {
                 self.running.insert(Holder::Key(key.clone()), lifetime);
                 self.past.insert((key.clone(), version), lifetime);
@@ -254,9 +253,24 @@ impl TimeCheck {
                 continue;
             };
             let known = known.filter(|known| known.expiry == expiry);
-            let lifetime = known.unwrap_or_else(|| lifetime(expiry, ttl, true));
+            let lifetime = known.unwrap_or_else(|| lifetime(expiry, ttl));
             self.running.insert(Holder::Lease(id.clone()), lifetime);
             self.renewals.entry(id.clone()).or_default().push(lifetime);
+        }
+    }
+
+    /// Notes the leases that the grace in `slot` has extended. It was created at `created`.
+    pub(super) fn on_grace(&mut self, slot: Slot, created: Time, after: &Expected) {
+        for (id, renewals) in &mut self.renewals {
+            let (Some((expiry, ttl)), Some(&last)) = (after.ttl_of_lease(id), renewals.last()) else {
+                continue;
+            };
+            if expiry != last.expiry {
+                let gone_by = created + ttl * MILLION / (MILLION - self.errors.rate_ppm) + ROUNDING;
+                let extended = Lifetime { expiry, slot, gone_by, ..last };
+                renewals.push(extended);
+                self.running.insert(Holder::Lease(id.clone()), extended);
+            }
         }
     }
 
@@ -295,8 +309,7 @@ impl TimeCheck {
 
             let is_between = |slot: &&Slot| lifetime.slot < **slot && **slot <= done.slot;
             let elections = self.barriers.iter().filter(is_between).count() as u32;
-            let counts_downtime = !self.errors.has_jumps && !self.is_single_voter;
-            let is_bounded = elections == 0 || counts_downtime;
+            let is_bounded = elections == 0 || !self.errors.has_jumps;
             if is_bounded && arrived > lifetime.gone_by + LOST_PER_ELECTION * elections {
                 let key = &value.0;
                 let late = arrived.since(lifetime.gone_by);

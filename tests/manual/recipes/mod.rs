@@ -425,6 +425,12 @@ fn the_services_outlast_an_outage() {
     });
     let has_instances = |scene: &mut Scene| scene.run("discover").lines().count() == services.len();
     scene.wait_until("all register", has_instances);
+    let registrations = |scene: &Scene| {
+        let found =
+            services.iter().enumerate().map(|(index, _)| scene.client().get(format!("services/web/{}", index + 1)));
+        Vec::from_iter(found.map(|found| found.expect("the cluster answers").expect("the address is listed")))
+    };
+    let registered = registrations(&scene);
     scene.cluster.kill_all();
     scene.cluster.rest(Duration::from_secs(16));
     for node in 1..=3 {
@@ -436,7 +442,12 @@ fn the_services_outlast_an_outage() {
     let before = invoices(&scene);
     scene.run("publish db7 7");
     scene.wait_until("a leader goes on", |scene| invoices(scene) > before + 1);
-    scene.wait_until("all register again", has_instances);
+    scene.wait_until("all register again", |scene| {
+        registrations(scene).iter().zip(&registered).all(|(now, before)| {
+            assert_eq!(now.created, before.created, "the address has never left the list");
+            now.version > before.version
+        })
+    });
     for [reader, ..] in services {
         scene.wait_until("a reader goes on", |scene| scene.numbers(reader).last() == Some(&vec![7, 7]));
     }

@@ -28,9 +28,19 @@ func register(ctx context.Context, client *synod.Client, key, address string) er
 	if err != nil {
 		return err
 	}
-	defer lease.Release()
+	defer func() {
+		// A lost lease is not released: it keeps the address listed until the next one has the key.
+		if lease.Held() || ctx.Err() != nil {
+			lease.Release()
+		}
+	}()
+
 	put := synod.OpPut(key, address, synod.WithLease(lease.ID))
-	result, err := client.Txn(ctx, synod.Txn{If: []synod.Cond{lease.Fence}, Then: []synod.Op{put}})
+	txn := synod.Txn{If: []synod.Cond{lease.Fence}, Then: []synod.Op{put}}
+	result, err := client.Txn(ctx, txn)
+	for synod.IsOutage(err) && lease.Held() {
+		result, err = client.Txn(ctx, txn)
+	}
 	if result.Held {
 		select {
 		case <-lease.Context().Done():

@@ -19,6 +19,7 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
         EntryKind::Config => "config".to_owned(),
         EntryKind::Version => "version".to_owned(),
         EntryKind::Part => "part".to_owned(),
+        EntryKind::Grace => "grace".to_owned(),
         EntryKind::Unknown(byte) => format!("unknown {byte}"),
     };
 
@@ -58,6 +59,11 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
             fields.insert("created_at".into(), stamp.ballot.to_string().into());
             fields.insert("first_slot".into(), part.first.0.into());
             fields.insert("last_slot".into(), part.last.0.into());
+        }
+        Ok((stamp, EntryContent::Grace(grace))) => {
+            fields.insert("created_at".into(), stamp.ballot.to_string().into());
+            fields.insert("resumed_ms".into(), grace.resumed.0.into());
+            fields.insert("due_by_ms".into(), grace.due_by.0.into());
         }
         Err(error) => {
             fields.insert("not_applicable".into(), error.to_string().into());

@@ -99,6 +99,10 @@ pub(in crate::kv) fn of_lease(id: &[u8], head: &LeaseHead) -> u64 {
         digest.word(word);
     }
     digest.bytes(id);
+    // Stored digests from before version 9 have no such word.
+    if head.has_grace {
+        digest.word(1);
+    }
     digest.value()
 }
 

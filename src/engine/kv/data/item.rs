@@ -107,6 +107,8 @@ pub struct LeaseHead {
     pub ttl_ms: u64,
     /// When it expires.
     pub deadline: LogTime,
+    /// An outage has started the TTL again since the last renewal (`one-grace-between-renewals`).
+    pub has_grace: bool,
 }
 
 /// The last flush of a database that had keys.

@@ -19,7 +19,7 @@ use synod_proto::kv::command::Stamp;
 pub(crate) const REVISION_GAP: u64 = 1 << 32;
 /// A date is used as a revision only below this. Programs that keep numbers as doubles then hold it exactly.
 const DATED_REVISION_MAX: u64 = 1 << 53;
-/// At the upgrade, existing keys count as possible locks for at most this time, in milliseconds.
+/// The upgrade to version 3 raises [`Timeline::guarded_until`] by at most this time, in milliseconds.
 const UPGRADE_GUARD_MS: u64 = 3_600_000;
 
 /// The part of the state that relates the log to its leaders and to real time. All zero before version 3.
@@ -29,8 +29,8 @@ pub struct Timeline {
     pub ballot: Ballot,
     /// The latest possible Unix time of the last stamped entry, in milliseconds; 0: none is known.
     pub unix_ms: u64,
-    /// The latest deadline of any lease, or of any key or field that a conditional write has set. Until then a lock may
-    /// be held.
+    /// The latest deadline of any lease, or of any key or field that a conditional write has set. It decides nothing,
+    /// but the digests of stored logs and snapshots cover it.
     pub guarded_until: LogTime,
     /// The state comes from a backup, and its revision is not raised yet.
     pub is_restored: bool,
@@ -40,7 +40,7 @@ pub struct Timeline {
 
 impl Timeline {
     /// The timeline of a new cluster that begins with this state. Its ballots begin again. The date stays, so that the
-    /// age of a backup counts as downtime. That holds for a single voter too, because the new cluster has granted no lock.
+    /// age of a backup counts as downtime.
     #[must_use]
     pub fn restored(self) -> Timeline {
         Timeline { unix_ms: self.unix_ms, is_restored: true, ..Timeline::default() }
@@ -65,13 +65,12 @@ impl Timeline {
         std::mem::take(&mut self.is_restored)
     }
 
-    /// Notes the deadline of a lease, or one that a conditional write has set, because a lock may be held until then.
+    /// Notes the deadline of a lease, or one that a conditional write has set.
     pub(in crate::kv) fn guard(&mut self, expiry: LogTime) {
         self.guarded_until = self.guarded_until.max(expiry);
     }
 
-    /// Called when version 3 comes into force. The state does not show which existing keys are locks, so all keys with
-    /// a TTL count as locks, for at most [`UPGRADE_GUARD_MS`].
+    /// Called when version 3 comes into force. All keys with a TTL then count as set by a conditional write.
     pub(in crate::kv) fn begin(&mut self, now: LogTime, last_expiry: Option<LogTime>) {
         let latest = LogTime(now.0.saturating_add(UPGRADE_GUARD_MS));
         self.guard(last_expiry.unwrap_or_default().min(latest));

@@ -34,7 +34,7 @@ impl State {
     }
 
     /// As [`State::apply`], for an entry of any kind: a change of the version in force has one [`Applied`], too. A
-    /// configuration, a part and a void entry have none. [`State::complete_chain`] must see each entry first.
+    /// configuration, a part, a grace and a void entry have none. [`State::complete_chain`] must see each entry first.
     ///
     /// # Panics
     /// As [`State::apply`].
@@ -66,6 +66,11 @@ impl State {
                 self.digest.configuration(next, takes_effect);
             }
             EntryContent::Part(part) => self.apply_part(slot, stamp, part, chain),
+            EntryContent::Grace(grace) => {
+                self.begin_entry(slot, stamp, 0);
+                self.store.give_grace(*grace, self.log_time);
+                self.digest.word(self.store.content());
+            }
         }
     }
 

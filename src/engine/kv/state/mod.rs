@@ -38,7 +38,7 @@ use synod_paxos::Configurations;
 use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
-use synod_proto::kv::command::{Answer, Done};
+use synod_proto::kv::command::{Answer, Done, Grace};
 use synod_proto::versions::Capability;
 
 /// Commands whose sessions and keys are prefetched at once. With values of some hundred bytes, this number fits the
@@ -264,6 +264,11 @@ impl State {
     /// Number of leases.
     pub fn leases(&self) -> usize {
         self.store.leases().len()
+    }
+
+    /// Whether an entry with `grace` would extend a lease.
+    pub(crate) fn awaits_grace(&self, grace: Grace) -> bool {
+        self.has(Capability::LeaseGrace) && self.store.awaiting_grace(grace, self.log_time).next().is_some()
     }
 
     /// When the next key or lease expires.

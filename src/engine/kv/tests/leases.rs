@@ -117,6 +117,61 @@ fn a_due_lease_is_absent_before_it_is_removed_and_a_command_on_one_key_removes_a
     assert_eq!(log.state.leases(), 0);
 }
 
+/// Applies a grace for an outage that ends `outage_ms` after the last entry.
+fn give_grace(log: &mut Programs, outage_ms: u64) -> synod_proto::kv::Grace {
+    let resumed = LogTime(log.state.log_time().0 + outage_ms);
+    let grace = synod_proto::kv::Grace { resumed, due_by: resumed };
+    log.state.raise_version(Capability::LeaseGrace.version());
+    let slot = log.state.applied().next();
+    log.state.apply_entry(slot, LogTime(0), &EntryContent::<Bytes>::Grace(grace), &mut Vec::new());
+    grace
+}
+
+#[test]
+fn grace_returns_with_a_renewal() {
+    let mut log = with_lease();
+    for _ in 0..2 {
+        give_grace(&mut log, 500);
+        pass(&mut log, 599);
+        assert_eq!(run(&mut log, [Action::keep_alive("l")]), [Number(100)]);
+    }
+
+    give_grace(&mut log, 500);
+    give_grace(&mut log, 1_000);
+    pass(&mut log, 600);
+    assert_eq!((log.state.leases(), log.state.keys()), (0, 0));
+}
+
+#[test]
+fn grace_spares_no_lock_and_no_long_or_due_lease() {
+    let mut log = Programs::new();
+    let short = ["lock/a/1", "lock-queue/a/1", "short"].map(|id| grant(id, 60_000));
+    run(&mut log, short.into_iter().chain([grant("long", 60_001), grant("due", 100)]));
+    add_backlog(&mut log, 99);
+    pass(&mut log, 100);
+    assert_eq!(log.state.leases(), 5, "the backlog delays the removal of the due lease");
+
+    give_grace(&mut log, 70_000);
+    pass(&mut log, 70_000);
+    let left = entries(&log, LeaseQuery::Range(Range::default()));
+    assert_eq!(Vec::from_iter(left.into_iter().map(|entry| entry.key)), ["short"]);
+}
+
+#[test]
+fn one_entry_gives_a_bounded_number_of_graces() {
+    let mut log = Programs::new();
+    for part in 0..3 {
+        run(&mut log, (0..1_000).map(|number| grant(format!("{part}/{number}"), 100)));
+    }
+    let grace = give_grace(&mut log, 500);
+    assert!(log.state.awaits_grace(grace));
+    give_grace(&mut log, 500);
+    assert!(!log.state.awaits_grace(grace));
+
+    pass(&mut log, 599);
+    assert_eq!(log.state.leases(), 3_000);
+}
+
 #[test]
 fn only_changes_of_keys_take_a_revision() {
     let mut log = Programs::new();
@@ -359,7 +414,7 @@ fn two_leases_with_one_id_are_refused_in_a_snapshot() {
         let id = b"id".as_slice().into();
         let number = LeaseNumber(number);
         let deadline = LogTime(9_000);
-        let head = item::LeaseHead { number, ttl_ms: 5, deadline };
+        let head = item::LeaseHead { number, ttl_ms: 5, deadline, has_grace: false };
         let lease = Item::Lease { id, head };
         assert_eq!(checker.add(lease.as_ref()), expected);
         assert_eq!(loader.add(lease.as_ref()), expected);

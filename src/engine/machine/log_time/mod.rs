@@ -5,7 +5,7 @@
 //! * `barrier-before-service`: A new leader proposes a no-op without a stamp after the slots that it has recovered. Until
 //!   it has applied this barrier it serves no read and stamps no entry, because an older entry could still take that slot.
 //! * `count-downtime`: After its barrier, a leader adds to its clock the time that has certainly passed since the last
-//!   stamped entry. A single voter does not while a lock may be held: it has no second wall clock.
+//!   stamped entry.
 //! * `expire-without-writes`: While keys are due, the leader keeps some entries open to remove them (`expiry_window`). If
 //!   writers outrun that, it opens more, and these take the writers' slots. The same holds for leases and client records.
 //!   Flushed keys count as due.
@@ -20,11 +20,12 @@
 //! The branches for a state without a timeline serve stored data: a leader of a log from before version 3 passes its barrier in
 //! that log's format, and only then raises the version. The playground also runs version 2.
 //!
-//! Not here: what stamps and ballots do to the state (`kv::data::timeline`), and reads that wait for an expiry
-//! (`clients::reads`).
+//! Not here: what stamps and ballots do to the state (`kv::data::timeline`), reads that wait for an expiry
+//! (`clients::reads`), and what counts as an outage (`outage`).
 
 mod clock;
 mod expiry_window;
+mod outage;
 mod rounds;
 mod wall_clocks;
 
@@ -34,6 +35,7 @@ use crate::kv::state::EXPIRED_KEYS_MAX;
 use crate::kv::{Stamp, State, UnitTimes};
 use clock::LogClock;
 use expiry_window::ExpiryWindow;
+use outage::Outage;
 use rounds::RecentRounds;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -41,6 +43,7 @@ use synod_paxos::configuration::ALPHA;
 use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::{Boottime, SUSPEND_ERROR, Time};
 use synod_paxos::{Ballot, LogTime, Message, NodeId, Outbox, Replica, Role, Slot};
+use synod_proto::kv::Grace;
 use synod_proto::versions::Capability;
 use synod_proto::wire::body;
 use synod_proto::wire::bytes::COUNT_MAX;
@@ -70,6 +73,7 @@ pub(super) struct Timekeeper {
     leader_clock: Option<(LogTime, Time)>,
     /// `Some` while this node leads.
     term: Option<Term>,
+    outage: Outage,
     slack: Duration,
     election_timeout: Duration,
     counts_downtime: bool,
@@ -92,13 +96,15 @@ struct Term {
     quorum: usize,
     /// The slot of the first barrier. All later entries are this leader's own.
     first: Slot,
-    /// The slot of the last barrier. A second one follows if version 3 of the protocol begins.
+    /// The slot of the last barrier. A second one follows if version 3 of the protocol begins, and each grace is one.
     barrier: Slot,
     /// Whether that barrier has the format of version 3.
     has_timeline: bool,
     /// The barrier is applied, and the downtime is counted.
     is_past_barrier: bool,
     is_serving: bool,
+    /// `Some` while this leader gives leases their grace. Leases that come near their end meanwhile get none.
+    grace: Option<Grace>,
     /// The state after the barrier was still that of a backup. Only backups from version 3 on show this.
     found_restored: bool,
     /// This leader has proposed a write or a version.
@@ -146,6 +152,7 @@ impl Timekeeper {
             heartbeat: HeartbeatId::default(),
             leader_clock: None,
             term: None,
+            outage: Outage::new(settings.time_slack()),
             slack: settings.time_slack(),
             election_timeout: settings.election_timeout,
             counts_downtime: settings.count_downtime,
@@ -168,6 +175,14 @@ impl Timekeeper {
         }
         if let Some(term) = &mut self.term {
             term.expiry_window.on_turn(now);
+
+            // A leader that was paused resumes service like a new one.
+            if state.leases() > 0 && self.outage.has_happened(boottime) {
+                term.is_serving = false;
+            }
+            if term.is_serving {
+                self.outage.on_service(boottime);
+            }
         }
     }
 
@@ -240,6 +255,9 @@ impl Timekeeper {
                 if id >= self.heartbeat {
                     self.heartbeat = id;
                     self.leader_clock = heartbeat.log_time.map(|time| (time, now));
+                    if self.leader_clock.is_some() {
+                        self.outage.on_service(boottime);
+                    }
                 }
             }
             Message::HeartbeatAck(ack) => {
@@ -390,7 +408,7 @@ impl Timekeeper {
         if !term.is_past_barrier {
             if state.has(Capability::Timeline) {
                 let dates = self.dates()?;
-                note = self.count_downtime(dates, replica, state);
+                note = self.count_downtime(dates, state);
                 // Unit times continue after the state's date. A single wrong clock may have set that date, so it counts
                 // only up to the slack beyond the current date.
                 let first_ms = (state.timeline().unix_ms + 1).min(dates.earliest + self.slack.as_millis() as u64);
@@ -409,8 +427,27 @@ impl Timekeeper {
             }
         }
 
-        self.term.as_mut()?.is_serving = !state.timeline().is_restored;
+        // The owners of a backup's leases belong to another cluster, so a restore brings no grace.
+        let is_restored = state.timeline().is_restored;
+        if !is_restored && self.propose_grace(now, replica, state, out) {
+            return note;
+        }
+
+        self.outage.on_service(self.turn().boottime);
+        self.term.as_mut()?.is_serving = !is_restored;
         note
+    }
+
+    /// `grace-before-service`: proposes the next entry for the leases that an outage would end. Returns whether there are any.
+    fn propose_grace(&mut self, now: Time, replica: &mut Replica, state: &State, out: &mut Outbox) -> bool {
+        let has_happened = self.outage.has_happened(self.turn().boottime);
+        let due = has_happened.then(|| self.outage.grace(self.reading(state)));
+        let Some(term) = &mut self.term else { return false };
+        term.grace = term.grace.or(due).filter(|grace| state.awaits_grace(*grace));
+
+        let Some(grace) = term.grace else { return false };
+        term.barrier = replica.propose(now, body::grace(term.ballot, grace), out).expect("this node leads");
+        true
     }
 
     /// Proposes the barrier, a no-op that must be applied before this leader serves, and records it in the term.
@@ -431,6 +468,7 @@ impl Timekeeper {
             has_timeline,
             is_past_barrier: false,
             is_serving: false,
+            grace: None,
             found_restored: false,
             has_written: false,
             last_stamped: (slot, now),
@@ -452,11 +490,10 @@ impl Timekeeper {
 
     /// `count-downtime`. The last stamped entry was created before the date that the state has stored, and the current
     /// date is at least the earliest. The slack covers the error of the wall clocks at both ends.
-    fn count_downtime(&mut self, dates: Dates, replica: &Replica, state: &State) -> Option<Note> {
+    fn count_downtime(&mut self, dates: Dates, state: &State) -> Option<Note> {
         let timeline = state.timeline();
         let before = self.reading(state);
-        let is_guarded = replica.membership().voters().len() == 1 && before < timeline.guarded_until;
-        if !self.counts_downtime || is_guarded || !state.has_ttls() || timeline.unix_ms == 0 {
+        if !self.counts_downtime || !state.has_ttls() || timeline.unix_ms == 0 {
             return None;
         }
 

@@ -13,9 +13,7 @@
 //! A new leader advances its clock to log time + (earliest − stored date) − 1 s (`count-downtime`). Both dates err
 //! towards less elapsed time, and the subtracted second covers two clock errors of 0.4 s.
 //!
-//! A single voter has no second clock to compare with. It skips the jump until the last expiry of a lease, or set by a
-//! conditional write, has passed, because locks are acquired with a condition (`single_voter_guards_its_locks`). The
-//! upgrade to version 3 treats all existing TTLs as conditional, up to one hour.
+//! A single voter has no second clock to compare with. It trusts its own, as Redis does (`single_voter_counts_downtime`).
 //!
 //! # Why Redis' `TIME` never falls
 //!

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use synod_paxos::{LogTime, Slot};
-use synod_proto::kv::{ActionAnswer, ActionError};
+use synod_proto::kv::{ActionAnswer, ActionError, Grace};
 
 /// One lease. The simulated ones never become full.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,6 +14,8 @@ pub(super) struct Lease {
     pub(super) id: Bytes,
     pub(super) ttl_ms: u64,
     pub(super) deadline: LogTime,
+    /// An outage has extended it since its last renewal.
+    has_grace: bool,
     /// Its flushed keys count until they are deleted.
     pub(super) flushed_keys: usize,
 }
@@ -43,7 +45,7 @@ impl Expected {
         }
         let id = id.clone();
         let deadline = LogTime(self.log_time.0 + ttl_ms);
-        self.leases.push(Lease { id, ttl_ms, deadline, flushed_keys: 0 });
+        self.leases.push(Lease { id, ttl_ms, deadline, has_grace: false, flushed_keys: 0 });
         ActionAnswer::Done
     }
 
@@ -52,11 +54,30 @@ impl Expected {
             return GONE;
         };
         lease.deadline = LogTime(self.log_time.0 + lease.ttl_ms);
+        lease.has_grace = false;
         let Lease { deadline, ttl_ms, .. } = *lease;
         self.copy_deadline(id, deadline, changed);
 
         self.lease_events.renewals += 1;
         ActionAnswer::Number(ttl_ms as i64)
+    }
+
+    /// Extends the short leases that an outage would end, except those of locks (`one-grace-between-renewals`).
+    pub(super) fn give_grace(&mut self, grace: Grace) {
+        for index in 0..self.leases.len() {
+            let lease = &mut self.leases[index];
+            let is_of_lock = lease.id.starts_with(b"lock/") || lease.id.starts_with(b"lock-queue/");
+            let is_ending = self.log_time < lease.deadline && lease.deadline <= grace.due_by;
+            if is_of_lock || !is_ending || lease.ttl_ms > 60_000 || lease.has_grace {
+                continue;
+            }
+
+            lease.deadline = lease.deadline.max(LogTime(grace.resumed.0 + lease.ttl_ms));
+            lease.has_grace = true;
+            let Lease { id, deadline, .. } = lease.clone();
+            self.copy_deadline(&id, deadline, &mut Changed::new());
+            self.lease_events.graces += 1;
+        }
     }
 
     /// Takes back all that a transaction has done to leases, which were `before`.
@@ -151,6 +172,8 @@ pub(in crate::checks) struct LeaseEvents {
     pub(in crate::checks) revokes: u64,
     /// Expiries of leases with several keys.
     pub(in crate::checks) expiries: u64,
+    /// Leases that an outage has extended.
+    pub(in crate::checks) graces: u64,
     /// Keys with a lease that programs have changed.
     pub(in crate::checks) effects: u64,
 }

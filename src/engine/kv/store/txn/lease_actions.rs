@@ -64,6 +64,7 @@ impl<'a> LeaseDrafts<'a> {
             number: leases.next_number().max(after_drafts.unwrap_or_default()),
             ttl_ms,
             deadline: LogTime(now.0.saturating_add(ttl_ms)),
+            has_grace: false,
         };
         self.add(id, head, Size::default());
         Ok(())
@@ -78,6 +79,7 @@ impl<'a> LeaseDrafts<'a> {
     ) -> Result<u64, ActionError> {
         let head = &mut self.find(leases, id)?.head;
         head.deadline = LogTime(now.0.saturating_add(head.ttl_ms));
+        head.has_grace = false;
         Ok(head.ttl_ms)
     }
 
