@@ -151,6 +151,25 @@ fn import_continues_after_the_last_line_of_a_collection() {
     command(&cluster, &["import", "--from-line", "3", "-"]).run_with(corrected).shows(0, "imported 1 line");
 }
 
+#[test]
+fn incomplete_input_fails_the_import() {
+    let cluster = start_cluster(1, &[]);
+    let folder = tempfile::tempdir().expect("a directory");
+    let import = |words: &[&str]| command(&cluster, &[&["import"], words].concat());
+
+    import(&["-"]).run_with("").reports(1, "its exporter may have failed");
+    for without_keys in ["[]", r#"{"header":{"revision":1}}"#] {
+        import(&["-"]).run_with(without_keys).shows(0, "imported 0 keys");
+    }
+    import(&[&write(folder.path(), "empty", "")]).run().shows(0, "imported 0 lines");
+
+    let cut = r#"{"header":{},"kvs":[{"key":"YQ==","mod_revision":2,"value":"eA=="}],"more":true,"count":2}"#;
+    import(&[&write(folder.path(), "cut", cut)]).run().reports(2, "--limit").reports(2, "nothing was written");
+    let piped = import(&["-"]).run_with(cut).reports(2, "--limit").reports(2, "imported 1 key");
+    assert!(!piped.stderr.contains("--from-line"), "{piped:?}");
+    import(&["--allow-incomplete", "-"]).run_with(cut).shows(0, "imported 1 key");
+}
+
 fn exports_of_etcd_and_consul_are_decoded(cluster: &TestCluster, folder: &Path) {
     let etcd = r#"{"header":{"revision":2},"kvs":[{"key":"by9l","mod_revision":2,"value":"Ymx1ZQ=="}]}"#;
     let leased = etcd.replace("\"value", "\"lease\":7,\"value");

@@ -12,13 +12,16 @@ use synod_command::render::quote;
 use synod_engine::storage::snapshot::SNAPSHOT_MAGIC;
 
 const OF_ETCD: &str = "`etcdctl get '' --prefix -w json`";
-const OF_CONSUL: &str = "`consul kv export`";
+const OF_CONSUL: &str = "Consul's `/v1/kv/?recurse`";
 /// Synod cannot replay such a file, because Redis logs some commands as others: Redis 8 turns HINCRBYFLOAT into HSETEX.
 const TO_DUMP: &str = "start `redis-server --appendonly yes` on a copy of it, fetch a dump with `redis-cli --rdb dump.rdb`, and import that";
 
 /// The names in an entry of Consul. Other programs have `flags`, too, and their values are not base64.
 const CONSUL_NAMES: [&str; 9] =
     ["key", "flags", "value", "namespace", "partition", "session", "lockindex", "createindex", "modifyindex"];
+
+/// The flags with which Consul marks the keys of its locks and semaphores: `LockFlagValue` and `SemaphoreFlagValue`.
+const CONSUL_LOCK_FLAGS: [u64; 2] = [0x2ddc_cbc0_58a5_0c18, 0xe0f6_9a2b_aa41_4de0];
 
 /// What an object of an export is.
 pub(super) enum Decoded {
@@ -38,6 +41,8 @@ pub(super) struct Foreign {
     unsupported: Unsupported,
     /// Keys whose flags in Consul are not 0.
     flagged: u64,
+    /// Whether entries came from `consul kv export`, which does not show sessions.
+    hides_sessions: bool,
     /// Whether any entry of etcd had a value. `None`: there was no such entry.
     has_values: Option<bool>,
     /// The partition and namespace of the first entry of Consul.
@@ -65,6 +70,7 @@ impl Foreign {
         if is_etcd {
             *self.has_values.get_or_insert_default() |= get("value").is_some();
         } else {
+            self.hides_sessions |= object.contains_key("flags") && !object.contains_key("lockindex");
             let namespace = [get("partition").cloned(), get("namespace").cloned()];
             if *self.namespace.get_or_insert_with(|| namespace.clone()) != namespace {
                 let why = "the export has several Consul namespaces, whose keys would mix; export one at a time";
@@ -84,8 +90,9 @@ impl Foreign {
 
         let is_set = |name| get(name).is_some_and(|value| *value != 0 && value != "0" && value != "");
         let name = || quote(&key[..key.len().min(100)]);
+        let is_lock = get("flags").and_then(Value::as_u64).is_some_and(|flags| CONSUL_LOCK_FLAGS.contains(&flags));
         // An export does not say when a lease ends, and its owner would not renew it here.
-        if is_set("lease") || is_set("session") {
+        if is_set("lease") || is_set("session") || is_lock {
             self.unsupported
                 .leave_out(&format!("{}: it has a lease or session, and would never expire here", name()))?;
             return Ok(Decoded::Skipped);
@@ -112,6 +119,12 @@ impl Foreign {
         let mut warnings = self.unsupported.warnings();
         if self.flagged > 0 {
             warnings.push(format!("{} had Consul flags, which are not kept", counted(self.flagged, "key")));
+        }
+        if self.hides_sessions {
+            warnings.push(format!(
+                "`consul kv export` does not show sessions, so a key that one holds, as in a leader election, never expires \
+                 here; the output of {OF_CONSUL} shows them"
+            ));
         }
         warnings
     }

@@ -20,6 +20,8 @@ const HEAD_BYTES: u64 = 8;
 /// Limit for the entries that are buffered until an etcd export shows a value.
 const HELD_MAX: usize = 10_000;
 
+const CUT: &str = "etcd has more keys than this export, which was made with --limit";
+
 type Reader = BufReader<Box<dyn Read>>;
 
 enum Format {
@@ -33,8 +35,8 @@ enum Format {
 pub(super) struct Leniency {
     /// What Synod cannot store is left out.
     pub(super) skips_unsupported: bool,
-    /// A Redis dump may be the base of an append-only directory.
-    pub(super) takes_base: bool,
+    /// The input may have only a part of the data: the base of a Redis append-only directory, or one page of etcd.
+    pub(super) takes_part: bool,
 }
 
 /// The entries of one input.
@@ -47,6 +49,11 @@ pub(super) struct Input {
     held: VecDeque<(u64, Entry)>,
     /// The number of the last line or key of the last entry that was read.
     last_number: u64,
+    takes_part: bool,
+    /// Whether the input has no byte at all.
+    is_empty: bool,
+    /// Whether the input has ended, and says that etcd has further keys.
+    is_cut: bool,
 }
 
 impl Input {
@@ -63,6 +70,7 @@ impl Input {
             return Err(format!("this is {what}"));
         }
 
+        let is_empty = head.is_empty();
         let is_dump = rdb::begins_with(&head);
         let input = Cursor::new(head).chain(file);
         let format = if is_dump {
@@ -71,7 +79,21 @@ impl Input {
             Format::of(input).map_err(|error| error.to_string())?
         };
         let foreign = Foreign::new(leniency.skips_unsupported);
-        Ok(Input { format, source, foreign, held: VecDeque::new(), last_number: 0 })
+        Ok(Input {
+            format,
+            source,
+            foreign,
+            held: VecDeque::new(),
+            last_number: 0,
+            takes_part: leniency.takes_part,
+            is_empty,
+            is_cut: false,
+        })
+    }
+
+    /// Whether the input has no byte at all. An export of etcd or Consul without keys has some.
+    pub(super) fn is_empty(&self) -> bool {
+        self.is_empty
     }
 
     /// What the numbers of the entries count: `line` or `key`.
@@ -87,8 +109,7 @@ impl Input {
         if let Format::Dump(dump) = &self.format {
             return dump.warnings();
         }
-        let is_cut = matches!(&self.format, Format::Document(document) if document.has_more());
-        let cut = is_cut.then(|| "etcd has more keys than this export, which was made with --limit".to_owned());
+        let cut = self.is_cut.then(|| CUT.to_owned());
         self.foreign.warnings().into_iter().chain(cut).collect()
     }
 
@@ -145,6 +166,10 @@ impl Input {
                 if unfinished.is_some() {
                     return Err(format!("line {first}: the last line of this collection is missing"));
                 }
+                self.is_cut = matches!(&self.format, Format::Document(document) if document.has_more());
+                if self.is_cut && !self.takes_part {
+                    return Err(format!("{CUT}; export all keys, or pass --allow-incomplete to import only these"));
+                }
                 return Ok(None);
             };
             if bytes.trim_ascii().is_empty() {
@@ -173,9 +198,9 @@ impl Input {
         }
     }
 
-    /// Whether this is a Redis dump whose keys were all read, so that an error concerns the dump as a whole.
+    /// Whether all keys were read, so that an error concerns the input as a whole.
     pub(super) fn is_past_last_key(&self) -> bool {
-        matches!(&self.format, Format::Dump(dump) if dump.has_ended())
+        self.is_cut || matches!(&self.format, Format::Dump(dump) if dump.has_ended())
     }
 
     /// Whether [`Input::next`] may wait for whoever writes the input.
@@ -250,7 +275,7 @@ mod tests {
     }
 
     fn skipping_entries(bytes: impl AsRef<[u8]>) -> Vec<String> {
-        entries_with(bytes, Leniency { skips_unsupported: true, takes_base: false }).unwrap()
+        entries_with(bytes, Leniency { skips_unsupported: true, takes_part: false }).unwrap()
     }
 
     fn entries_with(bytes: impl AsRef<[u8]>, leniency: Leniency) -> Result<Vec<String>, String> {
@@ -307,8 +332,32 @@ mod tests {
         }
         let pages = entries(format!("{}\n{ETCD}", ETCD.replace("\"count\"", "\"more\":true,\"count\""))).unwrap();
         assert_eq!((pages[5].as_str(), pages.len()), ("6 \\xff=\\x00\\x01", 6));
-        let cut = entries(ETCD.replace("\"count\"", "\"more\": true,\"count\"")).unwrap();
-        assert!(cut[3].contains("--limit"), "{cut:?}");
+    }
+
+    #[test]
+    fn etcd_export_with_a_limit_needs_the_flag() {
+        let cut = ETCD.replace("\"count\"", "\"more\": true,\"count\"");
+        assert!(entries(&cut).unwrap_err().contains("--limit"));
+        let found = entries_with(&cut, Leniency { skips_unsupported: false, takes_part: true }).unwrap();
+        assert!(found[3].contains("--limit"), "{found:?}");
+    }
+
+    #[test]
+    fn consul_lock_flags_count_as_a_session() {
+        for flags in ["3304740253564472344", "16210313421097356768"] {
+            let text =
+                format!(r#"[{{"key":"a/.lock","flags":{flags},"value":""}},{{"key":"b","flags":0,"value":""}}]"#);
+            assert!(entries(&text).unwrap_err().contains("it has a lease or session"));
+            let found = skipping_entries(&text);
+            assert_eq!([&found[0], &found[2]], ["2 b=", "left out 1 key that Synod cannot store"], "{found:?}");
+        }
+    }
+
+    #[test]
+    fn only_consul_kv_export_hides_sessions() {
+        let found = entries(r#"[{"key":"a","flags":0,"value":""}]"#).unwrap();
+        assert!(found[1].contains("does not show sessions") && found[1].contains("?recurse"), "{found:?}");
+        assert_eq!(entries(r#"[{"LockIndex":0,"Key":"a","Flags":0,"Value":null}]"#).unwrap(), ["1 a="]);
     }
 
     #[test]
@@ -391,7 +440,7 @@ mod tests {
             (b"*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n", "redis-cli --rdb"),
             (b"#TS:1700000000\r\n*2\r\n$6\r\nSELECT\r\n", "append-only file with timestamps"),
             (b"\0\0\0\0\0\0\0\0\x04\0\0\0\0\0\0\0\xed\xda\x0c\xed\x02", "etcdctl get"),
-            (b"meta.json\0\0\0\0\0\0\0\0\0\0\0\0", "consul kv export"),
+            (b"meta.json\0\0\0\0\0\0\0\0\0\0\0\0", "/v1/kv/?recurse"),
             (b"\r\n{\"key\":\"gr\xfcn\"}", "line 2: not text in UTF-8"),
             (b"\n\n\0\0\0\0", "line 3: not text in UTF-8"),
             (b"\xff\xfe\0\0{\0\0\0", "line 1: not text in UTF-8"),

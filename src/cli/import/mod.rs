@@ -87,8 +87,8 @@ pub(super) struct ImportArgs {
     /// libraries of a Redis dump
     #[arg(long)]
     skip_unsupported: bool,
-    /// Overwrite a large collection in place if there is no space for a temporary copy. Also take the base file of a Redis
-    /// append-only directory alone, although it lacks the later writes
+    /// Overwrite a large collection in place if there is no space for a temporary copy. Also take a part of the data: the
+    /// base file of a Redis append-only directory, or an etcd export that was made with --limit
     #[arg(long)]
     allow_incomplete: bool,
     /// Resume an interrupted import at this line (for Redis, etcd and Consul, at this key number)
@@ -102,7 +102,7 @@ pub(super) struct ImportArgs {
 impl ImportArgs {
     fn leniency(&self) -> Leniency {
         // A directory yields its base only if that has all the data.
-        Leniency { skips_unsupported: self.skip_unsupported, takes_base: self.allow_incomplete || self.file.is_dir() }
+        Leniency { skips_unsupported: self.skip_unsupported, takes_part: self.allow_incomplete || self.file.is_dir() }
     }
 
     /// The entry under its new name. `None`: `--key` leaves it out.
@@ -127,7 +127,7 @@ const HELP: &str = r#"Each line is an object with a key, a value, and an optiona
 Redis dumps, and etcd and Consul exports, are detected automatically:
   redis-cli --rdb dump.rdb && synod import dump.rdb
   etcdctl get '' --prefix -w json | synod import -
-  consul kv export | synod import -"#;
+  curl -fsS 'http://localhost:8500/v1/kv/?recurse' | synod import -"#;
 
 pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     let refuse = |why: String| CliError::usage(format!("{}: {why}; nothing was written", text::name(&args.file)));
@@ -139,7 +139,8 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     let mut progress = global.progress();
     let mut file = open(&args.file).map_err(|error| refuse(error.to_string()))?;
     let mut total = None;
-    if args.file != Path::new("-") && file.metadata()?.is_file() {
+    let is_regular = file.metadata()?.is_file();
+    if args.file != Path::new("-") && is_regular {
         let checked = check(file.try_clone()?, args, &mut progress);
         progress.end();
         total = Some(checked.map_err(refuse)?);
@@ -147,6 +148,16 @@ pub(super) fn execute(global: &Global, args: &ImportArgs) -> CliResult {
     }
 
     let mut input = Input::new(file, args.leniency()).map_err(refuse)?;
+    // A shell shows only the exit code of the last command of a pipeline.
+    if input.is_empty() && !is_regular {
+        let name = text::name(&args.file);
+        let words = format!(
+            "{name}: no line to import, so its exporter may have failed; if an export may be empty, save it to a file and \
+             import that"
+        );
+        return Err(CliError::new(Exit::No, words));
+    }
+
     let unit = input.unit();
     let mut writer = if args.merge {
         Writer::for_merge(global)?
@@ -424,7 +435,7 @@ fn conclude(
     } else if let Some(line) = line {
         print_error(&format!("{words}; {}", Advice::new(global, args).to_continue(line, merged.list_progress.get())));
     } else {
-        print_error(&format!("{words} from it; delete what was imported before you import a new dump"));
+        print_error(&format!("{words} from it; delete what was imported before you import a complete one"));
     }
     code
 }

@@ -25,6 +25,8 @@ const CHECKSUM_VERSION: u32 = 5;
 
 /// Bytes from this one on begin a record other than a key.
 const OPCODE_MIN: u8 = 0xe0;
+/// Redis 8.12 must not evict the next key. The record has no content.
+const NO_EVICT: u8 = 0xf1;
 const HASH_TEMPLATE: u8 = 0xf2;
 const SLOT_INFO: u8 = 0xf4;
 const MODULE_DATA: u8 = 0xf7;
@@ -37,6 +39,9 @@ const EXPIRES_SECONDS: u8 = 0xfd;
 const SELECT: u8 = 0xfe;
 const END: u8 = 0xff;
 
+/// KeyDB writes this metadata after a key, for each of its fields or members that has a TTL.
+const KEYDB_MEMBER_TTL: &[u8] = b"keydb-subexpire-key";
+
 /// Whether a file with these first bytes is a dump.
 pub(super) fn begins_with(head: &[u8]) -> bool {
     matches!(head, [b'R', b'E', b'D', b'I', b'S', b'0'..=b'9', b'0'..=b'9', ..]) || head.starts_with(b"VALKEY0")
@@ -46,6 +51,20 @@ pub(super) fn begins_with(head: &[u8]) -> bool {
 fn library_name(text: &[u8]) -> String {
     let name = parse_header(text).map_or(&text[..text.len().min(40)], |(name, _)| name);
     quote(name)
+}
+
+/// What follows the records between two keys.
+#[derive(Clone, Copy)]
+enum Next {
+    Key { tag: u8, expires_ms: Option<u64> },
+    End,
+}
+
+/// The records between two keys.
+struct Gap {
+    /// Whether the key before them has members with KeyDB's TTLs.
+    has_member_ttls: bool,
+    next: Next,
 }
 
 pub(super) struct Dump<R> {
@@ -60,6 +79,8 @@ pub(super) struct Dump<R> {
     unsupported: Unsupported,
     /// Whether the dump may be the base of an append-only directory.
     may_be_base: bool,
+    /// What follows the last key that was read. `None`: there was none.
+    next: Option<Next>,
     has_ended: bool,
 }
 
@@ -80,7 +101,8 @@ impl<R: BufRead> Dump<R> {
             libraries: Vec::new(),
             modules: 0,
             unsupported: Unsupported::new(leniency.skips_unsupported),
-            may_be_base: leniency.takes_base,
+            may_be_base: leniency.takes_part,
+            next: None,
             has_ended: false,
         })
     }
@@ -111,25 +133,39 @@ impl<R: BufRead> Dump<R> {
 
     /// The next key and its number; `None` at the end, once the checksum is verified.
     pub(super) fn next(&mut self) -> Result<Option<(u64, Entry)>, String> {
-        while let Some((tag, expires_ms)) =
-            self.next_type().map_err(|why| format!("after key {}: {why}", self.number))?
-        {
+        let after_key = |number: u64, why: String| format!("after key {number}: {why}");
+        if self.next.is_none() {
+            self.next = Some(self.read_gap().map_err(|why| after_key(0, why))?.next);
+        }
+
+        while let Some(Next::Key { tag, expires_ms }) = self.next {
             self.number += 1;
-            let name = self.source.string().map_err(|why| format!("key {}: {why}", self.number))?;
-            let failed = |why: String| format!("key {} ({}): {why}", self.number, quote(&name[..name.len().min(100)]));
+            let number = self.number;
+            let name = self.source.string().map_err(|why| format!("key {number}: {why}"))?;
+            let failed = |why: String| format!("key {number} ({}): {why}", quote(&name[..name.len().min(100)]));
             let content = match rdb::read_value(&mut self.source, tag) {
                 Ok(content) => Ok(content),
                 Err(ValueError::Unsupported(why)) => Err(why),
                 Err(fatal) => return Err(failed(fatal.to_string())),
             };
+            let mut entry = content.and_then(|content| self.entry(&name, content, expires_ms));
 
-            match content.and_then(|content| self.entry(&name, content, expires_ms)) {
-                Ok(entry) => return Ok(Some((self.number, entry))),
-                Err(why) => {
-                    let finding = failed(why);
-                    self.unsupported.leave_out(&finding)?;
-                }
+            // A key is complete only with the records after it.
+            let gap = self.read_gap().map_err(|why| after_key(number, why))?;
+            self.next = Some(gap.next);
+            if gap.has_member_ttls {
+                entry = Err("its members have TTLs of KeyDB, and would never expire here".into());
             }
+
+            match entry {
+                Ok(entry) => return Ok(Some((number, entry))),
+                Err(why) => self.unsupported.leave_out(&failed(why))?,
+            }
+        }
+
+        if !self.has_ended {
+            self.has_ended = true;
+            self.source.finish(self.version >= CHECKSUM_VERSION).map_err(|why| after_key(self.number, why))?;
         }
         Ok(None)
     }
@@ -152,10 +188,11 @@ impl<R: BufRead> Dump<R> {
         Ok(entry)
     }
 
-    /// Reads up to the next key. Returns the tag of its type, and when it expires.
-    fn next_type(&mut self) -> Result<Option<(u8, Option<u64>)>, String> {
+    /// Reads up to the next key, including the tag of its type, or up to the checksum.
+    fn read_gap(&mut self) -> Result<Gap, String> {
         let mut expires_ms = None;
-        while !self.has_ended {
+        let mut has_member_ttls = false;
+        loop {
             let source = &mut self.source;
             match source.byte()? {
                 EXPIRES_MS => expires_ms = Some(source.time_ms()?),
@@ -166,7 +203,10 @@ impl<R: BufRead> Dump<R> {
                 SLOT_INFO => source.skip_lengths(3)?,
                 FREQUENCY => _ = source.byte()?,
                 METADATA => {
-                    let is_base = [source.string()?, source.string()?] == [&b"aof-base"[..], b"1"];
+                    let name = source.string()?;
+                    let value = source.string()?;
+                    has_member_ttls |= name == KEYDB_MEMBER_TTL;
+                    let is_base = name == b"aof-base" && value == b"1";
                     if is_base && !self.may_be_base {
                         return Err(append_only::LONE_BASE.into());
                     }
@@ -189,19 +229,16 @@ impl<R: BufRead> Dump<R> {
                     self.modules += 1;
                 }
                 HASH_TEMPLATE if !source.is_valkey() => rdb::read_template(source)?,
-                END => {
-                    self.has_ended = true;
-                    source.finish(self.version >= CHECKSUM_VERSION)?;
-                }
+                NO_EVICT if !source.is_valkey() => {}
+                END => return Ok(Gap { has_member_ttls, next: Next::End }),
                 opcode @ OPCODE_MIN.. => {
                     return Err(format!(
                         "the Redis dump has a record that Synod does not know ({opcode}) and so cannot read past, or is \
                          damaged; copy the keys with MIGRATE instead"
                     ));
                 }
-                tag => return Ok(Some((tag, expires_ms))),
+                tag => return Ok(Gap { has_member_ttls, next: Next::Key { tag, expires_ms } }),
             }
         }
-        Ok(None)
     }
 }

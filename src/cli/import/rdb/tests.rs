@@ -89,7 +89,7 @@ fn lone_base_of_an_append_only_directory_is_refused() {
 
     let base = dump(b"\x01");
     assert!(entries(&base).unwrap_err().contains("lacks the later writes"));
-    let leniency = Leniency { skips_unsupported: false, takes_base: true };
+    let leniency = Leniency { skips_unsupported: false, takes_part: true };
     assert_eq!(read_all(Dump::new(&base[..], leniency).unwrap()).unwrap().0.len(), 1);
 }
 
@@ -186,7 +186,7 @@ fn what_cannot_be_imported_is_named() {
         (dump_of(b"\x00\x01k\x80\xff\xff\xff\xff"), "4294967295 bytes"),
         ([DUMP, b"*2\r\n"].concat(), "append-only file"),
         ([DUMP, b"#TS:1700000000\r\n*2\r\n"].concat(), "append-only file"),
-        (dump_of(b"\xf1\x00\x01k\x01v"), "a record that Synod does not know (241)"),
+        (dump_of(b"\xf0\x00\x01k\x01v"), "a record that Synod does not know (240)"),
         (dump_of(b"\x20\x01k\x07\x01v"), "unknown template"),
         (dump_of(b"\xf2\x07\x00\x1e\x01k\x0c\0\0\0\0\0\0\x07\x01\x81v\x02\xff"), "does not fit its template"),
         // Redis reads these bytes as a hash.
@@ -223,13 +223,14 @@ fn keys_that_synod_cannot_store_are_refused_or_skipped() {
         (b"\x02\x01k\x00", "no elements"),
         (b"\x07\x01k\x09\x02\x01\x05\x01x\x03abcd\x00", "Redis module"),
         (b"\x1c\x01k\x03\x01\x02\x00\x03\x01x\x01\x01\x0c\0\0\0\0\0\0\0\x43\xe8\x00\x01y", "an array"),
+        (b"\x02\x01k\x01\x01m\xfa\x13keydb-subexpire-key\x01m\xfa\x14keydb-subexpire-when\x019", "KeyDB"),
         (b"\x00\x09__db1__:a\x01v", "database 1 under such names"),
     ] {
         let dump = dump_of(&[key, b"\xfe\x00\x00\x04next\x01v"].concat());
         let said = entries(&dump).unwrap_err();
         assert!(said.contains(expected) && said.contains("--skip-unsupported"), "{said}");
         let (kept, warnings) =
-            read_all(Dump::new(&dump[..], Leniency { skips_unsupported: true, takes_base: false }).unwrap()).unwrap();
+            read_all(Dump::new(&dump[..], Leniency { skips_unsupported: true, takes_part: false }).unwrap()).unwrap();
         assert!(kept.len() == 1 && kept[0].key == "next", "{expected}");
         assert!(warnings[0].contains(expected), "{warnings:?}");
         assert_eq!(warnings[1], "left out 1 key that Synod cannot store");
@@ -277,8 +278,24 @@ fn libraries_are_refused_or_skipped() {
     let said = entries(&dump).unwrap_err();
     assert!(said.contains(r#"function library "code""#) && said.contains("--skip-unsupported"), "{said}");
 
-    let leniency = Leniency { skips_unsupported: true, takes_base: false };
+    let leniency = Leniency { skips_unsupported: true, takes_part: false };
     let (entries, warnings) = read_all(Dump::new(&dump[..], leniency).unwrap()).unwrap();
     assert_eq!(entries.len(), 1);
     assert!(warnings[0].starts_with(r#"left out the libraries of Redis Functions ("code", "shop")"#), "{warnings:?}");
+}
+
+#[test]
+fn no_evict_mark_is_passed_over() {
+    let (entries, _) = entries(&dump_of(b"\xfc\x09\0\0\0\0\0\0\0\xf1\x00\x01k\x01v")).unwrap();
+    assert_eq!((&entries[0].key[..], entries[0].ttl), (&b"k"[..], Ttl::At(9)));
+}
+
+#[test]
+fn member_ttls_of_keydb_concern_only_the_key_before_them() {
+    let member_ttl = b"\xfa\x13keydb-subexpire-key\x01m\xfa\x14keydb-subexpire-when\x019";
+    let dump = dump_of(&[b"\x00\x01a\x01v\xfa\x0bmvcc-tstamp\x011\x02\x01b\x01\x01m", &member_ttl[..]].concat());
+    let leniency = Leniency { skips_unsupported: true, takes_part: false };
+    let (kept, warnings) = read_all(Dump::new(&dump[..], leniency).unwrap()).unwrap();
+    assert!(kept.len() == 1 && kept[0].key == "a", "{kept:?}");
+    assert!(warnings[0].contains("key 2 (\"b\")"), "{warnings:?}");
 }
