@@ -49,6 +49,10 @@ impl Site {
         self.cluster.synod(line.split(' ')).current_dir(&self.folder).run()
     }
 
+    fn run_without_git(&self, line: &str) -> Ran {
+        self.cluster.synod(line.split(' ')).current_dir(&self.folder).env("PATH", "").run()
+    }
+
     fn keys(&self) -> String {
         self.run("list").stdout.trim_end().replace('\n', " ")
     }
@@ -139,9 +143,9 @@ fn leftovers_are_ignored() {
     let site = Site::with_files(&[".git/config", "sub/.gitkeep", "a~", ".a.swp", "#a#"]);
     symlink("ann@host.1", site.folder.path().join(".#a")).unwrap();
     site.run("put app/old.bak 1").ok();
-    site.run("sync . app/ --delete").shows(2, "has no files");
+    site.run_without_git("sync . app/ --delete").shows(2, "has no files");
     site.write(".env", "1");
-    site.run("sync . app/ --delete").shows(0, "ignore\tapp/.git\t");
+    site.run_without_git("sync . app/ --delete").shows(0, "ignore\tapp/.git\t");
     assert_eq!(site.keys(), "app/.env app/old.bak");
 }
 
@@ -158,7 +162,7 @@ fn links_stay_inside_the_folder() {
         ("sub", 0, "revision 1"),
     ] {
         symlink(target, &link).unwrap();
-        site.run("sync in app/").shows(code, words);
+        site.run_without_git("sync in app/").shows(code, words);
         fs::remove_file(&link).unwrap();
     }
     assert_eq!(site.keys(), "app/link/a app/sub/a");
@@ -219,13 +223,16 @@ fn keys_of_an_empty_folder_stay() {
 }
 
 #[test]
-fn gitignore_is_not_passed_over_without_git() {
+fn ignore_rules_are_not_passed_over_without_git() {
     let site = Site::with_files(&[".git/HEAD", "in/a", "in/.env"]);
-    site.write(".gitignore", ".env");
-    let sync = |line: &str| site.cluster.synod(line.split(' ')).current_dir(&site.folder).env("PATH", "").run();
-    sync("sync in app/").shows(2, "a .gitignore may exclude it");
+    for file in [".gitignore", ".git/info/exclude"] {
+        site.write(file, "# secrets\n.env\n");
+        site.run_without_git("sync in app/").shows(2, &format!("{file}\" may exclude it"));
+        site.run_without_git("sync in app/ --include-ignored --dry-run").shows(1, "app/.env");
+        site.write(file, "# no rule\n\n");
+    }
     assert_eq!(site.keys(), "");
-    sync("sync in app/ --include-ignored").shows(0, "added 2");
+    site.run_without_git("sync in app/").shows(0, "added 2");
 }
 
 #[test]
@@ -322,6 +329,26 @@ mod slow {
 
     #[test]
     #[ignore = "make test-slow"]
+    fn checkout_of_another_owner_needs_safe_directory() {
+        let site = Site::with_files(&["in/a", "in/.env"]);
+        git(&site, "init");
+        site.write(".git/info/exclude", ".env\n");
+        site.write("gitconfig", "");
+        let sync = || {
+            let mut command = site.cluster.synod(["sync", "in", "app/"]);
+            command.env("GIT_TEST_ASSUME_DIFFERENT_OWNER", "1").env("GIT_CONFIG_NOSYSTEM", "1");
+            command.env("GIT_CONFIG_GLOBAL", site.folder.path().join("gitconfig")).current_dir(&site.folder).run()
+        };
+
+        let refused = sync().reports(2, "safe.directory");
+        assert!(!refused.stderr.contains("--include-ignored"), "{refused:?}");
+        site.write("gitconfig", "[safe]\n\tdirectory = *\n");
+        sync().ok();
+        assert_eq!(site.keys(), "app/a");
+    }
+
+    #[test]
+    #[ignore = "make test-slow"]
     fn pattern_for_the_contents_of_a_folder_applies() {
         let site = Site::with_files(&["in/public", "in/secret"]);
         site.write(".gitignore", "in/*\n!in/public\n");
@@ -373,8 +400,7 @@ mod slow {
         // Git leaves its sparse-checkout file behind.
         git("sparse-checkout disable");
         fs::remove_dir_all(site.folder.path().join("in/us")).unwrap();
-        site.write(".git/index", "damaged");
-        site.run("sync in app/ --delete").shows(0, "delete\tapp/us/a");
+        site.run_without_git("sync in app/ --delete").shows(0, "delete\tapp/us/a");
     }
 
     #[test]

@@ -1,18 +1,14 @@
 //! Finds out whether keys lack their files only because a checkout or a copy is incomplete.
 
 use super::folder::EmptyFolder;
-use super::git::{git, working_copy};
+use super::git::{GitDirectories, git, read_settings, working_copy};
 use crate::cli::{CliError, CliResult};
 use std::ffi::OsStr;
-use std::fs::File;
-use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use synod_command::console::counted;
 use synod_command::render::quote;
 
-/// The rest of a longer configuration file of git is not read.
-const CONFIG_BYTES_MAX: u64 = 1 << 20;
 /// The file modes in git's listing, after the tag.
 const SUBMODULE_MODE: &[u8] = b" 160000";
 const LINK_MODE: &[u8] = b" 120000";
@@ -86,21 +82,11 @@ fn with_prefix<'a>(keys: &'a [&'a [u8]], prefix: &[u8]) -> &'a [&'a [u8]] {
 /// Whether git's configuration makes the checkout at `root` sparse. The file with the patterns proves nothing, because
 /// `git sparse-checkout disable` leaves it behind.
 fn is_sparse(root: &Path) -> bool {
-    // In a submodule or a linked worktree, `.git` is a file that names the directory.
-    let link = read_config(&root.join(".git")).unwrap_or_default();
-    let own = root.join(link.strip_prefix("gitdir:").map_or(".git", str::trim));
-    let common = own.join(read_config(&own.join("commondir")).unwrap_or_default().trim());
-    let texts = [common.join("config"), own.join("config.worktree")].map(|path| read_config(&path).unwrap_or_default());
+    let GitDirectories { own, common } = GitDirectories::of(root);
+    let texts =
+        [common.join("config"), own.join("config.worktree")].map(|path| read_settings(&path).unwrap_or_default());
     let last = texts.iter().flat_map(|text| text.lines()).rev().find_map(|line| value_of(line, "sparseCheckout"));
     last.is_some_and(|value| !["false", "no", "off", "0", ""].contains(&value.to_ascii_lowercase().as_str()))
-}
-
-fn read_config(path: &Path) -> Option<String> {
-    // Opening a named pipe would block.
-    let file = path.is_file().then(|| File::open(path))?.ok()?;
-    let mut bytes = Vec::new();
-    file.take(CONFIG_BYTES_MAX).read_to_end(&mut bytes).ok()?;
-    Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// The value of a line such as `sparseCheckout = true`, without its quotes or comment. A name alone means `true`.

@@ -2,11 +2,12 @@
 //!
 //! Git itself is asked, because only its index says which files are tracked although a pattern matches them.
 
-use super::git::{git, working_copy};
+use super::git::{GitDirectories, GitError, git, read_settings, working_copy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+use synod_command::render::quote;
 
 /// Answers for the paths below one folder.
 pub(super) struct PrivateFiles {
@@ -14,7 +15,7 @@ pub(super) struct PrivateFiles {
     top: PathBuf,
     /// What git has said in each folder so far: the ignored files and subfolders below it, or why it has failed. Only the
     /// top and the roots of further working copies, such as submodules, have any.
-    listings: BTreeMap<PathBuf, Result<BTreeSet<PathBuf>, String>>,
+    listings: BTreeMap<PathBuf, Result<BTreeSet<PathBuf>, GitError>>,
 }
 
 impl PrivateFiles {
@@ -31,13 +32,20 @@ impl PrivateFiles {
 
             match self.listings.entry(folder.into()).or_insert_with(ask) {
                 Ok(ignored) if path.ancestors().any(|above| ignored.contains(above)) => return Ok(true),
-                Err(why) if has_ignore_file(path) => {
-                    return Err(format!(
-                        "a .gitignore may exclude it, but `git` fails here ({why}). Make git work, or add --include-ignored \
-                         to sync all files"
-                    ));
+                Ok(_) => {}
+                // The user's own configuration may have rules too, which only git can find.
+                Err(GitError::Failed(message)) => {
+                    return Err(format!("git may ignore it, so make `git` work here. It says: {message}"));
                 }
-                Ok(_) | Err(_) => {}
+                Err(GitError::Missing(error)) => {
+                    if let Some(file) = file_with_rules(path) {
+                        return Err(format!(
+                            "{} may exclude it, but `git` cannot be run: {error}. Install git, or add --include-ignored \
+                             if no file here is secret",
+                            quote(file.as_os_str().as_bytes())
+                        ));
+                    }
+                }
             }
         }
         Ok(false)
@@ -46,7 +54,7 @@ impl PrivateFiles {
 
 /// The ignored files and subfolders below `folder`. There are none if git ignores the folder itself: it then has generated
 /// files, which the user has named on purpose.
-fn list_ignored(folder: &Path) -> Result<BTreeSet<PathBuf>, String> {
+fn list_ignored(folder: &Path) -> Result<BTreeSet<PathBuf>, GitError> {
     let Some(root) = working_copy(folder) else { return Ok(BTreeSet::new()) };
     if root != folder && is_ignored_whole(folder) {
         return Ok(BTreeSet::new());
@@ -65,9 +73,14 @@ fn is_ignored_whole(folder: &Path) -> bool {
     git(parent, &["check-ignore", "--quiet", &format!("./{name}")]).is_ok()
 }
 
-/// Whether a `.gitignore` of its working copy applies to this path.
-fn has_ignore_file(path: &Path) -> bool {
-    let Some(root) = path.parent().and_then(working_copy) else { return false };
-    let mut folders = path.ancestors().skip(1).take_while(|folder| folder.starts_with(root));
-    folders.any(|folder| folder.join(".gitignore").exists())
+/// A file of its working copy whose rules may exclude this path. One that cannot be read may have any rule.
+fn file_with_rules(path: &Path) -> Option<PathBuf> {
+    let root = path.parent().and_then(working_copy)?;
+    let folders = path.ancestors().skip(1).take_while(|folder| folder.starts_with(root));
+    let mut files = Vec::from_iter(folders.map(|folder| folder.join(".gitignore")));
+    files.push(GitDirectories::of(root).common.join("info/exclude"));
+
+    // `git init` writes an `info/exclude` that has only comments.
+    let is_rule = |line: &str| !line.trim().is_empty() && !line.starts_with('#');
+    files.into_iter().find(|file| read_settings(file).ok().is_none_or(|text| text.lines().any(is_rule)))
 }
