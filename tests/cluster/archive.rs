@@ -107,6 +107,17 @@ fn archiver_warns_of_a_slow_clock() {
 }
 
 #[test]
+fn archiver_is_no_busy_key() {
+    let mut cluster = start_cluster(1, &[]);
+    put(&cluster, "k", "v");
+    let root = directory();
+    let _archiver = Archiver::start(&mut cluster, root.path(), &[]);
+
+    let top = cluster.synod(["--timeout=30s", "--output=json", "debug", "1", "top"]).run().ok().json();
+    assert!(top["keys"].as_array().unwrap().iter().all(|row| row["key"] == "k"), "{top}");
+}
+
+#[test]
 fn archiver_takes_a_backup_after_a_missing_file() {
     let mut cluster = start_cluster(1, &[]);
     let root = directory();

@@ -18,8 +18,8 @@ use synod_proto::wire::bytes::COUNT_MAX;
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause before a node that has not applied a read's slot is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
-/// A cheap linearizable read. Only the slot of its reply matters.
-const READ: &str = "list synod-archive/ --count";
+/// A cheap linearizable read. Only the slot of its reply matters. It names no key, which `synod top` would show as a busy one.
+const READ: &str = "lease list synod-archive/";
 
 /// A session with one node.
 pub(super) struct Feed {
