@@ -2,6 +2,7 @@
 //! does it get its name, or go to standard output.
 
 use super::restore::{as_json, as_words, code};
+use super::temp_dir::temp_dir;
 use super::{CliError, CliResult, Exit};
 use serde_json::{Value, json};
 use std::fs::{self, OpenOptions, TryLockError};
@@ -98,7 +99,7 @@ impl BackupFile {
             }
             Target::Stdout => {
                 let random = fastrand::u64(..);
-                (Some(std::env::temp_dir()), format!("synod-backup-{random:016x}"))
+                (Some(temp_dir()), format!("synod-backup-{random:016x}"))
             }
         };
         let directory = directory.filter(|directory| !directory.as_os_str().is_empty());

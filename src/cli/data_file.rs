@@ -5,6 +5,7 @@
 //!
 //! Not here: the formats (`storage`), and the input of `import`.
 
+use super::temp_dir::temp_dir;
 use std::fs::File;
 use std::io::{self, Cursor, IsTerminal, Read, Seek};
 use std::os::fd::AsFd;
@@ -89,9 +90,10 @@ impl DataFile {
         }
 
         let name = self.name.clone();
-        let copy = tempfile::tempfile().and_then(|mut file| io::copy(&mut self.into_reader(), &mut file).map(|_| file));
+        let directory = temp_dir();
+        let copy = tempfile::tempfile_in(&directory)
+            .and_then(|mut file| io::copy(&mut self.into_reader(), &mut file).map(|_| file));
         copy.map_err(|error| {
-            let directory = std::env::temp_dir();
             format!(
                 "cannot copy {name} to a temporary file in {}: {error}; set TMPDIR, or name a regular file",
                 directory.display()

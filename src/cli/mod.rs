@@ -26,7 +26,8 @@
 //!   `playground`: a simulated cluster in the browser.
 //! * `shell`: a prompt for all commands. `pages`: completion scripts of shells, and manual pages.
 //! * `user`: the users file of nodes. `secret`: the secret of this program's user.
-//! * `table`: aligned columns. `shell_words`: the words of a suggested command.
+//! * `table`: aligned columns. `shell_words`: the words of a suggested command. `temp_dir`: where large
+//!   temporary files go.
 //! * Elsewhere: [`synod_lab::cluster`] and `synod_workload` bring their own subcommands.
 
 mod archive;
@@ -80,6 +81,7 @@ mod sick_nodes;
 mod sim;
 mod status;
 mod table;
+mod temp_dir;
 mod tls;
 mod top;
 mod trace;

@@ -5,6 +5,7 @@
 //! file. The changes always stay in memory.
 
 use super::requests::run_all;
+use crate::cli::temp_dir::temp_dir;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
@@ -18,6 +19,9 @@ use tempfile::SpooledTempFile;
 /// Bytes of text that are kept in memory. Further ones go to a file.
 const MEMORY_BYTES: usize = 64 << 20;
 
+/// Sees a key and its text.
+type KeyVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> io::Result<()>;
+
 /// The text for each key, in the order of the range, and later changes of it.
 pub(in crate::cli) struct Spool {
     is_reverse: bool,
@@ -30,7 +34,8 @@ pub(in crate::cli) struct Spool {
 impl Spool {
     /// `is_reverse`: the last key comes first.
     pub(in crate::cli) fn new(is_reverse: bool) -> Spool {
-        Spool { is_reverse, file: BufWriter::new(SpooledTempFile::new(MEMORY_BYTES)), changed: BTreeMap::new() }
+        let file = BufWriter::new(SpooledTempFile::new_in(MEMORY_BYTES, temp_dir()));
+        Spool { is_reverse, file, changed: BTreeMap::new() }
     }
 
     /// Reads a range without a limit, now or `at` a revision. `render` makes the text for a key.
@@ -86,14 +91,14 @@ impl Spool {
         let lengths = [key.len(), text.len()].map(|length| (length as u64).to_le_bytes());
         let mut parts = [&lengths[0][..], &lengths[1], key, text].into_iter();
         parts.try_for_each(|part| self.file.write_all(part)).map_err(|error| {
-            let folder = std::env::temp_dir();
+            let folder = temp_dir();
             let words = format!("this many keys need a temporary file in {}: {error}", folder.display());
             io::Error::new(error.kind(), words)
         })
     }
 
     /// Replaces, adds or removes a key.
-    fn change(&mut self, key: Bytes, text: Option<Vec<u8>>) {
+    pub(in crate::cli) fn change(&mut self, key: Bytes, text: Option<Vec<u8>>) {
         self.changed.insert(key, text);
     }
 
@@ -102,6 +107,11 @@ impl Spool {
     /// # Errors
     /// Those of `pass`, or the temporary file cannot be read.
     pub(in crate::cli) fn each(self, pass: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+        self.each_with_key(&mut |_, text| pass(text))
+    }
+
+    /// As [`Spool::each`], with the key before its text.
+    pub(in crate::cli) fn each_with_key(self, pass: KeyVisitor<'_>) -> io::Result<()> {
         let mut file = self.file.into_inner().map_err(io::IntoInnerError::into_error)?;
         let end = file.stream_position()?;
         file.rewind()?;
@@ -116,9 +126,9 @@ impl Spool {
         let mut next_change = changed.next();
         while let Some((key, text)) = next_text(&mut file)? {
             let is_before = |change: &Bytes| if self.is_reverse { *change > key } else { *change < key };
-            while let Some((_, added)) = next_change.take_if(|(change, _)| is_before(change)) {
+            while let Some((new_key, added)) = next_change.take_if(|(change, _)| is_before(change)) {
                 if let Some(text) = added {
-                    pass(&text)?;
+                    pass(&new_key, &text)?;
                 }
                 next_change = changed.next();
             }
@@ -126,17 +136,21 @@ impl Spool {
             match next_change.take_if(|(change, _)| *change == key) {
                 Some((_, replaced)) => {
                     if let Some(text) = replaced {
-                        pass(&text)?;
+                        pass(&key, &text)?;
                     }
                     next_change = changed.next();
                 }
-                None => pass(&text)?,
+                None => pass(&key, &text)?,
             }
         }
 
         // The remaining changes come after the last key of the file.
-        let mut added = next_change.into_iter().chain(changed).filter_map(|(_, text)| text);
-        added.try_for_each(|text| pass(&text))
+        for (key, added) in next_change.into_iter().chain(changed) {
+            if let Some(text) = added {
+                pass(&key, &text)?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -152,3 +152,27 @@ fn wrong_file_is_refused() {
     site.run("echo text >other; synod undo --resume other").reports(2, "not a complete file");
     assert_eq!(site.items("second"), "new");
 }
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    #[ignore = "make test-slow"]
+    fn large_files_go_to_var_tmp_unless_it_is_read_only() {
+        let site = Site::start(&[]);
+        site.fill("job:", 1_500, 1_000);
+        site.run("synod backup saved").ok();
+        let refused_in_var_tmp = |ran: Ran| assert!(ran.code != Some(0) && ran.stderr.contains("/var/tmp"), "{ran:?}");
+        let with_mount = |options: &str, line: &str| {
+            let line = format!("mount -t tmpfs -o {options} none /var/tmp && {line}");
+            site.run(&format!("env -u TMPDIR unshare --map-root-user --mount sh -c '{line}'"))
+        };
+
+        refused_in_var_tmp(with_mount("size=4k", "cat saved | synod export --backup -"));
+        refused_in_var_tmp(with_mount("size=4k", "synod backup - >copy"));
+        Redis::connect(site.cluster.redis_address(1)).must("FLUSHALL");
+        refused_in_var_tmp(with_mount("size=4k", "synod undo --flush"));
+        with_mount("ro", "synod undo --flush").reports(0, "changed 1500 keys");
+    }
+}

@@ -10,6 +10,7 @@
 use super::records::{self, Head};
 use super::room::{Memory, check_disk};
 use super::write::Write;
+use crate::cli::temp_dir::temp_dir;
 use bytes::Bytes;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -80,7 +81,7 @@ impl Journal {
         let storage = if bytes < LARGE_BYTES_MIN {
             Storage::Memory(Vec::new())
         } else {
-            check_disk(&std::env::temp_dir(), bytes, status).map_err(cannot_save)?;
+            check_disk(&temp_dir(), bytes, status).map_err(cannot_save)?;
             Storage::create_file().map_err(cannot_save)?
         };
 
@@ -221,7 +222,7 @@ impl Journal {
 
     /// Deletes the files that earlier runs of a finished undo have left. Resuming one could restore its queues a second time.
     pub(super) fn delete_earlier(cluster_id: u64, request: u32) {
-        for entry in fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(temp_dir()).into_iter().flatten().flatten() {
             if entry.file_name().as_encoded_bytes().starts_with(FILE_PREFIX.as_bytes())
                 && entry.file_type().is_ok_and(|kind| kind.is_file())
                 && let Ok(journal) = Journal::open(&entry.path())
@@ -236,7 +237,7 @@ impl Journal {
 impl Storage {
     /// A new file with mode 0600.
     fn create_file() -> io::Result<Storage> {
-        let (file, path) = tempfile::Builder::new().prefix(FILE_PREFIX).tempfile()?.keep()?;
+        let (file, path) = tempfile::Builder::new().prefix(FILE_PREFIX).tempfile_in(temp_dir())?.keep()?;
         file.lock()?;
         Ok(Storage::File(file, path))
     }
@@ -311,7 +312,7 @@ fn damaged() -> io::Error {
 }
 
 fn cannot_save(error: io::Error) -> io::Error {
-    let folder = std::env::temp_dir();
+    let folder = temp_dir();
     io::Error::other(format!(
         "the old values cannot be saved in {}: {error}; set TMPDIR to another directory",
         folder.display()

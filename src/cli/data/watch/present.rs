@@ -4,6 +4,7 @@
 //! Pages arrive in key order and may be corrected later, so all are read first. Keys and values go to a temporary file.
 //! Memory holds 16 bytes per key, and the names of the keys that changed during the scan.
 
+use crate::cli::temp_dir::temp_dir;
 use bytes::Bytes;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -31,7 +32,7 @@ impl Present {
     /// No keys.
     pub(super) fn new() -> Present {
         Present {
-            file: BufWriter::new(SpooledTempFile::new(MEMORY_BYTES)),
+            file: BufWriter::new(SpooledTempFile::new_in(MEMORY_BYTES, temp_dir())),
             length: 0,
             index: Vec::new(),
             void_before: BTreeMap::new(),
@@ -110,7 +111,7 @@ impl Present {
 }
 
 fn explain(error: &io::Error) -> io::Error {
-    let directory = std::env::temp_dir();
+    let directory = temp_dir();
     let message = format!("--initial needs a temporary file in {}: {error}", directory.display());
     io::Error::new(error.kind(), message)
 }
