@@ -3,10 +3,12 @@
 //! They come from a cluster or, with `--backup`, from a backup file, which is verified before the first line is printed.
 //!
 //! A cluster's collections are read after the listing (`collections`), and the nodes keep no version from before an edit.
-//! If one has been edited meanwhile, the export takes a temporary backup and reads that instead.
+//! If one has been edited meanwhile, the export moves on to a later revision (`catch_up`). If the writers are too fast for
+//! that, it takes a temporary backup and reads that instead.
 //!
 //! Not here: the state of a cluster with its revisions ([`super::backup`]).
 
+mod catch_up;
 mod collections;
 mod saved;
 
@@ -20,8 +22,9 @@ use super::data::show::{fail, show_error};
 use super::data::spool::Spool;
 use super::saved_ttls::SavedTtls;
 use super::{CliError, CliResult, Exit, Global, restore};
+use bytes::Bytes;
 use clap::Args;
-use collections::{Listed, Pending, Reader, Stop, Wanted};
+use collections::{Listed, Pending, Read, Reader, Stop, Wanted};
 use saved::SavedCollection;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,8 +96,8 @@ pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
     };
 
     let wanted = match (args.allow_incomplete, at) {
-        (false, _) => Wanted::Listed,
-        (true, Some(_)) => Wanted::ListedIfKept,
+        (false, Some(_)) => Wanted::Listed,
+        (false, None) | (true, Some(_)) => Wanted::ListedIfKept,
         (true, None) => Wanted::Current,
     };
     let mut progress = global.progress();
@@ -103,6 +106,10 @@ pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
             fill_in_collections(&mut client, listing, wanted, clock, &mut progress)?
         }
         listing => listing.map_err(Stop::Failed),
+    };
+    let read = match read {
+        Ok(export) if at.is_none() => catch_up::complete(&mut client, &prefix, clock, export)?,
+        read => read,
     };
     progress.end();
     drop(client);
@@ -122,16 +129,16 @@ pub(super) fn execute(global: &Global, args: &ExportArgs) -> CliResult {
     Ok(Exit::Done)
 }
 
-/// Exports from a backup that is taken now, because the collection `changed` was edited during the first attempt.
+/// Exports from a backup that is taken now, because the collection `changed` changes faster than it can be read.
 fn from_new_backup(global: &Global, prefix: &[u8], changed: &[u8]) -> CliResult {
     let mut progress = global.progress();
-    progress.show_now("a collection has changed, so the keys are read from a temporary backup");
+    progress.show_now("a collection keeps changing, so the keys are read from a temporary backup");
     let taken = take_temporary(global);
     progress.end();
 
     let file = taken.map_err(|why| {
         CliError::not_done(format!(
-            "{} has changed during the export, and no backup could be read instead: {why}. Pause its writers, export as an \
+            "{} changes faster than it can be exported, and no backup could be read instead: {why}. Pause its writers, export as an \
              admin, or pass --allow-incomplete to accept each collection at a revision of its own",
             quote(changed)
         ))
@@ -147,6 +154,8 @@ struct Export {
     changed: u64,
     /// Whether the spool may have placeholders whose elements were not read yet.
     has_placeholders: bool,
+    /// The collections whose elements as of `revision` the node no longer had.
+    missing: BTreeSet<Bytes>,
 }
 
 /// Reads the lines of all strings with the prefix, and a placeholder for each collection, now or `at` a revision.
@@ -167,7 +176,13 @@ fn list(
             render(entry)
         })?;
         let has_placeholders = content != RangeContent::Values;
-        io::Result::Ok(read.map(|revision| Export { spool, revision, changed: 0, has_placeholders }))
+        io::Result::Ok(read.map(|revision| Export {
+            spool,
+            revision,
+            changed: 0,
+            has_placeholders,
+            missing: BTreeSet::new(),
+        }))
     };
 
     if at.is_some() {
@@ -211,10 +226,13 @@ fn fill_in_collections(
 ) -> io::Result<Result<Export, Stop>> {
     let mut reader = Reader::new(client, wanted, clock);
     let mut failure = None;
-    listing.spool.each(&mut |text| {
+    listing.spool.each_with_key(&mut |key, text| {
         // After a failure, the rest of the listing is still passed through, but nothing more is read.
         if failure.is_none() {
-            let item = Listed::of_placeholder(text).map_or_else(|| Pending::Text(text.to_vec()), Pending::Collection);
+            let item = match Listed::of_placeholder(text) {
+                Some(listed) => Pending::Collection(listed),
+                None => Pending::Text { key: Bytes::copy_from_slice(key), text: text.to_vec() },
+            };
             failure = reader.push(item)?.err();
             progress.show(|| format!("read {}", counted(reader.count, "collection")));
         }
@@ -225,7 +243,13 @@ fn fill_in_collections(
         return Ok(Err(stop));
     }
     let finished = reader.finish()?;
-    Ok(finished.map(|(spool, changed)| Export { spool, revision: listing.revision, changed, has_placeholders: false }))
+    Ok(finished.map(|Read { spool, changed, missing }| Export {
+        spool,
+        revision: listing.revision,
+        changed,
+        has_placeholders: false,
+        missing,
+    }))
 }
 
 /// Writes all lines, then a summary to standard error. Nothing more if the reader has closed the pipe.

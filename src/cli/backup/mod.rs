@@ -31,7 +31,7 @@ use synod_command::console::print_error;
 use synod_command::text::escape;
 use synod_engine::storage::{Failure, File};
 use synod_paxos::{NodeId, Slot};
-use synod_proto::kv::{Expect, Op};
+use synod_proto::kv::{Expect, Op, Query};
 use synod_proto::units::round_size;
 use synod_proto::wire::transfer::{CHUNK_BYTES, OFFSET_OF_NO_BYTE, OFFSET_OF_RECEIPT};
 use synod_proto::wire::{Code, RequestOp, Served, Transfer};
@@ -198,11 +198,11 @@ fn fetch_quietly(global: &Global, copy: &mut PartialFile, floor: Slot) -> io::Re
 ///
 /// Nodes take no snapshot of an empty log, so in an empty cluster this also adds an entry, which changes nothing.
 fn last_slot(client: &mut Client) -> io::Result<End> {
-    let key = Bytes::from_static(b"any"); // the key does not matter, only the slot of the reply
-    let end = client.run(RequestOp::Get { key: key.clone() })?;
+    // Only the slot of the reply matters. A read of no key needs no right, so a refusal later names the one that is missing.
+    let end = client.run(RequestOp::Query(Query::Keys(Vec::new())))?;
     match &end {
         End::Done(Served::Done(done)) if done.slot == Slot::ZERO => client.run(RequestOp::Write(Op::Cas {
-            key,
+            key: Bytes::from_static(b"any"),
             expect: Expect::Version(u64::MAX), // matches no key
             value: Bytes::new(),
             want_previous: false,

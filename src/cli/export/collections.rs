@@ -1,13 +1,15 @@
 //! Reads the collections of an export from a cluster.
 //!
 //! A listing names a collection without its elements. They are read afterwards, in pages of one version that the node
-//! keeps. Until its first page is read, an edit ends the listed version, and the export cannot be completed in this way.
+//! keeps. Until its first page is read, an edit ends the listed version.
+//!
+//! Not here: reading such collections again (`catch_up`).
 
 use crate::cli::collection_lines::Lines;
 use crate::cli::collection_writes::clock::Clock;
 use crate::cli::data::spool::Spool;
 use bytes::Bytes;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use synod_client::blocking::{Client, Pipeline};
 use synod_client::{Cause, End, Failure};
@@ -55,7 +57,7 @@ impl Listed {
 pub(super) enum Wanted {
     /// The one in the listing. The export stops if the node lacks it.
     Listed,
-    /// The one in the listing, or none.
+    /// The one in the listing. If the node lacks it, the placeholder stays.
     ListedIfKept,
     /// The one that the key has when it is read.
     Current,
@@ -70,9 +72,21 @@ pub(super) enum Stop {
 
 /// A key whose lines are not in the spool yet.
 pub(super) enum Pending {
-    /// The line of a string.
-    Text(Vec<u8>),
+    /// A string with its line.
+    Text {
+        key: Bytes,
+        text: Vec<u8>,
+    },
     Collection(Listed),
+}
+
+/// The result of a [`Reader`].
+pub(super) struct Read {
+    pub(super) spool: Spool,
+    /// Collections that have changed or gone since the listing.
+    pub(super) changed: u64,
+    /// The collections whose placeholders are still in the spool.
+    pub(super) missing: BTreeSet<Bytes>,
 }
 
 /// Asks for the first pages of many collections at once, and spools all lines in the order of the listing.
@@ -88,17 +102,15 @@ pub(super) struct Reader<'a> {
     /// The first pages that have arrived before their turn. `None`: there was no memory to keep it.
     early: BTreeMap<Bytes, Option<Fetched>>,
     early_bytes: usize,
-    spool: Spool,
     /// Collections that were read.
     pub(super) count: u64,
-    /// Collections that have changed or gone since the listing.
-    changed: u64,
+    read: Read,
 }
 
 /// `None`: the key is gone or holds a string, or the node no longer has this version.
 type Fetched = Result<Option<Page>, End>;
 
-struct Page {
+pub(super) struct Page {
     content: Box<ElementPage>,
     /// When it arrived. Its TTLs count from then.
     unix_ms: u64,
@@ -115,9 +127,16 @@ impl Reader<'_> {
             text_bytes: 0,
             early: BTreeMap::new(),
             early_bytes: 0,
-            spool: Spool::new(false),
             count: 0,
-            changed: 0,
+            read: Read { spool: Spool::new(false), changed: 0, missing: BTreeSet::new() },
+        }
+    }
+
+    /// Takes the first page of the collection that is pushed next, unless it is of another version.
+    pub(super) fn offer(&mut self, listed: &Listed, page: Page) {
+        if page.content.version == listed.version {
+            self.early_bytes += elements_bytes(&page.content.elements);
+            self.early.insert(listed.key.clone(), Some(Ok(Some(page))));
         }
     }
 
@@ -130,21 +149,22 @@ impl Reader<'_> {
         }
 
         match &item {
-            Pending::Text(text) => self.text_bytes += text.len(),
+            Pending::Text { text, .. } => self.text_bytes += text.len(),
+            Pending::Collection(listed) if self.early.contains_key(&listed.key) => {}
             Pending::Collection(listed) => self.ask(&listed.key, self.first_version(listed), 0),
         }
         self.pending.push_back(item);
         Ok(Ok(()))
     }
 
-    /// Returns the lines of all keys, and the number of collections that have changed or gone since the listing.
-    pub(super) fn finish(mut self) -> io::Result<Result<(Spool, u64), Stop>> {
+    /// Returns the lines of all keys.
+    pub(super) fn finish(mut self) -> io::Result<Result<Read, Stop>> {
         while !self.pending.is_empty() {
             if let Err(stop) = self.spool_first()? {
                 return Ok(Err(stop));
             }
         }
-        Ok(Ok((self.spool, self.changed)))
+        Ok(Ok(self.read))
     }
 
     /// The version in the request for a first page. 0 asks for the current one.
@@ -159,7 +179,7 @@ impl Reader<'_> {
         // A line that waits for nothing goes to the spool first. So does a page that has arrived.
         let is_first_ready = match self.pending.front() {
             Some(Pending::Collection(listed)) => self.early.contains_key(&listed.key),
-            Some(Pending::Text(_)) | None => true,
+            Some(Pending::Text { .. }) | None => true,
         };
         !is_first_ready
             && self.pipeline.has_space()
@@ -169,24 +189,24 @@ impl Reader<'_> {
 
     /// Moves the lines of the first pending key to the spool. A collection that is gone has none.
     fn spool_first(&mut self) -> io::Result<Result<(), Stop>> {
-        let text = match self.pending.pop_front() {
-            None => Vec::new(),
-            Some(Pending::Text(text)) => {
+        let (key, text) = match self.pending.pop_front() {
+            None => return Ok(Ok(())),
+            Some(Pending::Text { key, text }) => {
                 self.text_bytes -= text.len();
-                text
+                (key, text)
             }
             Some(Pending::Collection(listed)) => {
                 let first_page = self.first_page(&listed)?;
                 self.count += 1;
                 match self.read_on(&listed, first_page)? {
-                    Ok(text) => text,
+                    Ok(text) => (listed.key, text),
                     Err(stop) => return Ok(Err(stop)),
                 }
             }
         };
 
         if !text.is_empty() {
-            self.spool.push(b"", &text)?;
+            self.read.spool.push(&key, &text)?;
         }
         Ok(Ok(()))
     }
@@ -222,7 +242,7 @@ impl Reader<'_> {
                 rank += page.elements.len() as u64;
                 if rank >= page.total {
                     lines.finish(&mut text);
-                    self.changed += u64::from(page.version != listed.version);
+                    self.read.changed += u64::from(page.version != listed.version);
                     return Ok(Ok(text));
                 }
 
@@ -252,9 +272,12 @@ impl Reader<'_> {
 
         match self.wanted {
             Wanted::Listed => Err(Stop::Changed(listed.key.clone())),
-            Wanted::ListedIfKept => Ok(listed.placeholder()),
+            Wanted::ListedIfKept => {
+                self.read.missing.insert(listed.key.clone());
+                Ok(listed.placeholder())
+            }
             Wanted::Current => {
-                self.changed += 1;
+                self.read.changed += 1;
                 Ok(Vec::new())
             }
         }
@@ -273,14 +296,7 @@ impl Reader<'_> {
     fn receive(&mut self, key: &Bytes) -> io::Result<Fetched> {
         loop {
             let ended = self.pipeline.wait(self.client)?.expect("the page was asked for");
-            let fetched = match ended.end {
-                End::Done(Served::Done(done)) => match done.answer {
-                    Answer::Elements(content) => Ok(Some(Page { content, unix_ms: self.clock.unix_ms() })),
-                    _ => Ok(None),
-                },
-                End::NotDone(failure) if failure.cause == Cause::Code(Code::WrongType) => Ok(None),
-                end => Err(end),
-            };
+            let fetched = page_of(ended.end, self.clock);
             if ended.tag == key {
                 return Ok(fetched);
             }
@@ -293,6 +309,18 @@ impl Reader<'_> {
                 self.early.insert(ended.tag, None);
             }
         }
+    }
+}
+
+/// Reads the answer to a request for elements, which has just arrived.
+pub(super) fn page_of(end: End, clock: Clock) -> Fetched {
+    match end {
+        End::Done(Served::Done(done)) => match done.answer {
+            Answer::Elements(content) => Ok(Some(Page { content, unix_ms: clock.unix_ms() })),
+            _ => Ok(None),
+        },
+        End::NotDone(failure) if failure.cause == Cause::Code(Code::WrongType) => Ok(None),
+        end => Err(end),
     }
 }
 
