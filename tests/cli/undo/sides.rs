@@ -21,6 +21,36 @@ fn one_side_of_a_revision_is_a_conflict() {
 }
 
 #[test]
+fn key_of_an_import_is_taken_back_alone() {
+    let mut site = Site::start(&[]);
+    for source in [String::new(), site.data_dir()] {
+        site.write(&["MSET a old b old c old"]);
+        site.run(r#"printf '{"key":"%s","value":"new"}\n' a b c >lines; synod import lines"#).ok();
+        let imported = site.revision();
+        site.write(&["SET b later"]);
+        let undo = |flags: &str| site.run(&format!("synod undo {imported} {source} {flags}"));
+
+        undo("--key a").reports(1, "--alone");
+        undo("--key a --alone").reports(0, "changed 1 key");
+        assert!(!undo("--key b").shows(1, "changed again").stderr.contains("--alone"));
+        undo("--key b --alone").shows(1, "changed again");
+        assert_eq!(site.run("synod get a b c").stdout, "a\told\nb\tlater\nc\tnew\n");
+    }
+}
+
+#[test]
+fn confined_undo_logs_no_refusal() {
+    let mut secured = Secured::start(1, &["shop write=shop/"], &[]);
+    secured.redis("shop", 1).must("SET shop/text a");
+    secured.synod("shop", "undo 1 --prefix shop/").run().reports(0, "changed 1 key");
+
+    // This refusal is logged after any of the undo.
+    secured.synod("shop", "get other").run().reports(3, "may not read");
+    secured.cluster.wait_for_line(&["may not read"]);
+    assert_eq!(secured.cluster.count_lines(&["may not read all keys"]), 0);
+}
+
+#[test]
 fn transfer_is_not_taken_back_for_one_account() {
     let mut site = Site::start(&[]);
     let transfer = site.write(&["MSET ann 100 bob 100", "MSET ann 70 bob 130"]);
@@ -41,6 +71,7 @@ fn user_who_cannot_see_the_other_side_needs_force_to_delete_a_collection() {
 
     let undo = |words: &str| secured.synod("shop", &format!("undo --prefix shop/ {words}")).run();
     undo("1").shows(1, "a key that you may not read");
+    undo("1 --alone --dry-run").reports(0, "would change 1 key");
     undo("2").ok();
     undo("1 --force").reports(0, "changed 1 key");
 }

@@ -59,6 +59,10 @@ pub(in crate::cli) struct UndoArgs {
     /// Prefer the old state: overwrite what has changed since. From files, also take back edits within collections
     #[arg(long)]
     pub(super) force: bool,
+    /// Take back the selected keys although their revisions also changed others, as a pipeline or an import does. Later
+    /// writes remain conflicts
+    #[arg(long)]
+    pub(super) alone: bool,
     /// Skip the conflicts, restore the other keys, and exit with 1 if any was skipped
     #[arg(long)]
     pub(super) partial: bool,
@@ -70,7 +74,7 @@ pub(in crate::cli) struct UndoArgs {
     pub(super) yes: bool,
     /// Finish an undo that has stopped, from the file that it has named
     #[arg(long, value_name = "FILE")]
-    #[arg(conflicts_with_all = ["keys", "from", "user", "data_dir", "archive", "into", "dry_run"])]
+    #[arg(conflicts_with_all = ["keys", "from", "user", "data_dir", "archive", "into", "alone", "dry_run"])]
     pub(super) resume: Option<PathBuf>,
 }
 

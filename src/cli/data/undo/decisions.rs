@@ -30,6 +30,8 @@ pub(super) struct Rules {
     pub(super) can_replace: bool,
     /// Whether the plan knows all keys that its revisions have changed. That takes the right to read them.
     pub(super) sees_all_keys: bool,
+    /// The user says that the selected keys do not depend on the other keys of their revisions.
+    pub(super) is_alone: bool,
     pub(super) versions: Versions,
 }
 
@@ -131,9 +133,11 @@ impl Judge<'_> {
         if matches!(operation, Operation::Load(_)) && old.is_some_and(|old| versions.was_edited(key, old.version)) {
             risks.push("its elements were edited".into());
         }
+        let obstacle = if risks.is_empty() { Obstacle::OtherSide } else { Obstacle::Risk };
+        risks.extend(self.other_side(track));
         let risks = risks.join(", and ");
         if !risks.is_empty() && !is_forced {
-            return Some((Verdict::Conflict(Obstacle::Risk), risks));
+            return Some((Verdict::Conflict(obstacle), risks));
         }
         if matches!(operation, Operation::Load(_)) && current.is_some() && !can_replace && !is_forced {
             let why = "replacing a key by a collection needs `synod finish-upgrade`".into();
@@ -192,21 +196,12 @@ impl Judge<'_> {
         let later = if is_unchanged { None } else { track.later.clone() };
         let mut risks = Vec::from_iter(later.or_else(|| track.between.clone()));
 
-        let split = track.revisions.iter().find(|revision| self.is_split.get(revision) == Some(&true));
-        if let Some(revision) = split
-            && track.current.is_some()
-        {
-            risks.push(format!("revision {revision} also changed a key that this undo leaves out"));
-        }
-
         if let Some(current) = track.current.as_deref().filter(|current| current.is_collection()) {
             let name = current.value.type_name();
             if !risks.is_empty() || !self.is_written_whole(key, track) || current.obstacle(key).is_some() {
                 risks.push(format!("it is now a {name}"));
             } else if self.has_stranded_elements {
                 risks.push(format!("it is now a {name}, which may have the elements of a key that cannot come back"));
-            } else if !self.rules.sees_all_keys {
-                risks.push(format!("it is now a {name}, which may have the elements of a key that you may not read"));
             }
         } else if track.has_lost_collection() {
             if let Some(refill) = self.possible_restoration(key, track) {
@@ -219,6 +214,21 @@ impl Judge<'_> {
             }
         }
         risks
+    }
+
+    /// Why the key's present value may be one side of a move or transfer. The history does not say whether a revision was one
+    /// command or several independent ones.
+    fn other_side(&self, track: &Track) -> Option<String> {
+        let current = track.current.as_deref()?;
+        if self.rules.is_alone {
+            return None;
+        }
+
+        if let Some(revision) = track.revisions.iter().find(|revision| self.is_split.get(revision) == Some(&true)) {
+            return Some(format!("revision {revision} also changed a key that this undo leaves out"));
+        }
+        let may_be_moved = current.is_collection() && !self.rules.sees_all_keys;
+        may_be_moved.then(|| "it may have the elements of a key that you may not read".into())
     }
 
     /// A later version of the key that may have been the old collection, restored by an earlier undo.

@@ -130,7 +130,7 @@ impl Undo<'_> {
 
         if is_refused {
             self.summary.conflicts = conflicts;
-            print_refusal(&self.summary);
+            print_refusal(&self.summary, &steps);
             self.summary.print(self.global);
             return Ok(Exit::No);
         }
@@ -177,8 +177,11 @@ impl Undo<'_> {
         }
 
         let clock = Clock::read(reader.client)?;
+        // The status has the number of keys only for users who may read them all.
+        let may_read_all_keys = status.keys.is_some();
         let rules = Rules {
-            sees_all_keys: reader.find_split_revisions(&mut read)?,
+            sees_all_keys: reader.find_split_revisions(&mut read, may_read_all_keys)?,
+            is_alone: args.alone,
             versions: reader.read_versions(&mut read, clock)?,
             now_ms: clock.unix_ms(),
             is_forced: args.force,

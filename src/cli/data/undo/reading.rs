@@ -292,7 +292,7 @@ impl Reader<'_> {
     }
 
     /// Finds the undone revisions that have also changed keys outside the selection. Returns false if the user may not know.
-    pub(super) fn find_split_revisions(&mut self, read: &mut Read) -> Result<bool, Error> {
+    pub(super) fn find_split_revisions(&mut self, read: &mut Read, may_read_all_keys: bool) -> Result<bool, Error> {
         let Read { plan, replayed, .. } = read;
         let is_narrowed = plan.selection.has_bounds() || plan.selection.db.is_some();
         let may_overwrite = plan.target.is_none() && plan.tracks.values().any(|track| track.current.is_some());
@@ -305,16 +305,16 @@ impl Reader<'_> {
         if !is_narrowed || !may_overwrite {
             return Ok(true);
         }
+        // The node would log the refusal, as if the undo had failed.
+        if !may_read_all_keys {
+            return Ok(false);
+        }
 
-        let noted = each_outline(self.global, self.client, &Range::default(), span, &mut |change| {
+        each_outline(self.global, self.client, &Range::default(), span, &mut |change| {
             plan.note(change);
             Ok(())
-        });
-        match noted {
-            Ok(()) => Ok(true),
-            Err(error) if is_forbidden(&error) => Ok(false),
-            Err(error) => Err(error),
-        }
+        })?;
+        Ok(true)
     }
 
     /// The elements of the collections that the plan may restore, and of those that it must compare with them.

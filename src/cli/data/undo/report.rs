@@ -18,6 +18,8 @@ Choose how to go on:
   --into db=N  writes the old keys to an empty database, where a second worker can drain them
   --force      prefers the old state, and overwrites what is in its way
   --partial    skips the conflicts, and restores the other keys";
+const WAY_ALONE: &str =
+    "\n  --alone      takes back these keys without the others of their revisions, as after a pipeline or an import";
 
 /// The result of an undo.
 #[derive(Default)]
@@ -79,9 +81,12 @@ pub(super) fn print_other_sources(steps: &[Step]) {
 }
 
 /// Says that conflicts have kept the undo from changing anything.
-pub(super) fn print_refusal(summary: &Summary) {
+pub(super) fn print_refusal(summary: &Summary, steps: &[Step]) {
     let verb = if summary.is_dry { "would be" } else { "was" };
-    print_error(&format!("nothing {verb} changed, because of {}. {WAYS_ON}", counted(summary.conflicts, "conflict")));
+    let conflicts = counted(summary.conflicts, "conflict");
+    let has_other_side = steps.iter().any(|step| matches!(step.verdict, Verdict::Conflict(Obstacle::OtherSide)));
+    let alone = if has_other_side { WAY_ALONE } else { "" };
+    print_error(&format!("nothing {verb} changed, because of {conflicts}. {WAYS_ON}{alone}"));
 }
 
 impl Summary {

@@ -121,7 +121,7 @@ impl Run<'_> {
         } else {
             journal.delete();
             match stop {
-                Stop::Conflict => print_refusal(&summary),
+                Stop::Conflict => print_refusal(&summary, &[]),
                 _ => print_error("nothing was changed"),
             }
         }

@@ -36,6 +36,8 @@ pub(super) enum Operation {
 pub(super) enum Obstacle {
     /// The write would destroy or duplicate something. `--force` accepts that.
     Risk,
+    /// The only risk is that the key may be one side of a move or transfer. `--alone` accepts that too.
+    OtherSide,
     /// Another source may have the old value.
     NotInSource,
     Unwritable,
