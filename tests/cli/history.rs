@@ -88,3 +88,15 @@ fn every_node_names_the_same_time_and_user_also_after_a_failover() {
     assert_eq!(synod(&cluster, &format!("get k --at {}", rows[0][1])).stdout, "1\n");
     assert_eq!(synod(&cluster, "--output json stat k").json()["user"], "admin");
 }
+
+/// The `sudo` of Ubuntu ignores `-E`.
+#[test]
+fn sudo_in_the_manual_names_its_variables() {
+    let page = include_str!("../../docs/history.md");
+    let commands = Vec::from_iter(page.lines().filter(|line| line.starts_with("sudo ")));
+    assert!(!commands.is_empty());
+    for command in commands {
+        let kept = "sudo --preserve-env=SYNOD_ENDPOINTS,SYNOD_TLS_CA,SYNOD_TLS_CERT,SYNOD_TLS_KEY ";
+        assert!(command.starts_with(kept), "{command}");
+    }
+}
