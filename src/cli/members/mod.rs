@@ -41,7 +41,7 @@ enum Action {
     /// is a read replica, or a new node that is still catching up. `lag` counts the log entries that a member has yet
     /// to apply.
     List,
-    /// Add nodes, or change the address or role of a member; new nodes do not vote until they have caught up
+    /// Add nodes, or change either the address or the role of a member; new nodes do not vote until they have caught up
     ///
     /// Once all new voters have kept up with the log for 3 s, the leader makes the whole change in one step. A new node
     /// that lacks the cluster's TLS flags or --users gets no data, and the change is undone. If you start such a node
@@ -175,6 +175,14 @@ fn check_replacement(add: &[NewMember], remove: &[NodeId]) -> CliResult<()> {
     }
 }
 
+/// Adjusts a change to the current members, or says why it is refused.
+fn fit_change(action: &Action, add: &mut [NewMember], remove: &[NodeId], view: &MembersView) -> Result<(), String> {
+    if let Action::Replace { .. } = action {
+        fit_replacement(add, remove, view)?;
+    }
+    check_moves(add, view)
+}
+
 /// Adjusts a `replace` to the current members: the new nodes become read replicas if the old ones are.
 ///
 /// # Errors
@@ -206,6 +214,26 @@ fn fit_replacement(add: &mut [NewMember], remove: &[NodeId], view: &MembersView)
     Ok(())
 }
 
+/// Refuses to give a member another address and another role at once. Whoever moves a read replica and forgets
+/// `--replica` would otherwise make the cluster depend on that machine.
+fn check_moves(add: &[NewMember], view: &MembersView) -> Result<(), String> {
+    for NewMember { node, address, role } in add {
+        let Some(old) = member(view, *node) else { continue };
+        let is_replica = show::is_replica(old);
+        if old.address == *address || is_replica == (*role == MemberRole::Learner) {
+            continue;
+        }
+
+        let (kind, flag) = if is_replica { ("a read replica", "--replica ") } else { ("a voter", "") };
+        return Err(format!(
+            "{node} is {kind} at {}, and this would change both its address and its role: move it with \
+             `synod members add {flag}{}={address}`, and repeat this command only if its role should change too",
+            old.address, node.0
+        ));
+    }
+    Ok(())
+}
+
 fn member(view: &MembersView, node: NodeId) -> Option<&MemberView> {
     view.members.iter().find(|member| member.node == node)
 }
@@ -232,8 +260,8 @@ pub(super) fn execute(global: &Global, args: &MembersArgs) -> CliResult {
         diagnosis::note(global);
     }
 
-    if let (Action::Replace { .. }, MembersOp::Change { add, remove }) = (action, &mut op)
-        && let Err(detail) = fit_replacement(add, remove, &before)
+    if let MembersOp::Change { add, remove } = &mut op
+        && let Err(detail) = fit_change(action, add, remove, &before)
     {
         let cause = Cause::Code(Code::Refused);
         return Ok(fail(global, End::NotDone(Failure { cause, tries: 0, detail })));

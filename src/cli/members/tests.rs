@@ -66,6 +66,27 @@ fn invalid_arguments_are_explained() {
 }
 
 #[test]
+fn address_and_role_do_not_change_at_once() {
+    let check = |line: &str| {
+        let Ok(MembersOp::Change { add, .. }) = op(line) else {
+            panic!("{line} is no change");
+        };
+        check_moves(&add, &view())
+    };
+    for line in ["add 7=db7:7001", "add --replica 7=new:1", "add 3=new:1", "add --replica 3=db3:7001", "add 4=new:1"] {
+        assert_eq!(check(line), Ok(()), "{line}");
+    }
+    for (line, advice) in [
+        ("add 4=db4:7001 7=new:1", "`synod members add --replica 7=new:1`"),
+        ("replace 3 7=new:1", "`synod members add --replica 7=new:1`"),
+        ("add --replica 3=new:1", "`synod members add 3=new:1`"),
+    ] {
+        let error = check(line).expect_err(line);
+        assert!(error.contains(advice), "{line}: {error}");
+    }
+}
+
+#[test]
 fn a_replacement_keeps_the_role_and_needs_a_member_unless_it_is_repeated() {
     let role = |line: &str| {
         let Ok(MembersOp::Change { mut add, remove }) = op(line) else {
