@@ -108,6 +108,14 @@ mod tests {
     use ActionAnswer::{Absent, Done, Failed, Number};
     use ActionError::{NoLease, NotANumber, RolledBack, TooLarge};
 
+    /// The words are the same in every cluster, and most clusters are not being upgraded.
+    #[test]
+    fn no_action_error_blames_an_upgrade() {
+        for error in ActionError::ALL {
+            assert!(!error.words().contains("upgrade"), "{error}");
+        }
+    }
+
     fn message(held: bool, answers: &[ActionAnswer]) -> Option<String> {
         let then = [Action::keep_alive("l"), Action::del("a"), Action::incr("b", 1)];
         let txn = Txn::default().then(then).otherwise([Action::get("a"), Action::attach("a", "l")]);

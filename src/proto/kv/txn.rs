@@ -523,7 +523,7 @@ impl ActionError {
             ActionError::NotADecimal => "the value is not a decimal number",
             ActionError::Overflow => "the result is out of range",
             ActionError::TooLarge => {
-                "the value or the answer would be too large (until synod finish-upgrade has run, a value has at most 1 MiB)"
+                "the value or the answer would be too large: store less in one key, or read a large value on its own"
             }
             ActionError::NoLease => "the lease has expired, was revoked, or was never granted",
             ActionError::LeaseExists => "a lease with this id exists already",
