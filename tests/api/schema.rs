@@ -183,6 +183,19 @@ fn every_integer_has_a_format_and_every_property_a_name_in_letters() {
     }
 }
 
+/// A generated Java client cannot put a `oneOf` into a URL, and throws even if the parameter is absent.
+#[test]
+fn every_parameter_has_one_plain_type() {
+    let document = Document::new();
+    let operations = entries(&document.root["paths"]).flat_map(|(_, path)| entries(path));
+    for (_, operation) in operations {
+        for parameter in operation["parameters"].as_array().into_iter().flatten() {
+            let schema = document.resolve(&document.resolve(parameter)["schema"]);
+            assert!(matches!(schema["type"].as_str(), Some("string" | "integer" | "boolean")), "{parameter}");
+        }
+    }
+}
+
 #[test]
 fn the_schemas_and_the_server_accept_the_same_combinations_of_fields() {
     let document = Document::new();

@@ -21,7 +21,7 @@ def call(operation, *path, **arguments):
 
 assert call(about).node == 1 and len(call(members).members) == 1 and call(openapi)["openapi"]
 version = call(put, "app/color", body=File(io.BytesIO(b"blue"))).version
-assert call(get, "app/color").value == call(get, "app/color", at=version).value == call(get, "app/color", at="0s").value == "blue"
+assert call(get, "app/color").value == call(get, "app/color", at=str(version)).value == call(get, "app/color", at="0s").value == "blue"
 assert call(list_, prefix="app/").entries[0].time and call(list_, count_only=True).count == 2
 assert call(elements, key="jobs").length == 1
 assert call(sizes, prefix="jobs").total.keys == 1
@@ -41,7 +41,7 @@ assert call(keep_alive, lease).ttl_ms == 60000 and call(get_lease, lease).key_co
 assert call(revoke, lease).key_count == 1
 
 # The generated function would wait for the end of the stream.
-with client.get_httpx_client().stream(**watch._get_kwargs(key="app/color", after=version - 1)) as events:
+with client.get_httpx_client().stream(**watch._get_kwargs(key="app/color", after=str(version - 1))) as events:
     assert any('"blue"' in line for line in events.iter_lines())
 call(delete, "app/color")
 assert call(delete_prefix, prefix="jobs").count == 1

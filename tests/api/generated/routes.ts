@@ -22,7 +22,7 @@ check((await ok(client.GET("/v1"))).node === 1 && (await ok(client.GET("/v1/memb
 await ok(client.GET("/v1/openapi.json"));
 const path = { key: "app/color" };
 const { version } = await ok(client.PUT("/v1/keys/{key}", { params: { path }, body: "blue", bodySerializer: (body) => body }));
-for (const at of [undefined, version, "0s"]) {
+for (const at of [undefined, String(version), "0s"]) {
   const found = await ok(client.GET("/v1/keys/{key}", { params: { path, query: { at } } }));
   check(typeof found !== "string" && found.value === "blue");
 }
@@ -48,7 +48,7 @@ const lease = { params: { path: { id } } };
 check((await ok(client.PUT("/v1/leases/{id}", lease))).ttl_ms === 60000 && (await ok(client.GET("/v1/leases/{id}", lease))).key_count === 1);
 check((await ok(client.GET("/v1/leases"))).leases.length === 1 && (await ok(client.DELETE("/v1/leases/{id}", lease))).key_count === 1);
 
-const stream = await ok(client.GET("/v1/watch", { params: { query: { key: path.key, after: version - 1 } }, parseAs: "stream" }));
+const stream = await ok(client.GET("/v1/watch", { params: { query: { key: path.key, after: String(version - 1) } }, parseAs: "stream" }));
 const events = stream!.pipeThrough(new TextDecoderStream()).getReader();
 for (let text = ""; !text.includes('"blue"'); ) {
   const { done, value } = await events.read();
