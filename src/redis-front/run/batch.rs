@@ -269,8 +269,8 @@ impl Batch {
 
         match (request, answer) {
             (InFlight::Program, Answer::Program(reply)) => self.on_reply(reply),
-            // Only the lost reply said how many of the units have run, so the outcome of each is unknown.
-            (InFlight::Program, Answer::ReplyLost) if self.run.part > 1 => {
+            // Only the lost reply said how many of the units have run, and whether a watched key has aborted a transaction.
+            (InFlight::Program, Answer::ReplyLost) if self.run.part > 1 || self.units.list[0].is_transaction() => {
                 BatchStep::Failed(Failure::unexpected(Code::Other))
             }
             (InFlight::Program, Answer::ReplyLost) => {

@@ -47,6 +47,12 @@ pub(super) struct Unit {
     pub(super) native: Option<Native>,
 }
 
+impl Unit {
+    pub(super) fn is_transaction(&self) -> bool {
+        matches!(self.form, Form::Transaction { .. })
+    }
+}
+
 #[derive(Debug)]
 enum Form {
     Command(&'static Spec),

@@ -8,10 +8,12 @@
 //!   is the only one that Celery's workers survive.
 //! * `pipeline-stops-at-refusal`: No command runs after a failed one of its pipeline. If the node cannot tell where that
 //!   pipeline ends, it closes the connection.
+//! * `uncertain-exec-is-no-abort`: An EXEC that may have run never gets a reply that its client takes for an abort.
+//!   See [`UncertainExec`].
 //!
 //! `docs/reference/redis.md` has the rules that users see.
 
-use crate::error::Error;
+use crate::error::{self, Error};
 use crate::run::Failure;
 use std::time::Duration;
 use synod_client::Cause;
@@ -19,8 +21,35 @@ use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::wire::Code;
 
+/// The error of a write whose outcome is unknown.
+pub(super) const UNCERTAIN: Error =
+    error::fixed("UNCERTAIN the write may have been done or not: wait 3 seconds, then read before you try again");
+
 /// For how long the commands behind a failed one are refused before the connection is closed.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// The form of the reply to an EXEC whose outcome is unknown. No form makes every library raise an error.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum UncertainExec {
+    /// An array with the error for each command. phpredis, which does not name itself, needs this form: it turns any other
+    /// reply into `false`, as for a changed watched key, and the usual loop would then run the transaction again.
+    #[default]
+    ErrorForEachCommand,
+    /// One error. ioredis, Jedis and Lettuce need this form: they return the errors in an array as values, so a program
+    /// that does not inspect them would take the transaction for done.
+    OneError,
+}
+
+impl UncertainExec {
+    /// The form for a client that has sent this `CLIENT SETINFO LIB-NAME`.
+    pub(super) fn for_library(name: &[u8]) -> UncertainExec {
+        if name.is_empty() || name.to_ascii_lowercase().starts_with(b"phpredis") {
+            UncertainExec::ErrorForEachCommand
+        } else {
+            UncertainExec::OneError
+        }
+    }
+}
 
 /// The state of a connection that decides where its next write goes, except for its user.
 #[derive(Clone, Copy, Debug)]
@@ -153,9 +182,7 @@ impl Pipeline {
     /// Words a transient failure as a Redis error. Its first word tells clients whether they may repeat the command.
     fn error_of(&self, failure: &Failure) -> Error {
         if failure.is_unknown {
-            return Error::new(
-                "UNCERTAIN the write may have been done or not: wait 3 seconds, then read before you try again",
-            );
+            return UNCERTAIN;
         }
 
         let words = match failure.code {

@@ -1,6 +1,7 @@
 //! The replies of one connection: their order, their encoding, and whether the client wants them.
 
 use super::context::ProcessorContext;
+use super::failure::{UNCERTAIN, UncertainExec};
 use super::transaction::Slot;
 use crate::command::ReplyMode;
 use crate::error::{self, Error};
@@ -38,11 +39,24 @@ pub(super) enum Pending {
     Attempt,
 }
 
+impl Pending {
+    /// The number of commands, if this is the reply to an EXEC.
+    fn transaction_len(&self) -> Option<usize> {
+        match self {
+            Pending::Transaction(slots)
+            | Pending::Selecting { slots, .. }
+            | Pending::Observed { slots: Some(slots), .. } => Some(slots.len()),
+            Pending::Ready(_) | Pending::Command | Pending::Observed { slots: None, .. } | Pending::Attempt => None,
+        }
+    }
+}
+
 /// Writes the replies of a connection in the order of its commands.
 #[derive(Debug, Default)]
 pub(super) struct Replies {
     protocol: Protocol,
     mode: ReplyMode,
+    pub(super) uncertain_exec: UncertainExec,
     /// The replies to the units of the batch, and to the commands between them.
     pending: VecDeque<Pending>,
     /// The name of the last command that was read.
@@ -156,12 +170,26 @@ impl Replies {
             let reply = match pending {
                 Pending::Ready(reply) => reply,
                 _ if failed == 0 => rest.clone().into(),
-                _ => {
+                unit => {
                     failed -= 1;
-                    error.clone().into()
+                    self.failure_reply(&unit, &error, context)
                 }
             };
             self.write(&reply, context);
+        }
+    }
+
+    /// The reply of a unit that has failed with `error` (`uncertain-exec-is-no-abort`).
+    fn failure_reply(&mut self, unit: &Pending, error: &Error, context: &mut ProcessorContext<'_>) -> Reply {
+        let is_for_each = *error == UNCERTAIN && self.uncertain_exec == UncertainExec::ErrorForEachCommand;
+        match unit.transaction_len() {
+            Some(count @ 1..) if is_for_each => {
+                self.note_error(error.0.as_bytes(), context);
+                let mut item = Vec::new();
+                Reply::from(UNCERTAIN).write(self.protocol, &mut item);
+                Reply::Written { count, items: item.repeat(count) }
+            }
+            _ => error.clone().into(),
         }
     }
 

@@ -213,16 +213,16 @@ impl Reader {
                 let may_have_forgotten = self.has_forgetful_leader || (only_reads && self.has_forgetful_node);
                 Ok(Some(Action::Abort { may_have_forgotten }))
             }
+            _ if reply.is_uncertain() => {
+                self.add_uncertain(queued, sent);
+                Ok(None)
+            }
             Reply::Array(replies) if replies.len() == queued.len() => {
                 self.evidence.events.push("Redis transactions");
                 // As in Redis, a command whose right was withdrawn after it was queued fails alone.
                 let pairs = queued.into_iter().zip(replies.clone());
                 let ran = pairs.filter(|(_, reply)| reply.code() != Some("NOPERM"));
                 Ok(Some(Action::Commit(ran.collect())))
-            }
-            _ if reply.is_uncertain() => {
-                self.add_uncertain(queued, sent);
-                Ok(None)
             }
             _ => Err("the transaction has no such reply"),
         }

@@ -54,10 +54,11 @@ impl Reply {
         }
     }
 
-    /// The first word of an error.
+    /// The first word of an error. An uncertain EXEC has its error in place of each command's reply.
     pub(crate) fn code(&self) -> Option<&str> {
         match self {
             Reply::Error(text) => text.split(' ').next(),
+            Reply::Array(items) if !items.is_empty() && items.iter().all(Reply::is_uncertain) => Some("UNCERTAIN"),
             _ => None,
         }
     }

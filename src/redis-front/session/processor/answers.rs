@@ -10,6 +10,7 @@ use crate::questions::{self, Question};
 use crate::resp::reply::{OK, Reply};
 use crate::session::clients::Clients;
 use crate::session::context::ProcessorContext;
+use crate::session::failure::UncertainExec;
 use crate::session::peers::{self, Prepared};
 use crate::session::pubsub::pong_message;
 use crate::session::{info, scripts};
@@ -134,6 +135,9 @@ impl CommandProcessor {
             }
             ConnectionCommand::ClientSetInfo { is_version, value } => {
                 self.profile.set_library(is_version, &value);
+                if !is_version {
+                    self.replies.uncertain_exec = UncertainExec::for_library(&value);
+                }
                 OK
             }
             ConnectionCommand::ClientList { ids, flag } => {

@@ -29,7 +29,11 @@ fn a_transaction_behind_a_failed_command_does_not_run() {
 
 #[test]
 fn no_command_of_a_program_whose_reply_was_lost_is_sent_again() {
-    for (lines, error, count) in [("LPOP l", "-ERR the command ran", 1), ("LPOP l | LPOP l", "-UNCERTAIN", 2)] {
+    for (lines, error, count) in [
+        ("LPOP l", "-ERR the command ran", 1),
+        ("LPOP l | LPOP l", "-UNCERTAIN", 2),
+        ("MULTI | LPOP l | EXEC", "*1 -UNCERTAIN", 1),
+    ] {
         let mut store = Store::new();
         let slot = store.log.state.applied();
         let revision = 0;
@@ -37,6 +41,27 @@ fn no_command_of_a_program_whose_reply_was_lost_is_sent_again() {
         store.plan = [Some(Outcome::Done(synod_proto::wire::Served::Done(Done { slot, revision, answer })))].into();
         assert_eq!(Client::new().talk(&mut store, lines).matches(error).count(), count);
         assert_eq!(store.requests, 1);
+    }
+}
+
+#[test]
+fn an_uncertain_exec_gets_the_form_that_its_library_raises() {
+    let error = "-UNCERTAIN the write may have been done or not: wait 3 seconds, then read before you try again";
+    let for_each = format!("*2 {error} {error}");
+    for (setup, commands, expected) in [
+        ("PING", "INCR n | GET n", &for_each[..]),
+        ("WATCH n", "SET n 1 | PING", &for_each),
+        ("PING", "SELECT 1 | INCR n", &for_each),
+        ("CLIENT SETINFO LIB-NAME phpredis", "INCR n | GET n", &for_each),
+        ("CLIENT SETINFO LIB-VER 6.3", "INCR n | GET n", &for_each),
+        ("CLIENT SETINFO LIB-NAME ioredis", "INCR n | GET n", error),
+    ] {
+        let mut store = Store::new();
+        let mut client = Client::new();
+        client.talk(&mut store, setup);
+        client.talk(&mut store, &format!("MULTI | {commands}"));
+        store.plan = [Some(Outcome::Unknown { code: Code::LeaderLost })].into();
+        assert_eq!(client.talk(&mut store, "EXEC"), expected, "{setup} | {commands}");
     }
 }
 
