@@ -50,6 +50,8 @@ pub struct Shared {
     pub(crate) denied_a_user: bool,
     /// Whether this node, which has no users, has logged that a client sent a password.
     pub(crate) has_warned_of_password: bool,
+    /// Whether a client has asked the Sentinel port for the master since that port's view was made.
+    pub(crate) has_named_master: bool,
     /// Connections that the owner must close now, and take out of here.
     pub killed: Vec<u64>,
     pub(crate) requests: RequestMemory,

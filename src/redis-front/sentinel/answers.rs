@@ -47,6 +47,12 @@ pub(super) fn sentinel(words: &[Bytes], view: &View, facts: &Facts) -> Reply {
     }
 }
 
+/// Whether SENTINEL with these `words` tells a client where to connect.
+pub(super) fn names_master(words: &[Bytes]) -> bool {
+    let Some(subcommand) = words.first() else { return false };
+    matches!(&subcommand.to_ascii_lowercase()[..], b"get-master-addr-by-name" | b"master" | b"masters")
+}
+
 /// The text of INFO.
 pub(super) fn info(view: &View, facts: &Facts, wanted: &[Bytes]) -> Reply {
     let server = format!(

@@ -113,7 +113,10 @@ impl Sentinel {
 
         let arguments = &words[1..];
         let reply = match &name[..] {
-            b"sentinel" => answers::sentinel(arguments, view, &context.node.facts()),
+            b"sentinel" => {
+                context.shared.has_named_master |= answers::names_master(arguments);
+                answers::sentinel(arguments, view, &context.node.facts())
+            }
             b"info" => answers::info(view, &context.node.facts(), arguments),
             b"role" => {
                 Reply::Array(vec![Reply::text("sentinel"), Reply::Array(vec![Reply::text(view.service.clone())])])

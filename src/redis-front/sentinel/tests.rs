@@ -98,40 +98,61 @@ fn a_learner_names_the_same_voter_and_lists_all_voters_as_sentinels() {
     assert_eq!(talk(&view, "SENTINEL get-master-addr-by-name synod"), "*2 $3 db1 $4 7201");
 }
 
+/// The two nodes of the next message, or nothing.
+fn next_switch(switches: &mut Switches, view: &View) -> String {
+    let switch = switches.next(view);
+    assert_eq!(switches.next(view), None, "each switch is announced once");
+    switch.map_or(String::new(), |Switch { from, to }| format!("{} {}", &from[..3], &to[..3]))
+}
+
 #[test]
-fn subscribers_are_told_to_move_when_a_node_is_lost_or_the_leader_changes() {
+fn only_a_change_of_the_master_is_announced() {
     let mut view = view();
     let mut switches = Switches::default();
     let mut after = |change: fn(&mut View)| {
+        switches.note_named(&view);
         change(&mut view);
-        let switch = switches.next(&view);
-        assert_eq!(switches.next(&view), None, "each switch is announced once");
-        switch.map_or(String::new(), |Switch { from, to }| format!("{} {}", &from[..3], &to[..3]))
+        next_switch(&mut switches, &view)
     };
     assert_eq!(after(|_| {}), "");
     assert_eq!(after(|view| view.places[2].is_connected = true), "");
-    assert_eq!(after(|view| view.places[2].is_connected = false), "db2 db3");
+    assert_eq!(after(|view| view.places[2].is_connected = false), "");
     assert_eq!(after(|view| view.places[2].is_connected = true), "");
     // The leader dies, and node 2 wins the election.
     assert_eq!(after(|view| (view.has_leader, view.places[1].is_connected) = (false, false)), "");
     assert_eq!(after(|view| (view.has_leader, view.leader) = (true, Some(2))), "db3 db2");
-    assert_eq!(after(|view| view.is_serving = false), "db1 db2");
+    // This node, which was named during the election, stops as a follower.
+    assert_eq!(after(|view| view.is_serving = false), "");
 }
 
 #[test]
-fn a_node_that_was_named_before_the_first_leader_is_left_when_it_is_lost() {
-    let mut view = view();
+fn a_node_that_stood_in_for_the_leader_is_announced_only_if_a_client_has_asked() {
+    for (has_asked, expected) in [(true, "db1 db3"), (false, "")] {
+        let mut switches = Switches::default();
+        let starting = View { has_leader: false, leader: None, ..view() };
+        assert_eq!(next_switch(&mut switches, &starting), "");
+        if has_asked {
+            switches.note_named(&starting);
+        }
+        assert_eq!(next_switch(&mut switches, &view()), expected);
+    }
+}
+
+#[test]
+fn a_node_that_is_lost_during_an_election_is_announced() {
     let mut switches = Switches::default();
-    view.has_leader = false;
-    view.leader = None;
-    view.places.swap(0, 1);
-    assert_eq!((view.chosen().unwrap().node, switches.next(&view)), (1, None));
-    view.has_leader = true;
-    view.leader = Some(3);
-    view.places[1].is_connected = false;
-    let from = "db1:7201".into();
-    let to = "db3:7201".into();
-    assert_eq!(switches.next(&view), Some(Switch { from, to }));
+    let mut whole = view();
+    whole.places[2].is_connected = true;
+    assert_eq!(next_switch(&mut switches, &whole), "");
+    assert_eq!(next_switch(&mut switches, &View { has_leader: false, ..whole }), "");
+    assert_eq!(next_switch(&mut switches, &view()), "db2 db3");
+}
+
+#[test]
+fn only_a_question_for_the_master_counts_as_naming_it() {
+    let asks = |subcommand: &'static str| answers::names_master(&[subcommand.into(), "synod".into()]);
+    assert!(["GET-MASTER-ADDR-BY-NAME", "master", "masters"].into_iter().all(asks));
+    assert!(!["sentinels", "replicas", "myid"].into_iter().any(asks));
 }
 
 #[test]
