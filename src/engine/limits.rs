@@ -23,6 +23,8 @@ pub const TLS_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const DIAL_HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection that lasted this long is redialled without backoff after it closes.
 pub(crate) const LINK_SETTLED: Duration = Duration::from_secs(1);
+/// Longest time that a leader which is stopped keeps its Redis clients for the sake of its hand-over.
+pub const RESIGNATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two measurements of the free disk space.
 pub const FREE_SPACE_EVERY: Duration = Duration::from_secs(1);
 /// Shortest time between two measurements of the real memory.

@@ -2,8 +2,8 @@
 //!
 //! Redis clients stay with a node that accepts connections, even if it cannot serve them. So a node without a leader
 //! closes its ports after a moment. The system then refuses clients, and they try the next address that they know. A node
-//! that shuts down or is being removed does so once it has drained. One that has stopped applying entries
-//! closes only the Redis port (`lagging-node-sheds-clients`), because it still knows where clients should go.
+//! that shuts down or is being removed does so once it has drained, and no longer leads. One that has stopped applying
+//! entries closes only the Redis port (`lagging-node-sheds-clients`), because it still knows where clients should go.
 
 use super::limits::{REDIS_LEADERLESS_MAX, SUBSCRIBER_LEADERLESS_MAX};
 use super::sentinel::{Place, Switch, Switches, View};
@@ -110,7 +110,9 @@ impl RedisFront {
     pub(crate) fn look(&mut self, config: &Config, machine: &Machine, is_ending: bool, now: Time) -> Vec<(Port, bool)> {
         self.switch = None;
         let is_on = config.redis_listen.is_some() || config.sentinel_listen.is_some();
-        let is_ending = is_ending || self.shared.deliveries.has_drained(now);
+        // `successor-is-named-first`
+        let is_resigning = self.is_stopping && config.redis_listen.is_some() && !machine.has_resigned();
+        let is_ending = is_ending || (self.shared.deliveries.has_drained(now) && !is_resigning);
         // After a signal to end, this may be the last turn, so the check cannot wait for its time.
         let is_due = now >= self.next_look || (is_ending && self.view.is_serving) || self.is_view_outdated(machine);
         if !is_on || !is_due {
@@ -151,6 +153,9 @@ impl RedisFront {
 
         self.update_figures(machine, now);
 
+        if std::mem::take(&mut self.shared.has_named_master) {
+            self.switches.note_named(&self.view);
+        }
         let places = places(machine, config.node);
         // A leader that was killed still counts as heard for a moment, but its connection is gone.
         let leader = machine.consensus().leader_hint().map(|(leader, _)| leader.0);

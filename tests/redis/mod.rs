@@ -18,6 +18,8 @@ mod ring;
 mod sharding;
 mod slow_subscribers;
 mod stalled_node;
+mod stopped_node;
+mod uncertain_exec;
 mod way_back;
 
 use crate::support::redis::{REDIS_FLAGS, resp};

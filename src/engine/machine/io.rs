@@ -151,6 +151,8 @@ pub enum Input {
     Duel { is_on: bool },
     /// Fault injection: the applied state is altered, as by broken memory.
     Corrupt,
+    /// A clean end will follow: tell the peers and hand leadership over, but go on serving.
+    Resign,
     /// A clean end is requested: finish open requests, hand leadership over, and accept no new request.
     Shutdown,
 }

@@ -22,6 +22,7 @@ use super::members::Planner;
 use super::node_list::node_list;
 use super::notices::Notices;
 use super::read_path::ReadPath;
+use super::resignation::Resignation;
 use super::shutdown::Shutdown;
 use super::snapshot::SnapshotAccess;
 use super::status::{Status, StatusSources};
@@ -56,6 +57,7 @@ pub struct Machine {
     pub(super) standing: Standing,
     pub(super) init: Init,
     pub(super) notices: Notices,
+    pub(super) resignation: Option<Resignation>,
     pub(super) shutdown: Option<Shutdown>,
 }
 
@@ -77,6 +79,7 @@ impl Machine {
             standing: Standing::new(settings.election_timeout),
             init: Init::default(),
             notices: Notices::default(),
+            resignation: None,
             shutdown: None,
             settings,
         };
@@ -245,7 +248,8 @@ impl Machine {
     pub(super) fn own_progress(&self, now: Time) -> Progress {
         let quota_bytes = self.limits().own_quota_bytes();
         let sync_median = self.batcher.sync_times.median();
-        own_progress(now, &self.consensus, self.state.applied(), quota_bytes, sync_median, self.is_ending())
+        let is_stopping = self.resignation.is_some() || self.is_ending();
+        own_progress(now, &self.consensus, self.state.applied(), quota_bytes, sync_median, is_stopping)
     }
 
     /// The state of this node now.
@@ -353,6 +357,7 @@ impl Machine {
             self.reports.deadline(),
             self.consensus.identity.members.deadline(),
             self.leadership.deadline(),
+            self.resignation.as_ref().and_then(Resignation::deadline),
             self.shutdown.as_ref().and_then(Shutdown::deadline),
         ])
     }
@@ -389,6 +394,11 @@ impl Machine {
         // Entries that wait for a snapshot need no turn of their own. The snapshot asks for one, unless a sync is running.
         let has_entries = self.applier.is_pausing() && !self.state.is_snapshot_behind();
         has_entries || self.clients.is_pausing() || self.watches.has_more()
+    }
+
+    /// Whether [`Input::Resign`](super::Input::Resign) is complete, so that Redis clients may be sent away.
+    pub fn has_resigned(&self) -> bool {
+        matches!(self.resignation, Some(Resignation::Done))
     }
 
     /// Whether a clean end was asked for.

@@ -43,6 +43,7 @@ mod pauses;
 mod read_path;
 mod refusals;
 mod requests;
+mod resignation;
 mod routing;
 mod shutdown;
 mod snapshot;

@@ -15,6 +15,7 @@ use super::leadership::Cause;
 use super::log_time::{Demand, Stamps};
 use super::machine::Machine;
 use super::refusals::not_done;
+use super::resignation::Resignation;
 use super::shutdown::Shutdown;
 use super::{members, requests, upgrade};
 use crate::kv::State;
@@ -198,6 +199,7 @@ impl Machine {
             }
             // The rule is turned off, as in a lesson, so the watches wrongly continue.
             Input::ForbidWatches { .. } => return,
+            Input::Resign => self.resign(now, directives),
             Input::Shutdown => {
                 self.shutdown.get_or_insert(Shutdown::begin(now));
                 watches.shut_down(directives);
@@ -587,6 +589,18 @@ impl Machine {
         self.with_planner(now, |leadership, planner| leadership.hand_over(planner, cause))
     }
 
+    fn resign(&mut self, now: Time, directives: &mut Vec<Directive>) {
+        // A transfer that is under way may be given up, and this one must not be.
+        self.leadership.end(Some(not_done(Code::NotLeader)), &self.consensus, directives);
+        self.resignation = Some(match self.hand_over(now, Cause::Resignation) {
+            Some(_) => Resignation::begin(now, &self.consensus),
+            None => Resignation::Done,
+        });
+
+        // The report keeps other leaders from handing over to this node.
+        self.send_progress(now, directives);
+    }
+
     fn send_progress(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let mut progress = self.own_progress(now);
         let leader = self.consensus.agreement().leader;
@@ -686,6 +700,9 @@ impl Machine {
         self.notices.update(now, &self.consensus.replica, &self.consensus.identity, directives);
         self.notices.report_floor(now, self.upgrade_view().rollout_obstacle(), directives);
 
+        if let Some(resignation) = &mut self.resignation {
+            resignation.advance(now, &self.consensus, &self.reports);
+        }
         if self.shutdown.is_some_and(|shutdown| shutdown.is_drained(now, &self.clients)) {
             // A transfer that is under way would make the stop wait.
             self.leadership.end(Some(not_done(Code::NotLeader)), &self.consensus, directives);

@@ -14,6 +14,7 @@ mod programs;
 mod quota;
 mod read_txn;
 mod reply_room;
+mod resignation;
 mod serial;
 mod slow_units;
 mod times;

@@ -285,7 +285,7 @@ impl Server {
         is_signalled || self.ending_since.is_some() || self.drains_until.is_some()
     }
 
-    /// Begins a clean shutdown, as SIGTERM does. Redis clients are drained first.
+    /// Begins a clean shutdown, as SIGTERM does. A node with Redis clients first resigns, and drains them.
     pub fn end(&mut self, why: &str) {
         if self.ending_since.is_some() || self.drains_until.is_some() {
             return;
@@ -297,7 +297,12 @@ impl Server {
         if let Some(until) = until {
             log::info!("handing out no more jobs, and serving their workers for {:?}", until.since(now));
         }
-        self.drains_until = Some(until.unwrap_or(now) + LAST_COMMANDS_TIMEOUT);
+        if self.config.redis_listen.is_some() {
+            self.inputs.push(Input::Resign.into());
+        }
+
+        let serves_until = until.unwrap_or(now).max(now + synod_engine::limits::RESIGNATION_TIMEOUT);
+        self.drains_until = Some(serves_until + LAST_COMMANDS_TIMEOUT);
         self.shut_down_if_drained(now);
     }
 

@@ -424,8 +424,10 @@ impl Scenario {
         }
     }
 
-    /// Has a node hand out no more jobs, as SIGTERM does. Returns when its shutdown may begin.
+    /// Has a node resign and hand out no more jobs, as SIGTERM does. Returns when its shutdown may begin.
     fn drain(&mut self, node: NodeId) -> Time {
+        self.deliver(node, Arrival::Input(Box::new(synod_engine::machine::Input::Resign)));
+
         let now = self.world.cluster.now;
         let node = &mut self.world.cluster.nodes[super::place(node)];
         let clock = node.clock;

@@ -247,7 +247,7 @@ impl Reports {
     }
 }
 
-/// The report of this node. `is_stopping`: whether a shutdown has begun.
+/// The report of this node. `is_stopping`: whether a clean stop has begun.
 pub(in crate::machine) fn own_progress(
     now: Time,
     consensus: &Consensus,

@@ -16,6 +16,7 @@ use super::consensus::Consensus;
 use super::io::{Directive, Settings};
 use super::members::Planner;
 use super::refusals::{not_done, refuse};
+use crate::limits::RESIGNATION_TIMEOUT;
 use complaints::Complaints;
 use std::time::Duration;
 use successor::Voters;
@@ -91,11 +92,12 @@ impl Leadership {
     }
 
     pub(super) fn hand_over_to(&mut self, now: Time, to: NodeId, cause: Cause) {
-        // A shutdown has already waited for the open writes, and a full disk may have no space for them.
-        let until = if matches!(cause, Cause::Shutdown | Cause::FullDisk) {
-            now
-        } else {
-            now + self.election_timeout
+        let until = match cause {
+            // A shutdown has already waited for the open writes, and a full disk may have no space for them.
+            Cause::Shutdown | Cause::FullDisk => now,
+            // The other half is for the successor's election.
+            Cause::Resignation => now + self.election_timeout.min(RESIGNATION_TIMEOUT / 2),
+            _ => now + self.election_timeout,
         };
         self.transfer = Some(Transfer { to, cause, until, announced: None });
     }

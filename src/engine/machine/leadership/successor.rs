@@ -27,6 +27,8 @@ pub(in crate::machine) enum Cause {
         hangs: bool,
     },
     FullDisk,
+    /// A shutdown will follow, but clients are still served.
+    Resignation,
     Shutdown,
 }
 
@@ -130,7 +132,7 @@ impl<'a> Voters<'a> {
             // A sick leader's own link can make a voter seem slow, and make all of them seem to lag.
             Cause::Complaints(_) => is_fit && (!drawbacks.lags || self.lags_least(voter)),
             Cause::FullDisk => !drawbacks.is_unresponsive && !drawbacks.lacks_space,
-            Cause::Shutdown => !drawbacks.is_unresponsive,
+            Cause::Resignation | Cause::Shutdown => !drawbacks.is_unresponsive,
             // A leader whose disk hangs cannot count the answers of a voter that has restarted. The planner has checked the
             // voter that an operator names.
             Cause::SlowDisk { .. } | Cause::Request(..) => true,
