@@ -134,8 +134,7 @@ impl Judge<'_> {
             risks.push("its elements were edited".into());
         }
         let obstacle = if risks.is_empty() { Obstacle::OtherSide } else { Obstacle::Risk };
-        risks.extend(self.other_side(track));
-        let risks = risks.join(", and ");
+        let risks = Vec::from_iter(self.other_side(track).into_iter().chain(risks)).join(", and ");
         if !risks.is_empty() && !is_forced {
             return Some((Verdict::Conflict(obstacle), risks));
         }
