@@ -6,7 +6,7 @@
 //! |---|---|
 //! | clocks | [`boottime`], which keeps counting during suspend; [`Timer`], which wakes a poll within microseconds |
 //! | memory and CPU | [`MemoryLimits`], [`MemoryGauge`], [`resident_bytes`], [`free_memory`], the module [`mod@process`] |
-//! | files and sockets | [`drop_cached_pages`], [`file_system_magic`], [`limit_unsent_data`] |
+//! | files and sockets | [`drop_cached_pages`], [`file_system_magic`], [`limit_unsent_data`], [`send_queue`] |
 //! | processes and signals | [`processes`], [`adopt_orphans`], [`signal_when_parent_dies`], [`own_program`] |
 //!
 //! There are two implementations with the same functions, and one is selected at compile time. Read `linux.rs` first:
@@ -92,6 +92,16 @@ pub struct MemoryUse {
     pub data: u64,
     /// The process's whole address space.
     pub mapped: u64,
+}
+
+/// What a TCP connection has yet to deliver: see [`send_queue`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SendQueue {
+    /// The bytes that the socket has accepted, and the other machine has not acknowledged.
+    pub bytes: u32,
+    /// Consecutive retransmissions or window probes without an answer. A machine whose program does not read still
+    /// answers the probes.
+    pub unanswered: u8,
 }
 
 /// An entry of the process table: see [`processes`].

@@ -1,5 +1,9 @@
 //! The Linux implementation of the platform-specific calls.
 
+mod socket_diagnostics;
+
+pub use socket_diagnostics::send_queue;
+
 use super::{MemoryUse, Process};
 use mio::unix::SourceFd;
 use mio::{Interest, Registry, Token};

@@ -1,9 +1,10 @@
 //! Fallbacks for systems other than Linux. `linux.rs` documents what each call is for.
 
-use super::{MemoryUse, Process};
+use super::{MemoryUse, Process, SendQueue};
 use mio::{Registry, Token};
 use rustix::process::{Pid, Signal};
 use rustix::time::ClockId;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -51,6 +52,11 @@ pub fn file_system_magic(_: &Path) -> Option<u32> {
 /// Unsupported: the system's own timeouts apply.
 pub fn limit_unsent_data(_: &socket2::Socket, _timeout: Option<Duration>, _unsent_bytes_max: u32) -> io::Result<()> {
     unsupported()
+}
+
+/// Unknown: a job that the network has lost counts as delivered.
+pub fn send_queue(_local: SocketAddr, _remote: SocketAddr) -> Option<SendQueue> {
+    None
 }
 
 /// The system has no such error.
