@@ -22,6 +22,29 @@ impl QueuePrefix {
             QueuePrefix::Database(own) => (*own == db).then_some(b""),
         }
     }
+
+    /// Whether this is `celery`, which also stands for Celery's named queues. Those can have any name.
+    pub fn is_celery(&self) -> bool {
+        matches!(self, QueuePrefix::Name(name) if name == "celery")
+    }
+
+    /// What to write instead, if this looks like a database without its `db=`, or like a switch.
+    pub fn mistake(&self) -> Option<String> {
+        let QueuePrefix::Name(name) = self else { return None };
+        let name = name.to_ascii_lowercase();
+        let number = ["db", "database=", "database"].iter().find_map(|word| name.strip_prefix(word)).unwrap_or(&name);
+        if let Some(db) = (0..database::COUNT).find(|db| db.to_string() == number) {
+            return Some(format!("write db={db} for that database"));
+        }
+
+        match name.as_str() {
+            "false" | "off" | "no" | "never" | "disabled" => Some("write none to cover no list".into()),
+            "true" | "on" | "yes" | "all" | "always" | "auto" | "enabled" => {
+                Some("leave the flag out to cover Celery, Sidekiq and RQ".into())
+            }
+            _ => None,
+        }
+    }
 }
 
 impl FromStr for QueuePrefix {
@@ -62,6 +85,17 @@ mod tests {
         assert_eq!([name.within(0), name.within(3)], [Some(&b"queue:"[..]); 2]);
         assert_eq!([database.within(0), database.within(3)], [None, Some(&b""[..])]);
         assert_eq!(format!("{name},{database}"), "queue:,db=3");
+    }
+
+    #[test]
+    fn only_databases_and_switches_look_like_mistakes() {
+        let mistake = |text: &str| text.parse::<QueuePrefix>().unwrap().mistake();
+        for (text, advice) in [("db1", "db=1"), ("DB0", "db=0"), ("15", "db=15"), ("off", "none"), ("on", "leave")] {
+            assert!(mistake(text).is_some_and(|mistake| mistake.contains(advice)), "{text}");
+        }
+        for text in ["db=1", "db1:", "db16", "db", "online", "default", "celery"] {
+            assert_eq!(mistake(text), None, "{text}");
+        }
     }
 
     #[test]

@@ -92,8 +92,16 @@ fn log_cache(machine: &Machine) {
     }
 }
 
-/// Warns of a weak or probably mistyped Redis password, and of `--allow-faults`.
+/// Warns of a weak or probably mistyped Redis password, of a probably mistyped job queue, and of `--allow-faults`.
 fn warn_of_risky_flags(config: &Config) {
+    for queue in &config.redis_redeliver {
+        if let Some(advice) = queue.mistake() {
+            log::warn!(
+                "--redis-redeliver {queue} looks like a mistake, because it covers only the lists whose names begin with it: {advice}"
+            );
+        }
+    }
+
     if let Some(weakness) = config.redis_password.and_then(|password| password.weakness()) {
         log::warn!("{weakness}");
     }
