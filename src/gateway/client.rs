@@ -49,8 +49,6 @@ pub struct Client {
     pub has_input_ended: bool,
     /// The time of the last poll before the one that reported that close. Input before the end may still be unread.
     pub hung_up_after: Option<Time>,
-    /// The socket has reported a reset or another error, so the client may not have got what was written to it.
-    pub is_broken: bool,
     /// Whether the client has begun a watch, so that the machine must learn when it closes.
     pub(crate) has_watched: bool,
     pub(crate) state: State,
@@ -128,7 +126,6 @@ impl Client {
             is_paused: false,
             has_input_ended: false,
             hung_up_after: None,
-            is_broken: false,
             has_watched: false,
             state: State::Open,
             counted: Held::default(),

@@ -311,13 +311,6 @@ impl Gateway {
         }
     }
 
-    /// The socket has reported a reset or another error. The owner closes it next.
-    pub fn on_broken(&mut self, id: u64) {
-        if let Some(connection) = self.table.get_mut(id) {
-            connection.client.is_broken = true;
-        }
-    }
-
     /// Takes the requests in the input. Returns whether the socket may be read further now.
     pub fn process(&mut self, id: u64, node: &Node<'_>, now: Time) -> bool {
         // Fast path: a session that only waits for input needs no step.

@@ -3,7 +3,6 @@
 use crate::monitor::status::{SecurityStatus, Usage};
 use crate::port::Port;
 use std::collections::BTreeMap;
-use std::time::Duration;
 use synod_engine::connections::Peer;
 use synod_engine::machine::Machine;
 use synod_paxos::NodeId;
@@ -19,13 +18,19 @@ pub struct Node<'a> {
     pub host: &'a dyn Host,
 }
 
-/// What only the owner of the sockets knows. Only administrative commands ask, so the answers may take a moment.
+/// What only the owner of the sockets knows. No request waits for it, except administrative commands, so the answers
+/// may take a moment.
 pub trait Host {
     /// The links with the other nodes.
     fn peers(&self) -> &BTreeMap<NodeId, Peer>;
 
     /// Unsent bytes on a connection with a peer.
     fn unsent_bytes(&self, connection: u64) -> usize;
+
+    /// What has become of the bytes that were written to a client's socket. `None`: it is unknown.
+    fn transit(&self, _connection: u64) -> Option<Transit> {
+        Some(Transit::Arrived)
+    }
 
     /// The next deadline of a connection that the gateway does not have.
     fn deadline(&self) -> Option<Time>;
@@ -40,6 +45,17 @@ pub trait Host {
     fn usage(&self) -> Usage {
         Usage::default()
     }
+}
+
+/// How far the bytes in a socket have come, as far as TCP knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transit {
+    /// The client's machine has acknowledged all of them.
+    Arrived,
+    /// Some are on their way, or wait until the client reads.
+    Pending,
+    /// Some are not acknowledged, and the client's machine no longer answers.
+    Unanswered,
 }
 
 /// Numbers of sockets by kind.
@@ -62,8 +78,6 @@ pub enum Action {
     Write(u64),
     /// Close the direction to the client.
     ShutWrite(u64),
-    /// From now on, let this connection fail if the client leaves sent data unacknowledged for this long.
-    LimitUnacknowledged(u64, Duration),
     /// Close this socket. The gateway has forgotten the connection.
     Close(u64),
     /// Send a frame with this request id on a connection with a peer.

@@ -111,7 +111,7 @@ mod traffic;
 
 pub use budget::{Budget, Held};
 pub use gateway::{Gateway, Handover};
-pub use host::{Action, Host, Node, SocketCounts};
+pub use host::{Action, Host, Node, SocketCounts, Transit};
 pub use port::{NotLoopback, Port};
 pub use protocols::api::{FIRST_TICKET_NUMBER, check_request as check_api_request};
 pub use protocols::http::request as http;

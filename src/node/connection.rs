@@ -14,9 +14,14 @@ use std::io::{self, ErrorKind, Read};
 use std::net::SocketAddr;
 use synod_client::tls::{SESSION_BYTES, Session};
 use synod_engine::limits::TLS_TIMEOUT;
+use synod_gateway::Transit;
 use synod_gateway::buffers::{Buffers, Flush};
 use synod_paxos::time::Time;
 use synod_proto::name::Name;
+
+/// The other machine counts as gone after this many retransmissions or window probes in a row, which take about 1.5 s. A
+/// lost packet causes one, and Linux leaves a probe unanswered if it has just answered another.
+const UNANSWERED_MAX: u8 = 3;
 
 /// A connection of any role.
 #[derive(Debug)]
@@ -216,6 +221,18 @@ impl Connection {
         buffers.note_flush(flush, has_progressed, now);
         self.writable &= flush != Flush::Blocked;
         Ok((written, flush))
+    }
+
+    /// Asks the system what has become of the written bytes. `None`: it does not tell.
+    pub(crate) fn transit(&self) -> Option<Transit> {
+        let queue = synod_platform::send_queue(self.transport.local().ok()?, self.remote)?;
+        Some(if queue.bytes == 0 {
+            Transit::Arrived
+        } else if queue.unanswered < UNANSWERED_MAX {
+            Transit::Pending
+        } else {
+            Transit::Unanswered
+        })
     }
 
     /// Ends TLS before the connection is dropped.

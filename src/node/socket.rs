@@ -19,8 +19,8 @@ pub(crate) fn lengthen_queue(listener: &TcpListener) -> io::Result<()> {
 /// Sets the options of a connection. The connection works without them, so errors are ignored.
 ///
 /// The system sends keepalive probes on an idle connection, so that the connection of a vanished machine is closed.
-/// `timeout` limits how long data may stay unacknowledged. Among clients, only workers that fetch jobs get one, because it
-/// also closes a client that stops reading.
+/// `timeout` limits how long data may stay unacknowledged. Clients get none, because it would also close one that is alive
+/// and too busy to read.
 pub(crate) fn set_options(stream: &TcpStream, timeout: Option<Duration>, unsent_bytes_max: u32) {
     let socket = SockRef::from(stream);
     // Frames are written whole, so waiting for more data would only delay them.

@@ -2,7 +2,7 @@
 
 use mio::net::TcpStream;
 use std::io::{self, IoSlice, Read, Write};
-use std::net::Shutdown;
+use std::net::{Shutdown, SocketAddr};
 use synod_client::tls::Session;
 
 /// A socket, and TLS if the connection uses it.
@@ -26,6 +26,11 @@ impl Transport {
     /// The socket.
     pub(crate) fn stream(&mut self) -> &mut TcpStream {
         &mut self.stream
+    }
+
+    /// This side's address.
+    pub(crate) fn local(&self) -> io::Result<SocketAddr> {
+        self.stream.local_addr()
     }
 
     /// The TLS session, if the connection uses TLS.

@@ -159,10 +159,14 @@ fn note_outcomes(context: &mut Context<'_>, reply: &[u8], unit_writes: &[usize])
     }
 }
 
-/// Receipts are data that a client may have written, so jobs return with rights for the queues only.
+/// Receipts are data that a client may have written, so jobs return with rights for the queues only. A named queue of Celery
+/// can be any list.
 fn user_of(queues: &[QueuePrefix]) -> User {
     let mut writable = Vec::new();
     for db in 0..database::COUNT {
+        if queues.iter().any(QueuePrefix::is_celery) {
+            writable.push(Bytes::from_static(database::prefix(db)));
+        }
         writable.push(database::stored_key(db, &receipts::KEY));
         let prefixes = queues.iter().filter_map(|queue| queue.within(db));
         writable.extend(prefixes.map(|prefix| Bytes::from([database::prefix(db), prefix].concat())));

@@ -3,7 +3,7 @@
 
 use crate::client_group::ClientGroup;
 use crate::count_exchange::Exchange;
-use crate::deliveries::{Receipt, UNACKNOWLEDGED_MAX};
+use crate::deliveries::{PROMPT_POP, Receipt};
 use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE};
 use crate::port::RedisFront;
 use crate::questions::{self, Question};
@@ -14,6 +14,7 @@ use bytes::{Bytes, BytesMut};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use synod_gateway::Node;
 use synod_gateway::access::Users;
 use synod_gateway::config::REDIS_TIMEOUT;
 use synod_gateway::front::{
@@ -21,7 +22,6 @@ use synod_gateway::front::{
     Pressure, ProtocolSession, Purpose, Shared, Step, Table, Task, audit_flush,
 };
 use synod_gateway::limits::{FRAME_TIMEOUT, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX};
-use synod_gateway::{Action, Node};
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::message::ErrorCode;
@@ -36,6 +36,8 @@ pub(crate) struct RedisSession {
     flushers: Option<Box<ClientGroup>>,
     /// When input last arrived, or a wait ended.
     active_at: Time,
+    /// When the commands in progress arrived at this node.
+    arrived_at: Time,
     /// How long the commands in progress have waited to be read.
     waited: Duration,
     /// The bytes that the current operation has reserved for its reply. It is `None` until a reservation succeeds, and
@@ -47,10 +49,8 @@ pub(crate) struct RedisSession {
     default_end: Time,
     /// How many bytes the client had sent when it got its last unconfirmed job. It has read the job if it sends more.
     job_position: Option<u64>,
-    /// The receipts of the jobs that are still in the output. Nothing confirms these.
-    unsent_jobs: Vec<Receipt>,
-    /// Whether it has been given a job with a receipt.
-    is_worker: bool,
+    /// Whether a job with a receipt is still in the output.
+    has_unsent_job: bool,
 }
 
 /// A connection of the Sentinel port, which the node answers without the cluster.
@@ -64,13 +64,13 @@ impl RedisSession {
             cluster: LocalClient::default(),
             flushers: None,
             active_at: now,
+            arrived_at: now,
             waited: Duration::ZERO,
             reserved_bytes: None,
             half_time: now,
             default_end: now,
             job_position: None,
-            unsent_jobs: Vec::new(),
-            is_worker: false,
+            has_unsent_job: false,
         }
     }
 
@@ -125,8 +125,11 @@ impl RedisSession {
 
                 self.commands.set_outage(has_stalled(context) || self.cluster.has_lost_leader());
 
+                let is_abandoned = self.is_abandoned(context.client);
                 let ask = run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
-                if let Some(receipt) = self.commands.delivered.take() {
+                if let Some(receipt) = self.commands.delivered.take()
+                    && !is_abandoned
+                {
                     self.on_job(context, receipt);
                 }
                 return ask;
@@ -168,15 +171,16 @@ impl RedisSession {
     /// A job was written to the output. If the client has already gone, nothing confirms its receipt.
     #[cold]
     fn on_job(&mut self, context: &mut Context<'_>, receipt: Receipt) {
-        let client = &context.client;
-        if !self.is_worker {
-            self.is_worker = true;
-            context.shared.actions.push(Action::LimitUnacknowledged(client.id, UNACKNOWLEDGED_MAX));
+        let Context { client, front, now, .. } = context;
+        // A client that has closed during a slow pop has timed out. After a prompt one, it may still read, as `nc -N` does.
+        let is_slow = now.since(self.arrived_at) >= PROMPT_POP;
+        if is_slow && (client.hung_up_after.is_some() || client.has_input_ended) {
+            return;
         }
-        if client.hung_up_after.is_none() && !client.has_input_ended {
-            self.unsent_jobs.push(receipt);
-            self.job_position = Some(client.buffers.received());
-        }
+
+        front.downcast::<RedisFront>().shared.deliveries.on_reply(client.id, receipt, *now);
+        self.has_unsent_job = true;
+        self.job_position = Some(client.buffers.received());
     }
 
     /// Reserves memory for the reply, and admits the request. A read reserves none: it is checked against the size of
@@ -280,6 +284,7 @@ impl ProtocolSession for RedisSession {
             }
         } else if prepare(&self.commands, context, node) {
             self.waited = context.client.waited(context.service_time());
+            self.arrived_at = context.now - self.waited;
             let ask = run(context, |input, _, inner| self.commands.receive(input, inner));
 
             context.client.buffers.parsed_bytes = self.commands.parsed_bytes();
@@ -347,20 +352,19 @@ impl ProtocolSession for RedisSession {
     }
 
     fn follows_output(&self) -> bool {
-        self.commands.has_ended() || !self.unsent_jobs.is_empty()
+        self.commands.has_ended() || self.has_unsent_job
     }
 
     fn expects_reply_soon(&self, client: &Client) -> bool {
         let has_next = self.cluster.is_busy() || client.is_paused && !client.buffers.input.is_empty();
-        has_next && self.commands.reads_keyspace() && !self.gets_pushes() && self.unsent_jobs.is_empty()
+        has_next && self.commands.reads_keyspace() && !self.gets_pushes() && !self.has_unsent_job
     }
 
     fn on_written(&mut self, context: &mut Context<'_>) {
         let Context { client, front, now, .. } = context;
-        if client.unsent_bytes() == 0 {
-            for receipt in self.unsent_jobs.drain(..) {
-                front.downcast::<RedisFront>().shared.deliveries.on_reply(client.id, receipt, *now);
-            }
+        if self.has_unsent_job && client.unsent_bytes() == 0 {
+            self.has_unsent_job = false;
+            front.downcast::<RedisFront>().shared.deliveries.on_sent(client.id, *now);
         }
     }
 
@@ -421,7 +425,7 @@ impl ProtocolSession for RedisSession {
 
     fn on_close(&mut self, context: &mut Context<'_>) {
         let deliveries = &mut context.front.downcast::<RedisFront>().shared.deliveries;
-        if context.client.is_broken || context.client.unsent_bytes() > 0 || self.commands.drop_cause().is_some() {
+        if matches!(self.commands.drop_cause(), Some((DropReason::Unavailable, _))) {
             deliveries.abandon(context.client.id);
         } else {
             deliveries.on_close(context.client.id, context.now);
@@ -559,17 +563,19 @@ fn refusal(detail: &str) -> Bytes {
 
 /// Returns whether there are commands to run, and the client may run any.
 fn prepare(commands: &CommandProcessor, context: &mut Context<'_>, node: &Node<'_>) -> bool {
-    if let Err(why) = context.check_redis_channel() {
+    // The channel is checked only with the first input, because a health check connects and closes without any.
+    let has_commands = !commands.needs_input() || !context.client.buffers.input.is_empty();
+    if has_commands && let Err(why) = context.check_redis_channel() {
         context.note_drop(DropReason::Forbidden, "its connection lacks TLS or a certificate");
         context.finish(format!("-NOAUTH {why}; for redis-cli: --tls, --cacert, --cert and --key\r\n"));
         return false;
     }
 
-    let has_commands = !commands.needs_input() || !context.client.buffers.input.is_empty();
     let front: &mut RedisFront = context.front.downcast();
     // One look at the machine per poll is enough, because it takes no step while the connections of that poll are read.
     if has_commands && front.observed_at.replace(context.now) != Some(context.now) {
         front.observe(context.shared, node.machine, context.now);
+        front.shared.deliveries.find_hashes(node.machine.state());
     }
 
     front.facts.clients.0 = context.shared.redis_connections();

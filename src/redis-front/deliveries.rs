@@ -6,7 +6,11 @@
 //!
 //! A job counts as delivered when its connection asks for the next one, or stays open for long enough. A connection that
 //! closes may belong to redis-cli, which has its job, or to Celery, which drops a job if it cannot record it over a
-//! second connection. So closing confirms a job only while this node knows of no recent failure, and a reset never does.
+//! second connection. So closing confirms a job only while this node knows of no recent failure. A reset is a close like any
+//! other, because Jedis ends every connection with one.
+//!
+//! Without a failure, no job may return that its worker can still get. So a worker that is too busy to read has its job, for as
+//! long as its machine answers.
 //!
 //! Not here: the writes that follow from this (`background_writer`).
 //!
@@ -16,9 +20,10 @@ use crate::run::RedisCommand;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-use synod_gateway::Node;
+use synod_engine::kv::State;
 use synod_gateway::config::QueuePrefix;
 use synod_gateway::front::Shared;
+use synod_gateway::{Host, Node, Transit};
 use synod_paxos::time::Time;
 use synod_redis::program::{ReceiptRequest, RedisUnit};
 use synod_redis::{database, receipts};
@@ -26,9 +31,10 @@ use synod_redis::{database, receipts};
 /// A worker has its job if it stays connected for `--redis-timeout` and this time. By then, the write with which it
 /// records the job has ended.
 const SILENCE: Duration = Duration::from_secs(5);
-/// A worker's connection fails if a job stays unacknowledged for this time. It is below [`SILENCE`], so that a failure of the
-/// network cannot pass for a worker at work.
-pub(crate) const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(4);
+/// How often TCP is asked about a job that has not arrived. Most jobs are confirmed before the first time.
+const ASK_EVERY: Duration = Duration::from_millis(400);
+/// No client times out during a pop that takes less than this.
+pub(crate) const PROMPT_POP: Duration = Duration::from_millis(500);
 /// A receipt is due this long after that silence, which leaves time for the reply and the confirmation.
 const CONFIRMING: Duration = Duration::from_secs(10);
 /// A worker that has closed its connection has its job, unless this node notices a failure within this time. It takes
@@ -77,9 +83,38 @@ pub(crate) enum Write {
 /// The jobs of one connection that are not confirmed yet.
 #[derive(Debug, Default)]
 struct Unconfirmed {
-    /// Each with the time at which its reply left this node.
-    receipts: Vec<(Receipt, Time)>,
+    jobs: Vec<Job>,
     closed_at: Option<Time>,
+    /// When to ask TCP about the jobs next. `None`: they have all arrived at the worker's machine.
+    ask_at: Option<Time>,
+    /// Whether that machine did not answer when TCP was last asked. After a reset, it is too late to ask.
+    is_unreachable: bool,
+}
+
+/// A job in a reply.
+#[derive(Debug)]
+struct Job {
+    receipt: Receipt,
+    /// When the reply was added to the output.
+    replied_at: Time,
+    /// When the socket had accepted all of it. `None`: it is still in the output.
+    sent_at: Option<Time>,
+}
+
+impl Unconfirmed {
+    /// Asks TCP whether the worker's machine answers, if that is due.
+    fn follow_transit(&mut self, connection: u64, host: &dyn Host, now: Time) {
+        if self.closed_at.is_some() || self.ask_at.is_none_or(|at| now < at) {
+            return;
+        }
+        self.ask_at = Some(now + ASK_EVERY);
+
+        let Some(transit) = host.transit(connection) else { return };
+        self.is_unreachable = transit == Transit::Unanswered;
+        if transit == Transit::Arrived && self.jobs.iter().all(|job| job.sent_at.is_some()) {
+            self.ask_at = None;
+        }
+    }
 }
 
 /// The jobs that this node hands out.
@@ -88,6 +123,8 @@ pub(crate) struct Deliveries {
     pub(crate) queues: Vec<QueuePrefix>,
     /// Differs for every start of a node.
     pub(crate) run: u64,
+    /// Whether each database has the hash of receipts, which INFO does not count.
+    pub(crate) has_hash: [bool; database::COUNT as usize],
     issued: u64,
     /// By connection.
     unconfirmed: BTreeMap<u64, Unconfirmed>,
@@ -123,36 +160,82 @@ impl Deliveries {
             return None;
         }
 
+        let lists = self.covered_lists(db, command);
+        if lists.is_empty() {
+            return None;
+        }
+
         self.issued += 1;
         let id = receipts::id(self.run, self.issued);
-        let prefixes = self.queues.iter().filter_map(|queue| queue.within(db));
         let due_after_ms = (timeout + SILENCE + CONFIRMING).as_millis() as u64;
-
-        let mut requests = Vec::new();
-        for list in &command.spec.keys(&command.words) {
-            if prefixes.clone().any(|prefix| list.key.starts_with(prefix)) {
-                requests.push(ReceiptRequest { list: list.key, id: id.as_bytes(), due_after_ms }.encode());
-            }
-        }
-
-        (!requests.is_empty()).then_some((Receipt { db, number: self.issued }, requests))
+        let requests = lists.into_iter().map(|list| ReceiptRequest { list, id: id.as_bytes(), due_after_ms }.encode());
+        Some((Receipt { db, number: self.issued }, requests.collect()))
     }
 
-    /// A connection has been sent a job.
+    /// The job queues among the lists of a blocking pop. A move has none unless both its lists are queues.
+    fn covered_lists<'c>(&self, db: u8, command: &'c RedisCommand) -> Vec<&'c [u8]> {
+        let mut lists: Vec<&[u8]> = command.spec.keys(&command.words).iter().map(|list| &list.key[..]).collect();
+        if self.queues.iter().any(QueuePrefix::is_celery) && lists.iter().any(|list| is_of_kombu(list)) {
+            return lists;
+        }
+
+        let named = lists.len();
+        let prefixes = self.queues.iter().filter_map(|queue| queue.within(db));
+        lists.retain(|list| prefixes.clone().any(|prefix| list.starts_with(prefix)));
+        if is_move(command) && lists.len() < named {
+            lists.clear();
+        }
+        lists
+    }
+
+    /// Whether the element in the `reply` to a blocking pop is from a job queue. The pop may also name other lists.
+    pub(crate) fn is_job(&self, db: u8, command: &RedisCommand, reply: &[u8]) -> bool {
+        let is_source = |list: &&[u8]| {
+            let header = format!("*2\r\n${}\r\n", list.len());
+            reply.strip_prefix(header.as_bytes()).is_some_and(|rest| rest.starts_with(list))
+        };
+        is_move(command) || self.covered_lists(db, command).iter().any(is_source)
+    }
+
+    /// Updates [`Deliveries::has_hash`].
+    pub(crate) fn find_hashes(&mut self, state: &State) {
+        for (db, count) in (0..).zip(state.key_counts()) {
+            self.has_hash[usize::from(db)] =
+                count.keys > 0 && state.visible(&database::stored_key(db, &receipts::KEY)).is_some();
+        }
+    }
+
+    /// A job was added to the output of a connection.
     pub(crate) fn on_reply(&mut self, connection: u64, receipt: Receipt, now: Time) {
-        self.unconfirmed.entry(connection).or_default().receipts.push((receipt, now));
+        let unconfirmed = self.unconfirmed.entry(connection).or_default();
+        unconfirmed.jobs.push(Job { receipt, replied_at: now, sent_at: None });
+        unconfirmed.ask_at.get_or_insert(now + ASK_EVERY);
     }
 
-    /// A connection has asked for another job after it got its last.
-    pub(crate) fn confirm(&mut self, connection: u64) {
-        for (receipt, _) in self.unconfirmed.remove(&connection).unwrap_or_default().receipts {
-            self.writes.push_back(Write::Confirm(receipt));
+    /// The socket of a connection has accepted all output.
+    pub(crate) fn on_sent(&mut self, connection: u64, now: Time) {
+        let Some(unconfirmed) = self.unconfirmed.get_mut(&connection) else { return };
+        for job in &mut unconfirmed.jobs {
+            job.sent_at.get_or_insert(now);
         }
     }
 
-    /// A client has closed its connection.
+    /// A connection has asked for another job, so it has got those that were sent.
+    pub(crate) fn confirm(&mut self, connection: u64) {
+        let Some(Unconfirmed { jobs, .. }) = self.unconfirmed.get_mut(&connection) else { return };
+        for job in jobs.extract_if(.., |job| job.sent_at.is_some()) {
+            self.writes.push_back(Write::Confirm(job.receipt));
+        }
+        if jobs.is_empty() {
+            self.unconfirmed.remove(&connection);
+        }
+    }
+
+    /// A connection has closed, in whatever way. The jobs that were still in its output will return.
     pub(crate) fn on_close(&mut self, connection: u64, now: Time) {
-        self.unconfirmed.entry(connection).and_modify(|jobs| jobs.closed_at = Some(now));
+        let Some(unconfirmed) = self.unconfirmed.get_mut(&connection) else { return };
+        unconfirmed.closed_at = Some(now);
+        unconfirmed.jobs.retain(|job| job.sent_at.is_some());
     }
 
     /// The jobs of a connection may not have reached its client, so they must return.
@@ -198,7 +281,9 @@ impl Deliveries {
 
     /// Whether a drain is over, so that the workers' connections may be closed.
     pub(crate) fn has_drained(&self, now: Time) -> bool {
-        self.drains_until.is_some_and(|until| until <= now) && self.unconfirmed.is_empty()
+        // A drain does not wait for a worker that is too busy to read. Its job returns.
+        let mut jobs = self.unconfirmed.values().flat_map(|unconfirmed| &unconfirmed.jobs);
+        self.drains_until.is_some_and(|until| until <= now) && jobs.all(|job| job.sent_at.is_none())
     }
 
     /// A write has failed, and would probably fail again.
@@ -225,7 +310,7 @@ impl Deliveries {
         // After a stall, the node first needs time to notice which connections have closed meanwhile.
         self.look_at = Some(now + if has_stalled { GRACE } else { LOOK_EVERY });
         if !has_stalled {
-            self.judge_silent_workers(gateway, now);
+            self.judge_silent_workers(gateway, node.host, now);
             self.sweep(node, now);
         }
     }
@@ -249,26 +334,35 @@ impl Deliveries {
         }
     }
 
-    /// Confirms the jobs of workers that have stayed connected for long enough, or have closed their connections in
-    /// good order.
-    fn judge_silent_workers(&mut self, gateway: &Shared, now: Time) {
-        let patience = if self.drains_until.is_some() {
-            // A drain is short, so it cannot wait for the usual silence.
-            GRACE
-        } else {
-            gateway.config.redis_timeout + SILENCE
+    /// Confirms the jobs of workers that have stayed connected for long enough, or have closed their connections while nothing
+    /// had failed.
+    fn judge_silent_workers(&mut self, gateway: &Shared, host: &dyn Host, now: Time) {
+        let is_draining = self.drains_until.is_some();
+        let is_silence_over = |job: &Job| {
+            if is_draining {
+                // A drain is short, so it cannot wait for the usual silence.
+                job.sent_at.is_some_and(|at| now.since(at) >= GRACE)
+            } else {
+                // The time runs even while the job is in the output, or its receipt would fall due under a busy worker.
+                now.since(job.replied_at) >= gateway.config.redis_timeout + SILENCE
+            }
         };
 
-        self.unconfirmed.retain(|_, Unconfirmed { receipts, closed_at }| {
+        self.unconfirmed.retain(|connection, unconfirmed| {
+            unconfirmed.follow_transit(*connection, host, now);
+
+            let Unconfirmed { jobs, closed_at, is_unreachable, .. } = unconfirmed;
             let is_gone = closed_at.is_some_and(|at| now.since(at) >= AFTER_CLOSE);
-            for (receipt, replied_at) in receipts.extract_if(.., |(_, at)| is_gone || now.since(*at) >= patience) {
-                // `unconfirmed-job-returns`: if a failure may explain the close, the receipt stays in the store, and
-                // the job returns.
-                if closed_at.is_none_or(|at| at >= self.suspicious_until && replied_at > self.cut_off_at) {
-                    self.writes.push_back(Write::Confirm(receipt));
+            for job in jobs.extract_if(.., |job| is_gone || is_silence_over(job)) {
+                // `unconfirmed-job-returns`: if a failure may explain the silence or the close, the receipt stays in the
+                // store, and the job returns.
+                let is_suspect =
+                    closed_at.is_some_and(|at| at < self.suspicious_until || job.replied_at <= self.cut_off_at);
+                if !*is_unreachable && !is_suspect {
+                    self.writes.push_back(Write::Confirm(job.receipt));
                 }
             }
-            !receipts.is_empty()
+            !jobs.is_empty()
         });
     }
 
@@ -284,6 +378,16 @@ impl Deliveries {
                 .extend(receipts::overdue(&mut view, db).into_iter().map(|body| Write::Return(RedisUnit { db, body })));
         }
     }
+}
+
+fn is_move(command: &RedisCommand) -> bool {
+    matches!(command.spec.name, "blmove" | "brpoplpush")
+}
+
+/// Whether kombu, the transport of Celery, has named a list. It pops each queue together with one list for each priority, whose
+/// name ends in these two bytes and the priority.
+fn is_of_kombu(list: &[u8]) -> bool {
+    matches!(list, [.., 0x06, 0x16, b'0'..=b'9'])
 }
 
 impl Write {

@@ -23,7 +23,7 @@ use synod_proto::wire::RequestOp;
 use synod_redis::key_cursors::{Cursor, KeyCursors, Resume};
 use synod_redis::program::{Body, Outcome, Program, RedisUnit};
 use synod_redis::scan_credit::ScanCredit;
-use synod_redis::{ScanOptions, check_flush, database};
+use synod_redis::{ScanOptions, check_flush, database, receipts};
 
 /// Maximum bytes of keys in the reply to KEYS.
 const KEYS_BYTES_MAX: usize = 64 << 20;
@@ -149,7 +149,8 @@ impl Task {
             Kind::Scan(scan) => scan.receive(done)?,
             Kind::Keys { pages, pattern, keys, bytes } => {
                 let no_limit = 0;
-                for key in pages.receive(page_of(done)?, no_limit).into_iter().filter(|key| glob::matches(pattern, key))
+                for key in
+                    pages.receive(page_of(done)?, no_limit).into_iter().filter(|key| is_listed(key, Some(pattern)))
                 {
                     *bytes += key.len() + size_of::<Bytes>();
                     keys.push(key);
@@ -347,9 +348,7 @@ impl Scan {
         self.is_read = !has_more || self.keys.len() >= 2;
         if self.is_read {
             self.next = self.keys.pop_if(|_| has_more);
-            if let Some(pattern) = &self.options.pattern {
-                self.keys.retain(|key| glob::matches(pattern, key));
-            }
+            self.keys.retain(|key| is_listed(key, self.options.pattern.as_ref()));
         }
     }
 
@@ -362,6 +361,11 @@ impl Scan {
         self.keys.retain(|_| types.next().is_some_and(|kind| kind.eq_ignore_ascii_case(&wanted)));
         Some(())
     }
+}
+
+/// Whether KEYS and SCAN show a name.
+fn is_listed(name: &[u8], pattern: Option<&Bytes>) -> bool {
+    !receipts::is_key(name) && pattern.is_none_or(|pattern| glob::matches(pattern, name))
 }
 
 /// What all names in a scan begin with.

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_engine::kv::{Notice, NoticeContent, Recorded, State};
 use synod_paxos::Slot;
 use synod_redis::subscribers::Kind;
+use synod_redis::{database, receipts};
 
 /// After this many matches and deliveries, the remaining log entries are left for the next turn.
 const TURN_WORK_MAX: usize = 50_000;
@@ -287,7 +288,7 @@ impl Subscribers {
     /// Publishes a keyspace event to the subscribers that pass `is_new`, each according to the notify-keyspace-events
     /// of its user. Subscribers for whom that was never set get the event only if `is_default`.
     fn notify(&mut self, event: Event, key: &[u8], is_default: bool, is_new: Filter<'_>) {
-        if self.keyspace_channels == 0 {
+        if self.keyspace_channels == 0 || receipts::is_key(database::split(key).1) {
             return;
         }
 

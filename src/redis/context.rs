@@ -3,6 +3,7 @@
 //! An ordinary error is a command's reply, and the unit goes on. A *halt* ends the unit and undoes it. The context
 //! remembers a halt and fails every later access, so neither a transaction nor a script's `pcall` can get past it.
 
+use crate::commands::receipts;
 use crate::cursors::Cursors;
 use crate::database;
 use crate::error::{self, Error};
@@ -475,11 +476,14 @@ impl CommandContext<'_> {
         self.check()?;
         self.program.user.as_ref().map_or(Ok(()), |user| user.may_scan(database::prefix(self.db)))?;
         if let Some(count) = self.view.count_keys(self.db).map_err(|stop| remember(&mut self.halt, stop.into()))? {
-            return Ok(count);
+            let found = self.view.get(&database::stored_key(self.db, &receipts::KEY));
+            let has_receipts = found.map_err(|stop| remember(&mut self.halt, stop.into()))?.is_some();
+            return Ok(count - u64::from(has_receipts));
         }
+
         let mut count = 0;
-        self.scan(self.db, b"", b"", &mut |_, _| {
-            count += 1;
+        self.scan(self.db, b"", b"", &mut |name, _| {
+            count += u64::from(!receipts::is_key(name));
             ControlFlow::Continue(())
         })?;
         Ok(count)
@@ -494,7 +498,7 @@ impl CommandContext<'_> {
         for _ in 0..count {
             let drawn = self.view.draw_key().map_err(|stop| remember(&mut self.halt, stop.into()))?;
             let Some((db, name)) = drawn.map(database::split) else { break };
-            if drawn.and_then(database::owner) == Some(self.db) {
+            if drawn.and_then(database::owner) == Some(self.db) && !receipts::is_key(name) {
                 let name = Bytes::copy_from_slice(name);
                 let found = self.view.get(&database::stored_key(db, &name));
                 if found.map_err(|stop| remember(&mut self.halt, stop.into()))?.is_some() {
@@ -506,6 +510,9 @@ impl CommandContext<'_> {
         let mut skipped = self.random() % count.max(1);
         let mut chosen = None;
         self.scan(self.db, b"", b"", &mut |name, _| {
+            if receipts::is_key(name) {
+                return ControlFlow::Continue(());
+            }
             if skipped == 0 {
                 chosen = Some(Bytes::copy_from_slice(name));
                 return ControlFlow::Break(());

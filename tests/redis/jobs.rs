@@ -1,9 +1,11 @@
 //! The drain and `--redis-redeliver` at real nodes. `tests/sim/jobs.rs` has the cases that need time to pass.
 
+mod healthy;
+
 use crate::support::failover::{Fault, ask_on};
-use crate::support::redis::Redis;
+use crate::support::redis::{Redis, resp};
 use crate::support::run::Run;
-use crate::support::{SMALL, TLS, TestCluster, connect, directory, http_get, now, start_cluster, wait_for};
+use crate::support::{PATIENCE, SMALL, TLS, TestCluster, connect, directory, http_get, now, start_cluster, wait_for};
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::sync::mpsc;
@@ -139,41 +141,103 @@ fn default_queues_get_receipts() {
     }
 }
 
-/// A socket that is closed with unread input sends a reset. The drain spares the wait for the confirmation.
+/// Kombu names each queue together with its lists for priorities.
 #[test]
-fn reset_connection_keeps_its_receipt() {
-    for (reads_job, receipts) in [(true, ":0"), (false, ":1")] {
-        let (mut cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
-        redis.must("RPUSH jobs a");
-        let mut worker = connect(cluster.redis_address(1));
-        worker.write_all(b"BLPOP jobs 0\r\n").unwrap();
-        let length = if reads_job { "*2\r\n$4\r\njobs\r\n$1\r\na\r\n".len() } else { 1 };
-        worker.read_exact(&mut vec![0; length]).unwrap();
-        drop(worker);
-        assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
-
-        restart(&mut cluster, 1, &["--redis-redeliver", "other"]);
-        assert_eq!(Redis::connect(cluster.redis_address(1)).ask("EXISTS __popped__"), receipts);
+fn celerys_named_queues_get_receipts() {
+    for (queues, receipts) in [("celery", ":1"), ("queue:", ":0")] {
+        let (_cluster, mut redis) = start(&["--redis-redeliver", queues]);
+        redis.must("RPUSH emails job");
+        assert_eq!(redis.ask("BRPOP emails emails\x06\x163 0"), "*2");
+        assert_eq!(redis.ask("EXISTS __popped__"), receipts, "{queues}");
     }
 }
 
-/// A full window stands in for a network that has failed: the job is in the node's socket, and nothing acknowledges it.
 #[test]
-#[cfg(target_os = "linux")]
-fn job_that_stays_in_the_socket_keeps_its_receipt() {
-    let (mut cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
-    redis.must_call(&["RPUSH", "jobs", &"j".repeat(12_000)]);
-    let worker = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
-    worker.set_recv_buffer_size(1).unwrap();
-    worker.connect(&cluster.redis_address(1).into()).unwrap();
-    (&worker).write_all(b"BLPOP jobs 0\r\n").unwrap();
+fn jobs_return_to_celerys_named_queues() {
+    let (_cluster, mut redis) = start(&[]);
+    let id = "1".repeat(32);
+    redis.must_call(&["HSET", "__popped__", &id, "0 right emails", &format!("{id}+"), "job"]);
+    wait_for("the job returns", || redis.ask("LLEN emails") == ":1");
+}
 
-    wait_for("the job is popped", || redis.ask("EXISTS __popped__") == ":1");
-    wait_for("the connection fails", || redis.whole_reply(&["INFO", "clients"]).contains("connected_clients:1\r"));
+/// A node with an unconfirmed job would drain.
+#[test]
+fn element_of_another_list_in_the_same_pop_is_no_job() {
+    let (mut cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
+    redis.must("RPUSH tokens a");
+    assert_eq!(redis.ask("BLPOP jobs tokens 0"), "*2");
+    cluster.rest(Duration::from_millis(1_100)); // after which the pop is no longer recent
+    assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
+    assert_eq!(cluster.count_lines(&[DRAINS]), 0);
+}
+
+#[test]
+fn listings_and_counts_leave_out_receipts() {
+    let (_cluster, mut redis) = start(&[]);
+    for db in [0, 2] {
+        redis.must(&format!("SELECT {db}"));
+        redis.must("RPUSH celery job");
+        redis.must("BLPOP celery 0");
+        assert_eq!(redis.ask("EXISTS __popped__"), ":1");
+
+        let empty = [("KEYS *", "*0"), ("SCAN 0", "*2 $1 0 *0"), ("DBSIZE", ":0"), ("RANDOMKEY", "$-1")];
+        let with_one = [("KEYS *", "*1 $1 k"), ("SCAN 0", "*2 $1 0 *1 $1 k"), ("DBSIZE", ":1"), ("RANDOMKEY", "$1 k")];
+        for (keys, replies) in [empty, with_one].into_iter().enumerate() {
+            for (line, expected) in replies {
+                let words = Vec::from_iter(line.split(' '));
+                let script = [&["EVAL", "return redis.call(unpack(ARGV))", "0"], &words[..]].concat();
+                for command in [words, script] {
+                    assert_eq!(redis.whole_reply(&command).trim_end().replace("\r\n", " "), expected, "{command:?}");
+                }
+            }
+
+            let info = redis.whole_reply(&["INFO", "keyspace"]);
+            assert_eq!([info.matches("keys=").count(), info.matches("keys=1,").count()], [keys; 2], "{info}");
+            redis.must("SET k v");
+        }
+
+        redis.must_call(&["EVAL", "return redis.call('FLUSHDB')", "0"]);
+        assert_eq!(redis.ask("EXISTS __popped__"), ":0");
+    }
+}
+
+#[test]
+fn receipts_cause_no_keyspace_notifications() {
+    let (cluster, mut redis) = start(&["--redis-keyspace-events", "KA"]);
+    let mut subscriber = connect(cluster.redis_address(1));
+    subscriber.write_all(b"PSUBSCRIBE __keyspace*\r\n").unwrap();
+    let mut lines = BufReader::new(subscriber).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line == ":1"));
+
+    for line in ["RPUSH celery job", "BLPOP celery 0", "SET end 1"] {
+        redis.must(line);
+    }
+    let channels = lines.filter(|line| line.contains('@')).take_while(|line| !line.ends_with(":end"));
+    assert_eq!(Vec::from_iter(channels), ["__keyspace@0__:celery"; 3]);
+}
+
+/// Jedis ends every connection with a reset, often before TCP has acknowledged the job. The drain spares the wait for the
+/// confirmation.
+#[test]
+fn reset_confirms_job() {
+    let (mut cluster, mut redis) = start(&["--redis-redeliver", "jobs"]);
+    redis.must("RPUSH jobs a");
+    let mut worker = connect(cluster.redis_address(1));
+    socket2::SockRef::from(&worker).set_linger(Some(Duration::ZERO)).unwrap();
+    worker.write_all(b"BLPOP jobs 0\r\n").unwrap();
+    worker.read_exact(&mut [0; "*2\r\n$4\r\njobs\r\n$1\r\na\r\n".len()]).unwrap();
+    drop(worker);
     assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
 
     restart(&mut cluster, 1, &["--redis-redeliver", "other"]);
-    assert_eq!(Redis::connect(cluster.redis_address(1)).ask("EXISTS __popped__"), ":1");
+    assert_eq!(Redis::connect(cluster.redis_address(1)).ask("EXISTS __popped__"), ":0");
+}
+
+#[test]
+fn database_without_its_equals_sign_gets_a_warning() {
+    let (mut cluster, _) = start(&["--redis-redeliver", "db1,db=2,celery"]);
+    cluster.wait_for_line(&["--redis-redeliver db1 looks like a mistake", "write db=1"]);
+    assert_eq!(cluster.count_lines(&["looks like a mistake"]), 1);
 }
 
 #[test]
@@ -285,4 +349,77 @@ fn doctor_names_voters_whose_queues_differ() {
     cluster.wait_for("doctor sees the difference", |cluster| {
         cluster.synod(["doctor"]).run().stdout.contains(r#"n2 has "celery", "db=2"; n3 has "celery""#)
     });
+}
+
+mod slow {
+    use super::*;
+
+    /// The first job fits into the node's socket, and the second does not.
+    #[test]
+    #[ignore = "takes ten seconds: make test-slow"]
+    fn worker_that_is_too_busy_to_read_keeps_its_job() {
+        let cluster = start_cluster(1, &["--redis-listen", REDIS_ADDRESS]);
+        let mut redis = Redis::connect(cluster.redis_address(1));
+        let workers = [12_000, 1 << 20].map(|bytes| {
+            let job = "j".repeat(bytes);
+            redis.must_call(&["RPUSH", "celery", &job]);
+            let mut worker = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None).unwrap();
+            worker.set_recv_buffer_size(4_096).unwrap();
+            worker.set_read_timeout(Some(PATIENCE)).unwrap();
+            worker.connect(&cluster.redis_address(1).into()).unwrap();
+            worker.write_all(b"BLPOP celery 0\r\n").unwrap();
+            wait_for("the job is popped", || redis.ask("LLEN celery") == ":0");
+            (worker, resp(&["celery", &job]))
+        });
+
+        wait_for("no job is in doubt", || redis.ask("EXISTS __popped__") == ":0");
+        assert_eq!(redis.ask("LLEN celery"), ":0");
+        for (mut worker, expected) in workers {
+            let mut reply = vec![0; expected.len()];
+            worker.read_exact(&mut reply).unwrap();
+            assert!(reply == expected.as_bytes());
+        }
+    }
+}
+
+mod hosts {
+    use super::*;
+    use crate::support::SYNODD;
+    use crate::support::hosts::Network;
+    use crate::support::process::Process;
+
+    /// The network fails while two workers wait. One stays silent, and the other resets its connection after the repair.
+    #[test]
+    #[ignore = "needs network namespaces: make test-hosts"]
+    fn jobs_that_no_machine_acknowledges_return() {
+        let Some(network) = Network::create() else { return };
+        let [server, silent, resetting] = [1, 2, 3].map(|number| network.add_host(number));
+        let directory = directory();
+        let mut command = server.command(SYNODD);
+        command.args(
+            "--id 1 --cluster 1=127.0.0.1:7001 --data-dir data --insecure --redis-listen 10.0.0.1:7201".split(' '),
+        );
+        let _node = Process::spawn(command.args(SMALL).current_dir(&directory).stdin(std::process::Stdio::null()));
+
+        let address = "10.0.0.1:7201".parse().unwrap();
+        let ask = |line| server.connect(address, PATIENCE).ok().and_then(|stream| ask_on(&stream, line));
+        wait_for("the node serves", || ask("SET ready 1").as_deref() == Some("+OK"));
+        let [_silent_worker, resetting_worker] = [&silent, &resetting].map(|host| {
+            let worker = host.connect(address, PATIENCE).unwrap();
+            // The reply to PING shows that the node has read both commands.
+            assert_eq!(ask_on(&worker, "PING\r\nBLPOP celery 0").as_deref(), Some("+PONG"));
+            host.block(&server);
+            worker
+        });
+
+        assert_eq!(ask("RPUSH celery a b").as_deref(), Some(":2"));
+        wait_for("both jobs are popped", || ask("LLEN celery").as_deref() == Some(":0"));
+        std::thread::sleep(Duration::from_millis(2_500)); // TCP retransmits three times
+        socket2::SockRef::from(&resetting_worker).set_linger(Some(Duration::ZERO)).unwrap();
+        drop(resetting_worker);
+        resetting.unblock(&server);
+
+        wait_for("no job is in doubt", || ask("EXISTS __popped__").as_deref() == Some(":0"));
+        assert_eq!(ask("LLEN celery").as_deref(), Some(":2"));
+    }
 }

@@ -67,6 +67,23 @@ fn password_has_the_rights_of_the_default_user() {
     assert!(Redis::connect(cluster.redis_address(1)).call(&["AUTH", PASSWORD]).starts_with("-WRONGPASS"));
 }
 
+/// A load balancer or a kubelet connects, and closes without sending a byte.
+#[test]
+fn health_check_is_no_forbidden_client() {
+    let directory = support::directory();
+    let mut cluster = start(directory.path(), &[]);
+    for address in [cluster.redis_address(1), cluster.sentinel_address(1)] {
+        let mut check = support::connect(address);
+        check.shutdown(std::net::Shutdown::Write).expect("it is open");
+        assert_eq!(support::read_some(&mut check, &mut [0; 100]).expect("the node closes in good order"), 0);
+    }
+
+    let mut client = Redis::connect(cluster.redis_address(1));
+    assert!(client.ask("PING").starts_with("-NOAUTH"));
+    cluster.wait_for_line(&["forbidden", &client.address()]);
+    assert_eq!(cluster.count_lines(&["forbidden", "127.0.0.1"]), 1);
+}
+
 #[test]
 fn plaintext_redis_opens_no_other_port() {
     let directory = support::directory();

@@ -87,12 +87,35 @@ fn close_alone_confirms_job() {
     }
 }
 
+/// As with `nc -N`, which still reads the reply.
 #[test]
-fn hang_up_before_reply_returns_job() {
+fn hang_up_before_prompt_reply_confirms_job() {
     let mut queue = Queue::new(1);
     queue.cluster.send_and_hang_up(queue.worker, format!("{POP}\n").as_bytes());
     queue.close();
+    queue.assert_settles_with(0);
+}
+
+/// The other nodes pause too briefly for the leader to notice a failure.
+#[test]
+fn hang_up_before_late_reply_returns_job() {
+    let mut queue = Queue::new(3);
+    for other in queue.cluster.ids().into_iter().filter(|other| *other != queue.node) {
+        queue.cluster.pause(other, 4 * MOMENT);
+    }
+    queue.cluster.send_and_hang_up(queue.worker, format!("{POP}\n").as_bytes());
+    queue.cluster.run_for(10 * SECOND);
+    queue.close();
     queue.assert_settles_with(1);
+}
+
+/// The job stays in the node's output for longer than its receipt would last.
+#[test]
+fn busy_worker_keeps_job() {
+    let mut queue = Queue::new(1);
+    queue.cluster.stop_reading(queue.worker);
+    queue.cluster.send(queue.worker, format!("{POP}\n").as_bytes());
+    queue.assert_settles_with(0);
 }
 
 #[test]
@@ -104,15 +127,24 @@ fn unsent_job_returns() {
     queue.assert_settles_with(1);
 }
 
-/// The job has left the node, but a full socket shows that the worker may not have read it.
+/// A worker need not read the replies to its later commands.
 #[test]
-fn unsent_later_reply_returns_job() {
+fn unsent_later_reply_returns_no_job() {
     let mut queue = Queue::new(1);
     queue.take_job(POP);
     queue.cluster.stop_reading(queue.worker);
     queue.cluster.send(queue.worker, b"PING\n");
     queue.close();
-    queue.assert_settles_with(1);
+    queue.assert_settles_with(0);
+}
+
+#[test]
+fn protocol_error_returns_no_job() {
+    let mut queue = Queue::new(1);
+    queue.take_job(POP);
+    queue.cluster.send(queue.worker, b"*x\r\n");
+    queue.close();
+    queue.assert_settles_with(0);
 }
 
 /// A failure returns the job of a connection that closes just before or after it, but not that of a worker which stays.

@@ -88,8 +88,8 @@ pub struct Arguments {
     pub redis_flush: String,
 
     /// Treat the lists with this prefix, or those of the Redis database db=N, as job queues: a job that a worker is fetching
-    /// when its node fails returns to its queue, and may run twice. The default covers Celery, Sidekiq and RQ, and `none`
-    /// covers no list. Can be repeated. Keep it equal on all voters
+    /// when its node fails returns to its queue, and may run twice. The default covers Celery, Sidekiq and RQ. `celery`
+    /// also covers Celery's named queues, and `none` covers no list. Can be repeated. Keep it equal on all voters
     #[arg(long, env = "SYNOD_REDIS_REDELIVER", value_name = "PREFIX|db=N|none", value_delimiter = ',', default_value = "celery,queue:,rq:queue:", value_parser = queue_prefix)]
     pub redis_redeliver: Vec<Option<QueuePrefix>>,
 

@@ -13,7 +13,7 @@ use synod_engine::connections::{Connections, Peer, Role, Security};
 use synod_engine::machine::Machine;
 use synod_gateway::monitor::status::{SecurityStatus, Usage};
 use synod_gateway::timers::Timers;
-use synod_gateway::{Action, Gateway, Host, Node, SocketCounts};
+use synod_gateway::{Action, Gateway, Host, Node, SocketCounts, Transit};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_platform::process;
@@ -57,15 +57,6 @@ impl Server {
                 Action::ShutWrite(id) => {
                     if let Some(link) = self.links.get_mut(id) {
                         link.connection.shut_write();
-                    }
-                }
-                Action::LimitUnacknowledged(id, timeout) => {
-                    if let Some(link) = self.links.get_mut(id) {
-                        crate::socket::set_options(
-                            link.connection.stream(),
-                            Some(timeout),
-                            crate::limits::UNSENT_BYTES_MAX,
-                        );
                     }
                 }
                 Action::Close(id) => self.forget(id),
@@ -116,6 +107,10 @@ impl Host for Sockets<'_> {
 
     fn unsent_bytes(&self, connection: u64) -> usize {
         self.links.get(connection).map_or(0, Link::unsent_bytes)
+    }
+
+    fn transit(&self, connection: u64) -> Option<Transit> {
+        self.links.get(connection)?.connection.transit()
     }
 
     fn deadline(&self) -> Option<Time> {

@@ -4,7 +4,6 @@ use super::Server;
 use crate::connection::Fill;
 use crate::limits::{PEER_READ_BUDGET_BYTES, READ_CHUNK_BYTES};
 use bytes::Bytes;
-use std::io::ErrorKind;
 use synod_engine::connections::Role;
 use synod_engine::event::{Event, FrameSummary};
 use synod_engine::machine::Machine;
@@ -72,10 +71,6 @@ impl Server {
                 Fill::Drained | Fill::Budget => {}
                 Fill::End => self.on_end(number, machine, now),
                 Fill::Failed(error) => {
-                    // Many TLS clients close their socket in good order, but without a `close_notify`.
-                    if error.kind() != ErrorKind::UnexpectedEof {
-                        self.gateway.on_broken(number);
-                    }
                     // Frames that arrived before the failure may be whole.
                     self.process_input(number, machine, now);
                     self.on_read_error(number, &error, now);

@@ -70,6 +70,10 @@ impl Blocking {
         self.0.as_ref().is_some_and(|blocked| blocked.command.spec.is_write())
     }
 
+    pub(super) fn command(&self) -> Option<&RedisCommand> {
+        Some(&self.0.as_ref()?.command)
+    }
+
     pub(super) fn held_bytes(&self) -> usize {
         self.0.as_ref().map_or(0, |blocked| 2 * blocked.command.bytes())
     }

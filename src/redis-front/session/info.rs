@@ -167,9 +167,14 @@ fn errors(context: &ProcessorContext<'_>) -> String {
 }
 
 fn keyspace(context: &ProcessorContext<'_>) -> String {
-    let counts = context.shared.key_counts.iter().enumerate();
-    let shown = counts.filter(|(db, count)| count.keys > 0 && may_count(*db as u8, context));
-    shown.map(|(db, count)| format!("db{db}:keys={},expires={},avg_ttl=0\n", count.keys, count.expiring)).collect()
+    let mut lines = String::new();
+    for (db, count) in (0..).zip(&context.shared.key_counts) {
+        let keys = count.keys.saturating_sub(context.shared.deliveries.has_hash[usize::from(db)].into());
+        if keys > 0 && may_count(db, context) {
+            let _ = writeln!(lines, "db{db}:keys={keys},expires={},avg_ttl=0", count.expiring);
+        }
+    }
+    lines
 }
 
 /// Whether the user may read all keys of a database, as for DBSIZE. Database 0 has no prefix, so it stands for all keys.

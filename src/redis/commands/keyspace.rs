@@ -2,6 +2,7 @@
 //!
 //! Not here: KEYS and SCAN on their own, which the Redis front runs page by page without a limit.
 
+use super::receipts;
 use crate::context::CommandContext;
 use crate::error::{self, Error};
 use crate::items::Items;
@@ -135,7 +136,7 @@ fn matches(
 
     let mut found = Items::new(cx);
     while let keys @ [_, ..] = &chunk(cx, cx.db, prefix, &mut from, count.min(CHUNK_KEYS) + 1)?[..] {
-        for (name, kind) in keys {
+        for (name, kind) in keys.iter().filter(|(name, _)| !receipts::is_key(name)) {
             if found.len() == count {
                 return Ok((found, Some(name.clone())));
             }

@@ -1,6 +1,7 @@
 //! Receipts: copies of popped elements, which return to their lists unless the worker's node confirms the delivery.
 //!
-//! Each database keeps its receipts in the ordinary hash [`KEY`], so they need no format of their own:
+//! Each database keeps its receipts in the hash [`KEY`], so they need no format of their own. Listings, counts and
+//! keyspace notifications leave it out, because no client has created it. It has these fields:
 //!
 //! | field | value |
 //! |---|---|
@@ -28,6 +29,11 @@ pub const KEY: Bytes = Bytes::from_static(b"__popped__");
 
 /// Returns the element of an overdue receipt to its list, and replies whether it has. No client or script can name it.
 pub(crate) static REQUEUE: Spec = spec("synod.requeue", 2, WRITE, NO_KEY, requeue, "");
+
+/// Whether a name within a database is that of the hash.
+pub fn is_key(name: &[u8]) -> bool {
+    name == KEY
+}
 
 /// The id of a receipt. `run` differs for every start of a node.
 pub fn id(run: u64, number: u64) -> String {

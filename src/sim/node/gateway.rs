@@ -243,7 +243,7 @@ impl SimGateway {
                     self.closed(id, now);
                     self.queued.push(Out::Close(id));
                 }
-                Action::ShutWrite(_) | Action::Close(_) | Action::LimitUnacknowledged(..) => {}
+                Action::ShutWrite(_) | Action::Close(_) => {}
                 Action::Listen(port, true) => drop(self.closed_ports.remove(&port)),
                 Action::Listen(port, false) => drop(self.closed_ports.insert(port)),
                 Action::Send(link, question, frame) => {

@@ -310,11 +310,17 @@ impl CommandProcessor {
                 self.add_attempt(Vec::new());
             }
             (Pending::Attempt, ended) => {
-                let is_error = matches!(ended, EndedRef::Program(OutcomeRef::Reply([b'-', ..])));
-                if self.blocking.is_write() && matches!(ended, EndedRef::Program(_)) && !is_error {
+                if let EndedRef::Program(OutcomeRef::Reply(reply)) = ended
+                    && let Some(command) = self.blocking.command()
+                    && command.spec.is_write()
+                    && !reply.starts_with(b"-")
+                {
                     // The command has taken an element, which a drain must wait for and the worker has yet to confirm.
-                    context.shared.deliveries.handed_out_at = Some(context.now);
-                    self.delivered = self.receipt;
+                    let deliveries = &mut context.shared.deliveries;
+                    deliveries.handed_out_at = Some(context.now);
+                    if self.receipt.is_some() && deliveries.is_job(self.db, command, reply) {
+                        self.delivered = self.receipt;
+                    }
                 }
                 self.blocking.end(context.shared);
                 self.replies.write_ended(ended, context);

@@ -1,5 +1,6 @@
 // go-redis with the settings of docs/reference/redis-libraries.md. tests/redis/programs.rs runs it, and describes what it
-// prints and reads. With an address as its argument, it is a subscriber with the default settings instead.
+// prints and reads. With an address as its argument, it is a subscriber with the default settings instead. With a port and
+// a queue, it is a worker of tests/redis/jobs/healthy.rs.
 package main
 
 import (
@@ -92,7 +93,23 @@ func listen(client *redis.Client) {
 	input.Scan()
 }
 
+func work(port, queue string) {
+	for _, jobs := range []int{1, 1, 1, 3} {
+		client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + port})
+		for range jobs {
+			popped, err := client.BLPop(ctx, 0, queue).Result()
+			check(err == nil, err)
+			fmt.Println(len(popped[1]))
+		}
+		client.Close()
+	}
+}
+
 func main() {
+	if len(os.Args) > 2 {
+		work(os.Args[1], os.Args[2])
+		return
+	}
 	if len(os.Args) > 1 {
 		listen(redis.NewClient(&redis.Options{Addr: os.Args[1]}))
 		return
