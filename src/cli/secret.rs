@@ -1,76 +1,55 @@
 //! The secret of this program's user, from `SYNOD_SECRET` or the file that `SYNOD_SECRET_FILE` names. There is no flag:
 //! everybody on the machine can see the arguments of a process.
 
-use std::ffi::{OsStr, OsString};
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::ffi::OsString;
+use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
-use synod_command::text;
-use synod_proto::wire::Secret;
+use synod_client::Security;
 
 const VARIABLE: &str = "SYNOD_SECRET";
 const FILE_VARIABLE: &str = "SYNOD_SECRET_FILE";
-/// The mode bits that a file with a secret must not have. Its group may read it: systemd's `LoadCredential` and
-/// Kubernetes' `fsGroup` give the mode 0440, on a mount where it cannot be changed.
-const OPEN_TO_OTHERS: u32 = 0o027;
-/// A file with a secret is shorter.
-const FILE_BYTES_MAX: u64 = 4096;
 
-/// The secret in the environment. `None`: there is none.
+/// Whether the environment names a secret.
+pub(super) fn is_in_environment() -> bool {
+    [VARIABLE, FILE_VARIABLE].into_iter().filter_map(std::env::var_os).any(|value| is_set(&value))
+}
+
+/// Adds the secret in the environment, if there is one.
 ///
 /// # Errors
 /// The variable or the file has no secret, or others can read the file. The message does not repeat the secret.
-pub(super) fn from_environment() -> io::Result<Option<Secret>> {
-    secret(std::env::var_os(VARIABLE), std::env::var_os(FILE_VARIABLE))
+pub(super) fn add_from_environment(security: Security) -> io::Result<Security> {
+    add(security, std::env::var_os(VARIABLE), std::env::var_os(FILE_VARIABLE))
 }
 
-/// An empty variable counts as unset.
-fn secret(text: Option<OsString>, file: Option<OsString>) -> io::Result<Option<Secret>> {
-    let is_set = |value: &OsString| !value.as_bytes().trim_ascii().is_empty();
+fn add(security: Security, text: Option<OsString>, file: Option<OsString>) -> io::Result<Security> {
     match (text.filter(is_set), file.filter(is_set)) {
-        (None, None) => Ok(None),
-        (Some(text), None) => parse(text.as_bytes(), VARIABLE).map(Some),
-        (None, Some(file)) => read(&file).map(Some),
+        (None, None) => Ok(security),
+        (Some(text), None) => match text.to_string_lossy().trim_ascii().parse() {
+            Ok(secret) => Ok(security.with_secret(secret)),
+            Err(error) => Err(io::Error::other(format!("{VARIABLE} has no secret: {error}"))),
+        },
+        (None, Some(file)) => {
+            let named = |error: io::Error| io::Error::new(error.kind(), format!("{FILE_VARIABLE}={error}"));
+            security.with_secret_file(file).map_err(named)
+        }
         (Some(_), Some(_)) => {
             Err(io::Error::other(format!("{VARIABLE} and {FILE_VARIABLE} are both set: unset one of them")))
         }
     }
 }
 
-fn read(file: &OsStr) -> io::Result<Secret> {
-    let name = format!("{FILE_VARIABLE}={}", file.display());
-    let failed = |error: io::Error| io::Error::new(error.kind(), format!("{name}: {error}"));
-
-    let path = Path::new(file);
-    let status = fs::metadata(path).map_err(failed)?;
-    if status.is_file() && status.mode() & OPEN_TO_OTHERS != 0 {
-        let words = format!(
-            "{name}: its mode is {:04o}, but only its owner may write it, and only its owner and group may read it; \
-             `chmod 600 {}` changes that, or `defaultMode: 0440` in Kubernetes",
-            status.mode() & 0o7777,
-            path.display()
-        );
-        return Err(io::Error::other(words));
-    }
-
-    let mut text = Vec::new();
-    let file = File::open(path).map_err(failed)?;
-    file.take(FILE_BYTES_MAX).read_to_end(&mut text).map_err(failed)?;
-    let text = text::decode(text).map_err(|cause| io::Error::other(format!("{name} has no secret: {cause}")))?;
-    parse(text.as_bytes(), &name)
-}
-
-fn parse(text: &[u8], name: &str) -> io::Result<Secret> {
-    let text = String::from_utf8_lossy(text.trim_ascii());
-    text.parse().map_err(|error| io::Error::other(format!("{name} has no secret: {error}")))
+/// An empty variable counts as unset.
+fn is_set(value: &OsString) -> bool {
+    !value.as_bytes().trim_ascii().is_empty()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
     use std::os::unix::fs::PermissionsExt;
+    use synod_proto::wire::Secret;
 
     #[test]
     fn the_secret_comes_from_one_place() {
@@ -81,16 +60,17 @@ mod tests {
         let set_mode = |mode| fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
         let text = OsString::from(known.text());
         let file = path.clone().into_os_string();
+        let secret = |text, file| add(Security::default(), text, file);
         let error = |text: Option<&OsString>, file: Option<&OsString>| {
             secret(text.cloned(), file.cloned()).unwrap_err().to_string()
         };
         set_mode(0o600);
-        assert_eq!(secret(None, None).unwrap(), None);
-        assert_eq!(secret(Some("".into()), Some(" ".into())).unwrap(), None);
-        assert_eq!(secret(Some(text.clone()), None).unwrap(), Some(known.clone()));
+        secret(None, None).unwrap();
+        secret(Some("".into()), Some(" ".into())).unwrap();
+        secret(Some(text.clone()), None).unwrap();
         for mode in [0o600, 0o400, 0o440, 0o640] {
             set_mode(mode);
-            assert_eq!(secret(None, Some(file.clone())).unwrap(), Some(known.clone()));
+            secret(None, Some(file.clone())).unwrap();
         }
         assert!(error(Some(&text), Some(&file)).contains("unset one"));
         for mode in [0o644, 0o444, 0o660, 0o602] {

@@ -74,22 +74,18 @@ impl TlsFlags {
         let load = |own| Security::tls(ca, own).map_err(|error| error.to_string());
         let is_per_node = own.as_ref().is_some_and(|(certificate, _)| own_id::is_per_node(certificate));
         let mut security = load(if is_per_node { None } else { own })?;
-        let secret = secret::from_environment().map_err(|error| error.to_string())?;
 
         // In a container, `synod` may inherit the TLS variables of `synodd`. Nodes refuse a client that shows a node's
         // certificate, so such a certificate is left out.
         let node = security.holder().filter(|holder| matches!(holder, Who::Node(_)));
         if let Some(node) = node.map(|node| node.to_string()).or(is_per_node.then(|| "a node".into())) {
             security = load(None)?;
-            if secret.is_none() {
+            if !secret::is_in_environment() {
                 self.explain(&node);
             }
         }
 
-        Ok(match secret {
-            Some(secret) => security.with_secret(secret),
-            None => security,
-        })
+        secret::add_from_environment(security).map_err(|error| error.to_string())
     }
 
     /// In a container, the variables of `synodd` are also those of `synod`. Nodes refuse a client with the certificate of
@@ -101,6 +97,11 @@ impl TlsFlags {
              --tls-key of a user",
             file.display()
         ));
+    }
+
+    /// The file with the trusted CAs. `None`: connections are not encrypted.
+    pub(super) fn ca(&self) -> Option<&Path> {
+        self.tls_ca.as_deref()
     }
 
     /// The given files, by flag and variable.

@@ -8,8 +8,8 @@ use socket2::SockRef;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use synod_proto::wire::Frame;
 use synod_proto::wire::frame::{self, HELLO_BYTES_MAX, LONG_FRAME_BYTES_MAX};
+use synod_proto::wire::{Frame, Secret};
 
 /// Capacity of a large output buffer that is kept for later requests.
 const OUT_BYTES_KEPT: usize = 1 << 20;
@@ -26,6 +26,8 @@ pub(super) struct Connection {
     is_dialling: bool,
     /// Whether a HELLO was received. Before that, no longer frame is accepted.
     greeted: bool,
+    /// The secret in the HELLO that was sent.
+    pub(super) secret: Option<Secret>,
     inbox: BytesMut,
     outbox: Vec<u8>,
     /// Number of bytes of `outbox` that were written.
@@ -114,6 +116,7 @@ impl Connection {
             endpoint,
             is_dialling: true,
             greeted: false,
+            secret: None,
             inbox: BytesMut::new(),
             outbox: Vec::new(),
             written: 0,

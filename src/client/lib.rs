@@ -97,6 +97,7 @@ pub mod pool;
 #[cfg(feature = "tools")]
 pub mod probe;
 mod results;
+mod secret_file;
 mod security;
 #[cfg(feature = "tools")]
 pub mod source;
@@ -116,6 +117,8 @@ pub use machine::ClientMachine;
 pub use options::{Options, ReadsFrom};
 pub use outcome::{Cause, End, Failure, Outage};
 pub use pool::{Completion, Pool};
+#[doc(hidden)]
+pub use secret_file::SECRET_MODE_FORBIDDEN;
 pub use security::Security;
 pub use write_id::{NotAWriteId, WriteId};
 

@@ -2,10 +2,12 @@
 
 use super::binding::Binding;
 use super::cluster_id::ClusterId;
+use super::secret_file::SecretFile;
 #[cfg(feature = "tls")]
 use super::tls_files::TlsFiles;
 #[cfg(feature = "tls")]
 use crate::tls::{Expected, Files, LoadError, Session};
+use std::path::Path;
 #[cfg(feature = "tls")]
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -18,13 +20,13 @@ use synod_proto::wire::{Frame, Secret};
 /// the variable `SYNOD_CLUSTER_ID`, if that is set.
 ///
 /// Clones share their files. Changed ones are read again before the next dial, so a program that runs for long can go on
-/// after its certificate or the CA was replaced.
+/// after its secret, its certificate or the CA was replaced.
 #[derive(Clone, Debug, Default)]
 pub struct Security {
     #[cfg(feature = "tls")]
     tls: Option<Arc<TlsFiles>>,
     /// Never sent without TLS.
-    secret: Option<Secret>,
+    secret: Option<SecretSource>,
     pin: Option<ClusterId>,
     /// Whether another client has found `pin`, so that the user may not know of it.
     is_inherited: bool,
@@ -32,6 +34,12 @@ pub struct Security {
     ignores_environment: bool,
     /// The cluster of the first answer to any client with a clone of this. `None`: each client finds its own.
     shared: Option<Arc<OnceLock<ClusterId>>>,
+}
+
+#[derive(Clone, Debug)]
+enum SecretSource {
+    Fixed(Secret),
+    File(Arc<SecretFile>),
 }
 
 impl Security {
@@ -46,8 +54,18 @@ impl Security {
     /// Signs in as the user with this secret. The client sends it to nodes of the cluster, and only over TLS.
     #[must_use]
     pub fn with_secret(mut self, secret: Secret) -> Security {
-        self.secret = Some(secret);
+        self.secret = Some(SecretSource::Fixed(secret));
         self
+    }
+
+    /// As [`Security::with_secret`], with the secret in this file. To rotate the secret, replace the file: the client reads
+    /// it again for each connection, and after a node has refused the old secret.
+    ///
+    /// # Errors
+    /// The file cannot be read or has no secret, or its mode lets others read it or its group write it.
+    pub fn with_secret_file(mut self, file: impl AsRef<Path>) -> io::Result<Security> {
+        self.secret = Some(SecretSource::File(Arc::new(SecretFile::load(file.as_ref())?)));
+        Ok(self)
     }
 
     /// The same, but only nodes of this cluster get requests. Operations fail with [`Cause::Protocol`](crate::Cause) if all
@@ -145,15 +163,21 @@ impl Security {
     }
 
     /// The secret to send on a connection with this protection.
-    pub(super) fn secret(&self) -> Option<&Secret> {
-        if self.is_tls() { self.secret.as_ref() } else { None }
+    pub(super) fn secret(&self) -> Option<Secret> {
+        if !self.is_tls() {
+            return None;
+        }
+        Some(match self.secret.as_ref()? {
+            SecretSource::Fixed(secret) => secret.clone(),
+            SecretSource::File(file) => file.secret(),
+        })
     }
 
     /// Adds the secret to a HELLO.
     pub(super) fn identify(&self, frame: Frame) -> Frame {
-        match (self.secret(), frame) {
-            (Some(secret), Frame::Hello(hello)) => Frame::Hello(hello.with_secret(Some(secret.clone()))),
-            (_, frame) => frame,
+        match frame {
+            Frame::Hello(hello) if self.secret.is_some() => Frame::Hello(hello.with_secret(self.secret())),
+            frame => frame,
         }
     }
 }

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
-use synod_proto::wire::{Frame, RequestOp};
+use synod_proto::wire::{Frame, Hello, HelloKind, Outcome, RefusalCause, RequestOp};
 
 /// Events that one poll returns at most.
 const EVENTS_MAX: usize = 1024;
@@ -410,6 +410,15 @@ impl Pool {
                 next = following.map(Some);
             }
 
+            // A connection keeps the secret with which it began, so a new secret needs a new connection.
+            if let Ok(Some((_, Frame::Reply(reply)))) = &next
+                && is_secret_unknown(&reply.outcome)
+                && self.security.secret() != connection.secret
+            {
+                self.forget(client, endpoint);
+                return self.step(client, now, Input::Lost { endpoint, detail: "the secret was replaced".into() });
+            }
+
             let input = match next {
                 Ok(None) => return,
                 Ok(Some((request_id, frame))) => Input::Frame { endpoint, request_id, frame },
@@ -543,9 +552,13 @@ impl Pool {
                 let place = self.members[client].lines[endpoint].place;
                 if let Some((place, connection)) =
                     place.and_then(|place| Some((place, self.connections[place].as_mut()?)))
-                    && connection.queue(&frame, request_id)
                 {
-                    self.dirty.push(place);
+                    if let Frame::Hello(Hello { kind: HelloKind::Client { secret }, .. }) = &frame {
+                        connection.secret.clone_from(secret);
+                    }
+                    if connection.queue(&frame, request_id) {
+                        self.dirty.push(place);
+                    }
                 }
             }
             Effect::Close { endpoint } => {
@@ -672,6 +685,11 @@ impl Pool {
             self.members[client].machine.on_progress(now, endpoint);
         }
     }
+}
+
+fn is_secret_unknown(outcome: &Outcome) -> bool {
+    let Outcome::NotDone { code, detail, .. } = outcome else { return false };
+    RefusalCause::of(*code, detail) == Some(RefusalCause::UnknownSecret)
 }
 
 #[expect(clippy::disallowed_methods, reason = "a shell of the client reads the clock for its machines")]
