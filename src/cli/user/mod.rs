@@ -9,8 +9,12 @@ use super::{CliError, CliResult, Exit, Global, Output};
 use clap::{Args, Subcommand};
 use file::{commit, lock, prepare, read};
 use serde_json::json;
+use std::fs::{File, Permissions};
 use std::io;
+use std::os::fd::AsFd;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use synod_client::SECRET_MODE_FORBIDDEN;
 use synod_command::console::{print, print_all, print_note, report};
 use synod_command::text::{self, TextError, TextFault, escape};
 use synod_gateway::access::{Grant, SecretHash, User, UserLine, Users, edit};
@@ -120,14 +124,14 @@ Rights:
   admin         everything, such as backups and the debug port";
 const SECRET_HELP: &str = "\
 The secret is printed to standard output and is not stored. `synod` reads it from
-SYNOD_SECRET, or from the file that SYNOD_SECRET_FILE names.";
+SYNOD_SECRET, or from the file that SYNOD_SECRET_FILE names. `>FILE` gets mode 0600.";
 
 pub(super) fn execute(global: &Global, args: &UserArgs) -> CliResult {
     let (file, changed) = match &args.command {
         UserCommand::Add { name, rights, no_secret, reuse_name, file } => {
             let removed_name = if *reuse_name { RemovedName::Reuse } else { RemovedName::Refuse };
             let secret = (!no_secret).then(random_secret).transpose()?;
-            let show = |secret: &Secret| print_all(secret_line(global.output, name, Some(secret)).as_bytes());
+            let show = |secret: &Secret| print_secret(global.output, name, secret);
             let added = add(&file.path, name, secret.as_ref(), rights, removed_name, show);
             if added.is_ok() && secret.is_none() {
                 report(secret_line(global.output, name, None).as_bytes());
@@ -258,7 +262,7 @@ fn add_secret(path: &Path, name: &str, secret: &Secret, output: Output) -> CliRe
     }
 
     let replacement = prepare(path, &edit::with_line(&text, &line))?;
-    print_all(secret_line(output, name, Some(secret)).as_bytes()).map_err(|error| {
+    print_secret(output, name, secret).map_err(|error| {
         CliError::not_done(format!("cannot write the secret to standard output: {error}; it was not added"))
     })?;
     commit(path, replacement)?;
@@ -305,6 +309,22 @@ fn no_such_user(path: &Path, name: &str) -> CliError {
 
 fn rights_of(user: &User) -> Vec<String> {
     user.grants.iter().map(Grant::to_string).collect()
+}
+
+/// Prints a secret. If that goes to a file, others lose their access first, so that the file can serve as
+/// `SYNOD_SECRET_FILE`.
+fn print_secret(output: Output, name: &str, secret: &Secret) -> io::Result<()> {
+    let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let status = stdout.metadata()?;
+    if status.is_file() && status.mode() & SECRET_MODE_FORBIDDEN != 0 {
+        // A file with other content, such as a log, is not this command's own.
+        let is_protected = status.len() == 0 && stdout.set_permissions(Permissions::from_mode(0o600)).is_ok();
+        if !is_protected {
+            print_note("others have access to the file that gets the secret: protect it with `chmod 600`");
+        }
+    }
+
+    print_all(secret_line(output, name, Some(secret)).as_bytes())
 }
 
 /// What `user add` and `user add-secret` print on standard output.
@@ -362,8 +382,7 @@ fn list(output: Output, users: &Users) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::fs::{self, Permissions};
-    use std::os::unix::fs::PermissionsExt;
+    use std::fs;
 
     fn grants(words: &[&str]) -> Vec<Grant> {
         words.iter().map(|word| word.parse().unwrap()).collect()
