@@ -1,11 +1,12 @@
 //! `synod doctor`: what makes a cluster slow or fragile, and what to change.
 //!
 //! * `machine`: before the first start, the machine and the disk of a data directory. `cluster`: all running nodes.
-//!   `network`: what lies between them.
+//!   `network`: what lies between them. `authorities`: the CAs of their certificates.
 //!
 //! Not here: the next step for a cluster that lacks nodes or data (`diagnosis`, the last finding), and why one request
 //! was slow.
 
+mod authorities;
 mod clients;
 mod cluster;
 mod machine;
@@ -171,6 +172,7 @@ pub(super) fn findings(global: &Global, now: &Observation) -> io::Result<Value> 
 fn examine(global: &Global, now: &Observation) -> io::Result<Vec<Finding>> {
     let mut findings = cluster::examine(now);
     findings.extend(clients::examine(global, now)?);
+    findings.extend(authorities::examine(global));
     // A report that cannot be read comes from a build that has changed it.
     let reports = now.reports.as_ref().and_then(|reports| reports.parse().ok());
     findings.extend(reports.into_iter().flat_map(|reports| network::examine(&reports)));
