@@ -9,6 +9,7 @@ use crate::client::{Client, State};
 use crate::cluster::collector::{NoAnswer, Purpose};
 use crate::front::Front;
 use crate::host::{Action, Node};
+use crate::in_flight::RequestEffect;
 use crate::kept_replies::RELEASE_ID;
 use crate::limits::ANSWER_HEAD_BYTES;
 use crate::local_client::Now;
@@ -196,7 +197,14 @@ impl Context<'_> {
 
         let kind = RequestKind::of(op);
         let is_read = !op.has_effect() || op.read_only_txn().is_some();
-        self.client.in_flight.insert(request_id, reserved_bytes, is_read, Arrival { kind, at });
+        let effect = if !is_read {
+            RequestEffect::Writes
+        } else if rights::lists_lease_keys(op) {
+            RequestEffect::ListsLeaseKeys
+        } else {
+            RequestEffect::Reads
+        };
+        self.client.in_flight.insert(request_id, reserved_bytes, effect, Arrival { kind, at });
 
         if !is_accepted {
             self.answer(request_id, op, busy_for(cost.waited));
@@ -217,21 +225,24 @@ impl Context<'_> {
         }
     }
 
-    /// Adds advice to the denial of a new lease. Its id is random unless the client has chosen a prefix, so the user
-    /// may have no right to write it.
+    /// Adds advice to the denial of a lock, or of a new lease. A lease's id is random unless the client has chosen a
+    /// prefix, so the user may have no right to write it.
     #[cold]
     fn advise(&self, op: &RequestOp, denied: Denied) -> Denied {
-        let Some((user, id)) = self.user().zip(rights::granted_lease(op)) else { return denied };
+        let Some(user) = self.user() else { return denied };
 
-        // The lease of a lock is `lock/NAME/…`, and the libraries offer no other prefix for it.
-        if let Some(rest) = id.strip_prefix(lock::PREFIX.as_bytes())
-            && let Some(end) = rest.iter().rposition(|byte| *byte == b'/')
+        // The libraries offer no other prefix for the lease of a lock.
+        if let Some(name) = rights::claimed_lock(op)
+            && !user.may(Right::Write(&[lock::PREFIX.as_bytes(), name].concat()))
         {
-            let right = |prefix: &str| shown(&[b"write=", prefix.as_bytes(), &rest[..end]].concat());
+            let right = |prefix: &str| shown(&[b"write=", prefix.as_bytes(), name].concat());
             let [own, queue] = [lock::PREFIX, lock::QUEUE_PREFIX].map(right);
-            return Denied(format!("{denied}, the lease of a lock: this lock needs the rights {own} and {queue}"));
+            return Denied(format!("{denied}: this lock needs the rights {own} and {queue}"));
         }
 
+        if rights::granted_lease(op).is_none() {
+            return denied;
+        }
         match user.writable_prefix() {
             Some(prefix) => Denied(format!(
                 "{denied}, the id of the new lease: begin the id with a prefix that this user may write, such as {} \
@@ -239,6 +250,17 @@ impl Context<'_> {
                 shown(prefix)
             )),
             None => denied,
+        }
+    }
+
+    /// Replaces a page of a lease's keys by a denial, if the user may not read all of them.
+    #[cold]
+    pub(crate) fn authorize_lease_keys(&self, outcome: &mut Outcome) {
+        if rights::of_lease_keys(outcome, &mut |needed| self.authorize(needed)).is_err() {
+            // The usual denial would name the key.
+            let name = self.user().map_or("this user", |user| &user.name);
+            let detail = format!("{name} may not list the keys of this lease: it has a key that {name} may not read");
+            *outcome = Outcome::NotDone { code: Code::Forbidden, retry_after_ms: 0, detail };
         }
     }
 

@@ -5,6 +5,7 @@ use crate::budget::{Held, Pressure};
 use crate::client::{Client, Limits, State};
 use crate::context::Context;
 use crate::host::{Action, Node};
+use crate::in_flight::RequestEffect;
 use crate::limits::{READ_BUDGET_BYTES, SLOW_READER_CHECK_EVERY, USER_TIMEOUT};
 use crate::monitor::drops::DropReason;
 use crate::port::Port;
@@ -97,17 +98,28 @@ impl Driver<'_> {
     pub(crate) fn reply(&mut self, request: u64, mut reply: Reply) {
         let id = self.context.request_id(request);
         let now = self.context.now;
+
+        // Some denials come only with the reply. The others were logged on arrival, and were never in flight.
+        let open = self.context.client.in_flight.remove(request);
+        if let Some(open) = &open {
+            if open.effect == RequestEffect::ListsLeaseKeys {
+                self.context.authorize_lease_keys(&mut reply.outcome);
+            }
+            if let Outcome::NotDone { code: Code::Forbidden, detail, .. } = &reply.outcome {
+                self.context.log_denial(detail);
+            }
+        }
         let Context { client, shared, .. } = &mut self.context;
 
         // `client.requests` counts reads, writes and denied requests. A Redis session counts its commands itself.
         let mut is_counted = matches!(reply.outcome, Outcome::NotDone { code: Code::Forbidden, .. });
-        if let Some(open) = client.in_flight.remove(request) {
+        if let Some(open) = open {
             is_counted |= open.arrival.kind.is_some();
             // `write-that-ran-is-answered`: only a request that has changed nothing can still be refused.
             let bytes = answer_bytes(&reply);
             let budget = &shared.budget;
             let fits = budget.has_room_for_answer(bytes.saturating_sub(open.answer_bytes));
-            if !fits && (open.is_read || has_large_value(&reply)) {
+            if !fits && (open.effect != RequestEffect::Writes || has_large_value(&reply)) {
                 reply.outcome = busy_for(Duration::ZERO);
                 shared.budget.refused_at = Some(now);
                 self.session.on_reply_dropped(bytes);

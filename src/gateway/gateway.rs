@@ -77,6 +77,10 @@ impl Gateway {
         new_front: impl FnOnce(&mut Shared) -> F,
     ) -> Gateway {
         let mut shared = Shared::new(config, users, seed, unix_us);
+        if let Some(users) = &shared.users {
+            shared.inputs.push(Input::WritableKeys(users.writable_keys()).into());
+        }
+
         Gateway {
             table: Table::default(),
             front: Box::new(new_front(&mut shared)),
@@ -130,6 +134,7 @@ impl Gateway {
             self.shared.inputs.push(Input::ForbidWatches { watches }.into());
         }
 
+        self.shared.inputs.push(Input::WritableKeys(users.writable_keys()).into());
         self.shared.users = Some(users);
         self.front.on_event(Event::UsersChanged);
     }

@@ -17,9 +17,18 @@ pub(crate) struct OpenRequest {
     id: u64,
     /// The bytes that it has reserved for its reply.
     pub(crate) answer_bytes: usize,
-    /// Whether the request changes nothing, so that it can still be refused when its reply arrives.
-    pub(crate) is_read: bool,
+    pub(crate) effect: RequestEffect,
     pub(crate) arrival: Arrival,
+}
+
+/// What a request does, which decides whether it can still be refused when its reply arrives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestEffect {
+    Writes,
+    /// It changes nothing, so a reply that finds no memory may be dropped.
+    Reads,
+    /// It is a read whose reply names keys that were not authorized yet.
+    ListsLeaseKeys,
 }
 
 impl InFlight {
@@ -40,9 +49,9 @@ impl InFlight {
         self.place(id).is_ok()
     }
 
-    pub(crate) fn insert(&mut self, id: u64, answer_bytes: usize, is_read: bool, arrival: Arrival) {
+    pub(crate) fn insert(&mut self, id: u64, answer_bytes: usize, effect: RequestEffect, arrival: Arrival) {
         let (Ok(place) | Err(place)) = self.place(id);
-        let request = OpenRequest { id, answer_bytes, is_read, arrival };
+        let request = OpenRequest { id, answer_bytes, effect, arrival };
         if place == self.requests.len() {
             self.requests.push_back(request);
         } else {
@@ -81,7 +90,7 @@ mod tests {
         let at = Time::ZERO;
         for id in [5, 9, 7, 1] {
             assert!(!in_flight.contains(id), "{id}");
-            in_flight.insert(id, 10 * id as usize, true, Arrival { kind, at });
+            in_flight.insert(id, 10 * id as usize, RequestEffect::Reads, Arrival { kind, at });
             assert!(in_flight.contains(id), "{id}");
         }
         assert_eq!(in_flight.remove(7).map(|request| request.answer_bytes), Some(70));

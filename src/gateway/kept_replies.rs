@@ -152,6 +152,7 @@ mod tests {
     #[test]
     fn the_machine_learns_the_user_of_each_write() {
         let mut bench = Bench::new(Some(USERS));
+        bench.gateway.inputs().clear();
         for name in ["ann", "bob", "ann"] {
             let client = bench.connect(Port::Binary, name);
             bench.send(client, &frame::encode_to_bytes(&Frame::Request(write(1, 1)), 1));

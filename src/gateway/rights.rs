@@ -3,13 +3,16 @@
 //! Every `match` is exhaustive and names all fields that could hold a key (`permit-every-key`), so a new operation
 //! without a right does not compile.
 //!
+//! Two requests reach keys that they do not name. The list of a lease's keys is checked when its answer arrives
+//! ([`of_lease_keys`]), and the leader checks a revoke (`revoke-needs-every-key`).
+//!
 //! Not here: which rights a user has ([`access`](crate::access)), and the rights for commands that make no request (each
 //! protocol).
 
 use crate::access::Right;
 use synod_proto::kv::txn::{Description, Operation};
-use synod_proto::kv::{Action, Condition, LeaseQuery, Op, Query, Txn};
-use synod_proto::wire::RequestOp;
+use synod_proto::kv::{Action, Answer, Condition, LeaseQuery, Op, Query, Txn, lock};
+use synod_proto::wire::{Outcome, RequestOp, Served};
 use synod_redis::leader_load;
 
 /// Calls `check` for each right that a request needs, until one is denied.
@@ -31,6 +34,29 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
     }
 }
 
+/// Whether a request lists the keys of a lease, so that its answer must pass [`of_lease_keys`].
+#[inline]
+pub(crate) fn lists_lease_keys(op: &RequestOp) -> bool {
+    let (RequestOp::Query(query) | RequestOp::QueryStale { query, at_least: _ }) = op else { return false };
+    let query = if let Query::At { query, revision: _ } = query { &**query } else { query };
+    matches!(query, Query::Leases(LeaseQuery::Keys { .. }))
+}
+
+/// Calls `check` for each key that a page of a lease's keys reveals, until one is denied.
+pub(crate) fn of_lease_keys<'a, E>(
+    outcome: &'a Outcome,
+    check: &mut dyn FnMut(Right<'a>) -> Result<(), E>,
+) -> Result<(), E> {
+    if let Outcome::Done(Served::Done(done) | Served::StaleDone { done, .. }) = outcome
+        && let Answer::Page(page) = &done.answer
+    {
+        for key in page.entries.iter().map(|entry| &entry.key).chain(&page.next) {
+            check(Right::Read(key))?;
+        }
+    }
+    Ok(())
+}
+
 /// The id of the lease, if a request only creates one. The right to write that id is then all that it needs.
 pub(crate) fn granted_lease(op: &RequestOp) -> Option<&[u8]> {
     let Some(Op::Txn(txn)) = op.write() else { return None };
@@ -38,6 +64,16 @@ pub(crate) fn granted_lease(op: &RequestOp) -> Option<&[u8]> {
         ([], [Action::Grant { lease, .. }], []) => Some(lease),
         _ => None,
     }
+}
+
+/// The name of the lock for which a request creates a lease. The id of such a lease is `lock/NAME/…`.
+pub(crate) fn claimed_lock(op: &RequestOp) -> Option<&[u8]> {
+    let Some(Op::Txn(txn)) = op.write() else { return None };
+    txn.actions().find_map(|action| {
+        let Action::Grant { lease, .. } = action else { return None };
+        let rest = lease.strip_prefix(lock::PREFIX.as_bytes())?;
+        Some(&rest[..rest.iter().rposition(|byte| *byte == b'/')?])
+    })
 }
 
 fn of_query<'a, E>(query: &'a Query, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
@@ -48,7 +84,11 @@ fn of_query<'a, E>(query: &'a Query, check: &mut dyn FnMut(Right<'a>) -> Result<
         Query::Range(range) | Query::Changes { range, after: _ } | Query::Leases(LeaseQuery::Range(range)) => {
             check(Right::ReadRange(range))
         }
-        Query::Leases(LeaseQuery::Keys { lease, start: _ }) => check(Right::Read(lease)),
+        Query::Leases(LeaseQuery::Keys { lease, start }) => {
+            check(Right::Read(lease))?;
+            // A refusal shows that a foreign key follows `start`, so a free choice of `start` would reveal its name.
+            if start.is_empty() { Ok(()) } else { check(Right::Read(start)) }
+        }
         Query::RevisionAt(_) => Ok(()), // no secret: every answer shows a revision
         Query::At { query, revision: _ } => of_query(query, check),
     }
@@ -83,7 +123,6 @@ fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>
     }
 }
 
-/// A revoke needs no right to the keys that it removes: whoever attached them could write both them and the lease.
 fn of_action<'a, E>(action: &'a Action, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
     let Description { target, operation, lease, name: _, value: _, ttl: _ } = action.describe();
     match operation {

@@ -16,7 +16,7 @@ use std::process::Command;
 use std::time::Duration;
 use synod_client::blocking::{Client, Error, Lock, LockOptions, Once};
 use synod_client::lock::{HOLDERS_MAX, TTL_MIN};
-use synod_client::{Cause, End};
+use synod_client::{Cause, End, Failure};
 use synod_command::SINGLE_CHILD_HELP;
 use synod_command::console::{Notes, print_error};
 use synod_proto::kv::txn::TTL_MS_MAX;
@@ -161,12 +161,16 @@ fn obtain(client: &mut Client, global: &Global, args: &LockArgs, notes: &Notes) 
         LockOptions { ttl: args.ttl, wait: args.wait(), holder: args.holder.clone().unwrap_or_else(owner::describe) };
 
     let mut is_announced = false;
-    if io::stderr().is_terminal()
-        && !options.wait.is_zero()
-        && let Some(owner) = owner::to_wait_for(client, name, args.holders, args.keep.is_some())?
-    {
-        notes.print_error(format!("{}; waiting", owner.words));
-        is_announced = true;
+    if io::stderr().is_terminal() && !options.wait.is_zero() {
+        match owner::to_wait_for(client, name, args.holders, args.keep.is_some()) {
+            Ok(Some(owner)) => {
+                notes.print_error(format!("{}; waiting", owner.words));
+                is_announced = true;
+            }
+            // The claim is refused too, and its refusal names all rights that the lock needs.
+            Ok(None) | Err(Error::NotDone(Failure { cause: Cause::Code(Code::Forbidden), .. })) => {}
+            Err(error) => return Err(error),
+        }
     }
 
     // A shorter wait ends with a message of its own.

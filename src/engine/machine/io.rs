@@ -2,6 +2,7 @@
 
 use super::admission::memory::Memory;
 use super::admission::quota::Quota;
+use super::admission::revokes::WritableKeys;
 use super::eviction::CachePrefix;
 use super::survey::Survey;
 use crate::kv::query::PAGE_BYTES;
@@ -115,6 +116,8 @@ pub enum Input {
     PinWatch { id: RequestId },
     /// The users of these watches may not read their keys any more.
     ForbidWatches { watches: Vec<RequestId> },
+    /// A users file was put in force. Without users, there is no such input.
+    WritableKeys(WritableKeys),
     /// All inputs of this turn were stepped: close the batch, and begin a round of confirmation for waiting reads.
     Gathered,
     /// All records up to this one are durable. [`Directive::Append`] numbers them from 1 in each process.

@@ -64,6 +64,7 @@ pub use admission::delays::{QUEUE_WAIT_MAX, busy_for};
 pub use admission::memory::{Memory, is_quota_lowered};
 pub use admission::quota::{Quota, QuotaView};
 pub use admission::reply_room::SMALL_REPLY_BYTES;
+pub use admission::revokes::WritableKeys;
 pub(crate) use apply_guard::catch_panic;
 pub use applying::Applier;
 pub use bounds::Bounded;

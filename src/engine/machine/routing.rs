@@ -199,6 +199,7 @@ impl Machine {
             }
             // The rule is turned off, as in a lesson, so the watches wrongly continue.
             Input::ForbidWatches { .. } => return,
+            Input::WritableKeys(keys) => return clients.writes.set_writable_keys(keys),
             Input::Resign => self.resign(now, directives),
             Input::Shutdown => {
                 self.shutdown.get_or_insert(Shutdown::begin(now));

@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 use synod_command::lexer::{self, Word};
+use synod_engine::machine::WritableKeys;
+use synod_proto::kv::Range;
 use synod_proto::wire::{RefusalCause, Secret};
 
 /// Longest name of a user, bytes.
@@ -103,6 +105,17 @@ impl Users {
             Identity::Certificate(name) => name,
         };
         self.users.get(name).map(|line| &line.user)
+    }
+
+    /// What each user may write, for the rights that only the leader can check.
+    pub(crate) fn writable_keys(&self) -> WritableKeys {
+        let writable = |grant: &Grant| match grant {
+            Grant::Write(keys) => Some(keys.clone()),
+            Grant::Admin => Some(Range::default()),
+            Grant::Read(_) | Grant::Monitor => None,
+        };
+        let of_user = |user: &User| (user.name.clone(), user.grants.iter().filter_map(writable).collect());
+        WritableKeys(self.iter().map(of_user).collect())
     }
 
     /// Lets the node's Redis password identify the user `default`, with the rights that the file gives.

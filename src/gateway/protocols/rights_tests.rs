@@ -10,9 +10,9 @@ use bytes::Bytes;
 use synod_command::{DataCommand, FaultCommand};
 use synod_paxos::NodeId;
 use synod_paxos::{LogTime, Slot};
-use synod_proto::kv::{Action, Condition, LeaseQuery, Op, Query, Txn};
-use synod_proto::kv::{Expect, Range, Test, Ttl};
-use synod_proto::wire::{Frame, RequestOp};
+use synod_proto::kv::{self, Action, Condition, LeaseQuery, Op, Query, Txn};
+use synod_proto::kv::{Answer, Done, Entry, Expect, Range, Test, Ttl, Versioned};
+use synod_proto::wire::{Frame, Outcome, RequestOp, Served};
 use synod_proto::wire::{InitRequest, MembersOp, MembersRequest};
 use synod_proto::wire::{Request, Secret, frame};
 
@@ -64,7 +64,7 @@ fn next_write(last: Option<&Op>) -> Option<Op> {
         Some(Op::Del { .. }) => Op::Cas { key, expect: Expect::Version(1), value, want_previous },
         Some(Op::Cas { .. }) => Op::Settle,
         Some(Op::Settle) => Op::Txn(Box::default()),
-        Some(Op::Txn(_)) => Op::Load(Box::new(synod_proto::kv::Load {
+        Some(Op::Txn(_)) => Op::Load(Box::new(kv::Load {
             key,
             kind: 1,
             continues: None,
@@ -217,6 +217,24 @@ fn attaching_needs_the_right_to_write_both_the_key_and_the_lease() {
             let op = RequestOp::Write(Op::Txn(Box::new(Txn::of(action))));
             let verdict = of_request(&op, &mut |needed| users.judge(&identity(1), needed));
             assert_eq!(verdict.is_ok(), is_allowed, "{op:?}");
+        }
+    }
+}
+
+#[test]
+fn page_of_a_lease_needs_the_right_to_every_key_that_it_shows() {
+    let stale = RequestOp::QueryStale { query: LeaseQuery::keys(KEY).into(), at_least: Slot(1) };
+    assert!(lists_lease_keys(&stale) && !lists_lease_keys(&RequestOp::Query(Query::Keys(vec![KEY]))));
+
+    let users = users();
+    for (key, next, is_allowed) in [("app/1", "app/2", true), ("a", "app/2", false), ("app/1", "staff/1", false)] {
+        let value = Versioned { value: Bytes::new(), created: 1, version: 1 };
+        let entries = vec![Entry { key: key.into(), value, ttl_ms: None }];
+        let page = kv::Page { entries, next: Some(next.into()), ..kv::Page::default() };
+        let done = Done { slot: Slot(1), revision: 1, answer: Answer::Page(Box::new(page)) };
+        for served in [Served::Done(done.clone()), Served::StaleDone { done, age_ms: 0 }] {
+            let verdict = of_lease_keys(&Outcome::Done(served), &mut |needed| users.judge(&identity(2), needed));
+            assert_eq!(verdict.is_ok(), is_allowed, "{key} {next}");
         }
     }
 }

@@ -12,6 +12,7 @@
 //! | the leader, on arrival | it was delayed on its way, or the queue has stalled | `delays` |
 //! | | the protocol version in force lacks what it needs | `machine::upgrade` |
 //! | the leader, in a batch | its client may have given up, or its reading of log time is wrong | `delays`, `validity` |
+//! | | it revokes a lease with a key that its user may not write | `revokes` |
 //! | | it is a program, and there are too many client records | `places` |
 //! | | it needs the slow queue, which has no place or no time for it | `queues`, `delays` |
 //! | | a voter cannot spare the memory to apply it | `memory`, `capacity` |
@@ -39,6 +40,7 @@ pub(super) mod places;
 pub(super) mod queues;
 pub(super) mod quota;
 pub(super) mod reply_room;
+pub(super) mod revokes;
 mod validity;
 
 pub(super) use chosen::refused;

@@ -8,6 +8,7 @@ use super::proposed_batch::{ProposedBatch, Waiter};
 use super::runner::{Call, Runner};
 use super::write_queue::QueuedWrite;
 use crate::kv::{Author, Command, Held, Op, OpenLength, OpenValues, ReplacedKeys, Stored, WriteCost, native_footprint};
+use crate::machine::admission::revokes::{Attachments, WritableKeys};
 use crate::machine::admission::{Shortage, check_valid_until, memory};
 use crate::machine::refusals::refuse;
 use crate::program::Allowance;
@@ -38,6 +39,7 @@ pub(super) struct Forming<'a> {
     /// The number of writes in the open entries.
     open_writes: usize,
     values: OpenValues,
+    attachments: Attachments,
     /// What the first `scanned_bytes` of the batch may replace. Only an edit of a paged string brings the two up to date.
     replaced: RefCell<ReplacedKeys>,
     scanned_bytes: Cell<usize>,
@@ -78,6 +80,7 @@ impl<'e> Forming<'e> {
             cost: WriteCost::default(),
             open_writes,
             values: OpenValues::default(),
+            attachments: Attachments::default(),
             replaced: RefCell::default(),
             scanned_bytes: Cell::new(0),
             large_replies: BTreeMap::new(),
@@ -102,9 +105,24 @@ impl<'e> Forming<'e> {
             cost: self.cost,
             copied_bytes: self.copied_bytes,
             values: self.values,
+            attachments: self.attachments,
             replaced: OnceCell::new(),
             large_replies: self.large_replies,
         }
+    }
+
+    /// `revoke-needs-every-key`: checks the leases that a write revokes, and notes its attachments for later revokes.
+    pub(super) fn check_leases(
+        &mut self,
+        write: &QueuedWrite,
+        writable: &WritableKeys,
+        proposed: &BTreeMap<Slot, ProposedBatch>,
+    ) -> Result<(), Outcome> {
+        let Op::Txn(txn) = &write.command.op else { return Ok(()) };
+        let open = proposed.values().map(|open| &open.attachments).chain([&self.attachments]);
+        writable.check_revokes(txn, &write.author, self.next.state, open)?;
+        self.attachments.note(txn);
+        Ok(())
     }
 
     /// Adds a write to the batch. A program is run first, and its effects are added in its place. `behind` is the

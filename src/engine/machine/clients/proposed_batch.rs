@@ -4,6 +4,7 @@
 
 use super::reply::{Requester, reply};
 use crate::kv::{OpenValues, ReplacedKeys, State, Stored, WriteCost};
+use crate::machine::admission::revokes::Attachments;
 use crate::machine::agreement::Agreement;
 use crate::machine::io::Directive;
 use bytes::Bytes;
@@ -22,6 +23,8 @@ pub(in crate::machine) struct ProposedBatch {
     /// The size of the values that its programs have copied.
     pub(super) copied_bytes: usize,
     pub(super) values: OpenValues,
+    /// Empty at a node without users.
+    pub(super) attachments: Attachments,
     /// Filled when a later write edits a paged string.
     pub(super) replaced: OnceCell<ReplacedKeys>,
     /// The replies that are too large for the entry, by the index of their command.
@@ -46,6 +49,7 @@ impl ProposedBatch {
             cost,
             copied_bytes: 0,
             values: OpenValues::default(),
+            attachments: Attachments::default(),
             replaced: OnceCell::new(),
             large_replies: BTreeMap::new(),
         }

@@ -20,6 +20,7 @@ use super::slow_queue::{Job, Kind};
 use super::write_queue::{QueuedWrite, WriteQueue};
 use crate::kv::{Answer, Applied, Command, Done, Op, State, WriteCost};
 use crate::machine::admission::availability::not_yet;
+use crate::machine::admission::revokes::WritableKeys;
 use crate::machine::admission::{Admission, delays, places, refused};
 use crate::machine::agreement::Agreement;
 use crate::machine::eviction::{Backlog, Evictor};
@@ -48,6 +49,8 @@ pub(in crate::machine) struct Writes {
     pub(super) programs: Programs,
     pub(in crate::machine) evictor: Evictor,
     pub(in crate::machine) large_replies: LargeReplies,
+    /// `None`: this node has no users.
+    writable_keys: Option<WritableKeys>,
     /// No batch is proposed while the programs of the open ones have copied this many bytes into the overlay.
     copied_bytes_max: usize,
     /// The following limits come from [`Settings`].
@@ -72,6 +75,7 @@ impl Writes {
             programs: Programs::new(settings.seed, settings.overlay_bytes),
             evictor: Evictor::new(settings.seed, settings.batch_bytes),
             large_replies: LargeReplies::default(),
+            writable_keys: None,
             copied_bytes_max: Share::OpenCopies.bytes(None),
             window_slots: settings.window_slots,
             window_bytes: settings.window_bytes,
@@ -84,6 +88,10 @@ impl Writes {
     pub(in crate::machine) fn fit_memory(&mut self, memory_bytes: Option<u64>) {
         self.copied_bytes_max = Share::OpenCopies.bytes(memory_bytes);
         self.large_replies.memory_bytes = memory_bytes;
+    }
+
+    pub(in crate::machine) fn set_writable_keys(&mut self, keys: WritableKeys) {
+        self.writable_keys = Some(keys);
     }
 
     pub(super) fn queue(&self) -> &WriteQueue {
@@ -227,6 +235,10 @@ impl Writes {
             let in_time =
                 delays::check_age(runner.service_time(now), write.deadline, now.since(write.since), self.queued_max);
             let offered = if let Err(refusal) = in_time {
+                Err(refusal)
+            } else if let Some(writable) = &self.writable_keys
+                && let Err(refusal) = forming.check_leases(&write, writable, &self.proposed)
+            {
                 Err(refusal)
             } else if write.program().is_none() || write.attempt != Attempt::First || runner.has_time(Kind::Write) {
                 forming.add(&write, self.queue.programs(), &self.proposed, &mut self.programs, runner)
