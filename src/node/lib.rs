@@ -48,6 +48,7 @@ mod address;
 mod certificates;
 pub mod certs;
 pub mod cluster_list;
+mod cluster_name;
 mod connection;
 mod election_log;
 pub mod environment;

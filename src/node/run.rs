@@ -1,5 +1,6 @@
 //! A node from start to end: combines directory, sockets and machine, and runs turns until it is asked to stop.
 
+use super::cluster_name::{self, MistypedName};
 use super::limits::SHUTDOWN_TIMEOUT;
 use super::ownership;
 use super::restart;
@@ -49,6 +50,9 @@ pub enum StartError {
     /// The node had more security at its last start.
     #[error("{0}")]
     LessSecure(#[source] LessSecure),
+    /// A new directory would get a cluster name that is probably a mistake.
+    #[error("{0}")]
+    MistypedName(#[source] MistypedName),
     /// The sockets cannot be used.
     #[error("{0}")]
     Server(#[source] ServerError),
@@ -154,6 +158,7 @@ impl Node {
         // This precedes the check of the addresses, whose refusal would suggest `--insecure` for a lost TLS setting.
         let disk = Disk::new(&config.data_dir);
         secured_directory::check(&disk, &config)?;
+        cluster_name::check(&config).map_err(StartError::MistypedName)?;
 
         let wanted = config.max_connections;
         let room = rlimit::raise(wanted);
@@ -345,6 +350,7 @@ impl StartError {
     pub fn exit_code(&self) -> u8 {
         match self {
             StartError::LessSecure(_)
+            | StartError::MistypedName(_)
             | StartError::Server(
                 ServerError::NotLoopback(_)
                 | ServerError::Parent(_)
