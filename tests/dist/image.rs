@@ -230,6 +230,8 @@ fn single_container_takes_a_password() {
         let set = ["SET", "color", "blue"];
         let replies = redis(&host, &host, 6379, &[&set, &["AUTH", "the-password-of-the-shell"], &set]);
         assert!(replies[0].starts_with("-NOAUTH") && replies[1..] == ["+OK", "+OK"], "{replies:?}");
+        let (code, said) = attempt(&mut node.exec(&["synod", "backup", "--force", "/var/lib/synod/backup"]));
+        assert_eq!(code, 0, "{said}");
         node.stop();
     }
 }
