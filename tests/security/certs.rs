@@ -1,5 +1,6 @@
 //! `synod certs`, and every command of `synod` with the certificate of a user.
 
+use crate::support::ports::Ports;
 use crate::support::run::{self, Ran, Run};
 use crate::support::{TLS, TestCluster, start_cluster};
 use std::ffi::OsString;
@@ -81,6 +82,22 @@ fn every_command_connects_with_the_certificate_of_a_user_and_mistakes_are_named(
         check(&admin, words, input, (code, part));
     }
     check_mistakes(&cluster, directory.path());
+    check_key_usage(&admin, directory.path());
+}
+
+/// `doctor` names a CA without a key usage, and has no complaint about that of `synod certs`.
+fn check_key_usage(admin: &[(&str, OsString)], directory: &Path) {
+    let (_, own) = admin.iter().find(|(name, _)| *name == "SYNOD_TLS_CA").expect("the cluster has TLS");
+    let both = directory.join("both.crt");
+    fs::write(&both, fs::read_to_string(own).expect("a CA") + include_str!("plain-ca.crt")).expect("a file");
+
+    let said = synod(admin, &["doctor", "--tls-ca", both.to_str().expect("a name in UTF-8")], "").stdout;
+    let complaints = Vec::from_iter(said.lines().filter(|line| line.contains("Python refuses")));
+    let [complaint] = complaints[..] else { panic!("{said}") };
+    assert!(
+        complaint.starts_with("hint    CA 2") && complaint.contains("lacks the key usage keyCertSign, so"),
+        "{said}"
+    );
 }
 
 /// What a user has to change is in the message.
@@ -92,6 +109,13 @@ fn check_mistakes(cluster: &TestCluster, directory: &Path) {
     };
     check(&only(&["ENDPOINTS"]), &["get", "a"], "", (6, "give --tls-ca"));
     check(&only(&["ENDPOINTS", "CA"]), &["get", "a"], "", (6, "give --tls-cert"));
+
+    // Beside a single node, two of the default endpoints are unused.
+    let unused = Ports::reserve();
+    let endpoints = format!("{},127.0.0.1:{}", cluster.addresses()[0], unused.base);
+    let said = synod(&[], &["backup", "-", "--endpoints", &endpoints], "").shows(5, "give --tls-ca").stderr;
+    assert!(!said.contains("salvage"), "{said}");
+
     check(&only(&["ENDPOINTS", "CERT", "KEY"]), &["get", "a"], "", (2, "--tls-cert needs --tls-ca"));
     check(&only(&["ENDPOINTS", "CA", "KEY"]), &["status"], "", (2, "--tls-key needs --tls-cert"));
     let other = directory.join("other");

@@ -81,6 +81,19 @@ fn open_port_beyond_loopback_is_refused() {
 }
 
 #[test]
+fn new_cluster_refuses_a_name_with_quotes_or_a_comment() {
+    let place = Place::new();
+    for name in ["\"prod\"", "prod # the live one"] {
+        place.node("").env("SYNOD_CLUSTER_NAME", name).run_with("").shows(2, "--cluster-name");
+        assert!(place.files().is_none(), "{name}");
+    }
+
+    // A cluster that has such a name keeps it.
+    place.assert_starts("--cluster-name=\"prod\"", "TLS off");
+    place.node("").env("SYNOD_CLUSTER_NAME", "\"prod\"").run_with("").reports(0, "listening on");
+}
+
+#[test]
 fn missing_flag_turns_no_security_off() {
     let place = Place::new();
     place.assert_starts("", "TLS off; users off");
