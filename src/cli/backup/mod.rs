@@ -115,15 +115,21 @@ pub(super) fn execute(global: &Global, args: &BackupArgs) -> CliResult {
         }
         (_, Some(Cause::Protocol)) => return refuse(end.to_string()),
         // The cluster is unavailable. A stranded node may still have the last copy of the data in its memory.
-        (_, cause) => match last_copy(&global.statuses(&global.endpoints, global.timeout).unwrap_or_default()) {
-            Some(node) => Wanted { floor: Slot::ZERO, stranded: Some(node) },
-            None if cause == Some(Cause::NoEndpoint) => {
-                print_error(&end.to_string());
-                print_error(exit::CHECK_ENDPOINTS);
-                return refuse(format!("if the nodes cannot start, {SALVAGE}"));
+        (_, cause) => {
+            let statuses = global.statuses(&global.endpoints, global.timeout).unwrap_or_default();
+            let is_refused = statuses.iter().any(|status| status.as_ref().is_err_and(|why| why.refusal().is_some()));
+            match last_copy(&statuses) {
+                Some(node) => Wanted { floor: Slot::ZERO, stranded: Some(node) },
+                // A node runs, and the fault is this client's TLS. The other endpoints may be defaults that nobody uses.
+                None if cause == Some(Cause::NoEndpoint) && is_refused => return refuse(end.to_string()),
+                None if cause == Some(Cause::NoEndpoint) => {
+                    print_error(&end.to_string());
+                    print_error(exit::CHECK_ENDPOINTS);
+                    return refuse(format!("if the nodes cannot start, {SALVAGE}"));
+                }
+                None => return refuse(format!("the cluster is unavailable: {end}; if that lasts, {SALVAGE}")),
             }
-            None => return refuse(format!("the cluster is unavailable: {end}; if that lasts, {SALVAGE}")),
-        },
+        }
     };
 
     let mut copy = PartialFile::new(BackupFile::create(target, args.force)?);
