@@ -39,6 +39,7 @@ pub(super) struct BackupFile {
 /// A finished backup.
 #[derive(Debug)]
 pub(super) struct Written {
+    /// The header of the file, with counts that leave out flushed keys.
     header: Header,
     bytes: u64,
 }
@@ -163,7 +164,8 @@ impl BackupFile {
         backup::set_date(reopen(&self.file)?, &path, unix_ms)?;
         self.file.sync().map_err(|source| failed("sync", source))?;
 
-        let header = backup::prove(reopen(&self.file)?, &path)?.header;
+        let proven = backup::prove(reopen(&self.file)?, &path)?;
+        let header = Header { summary: proven.unflushed, ..proven.header };
         if (header.summary.slot, header.summary.content) != (slot, content) {
             let what = format!("it is not the expected snapshot of slot {slot} with digest {content:016x}");
             return Err(backup::not_what_it_says(&path, what));

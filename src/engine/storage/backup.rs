@@ -25,11 +25,12 @@
 use super::error::{Damage, DamageKind, Failure, OpenError};
 use super::files::{File, Files};
 use super::snapshot::{Header, SnapshotReader, SnapshotWriter, TRAILER_BYTES, publish, temporary_name};
-use crate::kv::REVISION_GAP;
 use crate::kv::digest::Digest;
-use crate::kv::item::Summary;
+use crate::kv::item::{ItemRef, Summary};
 use crate::kv::snapshot::Checker;
+use crate::kv::{REVISION_GAP, databases};
 use crc32fast::Hasher;
+use std::collections::BTreeMap;
 use std::io::IoSlice;
 use synod_proto::versions::Capability;
 use synod_proto::wire::bytes::COUNT_MAX;
@@ -46,6 +47,8 @@ pub const MIN_REVISION_MAX: u64 = 9_000_000_000_000_000;
 pub struct Proven {
     /// The header of the backup.
     pub header: Header,
+    /// Its summary without the keys that a flush has made absent, but had not removed yet.
+    pub unflushed: Summary,
     /// The header of the snapshot that the new cluster begins with.
     pub(super) beginning: Header,
 }
@@ -68,6 +71,7 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
     // One pass checks the backup as it is, and computes the summary of its data alone, which the new cluster gets.
     let mut whole = Checker::new(header.summary);
     let mut keys = Checker::new(restored);
+    let mut flushed = FlushedKeys::default();
     loop {
         let at = reader.at();
         let Some(block) = reader.next_block()? else {
@@ -75,6 +79,7 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
             break;
         };
         let checked = block.for_each(|item| {
+            flushed.add(item);
             let among_keys = if item.is_data() { keys.add(item) } else { Ok(()) };
             whole.add(item).and(among_keys).map_err(|error| error.to_string())
         });
@@ -88,7 +93,46 @@ pub fn prove_with_min_revision<F: File>(file: F, path: &str, min_revision: u64) 
         members: Vec::new(),
         taken_unix_ms: 0,
     };
-    Ok(Proven { header, beginning })
+    let unflushed = Summary {
+        keys: header.summary.keys - flushed.keys,
+        bytes: header.summary.bytes - flushed.bytes,
+        ..header.summary
+    };
+    Ok(Proven { header, unflushed, beginning })
+}
+
+/// Counts the flushed keys among the items of a snapshot.
+#[derive(Default)]
+struct FlushedKeys {
+    /// The revision before the last flush of each database.
+    revisions: BTreeMap<u8, u64>,
+    /// Whether the last key is flushed.
+    is_in_flushed_key: bool,
+    keys: u64,
+    bytes: u64,
+}
+
+impl FlushedKeys {
+    fn add(&mut self, item: ItemRef<'_>) {
+        match item {
+            ItemRef::Flush(flush) => _ = self.revisions.insert(flush.db, flush.revision),
+            ItemRef::Key { key, value, .. } => self.add_key(key, value.version, value.value.len()),
+            ItemRef::Collection { key, head } => self.add_key(key, head.version, 0),
+            ItemRef::Element { subkey, value } if self.is_in_flushed_key => {
+                self.bytes += (subkey.len() + value.len()) as u64;
+            }
+            _ => {}
+        }
+    }
+
+    fn add_key(&mut self, key: &[u8], version: u64, value_bytes: usize) {
+        let flushed_upto = databases::owner(key).and_then(|db| self.revisions.get(&db));
+        self.is_in_flushed_key = flushed_upto.is_some_and(|revision| version <= *revision);
+        if self.is_in_flushed_key {
+            self.keys += 1;
+            self.bytes += (key.len() + value_bytes) as u64;
+        }
+    }
 }
 
 /// The summary with which the new cluster begins (`restore-raises-revision`). `None`: the revision would be too high.
@@ -207,7 +251,7 @@ mod tests {
     use super::super::snapshot::{Loading, snapshot_name};
     use super::*;
     use crate::kv::testing::Programs;
-    use crate::kv::{Action, Op, State, Txn};
+    use crate::kv::{Action, Effect, Op, State, Txn};
     use std::time::Duration;
     use synod_paxos::Slot;
 
@@ -240,6 +284,24 @@ mod tests {
         let (_, restored) = loading.finish().unwrap();
         assert_eq!((restored.leases(), restored.expiring_keys()), (1, 1));
         assert_eq!(restored.next_expiry(), log.state.next_expiry());
+    }
+
+    #[test]
+    fn flushed_keys_are_left_out_of_the_counts() {
+        let mut log = Programs::new();
+        log.state.raise_version(Capability::Flushes.version());
+        let puts = (0..1_000).map(|number| Action::put(number.to_string(), "old"));
+        log.write(Op::Txn(Box::new(Txn::default().then(puts.chain([Action::put("__db1__:k", "v")])))));
+        log.run(|view| {
+            view.emit(Effect::Create { key: b"set", kind: 1 }).unwrap();
+            view.emit(Effect::Insert { key: b"set", subkey: b"member", value: b"" }).unwrap();
+        });
+        log.run(|view| view.emit(Effect::Flush { databases: 1 }).unwrap());
+
+        let disk = SimDisk::new(1);
+        let proven = proven(&disk, write(&disk, &mut log.state)).unwrap();
+        assert_eq!(proven.header.summary.keys, 502);
+        assert_eq!((proven.unflushed.keys, proven.unflushed.bytes), (1, 10));
     }
 
     fn check_restored(mut state: State) {

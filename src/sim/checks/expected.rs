@@ -151,9 +151,6 @@ impl Expected {
     /// The entry ends.
     pub(super) fn end(&mut self) {
         self.slots.push((self.revision, self.log_time));
-        for lease in &mut self.leases {
-            lease.flushed_keys = self.flushes.keys.values().filter(|item| item.has_lease(&lease.id)).count();
-        }
         if self.leases != self.leases_at(self.slot) {
             self.past_leases.push((self.slot, self.leases.clone()));
         }

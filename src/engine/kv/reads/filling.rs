@@ -24,7 +24,7 @@ pub(in crate::kv) struct Filling {
     key_space: BytesMut,
     /// The page ends when it reaches this size.
     bytes_max: usize,
-    /// Due keys that were passed over. They count towards the keys of a page, which bounds the work for it.
+    /// Keys that were looked up, but are not on the page. They count towards the keys of a page, which bounds the work for it.
     pub(in crate::kv) skipped: u64,
     /// The first expiry among its keys.
     first_expiry: Option<LogTime>,

@@ -4,6 +4,7 @@ use super::filling::{Filled, Filling, bounds_of, range_order};
 use super::old_read::OldRead;
 use crate::kv::history::changes::Recorded;
 use crate::kv::state::State;
+use crate::kv::store::leases::Lease;
 use bytes::Bytes;
 use synod_paxos::ids::LogTime;
 use synod_proto::kv::command::Versioned;
@@ -121,10 +122,22 @@ impl State {
                 && range.content != RangeContent::Count
             {
                 let id = Bytes::copy_from_slice(id);
-                let keys = lease.size.keys as u64;
+                let keys = self.count_keys_of(lease, filling);
                 filling.push_entry(LeaseInfo::new(id, lease.head.ttl_ms, remaining_ms, keys).into_entry());
             }
         });
+    }
+
+    /// The number of keys of `lease` that are not flushed.
+    fn count_keys_of(&self, lease: &Lease, filling: &mut Filling) -> u64 {
+        if !self.has_flushed_keys() {
+            return lease.size.keys as u64;
+        }
+
+        // Each key takes a lookup, so the page ends earlier.
+        filling.skipped += lease.size.keys as u64;
+        let keys = self.store().leases().keys(lease.head.number, b"");
+        keys.filter(|key| !self.store().is_flushed(key)).count() as u64
     }
 
     fn query_lease_keys(&self, id: &[u8], start: &[u8], now: LogTime, filling: &mut Filling) {

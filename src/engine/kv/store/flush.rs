@@ -125,7 +125,7 @@ impl Store {
 
     /// Whether the map still stores `key`, although it is flushed.
     #[inline]
-    pub(super) fn is_flushed(&self, key: &[u8]) -> bool {
+    pub(in crate::kv) fn is_flushed(&self, key: &[u8]) -> bool {
         self.flushes.has_keys() && self.get(key).is_some_and(|stored| self.flushes.of(stored).is_some())
     }
 

@@ -218,6 +218,18 @@ fn flushed_keys_do_not_fill_their_lease() {
 }
 
 #[test]
+fn listed_lease_counts_no_flushed_key() {
+    let mut log = with_keys(3_000);
+    let [flushed, other] = ["z", "__db1__:lock"].map(|key| Action::put_with_lease(key, "", "lease"));
+    txn(&mut log, [Action::grant("lease", SECOND), flushed, other]);
+    flush(&mut log, 1);
+
+    assert!(log.state.store().get(b"z").is_some(), "it is not removed yet");
+    let page = log.state.query(&Query::Leases(LeaseQuery::Range(Range::default())), log.now);
+    assert_eq!(page.entries, [LeaseInfo::new("lease".into(), 1_000, 1_000, 1).into_entry()]);
+}
+
+#[test]
 fn revoke_counts_no_flushed_key() {
     let mut log = with_keys(3_000);
     let [flushed, other] = ["z", "__db1__:lock"].map(|key| Action::put_with_lease(key, "", "lease"));

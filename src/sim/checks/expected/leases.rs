@@ -16,8 +16,6 @@ pub(super) struct Lease {
     pub(super) deadline: LogTime,
     /// An outage has extended it since its last renewal.
     has_grace: bool,
-    /// Its flushed keys count until they are deleted.
-    pub(super) flushed_keys: usize,
 }
 
 const GONE: ActionAnswer = ActionAnswer::Failed(ActionError::NoLease);
@@ -45,7 +43,7 @@ impl Expected {
         }
         let id = id.clone();
         let deadline = LogTime(self.log_time.0 + ttl_ms);
-        self.leases.push(Lease { id, ttl_ms, deadline, has_grace: false, flushed_keys: 0 });
+        self.leases.push(Lease { id, ttl_ms, deadline, has_grace: false });
         ActionAnswer::Done
     }
 

@@ -152,7 +152,7 @@ impl Expected {
             }
             LeaseQuery::Range(range) => {
                 let shown = self.leases_at(slot).iter().map(|lease| {
-                    let count = keys.values().filter(|item| item.has_lease(&lease.id)).count() + lease.flushed_keys;
+                    let count = keys.values().filter(|item| item.has_lease(&lease.id)).count();
                     let info = LeaseInfo::new(lease.id.clone(), lease.ttl_ms, 0, count as u64);
                     let item = Item {
                         value: info.into_entry().value.value,
