@@ -28,9 +28,22 @@ pub(super) struct Usage {
 impl Usage {
     /// The fullest among these statuses. `None`: the user may not read all keys.
     pub(super) fn fullest<'a>(statuses: impl Iterator<Item = &'a StatusView>) -> Option<Usage> {
+        Usage::fullest_by(statuses, |status| status.quota_used_bytes)
+    }
+
+    /// The same after `finish-upgrade`. `None` also if that does not raise the count.
+    pub(super) fn after_upgrade<'a>(statuses: impl Iterator<Item = &'a StatusView>) -> Option<Usage> {
+        let rising = statuses.filter(|status| status.quota_upgraded_bytes > status.quota_used_bytes);
+        Usage::fullest_by(rising, |status| status.quota_upgraded_bytes)
+    }
+
+    fn fullest_by<'a>(
+        statuses: impl Iterator<Item = &'a StatusView>,
+        used: impl Fn(&StatusView) -> Option<u64>,
+    ) -> Option<Usage> {
         let usage = |status: &StatusView| {
             Some(Usage {
-                used: status.quota_used_bytes?,
+                used: used(status)?,
                 quota: status.quota_bytes?,
                 node: status.quota_node?,
                 is_enforced: status.quota_enforced,
@@ -75,6 +88,11 @@ impl Usage {
         format!("the data uses {used}, {share} memory quota of n{node}{cause}{consequence}")
     }
 
+    /// [`Usage::text`] for the result of [`Usage::after_upgrade`].
+    pub(super) fn text_after_upgrade(&self) -> String {
+        format!("after `synod finish-upgrade`, TTLs and collections count more: then {}", self.text())
+    }
+
     pub(super) fn advice(&self) -> &'static str {
         if self.is_lowered {
             "find keys to delete with `synod du`, restart that node to defragment its memory, or give it more"
@@ -84,13 +102,14 @@ impl Usage {
     }
 }
 
-/// Warns before `finish-upgrade`, from which on default quotas count, if the data nearly fills one.
+/// Warns before `finish-upgrade`, if the data nearly fills the quota afterwards.
 pub(super) fn warn_before_upgrade(global: &Global) {
     let answers = global.statuses(&global.endpoints, STATUS_TIMEOUT.min(global.timeout));
     // The upgrade itself reports why nodes cannot be asked.
     let statuses = Vec::from_iter(answers.iter().flatten().flatten().map(StatusView::from_json));
-    let usage = Usage::fullest(statuses.iter());
-    if let Some(usage) = usage.filter(Usage::is_high) {
+    if let Some(usage) = Usage::after_upgrade(statuses.iter()).filter(Usage::is_high) {
+        print_note(format!("synod: warning: {}: {}", usage.text_after_upgrade(), usage.advice()));
+    } else if let Some(usage) = Usage::fullest(statuses.iter()).filter(Usage::is_high) {
         print_note(format!("synod: warning: {}: {}", usage.text(), usage.advice()));
     }
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use std::cmp::Reverse;
 use synod_engine::kv::field_ttls::FieldTtls;
-use synod_engine::kv::{Lifetime, State, Stored, ended_usage, key_usage};
+use synod_engine::kv::{Lifetime, State, Stored, ended_usage};
 use synod_engine::machine::Machine;
 use synod_proto::kv::Range;
 use synod_proto::kv::command::KEY_BYTES_MAX;
@@ -140,7 +140,7 @@ impl SizesQuery {
                 return (keys, Some(name));
             }
             name_bytes += name.len();
-            keys.push(Key { name, stored, bytes: key_usage(name, stored.content()) });
+            keys.push(Key { name, stored, bytes: stored.usage(state.overheads()) });
         }
         (keys, None)
     }
@@ -152,7 +152,7 @@ fn collections(keys: &[Key<'_>], state: &State) -> CollectionSum {
     let mut sum = CollectionSum { history_limit_bytes, ..CollectionSum::default() };
     for key in keys.iter().filter(|key| key.stored.collection().is_some() && !is_staging_key(key.name)) {
         let has_lease = matches!(key.stored.lifetime(), Some(Lifetime::Leased(_)));
-        sum.history_bytes += ended_usage(key.bytes);
+        sum.history_bytes += ended_usage(key.stored);
         sum.unrestorable += u64::from(has_lease || key.name == LIBRARIES);
     }
     sum

@@ -79,6 +79,7 @@ capabilities! {
     8 PacedSnapshots "more data than fits into a node's memory twice",
 
     9 LeaseGrace "leases that outlast an outage",
+    9 CountedTtls "a quota that counts TTLs and small collections in full",
 }
 
 impl Capability {

@@ -72,7 +72,7 @@ mod write_names;
 pub(super) use expected::Contents;
 pub(super) use old_copies::Image;
 pub(super) use outcomes::name_of;
-pub(super) use quota::{KnownQuotas, data_bytes};
+pub(super) use quota::KnownQuotas;
 pub(super) use read_leases::check_read_leases;
 pub(super) use replies::ExpectedReply;
 pub(super) use salvage::Replay;

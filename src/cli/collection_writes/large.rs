@@ -15,6 +15,7 @@ use super::entry::{Entry, unix_ms};
 use super::loads::{Loads, has_large_element};
 use super::requests::{LeaderAnswer, Requests, Stop, number, refusal, write};
 use super::space::{Fit, disk_capacity, is_cached};
+use super::usage::{load_usage, overheads_of, usage_max};
 use crate::cli::Global;
 use crate::cli::diagnosis::STATUS_TIMEOUT;
 use bytes::Bytes;
@@ -25,14 +26,10 @@ use synod_client::probe::Survey;
 use synod_client::{Cause, End, Failure};
 use synod_command::console::Progress;
 use synod_command::render::quote;
-use synod_engine::kv::field_ttls::by_time;
-use synod_engine::kv::{Tree, key_usage};
-use synod_engine::program::Value;
-use synod_paxos::LogTime;
+use synod_engine::kv::Overheads;
 use synod_proto::kv::command::{KEY_BYTES_MAX, VALID_MS_MAX};
-use synod_proto::kv::elements::{STAGING_MARK, elements_bytes};
+use synod_proto::kv::elements::STAGING_MARK;
 use synod_proto::kv::txn::TTL_MS_MAX;
-use synod_proto::kv::typed::EXPIRING_HASH;
 use synod_proto::kv::{Answer, Done, Load, Op, Ttl};
 use synod_proto::units::round_size;
 use synod_proto::wire::{Code, RefusalCause, RequestOp};
@@ -185,7 +182,6 @@ impl Replacer {
 
         self.has_old_content = old_bytes.is_some();
         let old_bytes = old_bytes.unwrap_or(0);
-        let new_bytes = usage_max(entry);
         let staging_key = staging_key(entry);
 
         // A staging key that a killed import has left behind must not count as used space.
@@ -200,6 +196,8 @@ impl Replacer {
         }
 
         let status = self.requests.status();
+        let overheads = overheads_of(&status);
+        let new_bytes = usage_max(entry, overheads);
         // With `--evict`, evictions may make space, so a tight quota is usually no reason to give up staging.
         match Fit::of(&status, old_bytes, new_bytes) {
             Fit::InsteadOfOld if status.evict.is_empty() => Ok(Staged::NoSpaceForBoth),
@@ -214,7 +212,7 @@ impl Replacer {
             {
                 Ok(Staged::Impossible(NO_DISK_SPACE.into()))
             }
-            _ => self.stage(entry, staging_key, old_bytes),
+            _ => self.stage(entry, staging_key, old_bytes, overheads),
         }
     }
 
@@ -240,15 +238,21 @@ impl Replacer {
     }
 
     /// Writes all loads to the staging key, and then has it moved. `old_bytes`: the size of the old content.
-    fn stage(&mut self, entry: &Entry, staging_key: Bytes, old_bytes: u64) -> Result<Staged, Stop> {
+    fn stage(
+        &mut self,
+        entry: &Entry,
+        staging_key: Bytes,
+        old_bytes: u64,
+        overheads: Overheads,
+    ) -> Result<Staged, Stop> {
         let mut loads = Loads::of(entry);
         loads.bytes_max = self.requests.load_bytes();
         let mut version = None;
-        let mut unstaged_bytes = usage_max(entry);
+        let mut unstaged_bytes = usage_max(entry, overheads);
         let ttl = self.staging_ttl(entry);
         while let Some(load) = loads.next() {
             let load = Load { key: staging_key.clone(), continues: version, ttl, ..load };
-            let load_bytes = usage(entry, &load);
+            let load_bytes = load_usage(entry, &load, overheads);
             let op = write(load);
 
             let mut ended = self.requests.run_if_within_quota(op.clone());
@@ -285,9 +289,9 @@ impl Replacer {
             // old one is gone. Otherwise it could destroy the old content, and then fail too. That is known if the
             // unstaged rest is no larger than the old content, but only if some load was staged: without one, the data
             // may even be above the quota.
-            let missing_bytes = load_bytes + loads.map(|load| usage(entry, &load)).sum::<u64>();
+            let missing_bytes = load_bytes + loads.map(|load| load_usage(entry, &load, overheads)).sum::<u64>();
             let fits_alone = (version.is_some() && missing_bytes <= old_bytes)
-                || Fit::of(&self.requests.status(), old_bytes, usage_max(entry)) == Fit::InsteadOfOld;
+                || Fit::of(&self.requests.status(), old_bytes, usage_max(entry, overheads)) == Fit::InsteadOfOld;
             if is_over_quota(&end) && fits_alone {
                 return Ok(Staged::NoSpaceForBoth);
             }
@@ -468,38 +472,6 @@ fn staging_key(entry: &Entry) -> Bytes {
     let run = if entry.has_field_ttls() { RUN.as_str() } else { "" };
     let suffix = format!("{STAGING_MARK}{:08x}{run}", crc32fast::hash(key));
     [&key[..key.len().min(KEY_BYTES_MAX - suffix.len())], suffix.as_bytes()].concat().into()
-}
-
-/// What the elements of a load add to the data, as the quota counts it.
-fn usage(entry: &Entry, load: &Load) -> u64 {
-    let mut bytes = elements_bytes(&load.elements) as u64 + Tree::ELEMENT_OVERHEAD_BYTES * load.elements.len() as u64;
-    if let Content::ExpiringHash(hash) = &entry.content {
-        let expiring = load.elements.iter().filter(|(field, _)| hash.ttl(field) != Ttl::Never);
-        bytes += expiring.map(|(field, _)| ttl_usage(field)).sum::<u64>();
-    }
-    bytes
-}
-
-/// A field's TTL is stored in two elements of equal size.
-fn ttl_usage(field: &[u8]) -> u64 {
-    2 * (by_time(LogTime(0), field).len() as u64 + Tree::ELEMENT_OVERHEAD_BYTES)
-}
-
-/// What a leader of 0.11.0 to 0.13.0 adds to [`key_usage`] when it admits a load.
-const SURPLUS_BYTES: u64 = 224;
-
-/// The space that writing the collection needs. The quota admits each load as if it created the key.
-fn usage_max(entry: &Entry) -> u64 {
-    let (kind, whole, of_ttls) = match &entry.content {
-        Content::String(_) => return 0,
-        Content::Collection(kind, whole) => (*kind as u8, whole, 0),
-        Content::ExpiringHash(hash) => {
-            (EXPIRING_HASH, &hash.fields, hash.ttls.keys().map(|field| ttl_usage(field)).sum())
-        }
-    };
-    let usage = |elements| key_usage(&entry.key, Value::Collection { kind, elements });
-    let empty = Tree::default();
-    usage(whole) + of_ttls + usage(&empty) + 2 * SURPLUS_BYTES
 }
 
 fn is_over_quota(end: &End) -> bool {

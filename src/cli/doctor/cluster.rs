@@ -54,6 +54,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
     }
 
     findings.extend(memory(&members));
+    findings.extend(memory_after_upgrade(&members));
     findings.extend(small_quota(&members));
     findings.extend(members.iter().filter_map(|node| space::small_disk(&node.status)));
     findings.extend(members.iter().filter_map(|node| space::full_replica(&node.status)));
@@ -297,6 +298,18 @@ fn memory(facts: &[&Facts]) -> Option<Finding> {
     })
 }
 
+/// Predicts the higher count that begins with `finish-upgrade`.
+fn memory_after_upgrade(facts: &[&Facts]) -> Option<Finding> {
+    let usage = Usage::after_upgrade(facts.iter().map(|node| &node.status))?;
+    let text = usage.text_after_upgrade();
+    Some(if usage.is_high() {
+        let advice = format!("before you finish the upgrade, {}", usage.advice());
+        Finding::change("upgraded_quota", text, advice).at(usage.node.into())
+    } else {
+        Finding::fine("upgraded_quota", text)
+    })
+}
+
 /// Finds a voter whose quota is far below another's. This is only a hint, because the data may well fit into the
 /// smallest voter.
 fn small_quota(facts: &[&Facts]) -> Option<Finding> {
@@ -526,6 +539,22 @@ mod tests {
     fn frequent_elections_get_a_hint() {
         assert_eq!(findings(|all| all[1].status.recent_elections = Some(6)), []);
         assert_eq!(findings(|all| all[1].status.recent_elections = Some(7)), [(Level::Hint, "elections", None)]);
+    }
+
+    #[test]
+    fn higher_count_after_the_upgrade_is_predicted() {
+        let with_upgraded = |bytes: u64| {
+            findings(|all| {
+                for node in all.iter_mut() {
+                    node.status.quota_bytes = Some(1_000);
+                    node.status.quota_node = Some(2);
+                    node.status.quota_used_bytes = Some(600);
+                    node.status.quota_upgraded_bytes = Some(bytes);
+                }
+            })
+        };
+        assert_eq!(with_upgraded(1_100), [(Level::Change, "upgraded_quota", Some(2))]);
+        assert_eq!(with_upgraded(700), []);
     }
 
     #[test]

@@ -223,6 +223,8 @@ pub struct StatusView {
     pub upgrade_proposed: bool,
     /// The memory that counts towards the quota. Only for users who may read all keys.
     pub quota_used_bytes: Option<u64>,
+    /// What `quota_used_bytes` will be after `synod finish-upgrade`. Only for users who may read all keys.
+    pub quota_upgraded_bytes: Option<u64>,
     /// The lowest quota among the voters.
     pub quota_bytes: Option<u64>,
     /// The voter with the lowest quota.

@@ -101,6 +101,13 @@ impl ClientLog {
         self.apply::<Bytes>(&EntryContent::Version(version));
     }
 
+    /// Keeps no old values, and as few recent changes as the smallest node.
+    pub fn keep_little_history(&mut self) {
+        self.state.set_history_budget(0);
+        self.state.set_ended_budget(0);
+        self.state.fit_memory(Some(0));
+    }
+
     /// The state as a program sees it.
     pub fn view(&self) -> Run<'_> {
         Run::new(&self.state, Overlay::default(), Terms::after(&self.state, self.now, self.unix_ms))

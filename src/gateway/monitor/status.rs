@@ -184,6 +184,7 @@ fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.clock_unix_ms = Some(machine.unix_ms());
 
     view.quota_used_bytes = Some(quota.usage);
+    view.quota_upgraded_bytes = Some(machine.state().upgraded_usage());
     view.quota_bytes = Some(quota.lowest.0);
     view.quota_node = Some(quota.lowest.1.0);
     view.quota_lowered = quota.lowest_limit().is_lowered();

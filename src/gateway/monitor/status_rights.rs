@@ -22,8 +22,17 @@ const PUBLIC: &[&str] = &[
     "certificate_problem", "plain_links", "plain_clients", "plain_seen_ms", "plain_ports", "users", "flush_revisions",
 ];
 /// Fields for users who may read all keys, and so could count them anyway.
-const SIZES: [&str; 8] =
-    ["keys", "data_bytes", "quota_used_bytes", "expiring_keys", "evict", "evicted_keys", "redis_redeliver", "flushes"];
+const SIZES: [&str; 9] = [
+    "keys",
+    "data_bytes",
+    "quota_used_bytes",
+    "quota_upgraded_bytes",
+    "expiring_keys",
+    "evict",
+    "evicted_keys",
+    "redis_redeliver",
+    "flushes",
+];
 /// Fields that need the monitor right: other counts, and what names files.
 const DIAGNOSTIC: [&str; 7] =
     ["history_used_bytes", "ended_collections_used_bytes", "sessions", "watches", "leases", "client_records", "damage"];

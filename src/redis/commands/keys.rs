@@ -9,7 +9,7 @@ use crate::spec::{ALL_KEYS, DENY_OOM, Keys, NO_KEY, ONE_KEY, READ, SUBCOMMAND_KE
 use crate::{database, number};
 use bytes::Bytes;
 use synod_engine::kv::field_ttls::FieldTtls;
-use synod_engine::kv::{Tree, key_usage};
+use synod_engine::kv::{Overheads, Tree};
 use synod_engine::program::Value;
 use synod_proto::kv::Effect;
 use synod_proto::kv::typed::EXPIRING_HASH;
@@ -195,6 +195,10 @@ fn memory_usage(cx: &mut CommandContext<'_>, args: &[Bytes]) -> Result<Reply, Er
         }
     }
     let key = cx.key(&args[0])?;
-    let bytes = cx.get(&key)?.map(|found| key_usage(&key, found.value));
+    let overheads = Overheads::of(|capability| cx.has(capability));
+    let bytes = cx.get(&key)?.map(|found| {
+        let has_ttl = found.deadline.is_some() && found.lease.is_none();
+        overheads.key_usage(&key, found.value, has_ttl)
+    });
     Ok(bytes.map_or(Reply::Null, |bytes| Reply::count(bytes as usize)))
 }

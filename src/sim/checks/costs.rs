@@ -6,7 +6,7 @@
 
 use super::verdict::{CheckResult, fail};
 use std::collections::BTreeMap;
-use synod_engine::kv::{State, WriteCost};
+use synod_engine::kv::{Overheads, State, WriteCost};
 use synod_engine::machine::Machine;
 use synod_paxos::{Entry, NodeId, Slot};
 use synod_proto::kv::{Author, Command};
@@ -17,6 +17,10 @@ use synod_proto::wire::body::command_bytes;
 pub(super) struct Costs {
     /// By the slot and checksum of the entry.
     admitted: BTreeMap<(Slot, u32), WriteCost>,
+    /// The overheads by which each of these entries was admitted. An upgrade may be applied while the entry is open.
+    overheads: BTreeMap<(Slot, u32), Overheads>,
+    /// The overheads of each node after its last turn.
+    last_overheads: BTreeMap<NodeId, Overheads>,
     /// The memory that each chosen entry may take until it is applied, including the data that it adds; bytes.
     memory_bytes: BTreeMap<Slot, u64>,
     /// Number of entries that were checked.
@@ -24,14 +28,24 @@ pub(super) struct Costs {
 }
 
 /// The bytes of a state's data, and those of its cached replies.
-pub(super) fn usage_of(state: &State) -> (u64, u64) {
-    (state.data_usage(), state.usage() - state.data_usage())
+pub(super) fn usage_of(state: &State, overheads: Overheads) -> (u64, u64) {
+    (state.data_usage_with(overheads), state.usage() - state.data_usage())
 }
 
 impl Costs {
     /// A node has ended a turn.
     pub(super) fn on_turn(&mut self, machine: &Machine) {
-        self.admitted.extend(machine.clients().open_costs().map(|(slot, entry, cost)| ((slot, entry.crc), cost)));
+        let after_turn = machine.state().overheads();
+        let before_turn = self.last_overheads.insert(machine.settings().node, after_turn).unwrap_or(after_turn);
+        for (slot, entry, cost) in machine.clients().open_costs() {
+            self.admitted.insert((slot, entry.crc), cost);
+            self.overheads.entry((slot, entry.crc)).or_insert(before_turn);
+        }
+    }
+
+    /// The overheads by which the chosen `entry` is judged, if it follows `state`.
+    pub(super) fn take_overheads(&mut self, slot: Slot, entry: &Entry, state: &State) -> Overheads {
+        self.overheads.remove(&(slot, entry.crc)).unwrap_or(state.overheads())
     }
 
     /// Checks that the chosen `entry` has taken no more than its leader admitted. It has applied `commands`, and

@@ -2,7 +2,7 @@
 
 use super::super::node::SimNode;
 use super::costs::usage_of;
-use super::quota::{Excess, data_bytes};
+use super::quota::Excess;
 use super::replies::check_runs_once;
 use super::verdict::{CheckResult, fail};
 use super::{Checks, SlotState};
@@ -179,8 +179,8 @@ impl Checks {
             }
 
             let excess = Excess::of(slot, content.commands(), &self.programs)?;
-            let data_before = data_bytes(&self.reference);
-            let before = usage_of(&self.reference);
+            let overheads = self.costs.take_overheads(slot, entry, &self.reference);
+            let before = usage_of(&self.reference, overheads);
 
             // The checker has joined the chains by itself: the last part of a whole chain has the batch as its content.
             // The store must agree on which parts complete a chain.
@@ -254,8 +254,9 @@ impl Checks {
                 return fail("lease-ends-whole", format!("slot {slot} leaves {found} leases, it should be {expected}"));
             }
 
-            self.quota.check(slot, entry, excess, data_before, data_bytes(&self.reference))?;
-            self.costs.check(slot, entry, content.commands(), content.authors(), before, usage_of(&self.reference))?;
+            let after = usage_of(&self.reference, overheads);
+            self.quota.check(slot, entry, excess, before.0, after.0)?;
+            self.costs.check(slot, entry, content.commands(), content.authors(), before, after)?;
         }
         Ok(())
     }

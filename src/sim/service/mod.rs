@@ -45,7 +45,6 @@ mod resident;
 mod subscribers;
 mod workers;
 
-use super::checks::data_bytes;
 use super::clients::client::{Mix, SimClient};
 use super::clients::large_strings;
 use super::network::Host;
@@ -62,6 +61,7 @@ use phase::{PATIENCE, STEADY, Service, await_health};
 use refusals::{Cause, REFUSALS, Refusal};
 use resident::Resident;
 use std::time::Duration;
+use synod_engine::kv::Overheads;
 use synod_engine::machine::{Machine, Quota};
 use synod_paxos::time::Time;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
@@ -117,7 +117,7 @@ impl Service<'_> {
         world.cluster.extend_lists();
 
         let machines = world.cluster.nodes.iter().filter_map(|node| node.machine());
-        let data = machines.map(|machine: &Machine| data_bytes(machine.state())).max();
+        let data = machines.map(|machine: &Machine| machine.state().data_usage_with(Overheads::NEWEST)).max();
         let scale = Scale::of(&world.cluster.nodes[0]);
         let bytes = data.unwrap_or(0) + FREE_BYTES;
         let is_explicit = true;

@@ -3,7 +3,7 @@
 use super::folder::{Folder, is_ignored};
 use bytes::Bytes;
 use synod_command::console::counted;
-use synod_engine::kv::{Value, key_usage};
+use synod_engine::kv::string_usage;
 use synod_proto::kv::query::Entry;
 use synod_proto::kv::{TypedValue, lock};
 
@@ -135,7 +135,7 @@ impl Step {
 
     /// What the step adds to the data, as the quota counts it. Negative if it frees space.
     pub(super) fn growth_bytes(&self) -> i64 {
-        let usage = |value: &Bytes| key_usage(&self.key, Value::String(value)).cast_signed();
+        let usage = |value: &Bytes| string_usage(&self.key, value.len()).cast_signed();
         match self.verdict {
             Verdict::Add => usage(&self.new),
             Verdict::Change => usage(&self.new) - usage(&self.old),

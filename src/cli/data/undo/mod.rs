@@ -221,7 +221,7 @@ impl Undo<'_> {
         // One transaction is refused as a whole.
         let status = node_status(&mut self.client).unwrap_or_default();
         if self.summary.transactions > 1 && !self.args.partial {
-            room::check_quota(writes.iter().filter(|write| write.version == 0).map(Write::bytes).sum(), &status)?;
+            room::check_quota(&writes, &status)?;
             if status.users.as_deref() != Some("off") {
                 checks::check_rights(&mut self.client, &writes)?;
             }

@@ -1,6 +1,8 @@
 //! An undo often runs beside a node: in its container, and on its volume. These checks refuse before that node is in danger.
 
+use super::write::Write;
 use crate::cli::collection_writes::space::Fit;
+use crate::cli::collection_writes::usage::overheads_of;
 use crate::cli::{CliError, CliResult};
 use std::cell::Cell;
 use std::io;
@@ -78,8 +80,10 @@ pub(super) fn check_disk(folder: &Path, bytes: u64, status: &StatusView) -> io::
     Err(io::Error::other(format!("it has {free} free, the file takes {bytes}, and a node there would need {of_node}")))
 }
 
-/// Checks that the quota has space for new keys of at least `bytes`.
-pub(super) fn check_quota(bytes: u64, status: &StatusView) -> CliResult<()> {
+/// Checks that the quota has space for the keys that `writes` create.
+pub(super) fn check_quota(writes: &[Write], status: &StatusView) -> CliResult<()> {
+    let created = writes.iter().filter(|write| write.version == 0);
+    let bytes = created.map(|write| write.usage(overheads_of(status))).sum();
     match Fit::of(status, 0, bytes) {
         Fit::Exceeds(quota) if status.evict.is_empty() && bytes > 0 => {
             let [bytes, quota] = [bytes, quota].map(round_size);

@@ -4,10 +4,11 @@
 //! key is absent. So the writes run in [phases](Phase), and each phase begins when the one before it is complete.
 
 use super::state::Operation;
+use crate::cli::collection_writes::usage::{entry_usage, ttl_usage};
 use bytes::Bytes;
-use synod_engine::kv::Tree;
+use synod_engine::kv::{Overheads, Tree, string_usage};
 use synod_proto::kv::command::VALUE_BYTES_MAX;
-use synod_proto::kv::txn::ACTIONS_MAX;
+use synod_proto::kv::txn::{ACTIONS_MAX, Description};
 use synod_proto::kv::{Action, Ttl};
 use synod_redis::dump::Content;
 use synod_redis::layout::Kind;
@@ -86,7 +87,19 @@ impl Write {
         }
     }
 
-    /// About the bytes of its key and value. The quota counts no fewer.
+    /// What its key counts towards the quota afterwards.
+    pub(super) fn usage(&self, overheads: Overheads) -> u64 {
+        match &self.operation {
+            Operation::Action(action) => {
+                let Description { target, value, ttl, .. } = action.describe();
+                let of_ttl = ttl.map_or(0, |ttl| ttl_usage(ttl, overheads));
+                value.map_or(0, |value| string_usage(target, value.len()) + of_ttl)
+            }
+            Operation::Load(entry) => entry_usage(entry, overheads),
+        }
+    }
+
+    /// About the bytes of its key and value.
     pub(super) fn bytes(&self) -> u64 {
         let value_bytes = match &self.operation {
             Operation::Action(action) => action.value().map_or(0, Bytes::len) as u64,

@@ -1,6 +1,7 @@
 //! What a write takes from the cluster, estimated before it is proposed. Applying an entry never uses these numbers.
 //!
-//! * `usage`: the memory that the quota counts, and the most that a write can add to it.
+//! * `usage`: the memory that the quota counts, and the most that a write can add to it. `overheads`: its figures.
+//! * `unloaded`: the usage of stored data that is not loaded yet.
 //! * `open_values`: how long values may become through writes that are not applied yet.
 //! * `replaced`: the keys that such writes may remove or replace.
 //! * `footprint`: the memory that a write needs until it is applied. `work`: the bytes that applying it will copy.
@@ -9,7 +10,9 @@
 
 pub(super) mod footprint;
 pub(super) mod open_values;
+pub(super) mod overheads;
 pub(super) mod replaced;
+pub(super) mod unloaded;
 pub(super) mod usage;
 mod work;
 
@@ -43,7 +46,7 @@ impl WriteCost {
     pub(crate) fn of(command: &Command, state: &State, open: impl Fn(&[u8]) -> OpenLength) -> WriteCost {
         WriteCost {
             log_bytes: command_bytes(command) as u64,
-            data_bytes: growth_max(&command.op),
+            data_bytes: growth_max(&command.op, state.overheads()),
             reply_bytes: state.reply_bytes_max(&command.op, open),
             memory_bytes: 0, // set when the write joins a batch
         }

@@ -17,7 +17,7 @@ use crate::kv::tables::ordered_map::Keyed;
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::LogTime;
 
-/// Memory of a collection's key and head, as the quota counts it.
+/// Memory of a collection's key and head.
 const HEAD_BYTES: u64 = 128;
 /// Memory of a collection's entries in the two tables of [`EndedCollections`].
 const TABLE_BYTES: u64 = 160;
@@ -66,9 +66,11 @@ pub(crate) struct DatedTime {
     pub(in crate::kv) unix_ms: u64,
 }
 
-/// The part of the budget that an ended collection takes, if it has counted `usage` bytes towards the quota.
-pub const fn ended_usage(usage: u64) -> u64 {
-    usage.saturating_add(TABLE_BYTES)
+/// The memory that the collection in `stored` takes in the history once it has ended.
+pub fn ended_usage(stored: &Stored) -> u64 {
+    let (element_bytes, elements) = stored.size();
+    let overhead = HEAD_BYTES + Tree::ELEMENT_OVERHEAD_BYTES * elements + TABLE_BYTES;
+    stored.key().len() as u64 + element_bytes + overhead
 }
 
 impl DatedTime {
@@ -81,9 +83,7 @@ impl DatedTime {
 
 impl EndedCollection {
     fn bytes(&self) -> u64 {
-        let (element_bytes, elements) = self.stored.size();
-        let overhead = HEAD_BYTES + Tree::ELEMENT_OVERHEAD_BYTES * elements;
-        ended_usage(self.stored.key().len() as u64 + element_bytes + overhead)
+        ended_usage(&self.stored)
     }
 
     fn index_entry(&self, offset: u64) -> (u64, u64, u64) {

@@ -212,6 +212,8 @@ pub enum Allowance {
     Move,
     /// Up to the first half of the reserve, for a write that may either help to remove data or add some.
     HalfReserve,
+    /// Up to the first half of the reserve, for a write that adds only TTLs. Those are no new data for the disks.
+    FirstTtl,
     /// All of the reserve.
     Reserve,
     /// Also half of the disks' last space, for a write that fills only the log, as `PUBLISH` and a script's reply do.

@@ -8,7 +8,6 @@
 use super::journal::{Changed, Replaced};
 use super::overlay::{Overlay, Pending, Undo};
 use crate::kv::collection::tree::{Element, PATH_BYTES, Touched, Tree};
-use crate::kv::cost::usage::key_usage;
 use crate::kv::data::found::{Found, Value};
 use crate::kv::data::stored::Stored;
 use crate::kv::state::State;
@@ -45,12 +44,14 @@ pub(in crate::kv) struct UnitKeys<'a> {
     slot: Slot,
     /// The usage of the changed keys before the unit.
     usage_before: u64,
+    /// How many of them had a TTL or a lease then.
+    expiring_before: u64,
 }
 
 impl<'a> UnitKeys<'a> {
     /// For units whose effects go into the entry of `slot`.
     pub(in crate::kv) fn new(state: &'a State, overlay: Box<Overlay>, slot: Slot, absent_by: LogTime) -> UnitKeys<'a> {
-        UnitKeys { state, overlay, absent_by, slot, usage_before: 0 }
+        UnitKeys { state, overlay, absent_by, slot, usage_before: 0, expiring_before: 0 }
     }
 
     #[inline]
@@ -140,12 +141,30 @@ impl<'a> UnitKeys<'a> {
 
     /// By how many bytes this unit has raised the usage. A key that it leaves due counts, because it is stored until it expires.
     pub(super) fn growth(&self) -> u64 {
+        let overheads = self.state.overheads();
         let mut after: u64 = 0;
         for changed in &self.overlay.journal.keys {
             let (key, pending) = self.overlay.keys.at(changed.place);
-            after += pending.draft.as_ref().map_or(0, |draft| key_usage(key, draft.value()));
+            after += pending
+                .draft
+                .as_ref()
+                .map_or(0, |draft| overheads.key_usage(key, draft.value(), draft.lifetime.is_some()));
         }
         after.saturating_sub(self.usage_before)
+    }
+
+    /// Whether all of this unit's [`UnitKeys::growth`] comes from keys that have got their first TTL.
+    #[inline]
+    pub(super) fn has_added_only_ttls(&self, growth: u64) -> bool {
+        let ttl_bytes = self.state.overheads().ttl;
+        let changed = &self.overlay.journal.keys;
+        if growth == 0 || growth > ttl_bytes * changed.len() as u64 {
+            return false;
+        }
+
+        let drafts = changed.iter().filter_map(|changed| self.overlay.keys.at(changed.place).1.draft.as_ref());
+        let expiring = drafts.filter(|draft| draft.lifetime.is_some()).count() as u64;
+        growth <= ttl_bytes * expiring.saturating_sub(self.expiring_before)
     }
 
     /// The usage that the changed keys had before this unit, bytes.
@@ -157,6 +176,7 @@ impl<'a> UnitKeys<'a> {
     pub(in crate::kv) fn commit(&mut self) {
         self.overlay.commit(self.slot);
         self.usage_before = 0;
+        self.expiring_before = 0;
     }
 
     /// Ends the unit, and takes its changes back.
@@ -198,14 +218,19 @@ impl<'a> UnitKeys<'a> {
         resting.retain(|place| *place < removed_from);
         journal.clear(garbage);
         self.usage_before = 0;
+        self.expiring_before = 0;
     }
 
     /// Must precede every change of a key. `is_replaced`: the change does not need the stored value.
     fn note_change(&mut self, Located { key, place }: Located<'_>, is_replaced: bool) -> Place {
         let store = self.state.store();
+        let overheads = self.state.overheads();
         let mut count = |found: Option<Found<'_>>| {
-            let found = found.filter(|found| !found.is_due(self.absent_by));
-            self.usage_before += found.map_or(0, |found| key_usage(key, found.value));
+            let Some(found) = found.filter(|found| !found.is_due(self.absent_by)) else { return };
+            // A lease counts like a TTL here, which takes less. So replacing it by one is no growth.
+            let is_expiring = found.deadline.is_some();
+            self.usage_before += overheads.key_usage(key, found.value, is_expiring);
+            self.expiring_before += u64::from(is_expiring);
         };
         if let Some(place) = place {
             let pending = self.overlay.keys.at_mut(place);

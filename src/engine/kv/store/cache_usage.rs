@@ -1,6 +1,6 @@
 //! How much of the usage `--evict` may delete. Each node counts it by its own flag, so it is not replicated state.
 
-use crate::kv::cost::usage::key_usage;
+use crate::kv::cost::overheads::Overheads;
 use crate::kv::data::stored::Stored;
 
 /// The usage of the keys below some prefixes. Keys with a lease do not count, because they are never evicted.
@@ -8,10 +8,12 @@ use crate::kv::data::stored::Stored;
 pub(crate) struct CacheUsage {
     /// No prefix covers another one.
     pub(crate) prefixes: Vec<Vec<u8>>,
-    /// The usage of the keys with a TTL, bytes.
+    /// The usage of the keys with a TTL in the newest version, bytes.
     pub(crate) expiring: u64,
     /// The usage of the keys without one, bytes.
     pub(crate) persistent: u64,
+    /// The usage of both kinds until the upgrade to that version is finished, bytes.
+    pub(crate) before_upgrade: u64,
 }
 
 impl CacheUsage {
@@ -37,6 +39,7 @@ impl CacheUsage {
             Some(lifetime) if lifetime.lease().is_none() => &mut self.expiring,
             Some(_) => return,
         };
-        *sum = change(*sum, key_usage(key, stored.content()));
+        *sum = change(*sum, stored.usage(Overheads::NEWEST));
+        self.before_upgrade = change(self.before_upgrade, stored.usage(Overheads::BEFORE_UPGRADE));
     }
 }

@@ -7,7 +7,7 @@
 
 use crate::kv::collection::Collection;
 use crate::kv::collection::tree::Garbage;
-use crate::kv::cost::usage::{COLLECTION_OVERHEAD_BYTES, KEY_OVERHEAD_BYTES};
+use crate::kv::cost::overheads::{COLLECTION_OVERHEAD_BYTES, KEY_OVERHEAD_BYTES};
 use crate::kv::data::item::ItemRef;
 use crate::kv::data::mark::Mark;
 use crate::kv::data::paged::PagedString;

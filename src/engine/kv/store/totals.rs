@@ -3,6 +3,7 @@
 use super::cache_usage::CacheUsage;
 use super::databases::{self, KeyCount, KeyCounts};
 use crate::kv::collection::field_ttls::FieldTtls;
+use crate::kv::cost::overheads::missing_elements;
 use crate::kv::data::stored::Stored;
 use crate::kv::tables::key::Key;
 use std::collections::BTreeSet;
@@ -14,6 +15,8 @@ pub(super) struct Totals {
     pub(super) bytes: u64,
     pub(super) collections: u64,
     pub(super) elements: u64,
+    /// The sum of [`missing_elements`] over all collections.
+    pub(super) missing_elements: u64,
     /// The sum of their digests.
     pub(super) content: u64,
     /// Only these leave out the flushed keys.
@@ -49,6 +52,7 @@ impl Totals {
         self.bytes += key.len() as u64 + bytes;
         if let Some(collection) = stored.collection() {
             self.collections += 1;
+            self.missing_elements += missing_elements(elements);
             if let Some(ttls) = collection.field_ttls() {
                 self.list(stored, ttls);
             }
@@ -65,6 +69,7 @@ impl Totals {
         self.bytes -= key.len() as u64 + bytes;
         if let Some(collection) = stored.collection() {
             self.collections -= 1;
+            self.missing_elements -= missing_elements(elements);
             if let Some(ttls) = collection.field_ttls() {
                 self.unlist(stored, ttls);
             }

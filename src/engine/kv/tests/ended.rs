@@ -2,7 +2,7 @@
 
 use crate::kv::programs::interface::View;
 use crate::kv::testing::{Programs, del, put};
-use crate::kv::{Action, Deadline, Effect, Load, Op, Ttl, Txn, ended_usage, key_usage};
+use crate::kv::{Action, Deadline, Effect, Load, Op, Ttl, Txn, ended_usage};
 use std::num::NonZeroU64;
 use synod_paxos::LogTime;
 
@@ -158,9 +158,9 @@ fn versions_of_one_revision_are_told_apart_by_key() {
 fn charge_follows_from_the_usage() {
     let mut log = with_budget(1 << 20);
     create(&mut log, b"key", 100);
-    let usage = key_usage(b"key", log.state.visible(b"key").unwrap().content());
+    let usage = ended_usage(log.state.visible(b"key").unwrap());
     log.write(del("key"));
-    assert_eq!(log.state.ended_collections().bytes(), ended_usage(usage));
+    assert_eq!(log.state.ended_collections().bytes(), usage);
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn oversized_collection_displaces_nothing() {
 fn displaced_collections_vanish_at_once_and_are_freed_in_steps() {
     let mut log = with_budget(1 << 30);
     let large = create(&mut log, b"large", 20_000);
-    let budget = ended_usage(key_usage(b"large", log.state.visible(b"large").unwrap().content()));
+    let budget = ended_usage(log.state.visible(b"large").unwrap());
     log.state.set_ended_budget(budget as usize);
     let small = Vec::from_iter((0..1_000).map(|_| create_and_delete(&mut log, b"small", 1)));
     log.state.free_garbage();

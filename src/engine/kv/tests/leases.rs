@@ -268,7 +268,7 @@ fn the_quota_knows_the_growth_of_each_action() {
     for action in [grant("l", 9), Action::attach("a", "l"), attached("b", "l")] {
         let op = op([action]);
         let before = log.state.data_usage();
-        let growth_max = cost::usage::growth_max(&op);
+        let growth_max = cost::usage::growth_max(&op, log.state.overheads());
         assert!(op.adds_data());
         log.write(op);
         assert!((before + 1..=before + growth_max).contains(&log.state.data_usage()));

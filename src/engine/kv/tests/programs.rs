@@ -502,7 +502,7 @@ fn a_removed_collection_leaves_the_quota_at_once_and_memory_over_turns() {
     log.run(|_| {});
     let empty = log.state.usage();
     log.run(|view| fill(view, b"k", 0..2_000));
-    let usage = key_usage(b"k", log.state.store().found(log.state.visible(b"k").unwrap()).value);
+    let usage = log.state.visible(b"k").unwrap().usage(log.state.overheads());
     assert_eq!(log.state.usage(), empty + usage);
     log.run(|view| view.emit(Effect::Copy { from: b"k", to: b"l" }).unwrap());
     assert_eq!(log.state.usage(), empty + 2 * usage);

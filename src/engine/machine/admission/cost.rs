@@ -124,6 +124,10 @@ impl Admission<'_> {
         let Disks { replica, votes_bytes, reserve_bytes, .. } = self.disks;
         let total = before + cost;
 
+        // The space for the next snapshot includes a TTL for each key.
+        let adds_only_ttls =
+            allowance == Allowance::FirstTtl || matches!(&command.op, Op::Txn(txn) if !txn.adds_data());
+
         // Overwrites and locks may use the reserve too (see this file's header). The cost of an overwrite counts the
         // whole value, in case its key is deleted just before. That is rare, and the reserve covers it.
         let replaces = |key: &[u8], value: &[u8]| self.quota.state.value_bytes(key) >= value.len().max(1);
@@ -137,7 +141,7 @@ impl Admission<'_> {
 
         // A reply that is in the log, as that of `LMOVE` is, takes its space again in the next snapshot.
         let mut needed = votes_bytes + total.log_bytes + cost.reply_bytes.min(cost.log_bytes);
-        if cost.data_bytes > 0 && !self.quota.state.keeps_no_reply_for(command) {
+        if cost.data_bytes > 0 && !adds_only_ttls && !self.quota.state.keeps_no_reply_for(command) {
             needed = needed.max(reserve_left_by(allowance, reserve_bytes).saturating_add(total.data_bytes));
         }
 
@@ -220,7 +224,9 @@ fn reserve_left_by(allowance: Allowance, reserve_bytes: u64) -> u64 {
         Allowance::Quota => reserve_bytes,
         // Producers get this allowance too, so it must leave the consumers their part.
         Allowance::DiskReserve | Allowance::HalfReserve => reserve_bytes / 8 * 7,
-        Allowance::Move | Allowance::Reserve | Allowance::LogOnly | Allowance::Removal => reserve_bytes / 8 * 5,
+        Allowance::Move | Allowance::FirstTtl | Allowance::Reserve | Allowance::LogOnly | Allowance::Removal => {
+            reserve_bytes / 8 * 5
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 //! * `data-fits-quota`: A leader proposes a write that adds data only if the data, with the most that this write and the
 //!   open slots can add, is within the quota. Every voter holds all data, so the lowest quota of a voter counts. Writes that
 //!   are needed to free space in a full quota may also use a reserve above it. A transaction that certainly shrinks the data
-//!   needs no space.
+//!   needs no space, and nor does the renewal of a TTL.
 //!
 //! Applying never consults the quota, so replicas with different quotas cannot differ, and a node above its quota starts.
 //!
@@ -79,6 +79,9 @@ impl QuotaCheck<'_> {
             // bytes, once, to a key that was already admitted.
             Op::Txn(txn) if lock::marks_as_kept(txn) => Ok(()),
             Op::Txn(txn) if growth < self.state.replaced_bytes_min(txn) => Ok(()),
+            // Such a transaction can add only TTLs. A renewal is free, and a first TTL frees its key later.
+            Op::Txn(txn) if !txn.adds_data() && !self.state.would_add_ttl(txn) => Ok(()),
+            Op::Txn(txn) if !txn.adds_data() => self.check(growth, pending, Allowance::FirstTtl),
             // A cleanup job needs its lock.
             Op::Txn(txn) if lock::adds_only_locks(txn) => self.check(growth, pending, Allowance::Reserve),
             _ => Err(detail),
@@ -106,7 +109,7 @@ impl QuotaCheck<'_> {
         let reserve = RESERVE_BYTES_MIN.max(limit / QUOTA_PER_RESERVE);
         let reserve = match allowance {
             Allowance::Quota | Allowance::DiskReserve | Allowance::Move => 0,
-            Allowance::HalfReserve => reserve / 2,
+            Allowance::HalfReserve | Allowance::FirstTtl => reserve / 2,
             Allowance::Reserve | Allowance::LogOnly | Allowance::Removal => reserve,
         };
         if used + growth <= limit.saturating_add(reserve) {

@@ -244,7 +244,7 @@ impl Evictor {
 
         let quota = admission.quota.limit.0.bytes();
         // Open writes count as other data until they are applied.
-        let other_data = admission.quota.used_bytes() - admission.quota.state.cache().bytes() + growth;
+        let other_data = admission.quota.used_bytes() - admission.quota.state.cache_usage() + growth;
         // `cache-yields-first`: nothing is evicted for a write that would not fit even beside an empty cache.
         let awaited = self.awaited_bytes.filter(|bytes| other_data + bytes <= quota).unwrap_or(0);
         // The usage to stay below. It is at most three quarters of the quota, because the alerts begin at 80%, and

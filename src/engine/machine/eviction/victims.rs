@@ -8,7 +8,7 @@
 //! keep their tags in such keys, and cannot invalidate an entry whose tag is gone. Above half, they would crowd out the others.
 
 use super::prefix::CachePrefix;
-use crate::kv::{Key, State, Stored, key_usage};
+use crate::kv::{Key, State, Stored};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -69,7 +69,7 @@ impl Cache {
             let share = Goal { keys: goal.keys.min(before + sample.len() / SAMPLED_PER_VICTIM), ..goal };
             for (key, stored) in sample {
                 if !victims.reach(share) {
-                    victims.add(key, stored, &is_spared);
+                    victims.add(key, stored.usage(state.overheads()), &is_spared);
                 }
             }
 
@@ -108,7 +108,7 @@ impl Cache {
             } else if must_stay(stored, state) {
                 passed_keys += 1;
             } else {
-                victims.add(key, stored, &is_spared);
+                victims.add(key, stored.usage(state.overheads()), &is_spared);
             }
         }
     }
@@ -125,10 +125,10 @@ impl Victims {
         self.keys.iter().map(move |key| joined.split_to(key.len()))
     }
 
-    fn add(&mut self, key: &[u8], stored: &Stored, is_spared: impl Fn(&Key) -> bool) {
+    fn add(&mut self, key: &[u8], usage: u64, is_spared: impl Fn(&Key) -> bool) {
         let owned = Key::from(key);
         if !is_spared(&owned) && self.keys.insert(owned) {
-            self.freed_bytes += key_usage(key, stored.content());
+            self.freed_bytes += usage;
             self.key_bytes += key.len();
         }
     }

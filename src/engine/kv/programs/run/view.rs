@@ -624,7 +624,11 @@ impl View for Run<'_> {
             effect_bytes: self.effect_bytes(),
             reply_bytes: bytes,
             data_bytes: if growth > 0 { self.growth + growth } else { 0 },
-            allowance: self.allowance,
+            allowance: if self.keys.has_added_only_ttls(growth) {
+                Allowance::FirstTtl
+            } else {
+                self.allowance
+            },
             has_earlier_units: self.has_reply,
             changes_keys: self.has_flushed || !self.keys.overlay.journal.keys.is_empty(),
             removes_data: self.removes_data,

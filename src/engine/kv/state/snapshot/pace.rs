@@ -12,7 +12,7 @@
 //!
 //! Not here: the count itself (`store::capture`), writing faster (`snapshots`), and the wait (`machine::applying`).
 
-use crate::kv::cost::usage::KEY_OVERHEAD_BYTES;
+use crate::kv::cost::overheads::KEY_OVERHEAD_BYTES;
 use crate::kv::data::item::Summary;
 use crate::kv::state::State;
 use crate::thresholds::Thresholds;
