@@ -82,6 +82,7 @@ pub mod recover;
 pub mod salvage;
 pub mod scrub;
 pub mod snapshots;
+pub mod start_memory;
 pub mod storage;
 pub mod thresholds;
 mod timer;

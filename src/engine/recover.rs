@@ -22,6 +22,7 @@
 
 use super::turn::Turn;
 use crate::machine::{DamageFinding, Machine, Origin, Settings};
+use crate::start_memory::{MemoryShortage, Meter, Replay};
 use crate::storage::snapshot::{Header, SnapshotReader, snapshot_name};
 use crate::storage::unreadable;
 use crate::storage::{self, DAMAGED_SUFFIX, Damage, Files, Identity, OpenError, Options, Storage};
@@ -41,6 +42,9 @@ pub enum RecoverError {
     /// It belongs to a node with other options.
     #[error("{0}")]
     OptionsMismatch(String),
+    /// Its data does not fit into memory.
+    #[error("{0}")]
+    Memory(#[source] MemoryShortage),
 }
 
 /// What [`recover`] reports while it reads a directory.
@@ -64,9 +68,23 @@ pub fn recover<F: Files>(
     files: F,
     options: &Options,
     settings: Settings,
+    watch: impl FnMut(Progress<'_>),
+) -> Result<(Turn<F>, Identity), RecoverError> {
+    recover_within(files, options, settings, &mut || None, watch)
+}
+
+/// Like [`recover`], within the memory that `meter` measures (`start-fits-memory`).
+///
+/// # Errors
+/// [`RecoverError`]: nothing that was read may be used.
+pub fn recover_within<F: Files>(
+    files: F,
+    options: &Options,
+    settings: Settings,
+    meter: &mut Meter<'_>,
     mut watch: impl FnMut(Progress<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
-    let error = match recover_once(files.clone(), options, settings.clone(), &[], &mut watch) {
+    let error = match recover_once(files.clone(), options, settings.clone(), &[], meter, &mut watch) {
         Err(RecoverError::Directory(error)) => unreadable::confirm_error(&files, error),
         opened => return opened,
     };
@@ -88,7 +106,7 @@ pub fn recover<F: Files>(
     );
     watch(Progress::LogLost);
 
-    recover_once(files, options, settings, &findings(error), &mut watch)
+    recover_once(files, options, settings, &findings(error), meter, &mut watch)
 }
 
 /// Whether this node has no peer from which it could recover a lost log. If a voter has peers, its `--cluster` lists
@@ -107,6 +125,7 @@ fn recover_once<F: Files>(
     options: &Options,
     settings: Settings,
     lost: &[DamageFinding],
+    meter: &mut Meter<'_>,
     watch: &mut dyn FnMut(Progress<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
     let (mut storage, mut identity) = Storage::open(files, options).map_err(RecoverError::Directory)?;
@@ -120,17 +139,23 @@ fn recover_once<F: Files>(
     let proposal_bytes = settings.window_bytes as u64;
     let mut machine = Machine::new(settings);
 
-    let mut restart = storage.newest_snapshot(&machine.settings().empty_state()).map_err(RecoverError::Directory)?;
+    let empty = machine.settings().empty_state();
+    let mut restart = storage.newest_snapshot(&empty, meter).map_err(RecoverError::Directory)?;
     let base = restart.slot();
-    if let Some(state) = restart.state.take() {
-        machine.restore(state);
-    }
+    let mut replay = match restart.state.take() {
+        None => Replay::of(machine),
+        Some(Ok(state)) => {
+            machine.restore(state);
+            Replay::of(machine)
+        }
+        Some(Err(shortage)) => Replay::Counting { shortage, applied: base },
+    };
 
     let mut applied = Ok(());
     let recovered = storage.recover_over(base, |record| {
         watch(Progress::Record(&record));
         if applied.is_ok() {
-            applied = machine.recover(record);
+            applied = replay.take(record, meter);
         }
     });
     let survived = recovered.map_err(RecoverError::Directory)?;
@@ -138,6 +163,7 @@ fn recover_once<F: Files>(
         unreadable::confirm(storage.files(), damage).map_err(|failure| RecoverError::Directory(failure.into()))?;
     }
     applied.map_err(RecoverError::CannotApply)?;
+    let mut machine = replay.finish().map_err(RecoverError::Memory)?;
     machine.identity().check_options().map_err(RecoverError::OptionsMismatch)?;
 
     // Before the founding, a snapshot can only come from a restore. If it is damaged, the start must fail, because the

@@ -20,6 +20,8 @@ const LIMITS_EVERY: Duration = Duration::from_secs(2);
 const BLOCK_BYTES_MIN: u64 = 2 << 20;
 /// Maximum number of blocks that one measurement allocates. Each costs a few microseconds.
 const BLOCKS_MAX: u64 = 256;
+/// The kernel needs eight bytes for each page of 4 KiB.
+const MAPPED_PER_PAGE_TABLE_BYTE: u64 = 512;
 
 /// The limits of this process, and the means to read its use.
 #[derive(Debug)]
@@ -40,7 +42,18 @@ impl MemoryMeter {
             self.limits = MemoryLimits::read();
             self.limits_at = now;
         }
-        let in_use = self.gauge.read()?;
+        self.against_limits(self.gauge.read()?)
+    }
+
+    /// Returns the measurement for a start, which may go on until the process would be killed. So swap space counts as
+    /// memory, and the pages of files, which the kernel can drop, do not count as used.
+    pub(super) fn for_start(mut self) -> impl FnMut() -> Option<Memory> {
+        let swap_bytes = synod_platform::swap_limit();
+        self.limits.resident = self.limits.resident.map(|bytes| bytes.saturating_add(swap_bytes));
+        move || self.against_limits(without_files(self.gauge.read()?))
+    }
+
+    fn against_limits(&self, in_use: MemoryUse) -> Option<Memory> {
         let Memory { limit, used } = closest(self.limits, in_use, 0)?;
         // Half of the memory is more than any reserve, so there is no need to know of more.
         let reusable = self.reusable_bytes(in_use, used.saturating_sub(limit / 2));
@@ -64,6 +77,13 @@ impl MemoryMeter {
         }
         blocks.len() as u64 * block_bytes
     }
+}
+
+/// `in_use` without the pages of files, but with the page tables, which a control group is charged for.
+fn without_files(in_use: MemoryUse) -> MemoryUse {
+    let own = in_use.resident.saturating_sub(in_use.resident_files);
+    let page_tables = own / MAPPED_PER_PAGE_TABLE_BYTE;
+    MemoryUse { resident: own + page_tables, resident_files: page_tables, ..in_use }
 }
 
 /// The limit with the least room below it, if `reusable` bytes of the heap are free.
@@ -98,6 +118,13 @@ mod tests {
             let found = closest(limits, in_use, reusable).map(|memory| (memory.limit, memory.used));
             assert_eq!(found, expected, "{limits:?}, {reusable} reusable");
         }
+    }
+
+    #[test]
+    fn start_counts_page_tables_but_no_files() {
+        let in_use = without_files(MemoryUse { resident: 6_000, resident_files: 880, data: 7_000, mapped: 9_000 });
+        let limits = MemoryLimits { resident: Some(5_500), data: None, mapped: None };
+        assert_eq!(closest(limits, in_use, 0), Some(Memory { limit: 5_500, used: 5_130 }));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::cluster_name::{self, MistypedName};
 use super::limits::SHUTDOWN_TIMEOUT;
+use super::memory_meter::MemoryMeter;
 use super::ownership;
 use super::restart;
 use super::rlimit;
@@ -14,6 +15,7 @@ use synod_engine::env::Environment;
 use synod_engine::fatal::Fatal;
 use synod_engine::machine::{Machine, Settings};
 use synod_engine::recover::{self, Progress, RecoverError};
+use synod_engine::start_memory::MemoryShortage;
 use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::{Disk, OpenError, Options};
 use synod_engine::thresholds::Thresholds;
@@ -65,6 +67,9 @@ pub enum StartError {
     /// The directory belongs to a node with other options.
     #[error("{0}")]
     OptionsMismatch(String),
+    /// The data does not fit into memory.
+    #[error("{0}")]
+    Memory(#[source] MemoryShortage),
     /// The machine stopped at its start.
     #[error("{0}")]
     Fatal(#[source] Fatal),
@@ -306,9 +311,17 @@ fn open_directory(disk: Disk, config: &Config, seed: u64) -> Result<Turn<Disk>, 
         ..config.settings()
     };
 
+    if let Some(bytes) = synod_platform::memory_limit() {
+        log::info!("this node may use {} of memory, and now loads its data", round_size(bytes));
+        // If the kernel kills the node meanwhile, this line is the only hint.
+        log::logger().flush();
+    }
+    let mut meter = MemoryMeter::open().map(MemoryMeter::for_start);
+    let mut measure = || meter.as_mut().and_then(|measure| measure());
+
     let mut records: u64 = 0;
     let began = Instant::now();
-    let opened = recover::recover(disk, &options, settings, |reading| match reading {
+    let opened = recover::recover_within(disk, &options, settings, &mut measure, |reading| match reading {
         Progress::Record(_) => records += 1,
         Progress::LogLost => records = 0,
     });
@@ -319,6 +332,7 @@ fn open_directory(disk: Disk, config: &Config, seed: u64) -> Result<Turn<Disk>, 
         },
         RecoverError::CannotApply(reason) => StartError::CannotApply(reason),
         RecoverError::OptionsMismatch(reason) => StartError::OptionsMismatch(reason),
+        RecoverError::Memory(shortage) => StartError::Memory(shortage),
     })?;
 
     let NodeId(id) = config.node;
@@ -337,7 +351,7 @@ fn open_directory(disk: Disk, config: &Config, seed: u64) -> Result<Turn<Disk>, 
     };
     log::info!(
         "{} up to slot {} read back from {} in {} ms: {snapshot} and {records} records",
-        synod_proto::units::counted(machine.state().keys() as u64, "key"),
+        synod_proto::units::counted(machine.state().keys() as u64 - machine.state().flushed_keys(), "key"),
         machine.state().applied(),
         config.data_dir.display(),
         began.elapsed().as_millis()
@@ -364,7 +378,7 @@ impl StartError {
             | StartError::CannotApply(_)
             | StartError::OptionsMismatch(_) => 3,
             StartError::Server(_) | StartError::Randomness(_) => 4,
-            StartError::Fatal(_) => 1,
+            StartError::Memory(_) | StartError::Fatal(_) => 1,
         }
     }
 }

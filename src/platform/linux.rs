@@ -113,6 +113,18 @@ fn free_memory_below(root: &Path) -> Option<u64> {
     groups.iter().filter_map(MemoryGroup::free_bytes).chain(of_machine).min()
 }
 
+/// The most swap space that this process may use beside [`MemoryLimits::resident`](crate::MemoryLimits::resident), bytes.
+pub fn swap_limit() -> u64 {
+    swap_below(Path::new("/"))
+}
+
+fn swap_below(root: &Path) -> u64 {
+    let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
+    let groups = memory_groups(&groups, &root.join("sys/fs/cgroup"));
+    let of_machine = labelled_bytes(&root.join("proc/meminfo"), "SwapTotal:").unwrap_or(0);
+    groups.iter().filter_map(MemoryGroup::swap_bytes).fold(of_machine, u64::min)
+}
+
 /// The directory of a control group that may limit memory.
 struct MemoryGroup {
     directory: PathBuf,
@@ -152,6 +164,15 @@ impl MemoryGroup {
             [self.bytes("memory.max", ""), self.bytes("memory.high", "")]
         };
         limits.into_iter().flatten().min()
+    }
+
+    fn swap_bytes(&self) -> Option<u64> {
+        if !self.is_version_1 {
+            return self.bytes("memory.swap.max", "");
+        }
+        // Version 1 limits the sum of memory and swap space, and shows no limit as a huge number.
+        let sum = self.bytes("memory.memsw.limit_in_bytes", "").filter(|bytes| *bytes < 1 << 62)?;
+        Some(sum.saturating_sub(self.limit_bytes()?))
     }
 
     fn free_bytes(&self) -> Option<u64> {
@@ -391,6 +412,26 @@ mod tests {
         for (groups, free) in [("0::/pod/node\n", 400), ("4:memory:/docker/1f\n", 80), ("0::/other\n", 1024)] {
             fs::write(root.path().join("proc/self/cgroup"), groups).unwrap();
             assert_eq!(free_memory_below(root.path()), Some(free), "{groups}");
+        }
+    }
+
+    #[test]
+    fn swap_is_that_of_the_machine_unless_a_group_allows_less() {
+        let root = tempfile::tempdir().unwrap();
+        for (file, text) in [
+            ("proc/meminfo", "SwapTotal:    1 kB\n"),
+            ("sys/fs/cgroup/pod/memory.swap.max", "0\n"),
+            ("sys/fs/cgroup/memory/memory.limit_in_bytes", "500\n"),
+            ("sys/fs/cgroup/memory/memory.memsw.limit_in_bytes", "800\n"),
+            ("proc/self/cgroup", ""),
+        ] {
+            let file = root.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, text).unwrap();
+        }
+        for (groups, swap) in [("0::/pod/node\n", 0), ("4:memory:/docker/1f\n", 300), ("0::/other\n", 1024)] {
+            fs::write(root.path().join("proc/self/cgroup"), groups).unwrap();
+            assert_eq!(swap_below(root.path()), swap, "{groups}");
         }
     }
 

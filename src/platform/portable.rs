@@ -76,6 +76,11 @@ pub fn free_memory() -> Option<u64> {
     None
 }
 
+/// Unknown. Without a gauge, no start is refused for lack of memory anyway.
+pub fn swap_limit() -> u64 {
+    0
+}
+
 /// A gauge that cannot be opened: only the configured quota protects a node.
 #[derive(Debug)]
 pub struct MemoryGauge(());

@@ -3,6 +3,10 @@
 mod bad_input;
 mod cache;
 mod large_values;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod overheads;
 mod quota;
 mod quota_redis;
 mod size_limits;
+#[cfg(target_os = "linux")]
+mod start_memory;

@@ -55,6 +55,12 @@ impl Machine {
         self.applier.replay(&mut self.state, &mut self.consensus, &mut self.clients.writes)
     }
 
+    /// Takes a measurement of the memory between two recovered records.
+    pub(crate) fn fit_recovery(&mut self, memory: Memory) {
+        let cache_bytes = self.capacity.fit_start(memory, self.settings.cache_bytes, &mut self.state);
+        self.consensus.replica.set_cache_bytes(cache_bytes);
+    }
+
     /// Sets the origin of the snapshot that the log continues. Called once, after the log is recovered.
     ///
     /// # Errors

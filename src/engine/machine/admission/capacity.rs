@@ -178,13 +178,25 @@ impl Capacity {
     /// Takes a measurement. Returns the note for the operator if a shortage begins or ends.
     pub(in crate::machine) fn measure(&mut self, memory: Memory, state: &State) -> Option<Note> {
         let usage = state.usage();
-        let past_bytes = state.history_bytes() as u64 + state.ended_collections().bytes();
-        let is_short = self.memory.measure(memory, usage, past_bytes, self.quota.bytes)?;
+        let is_short = self.memory.measure(memory, usage, past_bytes(state), self.quota.bytes)?;
         Some(if is_short {
             Note::MemoryShort { memory, usage, quota: self.memory.quota(self.quota.bytes).bytes() }
         } else {
             Note::MemoryAvailable
         })
+    }
+
+    /// Takes a measurement during the start, and fits the state into it (`start-fits-memory`). Returns the part of
+    /// `--log-cache-bytes` that is left. No client reads yet, so the caches yield more than at a running node.
+    pub(in crate::machine) fn fit_start(&mut self, memory: Memory, cache_bytes: usize, state: &mut State) -> usize {
+        self.memory.record(memory, state.usage() + past_bytes(state));
+        self.fit_state(state);
+
+        if memory.shortfall_bytes() == 0 {
+            return cache_bytes;
+        }
+        state.fit_memory(Some(memory.free_bytes()));
+        0
     }
 
     /// Fits the state into the measured memory (`shares-fit-memory`): the history of old values gets only what the data
@@ -215,6 +227,11 @@ impl Capacity {
         let shortfall = self.memory.last().map_or(0, Memory::shortfall_bytes);
         setting - excess.max(shortfall).min(setting as u64 / 4 * 3) as usize
     }
+}
+
+/// The memory of the history, which is dropped when data needs it.
+fn past_bytes(state: &State) -> u64 {
+    state.history_bytes() as u64 + state.ended_collections().bytes()
 }
 
 impl Limits<'_> {

@@ -125,6 +125,11 @@ impl RealMemory {
         self.last.map_or(u64::MAX, |(_, usage_max)| usage_max.saturating_sub(usage))
     }
 
+    /// Records a measurement, at which the data and the history took `held_bytes`.
+    pub(super) fn record(&mut self, memory: Memory, held_bytes: u64) {
+        self.last = Some((memory, memory.usage_max(held_bytes)));
+    }
+
     /// Records a measurement at this `usage`. The `history` does not count as overhead, because it is dropped when data
     /// needs the memory. Returns whether the node is short of memory, or `None` if that has not changed.
     pub(in crate::machine) fn measure(
@@ -134,7 +139,7 @@ impl RealMemory {
         history: u64,
         configured_bytes: u64,
     ) -> Option<bool> {
-        self.last = Some((memory, memory.usage_max(usage + history)));
+        self.record(memory, usage + history);
         let quota = self.quota(configured_bytes);
         let was_short = self.is_short;
         let percent = if was_short { SHORT_PERCENT.1 } else { SHORT_PERCENT.0 };

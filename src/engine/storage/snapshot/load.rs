@@ -4,8 +4,9 @@ use super::super::error::OpenError;
 use super::super::files::{File, Files};
 use super::layout::Header;
 use super::reader::SnapshotReader;
-use crate::kv::State;
 use crate::kv::snapshot::Loader;
+use crate::kv::{State, item_usage};
+use crate::start_memory::{MemoryShortage, Meter};
 use crate::storage::state_codec::KEY_ITEM_BYTES_MIN;
 
 /// A snapshot that is being loaded.
@@ -54,6 +55,37 @@ impl<F: File> Loading<F> {
         let added = block.for_each(|item| loader.add(item).map_err(|error| error.to_string()));
         added.map_err(|what| self.reader.damage(begin, what))?;
         Ok(None)
+    }
+
+    /// Loads the rest for as long as the memory lasts. From then on, it only counts what is left.
+    pub(crate) fn finish_within(
+        mut self,
+        meter: &mut Meter<'_>,
+    ) -> Result<(Header, Result<State, MemoryShortage>), OpenError> {
+        let header = self.reader.header().clone();
+        // The keys and values take at least their own bytes. That check comes first, since one large value may not fit.
+        let mut next_bytes = header.summary.bytes.min(self.reader.length());
+        let mut shortage = loop {
+            if let Some(shortage) = meter().and_then(|memory| MemoryShortage::of(memory, next_bytes)) {
+                break shortage;
+            }
+            next_bytes = 0;
+            if let Some(state) = self.step()? {
+                return Ok((header, Ok(state)));
+            }
+        };
+
+        let Loading { mut reader, loader } = self;
+        drop(loader);
+        loop {
+            let begin = reader.at();
+            let Some(block) = reader.next_block()? else { return Ok((header, Err(shortage))) };
+            let counted = block.for_each(|item| {
+                shortage.unloaded_bytes += item_usage(item);
+                Ok(())
+            });
+            counted.map_err(|what| reader.damage(begin, what))?;
+        }
     }
 
     /// Loads the rest.

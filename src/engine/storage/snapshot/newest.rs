@@ -9,6 +9,7 @@ use super::super::files::{File, Files};
 use super::super::{DAMAGED_SUFFIX, Storage, unreadable};
 use super::{Header, Loading, list, snapshot_name, snapshot_of};
 use crate::kv::State;
+use crate::start_memory::{MemoryShortage, Meter};
 use synod_paxos::Slot;
 
 /// The snapshot that a node starts from.
@@ -16,8 +17,8 @@ use synod_paxos::Slot;
 pub struct Restart {
     /// The header of the newest undamaged snapshot.
     pub header: Option<Header>,
-    /// The state in it.
-    pub state: Option<State>,
+    /// The state in it, unless that does not fit into memory.
+    pub state: Option<Result<State, MemoryShortage>>,
     /// Newer snapshots, which are damaged, the newest first.
     pub damaged: Vec<(Slot, Damage)>,
 }
@@ -31,11 +32,12 @@ impl Restart {
 
 impl<Fs: Files> Storage<Fs> {
     /// Loads the newest undamaged snapshot into a copy of `empty` ([`Loading::begin`]).
-    pub(crate) fn newest_snapshot(&self, empty: &State) -> Result<Restart, OpenError> {
+    pub(crate) fn newest_snapshot(&self, empty: &State, meter: &mut Meter<'_>) -> Result<Restart, OpenError> {
         let mut restart = Restart::default();
         for slot in list(&self.files)? {
             let name = snapshot_name(slot);
-            let loaded = Loading::begin(&self.files, &name, empty.clone()).and_then(Loading::finish);
+            let loaded =
+                Loading::begin(&self.files, &name, empty.clone()).and_then(|loading| loading.finish_within(meter));
             match loaded {
                 Ok((header, _)) if header.summary.slot != slot => {
                     let what = format!("it is the snapshot of slot {}", header.summary.slot);

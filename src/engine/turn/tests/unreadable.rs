@@ -267,7 +267,7 @@ fn a_start_sets_a_snapshot_aside_only_if_it_stays_unreadable_on_a_working_disk()
     let copy = disk.fork();
     let (storage, _) = Storage::open(copy.clone(), &options).unwrap();
     copy.fail_all_reads(FOR_GOOD);
-    let error = storage.newest_snapshot(&crate::kv::State::new()).unwrap_err();
+    let error = storage.newest_snapshot(&crate::kv::State::new(), &mut || None).unwrap_err();
     assert!(error.is_read_outage(), "{error}");
     for reads in [10, FOR_GOOD] {
         let copy = disk.fork();
