@@ -70,6 +70,22 @@ fn lease_outlasts_a_pause_of_the_only_node() {
     assert!(!has(&mut cluster, ANY, "web"));
 }
 
+/// The followers wake up to the heartbeats that the leader sent before it stepped down.
+#[test]
+fn lease_outlasts_a_pause_of_the_followers() {
+    let mut cluster = with_leases(3);
+    let leader = cluster.leader().expect("the cluster serves");
+    let followers = Vec::from_iter(cluster.ids().into_iter().filter(|node| *node != leader));
+    for &node in &followers {
+        cluster.pause(node, 20 * SECOND);
+    }
+    cluster.run_for(10 * SECOND);
+    cluster.kill(leader);
+
+    cluster.run_for(13 * SECOND);
+    assert!(has(&mut cluster, followers[0], "web"));
+}
+
 #[test]
 fn second_outage_needs_a_renewal() {
     let mut cluster = with_leases(3);

@@ -125,8 +125,8 @@ pub trait View {
         elements.iter().try_for_each(|(subkey, value)| self.emit(Effect::Insert { key, subkey, value }))
     }
 
-    /// Declares that this program sets deadlines only under a condition, so its keys may be locks. A cluster with a
-    /// single voter then does not count its downtime towards those deadlines.
+    /// Declares that this program sets deadlines only under a condition, so its keys may be locks. That decides nothing,
+    /// but the entry has a flag for it, which the digest covers.
     fn mark_conditional(&mut self);
 
     /// Declares that this unit's reply holds data that cannot be read again, although no effect removes it. The unit

@@ -256,7 +256,7 @@ impl Timekeeper {
                     self.heartbeat = id;
                     self.leader_clock = heartbeat.log_time.map(|time| (time, now));
                     if self.leader_clock.is_some() {
-                        self.outage.on_service(boottime);
+                        self.outage.on_heartbeat(boottime);
                     }
                 }
             }

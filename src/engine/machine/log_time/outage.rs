@@ -19,18 +19,36 @@ pub(super) struct Outage {
     slack: Duration,
     /// `None`: not since this node has started.
     served_at: Option<Boottime>,
+    /// When heartbeats came again after an outage, until they have kept coming for the slack. The first ones prove nothing: they
+    /// may have waited in the socket of a paused node, or come from a leader that dies before its last grace.
+    doubtful_since: Option<Boottime>,
 }
 
 impl Outage {
     pub(super) fn new(slack: Duration) -> Outage {
-        Outage { slack, served_at: None }
+        Outage { slack, served_at: None, doubtful_since: None }
     }
 
+    /// This node serves as leader.
     pub(super) fn on_service(&mut self, now: Boottime) {
+        self.served_at = Some(now);
+        self.doubtful_since = None;
+    }
+
+    /// A leader that is past its barrier has sent a heartbeat.
+    pub(super) fn on_heartbeat(&mut self, now: Boottime) {
+        if self.has_gap(now) {
+            self.doubtful_since = Some(now);
+        }
+        self.doubtful_since.take_if(|since| now.since(*since) > self.slack);
         self.served_at = Some(now);
     }
 
     pub(super) fn has_happened(&self, now: Boottime) -> bool {
+        self.has_gap(now) || self.doubtful_since.is_some()
+    }
+
+    fn has_gap(&self, now: Boottime) -> bool {
         self.served_at.is_none_or(|served_at| now.since(served_at) > self.slack)
     }
 
