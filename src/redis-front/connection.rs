@@ -575,7 +575,9 @@ fn prepare(commands: &CommandProcessor, context: &mut Context<'_>, node: &Node<'
     // One look at the machine per poll is enough, because it takes no step while the connections of that poll are read.
     if has_commands && front.observed_at.replace(context.now) != Some(context.now) {
         front.observe(context.shared, node.machine, context.now);
-        front.shared.deliveries.find_hashes(node.machine.state());
+        if front.shared.deliveries.has_seen_jobs() {
+            front.shared.deliveries.find_hashes(node.machine.state());
+        }
     }
 
     front.facts.clients.0 = context.shared.redis_connections();

@@ -197,6 +197,11 @@ impl Deliveries {
         is_move(command) || self.covered_lists(db, command).iter().any(is_source)
     }
 
+    /// Whether INFO must know at once if the hash of receipts comes or goes. Other nodes spare each poll the lookups.
+    pub(crate) fn has_seen_jobs(&self) -> bool {
+        self.issued > 0 || self.has_hash.contains(&true)
+    }
+
     /// Updates [`Deliveries::has_hash`].
     pub(crate) fn find_hashes(&mut self, state: &State) {
         for (db, count) in (0..).zip(state.key_counts()) {
@@ -281,7 +286,7 @@ impl Deliveries {
 
     /// Whether a drain is over, so that the workers' connections may be closed.
     pub(crate) fn has_drained(&self, now: Time) -> bool {
-        // A drain does not wait for a worker that is too busy to read. Its job returns.
+        // A drain does not wait for a worker that is too busy to read. Its job returns, unless the silence has confirmed it.
         let mut jobs = self.unconfirmed.values().flat_map(|unconfirmed| &unconfirmed.jobs);
         self.drains_until.is_some_and(|until| until <= now) && jobs.all(|job| job.sent_at.is_none())
     }

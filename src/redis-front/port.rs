@@ -191,6 +191,7 @@ impl RedisFront {
     /// The figures of INFO that cost too much for every command.
     fn update_figures(&mut self, machine: &Machine, now: Time) {
         self.shared.library_counts = synod_redis::lua::functions::counts(&mut machine.scratch(now));
+        self.shared.deliveries.find_hashes(machine.state());
         let (quota, _) = machine.limits().quota().lowest;
         self.facts.quota_bytes = if quota == Quota::NONE.bytes { 0 } else { quota };
         let (since, before) = self.sample;
