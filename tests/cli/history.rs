@@ -96,7 +96,7 @@ fn sudo_in_the_manual_names_its_variables() {
     let commands = Vec::from_iter(page.lines().filter(|line| line.starts_with("sudo ")));
     assert!(!commands.is_empty());
     for command in commands {
-        let kept = "sudo --preserve-env=SYNOD_ENDPOINTS,SYNOD_TLS_CA,SYNOD_TLS_CERT,SYNOD_TLS_KEY ";
+        let kept = "sudo --preserve-env=SYNOD_ENDPOINTS,SYNOD_TLS_CA,SYNOD_TLS_CERT,SYNOD_TLS_KEY,SYNOD_SECRET,SYNOD_SECRET_FILE,SYNOD_CLUSTER_ID ";
         assert!(command.starts_with(kept), "{command}");
     }
 }
