@@ -19,7 +19,7 @@ use synod_proto::wire::{Code, RequestOp, Served};
 const ROUNDS_MAX: usize = 20;
 /// Maximum number of collections that are asked for together with the changes.
 const BUSY_KEYS_MAX: usize = 64;
-/// Maximum bytes of the collections that are read again, over all rounds. Their lines stay in memory.
+/// Maximum bytes of the keys that are read again, over all rounds. Their lines stay in memory.
 const REREAD_BYTES_MAX: usize = 256 << 20;
 
 struct CatchUp<'a> {
@@ -78,7 +78,7 @@ pub(super) fn complete(
 }
 
 impl CatchUp<'_> {
-    /// Applies the changes of strings, and removes the changed collections. `None`: the node has forgotten some changes.
+    /// Applies the changes of strings, and removes the changed collections. `None`: there are too many changes.
     fn read_changes(&mut self) -> io::Result<Result<Option<Changes>, End>> {
         let mut query = Query::Changes { range: self.range.clone(), after: self.export.revision };
         let (mut end, first_pages) = self.ask_with_busy_keys(query.clone())?;
@@ -96,6 +96,9 @@ impl CatchUp<'_> {
             }
             let revision = *first_revision.get_or_insert(page_revision);
             self.apply(&page, &mut collections);
+            if self.reread_bytes > REREAD_BYTES_MAX {
+                return Ok(Ok(None));
+            }
 
             let Some(next) = query.after(&page) else {
                 let is_exact = page_revision == revision;
@@ -132,7 +135,8 @@ impl CatchUp<'_> {
 
     fn apply(&mut self, page: &kv::Page, collections: &mut Vec<Listed>) {
         // A slice of the page would keep all of it in memory.
-        let mut change = |key: &[u8], text| {
+        let mut change = |key: &[u8], text: Option<Vec<u8>>| {
+            self.reread_bytes += key.len() + text.as_ref().map_or(0, Vec::len);
             self.export.missing.remove(key);
             self.export.spool.change(Bytes::copy_from_slice(key), text);
         };
