@@ -138,8 +138,9 @@ fn from_new_backup(global: &Global, prefix: &[u8], changed: &[u8]) -> CliResult 
 
     let file = taken.map_err(|why| {
         CliError::not_done(format!(
-            "{} changes faster than it can be exported, or so does the store as a whole, and no backup could be read instead: {why}. Pause the writers, export as an \
-             admin, or pass --allow-incomplete to accept each collection at a revision of its own",
+            "{} changes faster than it can be exported, or so does the store as a whole, and no backup could be read \
+             instead: {why}. Pause the writers, export as an admin, \
+             or pass --allow-incomplete to accept each collection at a revision of its own",
             quote(changed)
         ))
     })?;

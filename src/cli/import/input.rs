@@ -198,6 +198,11 @@ impl Input {
         }
     }
 
+    /// Whether the input has said that more keys exist.
+    pub(super) fn is_cut(&self) -> bool {
+        self.is_cut
+    }
+
     /// Whether all keys were read, so that an error concerns the input as a whole.
     pub(super) fn is_past_last_key(&self) -> bool {
         self.is_cut || matches!(&self.format, Format::Dump(dump) if dump.has_ended())

@@ -245,6 +245,8 @@ struct Stopped {
     /// `None`: all are written, and the input turned out to be wrong as a whole.
     line: Option<u64>,
     why: Option<String>,
+    /// The input is a valid part of an export.
+    is_cut: bool,
 }
 
 /// Makes a signal print the command that resumes the import. The caller keeps the returned number at the first line
@@ -315,7 +317,7 @@ fn write(
     }
     let can_continue = writer.failure().is_some() || !input.is_past_last_key();
     let line = writer.first_open_line().or(can_continue.then_some(next));
-    Ok(Some(Stopped { line, why: bad }))
+    Ok(Some(Stopped { line, why: bad, is_cut: input.is_cut() }))
 }
 
 fn add(
@@ -370,7 +372,7 @@ fn conclude(
         print_error(&format!("left out {keys} of held locks or their waiters, which an import would break"));
     }
 
-    let Some(Stopped { line, why }) = stopped else {
+    let Some(Stopped { line, why, is_cut }) = stopped else {
         let output = match global.output {
             Output::Json => {
                 let mut object = json!({ "outcome": "done", "answer": "imported", "count": written, "kept": kept });
@@ -434,6 +436,8 @@ fn conclude(
         print_error("nothing was written");
     } else if let Some(line) = line {
         print_error(&format!("{words}; {}", Advice::new(global, args).to_continue(line, merged.list_progress.get())));
+    } else if is_cut {
+        print_error(&format!("{words} from it; import the complete export over them"));
     } else {
         print_error(&format!("{words} from it; delete what was imported before you import a complete one"));
     }
