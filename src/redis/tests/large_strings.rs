@@ -58,6 +58,7 @@ fn replies_ignore_the_form_of_a_string() {
         let value = flat.log.state.get(b"k").unwrap().value;
         assert!(paged.log.state.get(b"k").unwrap().value == value);
         flat.log.write(put_of("k", value));
+        paged.ask("PERSIST k"); // as that put does; MEMORY USAGE counts a TTL
 
         let line = command(rng);
         assert!(paged.ask(&line) == flat.ask(&line), "{line}");
