@@ -84,7 +84,7 @@ pub(super) fn observe(global: &Global, events: usize) -> io::Result<Observation>
                     _ => node.address,
                 },
                 answer: match node.stray {
-                    Some(stray) => Err(stray),
+                    Some(stray) => Err(stray.reason),
                     None => node.answer.map(facts).map_err(|why| why.to_string()),
                 },
             });

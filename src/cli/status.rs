@@ -93,7 +93,7 @@ fn as_json(nodes: &[NodeStatus]) -> Value {
             object["error"] = error.to_string().into();
         }
         if let Some(stray) = &node.stray {
-            object["not_a_member"] = stray.as_str().into();
+            object["not_a_member"] = stray.reason.as_str().into();
         }
         object
     });
@@ -124,18 +124,15 @@ fn rows(nodes: &[NodeStatus]) -> Vec<Vec<String>> {
 fn failure_cell(why: &NoStatus) -> String {
     match why {
         NoStatus::Down(reason) => format!("down: {reason}"),
-        NoStatus::NoAnswer(reason) => format!("no answer: {reason}"),
+        other => format!("no answer: {}", other.reason()),
     }
 }
 
 /// The cells after the address.
 fn cells(node: &NodeStatus, status: &StatusView, lag: Option<u64>) -> [String; 7] {
     let mut notes = notes(status);
-    notes.extend(node.stray.clone());
-    notes.extend(node.via.as_ref().map(|(via, why)| {
-        let (NoStatus::Down(why) | NoStatus::NoAnswer(why)) = why;
-        format!("asked through {via} ({why})")
-    }));
+    notes.extend(node.stray.as_ref().map(|stray| stray.reason.clone()));
+    notes.extend(node.via.as_ref().map(|(via, why)| format!("asked through {via} ({})", why.reason())));
 
     [
         status.role.clone(),
@@ -293,7 +290,13 @@ mod tests {
             node(1, "a:1", Ok(status(1, 12))),
             node(2, "b:22", Ok(faulty)),
             node(3, "c:3", Err(refused())),
-            NodeStatus { stray: Some("of another cluster".into()), ..node(1, "d:1", Ok(status(1, 99))) },
+            NodeStatus {
+                stray: Some(synod_client::probe::Stray {
+                    reason: "of another cluster".into(),
+                    is_second_process: false,
+                }),
+                ..node(1, "d:1", Ok(status(1, 99)))
+            },
             NodeStatus { via: Some((NodeId(1), refused())), ..node(7, "e:1", Ok(status(7, 12))) },
         ];
         let expected = "\

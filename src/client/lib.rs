@@ -115,11 +115,12 @@ pub use cluster_id::{ClusterId, NotAClusterId, WrongCluster};
 pub use io::{Effect, Input};
 pub use machine::ClientMachine;
 pub use options::{Options, ReadsFrom};
-pub use outcome::{Cause, End, Failure, Outage};
+pub use outcome::{Cause, End, Failure, Outage, Reason};
 pub use pool::{Completion, Pool};
 #[doc(hidden)]
 pub use secret_file::SECRET_MODE_FORBIDDEN;
 pub use security::Security;
+pub use synod_proto::wire::RefusalCause;
 pub use write_id::{NotAWriteId, WriteId};
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 use synod_proto::kv::ActionError;
-use synod_proto::wire::{Code, Served};
+use synod_proto::wire::{Code, RefusalCause, Served};
 
 /// The outcome of an operation, which all of its attempts determine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +25,25 @@ pub struct Failure {
     pub tries: u32,
     /// Further explanation for a person; may be empty.
     pub detail: String,
+    /// What else a program may need to know about the cause.
+    pub reason: Option<Reason>,
+}
+
+/// The particulars of a [`Failure`], for programs. Its detail says the same to people.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reason {
+    /// A node has named this cause of its refusal.
+    Refused(RefusalCause),
+    /// For [`Cause::Compacted`]: the nodes remember all changes after this revision.
+    OldestRevision(u64),
+    /// For [`Cause::Deadline`]: the link was too slow for the timeout.
+    StillTransferring,
+    /// A large write was sent, and got no answer. A tunnel or proxy accepts megabytes at once, and so hides how slowly they
+    /// travel on.
+    MayBeInTransit,
+    /// For [`Cause::Deadline`]: a claim to a lock has kept sending requests long after its wait.
+    ClaimUnfinished,
 }
 
 /// A time in which no node serves a watch. The watch keeps trying, and misses no change.
@@ -105,15 +124,20 @@ impl End {
         }
     }
 
-    /// Adds [`MAY_BE_IN_TRANSIT`] if this is the end of a large request that was sent and got no answer.
+    /// Notes [`Reason::MayBeInTransit`] if this is the end of a large request that was sent and got no answer.
     pub(crate) fn with_transit_note(mut self, payload_bytes: usize) -> End {
         let (End::NotDone(failure) | End::Unknown(failure)) = &mut self else { return self };
         let is_unanswered = matches!(failure.cause, Cause::NoEndpoint | Cause::ConnectionLost | Cause::Deadline);
         let was_sent = failure.tries > 0;
 
-        if payload_bytes >= LARGE_WRITE_BYTES && was_sent && is_unanswered && failure.detail != STILL_TRANSFERRING {
+        if payload_bytes >= LARGE_WRITE_BYTES
+            && was_sent
+            && is_unanswered
+            && failure.reason != Some(Reason::StillTransferring)
+        {
             let separator = if failure.detail.is_empty() { "" } else { "; " };
-            failure.detail += &format!("{separator}{MAY_BE_IN_TRANSIT}");
+            failure.detail += &format!("{separator}this large write may have been stuck on its way");
+            failure.reason = Some(Reason::MayBeInTransit);
         }
         self
     }
@@ -127,36 +151,31 @@ impl End {
     }
 }
 
-/// The detail of [`Cause::Deadline`] if a claim to a lock has kept sending requests long after its wait.
-pub(crate) const CLAIM_UNFINISHED: &str = "the place in the lock's queue kept expiring, or requests kept failing; raise the TTL (--ttl) or the timeout (--timeout)";
-
-/// The detail of [`Cause::Deadline`] if the link was too slow for the timeout.
-#[doc(hidden)]
-pub const STILL_TRANSFERRING: &str = "data was still being transferred";
-
-/// Ends the detail of a large write that got no answer. A tunnel or proxy accepts megabytes at once, and so hides how
-/// slowly they travel on.
-#[doc(hidden)]
-pub const MAY_BE_IN_TRANSIT: &str = "this large write may have been stuck on its way";
 /// The size from which a write needs seconds on a thin link.
 const LARGE_WRITE_BYTES: usize = 512 << 10;
-
-/// Precedes the revision in the detail of [`Cause::Compacted`].
-const OLDEST_LABEL: &str = "they remember all changes after revision ";
 
 impl Failure {
     /// The failure that [`Served::Compacted`] stands for.
     pub fn compacted(after: u64) -> Failure {
-        Failure { tries: 1, ..Failure::new(Cause::Compacted, format!("{OLDEST_LABEL}{after}")) }
+        let detail = format!("they remember all changes after revision {after}");
+        Failure { cause: Cause::Compacted, tries: 1, detail, reason: Some(Reason::OldestRevision(after)) }
     }
 
     /// For [`Cause::Compacted`]: the lowest revision at which the read, or after which the watch, could have begun.
     pub fn oldest_revision(&self) -> Option<u64> {
-        self.detail.strip_prefix(OLDEST_LABEL)?.parse().ok()
+        match self.reason {
+            Some(Reason::OldestRevision(revision)) => Some(revision),
+            _ => None,
+        }
+    }
+
+    pub(super) fn still_transferring() -> Failure {
+        let failure = Failure::new(Cause::Deadline, "data was still being transferred");
+        Failure { reason: Some(Reason::StillTransferring), ..failure }
     }
 
     pub(super) fn new(cause: Cause, detail: impl Into<String>) -> Failure {
-        Failure { cause, tries: 0, detail: detail.into() }
+        Failure { cause, tries: 0, detail: detail.into(), reason: None }
     }
 }
 
@@ -232,9 +251,7 @@ fn write_cause(f: &mut fmt::Formatter<'_>, cause: Cause, detail: &str) -> fmt::R
     match (cause, detail) {
         (_, "") => f.write_str(cause.words()),
         // The detail says the same, more precisely.
-        (Cause::Protocol | Cause::Code(Code::WrongType | Code::ShuttingDown), _) | (_, CLAIM_UNFINISHED) => {
-            f.write_str(detail)
-        }
+        (Cause::Protocol | Cause::Code(Code::WrongType | Code::ShuttingDown), _) => f.write_str(detail),
         _ => write!(f, "{} ({detail})", cause.words()),
     }
 }
@@ -247,10 +264,16 @@ impl fmt::Display for Outage {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_cause(f, self.cause, &self.detail)?;
+        let is_claim = self.reason == Some(Reason::ClaimUnfinished);
+        if is_claim {
+            write!(f, "{}: {}", self.cause.name(), self.detail)?;
+        } else {
+            write_cause(f, self.cause, &self.detail)?;
+        }
+
         match self.tries {
             0 if matches!(self.cause, Cause::LockLost | Cause::LeaseLost | Cause::ClusterReplaced) => Ok(()),
-            0 if self.detail == CLAIM_UNFINISHED => Ok(()),
+            0 if is_claim => Ok(()),
             0 => write!(f, "; never sent"),
             1 => write!(f, "; 1 attempt"),
             tries => write!(f, "; {tries} attempts"),
@@ -303,17 +326,18 @@ mod tests {
 
     #[test]
     fn only_a_large_unanswered_write_may_be_in_transit() {
-        let is_noted = |bytes, cause, tries, detail: &str| {
-            let end = End::Unknown(Failure { cause, tries, detail: detail.into() }).with_transit_note(bytes);
-            end.failure().is_some_and(|failure| failure.detail.ends_with(MAY_BE_IN_TRANSIT))
+        let is_noted = |bytes, tries, failure| {
+            let end = End::Unknown(Failure { tries, ..failure }).with_transit_note(bytes);
+            end.failure().is_some_and(|failure| failure.reason == Some(Reason::MayBeInTransit))
         };
-        assert!(is_noted(1 << 20, Cause::NoEndpoint, 1, "a:1: the connection attempt timed out"));
-        assert!(is_noted(1 << 20, Cause::Deadline, 1, ""));
+        let of = |cause| Failure::new(cause, "");
+        assert!(is_noted(1 << 20, 1, of(Cause::NoEndpoint)));
+        assert!(is_noted(1 << 20, 1, of(Cause::Deadline)));
 
-        assert!(!is_noted(1 << 10, Cause::NoEndpoint, 1, ""), "it is small");
-        assert!(!is_noted(1 << 20, Cause::NoEndpoint, 0, ""), "it was never sent");
-        assert!(!is_noted(1 << 20, Cause::Code(Code::NoLeader), 1, ""), "a node has answered");
-        assert!(!is_noted(1 << 20, Cause::Deadline, 1, STILL_TRANSFERRING), "the cause is known");
+        assert!(!is_noted(1 << 10, 1, of(Cause::NoEndpoint)), "it is small");
+        assert!(!is_noted(1 << 20, 0, of(Cause::NoEndpoint)), "it was never sent");
+        assert!(!is_noted(1 << 20, 1, of(Cause::Code(Code::NoLeader))), "a node has answered");
+        assert!(!is_noted(1 << 20, 1, Failure::still_transferring()), "the cause is known");
     }
 
     #[test]

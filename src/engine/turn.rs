@@ -43,7 +43,7 @@ use arrivals::is_pipelined;
 use file_work::{Read, Reads};
 use std::time::Duration;
 use synod_paxos::time::{Time, earliest};
-use synod_proto::wire::{Frame, Transfer};
+use synod_proto::wire::{Frame, Outcome, Transfer, version_8};
 use unsynced::{Unit, UnsyncedRecords};
 
 /// Interval between two reports of [`StorageStatus`]. It is not built in every turn, because it is rarely read.
@@ -531,7 +531,12 @@ impl<F: Files> Turn<F> {
                     let principal = std::mem::take(&mut principal);
                     env.send(to, relay, Frame::Forward { principal, request, heartbeat });
                 }
-                Directive::ForwardReply { to, relay, reply } => {
+                Directive::ForwardReply { to, relay, mut reply } => {
+                    if matches!(reply.outcome, Outcome::NotDone { .. })
+                        && self.machine.identity().speaks_version_8_with(to)
+                    {
+                        version_8::write_outcome(&mut reply.outcome);
+                    }
                     self.answered += 1;
                     env.send(to, relay, Frame::ForwardReply(reply));
                 }

@@ -160,7 +160,7 @@ impl Context<'_> {
             return Ok(timeout - std::mem::take(waited));
         }
         let detail = format!("this node stood still or was overloaded for {late:.1?}, and the write may be that old");
-        Err(Outcome::NotDone { code: Code::Busy, retry_after_ms: 0, detail })
+        Err(Outcome::NotDone { code: Code::Busy, retry_after_ms: 0, detail, cause: None })
     }
 
     /// Records a request, and decides whether it may begin. If not, it is answered.
@@ -171,7 +171,12 @@ impl Context<'_> {
         if let Err(denied) = self.authorize_request(op) {
             self.shared.monitor.event_log.recorder.request(at, id, op);
             self.log_denial(&format!("{}: {denied}", op.name()));
-            let outcome = Outcome::NotDone { code: Code::Forbidden, retry_after_ms: 0, detail: denied.0 };
+            let outcome = Outcome::NotDone {
+                code: Code::Forbidden,
+                retry_after_ms: 0,
+                cause: denied.cause,
+                detail: denied.reason,
+            };
             self.answer(request_id, op, outcome);
             return false;
         }
@@ -237,14 +242,14 @@ impl Context<'_> {
         {
             let right = |prefix: &str| shown(&[b"write=", prefix.as_bytes(), name].concat());
             let [own, queue] = [lock::PREFIX, lock::QUEUE_PREFIX].map(right);
-            return Denied(format!("{denied}: this lock needs the rights {own} and {queue}"));
+            return Denied::new(format!("{denied}: this lock needs the rights {own} and {queue}"));
         }
 
         if rights::granted_lease(op).is_none() {
             return denied;
         }
         match user.writable_prefix() {
-            Some(prefix) => Denied(format!(
+            Some(prefix) => Denied::new(format!(
                 "{denied}, the id of the new lease: begin the id with a prefix that this user may write, such as {} \
                  (--prefix of `synod lease`, or \"prefix\" in the HTTP API)",
                 shown(prefix)
@@ -260,7 +265,7 @@ impl Context<'_> {
             // The usual denial would name the key.
             let name = self.user().map_or("this user", |user| &user.name);
             let detail = format!("{name} may not list the keys of this lease: it has a key that {name} may not read");
-            *outcome = Outcome::NotDone { code: Code::Forbidden, retry_after_ms: 0, detail };
+            *outcome = Outcome::NotDone { code: Code::Forbidden, retry_after_ms: 0, detail, cause: None };
         }
     }
 

@@ -419,7 +419,7 @@ fn is_final_here(code: Code) -> bool {
 }
 
 fn not_done(code: Code, detail: String) -> Outcome {
-    Outcome::NotDone { code, retry_after_ms: 0, detail }
+    Outcome::NotDone { code, retry_after_ms: 0, detail, cause: None }
 }
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ impl SizesQuery {
 
         if let Err(denied) = context.authorize(Right::ReadRange(&Range::of_prefix(self.prefix.clone()))) {
             context.log_denial(&format!("du: {denied}"));
-            return Err((Code::Forbidden, denied.0));
+            return Err((Code::Forbidden, denied.reason));
         }
         if let Err(Outcome::NotDone { code, detail, .. }) = machine.check_own_state() {
             return Err((code, detail));
@@ -66,7 +66,8 @@ impl SizesQuery {
         context.client.limits.requests_per_turn = 1;
         let mut page = self.page(machine.state());
         let quota = machine.limits().quota();
-        let (bytes, node) = quota.lowest;
+        let (limit, node) = quota.lowest;
+        let bytes = limit.bytes;
 
         // The quota of a read replica limits no write, so it is not shown. The usage covers all keys, so only a user
         // who may read them all sees it.

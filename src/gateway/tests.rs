@@ -181,7 +181,7 @@ fn only_reads_and_writes_that_are_refused_as_busy_count_as_load() {
         let id = bench.connect(Port::Binary, "alice");
         bench.send(id, &request(1, op));
         let [(asked, _)] = bench.requests().try_into().expect("one request");
-        let outcome = Outcome::NotDone { code: Code::Busy, retry_after_ms: 20, detail: String::new() };
+        let outcome = Outcome::NotDone { code: Code::Busy, retry_after_ms: 20, detail: String::new(), cause: None };
         bench.reply(asked, Reply { outcome, leader: None });
         assert_eq!(bench.gateway.monitor().metrics.reads_writes_busy, count);
     }
@@ -294,7 +294,8 @@ fn without_a_quorum_a_debug_write_ends_at_the_request_timeout() {
     while bench.now.since(began) < timeout {
         assert_eq!(bench.text(id), "", "the node tries again until then");
         for (asked, _) in bench.requests() {
-            let outcome = Outcome::NotDone { code: Code::NoQuorum, retry_after_ms: 50, detail: String::new() };
+            let outcome =
+                Outcome::NotDone { code: Code::NoQuorum, retry_after_ms: 50, detail: String::new(), cause: None };
             bench.reply(asked, Reply { outcome, leader: None });
         }
         bench.pass(step);

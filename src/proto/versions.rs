@@ -78,6 +78,7 @@ capabilities! {
     8 LogMarks "peers that remember how far each other's log went",
     8 PacedSnapshots "more data than fits into a node's memory twice",
 
+    9 TaggedFields "tagged fields at the end of HELLO, PROGRESS and refusals",
     9 LeaseGrace "leases that outlast an outage",
     9 CountedTtls "a quota that counts TTLs and small collections in full",
 }

@@ -192,7 +192,7 @@ impl RedisFront {
     fn update_figures(&mut self, machine: &Machine, now: Time) {
         self.shared.library_counts = synod_redis::lua::functions::counts(&mut machine.scratch(now));
         self.shared.deliveries.find_hashes(machine.state());
-        let (quota, _) = machine.limits().quota().lowest;
+        let quota = machine.limits().quota().lowest.0.bytes;
         self.facts.quota_bytes = if quota == Quota::NONE.bytes { 0 } else { quota };
         let (since, before) = self.sample;
         let commands = self.shared.counts.commands;

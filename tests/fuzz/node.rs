@@ -174,23 +174,10 @@ fn hello(kind: HelloKind) -> Vec<u8> {
 
 fn peer() -> HelloKind {
     HelloKind::Node(Box::new(NodeHello {
-        config: None,
-        receiver: None,
-        log_mark: None,
-        node: NodeId(2),
-        incarnation: Incarnation { generation: 1, token: 2 },
         start: Start { counter: 1, token: 3 },
-        remembered: None,
-        founded: false,
-        advertise: "127.0.0.1:2".into(),
-        debug: String::new(),
         listed: (1..=3).map(NodeId).collect(),
-        base: Base::default(),
-        roster: Vec::new(),
-        lease_ms: 0,
         version: 1,
-        log_time: LogTime(0),
-        redis: Default::default(),
+        ..NodeHello::new(NodeId(2), Incarnation { generation: 1, token: 2 }, "127.0.0.1:2")
     }))
 }
 

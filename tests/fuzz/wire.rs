@@ -10,7 +10,7 @@ use synod::wire::bytes::COUNT_MAX;
 use synod::wire::frame::{self, FRAME_BYTES_MAX, FrameType, HEADER_BYTES, HELLO_BYTES_MAX, Header};
 use synod::wire::hello::Base;
 use synod::wire::record::{self, RecordKind};
-use synod::wire::{Code, Frame, Outcome, Record, Reply, Request, RosterEntry, Served, body};
+use synod::wire::{Frame, Outcome, Record, Reply, Request, RosterEntry, Served, Transfer, body};
 use synod_proto::kv::Part;
 use synod_proto::wire::request::WriteBody;
 
@@ -115,10 +115,11 @@ fn has_latest_date(request: &Request) -> bool {
 /// a date that was clamped.
 fn may_have_more(decoded: &Frame) -> bool {
     match decoded {
-        Frame::Hello(_) => true,
+        Frame::Hello(_) | Frame::Progress(_) => true,
+        Frame::Transfer(Transfer::Inquiry { .. } | Transfer::Stored { .. }) => true,
         Frame::Request(request) | Frame::Forward { request, .. } => has_latest_date(request),
         Frame::Reply(reply) | Frame::ForwardReply(reply) => {
-            matches!(reply.outcome, Outcome::Done(Served::Nodes(_)) | Outcome::NotDone { code: Code::Other, .. })
+            matches!(reply.outcome, Outcome::Done(Served::Nodes(_)) | Outcome::NotDone { .. })
         }
         _ => false,
     }

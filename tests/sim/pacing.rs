@@ -236,7 +236,7 @@ fn higher_quota_waits_for_the_upgrade_and_stays_beside_an_empty_node() {
         load.restart(node);
     }
     let cluster = &mut load.cluster;
-    let quota = |cluster: &Scenario, node| cluster.status(node).quota.lowest.0;
+    let quota = |cluster: &Scenario, node| cluster.status(node).quota.lowest.0.bytes;
     cluster.run_for(Duration::from_secs(1));
     assert!(
         cluster.ids().into_iter().all(|node| [quota(cluster, node), cluster.status(node).quota.own] == [QUOTAS[0]; 2])

@@ -505,7 +505,7 @@ impl RawClient {
         let until = now() + PATIENCE;
         loop {
             match self.request_once(session, number, op.clone())? {
-                Outcome::NotDone { code: Code::Busy, retry_after_ms, detail }
+                Outcome::NotDone { code: Code::Busy, retry_after_ms, detail, .. }
                     if u128::from(retry_after_ms) == QUEUE_WAIT_MAX.as_millis()
                         && detail.is_empty()
                         && now() < until =>

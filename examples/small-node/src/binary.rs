@@ -84,5 +84,5 @@ fn translate(kind: AnswerKind, call: Call) -> kv::Answer {
 }
 
 fn not_done(code: Code, detail: &str) -> wire::Outcome {
-    wire::Outcome::NotDone { code, retry_after_ms: 0, detail: detail.into() }
+    wire::Outcome::NotDone { code, retry_after_ms: 0, detail: detail.into(), cause: None }
 }

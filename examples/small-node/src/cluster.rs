@@ -72,27 +72,11 @@ impl Cluster {
     /// This node's HELLO. It offers the oldest version of `protocol.md` that the `synod` command speaks.
     pub fn hello(&self) -> Frame {
         let node = NodeHello {
-            node: self.own,
-            incarnation: self.incarnations[&self.own],
-            advertise: self.addresses[&self.own].to_string(),
-            listed: self.addresses.keys().copied().collect(),
-            version: PROTOCOL_VERSION_MIN,
             founded: true,
-            // The other fields describe features that this node does not have.
-            start: Start { counter: 1, token: 0 },
-            remembered: None,
-            debug: String::new(),
-            base: Base::default(),
-            roster: Vec::new(),
-            lease_ms: 0,
-            log_time: LogTime(0),
-            redis: RedisAddresses::default(),
-            config: None,
-            receiver: None,
-            log_mark: None,
+            listed: self.addresses.keys().copied().collect(),
+            ..NodeHello::new(self.own, self.incarnations[&self.own], self.addresses[&self.own].to_string())
         };
-        let kind = HelloKind::Node(Box::new(node));
-        Frame::Hello(Hello { version_max: PROTOCOL_VERSION_MIN, kind, ..Hello::of_client("small".into(), self.id) })
+        Frame::Hello(Hello { version_max: PROTOCOL_VERSION_MIN, ..Hello::of_node("small".into(), self.id, node) })
     }
 
     /// Checks a HELLO, and returns the peer that has sent it. `None`: a client has.

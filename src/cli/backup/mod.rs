@@ -33,7 +33,7 @@ use synod_engine::storage::{Failure, File};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::kv::{Expect, Op, Query};
 use synod_proto::units::round_size;
-use synod_proto::wire::transfer::{CHUNK_BYTES, OFFSET_OF_NO_BYTE, OFFSET_OF_RECEIPT};
+use synod_proto::wire::transfer::CHUNK_BYTES;
 use synod_proto::wire::{Code, RequestOp, Served, Transfer};
 
 /// Pause before a node that is still taking its snapshot is asked again.
@@ -228,7 +228,7 @@ fn last_copy<E>(statuses: &[Result<Value, E>]) -> Option<NodeId> {
 /// Tells the node that its snapshot is stored as a backup, and waits until it has read that.
 fn send_receipt(global: &Global, endpoint: &str, slot: Slot) -> io::Result<()> {
     let mut source = Source::connect_with(endpoint, global.timeout, global.security()?)?;
-    source.ask(slot, OFFSET_OF_RECEIPT, 1)?;
+    source.request(Transfer::Stored { slot })?;
     let answer = source.receive(global.timeout)?;
     answer.map(|_| ()).ok_or_else(|| io::ErrorKind::TimedOut.into())
 }
@@ -362,7 +362,7 @@ fn wait_for_offer(global: &Global, source: &mut Source, floor: Slot) -> Result<O
     let mut wait = SnapshotWait::new(floor, global.timeout);
     let began = now();
     loop {
-        source.ask(floor, OFFSET_OF_NO_BYTE, 1)?;
+        source.request(Transfer::Inquiry { slot: floor })?;
         if let Some(Transfer::Offer { slot, bytes, content }) = source.receive(ASK_AGAIN)? {
             return Ok(Offer { slot, bytes, content });
         }

@@ -86,25 +86,7 @@ fn a_backup_is_verified_before_it_is_renamed() {
 }
 
 fn hello_of(node: u16) -> Hello {
-    let node = NodeHello {
-        node: NodeId(node),
-        incarnation: Incarnation::default(),
-        start: Start::default(),
-        remembered: None,
-        founded: true,
-        advertise: String::new(),
-        debug: String::new(),
-        listed: Vec::new(),
-        base: Base::default(),
-        roster: Vec::new(),
-        lease_ms: 0,
-        version: 3,
-        log_time: LogTime(0),
-        redis: Default::default(),
-        config: None,
-        receiver: None,
-        log_mark: None,
-    };
+    let node = NodeHello { founded: true, version: 3, ..NodeHello::new(NodeId(node), Incarnation::default(), "") };
     Hello { kind: HelloKind::Node(Box::new(node)), ..Hello::of_client("synod".into(), 1) }
 }
 

@@ -23,7 +23,7 @@ use std::io;
 use std::num::NonZeroU64;
 use std::sync::LazyLock;
 use synod_client::probe::Survey;
-use synod_client::{Cause, End, Failure};
+use synod_client::{Cause, End, Failure, Reason};
 use synod_command::console::Progress;
 use synod_command::render::quote;
 use synod_engine::kv::Overheads;
@@ -475,8 +475,7 @@ fn staging_key(entry: &Entry) -> Bytes {
 }
 
 fn is_over_quota(end: &End) -> bool {
-    let End::NotDone(Failure { cause: Cause::Code(code), detail, .. }) = end else { return false };
-    RefusalCause::of(*code, detail) == Some(RefusalCause::OverQuota)
+    matches!(end, End::NotDone(Failure { reason: Some(Reason::Refused(RefusalCause::OverQuota)), .. }))
 }
 
 fn is_disk_full(end: &End) -> bool {
@@ -486,8 +485,10 @@ fn is_disk_full(end: &End) -> bool {
 fn too_large(entry: &Entry, bytes: u64, quota: u64) -> Stop {
     let [bytes, quota] = [bytes, quota].map(round_size);
     let key = quote(&entry.key);
-    let words = format!("of {quota}: {key} needs {bytes}, which are not free; delete keys, or raise --quota");
-    Stop::Request(refusal(Code::NoSpace, RefusalCause::OverQuota.explain(words)))
+    let detail =
+        format!("memory quota of {quota}: {key} needs {bytes}, which are not free; delete keys, or raise --quota");
+    let reason = Some(Reason::Refused(RefusalCause::OverQuota));
+    Stop::Request(End::NotDone(Failure { cause: Cause::Code(Code::NoSpace), tries: 1, detail, reason }))
 }
 
 fn lost(entry: &Entry) -> Stop {

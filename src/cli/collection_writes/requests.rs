@@ -6,8 +6,8 @@ use bytes::Bytes;
 use std::io;
 use std::ops::RangeInclusive;
 use std::time::Duration;
+use synod_client::Reason;
 use synod_client::blocking::{Client, Settled, Window};
-use synod_client::outcome::STILL_TRANSFERRING;
 use synod_client::status::StatusView;
 use synod_client::{Cause, End, Failure};
 use synod_platform::boottime;
@@ -62,12 +62,14 @@ impl LostSends {
         }
 
         let advice = format!("the write timed out {SENDS_MAX} times: raise --timeout");
-        let detail = match failure.detail.as_str() {
-            STILL_TRANSFERRING => failure.detail, // it has its own advice, as for any command
-            "" => advice,
-            detail => format!("{detail}; {advice}"),
+        let detail = if failure.reason == Some(Reason::StillTransferring) {
+            failure.detail // it has its own advice, as for any command
+        } else if failure.detail.is_empty() {
+            advice
+        } else {
+            format!("{}; {advice}", failure.detail)
         };
-        Some(End::NotDone(Failure { cause: failure.cause, tries: self.tries, detail }))
+        Some(End::NotDone(Failure { tries: self.tries, detail, ..failure }))
     }
 }
 
@@ -178,7 +180,7 @@ impl LeaderAnswer {
             Some(Outcome::Reply(error)) => Ok(LeaderAnswer::Refused(error_text(&error))),
             _ => {
                 let detail = "the leader's answer to a write was lost".into();
-                Err(End::Unknown(Failure { cause: Cause::Protocol, tries: 1, detail }))
+                Err(End::Unknown(Failure { cause: Cause::Protocol, tries: 1, detail, reason: None }))
             }
         }
     }
@@ -238,5 +240,5 @@ pub(in crate::cli) fn number(reply: &Bytes) -> Option<u64> {
 
 /// A failure that the import has found itself.
 pub(in crate::cli) fn refusal(code: Code, detail: impl Into<String>) -> End {
-    End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: detail.into() })
+    End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: detail.into(), reason: None })
 }

@@ -74,7 +74,7 @@ fn version_at(client: &mut Client, key: &Bytes, revision: u64) -> Result<Option<
 fn not_in_history(key: &[u8], revision: u64) -> End {
     let detail =
         format!("the node does not have the elements of {} as of revision {revision}: {KEPT_VERSIONS}", quote(key));
-    End::NotDone(Failure { cause: Cause::Compacted, tries: 1, detail })
+    End::NotDone(Failure { cause: Cause::Compacted, tries: 1, detail, reason: None })
 }
 
 /// Prints the first page, and reads and prints the others. [`Exit::No`]: they have no element.
@@ -134,7 +134,7 @@ fn version_is_gone(key: &[u8]) -> End {
          command, and write to a file if the reader of the output is slow",
         quote(key)
     );
-    End::NotDone(Failure { cause: Cause::Code(Code::Busy), tries: 1, detail })
+    End::NotDone(Failure { cause: Cause::Code(Code::Busy), tries: 1, detail, reason: None })
 }
 
 /// The columns of an element, separated by tabs. Of a stream, only the entries have a line.

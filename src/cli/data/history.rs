@@ -241,7 +241,7 @@ fn follow(
         if let Some(change) = watch.next_within(CHECK_EVERY)?.filter(|change| change.revision <= end) {
             visit(change).map_err(Error::Io)?;
         } else if let Some(outage) = watch.outage().filter(|outage| outage.duration > global.timeout) {
-            return Err(Error::NotDone(Failure { cause: outage.cause, detail: outage.detail, tries: 1 }));
+            return Err(Error::NotDone(Failure { cause: outage.cause, detail: outage.detail, tries: 1, reason: None }));
         }
     }
     Ok(())

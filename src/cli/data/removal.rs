@@ -134,7 +134,8 @@ fn remove(client: &mut Client, range: Range, trail: &mut Trail<'_>, removed: &mu
                 }
             }
             (query, End::Done(_)) => {
-                let unexpected = Failure { cause: Cause::Protocol, tries: 1, detail: "unexpected reply".into() };
+                let unexpected =
+                    Failure { cause: Cause::Protocol, tries: 1, detail: "unexpected reply".into(), reason: None };
                 failure = Some(if query.is_some() {
                     End::NotDone(unexpected)
                 } else {

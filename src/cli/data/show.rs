@@ -7,8 +7,8 @@ use crate::cli::global::cluster_flags;
 use crate::cli::{CliResult, Exit, Global, Output, exit};
 use serde_json::{Value, json};
 use std::io::{self, BufRead, Write};
+use synod_client::Reason;
 use synod_client::blocking::Error;
-use synod_client::outcome::{MAY_BE_IN_TRANSIT, STILL_TRANSFERRING};
 use synod_client::{Cause, End, Failure, WriteId};
 use synod_command::console::{print, print_error};
 use synod_command::text::escape;
@@ -90,19 +90,19 @@ pub(super) fn show_undone(global: &Global, end: &End, write: Option<WriteId>) ->
         print_error(&format!("this command decides whether it was done{flags}: synod settle {write}"));
     }
 
-    match failure.cause {
-        _ if failure.detail.ends_with(MAY_BE_IN_TRANSIT) => {
+    match (failure.cause, failure.reason) {
+        (_, Some(Reason::MayBeInTransit)) => {
             let seconds = global.timeout.as_secs().saturating_mul(2).max(60);
             print_error(&format!(
                 "if the nodes are up, a tunnel or proxy may hide a slow upload: try --timeout {seconds}s"
             ));
         }
-        Cause::NoEndpoint => print_error(exit::CHECK_ENDPOINTS),
-        Cause::Deadline if failure.detail == STILL_TRANSFERRING => {
+        (Cause::NoEndpoint, _) => print_error(exit::CHECK_ENDPOINTS),
+        (_, Some(Reason::StillTransferring)) => {
             print_error("the link is too slow to carry this request or its reply in time: raise --timeout");
         }
         // The detail of a known cause names the remedy itself.
-        Cause::Code(code @ Code::NotSupported) if RefusalCause::of(code, &failure.detail).is_none() => {
+        (Cause::Code(Code::NotSupported), None) => {
             print_error("once all nodes run this version, `synod finish-upgrade` makes the cluster support it");
         }
         _ => {}

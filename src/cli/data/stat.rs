@@ -67,6 +67,7 @@ fn read(client: &mut Client, query: Query) -> Result<(Done, Option<Entry>), Erro
             cause: Cause::Protocol,
             detail: "unexpected reply to a range query".into(),
             tries: 1,
+            reason: None,
         })),
     }
 }

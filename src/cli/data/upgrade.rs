@@ -37,7 +37,7 @@ impl Members {
         }
 
         let detail = format!("the cluster uses version {version} of the protocol, and {obstacle}");
-        End::NotDone(Failure { cause: Cause::Code(Code::NotSupported), tries: 1, detail })
+        End::NotDone(Failure { cause: Cause::Code(Code::NotSupported), tries: 1, detail, reason: None })
     }
 
     /// Why a newer version than this one is not in use. `None`: no member knows one.

@@ -250,7 +250,7 @@ fn endpoints_that_are_no_members_are_diagnosed_too() {
     let mut removed = status(4, &[Intact; 4]);
     removed["role"] = json!("removed");
     removed["config"] = json!(0);
-    let no_tls = NoStatus::NoAnswer("the other side speaks no TLS".into());
+    let no_tls = NoStatus::LacksTls("the other side speaks no TLS".into());
     for (answer, name, words) in [
         (fourth(Empty), "not_a_member", "run `synod members add 4=db4:1`"),
         (Ok(removed), "not_a_member", "stop n4"),

@@ -259,7 +259,7 @@ impl Reader<'_> {
         }
 
         let why = format!("the key \"{}\" changes faster than it can be read", listed.key.escape_ascii());
-        let failure = Failure { cause: Cause::Code(Code::Busy), tries: 1, detail: why };
+        let failure = Failure { cause: Cause::Code(Code::Busy), tries: 1, detail: why, reason: None };
         Ok(Err(Stop::Failed(End::NotDone(failure))))
     }
 

@@ -264,7 +264,7 @@ pub(super) fn execute(global: &Global, args: &MembersArgs) -> CliResult {
         && let Err(detail) = fit_change(action, add, remove, &before)
     {
         let cause = Cause::Code(Code::Refused);
-        return Ok(fail(global, End::NotDone(Failure { cause, tries: 0, detail })));
+        return Ok(fail(global, End::NotDone(Failure { cause, tries: 0, detail, reason: None })));
     }
 
     change(global, &mut client, &before, &op, global.has_timeout_flag.then_some(global.timeout))

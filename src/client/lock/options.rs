@@ -3,7 +3,7 @@
 use super::claim::Claim;
 use super::{HOLDERS_MAX, QUEUE_PREFIX, TTL_DEFAULT, TTL_MIN, key_of};
 use crate::lease::ID_DIGITS;
-use crate::outcome::{CLAIM_UNFINISHED, Cause, Failure};
+use crate::outcome::{Cause, Failure, Reason};
 use std::process;
 use std::time::Duration;
 use synod_paxos::time::Time;
@@ -53,7 +53,8 @@ pub(crate) struct WaitLimit {
 impl WaitLimit {
     /// How a claim ends at `asks_until`. The lock may well be free, so a longer wait would not help.
     pub(crate) fn failure() -> Failure {
-        Failure::new(Cause::Deadline, CLAIM_UNFINISHED)
+        let detail = "the place in the lock's queue kept expiring, or requests kept failing; raise the TTL (--ttl) or the timeout (--timeout)";
+        Failure { reason: Some(Reason::ClaimUnfinished), ..Failure::new(Cause::Deadline, detail) }
     }
 }
 

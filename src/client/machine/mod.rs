@@ -42,14 +42,15 @@ use crate::links::{Links, Trouble};
 use crate::operation::Operation;
 use crate::operations::Operations;
 use crate::options::{OPERATIONS_MAX, Options};
-use crate::outcome::{Cause, End, Failure, STILL_TRANSFERRING};
+use crate::outcome::{Cause, End, Failure};
 use crate::write_id::WriteId;
 use crate::writes::Writes;
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::kv::Op;
-use synod_proto::wire::{Code, Frame, Hello, RequestOp};
+use synod_proto::versions::Capability;
+use synod_proto::wire::{Code, Frame, Hello, RequestOp, version_8};
 use watches::end_watch;
 
 /// Low bits of a request id, which count the attempts of one operation.
@@ -239,7 +240,10 @@ impl ClientMachine {
                 let trouble = self.links.said(endpoint, code, &detail);
                 self.drop_link(now, endpoint, trouble, effects);
             }
-            Frame::Reply(reply) if self.links.is_up(endpoint) => {
+            Frame::Reply(mut reply) if self.links.is_up(endpoint) => {
+                if !Capability::TaggedFields.is_in(self.links.version_of(endpoint)) {
+                    version_8::read_outcome(&mut reply.outcome);
+                }
                 self.on_reply(now, endpoint, request_id, reply, effects);
             }
             Frame::Ping { nonce } => effects.push(Effect::Send { endpoint, request_id, frame: Frame::Pong { nonce } }),
@@ -352,10 +356,10 @@ impl ClientMachine {
 
             let waited = now.since(progressed.unwrap_or(attempt.sent));
             let is_moving = progressed.is_some() && waited < self.options.attempt_timeout;
-            let detail = if is_moving {
-                STILL_TRANSFERRING.into()
+            let failure = if is_moving {
+                Failure::still_transferring()
             } else {
-                format!("no answer for {} ms", waited.as_millis())
+                Failure::new(Cause::Deadline, format!("no answer for {} ms", waited.as_millis()))
             };
 
             let heard = self.links.get(attempt.endpoint).heard;
@@ -365,12 +369,12 @@ impl ClientMachine {
                 None => heard < attempt.sent || (operation.is_watch() && heard == attempt.sent),
             };
             if is_silent && waited >= self.options.attempt_timeout {
-                self.drop_link(now, attempt.endpoint, Trouble::passing(detail), effects);
+                self.drop_link(now, attempt.endpoint, Trouble::passing(failure.detail), effects);
                 continue;
             }
 
             // The connection stays open, and only this attempt is lost.
-            operation.lose_attempt(Failure::new(Cause::Deadline, detail));
+            operation.lose_attempt(failure);
             self.links.answered(attempt.endpoint);
             if operation.is_watch() {
                 effects.push(end_watch(&attempt));
@@ -385,7 +389,7 @@ impl ClientMachine {
     /// Ends an operation whose time is over, and says so if the link was too slow for it.
     fn time_out(&mut self, now: Time, serial: u64, effects: &mut Vec<Effect>) {
         let reason = if self.is_moving(now, serial) {
-            Failure::new(Cause::Deadline, STILL_TRANSFERRING)
+            Failure::still_transferring()
         } else {
             self.reason()
         };

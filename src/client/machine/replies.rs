@@ -3,7 +3,7 @@
 use super::{ClientMachine, Effect, TRY_BITS};
 use crate::links::Trouble;
 use crate::operation::Operation;
-use crate::outcome::{Cause, End, Failure};
+use crate::outcome::{Cause, End, Failure, Reason};
 use crate::write_id::WriteId;
 use std::time::Duration;
 use synod_paxos::Slot;
@@ -104,16 +104,18 @@ impl ClientMachine {
             }
             // Any other outcome belongs to its attempt. An attempt that is no longer awaited was counted as lost.
             Outcome::NotDone { .. } | Outcome::Unknown { .. } if !is_awaited => {}
-            Outcome::NotDone { code, retry_after_ms, detail } => {
+            Outcome::NotDone { code, cause, retry_after_ms, detail } => {
                 self.links.answered(endpoint);
-                let cause = RefusalCause::of(code, &detail);
                 // The cluster caches every reply from the low mark on, and this client has reached its limit. A write
                 // with an unknown outcome holds the low mark back, and would block all later writes unless it is
                 // released.
                 if cause == Some(RefusalCause::OwnReplies) {
                     self.writes.release_unknown();
                 }
-                operation.refuse_attempt(Failure::new(Cause::Code(code), detail));
+                operation.refuse_attempt(Failure {
+                    reason: cause.map(Reason::Refused),
+                    ..Failure::new(Cause::Code(code), detail)
+                });
 
                 // This node may have an outdated users file, so the refusal is final only after all nodes were tried.
                 if matches!(cause, Some(RefusalCause::UnknownSecret | RefusalCause::UnknownCertificate)) {

@@ -2,12 +2,13 @@
 //!
 //! Not here: whether that is the right node (`survey`, `route`).
 
+use super::NoStatus;
 use super::debug_port::ReplyEnd;
-use super::{NoStatus, TIMED_OUT};
 use crate::cluster_id::{ClusterId, WrongCluster};
 use crate::dial::Stream;
 use crate::security::Security;
 use crate::source::Source;
+use crate::tls;
 use bytes::Bytes;
 use serde_json::Value;
 use std::fmt;
@@ -27,12 +28,25 @@ pub struct ContactError {
     pub kind: ErrorKind,
     /// The cause in words.
     pub reason: String,
+    mismatch: Option<Mismatch>,
+}
+
+/// Something runs at the address, but not what the tool expects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mismatch {
+    NoTls,
+    OtherNode,
 }
 
 impl ContactError {
     pub(super) fn new(kind: ErrorKind, reason: impl Into<String>) -> ContactError {
         let reason = reason.into();
-        ContactError { kind, reason }
+        ContactError { kind, reason, mismatch: None }
+    }
+
+    /// An address leads to another node or cluster than the wanted one.
+    pub(super) fn leads_elsewhere(reason: String) -> ContactError {
+        ContactError { kind: ErrorKind::InvalidData, reason, mismatch: Some(Mismatch::OtherNode) }
     }
 
     /// Whether the node may only be paused or slow.
@@ -46,23 +60,29 @@ impl From<io::Error> for ContactError {
         let reason = match error.kind() {
             _ if Stream::is_refusal(&error) => error.to_string(),
             ErrorKind::ConnectionRefused => "connection refused".into(),
-            ErrorKind::WouldBlock => TIMED_OUT.into(),
+            ErrorKind::WouldBlock => "timed out".into(),
             ErrorKind::UnexpectedEof => "the connection was closed".into(),
             _ => error.to_string(),
         };
-        ContactError::new(error.kind(), reason)
+        let lacks_tls = tls::Failure::of(&error) == Some(&tls::Failure::NoTls);
+        ContactError { kind: error.kind(), reason, mismatch: lacks_tls.then_some(Mismatch::NoTls) }
     }
 }
 
 impl From<ContactError> for NoStatus {
     fn from(error: ContactError) -> NoStatus {
-        match error.kind {
-            ErrorKind::WouldBlock
-            | ErrorKind::InvalidData
-            | ErrorKind::PermissionDenied
-            | ErrorKind::UnexpectedEof
-            | ErrorKind::ConnectionReset => NoStatus::NoAnswer(error.reason),
-            _ => NoStatus::Down(error.reason),
+        match (error.mismatch, error.kind) {
+            (Some(Mismatch::NoTls), _) => NoStatus::LacksTls(error.reason),
+            (Some(Mismatch::OtherNode), _) => NoStatus::LeadsElsewhere(error.reason),
+            (None, ErrorKind::WouldBlock) => NoStatus::TimedOut(error.reason),
+            (
+                None,
+                ErrorKind::InvalidData
+                | ErrorKind::PermissionDenied
+                | ErrorKind::UnexpectedEof
+                | ErrorKind::ConnectionReset,
+            ) => NoStatus::NoAnswer(error.reason),
+            (None, _) => NoStatus::Down(error.reason),
         }
     }
 }

@@ -11,7 +11,7 @@ mod survey;
 pub use super::dial::{Stream, dial, look_up};
 pub use contact::ContactError;
 pub use debug_port::{DEBUG_PORT_OFFSET, DebugError, DebugPort, ReplyEnd};
-pub use survey::{NodeStatus, PROBE_TIMEOUT, Survey};
+pub use survey::{NodeStatus, PROBE_TIMEOUT, Stray, Survey};
 
 use super::Cause;
 use super::machine::ClientMachine;
@@ -21,7 +21,6 @@ use super::pool::Pool;
 use super::security::Security;
 use super::source::Source;
 use super::status::StatusView;
-use super::tls::SPEAKS_NO_TLS;
 use serde_json::Value;
 use std::fmt;
 use std::io;
@@ -32,38 +31,48 @@ use synod_proto::wire::{RequestOp, Served};
 /// A node that refuses connections for this time is down.
 const REFUSED_GRACE: Duration = Duration::from_millis(100);
 
-// `NoStatus` and `NodeStatus` carry a cause only as text. The code that writes it and the methods that recognize it
-// share these words, so that tools need not know them.
-const TIMED_OUT: &str = "timed out";
-const LEADS_TO: &str = " leads to ";
-const SECOND_PROCESS: &str = "a second process";
-
 /// Why a node gave no status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoStatus {
     /// The node cannot be reached, for this reason.
     Down(String),
-    /// The node did not answer in time, refused the request, or sent something else.
+    /// The node did not answer in time.
+    TimedOut(String),
+    /// This client uses TLS, and the node does not.
+    LacksTls(String),
+    /// A node answers at a member's address, but is not that member of this cluster.
+    LeadsElsewhere(String),
+    /// The node refused the request, or sent something else.
     NoAnswer(String),
 }
 
 impl NoStatus {
+    /// The cause in words.
+    pub fn reason(&self) -> &str {
+        let (NoStatus::Down(reason)
+        | NoStatus::TimedOut(reason)
+        | NoStatus::LacksTls(reason)
+        | NoStatus::LeadsElsewhere(reason)
+        | NoStatus::NoAnswer(reason)) = self;
+        reason
+    }
+
     /// The reason, if something runs at the address. A timeout does not show that: a machine that is off times out, too.
     pub fn refusal(&self) -> Option<&str> {
-        let NoStatus::NoAnswer(why) = self else { return None };
-        // A survey reports a timeout with the first words, and `node_statuses` with the second.
-        let is_timeout = why.starts_with(TIMED_OUT) || why.starts_with(Cause::Deadline.name());
-        if is_timeout { None } else { Some(why) }
+        match self {
+            NoStatus::Down(_) | NoStatus::TimedOut(_) => None,
+            other => Some(other.reason()),
+        }
     }
 
     /// Whether this client uses TLS, and the node does not.
     pub fn lacks_tls(&self) -> bool {
-        self.refusal().is_some_and(|why| why.contains(SPEAKS_NO_TLS))
+        matches!(self, NoStatus::LacksTls(_))
     }
 
     /// Whether a node answers at a member's address, but is not that member of this cluster.
     pub fn leads_elsewhere(&self) -> bool {
-        self.refusal().is_some_and(|why| why.contains(LEADS_TO))
+        matches!(self, NoStatus::LeadsElsewhere(_))
     }
 }
 
@@ -71,7 +80,7 @@ impl fmt::Display for NoStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             NoStatus::Down(reason) => write!(f, "{}: {reason}", Cause::NoEndpoint.name()),
-            NoStatus::NoAnswer(reason) => f.write_str(reason),
+            other => f.write_str(other.reason()),
         }
     }
 }
@@ -170,6 +179,9 @@ fn status(endpoint: &str, end: End) -> Result<Value, NoStatus> {
             // The caller knows the endpoint, and only needs the reason.
             let reason = failure.detail.strip_prefix(&format!("{endpoint}: "));
             Err(NoStatus::Down(reason.unwrap_or(&failure.detail).to_owned()))
+        }
+        End::NotDone(failure) | End::Unknown(failure) if failure.cause == Cause::Deadline => {
+            Err(NoStatus::TimedOut(failure.to_string()))
         }
         End::NotDone(failure) | End::Unknown(failure) => Err(NoStatus::NoAnswer(failure.to_string())),
     }

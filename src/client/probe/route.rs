@@ -7,7 +7,6 @@
 //!
 //! On each, the node's id and cluster id are checked on the connection that then carries the commands.
 
-use super::LEADS_TO;
 use super::contact::{Cluster, Contact, ContactError, denied};
 use super::debug_port::{DebugError, DebugPort};
 use crate::dial::Stream;
@@ -17,6 +16,7 @@ use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::time::Duration;
 use synod_paxos::NodeId;
+use synod_proto::wire::Code;
 
 /// An address, and the cluster of the node that has answered there.
 #[derive(Clone, Debug)]
@@ -77,8 +77,8 @@ impl Routes {
 
         // The entry's cluster id is 0 if the node had no cluster at the last contact. It may have been founded since.
         if cluster.name != entry.cluster.name || ![0, cluster.id].contains(&entry.cluster.id) {
-            let reason = format!("{} now{LEADS_TO}another cluster ({cluster})", entry.address);
-            return Err(ContactError::new(ErrorKind::InvalidData, reason));
+            let reason = format!("{} now leads to another cluster ({cluster})", entry.address);
+            return Err(ContactError::leads_elsewhere(reason));
         }
         if let Some(wrong) = cluster.refusal(&self.security) {
             return Err(denied(wrong.to_string()));
@@ -113,10 +113,11 @@ impl Routes {
             // the status. That is accepted if the node advertises this very loopback address, which shows that it runs
             // here.
             let is_local = hello.advertise == endpoint && is_loopback(endpoint);
-            match check_identity(&mut port, &cluster) {
-                Err(error) if !(is_local && error.reason.starts_with("forbidden")) => Err(error),
-                _ => Ok(port),
+            match port.json("status") {
+                Err(error) if is_local && error.has_code(Code::Forbidden.name()) => {}
+                status => check_status(&status.map_err(DebugError::into_cause)?, port.node(), &cluster)?,
             }
+            Ok(port)
         };
 
         open().map_err(|_: ContactError| refusal)
@@ -125,8 +126,12 @@ impl Routes {
 
 /// Checks by its status that the expected node runs the commands of a session.
 fn check_identity(port: &mut DebugPort, cluster: &Cluster) -> Result<(), ContactError> {
-    let status = StatusView::from_json(&port.json("status").map_err(DebugError::into_cause)?);
-    if status.id == port.node().0 && status.cluster_id == format!("{:016x}", cluster.id) {
+    check_status(&port.json("status").map_err(DebugError::into_cause)?, port.node(), cluster)
+}
+
+fn check_status(status: &serde_json::Value, node: NodeId, cluster: &Cluster) -> Result<(), ContactError> {
+    let status = StatusView::from_json(status);
+    if status.id == node.0 && status.cluster_id == format!("{:016x}", cluster.id) {
         Ok(())
     } else {
         Err(denied("another node answers there"))

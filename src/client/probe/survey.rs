@@ -5,10 +5,10 @@
 //!
 //! Not here: opening a session on one of these ways (`route`).
 
+use super::NoStatus;
 use super::contact::{Cluster, Contact, ContactError};
 use super::debug_port::{DebugError, DebugPort};
 use super::route::{Entry, Routes};
-use super::{LEADS_TO, NoStatus, SECOND_PROCESS};
 use crate::census::describe_split;
 use crate::cluster_id::ClusterId;
 use crate::security::Security;
@@ -79,7 +79,16 @@ pub struct NodeStatus {
     /// The node that relayed the status, and why the address did not work.
     pub via: Option<(NodeId, NoStatus)>,
     /// Why the node at this endpoint is no member of the cluster.
-    pub stray: Option<String>,
+    pub stray: Option<Stray>,
+}
+
+/// Why the node at an endpoint is no member of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stray {
+    /// The cause in words.
+    pub reason: String,
+    /// Another process with this node's id has answered too, and counts as the node.
+    pub is_second_process: bool,
 }
 
 impl Survey {
@@ -452,18 +461,22 @@ impl Survey {
         self.probes.iter().find(|probe| probe.address == address)
     }
 
-    fn why_stray(&self, probe: &Probe) -> Option<String> {
+    fn why_stray(&self, probe: &Probe) -> Option<Stray> {
         let Contact { hello, cluster, .. } = probe.contact.as_ref().ok()?;
         let id = hello.node.0;
         if !self.is_own(probe) {
-            return Some(format!("node {id} of another cluster ({cluster})"));
+            return Some(Stray {
+                reason: format!("node {id} of another cluster ({cluster})"),
+                is_second_process: false,
+            });
         }
         let first = self.probe_of(hello.node)?;
         if first.contact.as_ref().ok()?.hello.start != hello.start {
-            return Some(format!("{SECOND_PROCESS} with id {id}; the first is at {}", first.place()));
+            let reason = format!("a second process with id {id}; the first is at {}", first.place());
+            return Some(Stray { reason, is_second_process: true });
         }
         let is_removed = self.config.is_some() && !self.members.contains_key(&hello.node);
-        is_removed.then(|| format!("node {id} is not a member"))
+        is_removed.then(|| Stray { reason: format!("node {id} is not a member"), is_second_process: false })
     }
 
     /// Why no probe has reached a member.
@@ -475,8 +488,8 @@ impl Survey {
             Err(error) => error.clone(),
             Ok(contact) => {
                 let other = self.why_stray(probe);
-                let other = other.unwrap_or_else(|| format!("node {}", contact.hello.node.0));
-                ContactError::new(ErrorKind::InvalidData, format!("{}{LEADS_TO}{other}", probe.address))
+                let other = other.map_or_else(|| format!("node {}", contact.hello.node.0), |stray| stray.reason);
+                ContactError::leads_elsewhere(format!("{} leads to {other}", probe.address))
             }
         }
     }
@@ -515,7 +528,7 @@ impl NodeStatus {
 
     /// Whether another process with this node's id has answered, too, and counts as the node.
     pub fn is_second_process(&self) -> bool {
-        self.stray.as_ref().is_some_and(|why| why.starts_with(SECOND_PROCESS))
+        self.stray.as_ref().is_some_and(|stray| stray.is_second_process)
     }
 
     /// Asks through another node, because the address has failed.

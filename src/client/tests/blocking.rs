@@ -390,7 +390,7 @@ fn status_timeout_is_no_refusal() {
 
     let answers = Security::default().node_statuses(&endpoints, &options(), Duration::from_millis(50));
     let why = answers.expect("a poll").remove(0).expect_err("nobody answers");
-    assert!(matches!(why, NoStatus::NoAnswer(_)) && why.refusal().is_none(), "{why:?}");
+    assert!(matches!(why, NoStatus::TimedOut(_)) && why.refusal().is_none(), "{why:?}");
 
     assert_eq!(NoStatus::NoAnswer("forbidden: no such user".into()).refusal(), Some("forbidden: no such user"));
 }

@@ -369,9 +369,9 @@ fn the_async_client_obeys_a_pin() {
     assert_eq!(nodes.map(|node| node.conduct.requests.load(SeqCst)), [0, 0, 1]);
 }
 
-/// A read whose first node refuses it with `forbidden` and this detail.
-fn forbidden_read(detail: &str) -> (Script, Outcome) {
-    let refusal = Outcome::NotDone { code: Code::Forbidden, retry_after_ms: 0, detail: detail.into() };
+/// A read whose first node refuses it with `forbidden` and this cause.
+fn forbidden_read(cause: Option<crate::RefusalCause>) -> (Script, Outcome) {
+    let refusal = Outcome::NotDone { code: Code::Forbidden, retry_after_ms: 0, detail: String::new(), cause };
     let mut script = Script::new(&["a", "b"]);
     script.submit(1, get());
     script.up("a", 1);
@@ -382,10 +382,9 @@ fn forbidden_read(detail: &str) -> (Script, Outcome) {
 
 #[test]
 fn unknown_user_tries_every_node() {
-    let unknown_certificate = "the client's certificate names \"shop\", who is not in the users file of this node";
-    for detail in ["no user of this node has the client's secret", unknown_certificate] {
+    for cause in [crate::RefusalCause::UnknownSecret, crate::RefusalCause::UnknownCertificate] {
         for is_known_elsewhere in [true, false] {
-            let (mut script, refusal) = forbidden_read(detail);
+            let (mut script, refusal) = forbidden_read(Some(cause));
             assert_eq!(script.did(), "connect b");
             script.up("b", 2);
             script.wait(100);
@@ -403,6 +402,6 @@ fn unknown_user_tries_every_node() {
 
 #[test]
 fn missing_right_is_final_at_once() {
-    let (mut script, _) = forbidden_read("shop may not read \"k\"");
+    let (mut script, _) = forbidden_read(None);
     assert_eq!(script.did(), "1: not_done forbidden");
 }

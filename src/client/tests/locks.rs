@@ -5,7 +5,6 @@ use super::blocking::{PATIENCE, cluster, options, wait_until};
 use super::node::Conduct;
 use crate::blocking::{Error, LockOptions};
 use crate::lock::QUEUE_PREFIX;
-use crate::outcome::CLAIM_UNFINISHED;
 use crate::{Options, asynchronous, blocking};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -58,7 +57,7 @@ fn claim_that_keeps_losing_its_place_gives_up() {
 
     nodes[0].conduct.empties_queues.store(true, SeqCst);
     let hasty = || Options { timeout: Duration::from_millis(200), ..options() };
-    let message = format!("not done: deadline_passed: {CLAIM_UNFINISHED}");
+    let message = format!("not done: deadline_passed: {}", crate::lock::WaitLimit::failure().detail);
     // On a busy machine, the first request can fail, which ends the claim at once.
     wait_until("the async claim gives up", || {
         let tasks = asynchronous::Client::connect(&addresses, hasty()).unwrap();
@@ -97,7 +96,7 @@ fn require_empty_queue(fault: fn(&Conduct) -> &AtomicBool, is_expected: fn(&Erro
 
 #[test]
 fn unfinished_claim_leaves_the_queue() {
-    require_empty_queue(|conduct| &conduct.replaces_places, |error| error.to_string().contains(CLAIM_UNFINISHED));
+    require_empty_queue(|conduct| &conduct.replaces_places, |error| error.to_string().contains("queue kept expiring"));
 }
 
 #[test]

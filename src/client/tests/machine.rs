@@ -85,7 +85,7 @@ fn an_unknown_reply_is_followed_by_another_attempt() {
 fn a_refused_attempt_is_made_again_and_then_done() {
     let mut script = Script::after_a_write();
     script.put(2);
-    script.answer("a", Outcome::NotDone { code: Code::Busy, retry_after_ms: 100, detail: String::new() });
+    script.answer("a", Outcome::NotDone { code: Code::Busy, retry_after_ms: 100, detail: String::new(), cause: None });
     script.did();
     script.wait(99);
     assert_eq!(script.did(), "");

@@ -184,7 +184,8 @@ fn retries_are_quick_for_as_long_as_a_handover_takes() {
             return;
         }
         assert!((5..=10).contains(&waited_ms), "{waited_ms} ms");
-        let no_leader = Outcome::NotDone { code: Code::NoLeader, retry_after_ms: 50, detail: String::new() };
+        let no_leader =
+            Outcome::NotDone { code: Code::NoLeader, retry_after_ms: 50, detail: String::new(), cause: None };
         script.answer("a", no_leader);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::script::*;
 use crate::machine::Input;
-use crate::outcome::STILL_TRANSFERRING;
+use crate::outcome::Reason;
 use synod_paxos::time::Time;
 use synod_proto::kv::{Op, Range};
 use synod_proto::wire::{Code, Frame, Reply, RequestOp};
@@ -90,7 +90,7 @@ fn deadline_blames_only_a_link_that_moves() {
         script.transfer(moving_ms);
         script.wait(DEADLINE_MS);
         let (_, end) = script.ends.last().expect("it has ended");
-        assert_eq!(end.failure().expect("it has failed").detail == STILL_TRANSFERRING, is_blamed, "{end}");
+        assert_eq!(end.failure().expect("it has failed").reason == Some(Reason::StillTransferring), is_blamed, "{end}");
     }
 }
 

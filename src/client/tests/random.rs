@@ -141,7 +141,8 @@ impl World {
                 let codes: Vec<Code> = Code::ALL.into_iter().filter(|code| !code.is_unknown()).collect();
                 let codes: Vec<Code> = codes.into_iter().filter(|code| code.is_retryable()).collect();
                 let code = codes[self.rng.usize(0..codes.len())];
-                let outcome = Outcome::NotDone { code, retry_after_ms: self.rng.u32(0..50), detail: String::new() };
+                let outcome =
+                    Outcome::NotDone { code, retry_after_ms: self.rng.u32(0..50), detail: String::new(), cause: None };
                 self.reply(endpoint, life, request_id, outcome);
             }
             _ => {

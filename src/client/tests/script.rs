@@ -233,23 +233,10 @@ pub(super) fn hello_of(node: u16, cluster_id: u64) -> Hello {
         version_max: PROTOCOL_VERSION_MAX,
         features: 0,
         kind: HelloKind::Node(Box::new(NodeHello {
-            config: None,
-            receiver: None,
-            log_mark: None,
-            node: NodeId(node),
-            incarnation: Incarnation::default(),
-            start: Start::default(),
-            remembered: None,
             founded: true,
-            advertise: String::new(),
-            debug: String::new(),
-            listed: Vec::new(),
-            base: Base::default(),
-            roster: Vec::new(),
-            lease_ms: 0,
             version: PROTOCOL_VERSION_MAX,
             log_time: synod_paxos::LogTime(LOG_TIME),
-            redis: Default::default(),
+            ..NodeHello::new(NodeId(node), Incarnation::default(), "")
         })),
         cluster_name: "synod".into(),
         cluster_id,
@@ -266,5 +253,5 @@ pub(super) fn written(slot: u64) -> Outcome {
 }
 
 pub(super) fn not_done(code: Code) -> Outcome {
-    Outcome::NotDone { code, retry_after_ms: 0, detail: String::new() }
+    Outcome::NotDone { code, retry_after_ms: 0, detail: String::new(), cause: None }
 }

@@ -9,9 +9,6 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// How a failure describes a side without TLS. `NoStatus::lacks_tls` recognizes it.
-pub(crate) const SPEAKS_NO_TLS: &str = "speaks no TLS";
-
 /// Why TLS failed, in one sentence. [`Session`](super::Session) returns it within an [`io::Error`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
@@ -19,7 +16,9 @@ pub enum Failure {
     Refused(String),
     /// The other side does not accept this one, or ended TLS for another reason.
     RefusedByPeer(String),
-    /// The other side speaks no TLS, or breaks its rules.
+    /// The other side speaks no TLS.
+    NoTls,
+    /// The other side breaks the rules of TLS.
     Protocol(String),
 }
 
@@ -34,7 +33,7 @@ impl Failure {
         match error {
             Error::InvalidCertificate(error) => Failure::Refused(format!("its certificate {}", flaw(error, ca))),
             Error::AlertReceived(alert) => Failure::RefusedByPeer(meaning(*alert)),
-            Error::InvalidMessage(_) if is_handshaking => Failure::Protocol(format!("the other side {SPEAKS_NO_TLS}")),
+            Error::InvalidMessage(_) if is_handshaking => Failure::NoTls,
             Error::PeerIncompatible(why) => Failure::Protocol(format!("the other side {}", incompatibility(why))),
             other => Failure::Protocol(other.to_string()),
         }
@@ -138,8 +137,12 @@ pub fn date(time: SystemTime) -> String {
 
 impl Display for Failure {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (Failure::Refused(reason) | Failure::RefusedByPeer(reason) | Failure::Protocol(reason)) = self;
-        f.write_str(reason)
+        match self {
+            Failure::Refused(reason) | Failure::RefusedByPeer(reason) | Failure::Protocol(reason) => {
+                f.write_str(reason)
+            }
+            Failure::NoTls => f.write_str("the other side speaks no TLS"),
+        }
     }
 }
 

@@ -24,7 +24,6 @@ mod verify;
 
 pub use credentials::{Credentials, Files, LoadError, is_key_of};
 #[cfg(feature = "tools")]
-pub(crate) use failure::SPEAKS_NO_TLS;
 pub use failure::{Failure, date};
 pub use session::{SESSION_BYTES, Session};
 pub use synod_proto::name::{Name, NameError, Who};

@@ -322,7 +322,7 @@ fn text_is_recognised_on_both_sides() {
         };
         other.write_all(b"ERR no_tls this is the binary port\n").unwrap();
         let error = step(side).unwrap();
-        assert_eq!(Failure::of(&error), Some(&Failure::Protocol("the other side speaks no TLS".into())));
+        assert_eq!(Failure::of(&error), Some(&Failure::NoTls));
         let _ = other.read(&mut [0; 4096]);
     }
 }

@@ -51,7 +51,7 @@ pub fn large_string(state: &State, key: &[u8]) -> Option<LargeString> {
 }
 
 pub fn not_done(code: Code, detail: &str) -> Outcome {
-    Outcome::NotDone { code, retry_after_ms: 0, detail: detail.into() }
+    Outcome::NotDone { code, retry_after_ms: 0, detail: detail.into(), cause: None }
 }
 
 /// A state of version 2, written by one client.

@@ -229,7 +229,7 @@ mod tests {
             data_reserve: 0,
             stamps: stamps(&batcher, &parts, &leadership).unwrap(),
             quota: (quota, OWN),
-            reply_room: ReplyRoom::new(quota, quota.bytes(), u64::MAX),
+            reply_room: ReplyRoom::new(quota, quota.bytes, u64::MAX),
             rebuilt_bytes_max: usize::MAX,
             entry_bytes: 1 << 20,
         };

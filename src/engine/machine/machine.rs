@@ -246,10 +246,10 @@ impl Machine {
     }
 
     pub(super) fn own_progress(&self, now: Time) -> Progress {
-        let quota_bytes = self.limits().own_quota_bytes();
+        let quota = self.limits().own_quota();
         let sync_median = self.batcher.sync_times.median();
         let is_stopping = self.resignation.is_some() || self.is_ending();
-        own_progress(now, &self.consensus, self.state.applied(), quota_bytes, sync_median, is_stopping)
+        own_progress(now, &self.consensus, self.state.applied(), quota, sync_median, is_stopping)
     }
 
     /// The state of this node now.

@@ -61,7 +61,7 @@ mod work;
 
 pub use admission::capacity::{DiskLimits, Limits};
 pub use admission::delays::{QUEUE_WAIT_MAX, busy_for};
-pub use admission::memory::{Memory, is_quota_lowered};
+pub use admission::memory::Memory;
 pub use admission::quota::{Quota, QuotaView};
 pub use admission::reply_room::SMALL_REPLY_BYTES;
 pub use admission::revokes::WritableKeys;

@@ -16,10 +16,10 @@ pub(super) fn not_done(code: Code) -> Outcome {
     refuse(code, String::new())
 }
 
-/// A refusal whose message names its `cause`, so that clients can distinguish it from other refusals with the same
-/// code.
-pub(super) fn refuse_for(cause: RefusalCause, words: String) -> Outcome {
-    refuse(cause.code(), cause.explain(words))
+/// A refusal that programs can tell from others with the same code.
+pub(super) fn refuse_for(cause: RefusalCause, detail: String) -> Outcome {
+    let code = cause.code();
+    Outcome::NotDone { code, cause: Some(cause), retry_after_ms: retry_after_ms(code), detail }
 }
 
 /// Refuses at a node that was removed. Clients then try another node.
@@ -33,13 +33,8 @@ pub(super) fn not_supported(detail: String) -> Outcome {
     refuse(Code::NotSupported, detail)
 }
 
-/// Refuses a request that the version of the cluster or of its leader lacks.
-pub(super) fn needs_upgrade(words: String) -> Outcome {
-    refuse_for(RefusalCause::UpgradeUnfinished, words)
-}
-
 pub(super) fn refuse(code: Code, detail: String) -> Outcome {
-    Outcome::NotDone { code, retry_after_ms: retry_after_ms(code), detail }
+    Outcome::NotDone { code, retry_after_ms: retry_after_ms(code), detail, cause: None }
 }
 
 /// How long a client should wait before it retries, milliseconds; 0: the client decides.

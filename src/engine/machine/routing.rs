@@ -25,7 +25,7 @@ use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{EntryKind, Incarnation, Message, NodeId, Note, Role};
 use synod_proto::kv::Author;
-use synod_proto::wire::{Code, MembersOp, MembersRequest, Outcome, Record, Request, RequestOp, Served};
+use synod_proto::wire::{Code, MembersOp, MembersRequest, Outcome, Record, Request, RequestOp, Served, version_8};
 
 /// A request that a peer has forwarded under its relay number. The fields are those of [`Input::Forward`].
 struct Forwarded {
@@ -113,7 +113,10 @@ impl Machine {
             Input::AuthoredForward { from, relay, request, heartbeat, author } => {
                 self.on_forward(now, Forwarded { from, relay, request: *request, heartbeat }, author, directives);
             }
-            Input::ForwardReply { from, relay, reply } => {
+            Input::ForwardReply { from, relay, mut reply } => {
+                if matches!(reply.outcome, Outcome::NotDone { .. }) && consensus.identity.speaks_version_8_with(from) {
+                    version_8::read_outcome(&mut reply.outcome);
+                }
                 consensus.on_frame(from, true, state, directives);
                 clients.on_forward_reply(now, consensus.time.last_heartbeat(), from, relay, reply, directives);
             }
@@ -142,7 +145,10 @@ impl Machine {
                 consensus.on_frame(from, true, state, directives);
                 consensus.on_roster(from, founded, &roster, state, directives);
             }
-            Input::Progress { from, progress } => {
+            Input::Progress { from, mut progress } => {
+                if consensus.identity.speaks_version_8_with(from) {
+                    version_8::read_progress(&mut progress, from);
+                }
                 consensus.on_frame(from, true, state, directives);
                 if let Some(config) = &progress.config {
                     consensus.on_announcement(now, from, config);
@@ -150,7 +156,7 @@ impl Machine {
                 if let Some(mark) = progress.log_mark {
                     consensus.identity.on_log_mark(from, mark);
                 }
-                self.leadership.on_report(now, from, &progress.connected);
+                self.leadership.on_report(now, from, progress.announces_trial);
                 reports.on_progress(now, from, progress, consensus);
             }
             Input::Pong { from, nonce } => return self.delays.on_pong(now, clients.service_clock(), from, nonce),
@@ -611,11 +617,9 @@ impl Machine {
     fn send_progress(&mut self, now: Time, directives: &mut Vec<Directive>) {
         let mut progress = self.own_progress(now);
         let leader = self.consensus.agreement().leader;
-        progress.connected.retain(|peer| !self.delays.complains_about(now, *peer, leader));
-        if self.leadership.announces_trial(now) {
-            progress.connected.push(self.settings.node);
-            progress.connected.sort_unstable();
-        }
+        let is_late = |peer: &NodeId| self.delays.complains_about(now, *peer, leader);
+        progress.late = progress.connected.iter().copied().filter(is_late).collect();
+        progress.announces_trial = self.leadership.announces_trial(now);
 
         self.reports.send(now, &progress, &self.consensus.identity, directives);
     }

@@ -22,13 +22,13 @@ use super::admission::availability::not_yet;
 use super::clients::Writes;
 use super::consensus::Consensus;
 use super::io::Settings;
-use super::refusals::{names, needs_upgrade, not_supported};
+use super::refusals::{names, not_supported, refuse_for};
 use crate::kv::{Answer, Done, State};
 use synod_paxos::time::Time;
 use synod_paxos::{EntryKind, Member, NodeId};
 use synod_proto::versions::Capability;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
-use synod_proto::wire::{Outcome, Request, RequestOp, Served, body};
+use synod_proto::wire::{Outcome, RefusalCause, Request, RequestOp, Served, body};
 
 /// The version in force, and what stands in the way of a newer one. A read-only view.
 #[derive(Clone, Copy, Debug)]
@@ -120,7 +120,11 @@ impl<'a> Upgrade<'a> {
 
         let version = self.state.version();
         let needs = request.version();
-        Some(needs_upgrade(format!("the cluster uses version {version} of the protocol, and this needs {needs}")))
+        let detail = format!(
+            "the cluster uses version {version} of the protocol, and this needs {needs}: run `synod finish-upgrade` once all \
+             nodes run the new build"
+        );
+        Some(refuse_for(RefusalCause::UpgradeUnfinished, detail))
     }
 
     /// A follower leaves the decision to its leader, unless that one would serve below the floor. Even then it passes on

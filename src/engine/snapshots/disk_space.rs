@@ -28,7 +28,6 @@ use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Role, Slot};
 use synod_proto::units::round_size;
 use synod_proto::wire::Transfer;
-use synod_proto::wire::transfer::OFFSET_OF_NO_BYTE;
 
 /// A disk is short with less than this above the reserve. It is four of the smallest segments, and shrinks with simulated ones.
 const SHORT_BYTES: u64 = 16 << 20;
@@ -245,7 +244,7 @@ impl<Fs: Files> Snapshots<Fs> {
         // An offer would end this node's own snapshot, which may free the disk too.
         if self.write.is_none() && context.machine.consensus().may_offer_snapshot(peer) {
             let slot = context.machine.replica().learner().chosen_upto();
-            context.outgoing.push((Remote::Peer(peer), Transfer::Ask { slot, offset: OFFSET_OF_NO_BYTE, length: 1 }));
+            context.outgoing.push((Remote::Peer(peer), Transfer::Inquiry { slot }));
         }
     }
 

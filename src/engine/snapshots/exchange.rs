@@ -15,7 +15,6 @@ use synod_paxos::time::{Time, earliest};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::units::round_size;
 use synod_proto::wire::Transfer;
-use synod_proto::wire::transfer::OFFSET_OF_NO_BYTE;
 
 impl<Fs: Files> Snapshots<Fs> {
     /// Handles a message of a snapshot transfer: a request for a piece, an offer, or a piece.
@@ -29,12 +28,13 @@ impl<Fs: Files> Snapshots<Fs> {
         context: &mut TurnContext<'_, Fs>,
     ) -> Result<(), Fatal> {
         match (from, message) {
-            (_, Transfer::Ask { slot, offset, length }) => {
-                // This offset is how a peer says that its log is full, and that it needs a snapshot after `slot`.
-                if offset == OFFSET_OF_NO_BYTE && matches!(from, Remote::Peer(_)) {
-                    self.on_full_peer(slot, context.machine);
-                }
-                self.transfer.request(from, slot, offset, length);
+            // The peer's log is full, and it needs a snapshot after `slot`.
+            (Remote::Peer(_), Transfer::Inquiry { slot }) => {
+                self.on_full_peer(slot, context.machine);
+                self.transfer.request(from, slot, None);
+            }
+            (_, request @ (Transfer::Inquiry { slot } | Transfer::Stored { slot } | Transfer::Ask { slot, .. })) => {
+                self.transfer.request(from, slot, request.piece());
             }
             (Remote::Peer(from), Transfer::Offer { slot, bytes, content }) => {
                 let offer = Offer { slot, bytes, content };

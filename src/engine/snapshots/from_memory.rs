@@ -16,6 +16,7 @@ use std::time::Duration;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
 use synod_proto::wire::Transfer;
+use synod_proto::wire::transfer::Piece;
 
 /// A backup ends when no client has asked for this long.
 const IDLE_MAX: Duration = Duration::from_secs(5);
@@ -35,8 +36,8 @@ pub(super) struct MemoryBackup {
 pub(super) struct Request {
     pub(super) from: Remote,
     pub(super) slot: Slot,
-    pub(super) offset: u64,
-    pub(super) length: u32,
+    /// `None`: it asks for an offer.
+    pub(super) piece: Option<Piece>,
 }
 
 /// One pass over the state.
@@ -105,7 +106,7 @@ impl MemoryBackup {
 
     fn advance<Fs: Files>(
         &mut self,
-        Request { slot, offset, length, .. }: Request,
+        Request { slot, piece, .. }: Request,
         context: &mut TurnContext<'_, Fs>,
     ) -> Result<Option<Transfer>, Fatal> {
         let Some(image) = self.image.as_mut().filter(|image| image.writer.slot() >= slot) else {
@@ -117,16 +118,18 @@ impl MemoryBackup {
             image.encode_block(context)?;
             return Ok(None);
         };
-        let end = offset.saturating_add(length.into());
-        if slot != image.writer.slot() || end > bytes {
+        let Some(piece @ Piece { offset, length }) =
+            piece.filter(|piece| slot == image.writer.slot() && piece.end() <= bytes)
+        else {
             return Ok(Some(Transfer::Offer { slot: image.writer.slot(), bytes, content: image.writer.content() }));
-        }
+        };
+
         let window = image.writer.file_mut();
         window.forget_before(offset);
         if offset < window.begin {
             *image = Image::begin(context);
             image.bytes = (image.writer.slot() == slot).then_some(bytes);
-        } else if end > window.end() {
+        } else if piece.end() > window.end() {
             image.encode_block(context)?;
         } else {
             return Ok(Some(Transfer::chunk(slot, offset, window.bytes[..length as usize].to_vec().into())));

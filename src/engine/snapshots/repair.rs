@@ -178,8 +178,8 @@ impl<Fs: Files> Snapshots<Fs> {
     }
 
     /// Queues a client's request for a backup, for [`Snapshots::serve_from_memory`].
-    pub(crate) fn ask_memory(&mut self, from: Remote, slot: Slot, offset: u64, length: u32) {
-        self.from_memory.push(Request { from, slot, offset, length });
+    pub(crate) fn ask_memory(&mut self, from: Remote, request: &synod_proto::wire::Transfer) {
+        self.from_memory.push(Request { from, slot: request.slot(), piece: request.piece() });
     }
 
     /// Does the next part of a backup from memory. It touches no file.

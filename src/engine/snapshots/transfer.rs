@@ -34,6 +34,7 @@ use std::time::Duration;
 use synod_paxos::time::{Time, earliest};
 use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Transfer;
+use synod_proto::wire::transfer::Piece;
 
 /// A piece that has not arrived after this many election timeouts is requested again. The next wait is twice as long.
 const PATIENCE: u32 = 3;
@@ -106,8 +107,8 @@ pub struct SnapshotTransfer<F> {
 struct Request {
     from: Remote,
     slot: Slot,
-    offset: u64,
-    length: u32,
+    /// `None`: it asks for an offer.
+    piece: Option<Piece>,
     /// When it was first held.
     held_since: Option<Time>,
 }
@@ -180,11 +181,11 @@ impl<F: File> SnapshotTransfer<F> {
 
     /// Queues a request for a piece, which [`SnapshotTransfer::serve`] answers. Above the bound the request is dropped,
     /// and the other side repeats it.
-    pub fn request(&mut self, from: Remote, slot: Slot, offset: u64, length: u32) {
+    pub fn request(&mut self, from: Remote, slot: Slot, piece: Option<Piece>) {
         let all = self.requests.iter().chain(&self.held);
         let waiting = all.filter(|request| request.from == from).count();
         if waiting < self.thresholds.chunks_waiting {
-            self.requests.push_back(Request { from, slot, offset, length, held_since: None });
+            self.requests.push_back(Request { from, slot, piece, held_since: None });
         }
     }
 
@@ -204,8 +205,8 @@ impl<F: File> SnapshotTransfer<F> {
         while bytes < self.thresholds.serve_turn_bytes
             && let Some(request) = self.requests.pop_front()
         {
-            bytes += u64::from(request.length);
-            let Request { from, slot, offset, .. } = request;
+            bytes += request.piece.map_or(0, |piece| u64::from(piece.length));
+            let Request { from, slot, .. } = request;
             if matches!(from, Remote::Client(_)) && context.machine.identity().check_belongs().is_err() {
                 continue; // a backup of the cluster must not contain foreign data
             }
@@ -235,7 +236,7 @@ impl<F: File> SnapshotTransfer<F> {
 
             let newest = kept.first().filter(|newest| newest.slot >= slot.max(Slot(1)));
             match (piece, from, newest) {
-                (Some(piece), ..) => context.send(from, Transfer::chunk(slot, offset, piece)),
+                (Some(chunk), ..) => context.send(from, chunk),
                 (None, Remote::Peer(to), _) => {
                     self.offer(to, slot.next(), kept.first(), context);
                 }
@@ -596,22 +597,22 @@ fn offer_of(kept: &SnapshotInfo) -> Transfer {
 }
 
 /// Reads a piece of a snapshot. `None` if the file ends before it.
-fn read<Fs: Files>(files: &Fs, request: Request) -> Result<Result<Option<Bytes>, Damage>, Fatal> {
+fn read<Fs: Files>(files: &Fs, request: Request) -> Result<Result<Option<Transfer>, Damage>, Fatal> {
     let name = snapshot_name(request.slot);
     let op = |source| Failure::new("read", files.path(&name), source);
     let Some(file) = unless_missing(files.open(&name).map_err(op)).map_err(failed)? else {
         return Ok(Err(Damage::missing(files.path(&name))));
     };
 
-    let end = request.offset.saturating_add(request.length.into());
-    if file.length().map_err(op).map_err(failed)? < end {
+    let file_bytes = file.length().map_err(op).map_err(failed)?;
+    let Some(piece) = request.piece.filter(|piece| piece.end() <= file_bytes) else {
         return Ok(Ok(None));
-    }
+    };
 
-    let mut bytes = vec![0; request.length as usize];
-    let read = unreadable::read(&file, &files.path(&name), &mut bytes, request.offset, Retry::NoWait);
+    let mut bytes = vec![0; piece.length as usize];
+    let read = unreadable::read(&file, &files.path(&name), &mut bytes, piece.offset, Retry::NoWait);
     match read.map_err(failed)? {
-        Ok(()) => Ok(Ok(Some(bytes.into()))),
+        Ok(()) => Ok(Ok(Some(Transfer::chunk(request.slot, piece.offset, bytes.into())))),
         Err(damage) => Ok(Err(damage)),
     }
 }

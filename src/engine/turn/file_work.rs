@@ -159,11 +159,9 @@ impl<F: Files> Turn<F> {
         transfer: Transfer,
         env: &mut impl Environment<F::File>,
     ) -> Result<(), Fatal> {
-        if let (Remote::Client(_), Transfer::Ask { slot, offset, length }) = (from, &transfer)
-            && self.has_only_memory(now)
-        {
-            self.snapshots.ask_memory(from, *slot, *offset, *length);
-        } else if self.syncing.is_none() || matches!(transfer, Transfer::Ask { .. }) {
+        if matches!(from, Remote::Client(_)) && transfer.is_request() && self.has_only_memory(now) {
+            self.snapshots.ask_memory(from, &transfer);
+        } else if self.syncing.is_none() || transfer.is_request() {
             self.with_files(env, |turn, _| {
                 let (snapshots, mut context) = turn.snapshots_at(now);
                 snapshots.on_transfer(from, transfer, &mut context)

@@ -79,8 +79,20 @@ pub struct UsersError {
 
 /// Why an operation is refused, in words for its user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Denied(pub String);
+#[error("{reason}")]
+pub struct Denied {
+    /// The words.
+    pub reason: String,
+    /// Set if the node does not know the user, whom other nodes may know.
+    pub cause: Option<RefusalCause>,
+}
+
+impl Denied {
+    /// A refusal that every node would give.
+    pub fn new(reason: String) -> Denied {
+        Denied { reason, cause: None }
+    }
+}
 
 impl Users {
     /// The users in their order.
@@ -150,13 +162,22 @@ impl Users {
 
         match self.user(identity) {
             Some(user) if user.may(needed) => Ok(()),
-            Some(user) => Err(Denied(format!("{} may not {needed}", user.name))),
-            None => Err(Denied(match identity {
-                Identity::Nobody => "this needs a user: the client has shown no secret and no certificate".into(),
-                Identity::Secret(_) => RefusalCause::UnknownSecret.explain("the client's secret"),
-                Identity::Certificate(name) => RefusalCause::UnknownCertificate
-                    .explain(format!("{name:?}, who is not in the users file of this node")),
-            })),
+            Some(user) => Err(Denied::new(format!("{} may not {needed}", user.name))),
+            None => Err(match identity {
+                Identity::Nobody => {
+                    Denied::new("this needs a user: the client has shown no secret and no certificate".into())
+                }
+                Identity::Secret(_) => Denied {
+                    reason: "no user of this node has the client's secret".into(),
+                    cause: Some(RefusalCause::UnknownSecret),
+                },
+                Identity::Certificate(name) => Denied {
+                    reason: format!(
+                        "the client's certificate names {name:?}, who is not in the users file of this node"
+                    ),
+                    cause: Some(RefusalCause::UnknownCertificate),
+                },
+            }),
         }
     }
 
@@ -423,7 +444,7 @@ mod tests {
     #[test]
     fn a_refusal_says_who_may_not_do_what() {
         let users: Users = format!("alice {} read=app/\n", hash(1)).parse().unwrap();
-        let judge = |identity, right| users.judge(&identity, right).map_err(|denied| denied.0);
+        let judge = |identity, right| users.judge(&identity, right).map_err(|denied| denied.reason);
         assert_eq!(judge(Identity::Nobody, Right::Nothing), Ok(()));
         assert_eq!(judge(Identity::Secret(hash(1)), Right::Read(b"app/x")), Ok(()));
         for (identity, right, words) in [

@@ -172,7 +172,11 @@ fn an_unknown_write_can_be_settled_until_the_replies_behind_it_leave_no_space() 
     let (now, _) = end_of(&mut client, id, &lost());
     let (mut id, _) = asked(client.begin(unpaused(now), del(), TIMEOUT, || ID));
     for (cause, low) in [(RefusalCause::OtherReplies, 1), (RefusalCause::OwnReplies, 2)] {
-        client.on_reply(unpaused(now), id, reply(not_done(Code::Busy, cause.explain(""))));
+        client.on_reply(
+            unpaused(now),
+            id,
+            reply(Outcome::NotDone { code: Code::Busy, cause: Some(cause), retry_after_ms: 0, detail: String::new() }),
+        );
         let again;
         (id, again) = asked(client.on_deadline(unpaused(client.deadline().unwrap())));
         assert_eq!((again.number, again.low), (2, low));

@@ -5,6 +5,7 @@ use std::time::Duration;
 use synod_engine::machine::{Machine, QuotaView};
 use synod_paxos::time::Time;
 use synod_proto::units::round_size;
+use synod_proto::wire::QuotaLimit;
 
 /// Refusals have not ended before this time has passed without one. A store at its quota refuses and accepts writes
 /// alternately, as keys expire.
@@ -35,7 +36,7 @@ impl QuotaLog {
     /// The line to log if refusals have just begun or ended. `data_bytes` leaves out the cached replies, whose expiry
     /// frees no space for data.
     fn line(&mut self, refusals: u64, quota: QuotaView, data_bytes: u64, now: Time) -> Option<(Level, String)> {
-        let (limit, node) = quota.lowest;
+        let (QuotaLimit { bytes: limit, .. }, node) = quota.lowest;
         let free = limit.saturating_sub(data_bytes);
         let figure = || {
             let percent = quota.usage.saturating_mul(100) / limit.max(1);
@@ -70,7 +71,7 @@ pub(crate) fn count_evictions(machine: &Machine, counted: &mut u64) {
 #[cold]
 fn log_first_eviction(machine: &Machine) {
     let prefixes = Vec::from_iter(machine.evictor().prefixes().iter().map(ToString::to_string)).join(",");
-    let (limit, node) = machine.limits().quota().lowest;
+    let (QuotaLimit { bytes: limit, .. }, node) = machine.limits().quota().lowest;
     let level = match machine.disk().data_bytes {
         disk if disk / 3 * 2 < limit / 4 * 3 => {
             format!("two thirds of the {} that its disk can hold", round_size(disk))
@@ -99,7 +100,7 @@ mod tests {
             (100, 10, 100, Some(Level::Warn)), // one huge write
             (110, 10, 200, Some(Level::Info)),
         ] {
-            let quota = QuotaView { usage, own: 1000, lowest: (1000, NodeId(1)) };
+            let quota = QuotaView { usage, own: 1000, lowest: (QuotaLimit::configured(1000), NodeId(1)) };
             let line = log.line(refusals, quota, usage, Time::from_millis(second * 1000));
             assert_eq!(line.map(|(level, _)| level), expected, "at {second} s");
         }

@@ -28,6 +28,8 @@ pub struct Readiness {
     /// It is a member, keeps up with the log, votes if it is a voter, its disk does not hang, and its cluster's protocol
     /// version is one that it serves. Otherwise a rolling restart must not stop the next node.
     pub has_joined: Part,
+    /// Too few nodes have disk space for a write.
+    is_cluster_full: bool,
 }
 
 impl Readiness {
@@ -50,6 +52,7 @@ impl Readiness {
                 holds: join_obstacle.is_none(),
                 reason: join_obstacle.unwrap_or_else(|| "it is a member, and has caught up".into()),
             },
+            is_cluster_full: obstacle == Some(Code::NoSpace),
         }
     }
 
@@ -66,8 +69,7 @@ impl Readiness {
     /// The first part that does not hold. A lack of disk space at a majority does not count: no other node could write
     /// either, and clients still need a ready node for reads and deletes.
     fn obstacle(&self) -> Option<&Part> {
-        let is_cluster_full = self.can_write.reason.starts_with(Code::NoSpace.name());
-        let can_write = (!is_cluster_full).then_some(&self.can_write);
+        let can_write = (!self.is_cluster_full).then_some(&self.can_write);
         let parts = [Some(&self.alive), Some(&self.has_quorum), can_write, Some(&self.has_joined)];
         parts.into_iter().flatten().find(|part| !part.holds)
     }

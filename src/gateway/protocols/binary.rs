@@ -3,7 +3,6 @@
 //! A DEBUG frame turns the connection into a debug session, which is how tools on other machines run debug commands.
 
 use super::debug::DebugSession;
-use super::version_7;
 use super::version_zero::VersionZero;
 use crate::access::{Identity, Right, SecretHash};
 use crate::audit;
@@ -27,7 +26,7 @@ use synod_proto::kv::query::PAGE_BYTES_MAX;
 use synod_proto::versions::Capability;
 use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, Header, REQUEST_FRAME_BYTES_MAX};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::transfer::OFFSET_OF_RECEIPT;
+use synod_proto::wire::version_8;
 use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, Transfer, frame};
 use synod_redis::leader_load;
 
@@ -43,8 +42,8 @@ struct BinarySession {
     /// The client has asked for a snapshot, whose frames may come at any time.
     has_transfer: bool,
     version_zero: VersionZero,
-    /// Whether the client can decode the errors of actions that version 8 has added.
-    knows_rollbacks: bool,
+    /// The client would refuse a tagged field.
+    speaks_version_8: bool,
     /// Bytes of a refused request that have yet to be dropped.
     unwanted_bytes: usize,
 }
@@ -62,7 +61,7 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn ProtocolSessio
         pages: Vec::new(),
         has_transfer: false,
         version_zero: VersionZero::default(),
-        knows_rollbacks: Capability::WholeTransactions.is_in(hello.version_max),
+        speaks_version_8: !Capability::TaggedFields.is_in(hello.version_max),
         unwanted_bytes: 0,
     })
 }
@@ -98,7 +97,12 @@ impl ProtocolSession for BinarySession {
             Ok(frame) => frame,
             // The length and checksum are right, so the next frame is not in doubt.
             Err(error) if header.frame_type == FrameType::Request && !header.more => {
-                let refusal = Outcome::NotDone { code: Code::BadRequest, retry_after_ms: 0, detail: error.to_string() };
+                let refusal = Outcome::NotDone {
+                    code: Code::BadRequest,
+                    retry_after_ms: 0,
+                    detail: error.to_string(),
+                    cause: None,
+                };
                 return self.refuse_request(context, header.request_id, refusal);
             }
             Err(error) => return Step::Refuse(error.code(), format!("{:?}: {error}", header.frame_type)),
@@ -112,14 +116,14 @@ impl ProtocolSession for BinarySession {
             // Only an admin may fetch a snapshot, because it contains all keys.
             Frame::Transfer(transfer) => match context.authorize(Right::Admin) {
                 Ok(()) => {
-                    if let Transfer::Ask { slot, offset: OFFSET_OF_RECEIPT, .. } = transfer {
+                    if let Transfer::Stored { slot } = transfer {
                         audit::backup_stored(context, slot);
                     }
                     self.has_transfer = true;
                     let from = Remote::Client(context.client.id);
                     context.shared.inputs.push(TurnInput::Transfer { from, transfer });
                 }
-                Err(denied) => return Step::Refuse(ErrorCode::NotAllowed, denied.0),
+                Err(denied) => return Step::Refuse(ErrorCode::NotAllowed, denied.reason),
             },
             Frame::Error { code, detail } => {
                 // Text from outside is quoted in the log.
@@ -165,8 +169,8 @@ impl ProtocolSession for BinarySession {
         if let Some(place) = self.pages.iter().position(|page| *page == request) {
             self.pages.swap_remove(place);
         }
-        if !self.knows_rollbacks {
-            version_7::replace_new_errors(&mut reply.outcome);
+        if self.speaks_version_8 {
+            version_8::write_outcome(&mut reply.outcome);
         }
 
         // If much output is unsent, the reply waits in the backlog. It is not encoded there, so it shares its values
@@ -291,6 +295,7 @@ impl BinarySession {
                 code: Code::BadRequest,
                 retry_after_ms: 0,
                 detail: "the low mark is not between 1 and the request number".into(),
+                cause: None,
             };
             context.admit_local(id, &request.op, refusal);
             return Step::Taken;

@@ -31,7 +31,7 @@ impl Stage {
                     let is_within = machine.bounded().iter().all(|size| size.held <= size.most);
                     format!("open={} queued={} bounded={is_within}", status.open_slots, status.queued_writes)
                 }
-                ("quota", _) => format!("{} of {}", status.quota.lowest.0, status.quota.lowest.1),
+                ("quota", _) => format!("{} of {}", status.quota.lowest.0.bytes, status.quota.lowest.1),
                 ("writable", _) => machine.write_obstacle(node.now).map_or("yes", Code::name).into(),
                 ("addresses", _) => {
                     let members = state.configurations().current().into_iter().flat_map(|current| &current.members);

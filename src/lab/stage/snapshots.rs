@@ -141,7 +141,9 @@ impl Stage {
     /// A message about a snapshot arrives.
     pub(super) fn on_transfer(&mut self, id: NodeId, from: NodeId, message: Transfer) {
         self.with_transfer(id, |transfer, context| match message {
-            Transfer::Ask { slot, offset, length } => transfer.request(Remote::Peer(from), slot, offset, length),
+            Transfer::Inquiry { slot } | Transfer::Stored { slot } | Transfer::Ask { slot, .. } => {
+                transfer.request(Remote::Peer(from), slot, message.piece());
+            }
             Transfer::Offer { slot, bytes, content } => {
                 let offer = Offer { slot, bytes, content };
                 if transfer.accept(from, offer, context) {

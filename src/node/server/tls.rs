@@ -267,7 +267,7 @@ impl Server {
             Some(Role::Securing(peer) | Role::Greeting(peer)) => self.note_tls_failure(peer, &why, is_refused, now),
             _ => self.log_tls_failure(link.connection.remote(), error, now),
         }
-        if let (Some(Role::Securing(peer)), Some(Failure::Protocol(_))) = (role, Failure::of(error))
+        if let (Some(Role::Securing(peer)), Some(Failure::NoTls | Failure::Protocol(_))) = (role, Failure::of(error))
             && self.tls.security != Security::Allow
             && peer != ANYONE
         {

@@ -9,8 +9,9 @@ use super::hello::ADDRESS_BYTES_MAX;
 use super::key_value::{put_key, put_value, take_key, take_value};
 use super::limits::{STATUS_BYTES_MAX, WORDS_BYTES_MAX};
 use super::nodes::{put_nodes, take_nodes};
+use super::tagged::{put_tagged, take_tagged};
 use super::txn::{put_ttl_ms, put_txn_answer, take_ttl_ms, take_txn_answer};
-use super::{Code, Outcome, Reply, Served};
+use super::{Code, Outcome, RefusalCause, Reply, Served};
 use crate::kv::query::Entry;
 use crate::kv::{Answer, Done, KeyChange, KeyChanges, Page, Previous, Versioned};
 use std::sync::Arc;
@@ -21,6 +22,9 @@ pub use super::key_value::{put_versioned, take_value_ref, take_versioned};
 const CLASS_DONE: u8 = 1;
 const CLASS_NOT_DONE: u8 = 2;
 const CLASS_UNKNOWN: u8 = 3;
+
+/// The tagged field of a refusal.
+const TAG_CAUSE: u8 = 1;
 
 const SERVED_DONE: u8 = 1;
 const SERVED_STALE: u8 = 2;
@@ -76,11 +80,14 @@ pub(super) fn put_reply(reply: &Reply, out: &mut Writer<'_>) {
             out.u8(CLASS_DONE);
             put_served(served, out);
         }
-        Outcome::NotDone { code, retry_after_ms, detail } => {
+        Outcome::NotDone { code, cause, retry_after_ms, detail } => {
             out.u8(CLASS_NOT_DONE);
             out.u8(code.byte());
             out.u32(*retry_after_ms);
             out.words16(detail, WORDS_BYTES_MAX);
+            if let Some(cause) = cause {
+                put_tagged(TAG_CAUSE, out, |out| out.u8(*cause as u8));
+            }
         }
         Outcome::Unknown { code } => {
             out.u8(CLASS_UNKNOWN);
@@ -93,15 +100,26 @@ pub(super) fn take_reply(from: &mut Reader<'_>) -> Result<Reply, DecodeError> {
     let leader = take_leader(from)?;
     let outcome = match from.u8("class")? {
         CLASS_DONE => Outcome::Done(take_served(from)?),
-        CLASS_NOT_DONE => Outcome::NotDone {
-            code: take_code(from, false)?,
-            retry_after_ms: from.u32("retry_after_ms")?,
-            detail: from.text16(WORDS_BYTES_MAX, "detail")?,
-        },
+        CLASS_NOT_DONE => take_refusal(from)?,
         CLASS_UNKNOWN => Outcome::Unknown { code: take_code(from, true)? },
         byte => return Err(DecodeError::Unknown { field: "class", byte }),
     };
     Ok(Reply { outcome, leader })
+}
+
+fn take_refusal(from: &mut Reader<'_>) -> Result<Outcome, DecodeError> {
+    let code = take_code(from, false)?;
+    let retry_after_ms = from.u32("retry_after_ms")?;
+    let detail = from.text16(WORDS_BYTES_MAX, "detail")?;
+
+    let mut cause = None;
+    take_tagged(from, |tag, value| {
+        if tag == TAG_CAUSE {
+            cause = RefusalCause::from_byte(value.u8("cause")?);
+        }
+        Ok(())
+    })?;
+    Ok(Outcome::NotDone { code, cause, retry_after_ms, detail })
 }
 
 fn take_leader(from: &mut Reader<'_>) -> Result<Option<(NodeId, Arc<str>)>, DecodeError> {

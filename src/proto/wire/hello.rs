@@ -3,6 +3,7 @@
 use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::error::ErrorCode;
 use super::secret::{SECRET_BYTES, Secret};
+use super::tagged::take_tagged;
 use crate::versions::Capability;
 use synod_paxos::membership::MEMBERS_MAX;
 use synod_paxos::{Announcement, Incarnation, LogTime, NodeId, Slot, Start};
@@ -243,8 +244,7 @@ impl Field for RosterEntry {
 const KIND_NODE: u8 = 1;
 const KIND_CLIENT: u8 = 2;
 
-/// Encodes a HELLO. The magic and the versions come first in every version, and later builds add fields only at the
-/// end. A receiver ignores what follows the fields that it knows.
+/// Encodes a HELLO. The magic and the versions come first in every version, and later builds add only tagged fields.
 pub(super) fn put_hello(hello: &Hello, out: &mut Writer<'_>) {
     out.slice(&MAGIC);
     out.u16(hello.version_min);
@@ -287,8 +287,12 @@ pub(super) fn take_hello(from: &mut Reader<'_>) -> Result<Hello, DecodeError> {
         byte => return Err(DecodeError::Unknown { field: "kind", byte }),
     };
 
-    // A later build may append fields, which this one skips.
-    from.slice(from.left(), "later fields")?;
+    // No field has a tag yet. A program of version 8 may append anything, because that version ignores the rest.
+    if Capability::TaggedFields.is_in(version_max) {
+        take_tagged(from, |_, _| Ok(()))?;
+    } else {
+        from.slice(from.left(), "later fields")?;
+    }
     Ok(Hello { version_min, version_max, features, kind, cluster_name, cluster_id })
 }
 
@@ -436,7 +440,37 @@ fn common_version(min: u16, max: u16) -> Result<u16, ErrorCode> {
     Ok(common)
 }
 
+impl NodeHello {
+    /// A node that has not been founded, remembers no peer, and uses no optional feature.
+    pub fn new(node: NodeId, incarnation: Incarnation, advertise: impl Into<String>) -> NodeHello {
+        NodeHello {
+            node,
+            incarnation,
+            start: Start { counter: 1, token: 0 },
+            remembered: None,
+            founded: false,
+            advertise: advertise.into(),
+            debug: String::new(),
+            listed: Vec::new(),
+            base: Base::default(),
+            roster: Vec::new(),
+            lease_ms: 0,
+            version: PROTOCOL_VERSION_MIN,
+            log_time: LogTime(0),
+            redis: RedisAddresses::default(),
+            config: None,
+            receiver: None,
+            log_mark: None,
+        }
+    }
+}
+
 impl Hello {
+    /// The HELLO of a node of this cluster.
+    pub fn of_node(cluster_name: String, cluster_id: u64, node: NodeHello) -> Hello {
+        Hello { kind: HelloKind::Node(Box::new(node)), ..Hello::of_client(cluster_name, cluster_id) }
+    }
+
     /// The HELLO of a client: the name of the cluster (empty: any) and its id (0: the client has not met a node).
     pub fn of_client(cluster_name: String, cluster_id: u64) -> Hello {
         Hello {
@@ -502,7 +536,7 @@ mod tests {
         let hello_with = |min: u16, max: u16| {
             let frame = Frame::Hello(Hello { version_min: min, version_max: max, ..client("a", 0) });
             let mut body = frame::encode_to_bytes(&frame, 0)[frame::HEADER_BYTES..].to_vec();
-            body.extend_from_slice(b"\0what a later version adds");
+            body.extend_from_slice(b"\0\x07\0\x05later");
             frame::decode(header, body.into())
         };
         assert!(matches!(hello_with(1, 6), Ok(Frame::Hello(_))));

@@ -43,8 +43,10 @@ pub mod record;
 pub mod request;
 pub mod secret;
 mod subscribers;
+mod tagged;
 pub mod transfer;
 mod txn;
+pub mod version_8;
 
 pub use bytes::DecodeError;
 pub use cause::RefusalCause;

@@ -2,9 +2,9 @@
 //!
 //! It answers no message, so it can never be counted as a vote or as the confirmation of a leader.
 
-use super::agreement::take_optional;
 use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::hello::{LogMark, put_nodes, take_nodes};
+use super::tagged::{put_tagged, take_tagged};
 use synod_paxos::{Announcement, NodeId, Slot};
 
 const RECOVERING: u8 = 1;
@@ -12,41 +12,31 @@ const DIVERGED: u8 = 2;
 const STOPPING: u8 = 4;
 const STALLED: u8 = 8;
 const HAS_LOG_MARK: u8 = 16;
+/// Tagged fields follow, so a flag says whether there is a configuration before them.
+const HAS_TAGS: u8 = 32;
 
-/// A quota whose lowest byte has this value was lowered to fit real memory. The mark is in the number because PROGRESS
-/// has no field for the cause, and older builds refuse unknown flags.
-const LOWERED_MARK: u64 = 0x4d;
+const TAG_LOWERED_QUOTA: u8 = 1;
+const TAG_LATE: u8 = 2;
+const TAG_TRIAL: u8 = 3;
 
-/// The quota that a node applies, and whether it has lowered it because of its real memory. Smaller ones compare as less.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct QuotaLimit(u64);
+/// The quota that a node applies. Smaller ones compare as less.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct QuotaLimit {
+    /// The highest usage; `u64::MAX`: none.
+    pub bytes: u64,
+    /// The node has lowered it because of its real memory.
+    pub is_lowered: bool,
+}
 
 impl QuotaLimit {
-    /// A quota that was set, or is the default. It is reduced by one byte if it would otherwise look like a lowered
-    /// one.
-    pub fn configured(bytes: u64) -> QuotaLimit {
-        QuotaLimit(bytes - u64::from(QuotaLimit(bytes).is_lowered()))
+    /// A quota that was set, or is the default.
+    pub const fn configured(bytes: u64) -> QuotaLimit {
+        QuotaLimit { bytes, is_lowered: false }
     }
 
-    /// What a node's real memory can hold. It is rounded down by up to 512 bytes, but never to 0.
-    pub fn lowered(bytes: u64) -> QuotaLimit {
-        QuotaLimit(bytes.saturating_sub(0xff) & !0xff | LOWERED_MARK)
-    }
-
-    /// Converts a raw number from a message, such as [`Progress::quota_bytes`], back to a limit. This is the
-    /// inverse of [`QuotaLimit::bytes`].
-    pub fn decode(bytes: u64) -> QuotaLimit {
-        QuotaLimit(bytes)
-    }
-
-    /// The highest usage.
-    pub fn bytes(self) -> u64 {
-        self.0
-    }
-
-    /// Whether real memory is the cause.
-    pub fn is_lowered(self) -> bool {
-        self.0 & 0xff == LOWERED_MARK
+    /// What a node's real memory can hold.
+    pub const fn lowered(bytes: u64) -> QuotaLimit {
+        QuotaLimit { bytes, is_lowered: true }
     }
 }
 
@@ -68,26 +58,33 @@ pub struct Progress {
     /// A reading of its clock that keeps running while the machine is suspended, in milliseconds. Only the sender can
     /// interpret it.
     pub clock_ms: u64,
-    /// Its memory quota, bytes; `u64::MAX`: none.
-    pub quota_bytes: u64,
+    /// Its memory quota.
+    pub quota: QuotaLimit,
     /// Median time of its recent log syncs, microseconds; 0: none yet.
     pub sync_median_us: u32,
-    /// The members to which it can send, without the voters that answer it late; ascending.
+    /// The members to which it can send, ascending.
     pub connected: Vec<NodeId>,
-    /// How far it has synced its log. `None`: it is recovering, or the receiver's build would refuse this field.
+    /// The voters about which it complains, because they answer it much later than the others; ascending.
+    pub late: Vec<NodeId>,
+    /// It has handed over to find out whether it is the slow node itself (`trials-are-rare`).
+    pub announces_trial: bool,
+    /// How far it has synced its log. `None`: it is recovering.
     pub log_mark: Option<LogMark>,
     /// Its configuration of members; `None`: it is still the founding roster.
     pub config: Option<Announcement>,
 }
 
 impl Progress {
-    /// Its quota, with the cause.
-    pub fn quota(&self) -> QuotaLimit {
-        QuotaLimit::decode(self.quota_bytes)
+    /// Whether it reaches `peer`, and does not complain about it.
+    pub fn is_prompt(&self, peer: NodeId) -> bool {
+        self.connected.contains(&peer) && !self.late.contains(&peer)
     }
 }
 
 pub(super) fn put_progress(progress: &Progress, out: &mut Writer<'_>) {
+    let mut tagged = Vec::new();
+    put_tags(progress, &mut Writer::new(&mut tagged));
+
     let bit = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
     progress.applied.put(out);
     out.u64(progress.free_bytes);
@@ -95,28 +92,58 @@ pub(super) fn put_progress(progress: &Progress, out: &mut Writer<'_>) {
         | bit(progress.is_diverged, DIVERGED)
         | bit(progress.is_stopping, STOPPING)
         | bit(progress.is_stalled, STALLED)
-        | bit(progress.log_mark.is_some(), HAS_LOG_MARK));
+        | bit(progress.log_mark.is_some(), HAS_LOG_MARK)
+        | bit(!tagged.is_empty(), HAS_TAGS));
     out.u64(progress.clock_ms);
-    out.u64(progress.quota_bytes);
+    out.u64(progress.quota.bytes);
     out.u32(progress.sync_median_us);
     put_nodes(&progress.connected, out);
     if let Some(mark) = &progress.log_mark {
         mark.put(out);
     }
+
+    if !tagged.is_empty() {
+        out.flag(progress.config.is_some());
+    }
     if let Some(config) = &progress.config {
         config.put(out);
     }
+    out.slice(&tagged);
+}
+
+fn put_tags(progress: &Progress, out: &mut Writer<'_>) {
+    if progress.quota.is_lowered {
+        put_tagged(TAG_LOWERED_QUOTA, out, |_| {});
+    }
+    if !progress.late.is_empty() {
+        put_tagged(TAG_LATE, out, |out| put_nodes(&progress.late, out));
+    }
+    if progress.announces_trial {
+        put_tagged(TAG_TRIAL, out, |_| {});
+    }
+}
+
+fn take_tags(progress: &mut Progress, from: &mut Reader<'_>) -> Result<(), DecodeError> {
+    take_tagged(from, |tag, value| {
+        match tag {
+            TAG_LOWERED_QUOTA => progress.quota.is_lowered = true,
+            TAG_LATE => progress.late = take_nodes(value, "late count", "late")?,
+            TAG_TRIAL => progress.announces_trial = true,
+            _ => {}
+        }
+        Ok(())
+    })
 }
 
 pub(super) fn take_progress(from: &mut Reader<'_>) -> Result<Progress, DecodeError> {
     let applied = Slot::take(from, "applied")?;
     let free_bytes = from.u64("free_bytes")?;
     let health = from.u8("health")?;
-    if health & !(RECOVERING | DIVERGED | STOPPING | STALLED | HAS_LOG_MARK) != 0 {
+    if health & !(RECOVERING | DIVERGED | STOPPING | STALLED | HAS_LOG_MARK | HAS_TAGS) != 0 {
         return Err(DecodeError::Unknown { field: "health", byte: health });
     }
 
-    Ok(Progress {
+    let mut progress = Progress {
         applied,
         free_bytes,
         is_recovering: health & RECOVERING != 0,
@@ -124,10 +151,20 @@ pub(super) fn take_progress(from: &mut Reader<'_>) -> Result<Progress, DecodeErr
         is_stopping: health & STOPPING != 0,
         is_stalled: health & STALLED != 0,
         clock_ms: from.count("clock_ms")?,
-        quota_bytes: from.u64("quota_bytes")?,
+        quota: QuotaLimit::configured(from.u64("quota_bytes")?),
         sync_median_us: from.u32("sync_median_us")?,
         connected: take_nodes(from, "connected count", "connected")?,
         log_mark: (health & HAS_LOG_MARK != 0).then(|| LogMark::take(from, "log mark")).transpose()?,
-        config: take_optional(from, |from| Announcement::take(from, "configuration"))?,
-    })
+        ..Progress::default()
+    };
+
+    let has_tags = health & HAS_TAGS != 0;
+    let has_config = if has_tags { from.flag("has configuration")? } else { from.left() > 0 };
+    if has_config {
+        progress.config = Some(Announcement::take(from, "configuration")?);
+    }
+    if has_tags {
+        take_tags(&mut progress, from)?;
+    }
+    Ok(progress)
 }

@@ -146,6 +146,8 @@ pub enum Outcome {
     /// This attempt was certainly not executed.
     NotDone {
         code: Code,
+        /// Which of the code's causes it is, if a program may need to know.
+        cause: Option<super::RefusalCause>,
         /// Milliseconds after which a retry may succeed; 0: unknown.
         retry_after_ms: u32,
         /// Explanation for a person; may be empty, at most 1 KiB.

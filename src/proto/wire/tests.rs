@@ -41,11 +41,13 @@ fn encodes_again(decoded: &Frame, header: Header, body: &[u8]) -> bool {
         return true;
     }
     let may_have_more = match decoded {
-        Frame::Hello(_) => true,
+        // Unknown tagged fields are dropped, and so is the length in a request for an offer.
+        Frame::Hello(_) | Frame::Progress(_) => true,
+        Frame::Transfer(transfer) => transfer.is_request() && transfer.piece().is_none(),
         // Decoding clamps a date above `COUNT_MAX`, so its bytes change.
         Frame::Request(_) | Frame::Forward { .. } => again.windows(8).any(|word| word == COUNT_MAX.to_be_bytes()),
         Frame::Reply(reply) | Frame::ForwardReply(reply) => {
-            matches!(reply.outcome, Outcome::Done(Served::Nodes(_)) | Outcome::NotDone { code: Code::Other, .. })
+            matches!(reply.outcome, Outcome::Done(Served::Nodes(_)) | Outcome::NotDone { .. })
         }
         _ => false,
     };

@@ -17,10 +17,10 @@ use synod_paxos::Slot;
 /// Size of the requested pieces; the last one is shorter.
 pub const CHUNK_BYTES: usize = 256 << 10;
 
-/// An offset beyond every file. A request for it is answered with an offer of the snapshot or a later one.
-pub const OFFSET_OF_NO_BYTE: u64 = COUNT_MAX;
-/// Like [`OFFSET_OF_NO_BYTE`], and also reports that the client has verified and stored the snapshot as a backup.
-pub const OFFSET_OF_RECEIPT: u64 = OFFSET_OF_NO_BYTE - 1;
+/// The offset in SNAPSHOT_ASK that stands for [`Transfer::Inquiry`]. It is beyond every file.
+const OFFSET_OF_INQUIRY: u64 = COUNT_MAX;
+/// The one that stands for [`Transfer::Stored`].
+const OFFSET_OF_STORED: u64 = COUNT_MAX - 1;
 
 /// A message about a snapshot's file. All of them may be sent before the sync, since they claim nothing about the
 /// sender's log.
@@ -29,6 +29,10 @@ pub const OFFSET_OF_RECEIPT: u64 = OFFSET_OF_NO_BYTE - 1;
 pub enum Transfer {
     /// The requested entries are gone; this snapshot is available.
     Offer { slot: Slot, bytes: u64, content: u64 },
+    /// Asks for the offer of this snapshot or a later one. A peer does so when its log is full.
+    Inquiry { slot: Slot },
+    /// A client has verified and stored this snapshot as a backup. It is answered like an inquiry.
+    Stored { slot: Slot },
     /// Requests a piece of a file.
     Ask {
         slot: Slot,
@@ -46,6 +50,22 @@ pub enum Transfer {
     },
 }
 
+/// The part of a file that a request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Piece {
+    /// Its first byte.
+    pub offset: u64,
+    /// In bytes; at most [`CHUNK_BYTES`].
+    pub length: u32,
+}
+
+impl Piece {
+    /// The offset after its last byte.
+    pub fn end(self) -> u64 {
+        self.offset.saturating_add(self.length.into())
+    }
+}
+
 impl Transfer {
     /// A piece of a file, with its checksum.
     pub fn chunk(slot: Slot, offset: u64, bytes: Bytes) -> Transfer {
@@ -56,7 +76,7 @@ impl Transfer {
     pub fn name(&self) -> &'static str {
         match self {
             Transfer::Offer { .. } => "SNAPSHOT_OFFER",
-            Transfer::Ask { .. } => "SNAPSHOT_ASK",
+            Transfer::Inquiry { .. } | Transfer::Stored { .. } | Transfer::Ask { .. } => "SNAPSHOT_ASK",
             Transfer::Chunk { .. } => "SNAPSHOT_CHUNK",
         }
     }
@@ -64,14 +84,31 @@ impl Transfer {
     /// The snapshot that it is about.
     pub fn slot(&self) -> Slot {
         match self {
-            Transfer::Offer { slot, .. } | Transfer::Ask { slot, .. } | Transfer::Chunk { slot, .. } => *slot,
+            Transfer::Offer { slot, .. }
+            | Transfer::Inquiry { slot }
+            | Transfer::Stored { slot }
+            | Transfer::Ask { slot, .. }
+            | Transfer::Chunk { slot, .. } => *slot,
+        }
+    }
+
+    /// Whether it asks for an offer or a piece.
+    pub fn is_request(&self) -> bool {
+        self.frame_type() == FrameType::SnapshotAsk
+    }
+
+    /// The piece that it asks for, if any.
+    pub fn piece(&self) -> Option<Piece> {
+        match *self {
+            Transfer::Ask { offset, length, .. } => Some(Piece { offset, length }),
+            _ => None,
         }
     }
 
     pub(super) fn frame_type(&self) -> FrameType {
         match self {
             Transfer::Offer { .. } => FrameType::SnapshotOffer,
-            Transfer::Ask { .. } => FrameType::SnapshotAsk,
+            Transfer::Inquiry { .. } | Transfer::Stored { .. } | Transfer::Ask { .. } => FrameType::SnapshotAsk,
             Transfer::Chunk { .. } => FrameType::SnapshotChunk,
         }
     }
@@ -84,10 +121,9 @@ pub(super) fn put_transfer(transfer: &Transfer, out: &mut Writer<'_>) {
             out.u64(*bytes);
             out.u64(*content);
         }
-        Transfer::Ask { offset, length, .. } => {
-            out.u64(*offset);
-            out.u32(*length);
-        }
+        Transfer::Inquiry { .. } => put_piece(OFFSET_OF_INQUIRY, 1, out),
+        Transfer::Stored { .. } => put_piece(OFFSET_OF_STORED, 1, out),
+        Transfer::Ask { offset, length, .. } => put_piece(*offset, *length, out),
         Transfer::Chunk { offset, crc, bytes, .. } => {
             out.u64(*offset);
             out.u32(*crc);
@@ -97,15 +133,23 @@ pub(super) fn put_transfer(transfer: &Transfer, out: &mut Writer<'_>) {
     }
 }
 
+fn put_piece(offset: u64, length: u32, out: &mut Writer<'_>) {
+    out.u64(offset);
+    out.u32(length);
+}
+
 pub(super) fn take_offer(from: &mut Reader<'_>) -> Result<Transfer, DecodeError> {
     Ok(Transfer::Offer { slot: Slot::take(from, "slot")?, bytes: from.count("bytes")?, content: from.u64("content")? })
 }
 
 pub(super) fn take_ask(from: &mut Reader<'_>) -> Result<Transfer, DecodeError> {
-    Ok(Transfer::Ask {
-        slot: Slot::take(from, "slot")?,
-        offset: from.count("offset")?,
-        length: take_length(from)? as u32,
+    let slot = Slot::take(from, "slot")?;
+    let offset = from.count("offset")?;
+    let length = take_length(from)? as u32;
+    Ok(match offset {
+        OFFSET_OF_INQUIRY => Transfer::Inquiry { slot },
+        OFFSET_OF_STORED => Transfer::Stored { slot },
+        _ => Transfer::Ask { slot, offset, length },
     })
 }
 
@@ -130,6 +174,8 @@ impl fmt::Display for Transfer {
         write!(f, "{} slot={}", self.name(), self.slot())?;
         match self {
             Transfer::Offer { bytes, .. } => write!(f, " bytes={bytes}"),
+            Transfer::Inquiry { .. } => write!(f, " for an offer"),
+            Transfer::Stored { .. } => write!(f, " stored as a backup"),
             Transfer::Ask { offset, length, .. } => write!(f, " offset={offset} length={length}"),
             Transfer::Chunk { offset, bytes, .. } => write!(f, " offset={offset} length={}", bytes.len()),
         }

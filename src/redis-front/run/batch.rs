@@ -92,6 +92,8 @@ pub(crate) enum BatchStep {
 pub struct Failure {
     /// The error code that the node has returned.
     pub code: Code,
+    /// Which of the code's causes it is, if the node has named one.
+    pub cause: Option<RefusalCause>,
     /// Its explanation; may be empty.
     pub detail: String,
     /// Whether the request may have changed keys, in spite of the failure.
@@ -101,7 +103,7 @@ pub struct Failure {
 impl Failure {
     /// The request may have done anything.
     pub(crate) fn unexpected(code: Code) -> Failure {
-        Failure { code, detail: String::new(), is_unknown: true }
+        Failure { code, cause: None, detail: String::new(), is_unknown: true }
     }
 
     /// The error to reply with, if a retry of the request would fail in the same way. Like an error in Redis, it fails
@@ -112,9 +114,8 @@ impl Failure {
         }
 
         let detail = &self.detail;
-        let cause = RefusalCause::of(self.code, &self.detail);
         Some(match self.code {
-            Code::NoSpace if cause == Some(RefusalCause::OverQuota) => {
+            Code::NoSpace if self.cause == Some(RefusalCause::OverQuota) => {
                 Error::new(format!("OOM nothing was done: {detail}"))
             }
             Code::NoSpace => Error::new("MISCONF no space left on the disks, nothing was done"),
@@ -131,7 +132,7 @@ impl Failure {
         match outcome {
             Outcome::Done(Served::Done(done)) => Ok(done),
             Outcome::Done(_) => Err(Failure::unexpected(Code::Other)),
-            Outcome::NotDone { code, detail, .. } => Err(Failure { code, detail, is_unknown: false }),
+            Outcome::NotDone { code, cause, detail, .. } => Err(Failure { code, cause, detail, is_unknown: false }),
             Outcome::Unknown { code } => Err(Failure::unexpected(code)),
         }
     }

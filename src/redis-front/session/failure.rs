@@ -208,5 +208,5 @@ impl Pipeline {
 
 /// Nothing was done, and the client should try again.
 pub(super) fn overload(why: &str) -> Failure {
-    Failure { code: Code::Busy, detail: why.into(), is_unknown: false }
+    Failure { code: Code::Busy, cause: None, detail: why.into(), is_unknown: false }
 }

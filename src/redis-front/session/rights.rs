@@ -117,7 +117,7 @@ impl ProcessorContext<'_> {
     /// Checks a right. Without users, everybody has all.
     pub(super) fn judge(&self, needed: Right<'_>) -> Result<(), String> {
         let judged = self.node.users().map(|users| users.judge(self.identity, needed));
-        judged.unwrap_or(Ok(())).map_err(|Denied(why)| why)
+        judged.unwrap_or(Ok(())).map_err(|denied| denied.reason)
     }
 
     pub(super) fn is_admin(&self) -> bool {

@@ -364,14 +364,16 @@ fn a_web_page_reaches_no_command() {
 
 #[test]
 fn a_final_refusal_concerns_only_its_own_command() {
-    for (code, detail, error) in [
-        (Code::NoSpace, "memory quota", "-OOM nothing was done: memory quota"),
-        (Code::NoSpace, "", "-MISCONF no space left on the disks, nothing was done"),
-        (Code::Forbidden, "no right", "-NOPERM no right"),
+    let cause = Some(synod_proto::wire::RefusalCause::OverQuota);
+    let over_quota = Outcome::NotDone { code: Code::NoSpace, cause, retry_after_ms: 0, detail: "memory quota".into() };
+    for (refusal, error) in [
+        (over_quota, "-OOM nothing was done: memory quota"),
+        (not_done(Code::NoSpace, ""), "-MISCONF no space left on the disks, nothing was done"),
+        (not_done(Code::Forbidden, "no right"), "-NOPERM no right"),
     ] {
         let mut store = Store::new();
         let mut client = Client::new();
-        let refusal = Some(not_done(code, detail));
+        let refusal = Some(refusal);
         store.plan = [refusal.clone(), None, refusal.clone(), refusal].into();
         let replies = client.talk(&mut store, "SET a 1 | SET big 1 | SET b 1 | PING | MGET a big b");
         assert_eq!(replies, format!("+OK {error} +OK +PONG *3 $1 1 $-1 $1 1"));

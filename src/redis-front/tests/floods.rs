@@ -86,7 +86,8 @@ fn slow_uploads_stay_within_the_limit_on_every_port() {
         for _ in 0..4_000 {
             turn(&mut bench, &mut uploads, usize::MAX, 0);
             for (asked, _) in bench.requests() {
-                let outcome = Outcome::NotDone { code: Code::BadRequest, retry_after_ms: 0, detail: String::new() };
+                let outcome =
+                    Outcome::NotDone { code: Code::BadRequest, retry_after_ms: 0, detail: String::new(), cause: None };
                 bench.reply(asked, Reply { outcome, leader: None });
                 completed.insert(asked.connection);
             }

@@ -141,7 +141,7 @@ fn a_new_users_file_closes_the_connections_of_removed_users_and_of_followers_tha
 
 #[test]
 fn write_is_not_retried_after_its_client_gave_up() {
-    let outcome = Outcome::NotDone { code: Code::NoQuorum, retry_after_ms: 50, detail: String::new() };
+    let outcome = Outcome::NotDone { code: Code::NoQuorum, retry_after_ms: 50, detail: String::new(), cause: None };
     // A client that closes its direction at once, as `nc -N` does, still waits for the reply.
     for (closes_after_s, is_retried) in [(None, true), (Some(0), true), (Some(2), false), (Some(5), false)] {
         let mut bench = Bench::with(None, |config| config.redis_timeout = Duration::from_secs(10));

@@ -451,7 +451,11 @@ impl SimEnvironment {
                         self.shared.checks.borrow_mut().on_receive(self.node, from, message);
                     }
                     if let (Role::From(from), Frame::Progress(progress)) = (role, &frame) {
-                        self.quotas.on_report(local, from, progress.quota_bytes);
+                        let mut progress = progress.clone();
+                        if machine.identity().speaks_version_8_with(from) {
+                            synod_proto::wire::version_8::read_progress(&mut progress, from);
+                        }
+                        self.quotas.on_report(local, from, progress.quota);
                     }
 
                     let gateway = &mut self.gateway.gateway;
@@ -593,7 +597,7 @@ impl Environment<SimFile> for SimEnvironment {
             self.shared.checks.borrow_mut().on_proposal(*slot, entry, self.quotas.limit(), self.now);
         }
         if let Frame::Progress(progress) = &frame {
-            self.report(self.quotas.check_report(self.node, progress.quota_bytes));
+            self.report(self.quotas.check_report(self.node, progress.quota.bytes));
         }
 
         if let Some(crossings) = &mut self.crossings {
@@ -604,9 +608,9 @@ impl Environment<SimFile> for SimEnvironment {
 
     fn reply(&mut self, id: RequestId, reply: Reply) {
         let asked = self.asked.remove(&id);
-        if let Outcome::NotDone { code, detail, .. } = &reply.outcome {
+        if let Outcome::NotDone { cause, .. } = &reply.outcome {
             let mut counts = self.shared.counts.borrow_mut();
-            match RefusalCause::of(*code, detail) {
+            match cause {
                 Some(RefusalCause::OverQuota) => counts.mark("refused by the quota"),
                 Some(RefusalCause::OwnReplies | RefusalCause::OtherReplies) => counts.mark("refused for kept replies"),
                 _ => {}

@@ -70,7 +70,7 @@ impl Crossings {
             Frame::Paxos(Message::HeartbeatAck(ack)) if replica.role() == Role::Leader(ack.ballot) => {
                 self.on_ack(from, ack, replica);
             }
-            Frame::Transfer(Transfer::Ask { .. }) => {
+            Frame::Transfer(transfer) if transfer.is_request() => {
                 let waiting = self.asks.entry(from).or_default();
                 let is_full = *waiting == self.limits.chunks_waiting;
                 *waiting += usize::from(!is_full);

@@ -8,7 +8,6 @@ mod old_copies;
 
 use std::time::Duration;
 use synod::paxos::{NodeId, Slot};
-use synod::wire::transfer::OFFSET_OF_NO_BYTE;
 use synod::wire::{Frame, Hello, Transfer, frame};
 use synod_engine::storage::sim::SimDisk;
 use synod_engine::storage::snapshot::snapshot_of;
@@ -138,7 +137,7 @@ fn get(cluster: &mut Scenario, id: NodeId, flags: &str) -> Option<String> {
 
 /// Whether a node offers a snapshot to a client that requests a backup of any slot.
 fn offers_backup(cluster: &mut Scenario, id: NodeId) -> bool {
-    let request = Transfer::Ask { slot: Slot(1), offset: OFFSET_OF_NO_BYTE, length: 1 };
+    let request = Transfer::Inquiry { slot: Slot(1) };
     let frames = [Frame::Hello(Hello::of_client(String::new(), 0)), Frame::Transfer(request)];
     let bytes = frames.map(|frame| frame::encode_to_bytes(&frame, 0)).concat();
     let socket = cluster.connect(id, Port::Binary);

@@ -163,7 +163,7 @@ fn accepted() -> Frame {
 }
 
 fn not_done(code: Code) -> Frame {
-    let outcome = Outcome::NotDone { code, retry_after_ms: 0, detail: "its reason".into() };
+    let outcome = Outcome::NotDone { code, retry_after_ms: 0, detail: "its reason".into(), cause: None };
     Frame::Reply(Reply { outcome, leader: None })
 }
 

@@ -144,7 +144,7 @@ fn a_removed_node_says_that_it_is_not_a_member() {
     assert!(ended.contains("this node is not a member"), "{ended}");
     let cause = Cause::Code(Code::ShuttingDown);
     let detail = "this node is not a member".into();
-    let failure = Failure { cause, detail, tries: 1 };
+    let failure = Failure { cause, detail, tries: 1, reason: None };
     assert!(failure.to_string().starts_with("shutting_down: this node is not a member"));
 }
 

@@ -255,6 +255,21 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
         ("forward", 77, Frame::Forward { heartbeat: None, principal: Vec::new(), request: forwarded }),
         ("forward-reply", 77, Frame::ForwardReply(done(8, 13, written(Previous::NotAsked)))),
         (
+            "progress-tagged",
+            0,
+            Frame::Progress(synod::wire::Progress {
+                applied: Slot(9),
+                free_bytes: 10 << 30,
+                clock_ms: 61_000,
+                quota: synod::wire::QuotaLimit::lowered(1 << 30),
+                sync_median_us: 800,
+                connected: vec![NodeId(1), NodeId(3)],
+                late: vec![NodeId(3)],
+                announces_trial: true,
+                ..Default::default()
+            }),
+        ),
+        (
             "progress",
             0,
             Frame::Progress(synod::wire::Progress {
@@ -262,7 +277,7 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
                 applied: Slot(9),
                 free_bytes: 10 << 30,
                 clock_ms: 61_000,
-                quota_bytes: 1 << 30,
+                quota: synod::wire::QuotaLimit::configured(1 << 30),
                 sync_median_us: 800,
                 connected: vec![NodeId(1), NodeId(3)],
                 log_mark: Some(hello::LogMark {
@@ -341,7 +356,10 @@ fn replies() -> Vec<(&'static str, u64, Frame)> {
     let blue = || versioned("blue", 13, 13);
     let red = || versioned("red", 13, 14);
     let stale = Served::Stale { slot: Slot(10), revision: 14, age_ms: 75, found: Some(red()) };
-    let busy = Outcome::NotDone { code: Code::Busy, retry_after_ms: 40, detail: "2 MB wait already".into() };
+    let cause = Some(synod::wire::RefusalCause::OverQuota);
+    let full = Outcome::NotDone { code: Code::NoSpace, cause, retry_after_ms: 500, detail: "full".into() };
+    let busy =
+        Outcome::NotDone { code: Code::Busy, retry_after_ms: 40, detail: "2 MB wait already".into(), cause: None };
     let lost = Reply { outcome: Outcome::Unknown { code: Code::LeaderLost }, leader: None };
     let status = Served::Status(r#"{"id":1,"role":"leader"}"#.into());
     let replies = vec![
@@ -355,6 +373,7 @@ fn replies() -> Vec<(&'static str, u64, Frame)> {
         ("reply-stale", 8, from_leader(Outcome::Done(stale))),
         ("reply-status", 9, from_leader(Outcome::Done(status))),
         ("reply-not-done", 13, from_leader(busy)),
+        ("reply-cause", 15, from_leader(full)),
         ("reply-unknown", 14, lost),
     ];
     let frame = |(name, id, reply)| (name, id, Frame::Reply(reply));

@@ -139,7 +139,7 @@ fn replies() -> Vec<(&'static str, u64, Reply)> {
         changes: vec![change(15, "color", Some(bytes("blue"))), change(17, "cost", None)],
     };
     let to_watch = |served| Reply { outcome: Outcome::Done(served), leader: None };
-    let too_late = Outcome::NotDone { code: Code::TooLate, retry_after_ms: 0, detail: String::new() };
+    let too_late = Outcome::NotDone { code: Code::TooLate, retry_after_ms: 0, detail: String::new(), cause: None };
     vec![
         ("reply-txn", 21, served(Served::Done(done(12, txn(true, vec![ActionAnswer::Done]))))),
         ("reply-txn-all", 28, served(Served::Done(done(12, txn(true, all))))),

@@ -387,7 +387,7 @@ pub(super) fn request(of: &Request) -> Value {
 pub(super) fn reply(of: &Reply) -> Value {
     let mut fields = match &of.outcome {
         Outcome::Done(served) => as_object(served_json(served)),
-        Outcome::NotDone { code, retry_after_ms, detail } => as_object(json!({
+        Outcome::NotDone { code, retry_after_ms, detail, .. } => as_object(json!({
             "outcome": "not_done", "code": code.name(), "retry_after_ms": retry_after_ms, "detail": detail,
         })),
         Outcome::Unknown { code } => as_object(json!({ "outcome": "unknown", "code": code.name() })),

@@ -15,6 +15,8 @@ pub(super) fn transfer(of: &Transfer) -> Value {
         Transfer::Offer { slot, bytes, content } => json!({
             "slot": slot.0, "bytes": bytes, "content": hex(*content),
         }),
+        Transfer::Inquiry { slot } => json!({ "slot": slot.0, "inquiry": true }),
+        Transfer::Stored { slot } => json!({ "slot": slot.0, "stored": true }),
         Transfer::Ask { slot, offset, length } => json!({ "slot": slot.0, "offset": offset, "length": length }),
         Transfer::Chunk { slot, offset, crc, bytes } => {
             let fields = json!({ "slot": slot.0, "offset": offset, "crc": format!("{crc:08x}") });

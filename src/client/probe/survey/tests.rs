@@ -11,25 +11,7 @@ fn survey(answers: &[Answer]) -> Survey {
     survey.learn(Some(1), members(&[1, 2, 3]));
     let refused = || ContactError::from(io::Error::from(ErrorKind::ConnectionRefused));
     let contact = |(node, id)| Contact {
-        hello: NodeHello {
-            node: NodeId(node),
-            incarnation: Incarnation::default(),
-            start: Start::default(),
-            remembered: None,
-            founded: true,
-            advertise: String::new(),
-            debug: String::new(),
-            listed: Vec::new(),
-            base: Base::default(),
-            roster: Vec::new(),
-            lease_ms: 0,
-            version: 3,
-            log_time: LogTime(0),
-            redis: Default::default(),
-            config: None,
-            receiver: None,
-            log_mark: None,
-        },
+        hello: NodeHello { founded: true, version: 3, ..NodeHello::new(NodeId(node), Incarnation::default(), "") },
         cluster: Cluster { name: "synod".into(), id },
         source: Err(refused()),
     };

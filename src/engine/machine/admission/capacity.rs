@@ -246,15 +246,15 @@ impl Limits<'_> {
     }
 
     /// The quota that this node applies and reports.
-    pub(in crate::machine) fn own_quota_bytes(&self) -> u64 {
-        self.capacity.memory.quota(self.configured_quota_bytes()).bytes()
+    pub(in crate::machine) fn own_quota(&self) -> QuotaLimit {
+        self.capacity.memory.quota(self.configured_quota_bytes())
     }
 
     /// The usage, and the quotas that this node knows of.
     pub fn quota(&self) -> QuotaView {
-        let own = (self.own_quota_bytes(), self.capacity.node);
+        let own = (self.own_quota(), self.capacity.node);
         let voters = self.members.voters().iter();
-        let reported = voters.filter_map(|node| Some((self.reports.of(*node)?.quota_bytes, *node)));
+        let reported = voters.filter_map(|node| Some((self.reports.of(*node)?.quota, *node)));
 
         QuotaView {
             usage: self.state.usage(),
@@ -265,16 +265,15 @@ impl Limits<'_> {
 
     /// The quota by which this node refuses writes while it leads, and the node whose quota it is.
     pub(in crate::machine) fn quota_limit(&self) -> (QuotaLimit, NodeId) {
-        let view = self.quota();
-        (view.lowest_limit(), view.lowest.1)
+        self.quota().lowest
     }
 
     /// `units-fit-memory`. As with the quota, only voters count: a small read replica must not limit everybody's writes.
     pub(in crate::machine) fn unit_memories(&self) -> UnitMemories {
         let own = self.capacity.node;
         let peers = self.members.voters().iter().filter(|node| **node != own);
-        let reported = peers.filter_map(|node| Some(self.unit_memory_at(*node, self.reports.of(*node)?.quota_bytes)));
-        let own_memory = self.unit_memory_at(own, self.own_quota_bytes());
+        let reported = peers.filter_map(|node| Some(self.unit_memory_at(*node, self.reports.of(*node)?.quota.bytes)));
+        let own_memory = self.unit_memory_at(own, self.own_quota().bytes);
         let mut least = UnitMemory::UNLIMITED;
         let mut least_measured = UnitMemory::UNLIMITED;
         for memory in reported.chain([own_memory]) {

@@ -42,7 +42,9 @@ pub(in crate::machine) fn refused<B>(refusal: Refusal, command: &Command<B>, sta
         Refusal::Busy if !command.is_keyed() && !state.clients().is_full() => {
             return refuse_for(
                 RefusalCause::OwnReplies,
-                format!("they are kept from its lowest awaited number, {low}, on"),
+                format!(
+                    "too many replies are kept for this client: they are kept from its lowest awaited number, {low}, on"
+                ),
             );
         }
         Refusal::Busy | Refusal::SessionExpired => return no_place_for_client(),

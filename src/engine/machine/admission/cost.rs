@@ -179,7 +179,7 @@ impl Admission<'_> {
     #[cold]
     fn over_quota(&self, growth: u64, pending: u64, detail: String) -> Shortage {
         // Waiting in the queue would also hold up the writes behind this one, which may renew leases.
-        if self.quota.state.has_flushed_keys() && growth <= self.quota.limit.0.bytes() {
+        if self.quota.state.has_flushed_keys() && growth <= self.quota.limit.0.bytes {
             return Shortage::FlushedKeys;
         }
 
@@ -234,7 +234,7 @@ impl From<Shortage> for Outcome {
     fn from(shortage: Shortage) -> Outcome {
         match shortage {
             Shortage::Disk => not_done(Code::NoSpace),
-            Shortage::Quota(detail) => refuse(Code::NoSpace, detail),
+            Shortage::Quota(detail) => refuse_for(RefusalCause::OverQuota, detail),
             Shortage::Eviction(_) => not_done(Code::Busy),
             Shortage::FlushedKeys => refuse(Code::Busy, "flushed keys have not freed enough space yet".into()),
             Shortage::Replies(refusal) => refusal,

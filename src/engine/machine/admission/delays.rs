@@ -38,6 +38,7 @@ pub fn busy_for(wait: Duration) -> Outcome {
         code: Code::Busy,
         retry_after_ms: u32::try_from(wait.min(QUEUE_WAIT_MAX).as_millis()).unwrap_or(u32::MAX),
         detail: String::new(),
+        cause: None,
     }
 }
 
@@ -97,5 +98,5 @@ impl SlowWait {
 /// Refuses a job that cannot get its turn in the slow queue.
 pub(super) fn no_turn(retry_after_ms: u32) -> Outcome {
     let detail = "too many slow commands or scripts are waiting to run".into();
-    Outcome::NotDone { code: Code::Busy, retry_after_ms, detail }
+    Outcome::NotDone { code: Code::Busy, retry_after_ms, detail, cause: None }
 }

@@ -86,7 +86,7 @@ pub(in crate::machine) fn check_write(spare: UnitMemory, bytes: u64, rebuilt_byt
     let [needed, bytes] = [needed, spare.bytes].map(round_size);
     let node = spare.node;
     let words = format!(
-        "of {node}: this write needs {needed} until it is applied, more than the {bytes} that {node} can spare; write smaller \
+        "memory quota of {node}: this write needs {needed} until it is applied, more than the {bytes} that {node} can spare; write smaller \
          values, delete keys, or give {node} more memory"
     );
     Err(refuse_for(RefusalCause::OverQuota, words))
@@ -101,11 +101,6 @@ pub(in crate::machine) fn refusal_unless(is_keyed_repeat: bool, refusal: Outcome
     } else {
         refusal
     }
-}
-
-/// Whether a node has lowered this quota because of its real memory.
-pub fn is_quota_lowered(quota_bytes: u64) -> bool {
-    QuotaLimit::decode(quota_bytes).is_lowered()
 }
 
 impl RealMemory {
@@ -143,7 +138,7 @@ impl RealMemory {
         let quota = self.quota(configured_bytes);
         let was_short = self.is_short;
         let percent = if was_short { SHORT_PERCENT.1 } else { SHORT_PERCENT.0 };
-        self.is_short = quota.is_lowered() && usage >= quota.bytes() / 100 * percent;
+        self.is_short = quota.is_lowered && usage >= quota.bytes / 100 * percent;
         (self.is_short != was_short).then_some(self.is_short)
     }
 }

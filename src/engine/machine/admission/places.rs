@@ -24,7 +24,10 @@ pub(in crate::machine) fn check_client_record(state: &State, id: u128) -> Result
 }
 
 pub(super) fn no_place_for_client() -> Outcome {
-    refuse_for(RefusalCause::OtherReplies, "their table is full until some expire".into())
+    refuse_for(
+        RefusalCause::OtherReplies,
+        "too many replies are kept for clients: their table is full until some expire".into(),
+    )
 }
 
 /// Whether all watches may take `bytes`, at a node with this much memory.

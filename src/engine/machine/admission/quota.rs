@@ -37,8 +37,8 @@ pub struct QuotaView {
     pub usage: u64,
     /// The configured quota of this node, bytes.
     pub own: u64,
-    /// The lowest quota of a voter in bytes, and that voter. See also [`QuotaView::lowest_limit`].
-    pub lowest: (u64, NodeId),
+    /// The lowest quota of a voter, and that voter.
+    pub lowest: (QuotaLimit, NodeId),
 }
 
 /// The quota that a leader applies to its next batch.
@@ -47,13 +47,6 @@ pub(in crate::machine) struct QuotaCheck<'a> {
     pub(in crate::machine) state: &'a State,
     /// The quota in force, and the node that it comes from.
     pub(in crate::machine) limit: (QuotaLimit, NodeId),
-}
-
-impl QuotaView {
-    /// The lowest quota of a voter, with its cause.
-    pub fn lowest_limit(&self) -> QuotaLimit {
-        QuotaLimit::decode(self.lowest.0)
-    }
 }
 
 impl Quota {
@@ -91,7 +84,7 @@ impl QuotaCheck<'_> {
     /// The usage that counts. A lowered quota is what real memory can hold, so cached replies count against it too.
     #[inline]
     pub(in crate::machine) fn used_bytes(&self) -> u64 {
-        if self.limit.0.is_lowered() {
+        if self.limit.0.is_lowered {
             self.state.usage()
         } else {
             self.state.data_usage()
@@ -101,8 +94,8 @@ impl QuotaCheck<'_> {
     /// Checks that `growth` more bytes fit beside the bytes in use and the `pending` ones. The limit is the quota plus
     /// the part of the reserve that `allowance` grants. The error is the message for the client.
     fn check(&self, growth: u64, pending: u64, allowance: Allowance) -> Result<(), String> {
-        let limit = self.limit.0.bytes();
-        let is_lowered = self.limit.0.is_lowered();
+        let limit = self.limit.0.bytes;
+        let is_lowered = self.limit.0.is_lowered;
         let node = self.limit.1;
         let used = pending + self.used_bytes();
 
@@ -130,8 +123,8 @@ impl QuotaCheck<'_> {
         };
 
         let [limit, used, growth] = [limit, used, growth].map(round_size);
-        let words =
-            format!("of {node}: {used} of {limit}{beside} are in use, and this write may add {growth}; {advice}");
-        Err(RefusalCause::OverQuota.explain(words))
+        Err(format!(
+            "memory quota of {node}: {used} of {limit}{beside} are in use, and this write may add {growth}; {advice}"
+        ))
     }
 }

@@ -52,9 +52,9 @@ impl ReplyRoom {
     /// holds back only large replies. Otherwise a falling quota would block even deletes until cached replies expire.
     pub(in crate::machine) fn new(quota: QuotaLimit, own_bytes: u64, bytes_max: u64) -> ReplyRoom {
         let room = |quota_bytes: u64, fraction: u64| (quota_bytes / fraction).clamp(ROOM_BYTES_MIN, ROOM_BYTES_MAX);
-        let in_force = match quota.bytes() {
+        let in_force = match quota.bytes {
             bytes if bytes == Quota::NONE.bytes => u64::MAX,
-            bytes if quota.is_lowered() => room(bytes, LOWERED_QUOTA_PER_ROOM),
+            bytes if quota.is_lowered => room(bytes, LOWERED_QUOTA_PER_ROOM),
             bytes => room(bytes, QUOTA_PER_ROOM),
         };
         let bytes = room(own_bytes, QUOTA_PER_ROOM).max(in_force).min(bytes_max);
@@ -142,7 +142,9 @@ fn check_records(state: &State, command: &Command, records: u64) -> Result<(), O
         && !state.clients().has_record(id)
         && !state.keeps_no_reply_for(command)
     {
-        let words = format!("{share} of this user's clients and idempotency keys have written recently");
+        let words = format!(
+            "too many replies are kept for clients: {share} of this user's clients and idempotency keys have written recently"
+        );
         return Err(refuse_for(RefusalCause::OtherReplies, words));
     }
     Ok(())

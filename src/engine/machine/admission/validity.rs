@@ -19,7 +19,7 @@ pub(in crate::machine) fn check(request: &Request) -> Result<(), Outcome> {
             "a hash with TTLs cannot be loaded as raw elements: use synod import".into(),
         ));
     }
-    request.check().map_err(|(code, detail)| Outcome::NotDone { code, retry_after_ms: 0, detail })
+    request.check().map_err(|(code, detail)| Outcome::NotDone { code, retry_after_ms: 0, detail, cause: None })
 }
 
 /// Whether the leader proposes `command` with the stamp `now`.

@@ -11,12 +11,12 @@ use crate::machine::admission::queues::check_forwarded_read;
 use crate::machine::admission::{check, memory};
 use crate::machine::agreement::Agreement;
 use crate::machine::io::Directive;
-use crate::machine::refusals::{needs_upgrade, not_done};
+use crate::machine::refusals::{not_done, refuse_for};
 use synod_paxos::message::{Confirmation, HeartbeatId};
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Outbox};
 use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
-use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
+use synod_proto::wire::{Code, Outcome, RefusalCause, Reply, Request, RequestOp, Served};
 
 impl Clients {
     /// Handles a request at a node that does not lead. A read waits for a read index, unless this node is backlogged: it
@@ -62,7 +62,7 @@ impl Clients {
                 "the leader, {to}, runs an older build, which does not know this request: upgrade all nodes, and run \
                  `synod finish-upgrade`"
             );
-            return Err(needs_upgrade(words));
+            return Err(refuse_for(RefusalCause::UpgradeUnfinished, words));
         }
         check_forwarded_read(&request.op)?;
 

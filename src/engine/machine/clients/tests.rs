@@ -115,7 +115,7 @@ impl Node {
                 quota: QuotaCheck { state, limit },
                 quota_refusals: &Default::default(),
                 relief: crate::machine::admission::Relief::Off,
-                reply_room: ReplyRoom::new(limit.0, limit.0.bytes(), u64::MAX),
+                reply_room: ReplyRoom::new(limit.0, limit.0.bytes, u64::MAX),
                 spare_memory: UnitMemory::UNLIMITED,
                 held: None,
                 free_large_reply_bytes: 0,

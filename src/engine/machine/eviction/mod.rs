@@ -216,7 +216,7 @@ impl Evictor {
     /// Whether the data exceeds the quota even after the open evictions, as when the quota has fallen.
     fn is_far_behind(&self, admission: &Admission<'_>) -> bool {
         let freed: u64 = self.open.iter().map(|(_, victims)| victims.freed_bytes).sum();
-        freed > 0 && admission.quota.state.data_usage().saturating_sub(freed) > admission.quota.limit.0.bytes()
+        freed > 0 && admission.quota.state.data_usage().saturating_sub(freed) > admission.quota.limit.0.bytes
     }
 
     /// Ends a wait that would be long with `busy`. The writes behind it may renew leases, or release cached replies.
@@ -242,7 +242,7 @@ impl Evictor {
             return 0;
         }
 
-        let quota = admission.quota.limit.0.bytes();
+        let quota = admission.quota.limit.0.bytes;
         // Open writes count as other data until they are applied.
         let other_data = admission.quota.used_bytes() - admission.quota.state.cache_usage() + growth;
         // `cache-yields-first`: nothing is evicted for a write that would not fit even beside an empty cache.

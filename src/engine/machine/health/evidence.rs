@@ -63,7 +63,7 @@ impl Evidence<'_> {
         let report = if is_own { Some(&self.own) } else { reports.of(node) };
         let answers = self.replica.peer_progress();
         let answer = answers.iter().find_map(|(peer, answer)| (*peer == node).then_some(answer));
-        let needed_bytes = self.quota.usage.min(self.quota.lowest.0);
+        let needed_bytes = self.quota.usage.min(self.quota.lowest.0.bytes);
 
         Health {
             is_connected: is_own || self.identity.links.connected().contains(&node),
@@ -74,7 +74,7 @@ impl Evidence<'_> {
             keeps_up_since: if is_own { Some(self.started) } else { reports.keeps_up_since(node) },
             // Learners answer no heartbeats, and the oldest builds send no reports.
             free_bytes: answer.map(|answer| answer.free_bytes).or(report.map(|report| report.free_bytes)),
-            lacks_memory: report.is_some_and(|report| report.quota_bytes < needed_bytes),
+            lacks_memory: report.is_some_and(|report| report.quota.bytes < needed_bytes),
             has_slow_disk: report
                 .is_some_and(|report| u128::from(report.sync_median_us) > settings.heartbeat.as_micros()),
             is_slow: delays.is_doubtful(node),

@@ -63,10 +63,10 @@ impl Fitness<'_> {
             return Err(format!("is {} slots behind", self.lag(node).unwrap_or(0)));
         };
 
-        // A voter leaves slow peers out of its report, so a missing peer may be slow and not down.
+        // A complaint about a peer that this node also finds slow does not count against the voter.
         let is_slow = |voter| delays.is_slow(voter) && self.report(voter).is_some();
         let may_omit = |voter| [node, settings.node].contains(&voter) || is_slow(voter);
-        let reached = voters.iter().filter(|voter| may_omit(**voter) || report.connected.contains(voter));
+        let reached = voters.iter().filter(|voter| may_omit(**voter) || report.is_prompt(**voter));
         if reached.count() <= voters.len() / 2 {
             return Err("cannot reach a majority of the voters".into());
         }
@@ -93,7 +93,7 @@ impl Fitness<'_> {
             ));
         }
         if health.lacks_memory {
-            return Err(if health.report.is_some_and(|report| report.quota().is_lowered()) {
+            return Err(if health.report.is_some_and(|report| report.quota.is_lowered) {
                 format!("{node} is short of memory")
             } else {
                 format!("the data exceeds the --quota of {node}")

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{Membership, NodeId, Replica, Slot};
-use synod_proto::wire::Progress;
 use synod_proto::wire::hello::FEATURE_PROGRESS;
+use synod_proto::wire::{Progress, QuotaLimit, version_8};
 
 /// A lowered quota lapses after this time without a report. Its node has probably ended, and will start with a compact
 /// heap. Until then it could not raise the quota again, however much is deleted.
@@ -90,7 +90,11 @@ impl Reports {
         for &to in readers {
             // Until this node has recovered, its peers keep the mark that has shown the loss. A salvage needs it.
             let log_mark = if progress.is_recovering { None } else { identity.log_mark_for(to) };
-            directives.push(Directive::SendProgress { to, progress: Progress { log_mark, ..progress.clone() } });
+            let mut progress = Progress { log_mark, ..progress.clone() };
+            if identity.speaks_version_8_with(to) {
+                progress = version_8::write_progress(&progress, self.node);
+            }
+            directives.push(Directive::SendProgress { to, progress });
             if let Some((bytes, usage)) = measured {
                 directives.push(Directive::SendFreeMemory { to, bytes, usage });
             }
@@ -115,9 +119,8 @@ impl Reports {
         if !members.contains(from) {
             replica.note_clock_of(from, progress.clock_ms);
         }
-        // A node that lists itself as connected announces a trial (`trials-are-rare`). Like a stalled node, it must
-        // not become the next leader.
-        replica.note_stalled(from, progress.is_stalled || progress.connected.contains(&from));
+        // Like a stalled node, one that announces a trial must not become the next leader (`trials-are-rare`).
+        replica.note_stalled(from, progress.is_stalled || progress.announces_trial);
         self.note_chosen(now, replica.learner().chosen_upto());
 
         self.insert(now, from, progress);
@@ -200,7 +203,7 @@ impl Reports {
     pub(in crate::machine) fn forget_lowered_quotas(&mut self, now: Time) {
         for report in self.last.values_mut() {
             if now.since(report.at) >= LOWERED_QUOTA_LASTS {
-                report.progress.quota_bytes = report.configured_quota_bytes;
+                report.progress.quota = QuotaLimit::configured(report.configured_quota_bytes);
             }
         }
     }
@@ -235,10 +238,10 @@ impl Reports {
         let since = before.and(self.keeps_up_since(from)).unwrap_or(now);
 
         // A lowered quota hides the configured one, so that is carried over from the previous report.
-        let configured_quota_bytes = if progress.quota().is_lowered() {
+        let configured_quota_bytes = if progress.quota.is_lowered {
             (self.last.get(&from)).map_or(u64::MAX, |report| report.configured_quota_bytes)
         } else {
-            progress.quota_bytes
+            progress.quota.bytes
         };
 
         let report = Report { configured_quota_bytes, progress, at: now, keeps_up_since: keeps_up.then_some(since) };
@@ -252,7 +255,7 @@ pub(in crate::machine) fn own_progress(
     now: Time,
     consensus: &Consensus,
     applied: Slot,
-    quota_bytes: u64,
+    quota: QuotaLimit,
     sync_median: Duration,
     is_stopping: bool,
 ) -> Progress {
@@ -267,11 +270,11 @@ pub(in crate::machine) fn own_progress(
         is_stopping,
         is_stalled: consensus.replica.is_stalled(now),
         clock_ms: consensus.replica.clock_ms(now),
-        quota_bytes,
+        quota,
         sync_median_us: u32::try_from(sync_median.as_micros()).unwrap_or(u32::MAX),
         connected: connected.filter(|node| members.is_member(*node)).collect(),
-        log_mark: None, // depends on the receiver
         config: consensus.identity.announcement(),
+        ..Progress::default()
     }
 }
 

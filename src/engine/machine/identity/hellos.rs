@@ -5,6 +5,7 @@
 use super::candidates::Choice;
 use super::{Identity, Records, members};
 use synod_paxos::{NodeId, PeerIdentity};
+use synod_proto::versions::Capability;
 use synod_proto::wire::hello::{HelloKind, NodeHello};
 use synod_proto::wire::{Hello, hello};
 
@@ -51,6 +52,12 @@ impl Identity {
                 log_mark: peer.and_then(|node| self.log_mark_of(node)),
             })),
         }
+    }
+
+    /// Whether frames between this node and `peer` have the spellings of version 8, as they may during an upgrade.
+    pub fn speaks_version_8_with(&self, peer: NodeId) -> bool {
+        let version = self.links.version_in_hello(peer).map(|version| version.min(self.info.version_max));
+        !version.is_some_and(|version| Capability::TaggedFields.is_in(version))
     }
 
     /// Whether a peer belongs to another cluster: it has another name, or both are founded and the ids differ.

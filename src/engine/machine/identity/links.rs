@@ -100,6 +100,11 @@ impl Links {
         self.versions.get(&peer).copied()
     }
 
+    /// The same, also while only the peer can send.
+    pub(super) fn version_in_hello(&self, peer: NodeId) -> Option<u16> {
+        self.versions.get(&peer).copied()
+    }
+
     /// The highest version that is known to be in force. A node that is catching up has it from its peers, before it is
     /// the `applied` one.
     pub(in crate::machine) fn known_version(&self, applied: u16) -> u16 {

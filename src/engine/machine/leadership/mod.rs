@@ -201,9 +201,9 @@ impl Leadership {
     }
 
     /// Takes the list of prompt members from a peer's report.
-    pub(super) fn on_report(&mut self, now: Time, from: NodeId, listed: &[NodeId]) {
+    pub(super) fn on_report(&mut self, now: Time, from: NodeId, announces_trial: bool) {
         self.complaints.hear(from);
-        if listed.contains(&from) {
+        if announces_trial {
             self.seen_trials.attempt(now);
             self.deposed = Some(from);
         } else if self.seen_trials.last.is_some_and(|(at, _)| now.since(at) >= ATTEMPTS_FORGOTTEN_AFTER) {

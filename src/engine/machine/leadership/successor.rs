@@ -10,7 +10,7 @@ use crate::machine::members::Planner;
 use std::cmp::Reverse;
 use std::time::Duration;
 use synod_paxos::{NodeId, Slot};
-use synod_proto::wire::Outcome;
+use synod_proto::wire::{Outcome, Progress};
 
 /// A voter is unresponsive if it has missed this many heartbeats that another one has answered.
 const MISSED_HEARTBEATS: u32 = 3;
@@ -62,8 +62,7 @@ pub(super) struct Voter<'a> {
     pub(super) drawbacks: Drawbacks,
     /// The end of the prefix that the voter knows as chosen.
     chosen_upto: Slot,
-    /// The members that its last report lists as connected and prompt.
-    prompt_peers: &'a [NodeId],
+    report: Option<&'a Progress>,
 }
 
 /// The living voters besides the leader.
@@ -103,8 +102,7 @@ impl<'a> Voters<'a> {
                 was_slow: health.was_slow,
                 distance_ms: health.distance.unwrap_or(Duration::MAX).as_millis(),
             };
-            let prompt_peers = health.report.map_or(&[][..], |report| &report.connected);
-            Some(Voter { node, drawbacks, chosen_upto: health.chosen_upto, prompt_peers })
+            Some(Voter { node, drawbacks, chosen_upto: health.chosen_upto, report: health.report })
         };
 
         let others = replica.membership().voters().iter().copied().filter_map(assess).collect();
@@ -149,7 +147,7 @@ impl<'a> Voters<'a> {
 impl Voter<'_> {
     /// Whether this voter reaches `other`, and does not complain about it.
     pub(super) fn vouches_for(&self, other: NodeId) -> bool {
-        self.node != other && self.prompt_peers.contains(&other)
+        self.report.is_some_and(|report| report.is_prompt(other))
     }
 }
 
@@ -162,7 +160,7 @@ mod tests {
             node: NodeId(id),
             drawbacks: *drawbacks,
             chosen_upto: Slot(0),
-            prompt_peers: &[],
+            report: None,
         };
         Voters { others: (1..).zip(drawbacks).map(voter).collect(), leader_lacks_space }
     }

@@ -92,7 +92,7 @@ fn count_done(cluster: &mut Cluster, at: Sender, writes: Vec<Request>) -> usize 
     cluster.run(SOON);
     let is_done = |request: &&u64| match &cluster.reply(**request).expect("it is answered").outcome {
         Outcome::Done(_) => true,
-        Outcome::NotDone { code: Code::Busy, detail, .. } if RefusalCause::of(Code::Busy, detail).is_some() => false,
+        Outcome::NotDone { code: Code::Busy, cause: Some(_), .. } => false,
         Outcome::NotDone { code: Code::Busy, detail, .. } if detail.starts_with("open writes have reserved") => false,
         other => panic!("{other:?}"),
     };
@@ -169,10 +169,10 @@ fn a_burst_of_another_user_is_not_blamed_on_the_replies_of_a_client() {
     }
     let request = cluster.submit(leader, Some(2), write(&cluster, 1_000, Numbers { number: 2, low: 1 }, fetch()));
     cluster.run(SOON);
-    let Outcome::NotDone { code, detail, .. } = &cluster.reply(request).expect("it is answered").outcome else {
+    let Outcome::NotDone { cause, detail, .. } = &cluster.reply(request).expect("it is answered").outcome else {
         panic!("the burst counts towards every share");
     };
-    assert_eq!(RefusalCause::of(*code, detail), Some(RefusalCause::OtherReplies), "{detail}");
+    assert_eq!(*cause, Some(RefusalCause::OtherReplies), "{detail}");
 }
 
 #[test]
@@ -267,7 +267,7 @@ fn the_lowest_quota_refuses_no_delete_or_pop_and_admits_only_the_least_room_of_l
     assert_eq!(burst(&mut cluster, at, 10..30, FIRST, fetch()), 12);
     cluster.measure_memory(short, Memory { limit: 1 << 30, used: 1 << 30 });
     cluster.run(SOON);
-    assert_eq!(cluster.machine(leader).limits().quota().lowest, (77, short));
+    assert_eq!(cluster.machine(leader).limits().quota().lowest, (QuotaLimit::lowered(0), short));
     for (at, id) in [(at, 30), (user, 40)] {
         assert_eq!(burst(&mut cluster, at, id..id + 1, FIRST, txn([Action::del("a")])), 1);
         assert_eq!(burst(&mut cluster, at, id + 1..id + 2, KEYED, txn([Action::del("b")])), 1);
@@ -284,7 +284,7 @@ fn replies_take_at_most_a_sixteenth_of_a_lowered_quota() {
     let limit = 256 << 20;
     let used = 0;
     cluster.measure_memory(leader, Memory { limit, used });
-    let (quota_bytes, _) = cluster.machine(leader).limits().quota().lowest;
+    let quota_bytes = cluster.machine(leader).limits().quota().lowest.0.bytes;
     let done = burst(&mut cluster, via(leader, None), 0..20, FIRST, fetch());
     assert!((1..=quota_bytes as usize / 16).contains(&(done * VALUE_BYTES)), "{done}");
 }
@@ -381,10 +381,11 @@ fn a_client_is_blamed_only_if_its_own_replies_are_in_the_way() {
             let write = write(&cluster, id, Numbers { number: 2, low: 1 }, fetch());
             let request = cluster.submit(leader, user, write);
             cluster.run(SOON);
-            let Outcome::NotDone { code, detail, .. } = &cluster.reply(request).expect("it is answered").outcome else {
+            let Outcome::NotDone { cause, detail, .. } = &cluster.reply(request).expect("it is answered").outcome
+            else {
                 panic!("there is no room");
             };
-            assert_eq!(RefusalCause::of(*code, detail), Some(expected), "{detail}");
+            assert_eq!(*cause, Some(expected), "{detail}");
         }
     }
 }
@@ -396,7 +397,9 @@ fn reservations_are_no_full_table_for_keyed_writes() {
         let requests = Vec::from_iter(ids.map(|id| cluster.submit(leader, None, write(&cluster, id, KEYED, fetch()))));
         cluster.run(SOON);
         let last = cluster.reply(*requests.last().unwrap()).unwrap();
-        let Outcome::NotDone { code: Code::Busy, detail, .. } = &last.outcome else { panic!("there is no space") };
-        assert_eq!(RefusalCause::of(Code::Busy, detail), expected, "{detail}");
+        let Outcome::NotDone { code: Code::Busy, cause, detail, .. } = &last.outcome else {
+            panic!("there is no space")
+        };
+        assert_eq!(*cause, expected, "{detail}");
     }
 }

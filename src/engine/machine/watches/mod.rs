@@ -370,6 +370,7 @@ impl Watches {
                 code: Code::NoLeader,
                 retry_after_ms: 0,
                 detail: "this node is cut off from the majority, or far behind it".into(),
+                cause: None,
             };
             self.send_away(unpinned, &refusal, reports.directives);
         }

@@ -6,7 +6,6 @@ use crate::damage::UNWRITABLE;
 use crate::snapshots::transfer::Remote;
 use crate::storage::backup;
 use crate::storage::scrub::Pace;
-use synod_proto::wire::transfer::OFFSET_OF_NO_BYTE;
 
 /// The only voter, without a scrub, and the writes that it has acknowledged.
 struct Node {
@@ -69,8 +68,8 @@ impl Node {
         }
     }
 
-    fn transfer(&mut self, slot: Slot, offset: u64, length: u32) -> Transfer {
-        let transfer = Transfer::Ask { slot, offset, length };
+    fn transfer(&mut self, request: Transfer) -> Transfer {
+        let transfer = request.clone();
         self.env.requests.push(TurnInput::Transfer { from: Remote::Client(1), transfer });
         for _ in 0..100 {
             self.turn.run(&mut self.env).unwrap();
@@ -78,18 +77,19 @@ impl Node {
                 return answer;
             }
         }
-        panic!("no answer for slot {slot} at offset {offset}");
+        panic!("no answer for {request}");
     }
 
     /// Takes a backup with its pieces in descending order, and checks that it has every acknowledged write.
     fn assert_backup(&mut self) {
         const PIECE_BYTES: u64 = 100_000;
-        let Transfer::Offer { slot, bytes, content } = self.transfer(Slot(1), OFFSET_OF_NO_BYTE, 1) else {
+        let Transfer::Offer { slot, bytes, content } = self.transfer(Transfer::Inquiry { slot: Slot(1) }) else {
             panic!("no offer");
         };
         let mut file = SimDisk::new(2).create("backup").unwrap();
         for offset in (0..bytes.div_ceil(PIECE_BYTES)).rev().map(|piece| piece * PIECE_BYTES) {
-            let Transfer::Chunk { bytes, .. } = self.transfer(slot, offset, PIECE_BYTES.min(bytes - offset) as u32)
+            let Transfer::Chunk { bytes, .. } =
+                self.transfer(Transfer::Ask { slot, offset, length: PIECE_BYTES.min(bytes - offset) as u32 })
             else {
                 panic!("no piece at offset {offset}");
             };

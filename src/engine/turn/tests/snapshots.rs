@@ -9,7 +9,6 @@ use crate::storage::OpenError;
 use crate::storage::snapshot::{Loading, snapshot_name, snapshot_of};
 use std::collections::BTreeMap;
 use synod_paxos::rules::Rules;
-use synod_proto::wire::transfer::OFFSET_OF_NO_BYTE;
 
 /// Segments of few entries, and a snapshot every few of them.
 const SEGMENT_BYTES: u32 = 16 << 10;
@@ -393,9 +392,8 @@ fn a_client_that_makes_a_backup_is_offered_a_snapshot_behind_its_slot_and_handed
     Writer::default().work(&mut turn, &mut env, 3).unwrap();
     let floor = turn.machine().state().applied();
     env.lines.clear();
-    let mut ask = |slot: Slot, offset, length| {
-        env.requests
-            .push(TurnInput::Transfer { from: Remote::Client(5), transfer: Transfer::Ask { slot, offset, length } });
+    let mut ask = |transfer| {
+        env.requests.push(TurnInput::Transfer { from: Remote::Client(5), transfer });
         for _ in 0..50 {
             turn.run(&mut env).unwrap();
         }
@@ -405,15 +403,19 @@ fn a_client_that_makes_a_backup_is_offered_a_snapshot_behind_its_slot_and_handed
         told
     };
     let nothing: [String; 0] = [];
-    assert_eq!(ask(Slot(floor.0 + 1), OFFSET_OF_NO_BYTE, 1), nothing, "it has not applied that");
+    assert_eq!(ask(Transfer::Inquiry { slot: Slot(floor.0 + 1) }), nothing, "it has not applied that");
     assert!(snapshots(&disk).is_empty(), "and takes none for it");
-    assert_eq!(ask(floor, OFFSET_OF_NO_BYTE, 1), nothing, "there is none yet, so one is taken");
+    assert_eq!(ask(Transfer::Inquiry { slot: floor }), nothing, "there is none yet, so one is taken");
     let bytes = disk.contents(&snapshot_name(floor)).expect("it was taken").len();
     let offer = format!("hand 5 SNAPSHOT_OFFER slot={floor} bytes={bytes}");
-    assert_eq!(ask(floor, OFFSET_OF_NO_BYTE, 1), [offer.as_str()]);
-    assert_eq!(ask(Slot(1), 0, 100), [offer.as_str()], "of a snapshot that is not kept, a later one");
+    assert_eq!(ask(Transfer::Inquiry { slot: floor }), [offer.as_str()]);
+    assert_eq!(
+        ask(Transfer::Ask { slot: Slot(1), offset: 0, length: 100 }),
+        [offer.as_str()],
+        "of a snapshot that is not kept, a later one"
+    );
     let piece = format!("hand 5 SNAPSHOT_CHUNK slot={floor} offset=7 length=100");
-    assert_eq!(ask(floor, 7, 100), [piece]);
+    assert_eq!(ask(Transfer::Ask { slot: floor, offset: 7, length: 100 }), [piece]);
 }
 
 #[test]

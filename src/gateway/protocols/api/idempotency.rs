@@ -104,10 +104,10 @@ impl WriteName {
     }
 
     /// The error for a refusal that is due to this name, and that further attempts would get too.
-    pub(super) fn refusal(self, code: Code, detail: &str) -> Option<ApiError> {
+    pub(super) fn refusal(self, code: Code, cause: Option<RefusalCause>, detail: &str) -> Option<ApiError> {
         match (self, code) {
             (WriteName::Keyed { .. }, Code::NumberReused) => Some(ApiError::key_reused()),
-            (WriteName::Keyed { .. }, _) if RefusalCause::of(code, detail) == Some(RefusalCause::OtherReplies) => {
+            (WriteName::Keyed { .. }, _) if cause == Some(RefusalCause::OtherReplies) => {
                 Some(ApiError::too_many_keys(detail))
             }
             (WriteName::Ticketed(_), Code::TooLate) => Some(ticket::expired()),

@@ -139,7 +139,7 @@ impl Call for Acquire {
     /// A user who may not use the queue competes for the lock without queueing. Any other failure ends the request,
     /// because another node may do better.
     fn on_refused(&mut self, code: Code, detail: String) -> Result<Progress, ApiError> {
-        let end = End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: String::new() });
+        let end = End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: String::new(), reason: None });
         if let Some(claim) = &mut self.claim
             && code == Code::Forbidden
             && !self.is_leaving

@@ -70,7 +70,7 @@ use synod_client::ClusterId;
 use synod_paxos::time::Time;
 use synod_proto::kv::{KeyChange, Range, RangeContent};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
+use synod_proto::wire::{Code, Outcome, RefusalCause, Reply, Request, RequestOp, Served};
 use watch::Stream;
 
 /// The request id of a connection's watch. The local client counts from 1.
@@ -124,8 +124,8 @@ struct Running {
 }
 
 impl Running {
-    fn refusal(&self, code: Code, detail: &str) -> Option<ApiError> {
-        self.name?.refusal(code, detail)
+    fn refusal(&self, code: Code, cause: Option<RefusalCause>, detail: &str) -> Option<ApiError> {
+        self.name?.refusal(code, cause, detail)
     }
 }
 
@@ -174,8 +174,8 @@ impl ProtocolSession for ApiSession {
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
         let is_final = match (&self.phase, &reply.outcome) {
-            (Phase::Running(running), Outcome::NotDone { code, detail, .. }) => {
-                running.refusal(*code, detail).is_some()
+            (Phase::Running(running), Outcome::NotDone { code, cause, detail, .. }) => {
+                running.refusal(*code, *cause, detail).is_some()
             }
             _ => false,
         };
@@ -414,7 +414,7 @@ impl ApiSession {
             (Some(_), Err(_)) if context.client.identity == Identity::Nobody => {
                 "this needs a user: send the header Authorization: Bearer SECRET".into()
             }
-            (Some(_), Err(denied)) => denied.0,
+            (Some(_), Err(denied)) => denied.reason,
         };
 
         context.log_denial(&format!("HTTP: {denied}"));
@@ -587,7 +587,7 @@ impl ApiSession {
 
         let progress = match outcome {
             Outcome::Done(served) => running.call.on_served(served, context.now),
-            Outcome::NotDone { code, detail, .. } => match running.refusal(code, &detail) {
+            Outcome::NotDone { code, cause, detail, .. } => match running.refusal(code, cause, &detail) {
                 Some(error) => Err(error),
                 None => running.call.on_refused(code, detail),
             },

@@ -38,7 +38,7 @@ impl Call for DeletePrefix {
         // Rights are prefixes, so this covers all keys. Otherwise a refusal could come after some were deleted.
         if let Err(denied) = facts.context.authorize(Right::Write(&self.prefix)) {
             facts.context.log_denial(&format!("HTTP: {denied}"));
-            return Err(ApiError::of_code(Code::Forbidden, denied.0));
+            return Err(ApiError::of_code(Code::Forbidden, denied.reason));
         }
         self.until = facts.context.now + WORK_TIME_MAX;
         self.removal.next_op().map(Progress::Ask).ok_or_else(ApiError::unexpected)

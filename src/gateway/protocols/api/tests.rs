@@ -194,7 +194,7 @@ fn pipelined_requests_run_in_order_however_their_bytes_arrive() {
 
 #[test]
 fn a_lost_attempt_is_unknown_and_a_refused_one_is_not_done() {
-    let refused = Outcome::NotDone { code: Code::NoLeader, retry_after_ms: 50, detail: String::new() };
+    let refused = Outcome::NotDone { code: Code::NoLeader, retry_after_ms: 50, detail: String::new(), cause: None };
     let lost = Outcome::Unknown { code: Code::LeaderLost };
     for (first, expected) in [(refused.clone(), ["503 ", "not_done"]), (lost, ["504 ", "unknown"])] {
         let (mut bench, id) = connected(None);
@@ -312,7 +312,7 @@ fn an_event_source_gets_a_status_only_for_errors_that_last() {
         // The read of the revision is refused, or the watch itself.
         for is_read_served in [false, true] {
             let (mut bench, id) = connected(None);
-            let refusal = reply(Outcome::NotDone { code, retry_after_ms: 0, detail: String::new() });
+            let refusal = reply(Outcome::NotDone { code, retry_after_ms: 0, detail: String::new(), cause: None });
             bench.send(id, request("GET /v1/watch?key=k", headers, "").as_bytes());
             let [(read, _)] = bench.requests().try_into().unwrap();
             if is_read_served {

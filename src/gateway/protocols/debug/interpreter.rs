@@ -137,7 +137,7 @@ impl Interpreter {
         let Err(denied) = context.authorize(needed) else {
             return true;
         };
-        reply::err(&mut self.out, Code::Forbidden.name(), &denied.0);
+        reply::err(&mut self.out, Code::Forbidden.name(), &denied.reason);
         context.log_denial(&format!("debug port: {denied}"));
         false
     }

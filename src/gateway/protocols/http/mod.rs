@@ -176,11 +176,11 @@ impl HttpSession {
         let denied = context.authorize(request.page.right(self.is_public)).err()?;
         context.log_denial(&format!("HTTP: {denied}"));
         Some(match context.user() {
-            Some(_) => Response::forbidden(&denied.0),
+            Some(_) => Response::forbidden(&denied.reason),
             None if context.client.identity == Identity::Nobody => {
                 Response::unauthorized("this needs a user: write Authorization: Bearer, and the secret")
             }
-            None => Response::unauthorized(&denied.0),
+            None => Response::unauthorized(&denied.reason),
         })
     }
 

@@ -271,11 +271,10 @@ pub(super) fn reply() -> BoxedStrategy<Reply> {
     let code = |unknown: bool| select(Code::ALL.into_iter().filter(|c| c.is_unknown() == unknown).collect::<Vec<_>>());
     let outcome = prop_oneof![
         3 => served().prop_map(Outcome::Done),
-        1 => (code(false), any::<u32>(), ".{0,20}").prop_map(|(code, retry_after_ms, detail)| Outcome::NotDone {
+        1 => (code(false), option::of(select(crate::wire::RefusalCause::ALL.to_vec())), any::<u32>(), ".{0,20}").prop_map(|(code, cause, retry_after_ms, detail)| Outcome::NotDone {
             code,
             retry_after_ms,
-            detail
-        }),
+            detail, cause }),
         1 => code(true).prop_map(|code| Outcome::Unknown { code }),
     ];
     (outcome, option::of((node(), ".{0,20}".prop_map(Arc::from))))

@@ -328,7 +328,9 @@ fn any_hello() -> BoxedStrategy<Hello> {
 fn transfer() -> impl Strategy<Value = Transfer> {
     prop_oneof![
         (slot(), count(), any::<u64>()).prop_map(|(slot, bytes, content)| Transfer::Offer { slot, bytes, content }),
-        (slot(), count(), 1..=CHUNK_BYTES as u32).prop_map(|(slot, offset, length)| Transfer::Ask {
+        slot().prop_map(|slot| Transfer::Inquiry { slot }),
+        slot().prop_map(|slot| Transfer::Stored { slot }),
+        (slot(), 0..1_u64 << 61, 1..=CHUNK_BYTES as u32).prop_map(|(slot, offset, length)| Transfer::Ask {
             slot,
             offset,
             length
@@ -344,8 +346,9 @@ fn transfer() -> impl Strategy<Value = Transfer> {
 fn progress() -> impl Strategy<Value = Progress> {
     let numbers = (count(), any::<u64>(), count(), any::<u64>(), any::<u32>());
     let connected = btree_set(1..=u16::MAX, 0..7);
-    let parts = (numbers, any::<[bool; 4]>(), connected, option::of(log_mark()), announcement());
-    parts.prop_map(|(numbers, health, connected, log_mark, config)| {
+    let tagged = (any::<bool>(), btree_set(1..=u16::MAX, 0..2), any::<bool>());
+    let parts = (numbers, any::<[bool; 4]>(), connected, option::of(log_mark()), announcement(), tagged);
+    parts.prop_map(|(numbers, health, connected, log_mark, config, (is_lowered, late, announces_trial))| {
         let (applied, free_bytes, clock_ms, quota_bytes, sync_median_us) = numbers;
         let [is_recovering, is_diverged, is_stopping, is_stalled] = health;
         Progress {
@@ -356,7 +359,9 @@ fn progress() -> impl Strategy<Value = Progress> {
             is_stopping,
             is_stalled,
             clock_ms,
-            quota_bytes,
+            quota: crate::wire::QuotaLimit { bytes: quota_bytes, is_lowered },
+            late: late.into_iter().map(NodeId).collect(),
+            announces_trial,
             sync_median_us,
             connected: connected.into_iter().map(NodeId).collect(),
             log_mark,

@@ -13,11 +13,12 @@ pub(super) fn ticketed(ticket: &str, key: &str, valid_ms: u64, body: &str) -> St
 }
 
 fn refused(code: Code, detail: String) -> Reply {
-    reply(Outcome::NotDone { code, retry_after_ms: 20, detail })
+    reply(Outcome::NotDone { code, retry_after_ms: 20, detail, cause: None })
 }
 
 fn table_full() -> Reply {
-    refused(Code::Busy, RefusalCause::OtherReplies.explain("their table is full"))
+    let detail = "too many replies are kept for clients: their table is full".into();
+    reply(Outcome::NotDone { code: Code::Busy, cause: Some(RefusalCause::OtherReplies), retry_after_ms: 20, detail })
 }
 
 /// Answers the one attempt that has reached the machine, and returns it.
