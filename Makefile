@@ -32,7 +32,7 @@
 ##   make model                                         the model checker with over 20 million states, and the explorer with 300,000 seeds
 ##   make fuzz [DURATION=60s] [TARGET=frame] [INPUT=file]   fuzz everything that reads input, or replay one case
 ##   make test-cost [RECORD=1]                          fail if a command's instructions differ by 5% from the record; needs valgrind
-##   make test-upgrade [UPGRADE_FROM=0.13.0]            upgrade a cluster of each release, and open its files; run the last release's libraries and recipes
+##   make test-upgrade [UPGRADE_FROM=0.14.0]            upgrade a cluster of each release, and open its files; run the last release's libraries and recipes
 ##   make test-clients [REDIS_SERVER=...] [REDIS8_SERVER=...] [REDIS_CLI=...]   compare replies with Redis, and run real clients and applications; docs/internals/testing.md says what it needs
 ##   make test-async                                    the async client and its example under tokio, across leader kills
 ##   make test-members                                  real nodes change their members under load, also with crashes

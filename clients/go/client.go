@@ -157,8 +157,7 @@ func (c *Client) Txn(ctx context.Context, txn Txn) (TxnResult, error) {
 	return result, nil
 }
 
-// failedWrite returns the error for a write that has failed, if there is one. Until a cluster is upgraded, the other
-// writes of such a transaction stay. The error is then [ErrUnknownOutcome].
+// failedWrite returns the error for a write that has failed, if there is one.
 func (t Txn) failedWrite(done *reply) *Error {
 	if done.Index != nil && done.Outcome == "not_done" {
 		return newError(ErrNotDone, done.Error, done.Message)
@@ -167,30 +166,15 @@ func (t Txn) failedWrite(done *reply) *Error {
 		return newError(ErrUnknownOutcome, done.Error, done.Message)
 	}
 
-	// The failure of a single action has status 200. Nodes of 0.13.0 and older report every failure in that way.
+	// The failure of a single action has status 200.
 	branch, ops := "then", t.Then
 	if !done.Held {
 		branch, ops = "else", t.Else
 	}
-	failed := -1
-	hasWritten := false
 	for i, answer := range done.Answers[:min(len(ops), len(done.Answers))] {
-		if ops[i].json["op"] == "get" || answer.Answer == "not_found" {
-			continue
-		}
-		if answer.Answer != "failed" {
-			hasWritten = true
-		} else if failed < 0 {
-			failed = i
+		if op := ops[i].json["op"]; answer.Answer == "failed" && op != "get" {
+			return newError(ErrNotDone, answer.Error, fmt.Sprintf("%s[%d] (%s) failed, and nothing was changed", branch, i, op))
 		}
 	}
-	if failed < 0 {
-		return nil
-	}
-
-	failure := fmt.Sprintf("%s[%d] (%s) failed", branch, failed, ops[failed].json["op"])
-	if hasWritten {
-		return newError(ErrUnknownOutcome, done.Answers[failed].Error, failure+", but other actions have taken effect")
-	}
-	return newError(ErrNotDone, done.Answers[failed].Error, failure+", and nothing was changed")
+	return nil
 }

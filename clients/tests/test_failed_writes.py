@@ -1,10 +1,10 @@
-"""A transaction with a failed write is an error, which says truthfully whether anything has changed."""
+"""A transaction with a failed write is an error, and changes nothing."""
 
 import re
 
 import pytest
 from harness import Link
-from scripted import done, response, scripted
+from scripted import response, scripted
 
 
 def assert_failed(reply, kind):
@@ -27,15 +27,7 @@ def test_nothing_changes(start, cluster, key, replies_to_lose):
         assert cluster.read(key) == {key: "11", f"{key}/paid": ""}
 
 
-def test_other_writes_stay_before_the_upgrade_is_finished(start):
-    fields = {"error": "not_a_number", "message": "then[1] (incr) failed", "outcome": "partial", "index": 1}
-    with scripted(response(fields, 409), done()) as (url, seen):
-        assert_failed(start(url)("pay", "k"), "unknown")
-    assert len(seen) == 1
-
-
-@pytest.mark.parametrize(("first", "kind"), [("done", "unknown"), ("not_found", "not_done")])
-def test_failure_with_status_200(start, first, kind):
-    answers = [{"answer": first}, {"answer": "failed", "error": "not_a_number"}]
+def test_failure_with_status_200(start):
+    answers = [{"answer": "not_found"}, {"answer": "failed", "error": "not_a_number"}]
     with scripted(response({"held": True, "answers": answers, "revision": 1})) as (url, _):
-        assert_failed(start(url)("pay", "k"), kind)
+        assert_failed(start(url)("pay", "k"), "not_done")

@@ -100,12 +100,10 @@ pub(crate) fn txn(txn: Txn) -> Call<TxnDone> {
 /// Turns the answer of a transaction into an error if one of its `writes` has failed.
 pub(crate) fn check_writes(writes: &KeyWrites, done: TxnDone) -> Result<TxnDone, Error> {
     let Some(failed) = writes.first_failed(done.held, &done.answers) else { return Ok(done) };
-    let failure = rejection(failed.error, &format!("{} failed; {}", failed.action(), failed.consequence()));
-    Err(if failed.is_partial {
-        Error::Unknown(failure)
-    } else {
-        Error::NotDone(failure)
-    })
+    Err(Error::NotDone(rejection(
+        failed.error,
+        &format!("{} failed; the transaction changed nothing", failed.action()),
+    )))
 }
 
 /// The answer of a transaction whose actions are not known any more. A rollback is an error.

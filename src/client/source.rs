@@ -248,14 +248,14 @@ impl Source {
     /// # Errors
     /// The error of the socket, or [`WrongCluster`] if the node is not in the cluster of [`Security::cluster_id`].
     pub fn ask(&mut self, slot: Slot, offset: u64, length: u32) -> io::Result<()> {
-        self.request(Transfer::Ask { slot, offset, length })
+        self.send(Transfer::Ask { slot, offset, length })
     }
 
     /// Sends any request about a snapshot.
     ///
     /// # Errors
     /// As for [`Source::ask`].
-    pub fn request(&mut self, request: Transfer) -> io::Result<()> {
+    pub fn send(&mut self, request: Transfer) -> io::Result<()> {
         if let Some(wrong) = self.wrong {
             return Err(io::Error::new(ErrorKind::InvalidData, wrong));
         }

@@ -272,7 +272,6 @@ impl Config {
             cache_bytes: self.cache_bytes,
             disk_reserve: self.disk_reserve,
             quota: self.quota,
-            quota_before_upgrade: if self.quota.is_explicit { u64::MAX } else { self.unpaced_bytes },
             unit_steps: self.redis_steps,
             unit_bytes: self.redis_bytes,
             history_bytes: self.history_bytes,

@@ -3,7 +3,7 @@
 //! This is the only place that gives version numbers a meaning. Other code names a [`Capability`], and asks whether a version
 //! has it: the version in force for what goes into the log, and that of a peer or client for what is sent to it.
 //!
-//! Nodes serve only from version 6 on. The earlier rows remain for stored data, which must replay and open as it was written.
+//! Nodes serve only from version 8 on. The earlier rows remain for stored data, which must replay and open as it was written.
 //!
 //! Not here: what a request needs ([`Request::needs`](crate::wire::Request::needs)), and the feature bits of HELLO, which
 //! describe a single node.
@@ -72,12 +72,10 @@ capabilities! {
 
     7 PageDigests "a digest of large strings that is a sum over their pages",
 
-    8 Floor "leaders that raise an older cluster to version 6 by themselves",
     8 WholeTransactions "transactions that change nothing if a write of a key fails",
     8 Flushes "atomic flushes of any size",
-    8 LogMarks "peers that remember how far each other's log went",
-    8 PacedSnapshots "more data than fits into a node's memory twice",
 
+    9 RiseToVersion8 "leaders that raise an older cluster to version 8 by themselves",
     9 TaggedFields "tagged fields at the end of HELLO, PROGRESS and refusals",
     9 LeaseGrace "leases that outlast an outage",
     9 CountedTtls "a quota that counts TTLs and small collections in full",

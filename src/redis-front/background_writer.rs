@@ -99,7 +99,7 @@ impl ProtocolSession for BackgroundWriter {
     }
 
     fn on_deadline(&mut self, context: &mut Context<'_>, _: &Node<'_>) {
-        let outcomes = self.clients.on_deadline(context, Duration::ZERO);
+        let outcomes = self.clients.on_deadline(context);
         self.follow(context, outcomes);
     }
 

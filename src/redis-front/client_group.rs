@@ -2,7 +2,7 @@
 
 use crate::port::RedisFront;
 use std::time::Duration;
-use synod_gateway::front::{Context, Cost, LocalClient, LocalStep, Occasion, Task};
+use synod_gateway::front::{Context, Cost, LocalClient, LocalStep, Task};
 use synod_paxos::time::Time;
 use synod_proto::wire::{Outcome, Reply, RequestOp};
 
@@ -27,26 +27,13 @@ impl ClientGroup {
         ClientGroup { clients: Vec::new(), used: 0, outcomes: Vec::new(), cost }
     }
 
-    /// Whether the request with this id is one of a group.
-    #[inline]
-    pub(crate) fn has_sent(request: u64) -> bool {
-        request >> CLIENT_SHIFT != 0
-    }
-
     #[inline]
     pub(crate) fn is_busy(&self) -> bool {
         self.clients.iter().any(LocalClient::is_busy)
     }
 
-    #[inline(never)] // every Redis connection asks for its deadline in each turn, and few have a group
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.clients.iter().filter_map(LocalClient::deadline).min()
-    }
-
-    /// The clients of the current requests, or else of the last ones.
-    #[inline]
-    pub(crate) fn used_clients(&mut self) -> &mut [LocalClient] {
-        &mut self.clients[..self.used]
     }
 
     /// Begins at least one request. The group must not be busy.
@@ -75,25 +62,17 @@ impl ClientGroup {
         self.take_outcomes()
     }
 
-    /// `stall`: see [`LocalClient::settle_late`].
-    pub(crate) fn on_deadline(&mut self, context: &mut Context<'_>, stall: Duration) -> Option<Vec<Outcome>> {
+    pub(crate) fn on_deadline(&mut self, context: &mut Context<'_>) -> Option<Vec<Outcome>> {
         for index in 0..self.used {
             let client = &mut self.clients[index];
             if client.deadline().is_some_and(|deadline| deadline <= context.now) {
                 client.set_cluster(context.front.downcast::<RedisFront>().cluster);
-                client.settle_late(context.clocks(), stall);
+                client.settle_late(context.clocks(), Duration::ZERO);
                 let next = client.on_deadline(context.clocks());
                 self.follow(context, index, next);
             }
         }
         self.take_outcomes()
-    }
-
-    /// The session's connection closes.
-    pub(crate) fn close(&mut self, context: &mut Context<'_>) {
-        for client in &mut self.clients {
-            context.release(client.release(Occasion::ConnectionCloses));
-        }
     }
 
     /// Takes the next step of the client at `index`.

@@ -1,7 +1,6 @@
 //! Connections of the Redis and Sentinel ports. [`crate::session`] understands the commands, and a [`LocalClient`] runs
-//! the requests that they lead to, one at a time. Only a flush has several requests in flight.
+//! the requests that they lead to, one at a time.
 
-use crate::client_group::ClientGroup;
 use crate::count_exchange::Exchange;
 use crate::deliveries::{PROMPT_POP, Receipt};
 use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE};
@@ -25,15 +24,13 @@ use synod_gateway::limits::{FRAME_TIMEOUT, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX};
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
 use synod_proto::wire::message::ErrorCode;
-use synod_proto::wire::{Outcome, Reply, Request, RequestOp};
+use synod_proto::wire::{Reply, Request};
 
 /// A connection of the Redis port.
 #[derive(Debug)]
 pub(crate) struct RedisSession {
     commands: CommandProcessor,
     cluster: LocalClient,
-    /// Takes the place of `cluster` for a round of a flush that has several requests. `None`: there has been no such round.
-    flushers: Option<Box<ClientGroup>>,
     /// When input last arrived, or a wait ended.
     active_at: Time,
     /// When the commands in progress arrived at this node.
@@ -62,7 +59,6 @@ impl RedisSession {
         RedisSession {
             commands: CommandProcessor::of(profile),
             cluster: LocalClient::default(),
-            flushers: None,
             active_at: now,
             arrived_at: now,
             waited: Duration::ZERO,
@@ -99,13 +95,6 @@ impl RedisSession {
             if let Some(databases) = self.commands.unlogged_flush.take() {
                 audit_flush(context, &databases);
             }
-            if self.commands.is_flushing() {
-                let further = self.commands.further_ops();
-                if !further.is_empty() {
-                    ask = self.begin_round(context, op, further, timeout);
-                    continue;
-                }
-            }
 
             self.half_time = context.now + timeout / 2;
             self.cluster.set_cluster(front(context).cluster);
@@ -136,36 +125,6 @@ impl RedisSession {
             }
         }
         None
-    }
-
-    /// Sends the requests of a flush's round together.
-    #[cold]
-    fn begin_round(
-        &mut self,
-        context: &mut Context<'_>,
-        first: RequestOp,
-        further: Vec<RequestOp>,
-        timeout: Duration,
-    ) -> Option<Ask> {
-        let mut ops = vec![first];
-        ops.extend(further);
-
-        let flushers = self.flushers.get_or_insert_with(|| Box::new(ClientGroup::new(Cost::SMALL)));
-        let outcomes = flushers.begin(context, ops, timeout)?;
-        self.end_round(context, outcomes)
-    }
-
-    /// All requests of such a round have ended. Returns the session's next request.
-    #[cold]
-    fn end_round(&mut self, context: &mut Context<'_>, outcomes: Vec<Outcome>) -> Option<Ask> {
-        let mut has_lost_leader = false;
-        for client in self.flushers.as_mut()?.used_clients() {
-            context.release(client.release(Occasion::Answered));
-            has_lost_leader |= client.has_lost_leader();
-        }
-
-        self.commands.set_outage(has_stalled(context) || has_lost_leader);
-        run(context, |_, _, inner| self.commands.on_outcomes(outcomes, inner))
     }
 
     /// A job was written to the output. If the client has already gone, nothing confirms its receipt.
@@ -220,9 +179,6 @@ impl RedisSession {
     fn stop_if_given_up(&mut self, client: &Client) {
         if client.hung_up_after >= Some(self.default_end) {
             self.cluster.stop_attempts();
-            for client in self.flushers.iter_mut().flat_map(|flushers| flushers.used_clients()) {
-                client.stop_attempts();
-            }
         }
     }
 
@@ -327,13 +283,6 @@ impl ProtocolSession for RedisSession {
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
         self.stop_if_given_up(context.client);
-        if ClientGroup::has_sent(request) {
-            return self.wake(context, |session, context| {
-                let outcomes = session.flushers.as_mut()?.on_reply(context, request, reply)?;
-                session.end_round(context, outcomes)
-            });
-        }
-
         let next = self.cluster.on_reply(context.clocks(), request, reply);
         self.wake(context, |session, context| session.follow(context, next));
     }
@@ -374,7 +323,6 @@ impl ProtocolSession for RedisSession {
 
     fn deadline(&self) -> Option<Time> {
         let of_command = self.cluster.deadline().or(self.commands.timeout());
-        let of_command = of_command.or_else(|| self.flushers.as_ref()?.deadline());
         earliest([of_command, self.space_deadline(), self.silence_deadline(), self.commands.dismissal_deadline()])
     }
 
@@ -402,10 +350,6 @@ impl ProtocolSession for RedisSession {
             // If this node has stalled, a write in doubt gets the lost time back, to find out whether it has run.
             let stall = context.stall().min(front(context).shared.timeout());
 
-            if let Some(flushers) = session.flushers.as_mut().filter(|flushers| flushers.is_busy()) {
-                let outcomes = flushers.on_deadline(context, stall)?;
-                return session.end_round(context, outcomes);
-            }
             if !session.cluster.is_busy() {
                 // No request is in flight, so the deadline is the timeout of a blocked command.
                 return run(context, |_, _, inner| session.commands.on_timeout(inner));
@@ -432,9 +376,6 @@ impl ProtocolSession for RedisSession {
         }
         self.commands.close(&mut front(context).shared);
         context.release(self.cluster.release(Occasion::ConnectionCloses));
-        if let Some(flushers) = &mut self.flushers {
-            flushers.close(context);
-        }
     }
 
     fn dismiss(&mut self) {

@@ -3,22 +3,16 @@
 //! Not here: the same commands in transactions and scripts (`synod_redis`), and what a cursor of SCAN is
 //! ([`synod_redis::key_cursors`]).
 
-mod flush;
-
 use super::error::Error;
 use super::glob;
-use super::resp::reply::{OK, Reply};
+use super::resp::reply::Reply;
 use super::run::RedisCommand;
 use super::shared::Shared;
 use bytes::{Buf, Bytes};
-use flush::Flush;
-use std::time::Duration;
 use synod_gateway::access::Right;
-use synod_paxos::time::Time;
 use synod_proto::kv::command::KEY_BYTES_MAX;
 use synod_proto::kv::query::{PAGE_KEYS_MAX, end_of_prefix, next_key};
 use synod_proto::kv::{Answer, Done, Page, Query, Range, RangeContent};
-use synod_proto::versions::Capability;
 use synod_proto::wire::RequestOp;
 use synod_redis::key_cursors::{Cursor, KeyCursors, Resume};
 use synod_redis::program::{Body, Outcome, Program, RedisUnit};
@@ -39,7 +33,6 @@ pub struct Task(Kind);
 enum Kind {
     Scan(Scan),
     Keys { pages: Pages, pattern: Bytes, keys: Vec<Bytes>, bytes: usize },
-    Flush(Flush),
 }
 
 /// The keys of a database that may match a pattern, and have not been read yet.
@@ -84,12 +77,9 @@ pub struct Cursors(KeyCursors);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unexpected;
 
-/// Whether a program answers such a command without reading all keys, so that it needs no [`Task`].
-pub(super) fn is_quick_in_program(command: &RedisCommand, version: u16) -> bool {
-    match command.spec.name {
-        "flushall" | "flushdb" => Capability::Flushes.is_in(version),
-        name => matches!(name, "dbsize" | "randomkey"),
-    }
+/// Whether such a command needs a [`Task`]. A program answers the others without reading all keys.
+pub(super) fn needs_task(command: &RedisCommand) -> bool {
+    matches!(command.spec.name, "scan" | "keys")
 }
 
 /// What a command in database `db` flushes, in words for the log. `None`: it is no valid flush.
@@ -118,18 +108,12 @@ pub fn judge<E>(command: &RedisCommand, db: u8, mut judge: impl FnMut(Right<'_>)
 }
 
 impl Task {
-    /// Begins SCAN, KEYS or a flush. `seed` tells one SCAN from another.
+    /// Begins SCAN or KEYS. `seed` tells one SCAN from another.
     pub fn new(command: &RedisCommand, db: u8, shared: &Shared, seed: u64) -> Result<Task, Error> {
         let args = &command.words[1..];
         Ok(Task(match command.spec.name {
             "scan" => Kind::Scan(Scan::new(ScanOptions::parse(args)?, db, shared, seed)),
-            "keys" => {
-                Kind::Keys { pages: Pages::new(db, &args[0]), pattern: args[0].clone(), keys: Vec::new(), bytes: 0 }
-            }
-            name => {
-                check_flush(args)?;
-                Kind::Flush(Flush::new((name == "flushdb").then_some(db)))
-            }
+            _ => Kind::Keys { pages: Pages::new(db, &args[0]), pattern: args[0].clone(), keys: Vec::new(), bytes: 0 },
         }))
     }
 
@@ -139,7 +123,6 @@ impl Task {
             Kind::Scan(scan) => scan.next_op(),
             Kind::Keys { bytes, .. } if *bytes > KEYS_BYTES_MAX => None,
             Kind::Keys { pages, .. } => pages.next_op(0),
-            Kind::Flush(flush) => flush.request(0),
         }
     }
 
@@ -156,53 +139,16 @@ impl Task {
                     keys.push(key);
                 }
             }
-            Kind::Flush(flush) => flush.receive(done)?,
         }
         Ok(())
-    }
-
-    /// The requests that may run together with [`Task::next_op`]. Their answers also go to [`Task::receive`].
-    pub(crate) fn further_ops(&self) -> Vec<RequestOp> {
-        let Kind::Flush(flush) = &self.0 else { return Vec::new() };
-        (1..).map_while(|index| flush.request(index)).collect()
-    }
-
-    /// The next requests are sent.
-    pub(crate) fn on_sent(&mut self, now: Time) {
-        if let Kind::Flush(flush) = &mut self.0 {
-            flush.begin_round(now);
-        }
-    }
-
-    /// Those requests have ended, and their answers follow.
-    pub(crate) fn on_ended(&mut self, now: Time, timeout: Duration) {
-        if let Kind::Flush(flush) = &mut self.0 {
-            flush.end_round(now, timeout);
-        }
-    }
-
-    /// Whether all keys are deleted, so that the command has succeeded even if its last request fails.
-    pub(crate) fn is_announcing(&self) -> bool {
-        matches!(&self.0, Kind::Flush(flush) if flush.is_announcing())
-    }
-
-    /// Whether keys are known to be deleted, so that a failure cannot say that nothing was done.
-    pub(crate) fn is_half_done(&self) -> bool {
-        matches!(&self.0, Kind::Flush(flush) if flush.has_deleted())
     }
 
     /// Bytes of the keys in memory.
     pub(crate) fn held_bytes(&self) -> usize {
         match &self.0 {
             Kind::Keys { bytes, .. } => *bytes,
-            Kind::Flush(flush) => flush.held_bytes(),
-            _ => 0,
+            Kind::Scan(_) => 0,
         }
-    }
-
-    /// Whether keys may have been removed.
-    pub(crate) fn has_changed_keys(&self) -> bool {
-        matches!(self.0, Kind::Flush(_))
     }
 
     /// The reply, after the last request.
@@ -217,7 +163,6 @@ impl Task {
                 Error::new("ERR the keys exceed 64 MiB: use SCAN").into()
             }
             Kind::Keys { keys, .. } => bulks(keys),
-            Kind::Flush(_) => OK,
         }
     }
 }

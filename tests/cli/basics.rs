@@ -12,9 +12,9 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 use synod::client::probe::hello as hello_from;
-use synod::paxos::{Incarnation, LogTime, NodeId, Start};
+use synod::paxos::{Incarnation, NodeId};
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
-use synod::wire::hello::{Base, NodeHello};
+use synod::wire::hello::NodeHello;
 use synod::wire::{Frame, Hello, HelloKind};
 use synod_sim::lessons::LESSONS;
 
@@ -648,14 +648,13 @@ fn keep_silent(mut stream: TcpStream, debug: &str) {
 
 fn hello(debug: &str) -> Hello {
     Hello {
-        version_min: 6,
-        version_max: 6,
+        version_min: 8,
+        version_max: 8,
         features: 0,
         kind: HelloKind::Node(Box::new(NodeHello {
             founded: true,
             debug: debug.into(),
             listed: vec![NodeId(1)],
-            version: 6,
             ..NodeHello::new(NodeId(1), Incarnation::default(), "127.0.0.1:1")
         })),
         cluster_name: "synod".into(),

@@ -1,4 +1,4 @@
-//! Protocol version 6 is the oldest that nodes serve: older data rises to it, and older programs are refused.
+//! Protocol version 8 is the oldest that nodes serve: older data rises to it, and older programs are refused.
 //!
 //! Not here: faults around that step (`tests/scripts/old_versions`), and the programs of old releases (`tests/upgrade`).
 
@@ -22,7 +22,7 @@ fn greet(address: std::net::SocketAddr, hello: Hello) -> Vec<Frame> {
 
 #[test]
 fn restored_backup_rises_to_the_newest_version() {
-    for version in [1, 2, 5, 7] {
+    for version in [1, 2, 5, 8] {
         let mut cluster = prepare(1, &[]);
         let backup = cluster.data_dir(1).with_file_name("backup");
         let bytes = read_hex(&format!("src/engine/storage/tests/golden/snapshot-{version}.hex"));
@@ -45,7 +45,7 @@ fn older_program_gets_only_a_refusal_with_the_way_on() {
     let older = Hello { version_min: 1, version_max: PROTOCOL_VERSION_MIN - 1, ..hello() };
     let frames = greet(cluster.address(1), older);
     let [Frame::Error { code: ErrorCode::BadVersion, detail }] = &frames[..] else { panic!("{frames:?}") };
-    assert!(detail.contains("versions 1 to 5") && detail.contains("through 0.13.0"), "{detail}");
+    assert!(detail.contains("versions 1 to 7") && detail.contains("through 0.14.0"), "{detail}");
 
     let oldest = Hello { version_min: 1, version_max: PROTOCOL_VERSION_MIN, ..hello() };
     assert!(matches!(greet(cluster.address(1), oldest)[..], [Frame::Hello(_)]));

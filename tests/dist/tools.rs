@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 pub(crate) const REPOSITORY: &str = env!("CARGO_MANIFEST_DIR");
-/// The commit of the last release, 0.13.0.
-pub(crate) const RELEASED: &str = "ab0ccce7";
+/// The commit of the last release, 0.14.0.
+pub(crate) const RELEASED: &str = "880413f8";
 /// Time limit of each wait, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

@@ -1,7 +1,7 @@
 //! A data directory of each disk format opens whole, and so do the backup and the archive beside it.
 //!
-//! The programs of the commit in `facts.json` wrote each fixture (`tests/upgrade/stored.rs`). Disk formats 3 to 9 come with
-//! backups of formats 1 to 7.
+//! The programs of the commit in `facts.json` wrote each fixture (`tests/upgrade/stored.rs`). Disk formats 3 to 10 come with
+//! backups of formats 1 to 8.
 
 use crate::support::stored::Stored;
 use crate::support::{directory, read_hex};
@@ -27,6 +27,7 @@ formats! {
     disk_format_7 7,
     disk_format_8 8,
     disk_format_9 9,
+    disk_format_10 10,
 }
 
 fn assert_opens_whole(format: u32) {

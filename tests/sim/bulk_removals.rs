@@ -7,7 +7,6 @@ use synod::paxos::NodeId;
 use synod_engine::kv::State;
 use synod_engine::machine::{Quota, Settings};
 use synod_gateway::Port;
-use synod_proto::versions::Capability;
 use synod_redis::sweep::PART_FIELDS_MAX;
 use synod_sim::Scenario;
 
@@ -146,11 +145,6 @@ fn unflushed(state: &State) -> usize {
     (state.key_counts()[0].keys + state.flushed_keys()) as usize
 }
 
-/// Before this version, a flush deletes its keys page by page.
-fn before_atomic_flushes(settings: &mut Settings) {
-    settings.version = Capability::Flushes.version() - 1;
-}
-
 fn with_lasting_keys(nodes: usize, keys: usize, change: impl Fn(&mut Settings)) -> Store {
     let mut store = Store::with_settings(nodes, change);
     for first in (0..keys).step_by(1_000) {
@@ -203,69 +197,4 @@ fn write_waits_for_the_space_of_flushed_keys() {
 
     let follower = store.follower();
     assert_eq!(ask(&mut store.cluster, follower, &format!("FLUSHDB | {write}")), "+OK :2000001");
-}
-
-#[test]
-fn paged_flush_leaves_time_for_writes() {
-    for nodes in [1, 3] {
-        let mut store = with_lasting_keys(nodes, 30_000, before_atomic_flushes);
-        let flusher = store.cluster.connect(store.leader, Port::Redis);
-        store.cluster.send(flusher, b"FLUSHDB\r\n");
-        // The largest round takes 26 ms to apply.
-        let waited = store.longest_wait(unflushed).time;
-        assert!(waited <= 15 * MS, "{nodes} nodes: a write waits for {waited:?}");
-    }
-}
-
-#[test]
-fn paged_flush_between_distant_nodes_takes_few_round_trips() {
-    let mut store = with_lasting_keys(3, 45_000, before_atomic_flushes);
-    store.cluster.set_latency(FAR / 2, FAR / 2);
-
-    let began = store.cluster.unix_ms();
-    assert_eq!(ask(&mut store.cluster, store.leader, "FLUSHALL"), "+OK");
-    let took = Duration::from_millis(store.cluster.unix_ms() - began);
-    assert!(took <= 13 * FAR, "{took:?}");
-    assert_eq!(unflushed(store.state()), 0);
-}
-
-#[test]
-fn paged_flush_outlasts_its_leader() {
-    let mut store = with_lasting_keys(3, 30_000, before_atomic_flushes);
-    store.cluster.set_latency(10 * MS, 10 * MS);
-    let follower = store.follower();
-    let flusher = store.cluster.connect(follower, Port::Redis);
-    store.cluster.send(flusher, b"FLUSHDB\r\n");
-
-    // By now, each round has several transactions.
-    let leader = store.leader;
-    let is_half_done = |cluster: &Scenario| unflushed(cluster.machine(leader).expect("it runs").state()) < 20_000;
-    store.cluster.run_until(PATIENCE, is_half_done).expect("the flush begins");
-    store.cluster.kill(leader);
-
-    assert_eq!(talk(&mut store.cluster, flusher, "DBSIZE").as_deref(), Some("+OK :0"));
-}
-
-#[test]
-fn paged_flush_that_fails_halfway_is_uncertain() {
-    let mut store = with_lasting_keys(3, 30_000, before_atomic_flushes);
-    store.cluster.set_latency(10 * MS, 10 * MS);
-    let flusher = store.cluster.connect(store.leader, Port::Redis);
-    store.cluster.send(flusher, b"FLUSHDB\r\n");
-
-    let leader = store.leader;
-    let is_half_done = |cluster: &Scenario| unflushed(cluster.machine(leader).expect("it runs").state()) < 20_000;
-    store.cluster.run_until(PATIENCE, is_half_done).expect("the flush begins");
-    for node in store.cluster.ids() {
-        store.cluster.set_free_bytes(node, 0);
-    }
-    store.cluster.run_for(PATIENCE);
-    let reply = String::from_utf8(store.cluster.receive(flusher)).expect("text");
-    assert!(reply.starts_with("-UNCERTAIN") && reply.lines().count() == 1, "{reply}");
-
-    for node in store.cluster.ids() {
-        store.cluster.set_free_bytes(node, 1 << 30);
-    }
-    store.cluster.run_for(2_000 * MS);
-    assert_eq!(talk(&mut store.cluster, flusher, "FLUSHDB | DBSIZE").as_deref(), Some("+OK :0"));
 }

@@ -4,6 +4,7 @@ use crate::support::seeds::seed;
 use std::time::Duration;
 use synod_gateway::Port;
 use synod_paxos::NodeId;
+use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
 use synod_sim::Scenario;
 
 const MOMENT: Duration = Duration::from_secs(5);
@@ -25,31 +26,25 @@ fn restart(scenario: &mut Scenario, node: NodeId) {
     scenario.command(node, "incr restarts", MOMENT);
 }
 
+/// No build of version 6 can connect, so a single node leaves the old data.
 #[test]
-fn large_string_keeps_nodes_equal_across_the_upgrade() {
-    let mut scenario = Scenario::new(3, seed());
+fn large_string_of_stored_data_gets_its_sum() {
+    let node = NodeId(1);
+    let mut scenario = Scenario::new(1, seed());
     scenario.change_settings(|settings| settings.version = 6);
     scenario.run_for(MOMENT);
     edit(&mut scenario, 20_000);
-
-    scenario.change_settings(|settings| settings.version = 7);
-    for node in scenario.ids() {
-        restart(&mut scenario, node);
-        edit(&mut scenario, 2_046);
-    }
     assert!(scenario.count("large string before version 7") > 0 && scenario.count("summed pages") == 0);
 
-    assert!(scenario.command(NodeId(1), "finish-upgrade", MOMENT).starts_with("protocol 7"));
-    restart(&mut scenario, NodeId(2));
-    edit(&mut scenario, 4_094);
-    restart(&mut scenario, NodeId(3));
-    edit(&mut scenario, 6_142);
+    scenario.change_settings(|settings| settings.version = PROTOCOL_VERSION_MAX);
+    for offset in [2_046, 4_094] {
+        restart(&mut scenario, node);
+        edit(&mut scenario, offset);
+    }
 
     for event in ["large string across an upgrade", "summed pages", "summed string from a snapshot"] {
         assert!(scenario.count(event) > 0, "{event}");
     }
-    let applied = Vec::from_iter(scenario.ids().into_iter().map(|node| scenario.status(node).applied));
-    assert!(applied.iter().all(|slot| *slot == applied[0]), "{applied:?}");
 }
 
 /// The checker compares the memory that each node takes for an edit with what the leader has admitted.

@@ -70,8 +70,6 @@ const EVENTS: &[&str] = &[
     "programs on leased keys",
     "summed pages",
     "summed string from a snapshot",
-    "large string before version 7",
-    "large string across an upgrade",
     "all seats held",
     "loads continued",
     "loads overtaken",

@@ -3,7 +3,6 @@
 use super::open_votes::{MILLISECOND, PATIENCE, roles};
 use std::cell::Cell;
 use std::time::Duration;
-use synod_engine::storage::sim::SimDisk;
 use synod_engine::thresholds::Thresholds;
 use synod_gateway::Port;
 use synod_paxos::NodeId;
@@ -220,37 +219,4 @@ fn far_behind_node_restarts_only_if_two_states_do_not_fit() {
         assert!(load.cluster.run_until(PATIENCE, has_caught_up).is_some());
         assert_eq!(events.map(|event| load.cluster.count(event)), [before[0] + restarts, before[1] + installs]);
     }
-}
-
-/// A node of the last release may return until the upgrade is finished, and it needs memory for its data twice.
-#[test]
-fn higher_quota_waits_for_the_upgrade_and_stays_beside_an_empty_node() {
-    const QUOTAS: [u64; 2] = [3 << 20, 4 << 20];
-    let mut load = Load::new(u64::MAX, PROTOCOL_VERSION_MAX - 1);
-    load.cluster.change_settings(|settings| {
-        settings.version = PROTOCOL_VERSION_MAX;
-        settings.quota_before_upgrade = QUOTAS[0];
-        settings.quota.bytes = QUOTAS[1];
-    });
-    for node in load.cluster.ids() {
-        load.restart(node);
-    }
-    let cluster = &mut load.cluster;
-    let quota = |cluster: &Scenario, node| cluster.status(node).quota.lowest.0.bytes;
-    cluster.run_for(Duration::from_secs(1));
-    assert!(
-        cluster.ids().into_iter().all(|node| [quota(cluster, node), cluster.status(node).quota.own] == [QUOTAS[0]; 2])
-    );
-
-    let leader = cluster.leader().unwrap();
-    assert!(cluster.command(leader, "finish-upgrade", PATIENCE).starts_with("protocol"));
-    cluster.run_for(Duration::from_secs(1));
-    assert!(cluster.ids().into_iter().all(|node| quota(cluster, node) == QUOTAS[1]));
-
-    // Its state has the first version until it has caught up.
-    let emptied = cluster.ids().into_iter().find(|node| *node != leader).unwrap();
-    cluster.set_directory(emptied, SimDisk::new(1));
-    cluster.start(emptied);
-    assert_eq!(cluster.run_until(Duration::from_secs(5), |cluster| quota(cluster, leader) != QUOTAS[1]), None);
-    assert_eq!(cluster.status(emptied).applied, cluster.status(leader).applied);
 }

@@ -1,15 +1,17 @@
-//! Clusters below protocol version 6: those of releases before 0.11.0, and those that a later release has restored.
+//! Clusters below protocol version 8: those of releases before 0.14.0, and those whose upgrade to 0.14.0 was never finished.
 
 use crate::builds::{Build, Release};
 use crate::support::run::Run;
-use crate::support::{LONG_ELECTION_TIMEOUT, TestCluster, prepare, read_hex, start_cluster_of};
+use crate::support::{LONG_ELECTION_TIMEOUT, TestCluster, start_cluster_of};
 use crate::{NEWEST, TURN, assert_refused, finish_upgrade, restart, start, stop, succeed, text, verify, versions};
 use std::sync::PoisonError;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 
 const FLOOR: u64 = PROTOCOL_VERSION_MIN as u64;
+/// The versions below the floor at which the last release serves.
+const SERVED_BY_LAST: [u64; 2] = [6, 7];
 /// The refusal of an older program names the release through which its cluster can upgrade.
-const WAY_ON: &str = "through 0.13.0";
+const WAY_ON: &str = "through 0.14.0";
 
 #[test]
 fn old_release_upgrades_with_all_nodes_stopped() {
@@ -57,18 +59,18 @@ fn upgrade_with_all_stopped(release: &Build, present: &Build) {
 #[test]
 fn rollout_below_the_floor_stops_at_the_first_node() {
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    for release in Release::selected().into_iter().filter(|release| release.has_floor()) {
-        for version in [1, 2, 5] {
-            println!("upgrading from {} at protocol version {version}", release.version);
-            roll_out_from_below(release, version);
-        }
+    let last = Release::all().last().expect("there are releases");
+    for first in Release::selected().into_iter().filter(|release| SERVED_BY_LAST.contains(&release.protocol)) {
+        println!("upgrading from {} at the protocol version of {}", last.version, first.version);
+        roll_out_from_below(first, last);
     }
 }
 
-fn roll_out_from_below(from: Release, version: u64) {
+fn roll_out_from_below(founder: Release, from: Release) {
     let release = Build::release(from);
     let present = Build::present();
-    let mut cluster = restored_by(&release, version);
+    let version = founder.protocol;
+    let mut cluster = left_unfinished(&Build::release(founder), &release);
     let endpoints = cluster.endpoints();
     succeed(&release.synod(&endpoints, &["put", "early", "value"]));
 
@@ -102,18 +104,13 @@ fn roll_out_from_below(from: Release, version: u64) {
     assert_eq!(succeed(&present.synod(&endpoints, &["get", "early"])), "value\n");
 }
 
-/// Three nodes of a release, which it has restored from a backup of this protocol version.
-fn restored_by(release: &Build, version: u64) -> TestCluster {
+/// Three nodes of `release`, which were upgraded from `founder` without `finish-upgrade`.
+fn left_unfinished(founder: &Build, release: &Build) -> TestCluster {
     // No election may give the leadership to the new node, which would raise the version by itself.
-    let mut cluster = prepare(3, &LONG_ELECTION_TIMEOUT);
-    let backup = cluster.data_dir(1).with_file_name("backup");
-    let bytes = read_hex(&format!("src/engine/storage/tests/golden/snapshot-{version}.hex"));
-    std::fs::write(&backup, bytes).expect("it can be written");
-
+    let mut cluster = start_cluster_of(&founder.synodd, 3, &LONG_ELECTION_TIMEOUT);
+    succeed(&founder.synod(&cluster.endpoints(), &["put", "first", "value"]));
     for id in 1..=3 {
-        let mut restore = std::process::Command::new(&release.synod);
-        restore.arg("restore").arg(&backup).arg("--data-dir").arg(cluster.data_dir(id)).run().ok();
-        launch(&mut cluster, id, release);
+        restart(&mut cluster, id, release);
     }
     cluster.wait_for_leader();
     cluster

@@ -1,5 +1,5 @@
-//! A cluster of each release from 0.11.0 on is upgraded under load, node by node, and then changes to the newest version of
-//! the protocol. `floor` has the clusters below protocol version 6, and `stored` the files of all releases.
+//! A cluster of each release from 0.14.0 on is upgraded under load, node by node, and then changes to the newest version of
+//! the protocol. `floor` has the clusters below protocol version 8, and `stored` the files of all releases.
 //!
 //! `make test-upgrade` runs it. It is no part of `make test`, because it compiles the releases first.
 

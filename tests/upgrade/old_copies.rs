@@ -1,4 +1,4 @@
-//! The log marks that reveal an old copy, beside nodes of a release that has none, and across a rollback.
+//! The log marks that reveal an old copy, beside nodes of the last release, and across a rollback.
 
 use crate::builds::{Build, Release};
 use crate::support::run::Run;
@@ -35,7 +35,7 @@ fn marks_outlast_a_rollback() {
     Command::new("sh").args(["-c", copy, &pid]).args([&directory, &image]).run().ok();
     put(&mut cluster, "new");
 
-    // Only node 3 has a mark that the image lacks, and it is rolled back before the two meet.
+    // Node 3 has a mark that the image lacks, and is rolled back before the two meet.
     stop(&mut cluster, 2);
     restart(&mut cluster, 3, &release);
     put(&mut cluster, "newer");
@@ -44,9 +44,11 @@ fn marks_outlast_a_rollback() {
 
     fs::remove_dir_all(&directory).expect("no process uses it");
     fs::rename(&image, &directory).expect("it is in the same directory");
+    stop(&mut cluster, 1); // it has such a mark too
     start(&mut cluster, 2, &present);
 
     cluster.wait_for_line(&["must not vote: n3 remembers a longer log"]);
+    start(&mut cluster, 1, &release);
     cluster.wait_for_status(2, |status| status["generation"] == 2 && status["voter"] == true);
     verify(&present, &cluster.endpoints());
 }

@@ -367,7 +367,7 @@ function throwFailedWrite(body, result) {
     throw new Kind(result.error, `${result.message} (${result.error})`, { cause: result });
   }
 
-  // The failure of a single action has status 200. Nodes of 0.13.0 and older report every failure in that way.
+  // The failure of a single action has status 200.
   const branch = result.held ? 'then' : 'else';
   /** @type {Json[]} */
   const answers = result.answers;
@@ -377,8 +377,5 @@ function throwFailedWrite(body, result) {
 
   const { error } = answers[index];
   const failure = `${branch}[${index}] (${opOf(index)}) failed`;
-  if (answers.some(({ answer }, index) => opOf(index) !== 'get' && !['failed', 'not_found'].includes(answer))) {
-    throw new UnknownOutcomeError(error, `${failure}, but other actions have taken effect (${error})`);
-  }
   throw new NotDoneError(error, `${failure}, and nothing was changed (${error})`);
 }

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use synod_paxos::membership::MEMBERS_MAX;
-use synod_paxos::{Incarnation, LogTime, NodeId, Start};
-use synod_proto::wire::hello::{Base, NodeHello, PROTOCOL_VERSION_MIN, RedisAddresses};
+use synod_paxos::{Incarnation, NodeId};
+use synod_proto::wire::hello::{NodeHello, PROTOCOL_VERSION_MIN};
 use synod_proto::wire::{Frame, Hello, HelloKind};
 
 pub struct Cluster {

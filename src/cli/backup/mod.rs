@@ -228,7 +228,7 @@ fn last_copy<E>(statuses: &[Result<Value, E>]) -> Option<NodeId> {
 /// Tells the node that its snapshot is stored as a backup, and waits until it has read that.
 fn send_receipt(global: &Global, endpoint: &str, slot: Slot) -> io::Result<()> {
     let mut source = Source::connect_with(endpoint, global.timeout, global.security()?)?;
-    source.request(Transfer::Stored { slot })?;
+    source.send(Transfer::Stored { slot })?;
     let answer = source.receive(global.timeout)?;
     answer.map(|_| ()).ok_or_else(|| io::ErrorKind::TimedOut.into())
 }
@@ -362,7 +362,7 @@ fn wait_for_offer(global: &Global, source: &mut Source, floor: Slot) -> Result<O
     let mut wait = SnapshotWait::new(floor, global.timeout);
     let began = now();
     loop {
-        source.request(Transfer::Inquiry { slot: floor })?;
+        source.send(Transfer::Inquiry { slot: floor })?;
         if let Some(Transfer::Offer { slot, bytes, content }) = source.receive(ASK_AGAIN)? {
             return Ok(Offer { slot, bytes, content });
         }

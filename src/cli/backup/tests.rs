@@ -3,8 +3,8 @@ use serde_json::json;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use synod_engine::damage::UNWRITABLE;
-use synod_paxos::{Incarnation, LogTime, Start};
-use synod_proto::wire::hello::{Base, NodeHello};
+use synod_paxos::Incarnation;
+use synod_proto::wire::hello::NodeHello;
 use synod_proto::wire::{Frame, Hello, HelloKind, Outcome, Reply, frame};
 
 const OFFER: Offer = Offer { slot: Slot(7), bytes: 300, content: 1 };

@@ -20,7 +20,7 @@ pub(in crate::cli) struct Clock {
 }
 
 impl Clock {
-    /// Asks the client's node. One of 0.12.0 or older does not tell its time, so this machine's time takes its place.
+    /// Asks the client's node.
     pub(in crate::cli) fn read(client: &mut Client) -> Result<Clock, Error> {
         Ok(Clock::of(&status(client)?))
     }

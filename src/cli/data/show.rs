@@ -13,7 +13,7 @@ use synod_client::{Cause, End, Failure, WriteId};
 use synod_command::console::{print, print_error};
 use synod_command::text::escape;
 use synod_command::{Reply, render};
-use synod_proto::wire::{Code, RefusalCause};
+use synod_proto::wire::Code;
 
 /// The end of the message about a key that holds a collection.
 const WRONG_TYPE_ADVICE: &str = "; `synod get KEY --elements` shows a collection";

@@ -16,10 +16,7 @@ pub(super) fn reply(reply: &Reply, is_raw: bool) -> Vec<u8> {
         }
         Shape::FailedWrite(failed) => {
             print_error(&failed.to_string());
-            // If other commands have taken effect, their answers say which.
-            if !failed.is_partial {
-                return Vec::new();
-            }
+            return Vec::new();
         }
         Shape::Action(_) => return [&*reply.value().unwrap_or_default(), b"\n"].concat(),
         Shape::Ttl(None) => return b"never\n".to_vec(),

@@ -58,7 +58,7 @@ mod tests {
     /// The cluster uses `version`, and its members know these newest versions.
     fn members(version: u16, newest: [u16; 3]) -> Members {
         let status = |newest: u16| {
-            let obstacle = (newest > 7).then_some("older builds run on: n3");
+            let obstacle = (newest > 8).then_some("older builds run on: n3");
             json!({ "protocol_version": version, "protocol_version_max": newest, "upgrade_obstacle": obstacle })
         };
         Members(Vec::from(newest.map(|newest| StatusView::from_json(&status(newest)))))
@@ -70,18 +70,18 @@ mod tests {
 
     #[test]
     fn success_of_an_old_leader_is_refused() {
-        let End::NotDone(failure) = members(7, [8, 8, 7]).check(answer(7)) else { panic!("it succeeds") };
+        let End::NotDone(failure) = members(8, [9, 9, 8]).check(answer(8)) else { panic!("it succeeds") };
         assert!(failure.detail.ends_with("version 9 is not in use yet: older builds run on: n3"), "{failure:?}");
     }
 
     #[test]
     fn newest_version_is_a_success() {
-        assert_eq!(members(7, [8, 8, 8]).check(answer(8)), answer(8));
-        assert_eq!(members(7, [7, 7, 7]).check(answer(7)), answer(7));
+        assert_eq!(members(8, [9, 9, 9]).check(answer(9)), answer(9));
+        assert_eq!(members(8, [8, 8, 8]).check(answer(8)), answer(8));
     }
 
     #[test]
     fn rise_from_below_the_oldest_version_is_a_success() {
-        assert_eq!(members(PROTOCOL_VERSION_MIN - 1, [8, 7, 7]).check(answer(7)), answer(7));
+        assert_eq!(members(PROTOCOL_VERSION_MIN - 1, [9, 8, 8]).check(answer(8)), answer(8));
     }
 }

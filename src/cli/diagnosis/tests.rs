@@ -2,6 +2,7 @@
 
 use super::rules::diagnose;
 use super::*;
+use synod_client::probe::Stray;
 
 /// What is at a member's address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -262,7 +263,7 @@ fn endpoints_that_are_no_members_are_diagnosed_too() {
         (Err(NoStatus::Down(String::new())), "unused_endpoint", "take db4:1 out"),
     ] {
         let mut rows = rows(&[Intact; 3], true);
-        let stray = Some(String::new());
+        let stray = Some(Stray { reason: String::new(), is_second_process: false });
         rows.push(NodeStatus { stray, ..row(4, answer) });
         expect(&rows, name, words);
     }
@@ -381,7 +382,8 @@ fn no_founding_is_advised_that_would_be_refused() {
     expect(&listed, "mixed_flags", "restart n2 with --join");
 
     let mut twins = rows(&[Empty; 2], true);
-    let stray = Some("a second process with id 2; the first is at db2:1".into());
+    let stray =
+        Some(Stray { reason: "a second process with id 2; the first is at db2:1".into(), is_second_process: true });
     twins.push(NodeStatus { stray, ..twins[1].clone() });
     expect(&twins, "duplicate_id", "two processes run as n2");
 

@@ -388,8 +388,8 @@ fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
     findings
 }
 
-/// Asks for `finish-upgrade` if the cluster uses a version at which new nodes do not serve. Nodes of 0.11.0 to 0.13.0 stay
-/// there after a restore, or after an upgrade that was never finished.
+/// Asks for `finish-upgrade` if the cluster uses a version at which new nodes do not serve. Nodes of 0.14.0 stay
+/// there after an upgrade that was never finished.
 fn below_floor(facts: &[&Facts]) -> Option<Finding> {
     // A follower may be catching up from an empty directory, so only the leader's version counts.
     let leader = facts.iter().find(|node| node.status.is_leader())?;

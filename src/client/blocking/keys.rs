@@ -15,8 +15,7 @@ impl Client {
     ///
     /// # Errors
     /// [`Error`] says whether it may have been done. If a write of a key fails, the transaction changes nothing, and the cause
-    /// is [`Rejected`](crate::Cause::Rejected). Before protocol version 8 is in force, its other writes take effect, and the
-    /// error is then [`Error::Unknown`].
+    /// is [`Rejected`](crate::Cause::Rejected).
     pub fn txn(&mut self, txn: Txn) -> Result<TxnDone, Error> {
         let writes = KeyWrites::of(&txn);
         calls::check_writes(&writes, self.send(calls::txn(txn))?)

@@ -688,8 +688,14 @@ impl Pool {
 }
 
 fn is_secret_unknown(outcome: &Outcome) -> bool {
-    let Outcome::NotDone { code, detail, .. } = outcome else { return false };
-    RefusalCause::of(*code, detail) == Some(RefusalCause::UnknownSecret)
+    if !matches!(outcome, Outcome::NotDone { .. }) {
+        return false;
+    }
+
+    // The client's machine has not seen this reply yet, which may come from a node of version 8.
+    let mut refusal = outcome.clone();
+    synod_proto::wire::version_8::read_outcome(&mut refusal);
+    matches!(refusal, Outcome::NotDone { cause: Some(RefusalCause::UnknownSecret), .. })
 }
 
 #[expect(clippy::disallowed_methods, reason = "a shell of the client reads the clock for its machines")]

@@ -197,7 +197,7 @@ impl Survey {
 
     /// The endpoints whose nodes are no members, each with the reason.
     pub fn stray_endpoints(&self) -> Vec<String> {
-        let stray = |probe: &Probe| Some(format!("{}: {}", probe.place(), self.why_stray(probe)?));
+        let stray = |probe: &Probe| Some(format!("{}: {}", probe.place(), self.why_stray(probe)?.reason));
         self.endpoints().filter_map(stray).collect()
     }
 

@@ -57,7 +57,7 @@ fn claim_that_keeps_losing_its_place_gives_up() {
 
     nodes[0].conduct.empties_queues.store(true, SeqCst);
     let hasty = || Options { timeout: Duration::from_millis(200), ..options() };
-    let message = format!("not done: deadline_passed: {}", crate::lock::WaitLimit::failure().detail);
+    let message = format!("not done: deadline_passed: {}", crate::lock::options::WaitLimit::failure().detail);
     // On a busy machine, the first request can fail, which ends the claim at once.
     wait_until("the async claim gives up", || {
         let tasks = asynchronous::Client::connect(&addresses, hasty()).unwrap();

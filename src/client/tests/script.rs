@@ -9,9 +9,9 @@ use crate::outcome::End;
 use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_paxos::{Incarnation, NodeId, Slot, Start};
+use synod_paxos::{Incarnation, NodeId, Slot};
 use synod_proto::kv::{Answer, Done, Op, Previous};
-use synod_proto::wire::hello::{Base, NodeHello, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use synod_proto::wire::hello::{NodeHello, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, RequestOp, Served};
 
 pub(super) const CLUSTER: u64 = 0xc1;

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use synod_engine::kv::State;
 use synod_engine::kv::testing::ClientLog;
-use synod_paxos::{Incarnation, LogTime, NodeId, Start};
+use synod_paxos::{Incarnation, LogTime, NodeId};
 use synod_proto::kv::{Answer, KeyChange, KeyChanges, Range};
-use synod_proto::wire::hello::{Base, NodeHello, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
+use synod_proto::wire::hello::{NodeHello, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
 use synod_proto::wire::{Hello, HelloKind, Outcome, Request, RequestOp, Served};
 
 /// A store whose cluster uses the newest version of the protocol.

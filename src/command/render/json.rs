@@ -37,7 +37,6 @@ pub fn reply_json(reply: &Reply) -> Value {
             object.insert("error".into(), failed.error.name().into());
             object.insert("message".into(), failed.to_string().into());
             object.insert("index".into(), failed.index.into());
-            object.insert("partial".into(), failed.is_partial.into());
             put_answer(&mut object, answer);
         }
         (Shape::Ttl(ttl_ms), _) => {

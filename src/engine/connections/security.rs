@@ -6,7 +6,7 @@
 use synod_paxos::NodeId;
 use synod_proto::name::{Name, Who};
 use synod_proto::wire::HelloKind;
-use synod_proto::wire::hello::{FEATURE_SECURITY, FEATURE_TLS_REQUIRED, FEATURE_USERS};
+use synod_proto::wire::hello::{FEATURE_TLS_REQUIRED, FEATURE_USERS};
 use synod_proto::wire::message::ErrorCode;
 
 /// What a node asks of its connections.
@@ -47,12 +47,11 @@ impl Channel {
 impl Security {
     /// The feature bits by which a node's HELLO reports it.
     pub fn features(self) -> u64 {
-        FEATURE_SECURITY
-            | match self {
-                Security::Off | Security::Allow => 0,
-                Security::Require { takes_secrets: false } => FEATURE_TLS_REQUIRED,
-                Security::Require { takes_secrets: true } => FEATURE_TLS_REQUIRED | FEATURE_USERS,
-            }
+        match self {
+            Security::Off | Security::Allow => 0,
+            Security::Require { takes_secrets: false } => FEATURE_TLS_REQUIRED,
+            Security::Require { takes_secrets: true } => FEATURE_TLS_REQUIRED | FEATURE_USERS,
+        }
     }
 
     /// Whether the other side of `channel` may be what its HELLO says.

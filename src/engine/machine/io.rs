@@ -378,8 +378,6 @@ pub struct Settings {
     pub disk_reserve: u64,
     /// Memory limit for the replicated state.
     pub quota: Quota,
-    /// A lower limit in bytes, for as long as the cluster can return to a release that needs memory for its data twice.
-    pub quota_before_upgrade: u64,
     /// Maximum number of steps of one unit of a program.
     pub unit_steps: u64,
     /// Maximum size in bytes of one unit of a program, `--redis-bytes`.
@@ -488,7 +486,6 @@ impl Settings {
             request_timeout: Duration::from_secs(5),
             progress_every: Duration::from_millis(50),
             quota: Quota::NONE,
-            quota_before_upgrade: u64::MAX,
             unit_steps: UNIT_STEPS,
             unit_bytes: UNIT_BYTES,
             history_bytes: HISTORY_BYTES,

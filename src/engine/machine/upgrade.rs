@@ -95,7 +95,7 @@ impl<'a> Upgrade<'a> {
         self.floor_obstacle()
     }
 
-    /// The leader, if it keeps the cluster below the floor. Builds before 0.14.0 do so until `synod finish-upgrade`.
+    /// The leader, if it keeps the cluster below the floor. Nodes of 0.14.0 do so until `synod finish-upgrade`.
     fn leader_below_floor(&self) -> Option<NodeId> {
         if self.known_version() >= self.floor() {
             return None;
@@ -103,7 +103,7 @@ impl<'a> Upgrade<'a> {
 
         let leader = self.consensus.replica.leader()?.node;
         let newest = self.consensus.identity.links.version_of(leader)?;
-        (!Capability::Floor.is_in(newest)).then_some(leader)
+        (!Capability::RiseToVersion8.is_in(newest)).then_some(leader)
     }
 
     /// Why this node does not take a request, if its own state is below the floor or lacks the request's version. Only a

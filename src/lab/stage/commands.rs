@@ -1,7 +1,7 @@
 //! The commands of a script, separated by line ends or `;`.
 //!
 //! ```text
-//! cluster 3 [apart] [led by n1] [RULE=off] [cache_bytes=0] [read_lease=500ms] [version=7]
+//! cluster 3 [apart] [led by n1] [RULE=off] [cache_bytes=0] [read_lease=500ms] [version=8]
 //!                              creates a founded cluster without a leader; apart: without starting its nodes;
 //!                              RULE: a field of `Rules` that its nodes break, such as pre_vote or majority;
 //!                              version: the highest version of the protocol that its nodes know, by default the newest.
@@ -14,7 +14,7 @@
 //! cluster 3 alpha=2 [machines=5]    members can change: this α, PROGRESS every 100 ms, promotion after a second;
 //!                              machines: spare nodes run too, and every --cluster lists all
 //! node n4 lists n1 n2 n4       adds or replaces a node, with this --cluster
-//! start n1 [read_lease=0ms] [version=7] [lists=5], crash n1, shutdown n1    lists: --cluster has the ids 1 to 5
+//! start n1 [read_lease=0ms] [version=8] [lists=5], crash n1, shutdown n1    lists: --cluster has the ids 1 to 5
 //! start n1 [advertise=a:1] [join=on] [n2=b:1]    join: without --cluster; n2: the address that it is given for n2
 //! foreign n1                   replaces the data directory by another cluster's backup, which has the keys k0 and k1
 //! reach n1 a:1                 the dials of its peers have reached n1 at this address

@@ -30,8 +30,6 @@ pub struct FailedWrite {
     pub key: Bytes,
     /// Why it has failed.
     pub error: ActionError,
-    /// Whether other actions have taken effect. That happens only before protocol version 8 is in force.
-    pub is_partial: bool,
 }
 
 impl KeyWrites {
@@ -47,7 +45,7 @@ impl KeyWrites {
         branch.iter().zip(answers).enumerate().find_map(|(index, (write, answer))| {
             let error = answer.own_error()?;
             let (name, key) = write.clone()?;
-            Some(FailedWrite { held, index, name, key, error, is_partial: answers.iter().any(has_taken_effect) })
+            Some(FailedWrite { held, index, name, key, error })
         })
     }
 }
@@ -58,20 +56,11 @@ impl FailedWrite {
         let branch = if self.held { "then" } else { "else" };
         format!("{branch}[{}] ({} {:?})", self.index, self.name, String::from_utf8_lossy(&self.key))
     }
-
-    /// What became of the other actions, for a person.
-    pub fn consequence(&self) -> &'static str {
-        if self.is_partial {
-            "the other actions have taken effect, because the cluster rolls back only after synod finish-upgrade"
-        } else {
-            "the transaction changed nothing"
-        }
-    }
 }
 
 impl fmt::Display for FailedWrite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} failed: {}; {}", self.action(), self.error, self.consequence())
+        write!(f, "{} failed: {}; the transaction changed nothing", self.action(), self.error)
     }
 }
 
@@ -95,17 +84,10 @@ impl ActionAnswer {
     }
 }
 
-fn has_taken_effect(answer: &ActionAnswer) -> bool {
-    match answer {
-        ActionAnswer::Done | ActionAnswer::Number(_) | ActionAnswer::Decimal(_) | ActionAnswer::Length(_) => true,
-        ActionAnswer::Absent | ActionAnswer::Found { .. } | ActionAnswer::Failed(_) => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ActionAnswer::{Absent, Done, Failed, Number};
+    use ActionAnswer::{Done, Failed, Number};
     use ActionError::{NoLease, NotANumber, RolledBack, TooLarge};
 
     /// The words are the same in every cluster, and most clusters are not being upgraded.
@@ -128,15 +110,6 @@ mod tests {
         let expected = "then[2] (incr \"b\") failed: the value is not a whole number; the transaction changed nothing";
         assert_eq!(message(true, &answers).unwrap(), expected);
         assert_eq!(TxnAnswer { held: true, answers: answers.into() }.rollback(), Some((2, NotANumber)));
-    }
-
-    #[test]
-    fn failure_before_version_8_says_whether_other_actions_took_effect() {
-        let partial = message(true, &[Failed(NoLease), Done, Failed(NotANumber)]).unwrap();
-        assert!(partial.starts_with("then[2]") && partial.contains("other actions have taken effect"), "{partial}");
-
-        let harmless = message(false, &[Absent, Failed(NoLease)]).unwrap();
-        assert!(harmless.starts_with("else[1]") && harmless.ends_with("changed nothing"), "{harmless}");
     }
 
     #[test]

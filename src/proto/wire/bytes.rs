@@ -458,7 +458,7 @@ impl fmt::Display for DecodeError {
                     "one side speaks protocol versions {min} to {max}, and the other {own}: upgrade the older one"
                 )?;
                 if *max < PROTOCOL_VERSION_MIN {
-                    write!(f, ". A cluster before 0.11.0 upgrades through 0.13.0, or with all of its nodes stopped")?;
+                    write!(f, ". A cluster before 0.14.0 upgrades through 0.14.0, or with all of its nodes stopped")?;
                 }
                 Ok(())
             }

@@ -16,7 +16,7 @@ pub const CLUSTER_NAME_BYTES_MAX: usize = 255;
 pub const ADDRESS_BYTES_MAX: usize = 255;
 
 /// Lowest protocol version that this build speaks with clients and peers, and at which it serves. Stored data may be older.
-pub const PROTOCOL_VERSION_MIN: u16 = 6;
+pub const PROTOCOL_VERSION_MIN: u16 = 8;
 /// Highest protocol version that this build supports.
 pub const PROTOCOL_VERSION_MAX: u16 = 9;
 /// Feature bit: the node's cluster uses read leases, and its HELLO has their length after the roster. The bit is
@@ -24,8 +24,6 @@ pub const PROTOCOL_VERSION_MAX: u16 = 9;
 pub const FEATURE_READ_LEASES: u64 = 4;
 /// Feature bit: the node sends and reads PROGRESS. Only the stage of the playground clears it.
 pub const FEATURE_PROGRESS: u64 = 1024;
-/// Feature bit: the next two bits describe the node. Only nodes of 0.11.0 to 0.13.0 read it.
-pub const FEATURE_SECURITY: u64 = 4096;
 /// Feature bit: the node accepts only TLS connections.
 pub const FEATURE_TLS_REQUIRED: u64 = 8192;
 /// Feature bit: the node has a users file.
@@ -39,9 +37,8 @@ pub const FEATURE_PROBE: u64 = 1 << 20;
 /// Feature bit: the node has lost its durable state. It was a member of a cluster, even if `founded` is false in its
 /// HELLO.
 pub const FEATURE_LOST_STATE: u64 = 1 << 21;
-/// Feature bits that every node sends. Each announced a frame or field that all builds of version 6 have, so this build never
-/// reads those of a peer. Nodes of 0.11.0 to 0.13.0 do, during an upgrade.
-pub const FEATURES: u64 = 0x0189_05fb;
+/// Feature bits that every node sends.
+pub const FEATURES: u64 = FEATURE_PROGRESS;
 
 /// Longest lease: after the loss of a leader, the cluster may be unavailable for this time.
 pub const LEASE_MS_MAX: u32 = 60_000;
@@ -283,7 +280,7 @@ pub(super) fn take_hello(from: &mut Reader<'_>) -> Result<Hello, DecodeError> {
     let cluster_id = from.u64("cluster id")?;
     let kind = match from.u8("kind")? {
         KIND_CLIENT => HelloKind::Client { secret: take_secret(from)? },
-        KIND_NODE => HelloKind::Node(Box::new(take_node_hello(features, version_max, from)?)),
+        KIND_NODE => HelloKind::Node(Box::new(take_node_hello(features, from)?)),
         byte => return Err(DecodeError::Unknown { field: "kind", byte }),
     };
 
@@ -339,7 +336,7 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
     // Node id 0 stands for no receiver.
     hello.receiver.unwrap_or_default().put(out);
 
-    if has_log_mark_field(hello, of.version_max) {
+    if hello.receiver.is_some() {
         out.flag(hello.log_mark.is_some());
         if let Some(mark) = &hello.log_mark {
             mark.put(out);
@@ -347,12 +344,7 @@ fn put_node_hello(hello: &NodeHello, of: &Hello, out: &mut Writer<'_>) {
     }
 }
 
-/// The HELLO to a client ends before this field, and so does that of an older build during an upgrade.
-fn has_log_mark_field(hello: &NodeHello, version_max: u16) -> bool {
-    hello.receiver.is_some() && Capability::LogMarks.is_in(version_max)
-}
-
-fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Result<NodeHello, DecodeError> {
+fn take_node_hello(features: u64, from: &mut Reader<'_>) -> Result<NodeHello, DecodeError> {
     let node = NodeId::take(from, "node")?;
     if node == NodeId(0) {
         return Err(DecodeError::OutOfRange { field: "node", value: 0 });
@@ -389,7 +381,7 @@ fn take_node_hello(features: u64, version_max: u16, from: &mut Reader<'_>) -> Re
         log_mark: None,
     };
 
-    if has_log_mark_field(&hello, version_max) && from.flag("has log mark")? {
+    if hello.receiver.is_some() && from.flag("has log mark")? {
         hello.log_mark = Some(LogMark::take(from, "log mark")?);
     }
     Ok(hello)
@@ -515,12 +507,11 @@ mod tests {
     fn the_highest_common_version_is_chosen() {
         // lowest, highest, chosen version
         let table = [
-            (1, 5, Err(ErrorCode::BadVersion)),
-            (1, 9, Ok(8)),
-            (1, 6, Ok(6)),
-            (2, 9, Ok(8)),
-            (6, 6, Ok(6)),
-            (9, 10, Err(ErrorCode::BadVersion)),
+            (1, 7, Err(ErrorCode::BadVersion)),
+            (1, 10, Ok(9)),
+            (6, 8, Ok(8)),
+            (9, 9, Ok(9)),
+            (10, 11, Err(ErrorCode::BadVersion)),
             (0, 0, Err(ErrorCode::BadVersion)),
             (2, 1, Err(ErrorCode::BadVersion)),
         ];
@@ -539,10 +530,10 @@ mod tests {
             body.extend_from_slice(b"\0\x07\0\x05later");
             frame::decode(header, body.into())
         };
-        assert!(matches!(hello_with(1, 6), Ok(Frame::Hello(_))));
-        assert!(matches!(hello_with(8, 9), Ok(Frame::Hello(_))));
-        assert_eq!(hello_with(9, 10), Err(DecodeError::Version { min: 9, max: 10 }));
-        assert_eq!(hello_with(1, 5), Err(DecodeError::Version { min: 1, max: 5 }));
+        assert!(matches!(hello_with(6, 8), Ok(Frame::Hello(_))));
+        assert!(matches!(hello_with(9, 10), Ok(Frame::Hello(_))));
+        assert_eq!(hello_with(10, 11), Err(DecodeError::Version { min: 10, max: 11 }));
+        assert_eq!(hello_with(1, 7), Err(DecodeError::Version { min: 1, max: 7 }));
         assert_eq!(frame::decode(header, vec![0; 30].into()), Err(DecodeError::BadMagic));
     }
 

@@ -14,7 +14,7 @@ use crate::run::{CommandRef, Route};
 use crate::slow_log::SlowLogCommand;
 use std::borrow::Cow;
 use synod_gateway::access::password::DEFAULT_USER;
-use synod_gateway::access::{Denied, Grant, Identity, Right};
+use synod_gateway::access::{Grant, Identity, Right};
 use synod_proto::kv::Range;
 use synod_redis::database;
 use synod_redis::rights::User;

@@ -19,7 +19,6 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 use synod_engine::program::STEP_NANOS_MAX;
 use synod_proto::kv::Effect;
-use synod_proto::versions::Capability;
 
 /// Keys that SCAN looks at without COUNT.
 const SCAN_COUNT: u32 = 10;
@@ -219,7 +218,7 @@ fn flush(cx: &mut CommandContext<'_>, args: &[Bytes], databases: std::ops::Range
         user.may_write(database::prefix(databases.start))?;
     }
 
-    if cx.is_alone && cx.has(Capability::Flushes) {
+    if cx.is_alone {
         cx.emit(Effect::Flush { databases: databases.map(|db| 1 << db).sum() })?;
         return crate::tracking::announce_flush(cx);
     }

@@ -325,8 +325,8 @@ fn the_documented_client_program_works() {
     assert_client_works(rest.split_once("```").expect("its end").0);
 }
 
-/// The program is that of `protocol.md` in release 0.13.0, and must never be edited.
+/// The program is that of `protocol.md` in release 0.14.0, and must never be edited.
 #[test]
-fn first_client_of_0_13_still_works() {
-    assert_client_works(include_str!("first_client_0_13.py"));
+fn first_client_of_0_14_still_works() {
+    assert_client_works(include_str!("first_client_0_14.py"));
 }

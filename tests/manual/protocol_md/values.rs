@@ -191,8 +191,8 @@ fn heartbeat_ack() -> HeartbeatAck {
 
 fn hello_of(node: NodeHello) -> Frame {
     Frame::Hello(Hello {
-        version_min: 6,
-        version_max: 8,
+        version_min: 8,
+        version_max: 9,
         features: hello::FEATURES,
         kind: HelloKind::Node(Box::new(node)),
         cluster_name: "synod".into(),
@@ -227,7 +227,7 @@ fn node_hello() -> NodeHello {
 }
 
 fn handshake() -> Vec<(&'static str, u64, Frame)> {
-    let client = Hello { version_min: 6, version_max: 8, features: 0, ..Hello::of_client("synod".into(), 0) };
+    let client = Hello { version_min: 8, version_max: 9, features: 0, ..Hello::of_client("synod".into(), 0) };
     let secret = Secret::of_bits(*b"twenty random bytes!");
     vec![
         ("hello-client", 0, Frame::Hello(client.clone())),

@@ -106,23 +106,15 @@ class Keys:
 
 
 def raise_failed_write(body: Json, reply: Json) -> None:
-    """Until a cluster is upgraded, the other writes of such a transaction stay. The error is then no `NotDoneError`."""
     if "index" in reply:
         kind = NotDoneError if reply["outcome"] == "not_done" else UnknownOutcomeError
         raise kind(reply["error"], reply["message"])
 
-    # The failure of a single action has status 200. Nodes of 0.13.0 and older report every failure in that way.
+    # The failure of a single action has status 200.
     branch = "then" if reply["held"] else "else"
     for index, (action, answer) in enumerate(zip(body.get(branch, ()), reply["answers"], strict=False)):
         if answer["answer"] == "failed" and action["op"] in KEY_WRITES:
-            failure = f"{branch}[{index}] ({action['op']}) failed"
-            if any(map(has_written, body[branch], reply["answers"], strict=False)):
-                raise UnknownOutcomeError(answer["error"], f"{failure}, but other actions have taken effect")
-            raise NotDoneError(answer["error"], f"{failure}, and nothing was changed")
-
-
-def has_written(action: Json, answer: Json) -> bool:
-    return action["op"] != "get" and answer["answer"] not in ("failed", "not_found")
+            raise NotDoneError(answer["error"], f"{branch}[{index}] ({action['op']}) failed, and nothing was changed")
 
 
 async def find(

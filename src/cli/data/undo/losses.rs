@@ -18,8 +18,6 @@ use synod_proto::wire::bytes::COUNT_MAX;
 use synod_proto::wire::{Code, RequestOp};
 use synod_redis::database::LIBRARIES;
 
-const OLDER_NODE: &str = "the node runs a release before 0.13.0";
-
 /// A collection that cannot be restored.
 struct Loss {
     key: Bytes,
@@ -31,23 +29,10 @@ struct Loss {
 /// The warning before all keys with this prefix are deleted. `None`: an undo could restore all their collections.
 pub(in crate::cli) fn forecast(global: &Global, prefix: &[u8]) -> Option<String> {
     let mut sum = CollectionSum::default();
-    // An older node names only the largest keys of each page.
-    let mut has_named_one = false;
-    let mut has_unnamed_keys = false;
-    let measured = du::each_page(global, prefix, |page: SizesView| match page.collections {
-        Some(collections) => sum = sum.and(collections),
-        None => {
-            has_named_one |= page.keys.iter().any(|key| key.length.is_some());
-            has_unnamed_keys |= page.total.keys > page.keys.len() as u64;
-        }
-    });
+    let measured = du::each_page(global, prefix, |page: SizesView| sum = sum.and(page.collections.unwrap_or_default()));
 
     let why = if let Err(error) = measured {
         return Some(format!("it is not known whether `synod undo` could restore all these keys: {error}"));
-    } else if has_named_one {
-        format!("the collections among them, because {OLDER_NODE}")
-    } else if has_unnamed_keys {
-        format!("any collection that may be among them, because {OLDER_NODE}")
     } else if sum.history_bytes > sum.history_limit_bytes {
         let [bytes, limit] = [sum.history_bytes, sum.history_limit_bytes].map(round_size);
         format!("all collections among them, because they take {bytes}, and the history keeps {limit}")
@@ -114,16 +99,11 @@ fn find(global: &Global, client: &mut Client, prefix: &[u8], revisions: &[u64]) 
         Ok(())
     })?;
 
-    let why_not_kept = if dropped.is_some() {
-        "it does not fit into --history-bytes"
-    } else {
-        OLDER_NODE
-    };
-    probe(client, ended, why_not_kept)
+    probe(client, ended)
 }
 
 /// Asks the node for each of these versions, without their elements.
-fn probe(client: &mut Client, ended: Vec<(Bytes, State)>, why_not_kept: &'static str) -> Result<Vec<Loss>, Error> {
+fn probe(client: &mut Client, ended: Vec<(Bytes, State)>) -> Result<Vec<Loss>, Error> {
     let mut ended = ended.into_iter();
     let mut pipeline = Pipeline::new(client);
     let mut losses = Vec::new();
@@ -143,7 +123,7 @@ fn probe(client: &mut Client, ended: Vec<(Bytes, State)>, why_not_kept: &'static
 
         let Some(probed) = pipeline.wait(client).map_err(Error::Io)? else { return Ok(losses) };
         if page_of(probed.end)?.is_none() {
-            losses.push(Loss { key: probed.tag, why: why_not_kept, is_in_files: true });
+            losses.push(Loss { key: probed.tag, why: "it does not fit into --history-bytes", is_in_files: true });
         }
     }
 }

@@ -68,7 +68,6 @@ use synod_client::blocking::Client;
 use synod_client::status::StatusView;
 use synod_command::console::{counted, print_error, print_note};
 use synod_proto::kv::{Moment, Point, Range};
-use synod_proto::versions::Capability;
 use synod_redis::database;
 use write::Write;
 use writer::Choices;
@@ -277,10 +276,6 @@ impl Undo<'_> {
 fn choose_flush(named: Option<u64>, flushes: &Flushes, status: &StatusView, args: &UndoArgs) -> CliResult<u64> {
     // Files have the records of their flushes.
     let needs_records = named.is_none() || args.files().is_none();
-    if needs_records && !status.protocol_version.is_none_or(|version| Capability::Flushes.is_in(version)) {
-        let words = "until `synod finish-upgrade` has run, a flush is a series of ordinary revisions: `synod history` shows them";
-        return Err(CliError::not_done(words));
-    }
     if needs_records && status.flushes.is_none() {
         return Err(CliError::not_done("the node does not name its flushes: that needs the right to read all keys"));
     }

@@ -72,7 +72,7 @@ impl Writer<'_> {
 
         self.mark(batch, Mark::Done)?;
         for (open, answer) in batch.iter().zip(done.answers) {
-            // A write fails alone if it is the only one, and before protocol version 8.
+            // A write fails alone if it is the only one.
             if let ActionAnswer::Failed(error) = answer {
                 self.unmark(slice::from_ref(open))?;
                 self.conflict(open, &error.to_string())?;

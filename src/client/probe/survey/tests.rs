@@ -1,6 +1,6 @@
 use super::*;
-use synod_paxos::{Announcement, Incarnation, LogTime, Start};
-use synod_proto::wire::hello::{Base, NodeHello};
+use synod_paxos::{Announcement, Incarnation};
+use synod_proto::wire::hello::NodeHello;
 
 /// The address, whether it is an endpoint, and the node and cluster id that answer there.
 type Answer = (&'static str, bool, Option<(u16, u64)>);

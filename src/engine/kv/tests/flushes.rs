@@ -83,13 +83,6 @@ fn last_flush(log: &Programs) -> Flush {
 }
 
 #[test]
-fn flush_needs_version_8() {
-    let mut log = Programs::new();
-    log.state.raise_version(Capability::Flushes.version() - 1);
-    assert!(matches!(log.run(|view| view.emit(Effect::Flush { databases: ALL })), Err(Stop::Unsupported(_))));
-}
-
-#[test]
 fn no_unit_follows_a_flush() {
     with_keys(1).run(|view| {
         view.emit(Effect::Flush { databases: ALL }).unwrap();

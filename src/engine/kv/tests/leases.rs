@@ -118,9 +118,9 @@ fn a_due_lease_is_absent_before_it_is_removed_and_a_command_on_one_key_removes_a
 }
 
 /// Applies a grace for an outage that ends `outage_ms` after the last entry.
-fn give_grace(log: &mut Programs, outage_ms: u64) -> synod_proto::kv::Grace {
+fn give_grace(log: &mut Programs, outage_ms: u64) -> Grace {
     let resumed = LogTime(log.state.log_time().0 + outage_ms);
-    let grace = synod_proto::kv::Grace { resumed, due_by: resumed };
+    let grace = Grace { resumed, due_by: resumed };
     log.state.raise_version(Capability::LeaseGrace.version());
     let slot = log.state.applied().next();
     log.state.apply_entry(slot, LogTime(0), &EntryContent::<Bytes>::Grace(grace), &mut Vec::new());
@@ -496,6 +496,9 @@ fn held_lock_keeps_its_lease() {
             Ttl::After(ms) => Deadline::At(LogTime(log.now.0 + ms)),
             Ttl::At(_) => continue, // a program removes the key instead
         };
+        if version < WHOLE {
+            continue; // only a stored log has that version, and programs do not run again
+        }
         let emitted = with_lock(version).run(|view| view.emit(Effect::SetDeadline { key: key.as_bytes(), deadline }));
         assert_eq!(emitted.is_ok(), answer == Done, "a program: {version} {key} {ttl:?}");
     }

@@ -32,7 +32,6 @@ use crate::machine::health::reports::Reports;
 use crate::machine::identity::Identity;
 use crate::machine::io::{Note, Settings};
 use synod_paxos::{Membership, NodeId, Replica};
-use synod_proto::versions::Capability;
 use synod_proto::wire::QuotaLimit;
 use synod_proto::wire::body::BODY_BYTES_MAX;
 
@@ -54,8 +53,6 @@ const SCALED_UNIT_BYTES_MIN: u64 = 16 << 10;
 pub(in crate::machine) struct Capacity {
     node: NodeId,
     quota: Quota,
-    /// See [`Settings`].
-    quota_before_upgrade: u64,
     memory: RealMemory,
     /// A cap on the space for cached replies, below what any quota would allow. For tests.
     pub(in crate::machine) reply_room_limit: u64,
@@ -141,7 +138,6 @@ impl Capacity {
         Capacity {
             node: settings.node,
             quota: settings.quota,
-            quota_before_upgrade: settings.quota_before_upgrade,
             memory: RealMemory::default(),
             reply_room_limit: u64::MAX,
             history_limit: HISTORY_BYTES,
@@ -180,7 +176,7 @@ impl Capacity {
         let usage = state.usage();
         let is_short = self.memory.measure(memory, usage, past_bytes(state), self.quota.bytes)?;
         Some(if is_short {
-            Note::MemoryShort { memory, usage, quota: self.memory.quota(self.quota.bytes).bytes() }
+            Note::MemoryShort { memory, usage, quota: self.memory.quota(self.quota.bytes).bytes }
         } else {
             Note::MemoryAvailable
         })
@@ -235,19 +231,9 @@ fn past_bytes(state: &State) -> u64 {
 }
 
 impl Limits<'_> {
-    /// This node's quota by its flags and the cluster's version. A node that is catching up has that version from its peers,
-    /// or it would lower the quota of an upgraded cluster.
-    #[inline]
-    fn configured_quota_bytes(&self) -> u64 {
-        let Capacity { quota, quota_before_upgrade, .. } = self.capacity;
-        let version = self.identity.links.known_version(self.state.version());
-        let may_roll_back = !Capability::PacedSnapshots.is_in(version) && self.identity.is_founded();
-        if may_roll_back { quota.bytes.min(*quota_before_upgrade) } else { quota.bytes }
-    }
-
     /// The quota that this node applies and reports.
     pub(in crate::machine) fn own_quota(&self) -> QuotaLimit {
-        self.capacity.memory.quota(self.configured_quota_bytes())
+        self.capacity.memory.quota(self.capacity.quota.bytes)
     }
 
     /// The usage, and the quotas that this node knows of.
@@ -256,11 +242,7 @@ impl Limits<'_> {
         let voters = self.members.voters().iter();
         let reported = voters.filter_map(|node| Some((self.reports.of(*node)?.quota, *node)));
 
-        QuotaView {
-            usage: self.state.usage(),
-            own: self.configured_quota_bytes(),
-            lowest: reported.fold(own, Ord::min),
-        }
+        QuotaView { usage: self.state.usage(), own: self.capacity.quota.bytes, lowest: reported.fold(own, Ord::min) }
     }
 
     /// The quota by which this node refuses writes while it leads, and the node whose quota it is.
@@ -339,8 +321,14 @@ mod tests {
         parts.settings.quota = Quota { bytes: 900 << 20, is_explicit: true };
         let capacity = Capacity::new(&parts.settings);
         let mut reports = Reports::new(&parts.settings);
-        let report =
-            own_progress(parts.now, &parts.consensus, Default::default(), 500 << 20, Default::default(), false);
+        let report = own_progress(
+            parts.now,
+            &parts.consensus,
+            Default::default(),
+            QuotaLimit::configured(500 << 20),
+            Default::default(),
+            false,
+        );
         reports.on_progress(parts.now, NodeId(3), report, &mut parts.consensus);
         let limit = |parts: &Parts| capacity.limits(&parts.state, &parts.consensus, &reports).quota_limit();
         assert_eq!(limit(&parts), (QuotaLimit::configured(500 << 20), NodeId(3)));
@@ -392,7 +380,14 @@ mod tests {
         let small = NodeId(2);
         let capacity = Capacity::new(&parts.settings);
         let mut reports = Reports::new(&parts.settings);
-        let report = own_progress(parts.now, &parts.consensus, Default::default(), 0, Default::default(), false);
+        let report = own_progress(
+            parts.now,
+            &parts.consensus,
+            Default::default(),
+            QuotaLimit::default(),
+            Default::default(),
+            false,
+        );
         reports.on_progress(parts.now, small, report, &mut parts.consensus);
         reports.note_free_memory(small, 78 << 20, 0);
         for (role, does_limit) in [(MemberRole::Voter, true), (MemberRole::Learner, false)] {

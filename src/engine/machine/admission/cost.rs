@@ -23,12 +23,12 @@ use super::reply_room::ReplyRoom;
 use crate::kv::{Action, Command, Held, Op, UnitMemory, WriteCost, Writer, lock};
 use crate::limits::RELEASE_VALID_UNTIL;
 use crate::machine::io::RESERVE_FOR_VOTES;
-use crate::machine::refusals::{not_done, refuse};
+use crate::machine::refusals::{not_done, refuse, refuse_for};
 use crate::program::{Allowance, Stop};
 use std::cell::Cell;
 use synod_paxos::Replica;
 use synod_proto::wire::body::BODY_BYTES_MAX;
-use synod_proto::wire::{Code, Outcome};
+use synod_proto::wire::{Code, Outcome, RefusalCause};
 
 /// The limits that a leader applies to its next batch.
 #[derive(Clone, Copy, Debug)]

@@ -15,7 +15,7 @@ use crate::kv::{Op, State, lock};
 use crate::program::Allowance;
 use synod_paxos::NodeId;
 use synod_proto::units::round_size;
-use synod_proto::wire::{QuotaLimit, RefusalCause};
+use synod_proto::wire::QuotaLimit;
 
 /// The reserve above the quota is this fraction of it, and at least [`RESERVE_BYTES_MIN`].
 const QUOTA_PER_RESERVE: u64 = 16;

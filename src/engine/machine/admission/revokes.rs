@@ -142,7 +142,7 @@ mod tests {
                 data_reserve: 0,
                 stamps: consensus.time.next_stamps(state).unwrap(),
                 quota: (quota, OWN),
-                reply_room: ReplyRoom::new(quota, quota.bytes(), u64::MAX),
+                reply_room: ReplyRoom::new(quota, quota.bytes, u64::MAX),
                 rebuilt_bytes_max: usize::MAX,
                 entry_bytes: 1 << 20,
             };

@@ -87,9 +87,9 @@ impl Reports {
         }
 
         let measured = self.measured_memory(self.node);
+        // Until this node has recovered, its peers keep the mark that has shown the loss. A salvage needs it.
+        let log_mark = if progress.is_recovering { None } else { identity.log_mark() };
         for &to in readers {
-            // Until this node has recovered, its peers keep the mark that has shown the loss. A salvage needs it.
-            let log_mark = if progress.is_recovering { None } else { identity.log_mark_for(to) };
             let mut progress = Progress { log_mark, ..progress.clone() };
             if identity.speaks_version_8_with(to) {
                 progress = version_8::write_progress(&progress, self.node);
@@ -288,7 +288,8 @@ mod tests {
         let mut parts = Parts::of(3);
         let mut reports = Reports::new(&parts.settings);
         let now = parts.now;
-        let progress = own_progress(now, &parts.consensus, Slot(7), u64::MAX, Duration::ZERO, false);
+        let progress =
+            own_progress(now, &parts.consensus, Slot(7), QuotaLimit::configured(u64::MAX), Duration::ZERO, false);
         for (node, is_member) in [(NodeId(2), true), (NodeId(9), false)] {
             reports.on_progress(now, node, progress.clone(), &mut parts.consensus);
             assert_eq!(reports.of(node).is_some(), is_member);
@@ -301,8 +302,10 @@ mod tests {
     fn a_peer_that_has_not_reported_is_taken_to_have_room() {
         let mut parts = Parts::of(3);
         let mut reports = Reports::new(&parts.settings);
-        let full =
-            Progress { free_bytes: 0, ..own_progress(parts.now, &parts.consensus, Slot(0), 0, Duration::ZERO, false) };
+        let full = Progress {
+            free_bytes: 0,
+            ..own_progress(parts.now, &parts.consensus, Slot(0), QuotaLimit::default(), Duration::ZERO, false)
+        };
         parts.consensus.replica.set_free_bytes(100);
         for (node, has_room) in [(2, true), (3, false)] {
             reports.on_progress(parts.now, NodeId(node), full.clone(), &mut parts.consensus);

@@ -10,8 +10,7 @@ use synod_proto::wire::hello::{HelloKind, NodeHello};
 use synod_proto::wire::{Hello, hello};
 
 impl Identity {
-    /// The HELLO of this node to a client. It names no version below the floor: the client's requests wait for the floor,
-    /// and a client of 0.13.0 would otherwise fall back to requests that this node refuses.
+    /// The HELLO of this node to a client. It names no version below the floor, because the client's requests wait for it.
     pub(crate) fn hello_to_client(&self) -> Hello {
         let mut hello = self.hello_to(None);
         if let HelloKind::Node(node) = &mut hello.kind {

@@ -5,7 +5,6 @@
 use super::Identity;
 use crate::log_marks::LogMarks;
 use synod_paxos::NodeId;
-use synod_proto::versions::Capability;
 use synod_proto::wire::Record;
 use synod_proto::wire::hello::LogMark;
 
@@ -34,12 +33,8 @@ impl Identity {
         std::mem::take(&mut self.marks.has_news).then_some(&self.marks.kept)
     }
 
-    /// The mark to report to a peer. `None` if either build is older, during an upgrade.
-    pub(in crate::machine) fn log_mark_for(&self, peer: NodeId) -> Option<LogMark> {
-        let version = self.links.version_of(peer)?.min(self.info.version_max);
-        if !Capability::LogMarks.is_in(version) {
-            return None;
-        }
+    /// The mark to report to the peers.
+    pub(in crate::machine) fn log_mark(&self) -> Option<LogMark> {
         Some(LogMark { incarnation: self.info.incarnation, start: self.info.start, position: self.marks.synced? })
     }
 
@@ -58,7 +53,7 @@ impl Identity {
     /// `log-reaches-its-marks`: returns the record of the loss, if the log is behind the mark that a peer remembers. The
     /// mark of an earlier incarnation proves nothing, because that loss is known already.
     pub(super) fn check_log_mark(&mut self, from: NodeId, mark: LogMark, written: u64) -> Option<Record> {
-        let is_own = mark.incarnation == self.info.incarnation && Capability::LogMarks.is_in(self.info.version_max);
+        let is_own = mark.incarnation == self.info.incarnation;
         if !is_own || self.state_loss.lost().is_some() || !self.marks.kept.is_behind(mark, self.marks.synced?) {
             return None;
         }

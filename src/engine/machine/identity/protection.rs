@@ -98,10 +98,10 @@ mod tests {
     use super::*;
     use crate::machine::Settings;
     use synod_paxos::{Configuration, Member, MemberRole, Slot};
-    use synod_proto::wire::hello::{Base, FEATURE_SECURITY, FEATURES};
+    use synod_proto::wire::hello::{Base, FEATURES};
     use synod_proto::wire::{Record, RosterEntry};
 
-    const OPEN: u64 = FEATURE_SECURITY;
+    const OPEN: u64 = 0;
     const TLS: u64 = OPEN | FEATURE_TLS_REQUIRED;
     const USERS: u64 = TLS | FEATURE_USERS;
     /// The members of configurations 1 to 4. n4 is added, and n3 is removed and added again. n1 and n2 are the voters.

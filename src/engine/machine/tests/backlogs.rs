@@ -12,7 +12,7 @@ use synod_proto::wire::Code;
 const MS: Duration = Duration::from_millis(1);
 
 fn started(nodes: usize) -> (Cluster, NodeId) {
-    let mut cluster = Cluster::start(&vec![6; nodes]);
+    let mut cluster = Cluster::start(&vec![8; nodes]);
     let leader = cluster.leader();
     cluster.run(200 * MS);
     (cluster, leader)
@@ -63,7 +63,7 @@ fn client_records_end_as_fast_as_clients_come() {
 #[test]
 fn eviction_slows_writers_instead_of_refusing_them() {
     for (keys, value_bytes) in [(1, 40_000), (40, 1_000)] {
-        let Store { mut cluster, leader } = Store::start(6);
+        let Store { mut cluster, leader } = Store::start(synod_proto::wire::hello::PROTOCOL_VERSION_MAX);
         let mut requests = Vec::new();
         for round in 0..20 {
             for client in 0..10 {

@@ -12,7 +12,7 @@ use synod_proto::wire::RequestOp;
 /// A cluster in which `program` has written the collection `k`, which is then deleted. Returns a follower, and the
 /// last version of `k`.
 fn after_delete(program: &str) -> (Cluster, NodeId, u64) {
-    let mut cluster = Cluster::start(&[6; 3]);
+    let mut cluster = Cluster::start(&[8; 3]);
     let leader = cluster.leader();
     cluster.run(Duration::from_secs(2));
     write(&mut cluster, leader, program);

@@ -12,7 +12,6 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 use synod_paxos::{LogTime, Message, NodeId, Slot};
-use synod_proto::versions::Capability;
 use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 
 const SOON: Duration = Duration::from_millis(200);
@@ -500,7 +499,7 @@ fn playground_version_refuses_programs() {
 /// This cluster has no sweeper, as if every sweep were refused.
 #[test]
 fn due_field_without_a_sweep_gets_one_stamp() {
-    let mut cluster = Cluster::start(&[6; 3]);
+    let mut cluster = Cluster::start(&[8; 3]);
     let leader = cluster.leader();
     cluster.run(Duration::from_secs(2));
     assert_eq!(write(&mut cluster, leader, "field h 1000"), ";");
@@ -515,7 +514,7 @@ fn due_field_without_a_sweep_gets_one_stamp() {
 
 /// A leader with 12 MB of strings in one piece, as after a restart. A write may take 8 MiB.
 fn short_of_memory() -> (Cluster, NodeId) {
-    let mut cluster = Cluster::start(&[Capability::PageDigests.version(); 3]);
+    let mut cluster = Cluster::start(&[synod_proto::wire::hello::PROTOCOL_VERSION_MAX; 3]);
     let leader = cluster.leader();
     cluster.run(SOON);
     assert_eq!(write(&mut cluster, leader, "spread k 120"), ";");

@@ -13,7 +13,6 @@ use std::time::Duration;
 use synod_paxos::time::Time;
 use synod_paxos::{LogTime, Message, NodeId, Slot};
 use synod_proto::kv::Ttl;
-use synod_proto::versions::Capability;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 use synod_proto::wire::{Code, Request, RequestOp};
 
@@ -182,8 +181,7 @@ fn a_change_of_expiry_counts_as_rebuilding_a_large_value() {
     assert_eq!(lengths(write(txn(within_limit))), [Some(0), Some(BYTES), Some(0), Some(0)]);
 }
 
-/// The answers and slots of writes that reach the leader in one turn, while `k` has a value of `bytes`. In the oldest version,
-/// each edit rebuilds that value.
+/// The answers and slots of writes that reach the leader in one turn, while `k` has a value of `bytes`.
 fn together<const N: usize>(bytes: usize, ops: [Op; N]) -> [Result<(Answer, Slot), Code>; N] {
     let mut cluster = Cluster::start(&[PROTOCOL_VERSION_MIN; 3]);
     let leader = cluster.leader();
@@ -194,13 +192,6 @@ fn together<const N: usize>(bytes: usize, ops: [Op; N]) -> [Result<(Answer, Slot
     cluster.turn_with_all(leader, Duration::ZERO);
     cluster.run(SOON);
     writes.map(|write| answer(&cluster, write))
-}
-
-#[test]
-fn a_batch_ends_before_it_rebuilds_too_much() {
-    let writes: [_; 3] = std::array::from_fn(|_| txn([grow(1)]));
-    let slots = together(6 << 20, writes).map(|done| done.expect("it has run").1);
-    assert!(slots[0] == slots[1] && slots[1] < slots[2], "{slots:?}");
 }
 
 #[test]
@@ -234,7 +225,7 @@ fn a_turn_applies_ten_milliseconds_of_copying_and_announces_a_longer_entry() {
 
 /// A leader whose key `k` is in pages. A batch has time to build that string once, and a turn twice.
 fn with_paged_string() -> (Cluster, NodeId) {
-    let mut cluster = Cluster::start(&[Capability::PageDigests.version()]);
+    let mut cluster = Cluster::start(&[synod_proto::wire::hello::PROTOCOL_VERSION_MAX]);
     let leader = cluster.leader();
     cluster.run(SOON);
     cluster.machine_mut(leader).change_limits(|settings| settings.byte_scale = 100);

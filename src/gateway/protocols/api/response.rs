@@ -219,13 +219,7 @@ impl ApiError {
     }
 
     fn outcome(&self) -> &'static str {
-        if self.status == UNKNOWN {
-            "unknown"
-        } else if self.failed_write.as_ref().is_some_and(|failed| failed.is_partial) {
-            "partial"
-        } else {
-            "not_done"
-        }
+        if self.status == UNKNOWN { "unknown" } else { "not_done" }
     }
 
     /// The error for an operation that was refused, or whose outcome is unknown.

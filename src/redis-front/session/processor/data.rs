@@ -85,7 +85,7 @@ impl CommandProcessor {
         }
 
         self.unlogged_flush = keyspace::flushed_databases(&kept, self.db);
-        if command.route == Route::Paged && !keyspace::is_quick_in_program(&kept, context.node.version()) {
+        if keyspace::needs_task(&kept) {
             match Task::new(&kept, self.db, context.shared, context.node.unix_us()) {
                 Ok(task) => return self.go_on_keyspace(Box::new(task), context),
                 Err(error) => self.reply(&error.into(), context),
@@ -421,46 +421,27 @@ impl CommandProcessor {
     pub(super) fn on_keyspace(
         &mut self,
         mut task: Box<Task>,
-        outcomes: impl IntoIterator<Item = Outcome>,
+        outcome: Outcome,
         context: &mut ProcessorContext<'_>,
     ) -> Option<Ask> {
-        task.on_ended(context.now, context.shared.timeout());
-
-        let mut failure = None;
-        for outcome in outcomes {
-            let received = Failure::check(outcome)
-                .and_then(|done| task.receive(done).map_err(|_| Failure::unexpected(Code::Other)));
-            // An unknown outcome matters more than a refusal.
-            if let Err(next) = received
-                && (failure.is_none() || next.is_unknown)
-            {
-                failure = Some(next);
-            }
-        }
-        self.pipeline.note_changes(task.has_changed_keys());
-
-        let reply = match failure {
-            None => return self.go_on_keyspace(task, context),
-            // Only the announcement of the flush has failed. Tracking clients still get an invalidation for each
-            // deleted key.
-            Some(_) if task.is_announcing() => OK,
-            Some(failure) => {
-                let is_unknown = failure.is_unknown || task.is_half_done();
-                self.fail(&Failure { is_unknown, ..failure }, context.now).0.into()
-            }
+        let received =
+            Failure::check(outcome).and_then(|done| task.receive(done).map_err(|_| Failure::unexpected(Code::Other)));
+        let Err(failure) = received else {
+            return self.go_on_keyspace(task, context);
         };
+
+        let reply = self.fail(&failure, context.now).0.into();
         self.reply(&reply, context);
         None
     }
 
     /// Sends the next request of a command on all keys, or writes its reply.
-    fn go_on_keyspace(&mut self, mut task: Box<Task>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
+    fn go_on_keyspace(&mut self, task: Box<Task>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
         let Some(op) = task.next_op() else {
             let reply = task.into_reply(&mut context.shared.cursors);
             self.reply(&reply, context);
             return None;
         };
-        task.on_sent(context.now);
         Some(self.ask(Work::Keyspace(task), op, context))
     }
 

@@ -188,21 +188,6 @@ impl CommandProcessor {
         self.pubsub.is_subscriber() || self.tracking.is_on()
     }
 
-    /// Whether FLUSHDB or FLUSHALL is running page by page.
-    pub(crate) fn is_flushing(&self) -> bool {
-        matches!(&self.work, Work::Keyspace(task) if task.has_changed_keys())
-    }
-
-    /// The requests that may run together with the one that was just asked for. The owner may ignore them. If it sends
-    /// them, all outcomes go to [`CommandProcessor::on_outcomes`].
-    pub(crate) fn further_ops(&self) -> Vec<RequestOp> {
-        if let Work::Keyspace(task) = &self.work {
-            task.further_ops()
-        } else {
-            Vec::new()
-        }
-    }
-
     /// Whether the latest command is one of the short reads that join no batch.
     pub(crate) fn reads_keyspace(&self) -> bool {
         self.ahead.is_none() && matches!(self.replies.last_command(), "scan" | "dbsize" | "randomkey")
@@ -276,7 +261,7 @@ impl CommandProcessor {
                 self.end_watch(watched, context);
                 None
             }
-            Work::Keyspace(task) => self.on_keyspace(task, [outcome], context),
+            Work::Keyspace(task) => self.on_keyspace(task, outcome, context),
             Work::CatchUp => {
                 self.on_caught_up(outcome, context);
                 None
@@ -287,18 +272,6 @@ impl CommandProcessor {
                 None
             }
         };
-
-        self.invalidate(context);
-        self.count_commands(context.shared);
-        ask
-    }
-
-    /// Like [`CommandProcessor::on_outcome`], for the last request and its [further ones](CommandProcessor::further_ops).
-    pub(crate) fn on_outcomes(&mut self, outcomes: Vec<Outcome>, context: &mut ProcessorContext<'_>) -> Option<Ask> {
-        let Work::Keyspace(task) = std::mem::take(&mut self.work) else {
-            unreachable!("only a command on all keys has further requests");
-        };
-        let ask = self.on_keyspace(task, outcomes, context);
 
         self.invalidate(context);
         self.count_commands(context.shared);

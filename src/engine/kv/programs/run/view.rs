@@ -212,14 +212,13 @@ impl Run<'_> {
     /// Whether the state will hash only the changed pages of `string`, the value of `key`. A string that was paged under an
     /// earlier version gets its sum at its next change. If the key is in the overlay, that change has been charged.
     fn has_sum(&self, key: Located<'_>, string: &PagedString) -> bool {
-        self.has(Capability::PageDigests) && (string.sum().is_some() || key.place.is_some())
+        string.sum().is_some() || key.place.is_some()
     }
 
     /// Whether `effect` would detach the held lock at `key` from its lease.
     fn detaches_lock(&self, effect: Effect<'_>, key: Located<'_>) -> bool {
         matches!(effect, Effect::SetDeadline { deadline: Deadline::Never | Deadline::At(_), .. })
             && lock::keeps_its_lease(key.key)
-            && self.has(Capability::WholeTransactions)
             && self.keys.find(key).is_some_and(|found| found.lease.is_some())
     }
 
@@ -455,9 +454,6 @@ impl View for Run<'_> {
 
         effect.check().map_err(Stop::Invalid)?;
         match effect {
-            Effect::Flush { .. } if !self.has(Capability::Flushes) => {
-                return Err(Stop::Unsupported("an atomic flush needs protocol version 8: run synod finish-upgrade"));
-            }
             Effect::Flush { .. } => {
                 self.removes_data = true;
                 self.has_flushed = true;

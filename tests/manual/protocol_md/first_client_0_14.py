@@ -17,7 +17,7 @@ def request(operation, client=bytes(16), valid_until=0, number=0):
     reply = reply[3 + reply[2]:]                                    # skip the leader and its address
     return reply[2:] if reply[0] == 1 else sys.exit(f"class {reply[0]}, code {reply[1]}")
 
-send(0x01, b"SYNOD\0\r\n" + struct.pack(">HHQBQB", 6, 6, 0, 0, 0, 2))       # the client's HELLO, version 6
+send(0x01, b"SYNOD\0\r\n" + struct.pack(">HHQBQB", 6, 8, 0, 0, 0, 2))       # the client's HELLO: versions 6 to 8
 receive()                                                                   # the node's HELLO
 version, log_time = struct.unpack_from(">HQ", request(b"\x16"))             # op 22: nodes
 put = b"\x83\x00" + struct.pack(">H5sI4s", 5, b"color", 4, b"blue")         # op 131: put
