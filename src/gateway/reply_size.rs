@@ -7,7 +7,7 @@ use crate::limits::ANSWER_HEAD_BYTES;
 use bytes::Bytes;
 use synod_engine::kv::State;
 use synod_proto::kv::query::PAGE_BYTES;
-use synod_proto::kv::{Action, ActionAnswer, KeyChange, Op};
+use synod_proto::kv::{Action, ActionAnswer, KeyChange, Op, Subject};
 use synod_proto::wire::{Outcome, Reply, RequestOp, Served, nodes};
 
 /// The memory that `op` reserves for its reply. Without a `state`, values count only when they arrive. So do
@@ -16,16 +16,14 @@ pub(crate) fn expected_bytes(op: &RequestOp, state: Option<&State>) -> usize {
     let value_bytes = |key: &[u8]| state.map_or(0, |state| state.value_bytes(key));
     let payload_bytes = match op {
         RequestOp::Get { key } | RequestOp::GetStale { key, .. } => value_bytes(key),
-        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => match op {
-            Op::Put { key, if_absent, want_previous, .. } if *if_absent || *want_previous => value_bytes(key),
-            Op::Del { key, want_previous: true } => value_bytes(key),
-            Op::Cas { key, .. } => value_bytes(key), // if it does not match
-            Op::Txn(txn) if txn.actions().any(|action| matches!(action, Action::Get { .. })) => {
+        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => match op.describe() {
+            Subject::Key { key, returns_value: true, .. } => value_bytes(key),
+            Subject::Txn(txn) if txn.actions().any(|action| matches!(action, Action::Get { .. })) => {
                 state.map_or(0, |state| state.present_reply_bytes(op))
             }
-            Op::Txn(txn) => txn.actions().count() * size_of::<ActionAnswer>(),
-            Op::Put { .. } | Op::Del { .. } | Op::Open | Op::Close | Op::Load(_) => 0,
-            Op::Program(_) | Op::Effects(_) | Op::Settle => 0,
+            Subject::Txn(txn) => txn.actions().count() * size_of::<ActionAnswer>(),
+            Subject::Session { .. } | Subject::Replies | Subject::Key { .. } | Subject::Collection { .. } => 0,
+            Subject::Program(_) | Subject::Effects(_) => 0,
         },
         RequestOp::Nodes | RequestOp::Init(_) => nodes::LIST_BYTES_MAX,
         RequestOp::Members(_) => synod_proto::wire::members::VIEW_BYTES_MAX,

@@ -11,7 +11,7 @@
 
 use crate::access::Right;
 use synod_proto::kv::txn::{Description, Operation};
-use synod_proto::kv::{Action, Answer, Condition, LeaseQuery, Op, Query, Txn, lock};
+use synod_proto::kv::{Action, Answer, Condition, LeaseQuery, Op, Query, Subject, Txn, lock};
 use synod_proto::wire::{Outcome, RequestOp, Served};
 use synod_redis::leader_load;
 
@@ -96,21 +96,19 @@ fn of_query<'a, E>(query: &'a Query, check: &mut dyn FnMut(Right<'a>) -> Result<
 
 /// Calls `check` with each right that a write needs, and stops at the first refusal.
 fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
-    match op {
+    match op.describe() {
         // The answer to a settled write may show a value.
-        Op::Open | Op::Settle => check(Right::WriteSome),
+        Subject::Session { opens: true } | Subject::Replies => check(Right::WriteSome),
         // Closing a session names no key. A program carries its user's grants, and checks them at each access.
-        Op::Close | Op::Program(_) | Op::Effects(_) => Ok(()),
-        Op::Load(load) => {
-            check(Right::Write(&load.key))?;
+        Subject::Session { opens: false } | Subject::Program(_) | Subject::Effects(_) => Ok(()),
+        Subject::Key { key, value: _, expected: _, returns_value: _ } => check(Right::Write(key)),
+        Subject::Collection { key, ttl: _, has_field_ttls: _, elements: _ } => {
+            check(Right::Write(key))?;
             // A load that moves a key also removes its source.
+            let Op::Load(load) = op else { return Ok(()) };
             leader_load::source(load).map_or(Ok(()), |(key, _)| check(Right::Write(key)))
         }
-        Op::Put { key, value: _, if_absent: _, want_previous: _ }
-        | Op::Del { key, want_previous: _ }
-        | Op::Cas { key, expect: _, value: _, want_previous: _ } => check(Right::Write(key)),
-        Op::Txn(txn) => {
-            let Txn { conditions, then, otherwise } = &**txn;
+        Subject::Txn(Txn { conditions, then, otherwise }) => {
             // A condition needs the right to read its key, because the answer shows whether it holds.
             for Condition { key, test: _ } in conditions {
                 check(Right::Read(key))?;

@@ -6,7 +6,7 @@ use super::author::Author;
 use super::effect::Effects;
 use super::elements::{ElementPage, Load};
 use super::query::Page;
-use super::txn::{Action, Test, Txn, TxnAnswer};
+use super::txn::{Test, Txn, TxnAnswer};
 use crate::versions::Capability;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -368,95 +368,9 @@ impl Op {
                     }
                 }
             }
-            Op::Open
-            | Op::Close
-            | Op::Settle
-            | Op::Put { .. }
-            | Op::Del { .. }
-            | Op::Cas { .. }
-            | Op::Load(_)
-            | Op::Program(_)
-            | Op::Effects(_) => {}
+            _ => {}
         }
         false
-    }
-}
-
-impl<B> Op<B> {
-    /// Whether the operation may store new data. It is false for renewals, and for operations that help to free a full
-    /// disk or quota. It is also false for a program, because the leader decides for each of its units when that runs.
-    pub fn adds_data(&self) -> bool {
-        match self {
-            Op::Put { .. } | Op::Cas { .. } | Op::Load(_) => true,
-            Op::Txn(txn) => txn.adds_data(),
-            Op::Open | Op::Close | Op::Del { .. } | Op::Settle | Op::Program(_) | Op::Effects(_) => false,
-        }
-    }
-
-    /// Whether it has a write number. The others begin and end a session.
-    pub(crate) fn is_numbered(&self) -> bool {
-        match self {
-            Op::Open | Op::Close => false,
-            Op::Settle
-            | Op::Put { .. }
-            | Op::Del { .. }
-            | Op::Cas { .. }
-            | Op::Txn(_)
-            | Op::Load(_)
-            | Op::Program(_)
-            | Op::Effects(_) => true,
-        }
-    }
-
-    /// The key of the operation, if it has one. For a transaction, this is the key of the first action in `then`.
-    pub fn key(&self) -> Option<&B> {
-        match self {
-            Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) => None,
-            Op::Put { key, .. } | Op::Del { key, .. } | Op::Cas { key, .. } => Some(key),
-            Op::Load(load) => Some(&load.key),
-            Op::Txn(txn) => txn.then.first().map(Action::key),
-        }
-    }
-
-    /// Every key that the operation tests, reads or writes. A key may occur more than once. The keys of a program are
-    /// not included.
-    pub fn keys(&self) -> impl Iterator<Item = &B> {
-        let (single, txn) = match self {
-            Op::Txn(txn) => (None, Some(txn)),
-            Op::Open
-            | Op::Close
-            | Op::Settle
-            | Op::Put { .. }
-            | Op::Del { .. }
-            | Op::Cas { .. }
-            | Op::Load(_)
-            | Op::Program(_)
-            | Op::Effects(_) => (self.key(), None),
-        };
-
-        let of_txn = txn.into_iter().flat_map(|txn| {
-            // The condition or action of a lease names the lease's id in place of a key.
-            let tested = txn.conditions.iter().filter(|condition| !matches!(condition.test, Test::Lease));
-            let used = txn.actions().filter(|action| action.has_key()).map(Action::key);
-            tested.map(|condition| &condition.key).chain(used)
-        });
-        single.into_iter().chain(of_txn)
-    }
-
-    /// The operation's name in logs, scripts and summaries.
-    pub fn name(&self) -> &'static str {
-        match self {
-            Op::Open => "open",
-            Op::Close => "close",
-            Op::Put { .. } => "put",
-            Op::Del { .. } => "del",
-            Op::Cas { .. } => "cas",
-            Op::Txn(_) => "txn",
-            Op::Settle => "settle",
-            Op::Program(_) => "program",
-            Op::Effects(_) => "effects",
-            Op::Load(_) => "load",
-        }
     }
 }
 

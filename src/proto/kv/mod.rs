@@ -3,6 +3,7 @@
 //! * [`command`]: single writes, and what log entries contain. [`txn`]: transactions. [`query`]: reads of several keys.
 //! * [`effect`]: what programs change. [`elements`]: export and import of collections. [`lease`]: one TTL for
 //!   many keys. [`lock`]: the keys of locks. [`typed`]: values with their types. [`history`]: old values.
+//! * `subject`: the description of each write, from which its cost and its rights follow.
 //! * [`author`]: the user of a write. [`details`]: the time and user of a change. [`moment`]: times in the history.
 //!
 //! Not here: their effect on the state (`synod_engine::kv`).
@@ -20,6 +21,7 @@ pub mod lease;
 pub mod lock;
 pub mod moment;
 pub mod query;
+mod subject;
 pub mod txn;
 pub mod typed;
 mod value;
@@ -37,5 +39,7 @@ pub use history::Transition;
 pub use lease::{LeaseInfo, LeaseQuery};
 pub use moment::{Moment, Point};
 pub use query::{Entry, KeyChange, KeyChanges, Page, Query, Range, RangeContent};
+#[doc(hidden)]
+pub use subject::Subject;
 pub use txn::{Action, ActionAnswer, ActionError, Comparison, Condition, Test, Ttl, Txn, TxnAnswer};
 pub use typed::TypedValue;

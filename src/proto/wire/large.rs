@@ -11,7 +11,7 @@ use crate::kv::command::SMALL_VALUE_BYTES_MAX;
 use crate::kv::effect::PROGRAM_BYTES_MAX;
 use crate::kv::elements::{SMALL_ELEMENTS_BYTES_MAX, elements_bytes};
 use crate::kv::txn::SMALL_TXN_BYTES_MAX;
-use crate::kv::{Answer, Expect, Op, Test};
+use crate::kv::{Answer, Op, Subject, Test};
 use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::LogTime;
@@ -24,12 +24,17 @@ impl RequestOp {
     #[inline]
     pub fn is_large(&self) -> bool {
         let is_large = |value: &Bytes| value.len() > SMALL_VALUE_BYTES_MAX;
-        match (self, self.write()) {
-            (RequestOp::ReadProgram(program), _) | (_, Some(Op::Program(program))) => program.len() > PROGRAM_BYTES_MAX,
-            (_, Some(Op::Cas { expect: Expect::Value(old), .. })) if is_large(old) => true,
-            (_, Some(Op::Put { value, .. } | Op::Cas { value, .. })) => is_large(value),
-            (_, Some(Op::Load(load))) => elements_bytes(&load.elements) > SMALL_ELEMENTS_BYTES_MAX,
-            (_, Some(Op::Txn(txn))) => {
+        let subject = match self {
+            RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => op.describe(),
+            RequestOp::ReadProgram(program) => Subject::Program(program),
+            _ => return false,
+        };
+
+        match subject {
+            Subject::Program(program) => program.len() > PROGRAM_BYTES_MAX,
+            Subject::Key { value, expected, .. } => value.is_some_and(is_large) || expected.is_some_and(is_large),
+            Subject::Collection { elements, .. } => elements_bytes(elements) > SMALL_ELEMENTS_BYTES_MAX,
+            Subject::Txn(txn) => {
                 let bytes = super::txn::txn_bytes(txn);
                 if bytes > SMALL_TXN_BYTES_MAX {
                     return true;
@@ -42,7 +47,7 @@ impl RequestOp {
                 let tests_large_value = tests.any(|test| matches!(test, Test::Value(value) if is_large(value)));
                 tests_large_value || txn.actions().any(|action| action.value().is_some_and(is_large))
             }
-            (_, Some(Op::Open | Op::Close | Op::Del { .. } | Op::Settle | Op::Effects(_)) | None) => false,
+            Subject::Session { .. } | Subject::Replies | Subject::Effects(_) => false,
         }
     }
 

@@ -8,8 +8,8 @@
 //! and scripts write the logs of old releases. A write must not put into such a log what its format cannot hold.
 
 use super::request::{Request, RequestOp};
-use crate::kv::Op;
 use crate::kv::elements::{ELEMENTS_BYTES_MAX, elements_bytes};
+use crate::kv::{Op, Subject};
 use crate::versions::Capability;
 
 impl Request {
@@ -44,12 +44,14 @@ impl RequestOp {
 
 #[inline]
 fn of_write(op: &Op) -> Capability {
-    match op {
-        Op::Open | Op::Close | Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } | Op::Settle => Capability::Basics,
-        Op::Txn(txn) => txn.needs(),
-        Op::Load(load) if elements_bytes(&load.elements) > ELEMENTS_BYTES_MAX => Capability::IndexedLoads,
-        Op::Load(_) => Capability::Collections,
-        Op::Program(_) | Op::Effects(_) => Capability::Programs,
+    match op.describe() {
+        Subject::Session { .. } | Subject::Replies | Subject::Key { .. } => Capability::Basics,
+        Subject::Txn(txn) => txn.needs(),
+        Subject::Collection { elements, .. } if elements_bytes(elements) > ELEMENTS_BYTES_MAX => {
+            Capability::IndexedLoads
+        }
+        Subject::Collection { .. } => Capability::Collections,
+        Subject::Program(_) | Subject::Effects(_) => Capability::Programs,
     }
 }
 

@@ -12,7 +12,7 @@ use crate::kv::elements::{ELEMENTS_BYTES_MAX, ELEMENTS_MAX, elements_bytes};
 use crate::kv::query::KEYS_MAX;
 use crate::kv::txn::{ACTIONS_MAX, Description, Operation, TTL_MS_MAX, TXN_BYTES_MAX};
 use crate::kv::{
-    Done, Expect, KeyChanges, LeaseQuery, Op, Query, Range, SessionRef, Test, Ttl, Txn, Versioned, Writer,
+    Done, KeyChanges, LeaseQuery, Op, Query, Range, SessionRef, Subject, Test, Ttl, Txn, Versioned, Writer,
 };
 use bytes::Bytes;
 use std::sync::Arc;
@@ -338,7 +338,8 @@ impl Request {
     /// Checks the fields that identify a write.
     fn check_client(&self, valid_until: LogTime, op: &Op) -> Result<(), (Code, String)> {
         let is_named = self.session.id != 0 && valid_until.0 > 0;
-        let has_valid_number = op.is_numbered() && self.number >= 1 && self.low <= self.number;
+        let is_numbered = !matches!(op.describe(), Subject::Session { .. });
+        let has_valid_number = is_numbered && self.number >= 1 && self.low <= self.number;
         if !is_named || !has_valid_number {
             let words = "a client must send its id, a number, a low mark up to it, and a time limit";
             return Err((Code::BadRequest, format!("{}: {words}", op.name())));
@@ -487,39 +488,32 @@ fn check_ttl(ttl: Ttl) -> Result<(), (Code, String)> {
 }
 
 fn check_op(op: &Op) -> Result<(), (Code, String)> {
-    match op {
-        Op::Open | Op::Close | Op::Settle => Ok(()),
-        Op::Txn(txn) => check_txn(txn),
-        Op::Load(load) => {
-            check_key(&load.key)?;
-            check_ttl(load.ttl)?;
-            check_count("elements", load.elements.len(), ELEMENTS_MAX)?;
+    match op.describe() {
+        Subject::Session { .. } | Subject::Replies => Ok(()),
+        Subject::Key { key, value, expected, .. } => {
+            check_key(key)?;
+            expected.map_or(Ok(()), check_value)?;
+            value.map_or(Ok(()), check_value)
+        }
+        Subject::Collection { key, ttl, elements, .. } => {
+            check_key(key)?;
+            check_ttl(ttl)?;
+            check_count("elements", elements.len(), ELEMENTS_MAX)?;
 
             // A load of exactly two elements may exceed the total limit, as long as each is within its own. Even the
             // largest element can thus be sent together with its index element.
-            let bytes = elements_bytes(&load.elements);
-            if load.elements.len() == 2 && bytes > ELEMENTS_BYTES_MAX {
-                for element in load.elements.chunks(1) {
+            let bytes = elements_bytes(elements);
+            if elements.len() == 2 && bytes > ELEMENTS_BYTES_MAX {
+                for element in elements.chunks(1) {
                     check_count("bytes of an element", elements_bytes(element), ELEMENT_BYTES_MAX)?;
                 }
                 return Ok(());
             }
             check_count("bytes of elements", bytes, ELEMENTS_BYTES_MAX)
         }
-        Op::Program(program) => check_program(program),
-        Op::Effects(_) => Err((Code::BadRequest, "only a leader creates effects".into())),
-        Op::Put { key, value, .. } => {
-            check_key(key)?;
-            check_value(value)
-        }
-        Op::Del { key, .. } => check_key(key),
-        Op::Cas { key, expect, value, .. } => {
-            check_key(key)?;
-            if let Expect::Value(old) = expect {
-                check_value(old)?;
-            }
-            check_value(value)
-        }
+        Subject::Txn(txn) => check_txn(txn),
+        Subject::Program(program) => check_program(program),
+        Subject::Effects(_) => Err((Code::BadRequest, "only a leader creates effects".into())),
     }
 }
 

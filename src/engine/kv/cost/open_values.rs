@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
-use synod_proto::kv::Effect;
 use synod_proto::kv::command::{Op, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX};
 use synod_proto::kv::txn::{Action, Description, Operation, Written};
+use synod_proto::kv::{Effect, Subject};
 
 /// Shorter values are not tracked per key. That would slow most writes, and tighten the bound only a little.
 const NOTED_BYTES_MIN: usize = 64;
@@ -37,9 +37,9 @@ impl OpenValues {
     /// Adds a write to the group: for each of its keys, the longest value that it may store and the bytes that it may
     /// append.
     pub(crate) fn note(&mut self, op: &Op) {
-        match op {
-            Op::Put { key, value, .. } | Op::Cas { key, value, .. } => self.add(key, value.len(), 0),
-            Op::Txn(txn) => {
+        match op.describe() {
+            Subject::Key { key, value: Some(value), .. } => self.add(key, value.len(), 0),
+            Subject::Txn(txn) => {
                 for action in txn.actions() {
                     let bytes = written_bytes_max(action).unwrap_or(0);
                     match action.describe().operation {
@@ -54,8 +54,8 @@ impl OpenValues {
                     }
                 }
             }
-            Op::Effects(effects) if !effects.may_touch_strings => {}
-            Op::Effects(effects) => {
+            Subject::Effects(effects) if !effects.may_touch_strings => {}
+            Subject::Effects(effects) => {
                 for effect in effects.iter() {
                     match effect {
                         Effect::Put { key, value, .. } => self.add(key, value.len(), 0),
@@ -74,7 +74,11 @@ impl OpenValues {
                     }
                 }
             }
-            Op::Open | Op::Close | Op::Settle | Op::Del { .. } | Op::Load(_) | Op::Program(_) => {}
+            Subject::Session { .. }
+            | Subject::Replies
+            | Subject::Key { .. }
+            | Subject::Collection { .. }
+            | Subject::Program(_) => {}
         }
     }
 

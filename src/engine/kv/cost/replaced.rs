@@ -10,6 +10,7 @@ use crate::kv::state::State;
 use crate::kv::tables::ordered_map::Keyed;
 use std::collections::BTreeSet;
 use synod_paxos::LogTime;
+use synod_proto::kv::Subject;
 use synod_proto::kv::command::{Command, Op};
 use synod_proto::kv::effect::{Deadline, Effect};
 use synod_proto::kv::txn::{Action, Ttl};
@@ -39,20 +40,19 @@ impl ReplacedKeys {
 
     /// Adds a write to the group.
     pub(crate) fn note(&mut self, op: &Op<impl AsRef<[u8]>>, state: &State) {
-        match op {
-            Op::Put { key, .. } | Op::Del { key, .. } | Op::Cas { key, .. } => self.add(key.as_ref()),
-            Op::Load(load) => self.add(load.key.as_ref()),
-            Op::Txn(txn) => {
+        match op.describe() {
+            Subject::Key { key, .. } | Subject::Collection { key, .. } => self.add(key.as_ref()),
+            Subject::Txn(txn) => {
                 for action in txn.actions() {
                     self.note_action(action);
                 }
             }
-            Op::Effects(effects) => {
+            Subject::Effects(effects) => {
                 for effect in effects.iter() {
                     self.note_effect(effect, state);
                 }
             }
-            Op::Open | Op::Close | Op::Settle | Op::Program(_) => {}
+            Subject::Session { .. } | Subject::Replies | Subject::Program(_) => {}
         }
     }
 

@@ -12,6 +12,7 @@ use crate::kv::data::stored::Stored;
 use crate::kv::state::State;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
+use synod_proto::kv::Subject;
 use synod_proto::kv::command::Op;
 use synod_proto::kv::effect::Effect;
 use synod_proto::kv::txn::Action;
@@ -47,17 +48,14 @@ impl State {
         open: impl Fn(&[u8]) -> OpenLength,
         is_replaced: impl Fn(&Stored) -> bool,
     ) -> usize {
-        match op {
-            Op::Effects(effects) if !effects.may_touch_strings => 0,
-            Op::Txn(_) | Op::Effects(_) => self.rebuilt_by_edits(op, Measure::Work, open, is_replaced),
-            Op::Open
-            | Op::Close
-            | Op::Settle
-            | Op::Put { .. }
-            | Op::Del { .. }
-            | Op::Cas { .. }
-            | Op::Load(_)
-            | Op::Program(_) => 0,
+        match op.describe() {
+            Subject::Effects(effects) if !effects.may_touch_strings => 0,
+            Subject::Txn(_) | Subject::Effects(_) => self.rebuilt_by_edits(op, Measure::Work, open, is_replaced),
+            Subject::Session { .. }
+            | Subject::Replies
+            | Subject::Key { .. }
+            | Subject::Collection { .. }
+            | Subject::Program(_) => 0,
         }
     }
 

@@ -32,6 +32,7 @@ use crate::limits::OVERLAY_BYTES;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 use synod_paxos::Slot;
+use synod_proto::kv::Subject;
 use synod_proto::kv::command::Op;
 use synod_proto::kv::txn::{Action, Operation};
 use synod_proto::wire::effect::EffectWriter;
@@ -126,15 +127,14 @@ impl Overlay {
 
     /// `programs-wait-for-native-writes`: marks the keys that `op`, which is proposed in `slot`, may change.
     pub fn mark(&mut self, slot: Slot, op: &Op<impl AsRef<[u8]>>) {
-        match op {
-            Op::Put { key, .. } | Op::Del { key, .. } | Op::Cas { key, .. } => self.mark_key(slot, key.as_ref()),
-            Op::Load(load) => self.mark_key(slot, load.key.as_ref()),
-            Op::Txn(txn) => {
+        match op.describe() {
+            Subject::Key { key, .. } | Subject::Collection { key, .. } => self.mark_key(slot, key.as_ref()),
+            Subject::Txn(txn) => {
                 for action in txn.actions() {
                     self.mark_action(slot, action);
                 }
             }
-            Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) => {}
+            Subject::Session { .. } | Subject::Replies | Subject::Program(_) | Subject::Effects(_) => {}
         }
     }
 

@@ -28,15 +28,7 @@ impl State {
                     Op::Txn(txn) => &txn.otherwise[..],
                     // Only a settle can also get this answer, and it names no keys from which a value could be
                     // restored.
-                    Op::Open
-                    | Op::Close
-                    | Op::Settle
-                    | Op::Put { .. }
-                    | Op::Del { .. }
-                    | Op::Cas { .. }
-                    | Op::Load(_)
-                    | Op::Program(_)
-                    | Op::Effects(_) => &[],
+                    _ => &[],
                 };
 
                 let mut bytes = 0;

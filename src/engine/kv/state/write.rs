@@ -15,10 +15,10 @@ use crate::kv::store::single::Change;
 use crate::kv::store::txn::changes::Changes;
 use synod_paxos::ids::LogTime;
 use synod_paxos::rules::Rules;
-use synod_proto::kv::UserNumber;
 use synod_proto::kv::command::{Answer, Applied, Command, Done, Op, Refusal, Writer};
 use synod_proto::kv::effect::{Effect, Effects};
 use synod_proto::kv::elements::Load;
+use synod_proto::kv::{Subject, UserNumber};
 use synod_proto::versions::Capability;
 
 impl State {
@@ -47,11 +47,9 @@ impl State {
                 Applied::Done(Done { slot: at.slot, revision: self.store.revision(), answer: Answer::Closed })
             }
             (Op::Close, Writer::Client { .. }) => Applied::Refused(Refusal::SessionExpired),
-            (Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } | Op::Txn(_) | Op::Settle | Op::Load(_), _) => {
-                return self.write(command, author, at, clock);
-            }
             (Op::Effects(effects), _) => self.run_effects(command, later, author, effects, at, clock),
             (Op::Program(_), _) => unreachable!("no entry decodes to a program"),
+            _ => return self.write(command, author, at, clock),
         };
         (effect, None)
     }
@@ -206,12 +204,9 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
                 let (answer, changes) = store.decide_txn(txn, clock, None)?;
                 Ok((Answer::Txn(answer), PendingChange::Many(changes)))
             }
-            Op::Put { .. } | Op::Del { .. } | Op::Cas { .. } => {
+            _ => {
                 let (answer, change) = store.decide(op)?;
                 Ok((answer, PendingChange::One(change)))
-            }
-            Op::Open | Op::Close | Op::Program(_) | Op::Effects(_) => {
-                unreachable!("{} is not decided by the store", op.name())
             }
         }
     }
@@ -287,25 +282,22 @@ fn expire_keys_of<B: AsRef<[u8]>>(op: &Op<B>, store: &mut Store, now: LogTime, d
         keys += store.expire_key(key.as_ref(), now, digest).map_or(0, |expired| expired.keys);
     }
 
-    match op {
-        Op::Effects(effects) => {
+    match op.describe() {
+        Subject::Effects(effects) => {
             for key in effects.iter().filter_map(|effect| effect.changed_key()) {
                 keys += store.expire_key(key, now, digest).map_or(0, |expired| expired.keys);
             }
         }
-        Op::Txn(txn) => {
+        Subject::Txn(txn) => {
             for id in txn.leases() {
                 keys += store.expire_lease(id.as_ref(), now, digest).map_or(0, |expired| expired.keys);
             }
         }
-        Op::Open
-        | Op::Close
-        | Op::Settle
-        | Op::Put { .. }
-        | Op::Del { .. }
-        | Op::Cas { .. }
-        | Op::Load(_)
-        | Op::Program(_) => {}
+        Subject::Session { .. }
+        | Subject::Replies
+        | Subject::Key { .. }
+        | Subject::Collection { .. }
+        | Subject::Program(_) => {}
     }
     keys
 }

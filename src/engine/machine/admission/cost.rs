@@ -27,6 +27,7 @@ use crate::machine::refusals::{not_done, refuse, refuse_for};
 use crate::program::{Allowance, Stop};
 use std::cell::Cell;
 use synod_paxos::Replica;
+use synod_proto::kv::Subject;
 use synod_proto::wire::body::BODY_BYTES_MAX;
 use synod_proto::wire::{Code, Outcome, RefusalCause};
 
@@ -132,10 +133,10 @@ impl Admission<'_> {
         // whole value, in case its key is deleted just before. That is rare, and the reserve covers it.
         let replaces = |key: &[u8], value: &[u8]| self.quota.state.value_bytes(key) >= value.len().max(1);
         let is_replacement = |action: &Action| matches!(action, Action::Put { key, value, .. } if replaces(key, value));
-        let allowance = match &command.op {
-            Op::Txn(txn) if lock::marks_as_kept(txn) || lock::adds_only_locks(txn) => Allowance::Reserve,
-            Op::Txn(txn) if txn.actions().all(is_replacement) => Allowance::Reserve,
-            Op::Put { key, value, .. } | Op::Cas { key, value, .. } if replaces(key, value) => Allowance::Reserve,
+        let allowance = match command.op.describe() {
+            Subject::Txn(txn) if lock::marks_as_kept(txn) || lock::adds_only_locks(txn) => Allowance::Reserve,
+            Subject::Txn(txn) if txn.actions().all(is_replacement) => Allowance::Reserve,
+            Subject::Key { key, value: Some(value), .. } if replaces(key, value) => Allowance::Reserve,
             _ => allowance,
         };
 

@@ -4,12 +4,13 @@ use super::attempt::{Attempt, Connection};
 use super::reply::Requester;
 use crate::kv::effect::PROGRAM_BYTES_MAX;
 use crate::kv::elements::elements_bytes;
-use crate::kv::{Author, Command, Expect, LeaseQuery, Op, Query};
+use crate::kv::{Author, Command, LeaseQuery, Op, Query};
 use crate::machine::io::OWN_CONNECTION;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Duration;
 use synod_paxos::time::Time;
+use synod_proto::kv::Subject;
 use synod_proto::wire::{Request, RequestOp};
 
 /// The longest time for which short writes pass the first long one.
@@ -240,16 +241,15 @@ fn query_bytes(query: &Query) -> usize {
 }
 
 fn op_bytes(op: &Op) -> usize {
-    match op {
-        Op::Open | Op::Close | Op::Settle => 0,
-        Op::Txn(txn) => txn.memory_bytes(),
-        Op::Program(program) => program.len(),
-        Op::Effects(directives) => directives.encoded_bytes(),
-        Op::Load(load) => load.key.len() + elements_bytes(&load.elements) + size_of_val(load.elements.as_slice()),
-        Op::Put { key, value, .. } => key.len() + value.len(),
-        Op::Del { key, .. } => key.len(),
-        Op::Cas { key, expect: Expect::Value(old), value, .. } => key.len() + old.len() + value.len(),
-        Op::Cas { key, expect: Expect::Version(_), value, .. } => key.len() + value.len(),
+    match op.describe() {
+        Subject::Session { .. } | Subject::Replies => 0,
+        Subject::Key { key, value, expected, .. } => {
+            key.len() + value.map_or(0, Bytes::len) + expected.map_or(0, Bytes::len)
+        }
+        Subject::Collection { key, elements, .. } => key.len() + elements_bytes(elements) + size_of_val(elements),
+        Subject::Txn(txn) => txn.memory_bytes(),
+        Subject::Program(program) => program.len(),
+        Subject::Effects(effects) => effects.encoded_bytes(),
     }
 }
 
