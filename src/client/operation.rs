@@ -8,9 +8,8 @@ use super::options::HANDOVER_TIME;
 use super::outcome::{Cause, End, Failure};
 use super::write_id::WriteId;
 use std::time::Duration;
-use synod_paxos::Slot;
 use synod_paxos::time::Time;
-use synod_proto::kv::{KeyChanges, Op, SessionRef};
+use synod_proto::kv::{KeyChanges, Op};
 use synod_proto::wire::{Code, Request, RequestOp};
 
 /// A write in doubt is settled in the last quarter of its time.
@@ -178,24 +177,21 @@ impl Operation {
 
     /// The request of an attempt sent at `now`.
     pub(super) fn request(&self, now: Time, low: u64) -> Request {
-        let (id, number) = self.name.map(|name| (name.client, name.number)).unwrap_or_default();
-        let session = SessionRef { id, opened: Slot::ZERO };
-        Request { deadline_ms: self.deadline_ms(now), session, number, low, op: self.request_op(now) }
+        let deadline_ms = self.deadline_ms(now);
+        let op = self.request_op(now);
+        match self.name {
+            Some(name) => Request { deadline_ms, writer: name.writer(), number: name.number, low, op },
+            None => Request { deadline_ms, ..Request::without_session(op) },
+        }
     }
 
     /// The operation to put into the request. Near its deadline, a write that is in doubt is replaced by a `settle`.
     /// That succeeds even where the write itself would be refused, and either answer makes the outcome certain.
     fn request_op(&self, now: Time) -> RequestOp {
-        match (&self.op, self.name.map(|name| name.valid_until)) {
-            (RequestOp::Write(op), Some(valid_until)) => RequestOp::WriteOnce {
-                valid_until,
-                op: if self.settles_at().is_some_and(|at| now >= at) {
-                    Op::Settle
-                } else {
-                    op.clone()
-                },
-            },
-            (op, _) => op.clone(),
+        if self.settles_at().is_some_and(|at| now >= at) {
+            RequestOp::Write(Op::Settle)
+        } else {
+            self.op.clone()
         }
     }
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 use synod_paxos::LogTime;
+use synod_proto::kv::Writer;
 
 /// What identifies a write. Its text is the token of `synod settle`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +16,14 @@ pub struct WriteId {
     pub number: u64,
     /// The log time until which the write may run.
     pub valid_until: LogTime,
+}
+
+impl WriteId {
+    /// The write's client and time limit, as requests and log entries have them.
+    #[inline]
+    pub fn writer(&self) -> Writer {
+        Writer::Client { id: self.client, valid_until: self.valid_until }
+    }
 }
 
 /// The text is not the name of a write.

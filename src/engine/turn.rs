@@ -510,7 +510,6 @@ impl<F: Files> Turn<F> {
         }
 
         let mut directives = std::mem::take(&mut self.directives);
-        let mut principal = Vec::new();
         for directive in directives.drain(..) {
             match directive {
                 // A stranded node changes no file again (`exit-keeps-data`).
@@ -522,14 +521,11 @@ impl<F: Files> Turn<F> {
                 Directive::Send { to, message } => env.send(to, 0, Frame::Paxos(message)),
                 Directive::SendRoster { to, founded, roster } => env.send(to, 0, Frame::Roster { founded, roster }),
                 Directive::SendProgress { to, progress } => env.send(to, 0, Frame::Progress(progress)),
-                // The author belongs to the `Forward` that follows.
-                Directive::AuthorOfForward(author) => principal = author.to_principal(),
                 Directive::SendFreeMemory { to, bytes, usage } => env.send(to, 0, Frame::FreeMemory { bytes, usage }),
                 Directive::SendPing { to, nonce } => env.send(to, 0, Frame::Ping { nonce }),
-                Directive::Forward { id, to, relay, request, heartbeat } => {
+                Directive::Forward { id, to, relay, request, heartbeat, author } => {
                     env.forwarded(id, to, relay);
-                    let principal = std::mem::take(&mut principal);
-                    env.send(to, relay, Frame::Forward { principal, request, heartbeat });
+                    env.send(to, relay, Frame::Forward { principal: author.to_principal(), request, heartbeat });
                 }
                 Directive::ForwardReply { to, relay, mut reply } => {
                     if matches!(reply.outcome, Outcome::NotDone { .. })

@@ -109,14 +109,15 @@ impl Context<'_> {
     #[inline]
     fn pass_on(&mut self, request_id: u64, request: Request) {
         let id = self.request_id(request_id);
-        if let Some(users) = &self.shared.users
+        let author = if let Some(users) = &self.shared.users
             && request.op.write().is_some()
             && let Some(user) = users.user(&self.client.identity)
         {
-            let author = Author::Name(user.name.as_str().into());
-            self.shared.inputs.push(Input::AuthorOfWrite { id, author }.into());
-        }
-        self.shared.inputs.push(Input::Client { id, request }.into());
+            Author::Name(user.name.as_str().into())
+        } else {
+            Author::NOBODY
+        };
+        self.shared.inputs.push(Input::Client { id, request, author }.into());
     }
 
     /// Admits a request that the gateway answers itself.

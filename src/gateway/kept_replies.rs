@@ -13,8 +13,8 @@
 use crate::reply_size::answer_bytes;
 use synod_engine::limits::RELEASE_VALID_UNTIL;
 use synod_engine::machine::SMALL_REPLY_BYTES;
-use synod_proto::kv::{Op, SessionRef};
-use synod_proto::wire::{Reply, Request, RequestOp};
+use synod_proto::kv::{Op, Writer};
+use synod_proto::wire::{Reply, Request};
 
 /// The request id of every release. Its refusal is expected, so it is neither delivered nor counted.
 pub(crate) const RELEASE_ID: u64 = u64::MAX;
@@ -36,7 +36,7 @@ pub enum Occasion {
 #[derive(Debug, Default)]
 pub(crate) struct KeptReplies {
     /// The client, and the number of its last write. `None`: nothing may be released.
-    last: Option<(SessionRef, u64)>,
+    last: Option<(u128, u64)>,
     /// Whether the reply to that write is awaited.
     is_awaited: bool,
     /// The size of the last reply to a write.
@@ -47,10 +47,10 @@ impl KeptReplies {
     /// An attempt is sent.
     pub(crate) fn on_request(&mut self, request: &Request) {
         // A settle may name the write of another client.
-        self.is_awaited = matches!(&request.op, RequestOp::WriteOnce { op, .. } if *op != Op::Settle)
-            && request.op.read_only_txn().is_none();
+        self.is_awaited =
+            request.op.write().is_some_and(|op| *op != Op::Settle) && request.op.read_only_txn().is_none();
         if self.is_awaited {
-            self.last = (request.low == request.number).then_some((request.session, request.number));
+            self.last = (request.low == request.number).then_some((request.writer.id(), request.number));
         }
     }
 
@@ -75,19 +75,11 @@ impl KeptReplies {
             Occasion::ShortConnectionCloses => is_large || self.is_awaited,
             Occasion::ConnectionCloses => true,
         };
-        let (session, last) = self.last.take_if(|_| is_due)?;
+        let (id, last) = self.last.take_if(|_| is_due)?;
         self.bytes = 0;
 
         // A settle request whose time limit has long passed serves as the release.
-        let valid_until = RELEASE_VALID_UNTIL;
-        let op = Op::Settle;
-        Some(Request {
-            deadline_ms: 0,
-            session,
-            number: last + 1,
-            low: last + 1,
-            op: RequestOp::WriteOnce { valid_until, op },
-        })
+        Some(Request::write(Writer::Client { id, valid_until: RELEASE_VALID_UNTIL }, last + 1, Op::Settle))
     }
 }
 
@@ -107,14 +99,7 @@ mod tests {
     const USERS: &str = "ann no-secret write=k\nbob no-secret write=k\n";
 
     fn write(number: u64, low: u64) -> Request {
-        let valid_until = LogTime(90_000);
-        let op = put("k", "a");
-        Request {
-            session: SessionRef { id: 7, ..SessionRef::default() },
-            number,
-            low,
-            ..Request::without_session(RequestOp::WriteOnce { valid_until, op })
-        }
+        Request { low, ..Request::write(Writer::Client { id: 7, valid_until: LogTime(90_000) }, number, put("k", "a")) }
     }
 
     fn answered(request: &Request, bytes: usize) -> KeptReplies {
@@ -128,7 +113,7 @@ mod tests {
     fn a_release_drops_the_replies_and_leaves_the_record_and_the_next_number() {
         let mut state = State::new();
         let apply = |state: &mut State, request: &Request| {
-            let writer = request.writer().unwrap();
+            let writer = request.writer;
             let op = request.op.write().unwrap().clone();
             let number = request.number;
             let low = request.low;
@@ -158,9 +143,7 @@ mod tests {
             bench.send(client, &frame::encode_to_bytes(&Frame::Request(write(1, 1)), 1));
             let inputs = std::mem::take(bench.gateway.inputs());
             match Vec::from_iter(inputs.iter().filter_map(TurnInput::as_machine))[..] {
-                [Input::AuthorOfWrite { id, author }, Input::Client { id: next, .. }] if id == next => {
-                    assert_eq!(*author, Author::Name(name.into()));
-                }
+                [Input::Client { author, .. }] => assert_eq!(*author, Author::Name(name.into())),
                 ref other => panic!("{other:?}"),
             }
         }

@@ -16,7 +16,7 @@ pub(crate) fn expected_bytes(op: &RequestOp, state: Option<&State>) -> usize {
     let value_bytes = |key: &[u8]| state.map_or(0, |state| state.value_bytes(key));
     let payload_bytes = match op {
         RequestOp::Get { key } | RequestOp::GetStale { key, .. } => value_bytes(key),
-        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => match op.describe() {
+        RequestOp::Write(op) => match op.describe() {
             Subject::Key { key, returns_value: true, .. } => value_bytes(key),
             Subject::Txn(txn) if txn.actions().any(|action| matches!(action, Action::Get { .. })) => {
                 state.map_or(0, |state| state.present_reply_bytes(op))

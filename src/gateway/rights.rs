@@ -19,7 +19,7 @@ use synod_redis::leader_load;
 pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
     check(Right::User)?;
     match op {
-        RequestOp::Write(op) | RequestOp::WriteOnce { op, valid_until: _ } => of_write(op, check),
+        RequestOp::Write(op) => of_write(op, check),
         RequestOp::Get { key }
         | RequestOp::GetStale { key, at_least: _ }
         | RequestOp::Elements { key, version: _, rank: _ } => check(Right::Read(key)),

@@ -172,7 +172,7 @@ impl Bench {
     /// Like `requests`, but returns whole requests, with the client id and the number of each write.
     pub(crate) fn whole_requests(&mut self) -> Vec<(RequestId, Request)> {
         let request = |input| match input {
-            TurnInput::Machine(Input::Client { id, request }) => Some((id, request)),
+            TurnInput::Machine(Input::Client { id, request, .. }) => Some((id, request)),
             _ => None,
         };
         self.gateway.inputs().drain(..).filter_map(request).collect()

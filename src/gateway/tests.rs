@@ -10,7 +10,7 @@ use bytes::Bytes;
 use std::time::Duration;
 use synod_engine::machine::{Input, Machine, QUEUE_WAIT_MAX};
 use synod_paxos::time::Time;
-use synod_proto::kv::{self, Op, Range, SessionRef, Txn};
+use synod_proto::kv::{self, Op, Range, Txn, Writer};
 use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp};
 
 const USERS: &str = "alice no-secret read\nbob no-secret\nroot no-secret admin\n";
@@ -91,7 +91,7 @@ fn near_the_memory_limit_the_next_client_completes_its_request_when_the_first_on
     let [first, second] = [(); 2].map(|()| bench.connect(Port::Binary, "alice"));
     bench.hold(7 << 20);
     for id in [first, second] {
-        bench.send(id, &request(1, echo(&"v".repeat(100_000)))[..100]);
+        bench.send(id, &request(1, RequestOp::Write(echo(&"v".repeat(100_000))))[..100]);
         assert_eq!(bench.gateway.read_allowance(id), None);
     }
     bench.pass(Duration::ZERO);
@@ -103,9 +103,9 @@ fn near_the_memory_limit_the_next_client_completes_its_request_when_the_first_on
 }
 
 /// A transaction that reads the value that it has written.
-fn echo(value: &str) -> RequestOp {
+fn echo(value: &str) -> Op {
     let txn = Txn::default().then([kv::Action::put("k", value.to_string()), kv::Action::get("k")]);
-    RequestOp::WriteOnce { valid_until: synod_paxos::LogTime(90_000), op: Op::Txn(Box::new(txn)) }
+    Op::Txn(Box::new(txn))
 }
 
 #[test]
@@ -118,8 +118,11 @@ fn a_write_waits_or_is_refused_only_if_its_real_reply_does_not_fit() {
         bench.hold(6 << 20);
         match port {
             Port::Binary => {
-                let session = SessionRef { id: 7, ..SessionRef::default() };
-                let write = Request { session, number: 1, low: 1, ..Request::without_session(echo(&value)) };
+                let write = Request::write(
+                    Writer::Client { id: 7, valid_until: synod_paxos::LogTime(90_000) },
+                    1,
+                    echo(&value),
+                );
                 bench.send(id, &synod_proto::wire::frame::encode_to_bytes(&Frame::Request(write), 1));
             }
             _ => bench.send(id, format!("txn put k {value}; get k\n").as_bytes()),

@@ -178,7 +178,7 @@ fn open_of(op: &RequestOp) -> Option<Open> {
             let argument = forms::of_query(&Query::Changes { range, after });
             (Function::Watch, Value::Null, argument)
         }
-        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => return open_of_write(op),
+        RequestOp::Write(op) => return open_of_write(op),
         RequestOp::GetStale { .. }
         | RequestOp::QueryStale { .. }
         | RequestOp::Status

@@ -7,8 +7,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use synod::client::Cause;
 use synod::client::blocking::{self, Cas};
-use synod::kv::{Action, Answer, Condition, Entry, Expect, Op, Range, SessionRef, Test, Ttl, Txn, TypedValue};
-use synod::paxos::{LogTime, Slot};
+use synod::kv::{Action, Answer, Condition, Entry, Expect, Op, Range, SessionRef, Test, Ttl, Txn, TypedValue, Writer};
+use synod::paxos::LogTime;
 use synod::wire::{Code, Outcome, RequestOp, Served};
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
@@ -103,7 +103,7 @@ fn a_cas_of_a_released_client_is_never_answered_as_a_put(cluster: &TestCluster) 
     let Some(Outcome::Done(Served::Nodes(nodes))) = raw.request(SessionRef::default(), 0, RequestOp::Nodes) else {
         panic!("no log time");
     };
-    let mut answer = |session, number, op| match raw.request(session, number, op).unwrap() {
+    let mut answer = |writer: Writer, number, op| match raw.request(writer, number, RequestOp::Write(op)).unwrap() {
         Outcome::Done(Served::Done(done)) => Ok(done.answer),
         Outcome::NotDone { code, .. } => Err(code),
         other => panic!("{other:?}"),
@@ -114,15 +114,13 @@ fn a_cas_of_a_released_client_is_never_answered_as_a_put(cluster: &TestCluster) 
         value: "v".into(),
         want_previous: false,
     };
-    let client = SessionRef { id: 1, opened: Slot::ZERO };
-    let valid_until = LogTime(nodes.log_time.0 + 60_000);
-    let once = |op| RequestOp::WriteOnce { valid_until, op };
+    let client = Writer::Client { id: 1, valid_until: LogTime(nodes.log_time.0 + 60_000) };
     for op in [cas("g", 0), cas("g", 0), Op::Settle] {
-        assert!(matches!(answer(client, 1, once(op)), Ok(Answer::Written { .. })));
+        assert!(matches!(answer(client, 1, op), Ok(Answer::Written { .. })));
     }
     for op in [cas("g", 0), cas("g", 0), Op::Settle] {
-        assert!(matches!(answer(client, 2, once(op)), Ok(Answer::CasFailed { current: Some(_) })));
+        assert!(matches!(answer(client, 2, op), Ok(Answer::CasFailed { current: Some(_) })));
     }
     // The node has turned the cas of version 0 into a put. Another cas under its number must not get the put's answer.
-    assert_eq!(answer(client, 2, once(cas("g", 1))), Err(Code::NumberReused));
+    assert_eq!(answer(client, 2, cas("g", 1)), Err(Code::NumberReused));
 }

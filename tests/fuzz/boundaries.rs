@@ -9,10 +9,11 @@ use bytes::{Bytes, BytesMut};
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
+use synod::kv::Writer;
 use synod::kv::command::VALUE_BYTES_MAX;
 use synod::kv::txn::TTL_MS_MAX;
 use synod::wire::frame::{self, FRAME_BYTES_MAX};
-use synod::wire::{Frame, FrameType, Outcome, Request, RequestOp};
+use synod::wire::{Frame, FrameType, Outcome, Request};
 use synod_engine::kv::testing::UNIX_MS;
 use synod_lab::cluster::local::REDIS_ADDRESS;
 
@@ -163,9 +164,8 @@ fn boundary_values_of_the_binary_port_are_applied_or_refused() {
 /// changed it.
 fn serve_binary(mut request: Request, original: &Request) -> bool {
     let mut store = Store::of_version(2);
-    if let (RequestOp::WriteOnce { valid_until, .. }, RequestOp::WriteOnce { valid_until: old, .. }) =
-        (&mut request.op, &original.op)
-        && valid_until == old
+    if let Writer::Client { valid_until, .. } = &mut request.writer
+        && Some(*valid_until) == original.writer.valid_until()
     {
         *valid_until = store.log.now;
     }

@@ -39,10 +39,8 @@ impl Store {
             return not_done(code, &detail);
         }
         transmit(&Frame::Request(request.clone()));
-        let outcome = match &request.op {
-            RequestOp::WriteOnce { valid_until, .. } if valid_until.0 > self.log.now.0 + VALID_MS_REFUSED => {
-                not_done(Code::TooEarly, "")
-            }
+        let outcome = match request.writer.valid_until() {
+            Some(valid_until) if valid_until.0 > self.log.now.0 + VALID_MS_REFUSED => not_done(Code::TooEarly, ""),
             _ => self.log.answer(&request),
         };
         let sent = outcome.clone();

@@ -5,7 +5,7 @@ use crate::support::examples::examples;
 use byteorder::{BigEndian, ByteOrder};
 use bytes::{Bytes, BytesMut};
 use synod::kv::{Action, EntryContent, Op, Ttl};
-use synod::paxos::{Ballot, Entry, EntryKind, Incarnation, LogTime, Message, NodeId, Slot, Start};
+use synod::paxos::{Ballot, Entry, EntryKind, Incarnation, Message, NodeId, Slot, Start};
 use synod::wire::bytes::COUNT_MAX;
 use synod::wire::frame::{self, FRAME_BYTES_MAX, FrameType, HEADER_BYTES, HELLO_BYTES_MAX, Header};
 use synod::wire::hello::Base;
@@ -142,7 +142,7 @@ fn fuzzed_bodies_of_writes_and_replies_in_parts_are_decoded_or_refused() {
     };
     fuzz(&Target::new("parts", frames().iter().filter_map(skipped).collect(), 5_000), |input| {
         let bytes = Bytes::copy_from_slice(input);
-        let named = WriteBody { valid_until: LogTime(1), is_program: false, length: 0, crc: 0 };
+        let named = WriteBody { is_program: false, length: 0, crc: 0 };
         let write = named.decode(&bytes);
         // Open and Close are skipped, because they exist only in sessions.
         if let Some(write) = write.as_ref().ok().filter(|write| !matches!(write.write(), Some(Op::Open | Op::Close))) {

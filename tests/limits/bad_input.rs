@@ -9,7 +9,7 @@ use std::io::Write;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use synod::kv::{Op, SessionRef};
+use synod::kv::{Op, SessionRef, Writer};
 use synod::paxos::{LogTime, Slot};
 use synod::wire::{Code, Frame, Outcome, RequestOp, frame};
 
@@ -29,24 +29,25 @@ fn requests_over_their_limits_are_refused_before_they_are_proposed() {
     let cluster = start_cluster(1, &[]);
     let mut raw = RawClient::connect(&cluster.addresses()[0]);
     let get = |key: Vec<u8>| RequestOp::Get { key: Bytes::from(key) };
-    let session = SessionRef { id: 9, opened: Slot::ZERO };
+    let client = |id| Writer::Client { id, valid_until: LogTime(60_000) };
+    let session = |id| Writer::from(SessionRef { id, opened: Slot::ZERO });
     let put = |key: Vec<u8>, bytes: usize| {
         let key = Bytes::from(key);
         let value = Bytes::from(vec![b'v'; bytes]);
         let op = Op::Put { key, value, if_absent: false, want_previous: false };
-        RequestOp::WriteOnce { valid_until: LogTime(60_000), op }
+        RequestOp::Write(op)
     };
     // Each request, and the code with which it must be refused.
     let table = [
-        ("an empty key", SessionRef::default(), 0, get(Vec::new()), Code::BadRequest),
-        ("a key too long", SessionRef::default(), 0, get(vec![b'k'; 1025]), Code::TooLarge),
-        ("a value too long", session, 1, put(vec![b'k'], (16 << 20) + 1), Code::TooLarge),
-        ("a write without a client id", SessionRef::default(), 1, put(vec![b'k'], 1), Code::BadRequest),
-        ("a write without a number", session, 0, put(vec![b'k'], 1), Code::BadRequest),
-        ("a session of version 1", session, 0, RequestOp::Write(Op::Open), Code::NotSupported),
+        ("an empty key", session(0), 0, get(Vec::new()), Code::BadRequest),
+        ("a key too long", session(0), 0, get(vec![b'k'; 1025]), Code::TooLarge),
+        ("a value too long", client(9), 1, put(vec![b'k'], (16 << 20) + 1), Code::TooLarge),
+        ("a write without a client id", client(0), 1, put(vec![b'k'], 1), Code::BadRequest),
+        ("a write without a number", client(9), 0, put(vec![b'k'], 1), Code::BadRequest),
+        ("a session of version 1", session(9), 0, RequestOp::Write(Op::Open), Code::NotSupported),
     ];
-    for (what, session, number, op, code) in table {
-        let outcome = raw.request(session, number, op);
+    for (what, writer, number, op, code) in table {
+        let outcome = raw.request(writer, number, op);
         assert!(matches!(&outcome, Some(Outcome::NotDone { code: said, .. }) if *said == code), "{what}: {outcome:?}");
     }
     let found = raw.request(SessionRef::default(), 0, get(vec![b'k']));

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use synod::kv::elements::Load;
 use synod::kv::{
     Action, ActionAnswer, ActionError, Answer, Comparison, Condition, Done, Expect, LeaseQuery, Op, Query, Range,
-    SessionRef, Ttl, Txn,
+    SessionRef, Ttl, Txn, Writer,
 };
 use synod::paxos::{LogTime, Slot};
 use synod::wire::{Outcome, RequestOp, Served};
@@ -160,13 +160,13 @@ impl Node {
         }
     }
 
-    fn new_writer(&mut self) -> SessionRef {
+    fn new_id(&mut self) -> u128 {
         self.last_id += 1;
-        SessionRef { id: self.last_id, opened: Slot::ZERO }
+        self.last_id
     }
 
-    fn ask(&mut self, session: SessionRef, number: u64, op: RequestOp) -> Result<Served, String> {
-        match self.binary.request(session, number, op).expect("the connection stays open") {
+    fn ask(&mut self, writer: impl Into<Writer>, number: u64, op: RequestOp) -> Result<Served, String> {
+        match self.binary.request(writer, number, op).expect("the connection stays open") {
             Outcome::Done(Served::Done(Done { answer: Answer::Txn(txn), .. })) if txn.answers.contains(&TOO_LARGE) => {
                 Err(ActionError::TooLarge.to_string())
             }
@@ -187,9 +187,8 @@ impl Node {
 
     fn write(&mut self, op: Op) -> Result<(), String> {
         let Ok(Served::Nodes(list)) = self.ask(SessionRef::default(), 0, RequestOp::Nodes) else { panic!("no list") };
-        let client = self.new_writer();
-        let valid_until = LogTime(list.log_time.0 + 10_000);
-        self.ask(client, 1, RequestOp::WriteOnce { valid_until, op }).map(drop)
+        let client = Writer::Client { id: self.new_id(), valid_until: LogTime(list.log_time.0 + 10_000) };
+        self.ask(client, 1, RequestOp::Write(op)).map(drop)
     }
 
     fn txn(&mut self, txn: Txn) -> Result<(), String> {
@@ -210,7 +209,7 @@ impl Node {
     }
 
     fn http(&mut self, line: &str, is_keyed: bool, body: &str) -> Result<(), String> {
-        let key = is_keyed.then(|| format!("Idempotency-Key: {}", self.new_writer().id));
+        let key = is_keyed.then(|| format!("Idempotency-Key: {}", self.new_id()));
         let request = Request::new(line).headers(["Connection: close", "Content-Type: application/json"]).headers(key);
         let response = exchange(self.api, request.body(body).encode());
         if response.starts_with("HTTP/1.1 2") { Ok(()) } else { Err(response) }

@@ -9,7 +9,7 @@ use crate::support::{RawClient, TestCluster, connect, start_cluster, wait_for};
 use serde_json::Value;
 use std::io::{BufReader, IoSlice, Write};
 use std::net::TcpStream;
-use synod::kv::SessionRef;
+use synod::kv::{SessionRef, Writer};
 use synod::paxos::{LogTime, NodeId, Slot};
 use synod::tls::{Credentials, Expected, Files, Session};
 use synod::wire::{Outcome, RequestOp, Served};
@@ -48,9 +48,9 @@ impl App {
                 *number += 1;
                 let nodes = client.request(SessionRef::default(), 0, RequestOp::Nodes);
                 let Some(Outcome::Done(Served::Nodes(nodes))) = nodes else { panic!("{nodes:?}") };
-                let valid_until = LogTime(nodes.log_time.0 + 60_000);
-                let put = RequestOp::WriteOnce { valid_until, op: put_of(key.to_owned(), value) };
-                matches!(client.request(*session, *number, put), Some(Outcome::Done(_)))
+                let writer = Writer::Client { id: session.id, valid_until: LogTime(nodes.log_time.0 + 60_000) };
+                let put = RequestOp::Write(put_of(key.to_owned(), value));
+                matches!(client.request(writer, *number, put), Some(Outcome::Done(_)))
             }
             App::Http(stream) => succeeds(stream, &Request::new(&format!("PUT /v1/keys/{key}")).body(value)),
             App::Redis(redis) => redis.call(&["SET", key, &value]) == "+OK",

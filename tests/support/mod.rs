@@ -58,7 +58,7 @@ use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 use synod::client::Options as ClientOptions;
 use synod::client::blocking::Client;
-use synod::kv::SessionRef;
+use synod::kv::Writer;
 use synod::wire::frame;
 use synod::wire::{Code, Frame, Hello, Outcome, Request, RequestOp};
 use synod_engine::machine::QUEUE_WAIT_MAX;
@@ -501,10 +501,11 @@ impl RawClient {
     ///
     /// A node that was paused sheds the requests that have waited for [`QUEUE_WAIT_MAX`]. It answers `busy` and asks to
     /// send them again after that time, which this does. Every other refusal is returned, also any other `busy`.
-    pub fn request(&mut self, session: SessionRef, number: u64, op: RequestOp) -> Option<Outcome> {
+    pub fn request(&mut self, writer: impl Into<Writer>, number: u64, op: RequestOp) -> Option<Outcome> {
+        let writer = writer.into();
         let until = now() + PATIENCE;
         loop {
-            match self.request_once(session, number, op.clone())? {
+            match self.request_once(writer, number, op.clone())? {
                 Outcome::NotDone { code: Code::Busy, retry_after_ms, detail, .. }
                     if u128::from(retry_after_ms) == QUEUE_WAIT_MAX.as_millis()
                         && detail.is_empty()
@@ -517,10 +518,10 @@ impl RawClient {
         }
     }
 
-    fn request_once(&mut self, session: SessionRef, number: u64, op: RequestOp) -> Option<Outcome> {
+    fn request_once(&mut self, writer: Writer, number: u64, op: RequestOp) -> Option<Outcome> {
         self.next_id += 1;
         let id = self.next_id;
-        let request = Request { deadline_ms: 30_000, session, number, low: number, op };
+        let request = Request { deadline_ms: 30_000, writer, number, low: number, op };
         self.send(id, &Frame::Request(request));
         loop {
             match self.receive()? {

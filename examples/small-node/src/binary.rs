@@ -16,10 +16,10 @@ pub struct Call {
 
 /// `None` if this store does not have the operation.
 pub fn parse(request: wire::Request, request_id: u64) -> Option<(Call, Request)> {
-    let id = WriteId { client: request.session.id, number: request.number, low: request.low };
+    let id = WriteId { client: request.writer.id(), number: request.number, low: request.low };
     let (request, want_previous) = match request.op {
         RequestOp::Get { key } => (Request::Read(Query { key: key.into() }), false),
-        RequestOp::WriteOnce { op, .. } => {
+        RequestOp::Write(op) if request.writer.valid_until().is_some() => {
             let (command, want_previous) = command(op)?;
             (Request::Write(Some(id), command), want_previous)
         }

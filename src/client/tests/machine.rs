@@ -42,7 +42,7 @@ fn a_lost_reply_is_asked_for_again_under_the_same_name() {
     script.wait_until_it_acts();
     assert_eq!(script.did(), "b< put!2 low=2");
     let second = script.requests.last().expect("sent").2.clone();
-    assert_eq!((first.session, first.number), (second.session, second.number));
+    assert_eq!((first.writer, first.number), (second.writer, second.number));
     script.answer("b", written(9));
     assert_eq!(script.did(), "2: done");
 }

@@ -112,7 +112,7 @@ fn upload_postpones_the_deadline() {
     assert_eq!(script.did(), "2: done");
 
     let (.., request) = script.requests.last().expect("it was sent");
-    assert!(matches!(request.op, RequestOp::WriteOnce { valid_until, .. } if valid_until.0 >= 10_000));
+    assert!(request.writer.valid_until().is_some_and(|until| until.0 >= 10_000));
 }
 
 #[test]

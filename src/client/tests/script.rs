@@ -84,7 +84,7 @@ impl Script {
                             RequestOp::Get { .. } => "get".into(),
                             RequestOp::GetStale { .. } => "get-stale".into(),
                             RequestOp::Status => "status".into(),
-                            RequestOp::WriteOnce { op, .. } => {
+                            RequestOp::Write(op) => {
                                 format!("{}!{} low={}", op.name(), request.number, request.low)
                             }
                             other => other.name().into(),

@@ -20,10 +20,7 @@ impl Script {
     /// The name of the last request.
     fn last_name(&self) -> (u128, u64, LogTime) {
         let (.., request) = self.requests.last().expect("sent");
-        match request.op {
-            RequestOp::WriteOnce { valid_until, .. } => (request.session.id, request.number, valid_until),
-            _ => panic!("not a write: {request:?}"),
-        }
+        (request.writer.id(), request.number, request.writer.valid_until().expect("it is a write"))
     }
 
     fn settle(&mut self, token: u64, write: WriteId) {
@@ -235,10 +232,8 @@ fn a_forked_client_gets_another_id_and_its_write_did_not_run() {
 #[test]
 fn the_caller_names_no_writes() {
     let mut script = Script::after_a_write();
-    let valid_until = LogTime(LOG_TIME);
     script.submit(2, RequestOp::Write(Op::Settle));
-    script.submit(3, RequestOp::WriteOnce { valid_until, op: Op::Settle });
-    assert_eq!(script.did(), "2: not_done bad_request; 3: not_done bad_request");
+    assert_eq!(script.did(), "2: not_done bad_request");
 }
 
 fn changes(revision: u64, of: &[u64]) -> Outcome {

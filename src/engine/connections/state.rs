@@ -136,10 +136,8 @@ impl Role {
                 return Some(TurnInput::Transfer { from, transfer });
             }
             (Role::From(from), Frame::Forward { principal, request, heartbeat }) => {
-                match Author::of_principal(&principal) {
-                    None => Input::Forward { from, relay, request, heartbeat },
-                    Some(author) => Input::AuthoredForward { from, relay, request: request.into(), heartbeat, author },
-                }
+                let author = Author::of_principal(&principal).unwrap_or(Author::NOBODY);
+                Input::Forward { from, relay, request, heartbeat, author }
             }
             (Role::From(from), Frame::ForwardReply(reply)) => Input::ForwardReply { from, relay, reply },
             _ => return None,

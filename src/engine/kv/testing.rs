@@ -7,8 +7,8 @@ use super::state::State;
 use super::{Overlay, Run, TIMELINE_VERSION, Terms};
 use crate::kv::programs::interface::{Executor, View};
 use bytes::Bytes;
-use synod_paxos::{LogTime, Slot};
-use synod_proto::kv::command::{Answer, Applied, Command, Done, Expect, Op, Refusal, SessionRef, Versioned, Writer};
+use synod_paxos::LogTime;
+use synod_proto::kv::command::{Answer, Applied, Command, Done, Expect, Op, Refusal, Versioned, Writer};
 use synod_proto::wire::body::{self, Batch};
 use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 
@@ -117,9 +117,7 @@ impl ClientLog {
     pub fn numbered(&mut self, op: RequestOp) -> Request {
         let RequestOp::Write(op) = op else { return Request::without_session(op) };
         self.number += 1;
-        let op = RequestOp::WriteOnce { valid_until: LogTime(self.now.0 + 5_000), op };
-        let session = SessionRef { id: 7, opened: Slot::ZERO };
-        Request { deadline_ms: 0, session, number: self.number, low: self.number, op }
+        Request::write(Writer::Client { id: 7, valid_until: LogTime(self.now.0 + 5_000) }, self.number, op)
     }
 
     /// What a node answers, without agreement. A write is applied.
@@ -175,7 +173,7 @@ impl ClientLog {
 
 fn command(request: &Request) -> Option<Command> {
     let op = request.op.write()?.clone();
-    Some(Command { writer: request.writer()?, number: request.number, low: request.low, op })
+    Some(Command { writer: request.writer, number: request.number, low: request.low, op })
 }
 
 /// A state of version 3 that programs change, one entry each. It dereferences to its [`ClientLog`].

@@ -99,17 +99,18 @@ pub enum Input {
         request: Request,
         /// The last heartbeat that the peer had received. `None`: this is a later part of a long write or reply.
         heartbeat: Option<HeartbeatId>,
+        /// The user of a write, or nobody.
+        author: Author,
     },
     /// The reply to a request that this node forwarded.
     ForwardReply { from: NodeId, relay: u64, reply: Reply },
     /// A client's request. Never STATUS, which the loop answers.
-    Client { id: RequestId, request: Request },
-    /// The write `id`, which is the next input, is of this user. Without users, there is no such input.
-    AuthorOfWrite { id: RequestId, author: Author },
-    /// The same for a user who is known only by a number. Its hexadecimal digits serve as the name.
-    UserOfWrite { id: RequestId, user: u64 },
-    /// As [`Input::Forward`], for a write that names its user.
-    AuthoredForward { from: NodeId, relay: u64, request: Box<Request>, heartbeat: Option<HeartbeatId>, author: Author },
+    Client {
+        id: RequestId,
+        request: Request,
+        /// The user of a write, or nobody.
+        author: Author,
+    },
     /// The connection of a client that has watched something is closed.
     ClientGone { connection: u64 },
     /// This watch shows what this node applies, and stays even if the node is cut off.
@@ -188,9 +189,9 @@ pub enum Directive {
         request: Request,
         /// The last heartbeat that this node has received. `None`: this is a later part of a long write or reply.
         heartbeat: Option<HeartbeatId>,
+        /// The user of a write, or nobody.
+        author: Author,
     },
-    /// The next directive is a [`Directive::Forward`] of a write of this user.
-    AuthorOfForward(Author),
     /// Reply to a request that a peer forwarded.
     ForwardReply { to: NodeId, relay: u64, reply: Reply },
     /// Reply to a client. The reply is dropped if the connection is closed.

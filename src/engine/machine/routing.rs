@@ -101,17 +101,14 @@ impl Machine {
         let Machine { consensus, state, clients, reports, watches, .. } = self;
         match input {
             // The request is only queued, so `after_step` can wait for the turn's `Gathered`.
-            Input::Client { id, request } => {
-                let author = clients.take_author(id);
+            Input::Client { id, request, mut author } => {
+                if let Author::Name(name) = &author {
+                    author = state.author(name); // the user's number, if it has one
+                }
                 return self.on_request(now, Requester::Client(id), request, author, directives);
             }
-            Input::AuthorOfWrite { id, author } => return clients.expect_author(id, state.users().shortened(&author)),
-            Input::UserOfWrite { id, user } => return clients.expect_author(id, state.author(&format!("{user:x}"))),
-            Input::Forward { from, relay, request, heartbeat } => {
-                self.on_forward(now, Forwarded { from, relay, request, heartbeat }, Author::NOBODY, directives);
-            }
-            Input::AuthoredForward { from, relay, request, heartbeat, author } => {
-                self.on_forward(now, Forwarded { from, relay, request: *request, heartbeat }, author, directives);
+            Input::Forward { from, relay, request, heartbeat, author } => {
+                self.on_forward(now, Forwarded { from, relay, request, heartbeat }, author, directives);
             }
             Input::ForwardReply { from, relay, mut reply } => {
                 if matches!(reply.outcome, Outcome::NotDone { .. }) && consensus.identity.speaks_version_8_with(from) {

@@ -5,11 +5,11 @@ use super::clients::{Caller, Clients, Requester};
 use super::consensus::Consensus;
 use super::io::{Directive, RequestId, Settings};
 use crate::kv::testing::del;
-use crate::kv::{SessionRef, State};
+use crate::kv::{State, Writer};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Entry, LogTime, NodeId, Slot};
 use synod_proto::wire::body::BODY_BYTES_MAX;
-use synod_proto::wire::{Outcome, Request, RequestOp};
+use synod_proto::wire::{Outcome, Request};
 
 pub(super) const OWN: NodeId = NodeId(1);
 pub(super) const CLIENT: Requester = Requester::Client(RequestId { connection: 1, request: 1 });
@@ -115,7 +115,6 @@ impl Parts {
 
 /// The first write of a client. It changes no key.
 pub(super) fn small_write(client: u8) -> Request {
-    let session = SessionRef { id: client.into(), opened: Slot::ZERO };
-    let op = RequestOp::WriteOnce { valid_until: LogTime(60_000), op: del("absent") };
-    Request { deadline_ms: 1_000, session, number: 1, low: 1, op }
+    let writer = Writer::Client { id: client.into(), valid_until: LogTime(60_000) };
+    Request { deadline_ms: 1_000, ..Request::write(writer, 1, del("absent")) }
 }

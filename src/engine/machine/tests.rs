@@ -23,7 +23,7 @@ mod under_load;
 mod uploads;
 
 use super::*;
-use crate::kv::{Op, SessionRef};
+use crate::kv::{Author, Op, Writer};
 use bytes::Bytes;
 use std::time::Duration;
 use synod_paxos::time::{Boottime, Time};
@@ -94,13 +94,13 @@ impl Alone {
 
     /// Sends a request without ending the turn.
     fn take_request(&mut self, number: u64, deadline_ms: u32, op: RequestOp) -> RequestId {
-        let op = match op {
-            RequestOp::Write(op) => RequestOp::WriteOnce { valid_until: LogTime(60_000), op },
-            read => read,
-        };
-        let request = Request { deadline_ms, session: SessionRef { id: 1, opened: Slot::ZERO }, number, low: 1, op };
-        let id = RequestId { connection: 7, request: number };
-        self.step(Input::Client { id, request });
+        let writer = Writer::Client { id: 1, valid_until: LogTime(60_000) };
+        self.take_whole(Request { deadline_ms, writer, number, low: 1, op })
+    }
+
+    fn take_whole(&mut self, request: Request) -> RequestId {
+        let id = RequestId { connection: 7, request: request.number };
+        self.step(Input::Client { id, request, author: Author::NOBODY });
         id
     }
 
@@ -270,7 +270,8 @@ fn a_write_under_a_used_number_is_refused_while_the_first_is_in_flight_too() {
     let mut alone = Alone::leading();
     for (value, valid_until) in [("parent", 5_000), ("child", 5_001), ("parent", 5_000)] {
         let op = crate::kv::testing::put("k", value);
-        alone.take_request(1, 1_000, RequestOp::WriteOnce { valid_until: LogTime(valid_until), op });
+        let writer = Writer::Client { id: 1, valid_until: LogTime(valid_until) };
+        alone.take_whole(Request { deadline_ms: 1_000, ..Request::write(writer, 1, op) });
     }
     alone.step(Input::Gathered);
     alone.sync();

@@ -46,21 +46,15 @@ pub(super) fn entry_bytes(input: &TurnInput) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::SessionRef;
+    use crate::kv::Author;
     use crate::machine::RequestId;
-    use synod_paxos::Slot;
     use synod_proto::wire::{Request, RequestOp};
 
     fn requests(connection: u64, count: usize) -> impl Iterator<Item = Input> {
         (0..count as u64).map(move |request| Input::Client {
             id: RequestId { connection, request },
-            request: Request {
-                session: SessionRef { id: 0, opened: Slot(0) },
-                deadline_ms: 0,
-                number: 0,
-                low: 0,
-                op: RequestOp::Status,
-            },
+            request: Request::without_session(RequestOp::Status),
+            author: Author::NOBODY,
         })
     }
 

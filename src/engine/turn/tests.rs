@@ -6,7 +6,7 @@ mod unreadable;
 use super::*;
 use crate::env::Synced;
 use crate::kv::testing::del;
-use crate::kv::{Op, SessionRef};
+use crate::kv::{Author, Op, SessionRef, Writer};
 use crate::machine::{RequestId, Settings};
 use crate::storage::File;
 use crate::storage::Options;
@@ -222,14 +222,11 @@ fn numbered(number: u64, op: RequestOp) -> Input {
 
 /// A request of a client, whose earlier writes are complete. A write may run for longer than any test lasts.
 fn from_client(request: u64, client: u128, number: u64, op: RequestOp) -> Input {
-    let session = SessionRef { id: client, opened: Slot::ZERO };
-    let op = match op {
-        RequestOp::Write(op) => RequestOp::WriteOnce { valid_until: LogTime(85_000), op },
-        other => other,
-    };
+    let writer = Writer::Client { id: client, valid_until: LogTime(85_000) };
     Input::Client {
         id: RequestId { connection: 1, request },
-        request: Request { deadline_ms: 1000, session, number, low: number, op },
+        request: Request { deadline_ms: 1000, writer, number, low: number, op },
+        author: Author::NOBODY,
     }
 }
 

@@ -98,7 +98,7 @@ fn an_attempt_is_repeated_under_the_same_number_while_the_node_finds_a_leader() 
     let (mut client, id, first) = writing();
     assert!(matches!(client.on_reply(unpaused(at(2)), id, refused(Code::NoLeader)), LocalStep::Wait));
     let (id, second) = asked(client.on_deadline(unpaused(client.deadline().unwrap())));
-    assert_eq!((second.session, second.number, second.op), (first.session, 1, first.op));
+    assert_eq!((second.writer, second.number, second.op), (first.writer, 1, first.op));
     assert!(matches!(ended(client.on_reply(unpaused(at(60)), id, written())), Outcome::Done(_)));
 }
 
@@ -156,7 +156,7 @@ fn after_any_outcome_the_next_write_is_sent_at_once_under_a_new_name() {
         let (id, second) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
         let (now, _) = end_of(&mut client, id, &failure);
         let (id, third) = asked(client.begin(unpaused(now), del(), TIMEOUT, || ID));
-        let name = |request: &Request| (request.session.id, request.number);
+        let name = |request: &Request| (request.writer.id(), request.number);
         assert!(name(&third) > name(&second) && name(&second) > name(&first), "{code:?}");
         assert_eq!(third.low, third.number, "{code:?}: no earlier reply is kept");
         assert_eq!(ended(client.on_reply(unpaused(now), id, written())), written().outcome);
@@ -301,9 +301,7 @@ fn a_write_that_names_a_wrong_log_time_is_repeated_with_the_present_one() {
         assert!(matches!(client.on_reply(unpaused(at(1)), id, refused(code)), LocalStep::Wait));
         client.set_cluster(cluster(log_time, at(1000)));
         let (id, second) = asked(client.on_deadline(unpaused(at(1000))));
-        let RequestOp::WriteOnce { valid_until, .. } = second.op else {
-            panic!("{second:?}");
-        };
+        let valid_until = second.writer.valid_until().expect("it is a write");
         assert_eq!((second.number, valid_until), (2, LogTime(log_time + 5_000)));
         assert_eq!(ended(client.on_reply(unpaused(at(1001)), id, written())), written().outcome);
         asked(client.begin(unpaused(at(1002)), get(), TIMEOUT, || ID));
@@ -324,7 +322,7 @@ fn a_first_attempt_keeps_its_name_and_its_doubt_when_the_client_takes_over() {
     assert!(matches!(client.on_reply(unpaused(at(3)), lost_id, lost()), LocalStep::Wait));
     client.set_cluster(cluster(71_000, at(100)));
     let (id, second) = asked(client.on_deadline(unpaused(at(100))));
-    assert_eq!((second.session, second.number, second.op), (first.session, 2, first.op));
+    assert_eq!((second.writer, second.number, second.op), (first.writer, 2, first.op));
     assert_eq!(ended(client.on_reply(unpaused(at(101)), id, written())), written().outcome);
 
     let (id, _) = asked(client.begin(unpaused(at(102)), del(), TIMEOUT, || ID));
@@ -344,7 +342,7 @@ fn an_unknown_write_has_a_name_and_can_be_settled() {
     client.set_cluster(cluster(70_000, at(0)));
     let (id, write) = asked(client.begin(unpaused(at(0)), del(), TIMEOUT, || ID));
     let valid_until = LogTime(76_000);
-    assert!(matches!(write.op, RequestOp::WriteOnce { valid_until: until, .. } if until == valid_until), "{write:?}");
+    assert_eq!(write.writer.valid_until(), Some(valid_until));
     assert_eq!(client.unknown_write(), None);
     let (_, end) = end_of(&mut client, id, &lost());
     assert_eq!(end, Outcome::Unknown { code: Code::LeaderLost });
@@ -354,6 +352,6 @@ fn an_unknown_write_has_a_name_and_can_be_settled() {
 
     let mut another = LocalClient::default();
     let (_, settle) = asked(another.begin(unpaused(at(0)), Task::Settle(unknown), TIMEOUT, || 1));
-    assert_eq!((settle.session.id, settle.number), (ID, 1));
-    assert_eq!(settle.op, RequestOp::WriteOnce { valid_until, op: Op::Settle });
+    assert_eq!((settle.writer, settle.number), (write.writer, 1));
+    assert_eq!(settle.op, RequestOp::Write(Op::Settle));
 }

@@ -108,7 +108,7 @@ impl RequestKind {
     pub fn of(op: &RequestOp) -> Option<RequestKind> {
         match op {
             _ if op.read_only_txn().is_some() => Some(RequestKind::Read),
-            RequestOp::Write(_) | RequestOp::WriteOnce { .. } => Some(RequestKind::Write),
+            RequestOp::Write(_) => Some(RequestKind::Write),
             RequestOp::Get { .. }
             | RequestOp::GetStale { .. }
             | RequestOp::Query(_)

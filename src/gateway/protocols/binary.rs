@@ -321,12 +321,12 @@ impl BinarySession {
 
 /// Turns a [`leader_load`] into its program. One that is invalid or forbidden stays a load, and is refused as such.
 fn translate_leader_load(context: &Context<'_>, request: &mut RequestOp) {
-    if let RequestOp::WriteOnce { valid_until, op: Op::Load(load) } = &*request
+    if let RequestOp::Write(Op::Load(load)) = &*request
         && request.check().is_ok()
         && context.authorize_request(request).is_ok()
         && let Some(program) = leader_load::program(load, context.user().map(|user| user.name.clone()))
     {
-        *request = RequestOp::WriteOnce { valid_until: *valid_until, op: Op::Program(program.encode()) };
+        *request = RequestOp::Write(Op::Program(program.encode()));
     }
 }
 
@@ -353,8 +353,8 @@ mod tests {
     use crate::testing::{Bench, frames, request};
     use std::time::Duration;
     use synod_engine::kv::testing::put_of;
-    use synod_paxos::{LogTime, Slot};
-    use synod_proto::kv::{Load, Op, Query, Range, SessionRef, Ttl};
+    use synod_paxos::LogTime;
+    use synod_proto::kv::{Load, Op, Query, Range, Ttl, Writer};
     use synod_proto::wire::{Code, Frame, Outcome, Request, RequestOp, frame};
     use synod_redis::leader_load;
 
@@ -426,9 +426,7 @@ mod tests {
                 ttl: Ttl::Never,
                 elements: vec![(from.into(), vec![0; 8].into())],
             };
-            let op = RequestOp::WriteOnce { valid_until: LogTime(1), op: Op::Load(load.into()) };
-            let request =
-                Request { deadline_ms: 0, session: SessionRef { id: 1, opened: Slot::ZERO }, number: 1, low: 1, op };
+            let request = Request::write(Writer::Client { id: 1, valid_until: LogTime(1) }, 1, Op::Load(load.into()));
             bench.send(id, &frame::encode_to_bytes(&Frame::Request(request), 7));
             let passed = Vec::from_iter(bench.requests().iter().map(|(_, op)| op.name()));
             assert_eq!(passed, Vec::from_iter(is_allowed.then_some("program")), "{from} to {to}");

@@ -9,7 +9,7 @@ use crate::rights::*;
 use bytes::Bytes;
 use synod_command::{DataCommand, FaultCommand};
 use synod_paxos::NodeId;
-use synod_paxos::{LogTime, Slot};
+use synod_paxos::Slot;
 use synod_proto::kv::{self, Action, Condition, LeaseQuery, Op, Query, Txn};
 use synod_proto::kv::{Answer, Done, Entry, Expect, Range, Test, Ttl, Versioned};
 use synod_proto::wire::{Frame, Outcome, RequestOp, Served};
@@ -106,11 +106,9 @@ fn next_query(last: Option<&Query>) -> Option<Query> {
 fn next_request(last: Option<&RequestOp>) -> Option<RequestOp> {
     let key = KEY;
     let at_least = Slot(1);
-    let valid_until = LogTime(1);
     Some(match last {
         None => RequestOp::Write(Op::Open),
-        Some(RequestOp::Write(_)) => RequestOp::WriteOnce { valid_until, op: Op::Settle },
-        Some(RequestOp::WriteOnce { .. }) => RequestOp::Get { key },
+        Some(RequestOp::Write(_)) => RequestOp::Get { key },
         Some(RequestOp::Get { .. }) => RequestOp::GetStale { key, at_least },
         Some(RequestOp::GetStale { .. }) => RequestOp::Query(Query::Keys(vec![key])),
         Some(RequestOp::Query(_)) => RequestOp::QueryStale { query: Query::Keys(vec![key]), at_least },
@@ -148,10 +146,7 @@ fn is_for_admins(op: &RequestOp) -> bool {
 fn requests() -> Vec<RequestOp> {
     let writes = all(next_write).into_iter();
     let writes = writes.chain(transactions().into_iter().map(|txn| Op::Txn(Box::new(txn))));
-    let writes = writes.flat_map(|op| {
-        let once = RequestOp::WriteOnce { valid_until: LogTime(1), op: op.clone() };
-        [RequestOp::Write(op), once]
-    });
+    let writes = writes.map(RequestOp::Write);
     let queries = all(next_query).into_iter().flat_map(|query| {
         let stale = RequestOp::QueryStale { query: query.clone(), at_least: Slot(1) };
         [RequestOp::Query(query), stale]

@@ -9,7 +9,7 @@
 //! original time, because records are kept until the end of a group of milliseconds.
 
 use std::collections::BTreeMap;
-use synod_proto::kv::{Answer, Op};
+use synod_proto::kv::{Answer, Op, Writer};
 use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 
 /// The requests of one connection whose replies need attention, by their ids. All of them are in flight.
@@ -26,7 +26,7 @@ enum Awaited {
 
 impl VersionZero {
     pub(super) fn on_request(&mut self, id: u64, request: &mut Request) {
-        let RequestOp::WriteOnce { op, .. } = &mut request.op else {
+        let (RequestOp::Write(op), Writer::Client { .. }) = (&mut request.op, request.writer) else {
             return;
         };
         if op.translate_version_zero() {
@@ -58,7 +58,7 @@ impl VersionZero {
 }
 
 fn mark(request: &mut Request) {
-    if let RequestOp::WriteOnce { valid_until, .. } = &mut request.op {
+    if let Writer::Client { valid_until, .. } = &mut request.writer {
         valid_until.0 = valid_until.0.saturating_sub(1);
     }
 }

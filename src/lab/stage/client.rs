@@ -3,7 +3,7 @@
 use super::records::Tone;
 use super::{Stage, StageResult, facts};
 use synod_command::{TxnLines, parse_line};
-use synod_engine::kv::Op;
+use synod_engine::kv::{Author, Op, Writer};
 use synod_engine::machine::{Input, RequestId};
 use synod_paxos::{LogTime, NodeId};
 use synod_proto::wire::{Outcome, Reply, Request, RequestOp, Served};
@@ -60,7 +60,7 @@ impl Stage {
     pub(super) fn settle_last_write(&mut self, id: NodeId) -> StageResult {
         let mut request = self.last_write(0)?;
         match &mut request.op {
-            RequestOp::WriteOnce { op, .. } => *op = Op::Settle,
+            RequestOp::Write(op) => *op = Op::Settle,
             other => return Err(format!("{} is not a write", other.name())),
         }
         self.deliver_request(id, request);
@@ -116,16 +116,17 @@ impl Stage {
             session.id += self.requests.len() as u128 + 1;
         }
 
-        let op = match op {
-            RequestOp::Write(op) => RequestOp::WriteOnce { valid_until: self.valid_until(node), op },
-            op => op,
+        let writer = if is_numbered {
+            Writer::Client { id: session.id, valid_until: self.valid_until(node) }
+        } else {
+            session.into()
         };
 
         self.deliver_request(
             node,
             Request {
                 deadline_ms: 5_000,
-                session,
+                writer,
                 number: if is_numbered { self.numbers } else { 0 },
                 low: u64::from(is_numbered),
                 op,
@@ -137,6 +138,6 @@ impl Stage {
         let id = RequestId { connection: CLIENT, request: self.requests.len() as u64 };
         self.requests.push(request.clone());
         self.journal_request(node, &request);
-        self.turn(node, vec![Input::Client { id, request }]);
+        self.turn(node, vec![Input::Client { id, request, author: Author::NOBODY }]);
     }
 }

@@ -536,13 +536,12 @@ impl Stage {
                 Effect::SendProgress { to, progress } => {
                     self.send(id, to, "PROGRESS", Input::Progress { from: id, progress }.into(), first_line);
                 }
-                Effect::AuthorOfForward(_) => unreachable!("the clients of a stage name no user"),
                 Effect::SendPing { .. } => {} // no PONG comes, so no peer stands out as slow
                 Effect::SendFreeMemory { to, bytes, usage } => {
                     self.send(id, to, "FREE_MEMORY", Input::FreeMemory { from: id, bytes, usage }.into(), first_line);
                 }
-                Effect::Forward { to, relay, request, heartbeat, .. } => {
-                    let input = Input::Forward { from: id, relay, request, heartbeat };
+                Effect::Forward { to, relay, request, heartbeat, author, .. } => {
+                    let input = Input::Forward { from: id, relay, request, heartbeat, author };
                     self.send(id, to, "FORWARD", input.into(), first_line);
                 }
                 Effect::ForwardReply { to, relay, reply } => {

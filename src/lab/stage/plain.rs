@@ -51,7 +51,7 @@ fn of_txn(txn: &Txn) -> Option<String> {
 
 pub(super) fn of_request(request: &RequestOp) -> String {
     match request {
-        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => of_op(op),
+        RequestOp::Write(op) => of_op(op),
         RequestOp::Watch { range, after } => format!("watch {} after revision {after}", text::of_value(&range.start)),
         _ => text::of_request(request),
     }

@@ -34,7 +34,7 @@ pub struct SessionRef {
 }
 
 /// The sender of a write, and what makes the write run at most once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Writer {
     /// Version 1: a client that has opened a session.
     Session(SessionRef),
@@ -343,6 +343,15 @@ impl Writer {
         match self {
             Writer::Session(session) => session.id,
             Writer::Client { id, .. } => *id,
+        }
+    }
+
+    /// The log time after which the write never runs. `None`: it belongs to a session.
+    #[inline]
+    pub fn valid_until(&self) -> Option<LogTime> {
+        match self {
+            Writer::Session(_) => None,
+            Writer::Client { valid_until, .. } => Some(*valid_until),
         }
     }
 }

@@ -40,10 +40,13 @@ impl Author {
         }
     }
 
-    /// The principal of a FORWARD that names this author.
+    /// The principal of a FORWARD that names this author. It is empty for nobody.
+    #[inline]
     pub fn to_principal(&self) -> Vec<u8> {
         let mut principal = Vec::new();
-        self.put(&mut Writer::new(&mut principal));
+        if !self.is_nobody() {
+            self.put(&mut Writer::new(&mut principal));
+        }
         principal
     }
 

@@ -577,7 +577,7 @@ mod tests {
         assert_eq!((commands(&named), first_commands(&named).count()), (commands(&plain), 4));
         assert_eq!(join(named.body.to_vec()), Ok(named));
         for author in authors {
-            assert_eq!(Author::of_principal(&author.to_principal()), Some(author));
+            assert_eq!(Author::of_principal(&author.to_principal()).unwrap_or(Author::NOBODY), author);
         }
         for principal in [&b""[..], b"\0", b"\0\x01\0", b"\xff\xff\0"] {
             assert_eq!(Author::of_principal(principal), None);

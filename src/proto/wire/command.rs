@@ -12,7 +12,7 @@ use super::key_value::{put_key, put_value, take_key, take_value};
 use super::request::{WriteBody, WritePart};
 use super::txn::{put_txn, take_txn, txn_bytes};
 use super::{Request, RequestOp};
-use crate::kv::{Command, Expect, LeaseQuery, Moment, Op, Query, Range, RangeContent, SessionRef, Writer as Author};
+use crate::kv::{self, Command, Expect, LeaseQuery, Moment, Op, Query, Range, RangeContent, SessionRef};
 use bytes::Bytes;
 use synod_paxos::{LogTime, Slot};
 
@@ -100,7 +100,7 @@ pub(super) fn encoded_bytes(op: &Op) -> usize {
 }
 
 pub(super) fn put_command(command: &Command, out: &mut Writer<'_>) {
-    put_author(command.writer, command.number, command.low, out);
+    put_head(command.writer, command.number, command.low, out);
     put_op(&command.op, op_bit(command.writer), out);
 }
 
@@ -133,7 +133,7 @@ pub(super) fn take_command<'a, B: ByteString<'a>>(from: &mut Reader<'a>) -> Resu
 fn take_after<'a, B: ByteString<'a>>(head: &Head, from: &mut Reader<'a>) -> Result<Command<B>, DecodeError> {
     let byte = from.u8("op")?;
     Ok(Command {
-        writer: head.author(byte),
+        writer: head.writer(byte),
         number: head.number,
         low: head.low,
         op: match byte {
@@ -174,37 +174,28 @@ impl Head {
         })
     }
 
-    fn session(&self) -> SessionRef {
-        SessionRef { id: self.id, opened: Slot(self.word) }
-    }
-
     /// The writer that this head names. The op byte says whether it is a session or a client without one.
-    fn author(&self, op: u8) -> Author {
+    fn writer(&self, op: u8) -> kv::Writer {
         if op & OP_OF_CLIENT == 0 {
-            return Author::Session(self.session());
+            return SessionRef { id: self.id, opened: Slot(self.word) }.into();
         }
-        let id = self.id;
-        let valid_until = LogTime(self.word);
-        Author::Client { id, valid_until }
+        kv::Writer::Client { id: self.id, valid_until: LogTime(self.word) }
     }
 }
 
 #[inline]
-fn put_author(author: Author, number: u64, low: u64, out: &mut Writer<'_>) {
-    out.u128(author.id());
-    match author {
-        Author::Session(session) => session.opened.put(out),
-        Author::Client { valid_until, .. } => valid_until.put(out),
+fn put_head(writer: kv::Writer, number: u64, low: u64, out: &mut Writer<'_>) {
+    out.u128(writer.id());
+    match writer {
+        kv::Writer::Session(session) => session.opened.put(out),
+        kv::Writer::Client { valid_until, .. } => valid_until.put(out),
     }
     out.u64(number);
     out.u64(low);
 }
 
-fn op_bit(author: Author) -> u8 {
-    match author {
-        Author::Session(_) => 0,
-        Author::Client { .. } => OP_OF_CLIENT,
-    }
+fn op_bit(writer: kv::Writer) -> u8 {
+    if writer.valid_until().is_some() { OP_OF_CLIENT } else { 0 }
 }
 
 /// Encodes the op of a write. `bit` is [`OP_OF_CLIENT`] or 0, and is set in the op's byte.
@@ -251,8 +242,8 @@ fn put_op(op: &Op, bit: u8, out: &mut Writer<'_>) {
 }
 
 /// The body of a write that is forwarded in parts.
-pub(super) fn put_op_alone(op: &Op, is_of_client: bool, out: &mut Writer<'_>) {
-    put_op(op, if is_of_client { OP_OF_CLIENT } else { 0 }, out);
+pub(super) fn put_op_alone(op: &Op, out: &mut Writer<'_>) {
+    put_op(op, OP_OF_CLIENT, out);
 }
 
 pub(super) fn take_op_alone(mut from: Reader<'_>) -> Result<Op, DecodeError> {
@@ -261,8 +252,8 @@ pub(super) fn take_op_alone(mut from: Reader<'_>) -> Result<Op, DecodeError> {
     Ok(op)
 }
 
-fn put_write_part(part: &WritePart, out: &mut Writer<'_>) {
-    part.body.valid_until.put(out);
+fn put_write_part(writer: kv::Writer, part: &WritePart, out: &mut Writer<'_>) {
+    writer.valid_until().unwrap_or_default().put(out);
     out.flag(part.body.is_program);
     out.u32(part.body.length);
     out.u32(part.body.crc);
@@ -272,7 +263,6 @@ fn put_write_part(part: &WritePart, out: &mut Writer<'_>) {
 
 fn take_write_part(from: &mut Reader<'_>) -> Result<WritePart, DecodeError> {
     let body = WriteBody {
-        valid_until: LogTime::take(from, "valid_until")?,
         is_program: from.flag("is program")?,
         length: from.u32("body length")?,
         crc: from.u32("body crc")?,
@@ -351,11 +341,15 @@ fn take_flags(from: &mut Reader<'_>, known: u8) -> Result<u8, DecodeError> {
 
 pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
     out.u32(request.deadline_ms);
-    let author = request.writer().unwrap_or(request.session.into());
-    put_author(author, request.number, request.low, out);
+    let writer = match request.op {
+        // The time limit of a part follows its op.
+        RequestOp::WritePart(_) => SessionRef { id: request.writer.id(), opened: Slot::ZERO }.into(),
+        _ => request.writer,
+    };
+    put_head(writer, request.number, request.low, out);
 
     match &request.op {
-        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => put_op(op, op_bit(author), out),
+        RequestOp::Write(op) => put_op(op, op_bit(writer), out),
         RequestOp::Get { key } => {
             out.u8(OP_GET);
             put_key(key, out);
@@ -381,7 +375,7 @@ pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
         }
         RequestOp::WritePart(part) => {
             out.u8(OP_WRITE_PART);
-            put_write_part(part, out);
+            put_write_part(request.writer, part, out);
         }
         RequestOp::Status => out.u8(OP_STATUS),
         RequestOp::Query(query) => {
@@ -420,9 +414,10 @@ pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
 pub(super) fn take_request(from: &mut Reader<'_>, is_forwarded: bool) -> Result<Request, DecodeError> {
     let deadline_ms = from.u32("deadline_ms")?;
     let head = Head::take(from)?;
-    let mut session = head.session();
+    let byte = from.u8("op")?;
+    let mut writer = head.writer(byte);
 
-    let op = match from.u8("op")? {
+    let op = match byte {
         OP_GET => RequestOp::Get { key: take_key(from)? },
         OP_GET_STALE => RequestOp::GetStale { at_least: Slot::take(from, "at_least")?, key: take_key(from)? },
         OP_STATUS => RequestOp::Status,
@@ -439,20 +434,17 @@ pub(super) fn take_request(from: &mut Reader<'_>, is_forwarded: bool) -> Result<
         }
         OP_READ_PROGRAM if is_forwarded => RequestOp::ReadProgram(take_value(from, "program")?),
         OP_REPLY_PART if is_forwarded => RequestOp::ReplyPart { offset: from.u32("offset")? },
-        OP_WRITE_PART if is_forwarded => RequestOp::WritePart(Box::new(take_write_part(from)?)),
-        byte if byte & OP_OF_CLIENT != 0 => {
-            // In a write without a session, the head holds the time limit in place of the slot that opened a session.
-            session.opened = Slot::ZERO;
-            let op = match byte & !OP_OF_CLIENT {
-                OP_PROGRAM if is_forwarded => Op::Program(take_value(from, "program")?),
-                _ => take_op(byte, from)?,
-            };
-            RequestOp::WriteOnce { valid_until: LogTime(head.word), op }
+        OP_WRITE_PART if is_forwarded && head.word == 0 => {
+            writer = Head { word: from.count("valid_until")?, ..head }.writer(OP_OF_CLIENT);
+            RequestOp::WritePart(Box::new(take_write_part(from)?))
         }
-        byte => RequestOp::Write(take_op(byte, from)?),
+        _ if is_forwarded && byte == OP_OF_CLIENT | OP_PROGRAM => {
+            RequestOp::Write(Op::Program(take_value(from, "program")?))
+        }
+        _ => RequestOp::Write(take_op(byte, from)?),
     };
 
-    Ok(Request { deadline_ms, session, number: head.number, low: head.low, op })
+    Ok(Request { deadline_ms, writer, number: head.number, low: head.low, op })
 }
 
 fn put_query(query: &Query, out: &mut Writer<'_>) {

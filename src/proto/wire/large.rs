@@ -14,7 +14,6 @@ use crate::kv::txn::SMALL_TXN_BYTES_MAX;
 use crate::kv::{Answer, Op, Subject, Test};
 use bytes::Bytes;
 use std::time::Duration;
-use synod_paxos::LogTime;
 
 /// A write gets one more second for each such number of its bytes.
 const BYTES_PER_SECOND: usize = 4 << 20;
@@ -25,7 +24,7 @@ impl RequestOp {
     pub fn is_large(&self) -> bool {
         let is_large = |value: &Bytes| value.len() > SMALL_VALUE_BYTES_MAX;
         let subject = match self {
-            RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => op.describe(),
+            RequestOp::Write(op) => op.describe(),
             RequestOp::ReadProgram(program) => Subject::Program(program),
             _ => return false,
         };
@@ -84,23 +83,17 @@ impl WriteBody {
     /// Encodes a write for forwarding in parts, and returns its description and its bytes. A program is not copied.
     /// Returns `None` if `op` is no write.
     pub fn of(op: &RequestOp) -> Option<(WriteBody, Bytes)> {
-        // A write within a session has no time limit, which 0 stands for.
-        let valid_until = match op {
-            RequestOp::WriteOnce { valid_until, .. } => *valid_until,
-            _ => LogTime(0),
-        };
-
         let (is_program, bytes) = match op.write()? {
             Op::Program(program) => (true, program.clone()),
             write => {
                 let mut bytes = Vec::with_capacity(1 + op.payload_bytes());
-                command::put_op_alone(write, valid_until != LogTime(0), &mut Writer::new(&mut bytes));
+                command::put_op_alone(write, &mut Writer::new(&mut bytes));
                 (false, bytes.into())
             }
         };
 
         let length = u32::try_from(bytes.len()).ok()?;
-        Some((WriteBody { valid_until, is_program, length, crc: crc32fast::hash(&bytes) }, bytes))
+        Some((WriteBody { is_program, length, crc: crc32fast::hash(&bytes) }, bytes))
     }
 
     /// The write whose body is `bytes`. Its byte strings share their memory.
@@ -110,10 +103,7 @@ impl WriteBody {
         } else {
             command::take_op_alone(Reader::new(bytes))?
         };
-        Ok(match self.valid_until {
-            LogTime(0) => RequestOp::Write(op),
-            valid_until => RequestOp::WriteOnce { valid_until, op },
-        })
+        Ok(RequestOp::Write(op))
     }
 }
 

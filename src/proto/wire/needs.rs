@@ -36,7 +36,7 @@ impl RequestOp {
 
     #[inline]
     fn needs(&self) -> Capability {
-        let (RequestOp::Write(op) | RequestOp::WriteOnce { op, .. }) = self else { return Capability::Basics };
+        let RequestOp::Write(op) = self else { return Capability::Basics };
         let size = if self.is_large() { Capability::LargeValues } else { Capability::Basics };
         size.max(of_write(op))
     }
@@ -59,7 +59,7 @@ fn of_write(op: &Op) -> Capability {
 mod tests {
     use super::*;
     use crate::kv::command::SMALL_VALUE_BYTES_MAX;
-    use crate::kv::{Action, Txn};
+    use crate::kv::{Action, Txn, Writer};
     use synod_paxos::LogTime;
 
     /// A client decides by the version whether a node knows the write, before it gives the write a number.
@@ -73,7 +73,7 @@ mod tests {
     fn an_idempotency_key_does_not_hide_a_large_value() {
         let version = |low, bytes| {
             let op = Op::Put { key: "k".into(), value: vec![0; bytes].into(), if_absent: false, want_previous: false };
-            Request { low, ..Request::without_session(RequestOp::WriteOnce { valid_until: LogTime(1), op }) }.version()
+            Request { low, ..Request::write(Writer::Client { id: 1, valid_until: LogTime(1) }, 1, op) }.version()
         };
         assert_eq!([1, 0].map(|low| version(low, SMALL_VALUE_BYTES_MAX)), [1, 3]);
         assert_eq!([1, 0].map(|low| version(low, SMALL_VALUE_BYTES_MAX + 1)), [4, 4]);

@@ -16,7 +16,7 @@ use crate::kv::{
 };
 use bytes::Bytes;
 use std::sync::Arc;
-use synod_paxos::{LogTime, NodeId, Slot};
+use synod_paxos::{NodeId, Slot};
 
 pub use super::code::Code;
 
@@ -28,8 +28,9 @@ const NO_SESSIONS: &str = "the sessions of protocol version 1 are no longer serv
 pub struct Request {
     /// Time until the client gives up, in milliseconds from sending; 0: the node uses its default.
     pub deadline_ms: u32,
-    /// The id of the client of a write, and no slot. It is zero in other requests.
-    pub session: SessionRef,
+    /// The client of a write, and its time limit. With `number`, it identifies the write here as in the log.
+    /// Other requests have the session 0.
+    pub writer: Writer,
     /// The number that the client has given its write; 0 in other requests.
     pub number: u64,
     /// Lowest number whose reply the client still awaits.
@@ -42,7 +43,7 @@ pub struct Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum RequestOp {
-    /// A write that has no name yet. A client turns it into [`RequestOp::WriteOnce`], and a node refuses it.
+    /// A write, which goes through the log.
     Write(Op),
     /// Linearizable read.
     Get { key: Bytes },
@@ -54,12 +55,6 @@ pub enum RequestOp {
     },
     /// Status of the replying node: the JSON text of `json status`. Never forwarded.
     Status,
-    /// A write, which goes through the log.
-    WriteOnce {
-        /// The write never runs after this log time. All attempts have the same.
-        valid_until: LogTime,
-        op: Op,
-    },
     /// Version 2: linearizable read of several keys.
     Query(Query),
     /// Version 2: read of several keys in the replying node's own state.
@@ -99,7 +94,7 @@ pub enum RequestOp {
     ReplyPart { offset: u32 },
     /// Founds a cluster, at a node with [`FEATURE_JOIN`](super::hello::FEATURE_JOIN). Never forwarded.
     Init(Box<InitRequest>),
-    /// Version 4: a part of a long write, under the write's client and number. The last part is answered like the write,
+    /// Version 4: a part of a long write, under the write's identity. The last part is answered like the write,
     /// and any other with [`Served::NextPart`]. Only nodes send one.
     WritePart(Box<WritePart>),
 }
@@ -107,8 +102,6 @@ pub enum RequestOp {
 /// Describes the *body* of a write that is forwarded in parts: its program, or else its op with all fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WriteBody {
-    /// As in [`RequestOp::WriteOnce`]; 0: it is a write in a session.
-    pub valid_until: LogTime,
     /// Whether the body is a program.
     pub is_program: bool,
     /// Its length in bytes.
@@ -219,7 +212,6 @@ impl RequestOp {
             RequestOp::Get { .. } => "get",
             RequestOp::GetStale { .. } => "get_stale",
             RequestOp::Status => "status",
-            RequestOp::WriteOnce { op, .. } => op.name(),
             RequestOp::Query(_) => "query",
             RequestOp::QueryStale { .. } => "query_stale",
             RequestOp::FinishUpgrade => "finish_upgrade",
@@ -235,13 +227,10 @@ impl RequestOp {
         }
     }
 
-    /// The operation of a write, in either version.
+    /// The operation of a write.
     #[inline]
     pub fn write(&self) -> Option<&Op> {
-        match self {
-            RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => Some(op),
-            _ => None,
-        }
+        if let RequestOp::Write(op) = self { Some(op) } else { None }
     }
 
     /// The transaction of a write that only reads. Nodes serve it as a linearizable read.
@@ -282,7 +271,7 @@ impl RequestOp {
             RequestOp::Init(request) => !request.is_trial,
             // Only the last part completes the write, and so makes it run.
             RequestOp::WritePart(part) => part.offset as usize + part.bytes.len() == part.body.length as usize,
-            RequestOp::Write(_) | RequestOp::WriteOnce { .. } | RequestOp::FinishUpgrade => true,
+            RequestOp::Write(_) | RequestOp::FinishUpgrade => true,
             RequestOp::Get { .. }
             | RequestOp::GetStale { .. }
             | RequestOp::Status
@@ -301,23 +290,18 @@ impl RequestOp {
 impl Request {
     /// A request that belongs to no session, with the default deadline of the node.
     pub fn without_session(op: RequestOp) -> Request {
-        Request { deadline_ms: 0, session: SessionRef::default(), number: 0, low: 0, op }
+        Request { deadline_ms: 0, writer: SessionRef::default().into(), number: 0, low: 0, op }
     }
 
-    /// Who writes, and what makes the write run at most once; `None` for other requests.
-    #[inline]
-    pub fn writer(&self) -> Option<Writer> {
-        match self.op {
-            RequestOp::Write(_) => Some(self.session.into()),
-            RequestOp::WriteOnce { valid_until, .. } => Some(Writer::Client { id: self.session.id, valid_until }),
-            _ => None,
-        }
+    /// A write with the default deadline of the node. Its client awaits no earlier reply.
+    pub fn write(writer: Writer, number: u64, op: Op) -> Request {
+        Request { deadline_ms: 0, writer, number, low: number, op: RequestOp::Write(op) }
     }
 
     /// Whether it is a keyed write ([`Command::is_keyed`](crate::kv::Command::is_keyed)). Only nodes send one.
     #[inline]
     pub fn is_keyed(&self) -> bool {
-        self.low == 0 && matches!(self.op, RequestOp::WriteOnce { .. })
+        self.low == 0 && matches!(self.writer, Writer::Client { .. })
     }
 
     /// Checks the request by itself: sizes, and whether a write has the id and number that it needs. Clients check
@@ -327,17 +311,19 @@ impl Request {
     /// # Errors
     /// [`Code::TooLarge`] or [`Code::BadRequest`], with an explanation for a person.
     pub fn check(&self) -> Result<(), (Code, String)> {
-        match &self.op {
-            RequestOp::Write(_) => return Err((Code::NotSupported, NO_SESSIONS.into())),
-            RequestOp::WriteOnce { valid_until, op } => self.check_client(*valid_until, op)?,
-            _ => {}
+        if let RequestOp::Write(op) = &self.op {
+            self.check_writer(op)?;
         }
         self.op.check()
     }
 
     /// Checks the fields that identify a write.
-    fn check_client(&self, valid_until: LogTime, op: &Op) -> Result<(), (Code, String)> {
-        let is_named = self.session.id != 0 && valid_until.0 > 0;
+    fn check_writer(&self, op: &Op) -> Result<(), (Code, String)> {
+        let Some(valid_until) = self.writer.valid_until() else {
+            return Err((Code::NotSupported, NO_SESSIONS.into()));
+        };
+
+        let is_named = self.writer.id() != 0 && valid_until.0 > 0;
         let is_numbered = !matches!(op.describe(), Subject::Session { .. });
         let has_valid_number = is_numbered && self.number >= 1 && self.low <= self.number;
         if !is_named || !has_valid_number {
@@ -368,7 +354,7 @@ impl RequestOp {
                 check_key(key)?;
                 check_counter("slot", at_least.0)
             }
-            RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => check_op(op),
+            RequestOp::Write(op) => check_op(op),
             RequestOp::Query(query) => check_query(query),
             RequestOp::QueryStale { query, at_least } => {
                 check_query(query)?;
@@ -543,10 +529,11 @@ fn check_value(value: &Bytes) -> Result<(), (Code, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use synod_paxos::LogTime;
 
     #[test]
     fn an_invalid_request_is_refused_before_it_is_proposed() {
-        let client = SessionRef { id: 1, opened: Slot::ZERO };
+        let client = 1;
         let put = |key: usize, value: usize| Op::Put {
             key: vec![b'k'; key].into(),
             value: vec![b'v'; value].into(),
@@ -562,13 +549,12 @@ mod tests {
             (client, 1, 1, put(1, VALUE_BYTES_MAX + 1), Some(Code::TooLarge)),
             (client, 0, 0, put(1, 1), Some(Code::BadRequest)),
             (client, 1, 2, put(1, 1), Some(Code::BadRequest)),
-            (SessionRef::default(), 1, 1, put(1, 1), Some(Code::BadRequest)),
+            (0, 1, 1, put(1, 1), Some(Code::BadRequest)),
             (client, 1, 1, Op::Open, Some(Code::BadRequest)),
         ];
-        for (session, number, low, op, refused) in table {
-            let op = RequestOp::WriteOnce { valid_until: LogTime(1), op };
-            let got = Request { deadline_ms: 1, session, number, low, op }.check().err().map(|(code, _)| code);
-            assert_eq!(got, refused, "client {} number {number} low {low}", session.id);
+        for (id, number, low, op, refused) in table {
+            let request = Request { low, ..Request::write(Writer::Client { id, valid_until: LogTime(1) }, number, op) };
+            assert_eq!(request.check().err().map(|(code, _)| code), refused, "client {id} number {number} low {low}");
         }
     }
 }

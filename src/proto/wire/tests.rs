@@ -10,7 +10,7 @@ use super::frame::{self, FRAME_BYTES_MAX, FrameType, HELLO_BYTES_MAX, Header};
 use super::hello::{self, Base, HelloKind, NodeHello};
 use super::message::ErrorCode;
 use super::record::{self, RecordKind};
-use super::{Code, Frame, Hello, Outcome, Record, Reply, Request, RequestOp, RosterEntry, Served, body};
+use super::{Frame, Hello, Outcome, Record, Reply, Request, RosterEntry, Served, body};
 use crate::kv::command::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX};
 use crate::kv::{Answer, Command, Done, EntryContent, Expect, Op, Previous, SessionRef, Versioned};
 use bytes::{Bytes, BytesMut};
@@ -188,8 +188,7 @@ fn largest_voter() -> Voter {
 #[test]
 fn the_largest_legal_command_fits_every_message() {
     let session = SessionRef { id: 1, opened: Slot::ZERO };
-    let op = RequestOp::WriteOnce { valid_until: LogTime(1), op: largest_cas() };
-    let request = Request { deadline_ms: 1, session, number: 1, low: 1, op };
+    let request = Request::write(crate::kv::Writer::Client { id: 1, valid_until: LogTime(1) }, 1, largest_cas());
     assert_eq!(request.check(), Ok(()));
     let entry = body::batch(LogTime(1), &[Command { writer: session.into(), number: 1, low: 1, op: largest_cas() }]);
     let ballot = Ballot { round: 1, node: NodeId(1) };

@@ -6,8 +6,8 @@ use std::time::Duration;
 use synod_gateway::limits::{LINGER, SLOW_READER_TIMEOUT, SMALL_ANSWER_BYTES};
 use synod_gateway::{Held, Port};
 use synod_paxos::LogTime;
-use synod_proto::kv::{Op, SessionRef};
-use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, RequestOp, frame};
+use synod_proto::kv::{Op, Writer};
+use synod_proto::wire::{Code, Frame, Outcome, Reply, Request, frame};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const SECOND: Duration = Duration::from_secs(1);
@@ -123,9 +123,7 @@ fn refused_request_ends_a_slow_reader() {
 
         let value = vec![0; request_mib << 20].into();
         let op = Op::Put { key: "k".into(), value, if_absent: false, want_previous: false };
-        let op = RequestOp::WriteOnce { valid_until: LogTime(90_000), op };
-        let session = SessionRef { id: 7, ..SessionRef::default() };
-        let put = Request { session, number: 1, low: 1, ..Request::without_session(op) };
+        let put = Request::write(Writer::Client { id: 7, valid_until: LogTime(90_000) }, 1, op);
         let other = bench.connect(Port::Binary, "alice");
         bench.send(other, &frame::encode_to_bytes(&Frame::Request(put), 1));
 

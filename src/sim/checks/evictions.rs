@@ -35,7 +35,7 @@ impl Evictions {
     }
 
     pub(super) fn on_request(&mut self, request: &Request) {
-        self.clients.extend(request.writer().map(|writer| writer.id()));
+        self.clients.extend(request.op.write().map(|_| request.writer.id()));
         if matches!(&request.op, RequestOp::Get { key } if self.evicted.contains(key)) {
             self.counts.mark("reads after an eviction");
         }

@@ -9,8 +9,8 @@ use synod_engine::machine::Machine;
 use synod_gateway::FIRST_TICKET_NUMBER;
 use synod_gateway::Port;
 use synod_paxos::time::Time;
-use synod_proto::kv::Op;
-use synod_proto::wire::{Request, RequestOp};
+use synod_proto::kv::{Op, Writer};
+use synod_proto::wire::Request;
 use synod_redis_front::session::TIMEOUT;
 
 const ALLOWANCE: Duration = Duration::from_millis(1_500);
@@ -51,10 +51,10 @@ impl LateWrites {
             _ => return Ok(()),
         };
 
-        let limit = Duration::from_millis(match request.op {
+        let limit = Duration::from_millis(match request.writer {
             // The limit of a write with an idempotency key is the time for which the key is kept. With a ticket,
             // the client chooses the limit.
-            RequestOp::WriteOnce { valid_until, .. } if !request.is_keyed() && request.number < FIRST_TICKET_NUMBER => {
+            Writer::Client { valid_until, .. } if !request.is_keyed() && request.number < FIRST_TICKET_NUMBER => {
                 valid_until.0.saturating_sub(machine.log_time(local).0)
             }
             _ => request.deadline_ms.into(),

@@ -28,8 +28,8 @@ pub(super) struct Operations {
     transactions: u64,
     /// Whether different puts may have the same value, which then names no operation.
     has_equal_values: bool,
-    /// What each number was first sent with, by client id and the slot of its session.
-    sent: BTreeMap<(u128, Slot, u64), Op>,
+    /// What each number was first sent with, by client id.
+    sent: BTreeMap<(u128, u64), Op>,
 }
 
 /// The name of an operation: the beginning of the value that it writes, or the key of the last action in a
@@ -65,8 +65,8 @@ impl Operations {
             return Ok(());
         };
 
-        let Request { session, number, .. } = request;
-        let first = (self.sent.entry((session.id, session.opened, *number))).or_insert_with(|| op.clone());
+        let Request { writer, number, .. } = request;
+        let first = self.sent.entry((writer.id(), *number)).or_insert_with(|| op.clone());
         if first == op {
             return Ok(());
         }

@@ -30,12 +30,12 @@ pub(super) struct Programs {
 
 impl Programs {
     pub(super) fn on_request(&mut self, request: &Request) {
-        if let (Some(writer), Some(Op::Program(program))) = (request.writer(), request.op.write()) {
+        if let Some(Op::Program(program)) = request.op.write() {
             let program = Program::decode(program).expect("a node has encoded it");
             self.scripts.extend(
                 program.scripts.iter().filter(|(hash, text)| ReceiptRequest::decode(hash, text).is_none()).cloned(),
             );
-            self.sent.insert(name_of(writer, request.number), program);
+            self.sent.insert(name_of(request.writer, request.number), program);
         }
     }
 

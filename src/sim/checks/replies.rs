@@ -111,8 +111,8 @@ impl Checks {
             RequestOp::GetStale { at_least, .. } | RequestOp::QueryStale { at_least, .. } => {
                 Some(ExpectedReply::Stale { read: request.op.clone(), at: now, at_least: *at_least })
             }
-            _ if request.number > 0 => {
-                let writer = sender(request.writer()?, request.is_keyed());
+            RequestOp::Write(_) if request.number > 0 => {
+                let writer = sender(request.writer, request.is_keyed());
                 Some(ExpectedReply::Write(writer, request.number))
             }
             _ => None,

@@ -108,8 +108,8 @@ impl TimeCheck {
 
     /// A node reads a client's request at `now`.
     pub(super) fn on_request(&mut self, request: &Request, now: Time) {
-        if let Some(writer) = request.writer() {
-            let times = self.writes.entry(name_of(writer, request.number));
+        if request.op.write().is_some() {
+            let times = self.writes.entry(name_of(request.writer, request.number));
             let (first, last) = times.or_insert((now, now));
             *first = now.min(*first);
             *last = now.max(*last);

@@ -290,7 +290,7 @@ impl Library {
     fn last_sent(&self, client: usize, op: &RequestOp) -> Option<UnknownWrite> {
         let mut sent = self.sent_writes.iter().rev();
         let last = sent.find(|sent| sent.client == client && sent.request.op.write() == op.write())?;
-        let Some(Writer::Client { id, valid_until }) = last.request.writer() else {
+        let Writer::Client { id, valid_until } = last.request.writer else {
             return None;
         };
         let write = WriteId { cluster: 0, client: id, number: last.request.number, valid_until };
@@ -391,8 +391,8 @@ impl Library {
     /// Schedules a late copy of a write.
     pub(crate) fn repeat_old_write(&self, cluster: &mut Cluster, node: usize, rng: &mut Rng) {
         let is_done = |old: &SentWrite| {
-            let writer = old.request.writer();
-            writer.is_some_and(|writer| cluster.shared.checks.borrow().is_done(writer, old.request.number))
+            let Request { writer, number, op, .. } = &old.request;
+            op.write().is_some() && cluster.shared.checks.borrow().is_done(*writer, *number)
         };
         let may_come = |old: &&SentWrite| old.is_unknown || is_done(old);
         let copies: Vec<Bytes> = self.sent_writes.iter().filter(may_come).map(|old| old.bytes.clone()).collect();

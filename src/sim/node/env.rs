@@ -220,7 +220,7 @@ impl SimEnvironment {
     fn take_requests(&mut self, at: Time, inputs: &mut Vec<TurnInput>) {
         for input in std::mem::take(self.gateway.gateway.inputs()) {
             match input.as_machine() {
-                Some(Input::Client { id, request }) => {
+                Some(Input::Client { id, request, .. }) => {
                     self.unadmitted.remove(id);
                     self.check_verdict(id.connection, &request.op, true);
                     let client = self.clients.get(&id.connection).copied();
@@ -403,7 +403,7 @@ impl SimEnvironment {
                 Some(port) => {
                     self.take_client_bytes(connection, port, bytes, at, machine, inputs);
                     for input in inputs[first..].iter().filter_map(TurnInput::as_machine) {
-                        if let Input::Client { id, request } = input
+                        if let Input::Client { id, request, .. } = input
                             && id.connection == connection
                         {
                             let age = self.now.since(at);

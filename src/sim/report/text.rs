@@ -69,7 +69,7 @@ pub fn of_op(op: &Op) -> String {
 pub fn of_request(request: &RequestOp) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     match request {
-        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => of_op(op),
+        RequestOp::Write(op) => of_op(op),
         RequestOp::Get { key } => format!("get {}", text(key)),
         RequestOp::GetStale { key, .. } => format!("get {} --stale", text(key)),
         RequestOp::Query(Query::Keys(keys)) => format!("get {}", text(&keys.join(&b' '))),

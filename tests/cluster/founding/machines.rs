@@ -1,6 +1,7 @@
 //! Real machines before and during a founding. The test decides when each probe is answered, each sync ends and each
 //! peer is dialled. No time passes, so no leader is elected.
 
+use synod::kv::Author;
 use synod_engine::connections::{Action, Connections};
 use synod_engine::machine::{Answer, Directive, Input, Machine, Origin, Probe, RequestId, Settings, Survey};
 use synod_paxos::time::Time;
@@ -108,7 +109,7 @@ impl Node {
     /// A request arrives. `None`: it waits for a survey.
     pub(super) fn request(&mut self, init: &InitRequest) -> Option<Outcome> {
         let id = RequestId { connection: 1, request: 1 };
-        let outcome = outcome_in(self.step(Input::Client { id, request: request_for(init) }));
+        let outcome = outcome_in(self.step(Input::Client { id, request: request_for(init), author: Author::NOBODY }));
         if outcome.is_none() {
             self.waiting = Some(init.clone());
         }

@@ -1,6 +1,7 @@
 //! Each reason for which a node refuses `synod init` or a roster, in a situation where no other reason applies.
 
 use super::machines::{BACKUP, Node, OTHER_BACKUP, found, init_of, meet, node_part, request_for};
+use synod::kv::Author;
 use synod_engine::machine::{Directive, Input, Origin};
 use synod_paxos::NodeId;
 use synod_proto::wire::{Code, InitRequest, Outcome};
@@ -211,7 +212,13 @@ fn a_request_is_refused_if_it_is_malformed_or_forwarded_or_the_node_shuts_down()
     ] {
         assert_refusal(node.request(&malformed), Code::BadRequest, words);
     }
-    let forwarded = Input::Forward { from: NodeId(2), relay: 1, request: request_for(&init), heartbeat: None };
+    let forwarded = Input::Forward {
+        from: NodeId(2),
+        relay: 1,
+        request: request_for(&init),
+        heartbeat: None,
+        author: Author::NOBODY,
+    };
     let outcome = node.step(forwarded).into_iter().find_map(|directive| match directive {
         Directive::ForwardReply { reply, .. } => Some(reply.outcome),
         _ => None,

@@ -2,7 +2,7 @@
 
 use super::version_2;
 use bytes::Bytes;
-use synod::kv::{Answer, Command, Done, Expect, Op, Previous, SessionRef, Versioned};
+use synod::kv::{Answer, Command, Done, Expect, Op, Previous, SessionRef, Versioned, Writer};
 use synod::paxos::message::{AcceptedEntry, Heartbeat, HeartbeatAck, Promise, ReadPositionId, RecoverAnswer};
 use synod::paxos::{Ballot, Entry, Incarnation, LogTime, Message, NodeId, PeerIdentity, Slot, Start, Voter};
 use synod::wire::hello::{self, Base, NodeHello, RedisAddresses};
@@ -311,12 +311,12 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
 }
 
 fn write(number: u64, low: u64, op: Op) -> Request {
-    let op = RequestOp::WriteOnce { valid_until: version_2::VALID_UNTIL, op };
-    Request { deadline_ms: 5000, session: session(0), number, low, op }
+    let writer = Writer::Client { id: SESSION_ID, valid_until: version_2::VALID_UNTIL };
+    Request { deadline_ms: 5000, writer, number, low, op: RequestOp::Write(op) }
 }
 
 pub(super) fn read(op: RequestOp) -> Request {
-    Request { deadline_ms: 5000, session: SessionRef::default(), number: 0, low: 0, op }
+    Request { deadline_ms: 5000, ..Request::without_session(op) }
 }
 
 fn requests() -> Vec<(&'static str, u64, Frame)> {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use synod::kv::query::Entry as PageEntry;
 use synod::kv::{
     Action, ActionAnswer, ActionError, Answer, Command, Condition, Done, EntryContent, KeyChange, KeyChanges, Op, Page,
-    Query, Range, RangeContent, SessionRef, Test, Ttl, Txn, TxnAnswer, Writer,
+    Query, Range, RangeContent, Test, Ttl, Txn, TxnAnswer, Writer,
 };
 use synod::paxos::{Entry, LogTime, NodeId, Slot};
 use synod::wire::nodes::{NodeList, NodeRecord, NodeRole};
@@ -26,10 +26,10 @@ fn bytes(text: &'static str) -> Bytes {
 pub(super) fn write(number: u64, op: Op) -> Request {
     Request {
         deadline_ms: 5000,
-        session: SessionRef { id: SESSION_ID, opened: Slot::ZERO },
+        writer: Writer::Client { id: SESSION_ID, valid_until: VALID_UNTIL },
         number,
         low: 3,
-        op: RequestOp::WriteOnce { valid_until: VALID_UNTIL, op },
+        op: RequestOp::Write(op),
     }
 }
 

@@ -7,7 +7,7 @@ use synod_paxos::{Ballot, Configuration, Entry, EntryKind, Member, MemberRole};
 use synod_proto::kv::txn::{Description, Operation, Written};
 use synod_proto::kv::{
     Action, Answer, Author, Command, Condition, Deadline, Done, Effect, EntryContent, Expect, LeaseQuery, Moment, Op,
-    Previous, Query, Range, RangeContent, Test, Ttl, Writer,
+    Previous, Query, Range, RangeContent, SessionRef, Test, Ttl, Writer,
 };
 use synod_proto::wire::{Outcome, Reply, Request, RequestOp, body};
 
@@ -328,7 +328,7 @@ fn query(name: &str, of: &Query) -> Map<String, Value> {
 
 pub(super) fn request(of: &Request) -> Value {
     let mut fields = match &of.op {
-        RequestOp::Write(of) | RequestOp::WriteOnce { op: of, .. } => op(of),
+        RequestOp::Write(of) => op(of),
         RequestOp::Query(of) => query("query", of),
         RequestOp::QueryStale { query: of, at_least } => {
             let mut fields = query("query_stale", of);
@@ -379,7 +379,11 @@ pub(super) fn request(of: &Request) -> Value {
     };
 
     fields.insert("deadline_ms".into(), of.deadline_ms.into());
-    fields.extend(writer(of.writer().unwrap_or(of.session.into())));
+    fields.extend(writer(match of.op {
+        // The head of a part has no time limit.
+        RequestOp::WritePart(_) => SessionRef { id: of.writer.id(), ..SessionRef::default() }.into(),
+        _ => of.writer,
+    }));
     fields.extend(as_object(json!({ "number": of.number, "low": of.low })));
     Value::Object(fields)
 }

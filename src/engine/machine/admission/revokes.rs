@@ -103,7 +103,6 @@ mod tests {
     use crate::machine::clients::Caller;
     use crate::machine::testing::{CLIENT, OWN, Parts, small_write};
     use std::time::Duration;
-    use synod_paxos::LogTime;
     use synod_proto::kv::Op;
     use synod_proto::wire::{QuotaLimit, Request, RequestOp};
 
@@ -128,7 +127,7 @@ mod tests {
 
         fn queue(&mut self, user: &str, txn: Txn) {
             self.writes += 1;
-            let op = RequestOp::WriteOnce { valid_until: LogTime(60_000), op: Op::Txn(Box::new(txn)) };
+            let op = RequestOp::Write(Op::Txn(Box::new(txn)));
             let request = Request { op, ..small_write(self.writes) };
             let Parts { clients, consensus, state, directives, now, .. } = &mut self.parts;
             let caller = Caller { requester: CLIENT, author: state.users().author(user) };

@@ -2,7 +2,7 @@
 
 use crate::kv::clients::{GRACE_MS, VALID_MS_REFUSED};
 use crate::kv::typed::EXPIRING_HASH;
-use crate::kv::{Command, Op, Writer};
+use crate::kv::{Command, Op};
 use crate::machine::refusals::refuse;
 use synod_paxos::LogTime;
 use synod_proto::wire::{Code, Outcome, Request};
@@ -28,7 +28,7 @@ pub(in crate::machine) fn check(request: &Request) -> Result<(), Outcome> {
 /// The refusal of a write whose client has a wrong reading of log time. Too far ahead, it would keep the client's record for
 /// too long. Too far behind, as after an outage, the log would answer `number_forgotten`, and the client would give up.
 pub(in crate::machine) fn check_valid_until(command: &Command, now: LogTime) -> Result<(), Outcome> {
-    let Writer::Client { valid_until, .. } = command.writer else {
+    let Some(valid_until) = command.writer.valid_until() else {
         return Ok(());
     };
 

@@ -92,6 +92,7 @@ impl ForwardWindow {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kv::Author;
     use crate::kv::testing::put;
     use crate::machine::io::RequestId;
     use crate::machine::refusals::not_done;
@@ -109,9 +110,10 @@ mod tests {
         let id = RequestId { connection: 1, request: 1 };
         let to = NodeId(2);
         let write = Request::without_session(RequestOp::Write(put("key", "value")));
-        relays.add(id, to, now, now, write.clone());
+        relays.add(id, to, now, now, write.clone(), &Author::NOBODY);
         for _ in 0..rounds {
-            let numbers: [_; 10] = std::array::from_fn(|_| relays.add(id, to, now, now, write.clone()).0);
+            let numbers: [_; 10] =
+                std::array::from_fn(|_| relays.add(id, to, now, now, write.clone(), &Author::NOBODY).0);
             now = now + Duration::from_millis(wait_ms);
             for number in numbers {
                 let refused = relays.take(NodeId(2), number);

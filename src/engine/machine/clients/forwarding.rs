@@ -6,7 +6,7 @@ use super::read_queue::Read;
 use super::reply::{Caller, Requester, reply};
 use super::write_queue::request_bytes;
 use super::{Clients, PART_TIME};
-use crate::kv::{Moment, Query, State};
+use crate::kv::{Author, Moment, Query, State};
 use crate::machine::admission::queues::check_forwarded_read;
 use crate::machine::admission::{check, memory};
 use crate::machine::agreement::Agreement;
@@ -68,12 +68,8 @@ impl Clients {
 
         let service_now = self.runner.service_time(now);
         self.forward_window.check(service_now, bytes, &self.relays)?;
-        let (relay, request) = self.relays.add(id, to, service_now, deadline, request);
-        if !author.is_nobody() {
-            self.relays.set_author(relay, &author);
-            directives.push(Directive::AuthorOfForward(author));
-        }
-        directives.push(Directive::Forward { id, to, relay, request, heartbeat: Some(agreement.heartbeat) });
+        let (relay, request) = self.relays.add(id, to, service_now, deadline, request, &author);
+        directives.push(Directive::Forward { id, to, relay, request, heartbeat: Some(agreement.heartbeat), author });
         Ok(())
     }
 
@@ -97,9 +93,15 @@ impl Clients {
             }
 
             let next = self.relays.next_part(self.runner.service_time(now), from, relay, offset);
-            if let Some((id, request)) = next {
-                directives.extend(self.relays.author(relay).map(Directive::AuthorOfForward));
-                directives.push(Directive::Forward { id, to: from, relay, request, heartbeat: Some(heartbeat) });
+            if let Some((id, request, author)) = next {
+                directives.push(Directive::Forward {
+                    id,
+                    to: from,
+                    relay,
+                    request,
+                    heartbeat: Some(heartbeat),
+                    author,
+                });
             }
         } else if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome
             && !part.is_empty()
@@ -107,7 +109,14 @@ impl Clients {
             let next = self.relays.add_part(from, relay, *offset, part, self.runner.service_time(now) + PART_TIME);
             if let Some((id, offset)) = next {
                 let request = Request::without_session(RequestOp::ReplyPart { offset });
-                directives.push(Directive::Forward { id, to: from, relay, request, heartbeat: None });
+                directives.push(Directive::Forward {
+                    id,
+                    to: from,
+                    relay,
+                    request,
+                    heartbeat: None,
+                    author: Author::NOBODY,
+                });
             }
         } else {
             let answered = self.relays.take(from, relay);
@@ -191,7 +200,7 @@ impl Clients {
 
         // Each attempt begins with an empty part, so this is the moment to check that the whole write fits into memory.
         if part.bytes.is_empty() {
-            let is_keyed_repeat = request.low == 0 && state.clients().keeps(request.session.id, request.number);
+            let is_keyed_repeat = request.low == 0 && state.clients().keeps(request.writer.id(), request.number);
             memory::check_write(self.spare_memory, part.body.length.into(), 0)
                 .map_err(|refusal| memory::refusal_unless(is_keyed_repeat, refusal))?;
         }

@@ -50,8 +50,8 @@ pub(super) use writes::{Results, Writes};
 use super::admission::QueueLimits;
 use super::admission::capacity::UnitMemories;
 use super::agreement::Agreement;
-use super::io::{Directive, RequestId, Settings};
-use crate::kv::{Author, Command, UnitMemory};
+use super::io::{Directive, Settings};
+use crate::kv::{Command, UnitMemory};
 use crate::limits::SWEEP;
 use attempt::Attempt;
 use forward_window::ForwardWindow;
@@ -78,8 +78,6 @@ pub struct Clients {
     pub(super) writes: Writes,
     pub(super) reads: Reads,
     pub(super) runner: Runner,
-    /// The user of the write that arrives next.
-    next_author: Option<(RequestId, Author)>,
     /// A longer write needs a chain, and waits for its turn in the slow queue.
     chain_bytes: usize,
     /// The memory that one write may use. It is the lowest limit among the members that measure their memory.
@@ -117,7 +115,6 @@ impl Clients {
             writes: Writes::new(settings),
             reads: Reads::new(settings),
             runner: Runner::new(settings),
-            next_author: None,
             chain_bytes: BODY_BYTES_MAX,
             spare_memory: UnitMemory::UNLIMITED,
             relays: Relays::new(settings.start, settings.part_bytes),
@@ -182,16 +179,6 @@ impl Clients {
     /// See [`crate::kv::State::free_garbage`].
     pub(super) fn free_garbage(&mut self) -> bool {
         self.reads.free_garbage() | self.writes.programs.free_garbage()
-    }
-
-    pub(super) fn expect_author(&mut self, id: RequestId, author: Author) {
-        self.next_author = Some((id, author));
-    }
-
-    /// The author of a request of this node's own client.
-    #[inline]
-    pub(super) fn take_author(&mut self, id: RequestId) -> Author {
-        self.next_author.take_if(|(named, _)| *named == id).map_or(Author::NOBODY, |(_, author)| author)
     }
 
     /// Queues, forwards or refuses a client's request, which has arrived at this node or was forwarded by a peer.
@@ -281,8 +268,8 @@ impl Clients {
             _ if request.op.read_only_txn().is_some() => {
                 self.push_read(requester, request, deadline);
             }
-            RequestOp::Write(_) | RequestOp::WriteOnce { .. } => {
-                let command = command(request);
+            RequestOp::Write(op) => {
+                let command = Command { writer: request.writer, number: request.number, low: request.low, op };
                 let write = QueuedWrite {
                     requester,
                     command,
@@ -378,17 +365,4 @@ impl Clients {
 
 fn read(requester: Requester, what: Lookup, deadline: Time) -> Read {
     Read { requester, what, deadline }
-}
-
-/// The command of a write.
-///
-/// # Panics
-/// If the request is not a write.
-#[inline]
-fn command(request: Request) -> Command {
-    let writer = request.writer();
-    let (RequestOp::Write(op) | RequestOp::WriteOnce { op, .. }) = request.op else {
-        unreachable!("{} is no write", request.op.name());
-    };
-    Command { writer: writer.expect("every write has a writer"), number: request.number, low: request.low, op }
 }

@@ -43,7 +43,6 @@ impl Clients {
     pub(crate) fn proposable_bytes<'a>(&self, inputs: impl Iterator<Item = &'a Input>) -> usize {
         let requested = inputs.filter_map(|input| match input {
             Input::Client { request, .. } | Input::Forward { request, .. } => Some(request_bytes(request)),
-            Input::AuthoredForward { request, .. } => Some(request_bytes(request)),
             _ => None,
         });
         self.waiting().write_bytes + requested.sum::<usize>()

@@ -42,7 +42,7 @@ struct Upload {
     /// The offset that the leader has last asked for.
     asked: Option<u32>,
     /// Every part names it, because the leader takes it from whichever part starts the write.
-    author: Option<Author>,
+    author: Author,
     /// `uncertain-write-is-decided`: the client's own deadline, after which no part is sent.
     deadline: Time,
 }
@@ -89,6 +89,7 @@ impl Relays {
         now: Time,
         deadline: Time,
         mut request: Request,
+        author: &Author,
     ) -> (u64, Request) {
         let has_effect = request.op.has_effect();
         let bytes = request_bytes(&request);
@@ -100,8 +101,14 @@ impl Relays {
             // A long write is sent in parts. The first request is an empty part at the end of the body, which asks the
             // leader where to begin: it may have some or all of the body from an earlier attempt.
             request.op = RequestOp::WritePart(Box::new(WritePart { body, offset: body.length, bytes: Bytes::new() }));
-            upload =
-                Some(Box::new(Upload { request: request.clone(), body, bytes, asked: None, author: None, deadline }));
+            upload = Some(Box::new(Upload {
+                request: request.clone(),
+                body,
+                bytes,
+                asked: None,
+                author: author.clone(),
+                deadline,
+            }));
         }
 
         self.last += 1;
@@ -111,18 +118,7 @@ impl Relays {
         (self.last, Request { deadline_ms: ms_until(deadline, now), ..request })
     }
 
-    /// Remembers the user of a write, if further parts of it will be sent.
-    pub(super) fn set_author(&mut self, number: u64, author: &Author) {
-        if let Some(upload) = self.in_flight.get_mut(&number).and_then(|relay| relay.upload.as_mut()) {
-            upload.author = Some(author.clone());
-        }
-    }
-
-    pub(super) fn author(&self, number: u64) -> Option<Author> {
-        self.in_flight.get(&number)?.upload.as_ref()?.author.clone()
-    }
-
-    /// The part of a write that the leader asks for, and the client's request. `None`: there is no such part, it is too
+    /// The part of a write that the leader asks for, with the client's request and user. `None`: there is no such part, it is too
     /// late, or it was sent. If the last part were sent twice, one copy could be refused while the other runs.
     pub(super) fn next_part(
         &mut self,
@@ -130,10 +126,11 @@ impl Relays {
         from: NodeId,
         number: u64,
         offset: u32,
-    ) -> Option<(RequestId, Request)> {
+    ) -> Option<(RequestId, Request, Author)> {
         let relay = self.in_flight.get_mut(&number).filter(|relay| relay.to == from)?;
         let is_next = |upload: &&mut Upload| upload.asked < Some(offset) && offset <= upload.body.length;
-        let Upload { request, body, bytes, asked, deadline, .. } = relay.upload.as_deref_mut().filter(is_next)?;
+        let Upload { request, body, bytes, author, asked, deadline, .. } =
+            relay.upload.as_deref_mut().filter(is_next)?;
 
         *asked = Some(offset);
         relay.deadline = *deadline;
@@ -145,7 +142,7 @@ impl Relays {
         let bytes = bytes.slice(offset as usize..bytes.len().min(offset as usize + self.part_bytes));
         let op = RequestOp::WritePart(Box::new(WritePart { body: *body, offset, bytes }));
         relay.has_effect = op.has_effect();
-        Some((relay.id, Request { deadline_ms: ms_until(relay.deadline, now), op, ..*request }))
+        Some((relay.id, Request { deadline_ms: ms_until(relay.deadline, now), op, ..*request }, author.clone()))
     }
 
     /// Takes the relay of a write if the leader asks for an earlier part than before: it has dropped the body. Going back
@@ -253,7 +250,7 @@ mod tests {
     use crate::kv::testing::put;
 
     fn request(op: RequestOp) -> Request {
-        Request { deadline_ms: 0, session: SessionRef::default(), number: 1, low: 1, op }
+        Request { deadline_ms: 0, writer: SessionRef::default().into(), number: 1, low: 1, op }
     }
 
     #[test]
@@ -261,7 +258,8 @@ mod tests {
         let mut relays = Relays::new(Start { counter: 1, token: 80 }, 100);
         let id = RequestId { connection: 1, request: 9 };
         let leader = NodeId(2);
-        let (number, _) = relays.add(id, leader, Time::ZERO, Time::ZERO, request(RequestOp::Write(put("k", "v"))));
+        let (number, _) =
+            relays.add(id, leader, Time::ZERO, Time::ZERO, request(RequestOp::Write(put("k", "v"))), &Author::NOBODY);
         assert_eq!(number, 41, "numbers begin at half of the start's token");
         assert!(relays.take(NodeId(3), number).is_none(), "another node");
         assert!(relays.take(leader, number - 1).is_none(), "a number of an earlier process");
@@ -276,7 +274,7 @@ mod tests {
         let ms = Time::from_millis;
         let id = RequestId { connection: 1, request: 1 };
         let write = RequestOp::Write(put("k", &"v".repeat(500)));
-        let (number, _) = relays.add(id, NodeId(2), Time::ZERO, ms(100), request(write));
+        let (number, _) = relays.add(id, NodeId(2), Time::ZERO, ms(100), request(write), &Author::NOBODY);
         relays.extend_writes(ms(2_000));
         assert!(relays.next_part(ms(150), NodeId(2), number, 0).is_none());
         let ended = relays.take_if(|relay| relay.deadline <= ms(150));
@@ -289,7 +287,7 @@ mod tests {
         let id = RequestId { connection: 1, request: 1 };
         let get = RequestOp::Get { key: Bytes::from_static(b"k") };
         for op in [RequestOp::Write(put("k", "v")), get] {
-            relays.add(id, NodeId(2), Time::ZERO, Time::from_millis(5), request(op));
+            relays.add(id, NodeId(2), Time::ZERO, Time::from_millis(5), request(op), &Author::NOBODY);
         }
         let lost = relays.take_if(|relay| relay.deadline <= Time::from_millis(5));
         let outcomes: Vec<Outcome> = lost.iter().map(|relay| relay.lost(Code::DeadlinePassed)).collect();

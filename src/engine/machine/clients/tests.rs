@@ -83,7 +83,8 @@ impl Node {
 
     fn request(&mut self, requester: Requester, op: RequestOp) {
         self.requests += 1;
-        let request = Request { deadline_ms: 1_000, session: SessionRef::default(), number: self.requests, low: 1, op };
+        let request =
+            Request { deadline_ms: 1_000, writer: SessionRef::default().into(), number: self.requests, low: 1, op };
         self.with(|clients, agreement, directives| {
             clients.on_request(NOW, Caller::anonymous(requester), request, agreement, directives);
         });

@@ -9,6 +9,7 @@
 //!
 //! Not here: the sender (`relays`), and long replies (`large_replies`).
 
+use crate::kv::Writer;
 use crate::machine::admission::QueueLimits;
 use crate::machine::refusals::refuse;
 use bytes::Bytes;
@@ -33,7 +34,7 @@ pub(super) struct Uploads {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Name {
     peer: NodeId,
-    client: u128,
+    writer: Writer,
     number: u64,
     /// Part of the name, because an ordinary write of any client could carry the same id and number as a keyed write.
     is_keyed: bool,
@@ -76,8 +77,7 @@ impl Uploads {
         head: &Request,
         part: &WritePart,
     ) -> Result<RequestOp, Outcome> {
-        let name =
-            Name { peer, client: head.session.id, number: head.number, is_keyed: head.low == 0, body: part.body };
+        let name = Name { peer, writer: head.writer, number: head.number, is_keyed: head.low == 0, body: part.body };
         let length = part.body.length as usize;
         let offset = part.offset as usize;
         let end = offset.saturating_add(part.bytes.len());
@@ -139,14 +139,13 @@ impl Uploads {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use synod_paxos::LogTime;
     use synod_proto::kv::Op;
 
     const PART_BYTES: usize = 40;
 
     /// Sends the part at `offset` of a program of 100 bytes.
     fn send(uploads: &mut Uploads, ms: u64, number: u64, offset: usize) -> Result<RequestOp, Outcome> {
-        let op = RequestOp::WriteOnce { valid_until: LogTime(9), op: Op::Program(vec![7; 100].into()) };
+        let op = RequestOp::Write(Op::Program(vec![7; 100].into()));
         let (body, bytes) = WriteBody::of(&op).expect("it is a write");
         let part = WritePart { body, offset: offset as u32, bytes: bytes.slice(offset..100.min(offset + PART_BYTES)) };
         let head = Request { number, low: number, ..Request::without_session(RequestOp::Status) };

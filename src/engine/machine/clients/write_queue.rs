@@ -209,7 +209,7 @@ impl WriteQueue {
 #[inline]
 pub(super) fn request_bytes(request: &Request) -> usize {
     let payload = match &request.op {
-        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => op_bytes(op),
+        RequestOp::Write(op) => op_bytes(op),
         RequestOp::Get { key } | RequestOp::GetStale { key, .. } | RequestOp::Elements { key, .. } => key.len(),
         RequestOp::ReadProgram(program) => program.len(),
         RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => query_bytes(query),

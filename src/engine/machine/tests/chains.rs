@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, NEWEST, others};
 use super::programs::{answer, hold_votes, program, reply, write};
 use crate::kv::testing::put_of;
-use crate::kv::{Action, Op, SessionRef, Ttl, Txn};
+use crate::kv::{Action, Op, Ttl, Txn, Writer};
 use crate::limits::RELEASE_VALID_UNTIL;
 use crate::machine::{Input, Memory, Quota};
 use std::cell::RefCell;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use synod_paxos::{LogTime, Message, NodeId};
-use synod_proto::wire::{Code, Outcome, Request, RequestOp};
+use synod_proto::wire::{Code, Outcome, Request};
 
 const SOON: Duration = Duration::from_millis(200);
 
@@ -24,13 +24,7 @@ fn started() -> (Cluster, NodeId) {
 
 /// A program that can be repeated.
 fn request(text: &str) -> Request {
-    let op = RequestOp::WriteOnce { valid_until: LogTime(30_000), op: program(text) };
-    Request {
-        session: SessionRef { id: 900, ..SessionRef::default() },
-        number: 1,
-        low: 1,
-        ..Request::without_session(op)
-    }
+    Request::write(Writer::Client { id: 900, valid_until: LogTime(30_000) }, 1, program(text))
 }
 
 #[test]
@@ -241,7 +235,7 @@ fn releases_leave_the_last_space_to_deletes() {
     }
     cluster.run(SOON);
 
-    let release = cluster.request(leader, RequestOp::WriteOnce { valid_until: RELEASE_VALID_UNTIL, op: Op::Settle });
+    let release = cluster.write_until(leader, RELEASE_VALID_UNTIL, Op::Settle);
     let settle = cluster.write(leader, Op::Settle);
     cluster.run(SOON);
     assert_eq!([release, settle].map(|request| answer(&cluster, request).err()), [Some(Code::NoSpace), None]);
@@ -359,12 +353,8 @@ fn a_native_write_is_limited_by_the_least_free_memory() {
 fn a_lack_of_memory_never_denies_that_a_keyed_write_has_run() {
     let (mut cluster, leader) = started();
     let [small, follower] = others(leader);
-    let keyed = |id, op| Request {
-        session: SessionRef { id, ..SessionRef::default() },
-        number: 1,
-        low: 0,
-        ..Request::without_session(RequestOp::WriteOnce { valid_until: LogTime(30_000), op })
-    };
+    let keyed =
+        |id, op| Request { low: 0, ..Request::write(Writer::Client { id, valid_until: LogTime(30_000) }, 1, op) };
     let put = keyed(901, put_of("k", vec![0; 6_000_000]));
     let append = keyed(902, Op::Txn(Box::new(Txn::of(Action::Append { key: "k".into(), suffix: "x".into() }))));
     let send = |cluster: &mut Cluster, node, request: &Request| {

@@ -2,7 +2,7 @@
 //!
 //! A schedule of a few requests is a golden script instead (`tests/scripts`).
 
-use crate::kv::{Author, Op, SessionRef};
+use crate::kv::{Author, Op, Writer};
 use crate::machine::{Directive, Input, Machine, Memory, Quota, RequestId, Settings};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -166,15 +166,19 @@ impl Cluster {
 
     /// Sends a request to a node, and returns its number.
     pub(super) fn request(&mut self, to: NodeId, op: RequestOp) -> u64 {
-        let client = u128::from(op.write().is_some());
-        self.request_of(client, to, op)
+        self.submit(to, None, Request { deadline_ms: self.deadline_ms, ..Request::without_session(op) })
+    }
+
+    /// Sends the first write of client 1. The same time limit makes it a repeat.
+    pub(super) fn write_until(&mut self, to: NodeId, valid_until: LogTime, op: Op) -> u64 {
+        self.write_of(Writer::Client { id: 1, valid_until }, to, op)
     }
 
     /// Sends the write of a new client, which may run for five seconds by the node's estimate of log time.
     pub(super) fn write(&mut self, to: NodeId, op: Op) -> u64 {
         let valid_until = LogTime(self.machine(to).log_time(self.now).0 + 5_000);
-        let client = u128::from(self.requests) + 2;
-        self.request_of(client, to, RequestOp::WriteOnce { valid_until, op })
+        let id = u128::from(self.requests) + 2;
+        self.write_of(Writer::Client { id, valid_until }, to, op)
     }
 
     /// Delivers the messages that were held, and holds no more.
@@ -195,25 +199,16 @@ impl Cluster {
         FIRST_UNIX_MS + self.now.0 / 1_000_000
     }
 
-    fn request_of(&mut self, client: u128, to: NodeId, op: RequestOp) -> u64 {
-        let number = u64::from(matches!(op, RequestOp::WriteOnce { .. }));
-        let request = Request {
-            deadline_ms: self.deadline_ms,
-            session: SessionRef { id: client, opened: Slot::ZERO },
-            number,
-            low: number,
-            op,
-        };
-        self.submit(to, None, request)
+    fn write_of(&mut self, writer: Writer, to: NodeId, op: Op) -> u64 {
+        self.submit(to, None, Request { deadline_ms: self.deadline_ms, ..Request::write(writer, 1, op) })
     }
 
     /// Sends any request, of this user or of none.
     pub(super) fn submit(&mut self, to: NodeId, user: Option<u64>, request: Request) -> u64 {
         self.requests += 1;
         let id = RequestId { connection: self.connection, request: self.requests };
-        let author = user.map(|user| Author::Name(user.to_string().into()));
-        self.inputs.extend(author.map(|author| (to, Input::AuthorOfWrite { id, author })));
-        self.inputs.push_back((to, Input::Client { id, request }));
+        let author = user.map_or(Author::NOBODY, |user| Author::Name(user.to_string().into()));
+        self.inputs.push_back((to, Input::Client { id, request, author }));
         self.requests
     }
 
@@ -320,7 +315,6 @@ impl Cluster {
             let before = std::mem::replace(steps, machine.steps());
             self.now = self.now + Duration::from_nanos(10 * (*steps - before));
         }
-        let mut author = None;
         for directive in directives {
             match directive {
                 Directive::Append(record) => {
@@ -334,18 +328,11 @@ impl Cluster {
                 }
                 Directive::SendProgress { to, progress } => self.send(from, to, Input::Progress { from, progress }),
                 Directive::SendPing { to, nonce } => self.send(to, from, Input::Pong { from: to, nonce }),
-                Directive::AuthorOfForward(named) => author = Some(named),
                 Directive::SendFreeMemory { to, bytes, usage } => {
                     self.send(from, to, Input::FreeMemory { from, bytes, usage });
                 }
-                Directive::Forward { to, relay, request, heartbeat, .. } => {
-                    let input = match author.take() {
-                        None => Input::Forward { from, relay, request, heartbeat },
-                        Some(author) => {
-                            Input::AuthoredForward { from, relay, request: request.into(), heartbeat, author }
-                        }
-                    };
-                    self.send(from, to, input);
+                Directive::Forward { to, relay, request, heartbeat, author, .. } => {
+                    self.send(from, to, Input::Forward { from, relay, request, heartbeat, author });
                 }
                 Directive::ForwardReply { to, relay, reply } => {
                     assert!(reply.encode_if_long().is_none(), "the reply does not fit a frame");

@@ -4,7 +4,7 @@ use super::cluster::{Cluster, others};
 use crate::kv::field_ttls::{by_field, by_time};
 use crate::kv::testing::put;
 use crate::kv::typed::EXPIRING_HASH;
-use crate::kv::{Action, Answer, Deadline, Effect, Op, Query, Range, RangeContent, SessionRef, Txn};
+use crate::kv::{Action, Answer, Author, Deadline, Effect, Op, Query, Range, RangeContent, Txn, Writer};
 use crate::machine::{Input, Memory, Quota};
 use crate::program::{Executor, Origin, Stop, Value, View};
 use bytes::Bytes;
@@ -313,9 +313,13 @@ fn a_large_reply_comes_from_memory_at_any_node_and_a_repeat_learns_that_it_ran()
         assert!(reply(&cluster, request) == format!("{};", "0123456789".repeat(450_000)));
         assert!(cluster.machine(leader).clients.is_idle());
     }
-    let op = RequestOp::WriteOnce { valid_until: LogTime(9_000), op: program("mark k 450000") };
-    assert!(matches!(ask(&mut cluster, leader, op.clone()), Ok(Answer::Program(_))));
-    assert_eq!(ask(&mut cluster, leader, op), Ok(Answer::ReplyLost));
+    let [first, repeat] = [(); 2].map(|()| {
+        let request = cluster.write_until(leader, LogTime(9_000), program("mark k 450000"));
+        cluster.run(SOON);
+        request
+    });
+    assert!(matches!(answer(&cluster, first), Ok((Answer::Program(_), _))));
+    assert!(matches!(answer(&cluster, repeat), Ok((Answer::ReplyLost, _))));
     assert_eq!(write(&mut cluster, leader, "get k"), "xxx;");
 }
 
@@ -330,10 +334,7 @@ fn a_unit_that_removes_data_takes_effect_only_with_its_reply_in_the_log() {
 
     // Effects and reply fit their limits, but not one entry. So the unit that pops goes without the later ones.
     let text = "take k 200000; fill a 1000000; fill b 1000000";
-    let valid_until = LogTime(9_000);
-    let op = RequestOp::WriteOnce { valid_until, op: program(text) };
-    let session = SessionRef { id: 900, ..SessionRef::default() };
-    let request = Request { session, number: 1, low: 1, ..Request::without_session(op) };
+    let request = Request::write(Writer::Client { id: 900, valid_until: LogTime(9_000) }, 1, program(text));
     let first = cluster.submit(leader, None, request.clone());
     cluster.run(SOON);
     let repeat = cluster.submit(leader, None, request);
@@ -346,8 +347,7 @@ fn a_unit_that_removes_data_takes_effect_only_with_its_reply_in_the_log() {
 fn copies_of_one_program_run_once_and_fail_no_other() {
     let (mut cluster, leader) = started();
     hold_votes(&mut cluster);
-    let op = RequestOp::WriteOnce { valid_until: LogTime(5_000), op: program("append k a") };
-    let copies = [op.clone(), op].map(|op| cluster.request(leader, op));
+    let copies = [(); 2].map(|()| cluster.write_until(leader, LogTime(5_000), program("append k a")));
     let other = cluster.write(leader, program("append k b"));
     cluster.deliver();
     cluster.release();
@@ -444,7 +444,7 @@ fn a_forwarded_read_only_program_whose_reply_fits_no_frame_is_refused() {
     for (relay, text) in [(1, "repeat k 300000"), (2, "repeat k 450000")] {
         let request = Request::without_session(RequestOp::ReadProgram(text.into()));
         let heartbeat = None;
-        cluster.send(from, leader, Input::Forward { from, relay, request, heartbeat });
+        cluster.send(from, leader, Input::Forward { from, relay, request, heartbeat, author: Author::NOBODY });
         cluster.run(SOON);
     }
     assert_eq!(*replies.borrow(), [false, true]);

@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, others};
 use crate::kv::clients::KEYED_CLIENTS_MAX;
-use crate::kv::{Action, Author, Command, Expect, Held, Op, SessionRef, Txn, UserNumber};
+use crate::kv::{Action, Author, Command, Expect, Held, Op, Txn, UserNumber, Writer};
 use crate::machine::admission::reply_room::ReplyRoom;
 use crate::machine::{Memory, Quota};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use synod_paxos::{Ballot, LogTime, NodeId};
 use synod_proto::kv::Stamp;
 use synod_proto::wire::body::Batch;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MAX;
-use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause, Request, RequestOp, Served};
+use synod_proto::wire::{Code, Outcome, QuotaLimit, RefusalCause, Request, Served};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SOON: Duration = Duration::from_millis(200);
@@ -78,12 +78,7 @@ fn small() -> Op {
 fn write(cluster: &Cluster, id: u128, numbers: Numbers, op: Op) -> Request {
     let Numbers { number, low } = numbers;
     let valid_until = LogTime(cluster.machine(ALL[0]).state().log_time().0 + 20_000);
-    Request {
-        session: SessionRef { id, ..SessionRef::default() },
-        number,
-        low,
-        ..Request::without_session(RequestOp::WriteOnce { valid_until, op })
-    }
+    Request { low, ..Request::write(Writer::Client { id, valid_until }, number, op) }
 }
 
 /// Sends these writes at once, and returns how many were done. The others must lack space for their replies.
@@ -213,7 +208,7 @@ fn every_share_is_below_the_lowest_common_limit() {
     let state = cluster.machine(leader).state();
     let room = ReplyRoom::new(QuotaLimit::configured(QUOTA_BYTES), QUOTA_BYTES, u64::MAX);
     for (numbers, mebibytes, eighths) in [(FIRST, 8, 7), (KEYED, 7, 6)] {
-        let writer = write(&cluster, 1_000, numbers, small()).writer().unwrap();
+        let writer = write(&cluster, 1_000, numbers, small()).writer;
         let command = Command { writer, number: numbers.number, low: numbers.low, op: small() };
         let fits = |bytes, records| room.check(state, &command, 100, 0, Some(Held { bytes, records })).is_ok();
         let bytes = (mebibytes << 20) - 100;

@@ -26,9 +26,7 @@ fn a_write_that_is_refused_as_too_early_stays_out_of_its_batch() {
     let mut cluster = cluster::Cluster::start(&[NEWEST; 3]);
     let leader = cluster.leader();
     cluster.run(Duration::from_millis(200));
-    let valid_until = LogTime(1 << 40);
-    let op = Op::Settle;
-    let refused = cluster.request(leader, RequestOp::WriteOnce { valid_until, op });
+    let refused = cluster.write_until(leader, LogTime(1 << 40), Op::Settle);
     let done = cluster.write(leader, Op::Settle);
     cluster.turn_with_all(leader, Duration::ZERO);
     cluster.run(Duration::from_millis(200));

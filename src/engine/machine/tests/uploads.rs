@@ -4,7 +4,7 @@ use super::cluster::{Cluster, NEWEST, others};
 use super::programs::{answer, program, reply};
 use crate::kv::command::SMALL_VALUE_BYTES_MAX;
 use crate::kv::testing::{del, put};
-use crate::kv::{Action, ActionAnswer, Answer, Condition, Expect, Op, SessionRef, Test, Txn};
+use crate::kv::{Action, ActionAnswer, Answer, Condition, Expect, Op, Test, Txn, Writer};
 use crate::machine::Input;
 use bytes::Bytes;
 use std::cell::Cell;
@@ -60,11 +60,9 @@ fn a_repeat_runs_once_and_sends_no_part_again() {
     let sent = count_parts(&mut cluster);
     let text = format!("append k {}", "x".repeat(1_000));
     let valid_until = LogTime(cluster.machine(leader).state().log_time().0 + 5_000);
-    let op = RequestOp::WriteOnce { valid_until, op: program(&text) };
-    let session = SessionRef { id: 7, ..SessionRef::default() };
+    let write = Request::write(Writer::Client { id: 7, valid_until }, 1, program(&text));
     for _ in 0..2 {
-        let attempt =
-            cluster.submit(follower, None, Request { deadline_ms: 1_000, session, number: 1, low: 1, op: op.clone() });
+        let attempt = cluster.submit(follower, None, Request { deadline_ms: 1_000, ..write.clone() });
         cluster.run(SOON);
         assert_eq!((reply(&cluster, attempt), sent.get()), (";".into(), text.len()));
     }

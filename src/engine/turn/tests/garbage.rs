@@ -10,8 +10,7 @@ const PART_ELEMENTS: u32 = 4_000;
 
 /// Runs turns until the write is applied.
 fn write(turn: &mut Turn<SimDisk>, env: &mut RecordingEnvironment, number: u64, op: Op) {
-    let valid_until = LogTime(turn.machine().log_time(env.now).0 + 5_000);
-    let request = numbered(number, RequestOp::WriteOnce { valid_until, op });
+    let request = numbered(number, RequestOp::Write(op));
     env.arrivals.push_back(vec![request]);
     let reply = format!("reply {number} done");
     let until = env.now + Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! What every request of the API does: it runs operations, one after another, until it has a response.
 
-use super::idempotency::WriteName;
+use super::idempotency::Idempotency;
 use super::response::{ApiError, Response};
 use crate::context::Context;
 use crate::local_client::ClusterView;
@@ -56,7 +56,7 @@ pub(super) struct Facts<'a, 'b> {
     /// The highest protocol version that this node knows to be in force.
     pub(super) version: u16,
     /// From the request's `Idempotency-Key`. A call that is idempotent by itself clears it.
-    pub(super) name: Option<WriteName>,
+    pub(super) name: Option<Idempotency>,
     pub(super) cluster: ClusterView,
     pub(super) machine: &'a Machine,
     pub(super) context: &'a mut Context<'b>,

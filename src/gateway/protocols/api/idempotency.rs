@@ -11,7 +11,8 @@ use crate::local_client::ClusterView;
 use ring::digest::{self, SHA256};
 use std::time::Duration;
 use synod_client::WriteId;
-use synod_proto::wire::{Code, RefusalCause, Request, RequestOp};
+use synod_proto::kv::Writer;
+use synod_proto::wire::{Code, RefusalCause, Request};
 
 /// Maximum bytes of a key.
 const KEY_BYTES_MAX: usize = 255;
@@ -22,18 +23,18 @@ pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(10);
 /// attempt finds the record.
 pub(super) const PAUSED_TIMEOUT_MAX: Duration = Duration::from_secs(13);
 
-/// The name under which the cluster knows a write.
+/// What the headers of a request say about the identity of its write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WriteName {
-    Keyed {
+pub(super) enum Idempotency {
+    Key {
         id: u128,
         number: u64,
     },
     /// To the cluster, this is the write of a native client.
-    Ticketed(WriteId),
+    Ticket(WriteId),
 }
 
-/// The part of a [`WriteName`] that is known from the request's head, before its body has arrived.
+/// The part of an [`Idempotency`] that is known from the request's head, before its body has arrived.
 #[derive(Debug)]
 pub(super) enum PartialName {
     Keyed { key: String, head_hash: u128 },
@@ -72,33 +73,35 @@ impl PartialName {
         Ok(Some(PartialName::Keyed { key: key.into(), head_hash: hash(&parts.map(str::as_bytes)) }))
     }
 
-    pub(super) fn finish(self, user: &str, body: &[u8], cluster: &ClusterView) -> Result<WriteName, ApiError> {
+    pub(super) fn finish(self, user: &str, body: &[u8], cluster: &ClusterView) -> Result<Idempotency, ApiError> {
         match self {
-            PartialName::Keyed { key, head_hash } => Ok(WriteName::Keyed {
+            PartialName::Keyed { key, head_hash } => Ok(Idempotency::Key {
                 id: hash(&[user.as_bytes(), key.as_bytes()]).max(1),
                 // A number is positive, and far enough below 2^62 that nothing overflows.
                 number: (hash(&[&head_hash.to_be_bytes(), body]) >> 67) as u64 + 1,
             }),
             PartialName::Ticketed(write) => {
                 ticket::check(write, cluster)?;
-                Ok(WriteName::Ticketed(write))
+                Ok(Idempotency::Ticket(write))
             }
         }
     }
 }
 
-impl WriteName {
-    /// Replaces the name that the local client has given an attempt. Without a ticket, the attempt keeps its time limit.
+impl Idempotency {
+    /// Gives an attempt the identity that the headers determine. Without a ticket, the attempt keeps its time limit.
     pub(super) fn apply(self, request: &mut Request) {
-        let RequestOp::WriteOnce { valid_until, .. } = &mut request.op else {
-            panic!("run-writes-once: a keyed write has no session");
-        };
-        (request.session.id, request.number) = self.id_and_number();
+        let valid_until = request.writer.valid_until().expect("run-writes-once: a keyed write has no session");
         match self {
-            WriteName::Keyed { .. } => request.low = 0,
-            WriteName::Ticketed(write) => {
+            Idempotency::Key { id, number } => {
+                request.writer = Writer::Client { id, valid_until };
+                request.number = number;
+                request.low = 0;
+            }
+            Idempotency::Ticket(write) => {
+                request.writer = write.writer();
+                request.number = write.number;
                 request.low = write.number; // frees the reply to the previous write
-                *valid_until = write.valid_until;
             }
         }
     }
@@ -106,12 +109,12 @@ impl WriteName {
     /// The error for a refusal that is due to this name, and that further attempts would get too.
     pub(super) fn refusal(self, code: Code, cause: Option<RefusalCause>, detail: &str) -> Option<ApiError> {
         match (self, code) {
-            (WriteName::Keyed { .. }, Code::NumberReused) => Some(ApiError::key_reused()),
-            (WriteName::Keyed { .. }, _) if cause == Some(RefusalCause::OtherReplies) => {
+            (Idempotency::Key { .. }, Code::NumberReused) => Some(ApiError::key_reused()),
+            (Idempotency::Key { .. }, _) if cause == Some(RefusalCause::OtherReplies) => {
                 Some(ApiError::too_many_keys(detail))
             }
-            (WriteName::Ticketed(_), Code::TooLate) => Some(ticket::expired()),
-            (WriteName::Ticketed(_), Code::NumberForgotten | Code::NumberReused) => {
+            (Idempotency::Ticket(_), Code::TooLate) => Some(ticket::expired()),
+            (Idempotency::Ticket(_), Code::NumberForgotten | Code::NumberReused) => {
                 Some(ApiError::bad_ticket("was used for another request"))
             }
             _ => None,
@@ -120,15 +123,8 @@ impl WriteName {
 
     /// Bits that look random, and are the same for every repeat of the request.
     pub(super) fn bits(self) -> u64 {
-        let (id, number) = self.id_and_number();
+        let (Idempotency::Key { id, number } | Idempotency::Ticket(WriteId { client: id, number, .. })) = self;
         hash(&[&id.to_be_bytes(), &number.to_be_bytes()]) as u64
-    }
-
-    fn id_and_number(self) -> (u128, u64) {
-        match self {
-            WriteName::Keyed { id, number } => (id, number),
-            WriteName::Ticketed(write) => (write.client, write.number),
-        }
     }
 }
 

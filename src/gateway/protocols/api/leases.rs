@@ -2,7 +2,7 @@
 
 use super::arguments::Arguments;
 use super::call::{Call, Facts, Freshness, Progress, action_of, page_of};
-use super::idempotency::WriteName;
+use super::idempotency::Idempotency;
 use super::json::{self, Object, bytes_field};
 use super::list::limit_of;
 use super::response::{ApiError, Response};
@@ -53,7 +53,7 @@ fn new_lease(body: &[u8], facts: &mut Facts<'_, '_>) -> Result<Action, ApiError>
     let body: GrantBody = json::read(body)?;
     let prefix = bytes_field("prefix", body.prefix, body.prefix_base64).map_err(ApiError::bad_request)?;
     // A repeat gets the first answer, which does not contain the id.
-    let bits = facts.name.map_or_else(|| facts.context.shared.random_id() as u64, WriteName::bits);
+    let bits = facts.name.map_or_else(|| facts.context.shared.random_id() as u64, Idempotency::bits);
     Ok(Action::Grant {
         lease: [&prefix.unwrap_or_default(), format!("{bits:016x}").as_bytes()].concat().into(),
         ttl_ms: body.ttl_ms,

@@ -61,7 +61,7 @@ use crate::session::{ProtocolSession, Step};
 use crate::shared::Shared;
 use bytes::{Buf, Bytes};
 use call::{Call, Facts, Progress};
-use idempotency::WriteName;
+use idempotency::Idempotency;
 use request::Head;
 use response::{ApiError, Delivery, Response};
 use routes::Received;
@@ -119,7 +119,7 @@ enum Phase {
 struct Running {
     call: Box<dyn Call>,
     /// From the request's `Idempotency-Key`.
-    name: Option<WriteName>,
+    name: Option<Idempotency>,
     is_write: bool,
 }
 

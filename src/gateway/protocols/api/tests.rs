@@ -176,7 +176,7 @@ fn pipelined_requests_run_in_order_however_their_bytes_arrive() {
             match &bench.requests()[..] {
                 [] if pieces.len() == 0 => break,
                 [] => bench.send(id, pieces.next().unwrap()),
-                [(asked, RequestOp::WriteOnce { op: Op::Put { value, .. }, .. })] => {
+                [(asked, RequestOp::Write(Op::Put { value, .. }))] => {
                     values.push(value.clone());
                     bench.reply(*asked, written());
                 }
@@ -219,9 +219,9 @@ fn each_request_of_a_connection_has_its_own_user_and_its_own_idempotency_keys() 
     let bob = format!("Authorization: Bearer {}\r\n", secret.text());
     let mut name = |headers: &str, value| {
         bench.send(id, keyed_put(headers, value).as_bytes());
-        let [(asked, Request { session, number, .. })] = bench.whole_requests().try_into().unwrap();
+        let [(asked, Request { writer, number, .. })] = bench.whole_requests().try_into().unwrap();
         bench.reply(asked, written());
-        (session.id, number)
+        (writer.id(), number)
     };
     let first = name("", "v");
     let bobs = name(&bob, "v");

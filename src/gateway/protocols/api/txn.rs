@@ -2,7 +2,7 @@
 
 use super::arguments::Arguments;
 use super::call::{Call, Facts, Progress};
-use super::idempotency::WriteName;
+use super::idempotency::Idempotency;
 use super::json::{self, Bounded, Object, bytes_field};
 use super::response::{ApiError, Response};
 use super::ticket::Ticket;
@@ -226,7 +226,7 @@ impl Call for RunTxn {
         let has_several_actions = txn.then.len() > 1 || txn.otherwise.len() > 1;
         self.writes = has_several_actions.then(|| KeyWrites::of(&txn));
 
-        if let Some(WriteName::Ticketed(write)) = facts.name {
+        if let Some(Idempotency::Ticket(write)) = facts.name {
             self.ticket = Some(Ticket::after(write, &facts.cluster));
             return Ok(Progress::Ask(RequestOp::Write(cheapest_op(txn))));
         }

@@ -280,14 +280,14 @@ fn hash_of(hasher: &FixedState, records: &[RequestRecord], place: u32) -> u64 {
 /// not recorded.
 fn keys_of(op: &RequestOp) -> Option<(&[u8], usize)> {
     match op {
-        RequestOp::Write(Op::Txn(txn)) | RequestOp::WriteOnce { op: Op::Txn(txn), .. } => {
+        RequestOp::Write(Op::Txn(txn)) => {
             match txn.then.iter().find(|action| action.has_key()) {
                 Some(action) => Some((action.key(), txn.then.len().max(txn.otherwise.len()))),
                 // The id of a lease is recorded for `explain`, but does not count as a key.
                 None => Some(txn.then.first().map_or((&[][..], txn.otherwise.len()), |action| (action.key(), 0))),
             }
         }
-        RequestOp::Write(op) | RequestOp::WriteOnce { op, .. } => {
+        RequestOp::Write(op) => {
             let key = op.key().map_or(&[][..], |key| key);
             Some((key, usize::from(!key.is_empty())))
         }

@@ -26,7 +26,7 @@ use synod_gateway::limits::{CLIENT_OUTPUT_HIGH_BYTES, FRAME_TIMEOUT, LINGER, SLO
 use synod_gateway::monitor::metrics::Gauges;
 use synod_gateway::monitor::status::SecurityStatus;
 use synod_paxos::Slot;
-use synod_proto::kv::{Answer, Done, Op, Previous, Range, SessionRef};
+use synod_proto::kv::{Answer, Done, Op, Previous, Range, SessionRef, Writer};
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
 use synod_proto::wire::{Code, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served};
 
@@ -295,7 +295,7 @@ fn client_hello(cluster_name: &str) -> Frame {
 fn get(key: &'static [u8]) -> Request {
     Request {
         deadline_ms: 600_000,
-        session: SessionRef::default(),
+        writer: SessionRef::default().into(),
         number: 0,
         low: 0,
         op: RequestOp::Get { key: Bytes::from_static(key) },
@@ -314,6 +314,6 @@ fn put(session: SessionRef, number: u64, key: &'static [u8], value: &[u8]) -> Re
 
 /// A write that may run for longer than any test lasts.
 fn write(session: SessionRef, number: u64, op: Op) -> Request {
-    let op = RequestOp::WriteOnce { valid_until: synod_paxos::LogTime(85_000), op };
-    Request { session, number, low: number, op, ..get(b"") }
+    let writer = Writer::Client { id: session.id, valid_until: synod_paxos::LogTime(85_000) };
+    Request { deadline_ms: 600_000, ..Request::write(writer, number, op) }
 }

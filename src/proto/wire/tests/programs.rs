@@ -14,7 +14,7 @@ fn survives(frame: &Frame) -> bool {
 
 #[test]
 fn only_a_node_sends_a_program_and_only_an_entry_holds_effects() {
-    let valid_until = LogTime(1);
+    let writer = Writer::Client { id: 1, valid_until: LogTime(1) };
     let program = Op::Program("program".into());
     let effects = Op::Effects(Effects {
         base: Slot(1),
@@ -23,7 +23,7 @@ fn only_a_node_sends_a_program_and_only_an_entry_holds_effects() {
         encoded: Bytes::new(),
         reply: Some("reply".into()),
     });
-    let write = |op: &Op| RequestOp::WriteOnce { valid_until, op: op.clone() };
+    let write = |op: &Op| RequestOp::Write(op.clone());
     let (body, bytes) = WriteBody::of(&write(&program)).expect("it is a write");
     for (op, is_of_nodes) in [
         (write(&program), true),
@@ -32,14 +32,17 @@ fn only_a_node_sends_a_program_and_only_an_entry_holds_effects() {
         (RequestOp::WritePart(Box::new(WritePart { body, offset: 7, bytes })), true),
         (write(&effects), false),
     ] {
-        let request = Request::without_session(op);
+        let request = if op.has_effect() || matches!(op, RequestOp::WritePart(_)) {
+            Request { deadline_ms: 0, writer, number: 1, low: 1, op }
+        } else {
+            Request::without_session(op)
+        };
         assert_eq!(read(&frame::encode_to_bytes(&Frame::Request(request.clone()), 1)), None);
         let principal = Vec::new();
         let heartbeat = None;
         assert_eq!(survives(&Frame::Forward { principal, request, heartbeat }), is_of_nodes);
     }
     let mut batch = Batch::new(LogTime(1), Some(1), 0);
-    let writer = Writer::Client { id: 1, valid_until };
     let pushed = [program, effects].map(|op| batch.try_push(&Command { writer, number: 1, low: 1, op }).is_ok());
     assert_eq!(pushed, [false, true]);
 }

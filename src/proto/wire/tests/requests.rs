@@ -16,7 +16,7 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 use std::sync::Arc;
-use synod_paxos::{LogTime, Slot};
+use synod_paxos::LogTime;
 
 pub(super) fn bytes(max: usize) -> impl Strategy<Value = Bytes> {
     vec(any::<u8>(), 0..max).prop_map(Bytes::from)
@@ -148,11 +148,8 @@ fn query() -> BoxedStrategy<Query> {
 }
 
 pub(super) fn request() -> BoxedStrategy<Request> {
-    let write_once =
-        (count(), op_of_client()).prop_map(|(until, op)| RequestOp::WriteOnce { valid_until: LogTime(until), op });
     let asked = prop_oneof![
         4 => op_in_session().prop_map(RequestOp::Write),
-        4 => write_once,
         1 => bytes(20).prop_map(|key| RequestOp::Get { key }),
         1 => (bytes(20), slot()).prop_map(|(key, at_least)| RequestOp::GetStale { key, at_least }),
         1 => query().prop_map(RequestOp::Query),
@@ -163,15 +160,19 @@ pub(super) fn request() -> BoxedStrategy<Request> {
         1 => (range(), count()).prop_map(|(range, after)| RequestOp::Watch { range, after }),
         1 => any::<u64>().prop_map(|request_id| RequestOp::Unwatch { request_id }),
     ];
-    (any::<u32>(), session(), count(), count(), asked)
-        .prop_map(|(deadline_ms, mut session, number, low, op)| {
-            if let RequestOp::WriteOnce { .. } = op {
-                // `valid_until` takes the place of this field on the wire.
-                session.opened = Slot::ZERO;
-            }
-            Request { deadline_ms, session, number, low, op }
-        })
-        .boxed()
+    let in_session =
+        (any::<u32>(), session(), count(), count(), asked).prop_map(|(deadline_ms, session, number, low, op)| {
+            Request { deadline_ms, writer: session.into(), number, low, op }
+        });
+    let of_client =
+        (any::<u32>(), command_of_client()).prop_map(|(deadline_ms, Command { writer, number, low, op })| Request {
+            deadline_ms,
+            writer,
+            number,
+            low,
+            op: RequestOp::Write(op),
+        });
+    prop_oneof![3 => in_session, 1 => of_client].boxed()
 }
 
 fn versioned() -> impl Strategy<Value = Versioned> {

@@ -58,9 +58,9 @@ impl Provenances {
 
     /// A node has admitted a request from this user.
     pub(in crate::checks) fn on_sent(&mut self, request: &Request, user: Option<String>) {
-        if let Some(writer) = request.writer() {
-            let sender = Sender { user, only_settles: request.op.write() == Some(&Op::Settle) };
-            self.senders.entry((writer.id(), request.number)).or_default().insert(sender);
+        if let Some(op) = request.op.write() {
+            let sender = Sender { user, only_settles: *op == Op::Settle };
+            self.senders.entry((request.writer.id(), request.number)).or_default().insert(sender);
         }
     }
 
@@ -170,12 +170,10 @@ impl Expected {
 mod tests {
     use super::*;
     use synod_paxos::LogTime;
-    use synod_proto::kv::SessionRef;
-    use synod_proto::wire::RequestOp;
+    use synod_proto::kv::Writer;
 
     fn request(number: u64, op: &Op) -> Request {
-        let op = RequestOp::WriteOnce { valid_until: LogTime(1), op: op.clone() };
-        Request { deadline_ms: 0, session: SessionRef { id: 7, ..SessionRef::default() }, number, low: 1, op }
+        Request::write(Writer::Client { id: 7, valid_until: LogTime(1) }, number, op.clone())
     }
 
     #[test]
@@ -197,7 +195,7 @@ mod tests {
             (Some("ann"), 3, &del, false),
         ] {
             provenances.authors = vec![author.map(String::from)];
-            let writer = request(number, op).writer().expect("it is a write");
+            let writer = request(number, op).writer;
             let mistake = provenances.begin_write(0, &Command { writer, number, low: 1, op: op.clone() });
             assert_eq!(mistake.is_none(), is_right, "{author:?}, {number}, {op:?}: {mistake:?}");
         }

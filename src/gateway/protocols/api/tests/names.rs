@@ -34,7 +34,7 @@ fn plain_key_keeps_released_name() {
     bench.send(id, ticketed(TICKET, "a", 1, PUT).replace("?valid_ms=1", "").as_bytes());
     let [(_, write)] = bench.whole_requests().try_into().unwrap();
     assert_eq!(
-        (write.session.id, write.number, write.low),
+        (write.writer.id(), write.number, write.low),
         (0xee92_73da_54f2_dc9e_4a12_5eff_796d_bbe7, 0x10dc_3396_0ce7_617b, 0)
     );
     assert!(matches!(write.op.write(), Some(Op::Txn(_))), "older nodes must understand the cached answer");
@@ -47,7 +47,7 @@ fn attempts_with_ticket_share_one_name() {
     let first = answer(&mut bench, refused(Code::TooEarly, String::new()));
     bench.pass(Duration::from_secs(1));
     let second = answer(&mut bench, written());
-    assert_eq!((first.writer(), first.number, first.low), (second.writer(), second.number, second.number));
+    assert_eq!((first.writer, first.number, first.low), (second.writer, second.number, second.number));
     assert!(matches!(second.op.write(), Some(Op::Put { .. })));
     assert!(bench.text(id).ends_with("{\"held\":true,\"answers\":[{\"answer\":\"done\"}],\"revision\":7}\n"));
 }
