@@ -1,10 +1,7 @@
 //! Limits and timers of the engine that have no flag. `protocol.md` also lists the main timers.
 
 use std::time::Duration;
-use synod_paxos::LogTime;
 
-/// The time limit of a *release*: a settle request that only frees the cached replies of a node's local client.
-pub const RELEASE_VALID_UNTIL: LogTime = LogTime(1);
 /// Time for a new connection to send its HELLO, after which it is closed.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time between two PINGs on a connection to a peer.

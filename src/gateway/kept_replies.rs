@@ -1,9 +1,7 @@
 //! Frees the replies that the cluster caches for a local client, without waiting for its next write or their expiry.
 //!
-//! A *release* is a settle request whose time limit has long passed. Every version applies it in the same way: it
-//! raises the client's low mark, which drops the replies with lower numbers, and is then refused. So it caches no
-//! reply, uses no number and creates no record. The client's record stays, and refuses late copies of its writes. If a
-//! release is lost, the replies expire as usual.
+//! An [`Op::Release`] raises the client's low mark, which drops the replies with lower numbers, and is then refused. The
+//! client's record stays, and refuses late copies of its writes. If a release is lost, the replies expire as usual.
 //!
 //! Redis, HTTP and debug clients do not report which writes have ended, so their node does it for them. It frees a
 //! large reply when it has delivered it, and small ones when the connection closes. Replies to writes with an
@@ -11,9 +9,8 @@
 //! write with a ticket is freed by the write that uses the next ticket.
 
 use crate::reply_size::answer_bytes;
-use synod_engine::limits::RELEASE_VALID_UNTIL;
 use synod_engine::machine::SMALL_REPLY_BYTES;
-use synod_proto::kv::{Op, Writer};
+use synod_proto::kv::Op;
 use synod_proto::wire::{Reply, Request};
 
 /// The request id of every release. Its refusal is expected, so it is neither delivered nor counted.
@@ -78,8 +75,7 @@ impl KeptReplies {
         let (id, last) = self.last.take_if(|_| is_due)?;
         self.bytes = 0;
 
-        // A settle request whose time limit has long passed serves as the release.
-        Some(Request::write(Writer::Client { id, valid_until: RELEASE_VALID_UNTIL }, last + 1, Op::Settle))
+        Some(Request::release(id, last + 1))
     }
 }
 
@@ -93,7 +89,7 @@ mod tests {
     use synod_engine::kv::testing::put;
     use synod_engine::machine::Input;
     use synod_paxos::LogTime;
-    use synod_proto::kv::{Applied, Author, Command, Refusal};
+    use synod_proto::kv::{Applied, Author, Command, Refusal, Writer};
     use synod_proto::wire::{Frame, frame};
 
     const USERS: &str = "ann no-secret write=k\nbob no-secret write=k\n";

@@ -37,7 +37,7 @@ pub(crate) fn expected_bytes(op: &RequestOp, state: Option<&State>) -> usize {
 /// Whether the reply to `op` may be long, and nothing tells its size: it is a page, or an earlier reply.
 pub(crate) fn is_page(op: &RequestOp) -> bool {
     matches!(op, RequestOp::Query(_) | RequestOp::QueryStale { .. } | RequestOp::Elements { .. })
-        || matches!(op.write(), Some(Op::Settle))
+        || matches!(op.write(), Some(Op::Settle | Op::Release))
 }
 
 /// The bytes of a page of elements, if the collection is so small that its size is a better guess than a full page.

@@ -13,7 +13,6 @@ use crate::access::Right;
 use synod_proto::kv::txn::{Description, Operation};
 use synod_proto::kv::{Action, Answer, Condition, LeaseQuery, Op, Query, Subject, Txn, lock};
 use synod_proto::wire::{Outcome, RequestOp, Served};
-use synod_redis::leader_load;
 
 /// Calls `check` for each right that a request needs, until one is denied.
 pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>) -> Result<(), E> {
@@ -102,11 +101,9 @@ fn of_write<'a, E>(op: &'a Op, check: &mut dyn FnMut(Right<'a>) -> Result<(), E>
         // Closing a session names no key. A program carries its user's grants, and checks them at each access.
         Subject::Session { opens: false } | Subject::Program(_) | Subject::Effects(_) => Ok(()),
         Subject::Key { key, value: _, expected: _, returns_value: _ } => check(Right::Write(key)),
-        Subject::Collection { key, ttl: _, has_field_ttls: _, elements: _ } => {
+        Subject::Collection { key, source, ttl: _, has_field_ttls: _, elements: _ } => {
             check(Right::Write(key))?;
-            // A load that moves a key also removes its source.
-            let Op::Load(load) = op else { return Ok(()) };
-            leader_load::source(load).map_or(Ok(()), |(key, _)| check(Right::Write(key)))
+            source.map_or(Ok(()), |source| check(Right::Write(source)))
         }
         Subject::Txn(Txn { conditions, then, otherwise }) => {
             // A condition needs the right to read its key, because the answer shows whether it holds.

@@ -208,7 +208,14 @@ fn open_of_write(op: &Op) -> Option<Open> {
             (Function::Txn, Value::Null, forms::of_txn(&txn))
         }
         Op::Txn(txn) => (Function::Txn, Value::Null, forms::of_txn(txn)),
-        Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) | Op::Load(_) => return None,
+        Op::Open
+        | Op::Close
+        | Op::Settle
+        | Op::Release
+        | Op::LeaderLoad(_)
+        | Op::Program(_)
+        | Op::Effects(_)
+        | Op::Load(_) => return None,
     };
     Some(Open { function, key, argument })
 }

@@ -30,11 +30,10 @@ use synod_engine::kv::Overheads;
 use synod_proto::kv::command::{KEY_BYTES_MAX, VALID_MS_MAX};
 use synod_proto::kv::elements::STAGING_MARK;
 use synod_proto::kv::txn::TTL_MS_MAX;
-use synod_proto::kv::{Answer, Done, Load, Op, Ttl};
+use synod_proto::kv::{Answer, Done, LeaderLoad, Load, LoadStep, Op, Ttl};
 use synod_proto::units::round_size;
 use synod_proto::wire::{Code, RefusalCause, RequestOp};
 use synod_redis::dump::Content;
-use synod_redis::leader_load;
 
 /// A staging key outlives the upload of a load, its timeout and that of its settling by this much.
 const SPARE_TTL_MS: u64 = 10_000;
@@ -171,7 +170,7 @@ impl Replacer {
 
     /// Writes the collection through its staging key, if the user's rights, the quota and the disks allow that.
     fn stage_and_move(&mut self, entry: &Entry) -> Result<Staged, Stop> {
-        let old_bytes = match self.requests.ask_leader(leader_load_of(entry, leader_load::MEASURE))? {
+        let old_bytes = match self.requests.ask_leader(leader_load_of(entry, LoadStep::Measure))? {
             LeaderAnswer::Replies(replies) => replies.first().and_then(number),
             LeaderAnswer::Refused(error) => return Err(Stop::Request(refusal(Code::Refused, error))),
             LeaderAnswer::Changed => return Err(lost(entry)),
@@ -361,12 +360,9 @@ impl Replacer {
 
     /// Has the leader rename the staging key to the real one, if it still has `version`.
     fn move_staged(&mut self, entry: &Entry, staging_key: Bytes, version: u64) -> Result<Staged, Stop> {
-        let elements = vec![(staging_key.clone(), Bytes::copy_from_slice(&version.to_be_bytes()))];
-        let mut load = Load { if_absent: self.is_if_absent, elements, ..leader_load_of(entry, leader_load::MOVE) };
-        let watched_version = self.required_version.filter(|version| *version != 0);
-        if let Some(version) = watched_version {
-            leader_load::watch_target(&mut load, version);
-        }
+        let target_version = self.required_version.and_then(NonZeroU64::new);
+        let step = LoadStep::Move { source: staging_key.clone(), version, target_version };
+        let load = LeaderLoad { if_absent: self.is_if_absent, ..leader_load_of(entry, step) };
 
         let why = match self.requests.ask_leader(load)? {
             LeaderAnswer::Replies(replies) => {
@@ -384,7 +380,7 @@ impl Replacer {
                 }
                 return Err(lost(entry));
             }
-            LeaderAnswer::Changed if watched_version.is_some() => {
+            LeaderAnswer::Changed if target_version.is_some() => {
                 self.remove(staging_key)?;
                 return Ok(Staged::Ended(Outcome::Exists));
             }
@@ -459,8 +455,8 @@ impl Replacer {
     }
 }
 
-fn leader_load_of(entry: &Entry, kind: u8) -> Load {
-    Load { key: entry.key.clone(), kind, continues: None, if_absent: false, ttl: entry.ttl, elements: Vec::new() }
+fn leader_load_of(entry: &Entry, step: LoadStep) -> LeaderLoad {
+    LeaderLoad { key: entry.key.clone(), step, if_absent: false, ttl: entry.ttl, elements: Vec::new() }
 }
 
 /// It begins with the key, so that the same rights cover it. It is the same in each run, so that a repeated import replaces

@@ -12,9 +12,8 @@ use synod_client::status::StatusView;
 use synod_client::{Cause, End, Failure};
 use synod_platform::boottime;
 use synod_proto::kv::typed::EXPIRING_HASH;
-use synod_proto::kv::{Answer, Done, Load, Op, Previous, Range, Versioned};
+use synod_proto::kv::{Answer, Done, LeaderLoad, Load, LoadStep, Op, Previous, Range, Versioned};
 use synod_proto::wire::{Code, RequestOp, Served};
-use synod_redis::leader_load::{self, BEGIN_HASH, CONTINUE_HASH};
 use synod_redis::program::Outcome;
 
 /// Bytes of a load with several elements.
@@ -34,7 +33,7 @@ pub(in crate::cli) enum Stop {
     Io(io::Error),
 }
 
-/// How a [`leader_load`] has ended. Only with `Replies` can it have changed anything.
+/// How a [`LeaderLoad`] has ended. Only with `Replies` can it have changed anything.
 pub(in crate::cli) enum LeaderAnswer {
     /// The reply of each of its commands, in RESP.
     Replies(Vec<Bytes>),
@@ -148,7 +147,7 @@ impl Requests {
 
         match op.write() {
             // The leader runs a load of a hash with TTLs as a program, but callers expect the answer of a plain load.
-            Some(Op::Load(load)) if matches!(load.kind, BEGIN_HASH | CONTINUE_HASH) => {
+            Some(Op::LeaderLoad(load)) if matches!(load.step, LoadStep::BeginHash | LoadStep::ContinueHash) => {
                 as_plain_load(done).map_err(Stop::Request)
             }
             _ => Ok(done),
@@ -160,9 +159,9 @@ impl Requests {
         let _ = self.client.del_range(Range::of_prefix(prefix));
     }
 
-    /// Sends `load` as a leader load.
-    pub(in crate::cli) fn ask_leader(&mut self, load: Load) -> Result<LeaderAnswer, Stop> {
-        let done = self.run(write(Load { continues: Some(leader_load::VERSION), ..load }))?;
+    /// Has the leader run `load`.
+    pub(in crate::cli) fn ask_leader(&mut self, load: LeaderLoad) -> Result<LeaderAnswer, Stop> {
+        let done = self.run(RequestOp::Write(Op::LeaderLoad(Box::new(load))))?;
         LeaderAnswer::of(&done.answer).map_err(Stop::Request)
     }
 }
@@ -215,12 +214,22 @@ fn error_text(reply: &[u8]) -> String {
 }
 
 /// The request for a load. A part of a hash with TTLs becomes a leader load, whose answer needs [`as_plain_load`].
-pub(in crate::cli) fn write(mut load: Load) -> RequestOp {
-    if load.kind == EXPIRING_HASH {
-        load.kind = if load.continues.is_some() { CONTINUE_HASH } else { BEGIN_HASH };
-        load.continues = Some(leader_load::VERSION);
+pub(in crate::cli) fn write(load: Load) -> RequestOp {
+    if load.kind != EXPIRING_HASH {
+        return RequestOp::Write(Op::Load(Box::new(load)));
     }
-    RequestOp::Write(Op::Load(Box::new(load)))
+    let step = if load.continues.is_some() {
+        LoadStep::ContinueHash
+    } else {
+        LoadStep::BeginHash
+    };
+    RequestOp::Write(Op::LeaderLoad(Box::new(leader_load(step, load))))
+}
+
+/// The step with the key, the TTL and the elements of `load`.
+pub(in crate::cli) fn leader_load(step: LoadStep, load: Load) -> LeaderLoad {
+    let Load { key, if_absent, ttl, elements, .. } = load;
+    LeaderLoad { key, step, if_absent, ttl, elements }
 }
 
 /// Turns the answer to a part of a hash with TTLs into that of a plain load.

@@ -201,7 +201,7 @@ impl ClientMachine {
 
         let reason = match op {
             RequestOp::Write(Op::Open | Op::Close) => "the protocol has no sessions",
-            RequestOp::Write(Op::Settle) => "the client assigns write ids itself",
+            RequestOp::Write(Op::Settle | Op::Release) => "the client assigns write ids itself",
             RequestOp::Unwatch { .. } => "watches are ended by the client itself",
             _ => {
                 let (code, words) = op.check().err()?;

@@ -159,7 +159,7 @@ impl Digest {
     pub(crate) fn command<B: AsRef<[u8]>>(&mut self, command: &Command<B>) {
         match command.writer {
             Writer::Session(session) => self.session(session),
-            Writer::Client { id, valid_until } => {
+            Writer::Client { id, valid_until } | Writer::Keyed { id, valid_until } => {
                 self.word(u64::MAX - 4);
                 self.id(id);
                 self.word(valid_until.0);
@@ -363,7 +363,7 @@ impl Digest {
                 self.word(6);
                 self.txn(txn);
             }
-            Op::Settle => self.word(7),
+            Op::Settle | Op::Release => self.word(7),
             Op::Load(load) => {
                 self.word(10 | u64::from(load.if_absent) << 8 | u64::from(load.kind) << 16);
                 self.word(load.continues.map_or(0, u64::from));
@@ -373,7 +373,7 @@ impl Digest {
                     self.word(of_element(subkey.as_ref(), value.as_ref()));
                 }
             }
-            Op::Program(_) => self.word(8), // never in the log
+            Op::Program(_) | Op::LeaderLoad(_) => self.word(8), // never in the log
             Op::Effects(effects) => {
                 self.word(9 | u64::from(effects.is_conditional) << 8);
                 self.word(effects.base.0);

@@ -270,7 +270,15 @@ pub fn with_previous(mut op: Op) -> Op {
         Op::Put { want_previous, .. } | Op::Del { want_previous, .. } | Op::Cas { want_previous, .. } => {
             *want_previous = true;
         }
-        Op::Open | Op::Close | Op::Txn(_) | Op::Settle | Op::Program(_) | Op::Effects(_) | Op::Load(_) => {}
+        Op::Open
+        | Op::Close
+        | Op::Txn(_)
+        | Op::Settle
+        | Op::Release
+        | Op::Program(_)
+        | Op::Effects(_)
+        | Op::Load(_)
+        | Op::LeaderLoad(_) => {}
     }
     op
 }

@@ -3,7 +3,6 @@
 //! A DEBUG frame turns the connection into a debug session, which is how tools on other machines run debug commands.
 
 use super::debug::DebugSession;
-use super::version_zero::VersionZero;
 use crate::access::{Identity, Right, SecretHash};
 use crate::audit;
 use crate::budget::Pressure;
@@ -27,7 +26,9 @@ use synod_proto::versions::Capability;
 use synod_proto::wire::frame::{FRAME_BYTES_MAX, FrameType, Header, REQUEST_FRAME_BYTES_MAX};
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::version_8;
-use synod_proto::wire::{Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, Transfer, frame};
+use synod_proto::wire::{
+    Code, Frame, Hello, HelloKind, Outcome, Reply, Request, RequestOp, Served, Transfer, VersionZeroCas, frame,
+};
 use synod_redis::leader_load;
 
 #[derive(Debug)]
@@ -41,7 +42,7 @@ struct BinarySession {
     pages: Vec<u64>,
     /// The client has asked for a snapshot, whose frames may come at any time.
     has_transfer: bool,
-    version_zero: VersionZero,
+    version_zero: VersionZeroCas,
     /// The client would refuse a tagged field.
     speaks_version_8: bool,
     /// Bytes of a refused request that have yet to be dropped.
@@ -60,7 +61,7 @@ pub(crate) fn open(client: &mut Client, hello: &Hello) -> Box<dyn ProtocolSessio
         backlog_bytes: 0,
         pages: Vec::new(),
         has_transfer: false,
-        version_zero: VersionZero::default(),
+        version_zero: VersionZeroCas::default(),
         speaks_version_8: !Capability::TaggedFields.is_in(hello.version_max),
         unwanted_bytes: 0,
     })
@@ -288,8 +289,7 @@ impl BinarySession {
         }
 
         // Only the HTTP API may send requests with an idempotency key. Otherwise a client could plant the reply for the
-        // key of another user. On the wire, such a request is marked by a low mark of 0, which is what the message
-        // refuses.
+        // key of another user. The message describes the bytes that the client has sent.
         if request.is_keyed() {
             let refusal = |_: &Context<'_>| Outcome::NotDone {
                 code: Code::BadRequest,
@@ -319,13 +319,13 @@ impl BinarySession {
     }
 }
 
-/// Turns a [`leader_load`] into its program. One that is invalid or forbidden stays a load, and is refused as such.
+/// Turns a [`leader_load`] into its program. One that is invalid or forbidden stays as it is, and is refused.
 fn translate_leader_load(context: &Context<'_>, request: &mut RequestOp) {
-    if let RequestOp::Write(Op::Load(load)) = &*request
+    if let RequestOp::Write(Op::LeaderLoad(load)) = &*request
         && request.check().is_ok()
         && context.authorize_request(request).is_ok()
-        && let Some(program) = leader_load::program(load, context.user().map(|user| user.name.clone()))
     {
+        let program = leader_load::program(load, context.user().map(|user| user.name.clone()));
         *request = RequestOp::Write(Op::Program(program.encode()));
     }
 }
@@ -354,9 +354,8 @@ mod tests {
     use std::time::Duration;
     use synod_engine::kv::testing::put_of;
     use synod_paxos::LogTime;
-    use synod_proto::kv::{Load, Op, Query, Range, Ttl, Writer};
+    use synod_proto::kv::{LeaderLoad, LoadStep, Op, Query, Range, Ttl, Writer};
     use synod_proto::wire::{Code, Frame, Outcome, Request, RequestOp, frame};
-    use synod_redis::leader_load;
 
     const USERS: &str = "alice no-secret read\nroot no-secret admin\n";
 
@@ -418,15 +417,10 @@ mod tests {
         let mut bench = Bench::new(Some("shop no-secret read write=shop/\n"));
         for (from, to, is_allowed) in [("shop/a", "shop/b", true), ("a", "shop/b", false), ("shop/a", "b", false)] {
             let id = bench.connect(Port::Binary, "shop");
-            let load = Load {
-                key: to.into(),
-                kind: leader_load::MOVE,
-                continues: Some(leader_load::VERSION),
-                if_absent: false,
-                ttl: Ttl::Never,
-                elements: vec![(from.into(), vec![0; 8].into())],
-            };
-            let request = Request::write(Writer::Client { id: 1, valid_until: LogTime(1) }, 1, Op::Load(load.into()));
+            let step = LoadStep::Move { source: from.into(), version: 0, target_version: None };
+            let load = LeaderLoad { key: to.into(), step, if_absent: false, ttl: Ttl::Never, elements: Vec::new() };
+            let request =
+                Request::write(Writer::Client { id: 1, valid_until: LogTime(1) }, 1, Op::LeaderLoad(load.into()));
             bench.send(id, &frame::encode_to_bytes(&Frame::Request(request), 7));
             let passed = Vec::from_iter(bench.requests().iter().map(|(_, op)| op.name()));
             assert_eq!(passed, Vec::from_iter(is_allowed.then_some("program")), "{from} to {to}");

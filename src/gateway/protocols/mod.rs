@@ -12,7 +12,6 @@ pub(crate) mod http;
 mod remote;
 #[cfg(test)]
 mod rights_tests;
-mod version_zero;
 mod wrong_port;
 
 pub(crate) use remote::{Requester, open_command};

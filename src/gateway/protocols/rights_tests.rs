@@ -10,7 +10,7 @@ use bytes::Bytes;
 use synod_command::{DataCommand, FaultCommand};
 use synod_paxos::NodeId;
 use synod_paxos::Slot;
-use synod_proto::kv::{self, Action, Condition, LeaseQuery, Op, Query, Txn};
+use synod_proto::kv::{self, Action, Condition, LeaderLoad, LeaseQuery, LoadStep, Op, Query, Txn};
 use synod_proto::kv::{Answer, Done, Entry, Expect, Range, Test, Ttl, Versioned};
 use synod_proto::wire::{Frame, Outcome, RequestOp, Served};
 use synod_proto::wire::{InitRequest, MembersOp, MembersRequest};
@@ -63,7 +63,8 @@ fn next_write(last: Option<&Op>) -> Option<Op> {
         Some(Op::Put { .. }) => Op::Del { key, want_previous },
         Some(Op::Del { .. }) => Op::Cas { key, expect: Expect::Version(1), value, want_previous },
         Some(Op::Cas { .. }) => Op::Settle,
-        Some(Op::Settle) => Op::Txn(Box::default()),
+        Some(Op::Settle) => Op::Release,
+        Some(Op::Release) => Op::Txn(Box::default()),
         Some(Op::Txn(_)) => Op::Load(Box::new(kv::Load {
             key,
             kind: 1,
@@ -72,8 +73,15 @@ fn next_write(last: Option<&Op>) -> Option<Op> {
             ttl: Ttl::Never,
             elements: Vec::new(),
         })),
+        Some(Op::Load(_)) => Op::LeaderLoad(Box::new(LeaderLoad {
+            key,
+            step: LoadStep::Measure,
+            if_absent: false,
+            ttl: Ttl::Never,
+            elements: Vec::new(),
+        })),
         // No client's frame decodes to a program or to effects.
-        Some(Op::Load(_) | Op::Program(_) | Op::Effects(_)) => return None,
+        Some(Op::LeaderLoad(_) | Op::Program(_) | Op::Effects(_)) => return None,
     })
 }
 
@@ -169,7 +177,9 @@ fn changes_keys(op: &RequestOp) -> bool {
         | Op::Put { .. }
         | Op::Del { .. }
         | Op::Cas { .. }
+        | Op::Release
         | Op::Load(_)
+        | Op::LeaderLoad(_)
         | Op::Program(_)
         | Op::Effects(_) => true,
         Op::Close => false,

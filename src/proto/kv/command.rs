@@ -4,7 +4,7 @@ pub use super::value::{KEY_BYTES_MAX, SMALL_VALUE_BYTES_MAX, VALUE_BYTES_MAX, Va
 
 use super::author::Author;
 use super::effect::Effects;
-use super::elements::{ElementPage, Load};
+use super::elements::{ElementPage, LeaderLoad, Load};
 use super::query::Page;
 use super::txn::{Test, Txn, TxnAnswer};
 use crate::versions::Capability;
@@ -46,6 +46,14 @@ pub enum Writer {
         /// The write never runs later than at this log time. All copies of a write have the same.
         valid_until: LogTime,
     },
+    /// Version 3: a write under an idempotency key. Its number identifies the request, and it has no low mark. Only nodes
+    /// send one.
+    Keyed {
+        /// Identifies the key and its user.
+        id: u128,
+        /// This copy of the write never runs later than at this log time. Other copies may differ.
+        valid_until: LogTime,
+    },
 }
 
 /// One write, OPEN or CLOSE of one session, as a batch contains it. `B` is the type of its byte strings: owned, or
@@ -56,7 +64,8 @@ pub struct Command<B = Bytes> {
     pub writer: Writer,
     /// The write's number among those of the client, from 1. 0 for OPEN and CLOSE.
     pub number: u64,
-    /// The lowest number for which the client still awaits a reply; replies below it are forgotten.
+    /// The lowest number for which the client still awaits a reply; replies below it are forgotten. 0 for a
+    /// [`Writer::Keyed`].
     pub low: u64,
     /// The operation.
     pub op: Op<B>,
@@ -132,10 +141,9 @@ pub struct Part<B = Bytes> {
 }
 
 impl<B> Command<B> {
-    /// Version 3: whether this write has an idempotency key. Such a write is marked by `low == 0`. Its client id then
-    /// identifies the key, and its number identifies the request. Its retries may differ in their `valid_until`.
+    /// Whether this write has an idempotency key ([`Writer::Keyed`]).
     pub fn is_keyed(&self) -> bool {
-        self.low == 0 && matches!(self.writer, Writer::Client { .. })
+        matches!(self.writer, Writer::Keyed { .. })
     }
 }
 
@@ -220,6 +228,12 @@ pub enum Op<B = Bytes> {
     Effects(Effects<B>),
     /// Version 3: adds elements to a collection.
     Load(Box<Load<B>>),
+    /// Version 2: frees the client's cached replies below its low mark. It is applied as a settle that comes too late, so it
+    /// caches no reply, uses no number and creates no record. Nodes send one for their local clients.
+    Release,
+    /// Version 3: moves, measures or merges a collection. Its node turns it into a program, so it is never in the log.
+    #[doc(hidden)]
+    LeaderLoad(Box<LeaderLoad<B>>),
 }
 
 /// The expectation of a `cas`.
@@ -342,7 +356,7 @@ impl Writer {
     pub fn id(&self) -> u128 {
         match self {
             Writer::Session(session) => session.id,
-            Writer::Client { id, .. } => *id,
+            Writer::Client { id, .. } | Writer::Keyed { id, .. } => *id,
         }
     }
 
@@ -351,7 +365,7 @@ impl Writer {
     pub fn valid_until(&self) -> Option<LogTime> {
         match self {
             Writer::Session(_) => None,
-            Writer::Client { valid_until, .. } => Some(*valid_until),
+            Writer::Client { valid_until, .. } | Writer::Keyed { valid_until, .. } => Some(*valid_until),
         }
     }
 }

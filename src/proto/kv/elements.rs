@@ -52,6 +52,60 @@ pub struct Load<B = Bytes> {
     pub elements: Vec<(B, B)>,
 }
 
+/// A step of an import that depends on what a key holds when the leader runs it. Its answer is that of a program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct LeaderLoad<B = Bytes> {
+    /// The key.
+    pub key: B,
+    /// What to do with it.
+    pub step: LoadStep<B>,
+    /// Whether [`LoadStep::Move`] and [`LoadStep::BeginHash`] keep an existing key.
+    pub if_absent: bool,
+    /// When the key expires.
+    pub ttl: Ttl,
+    /// Subkeys and their values. For a hash with TTLs, each value begins with the TTL of its field.
+    pub elements: Vec<(B, B)>,
+}
+
+/// What a [`LeaderLoad`] does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum LoadStep<B = Bytes> {
+    /// Adds the elements that a hash, set or sorted set of this type tag lacks, or pushes all of them at the right end of
+    /// a list. With a TTL, one more reply follows.
+    Add(u8),
+    /// Pushes the elements at the left end of a list, one after the other.
+    PushLeft,
+    /// Renames another key to this one, with the load's TTL. It has no elements.
+    Move {
+        /// The other key.
+        source: B,
+        /// The version that `source` must have; 0 accepts any.
+        version: u64,
+        /// The version that this key must still have.
+        target_version: Option<NonZeroU64>,
+    },
+    /// Answers with the memory of the key, as the quota counts it.
+    Measure,
+    /// Replaces the key by a hash with TTLs, and answers with the number of fields that have not expired. With `if_absent`,
+    /// an existing key stays, and the answer is `EXISTS`.
+    BeginHash,
+    /// Adds further fields, and sets the key's TTL. The answer is `ABSENT` if the key is gone. The step cannot require a
+    /// version, because each field that expires changes it. Instead, the answer is `EXISTS` if the key lacks the first field.
+    ContinueHash,
+    /// Adds the fields that a hash with TTLs lacks. Only a new key gets the load's TTL.
+    MergeHash,
+}
+
+impl<B> LeaderLoad<B> {
+    /// The key that a move removes.
+    pub fn source(&self) -> Option<&B> {
+        let LoadStep::Move { source, .. } = &self.step else { return None };
+        Some(source)
+    }
+}
+
 /// Consecutive elements of one version of a collection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElementPage {

@@ -33,7 +33,7 @@ pub use command::{
 };
 pub use details::{ChangeCause, DetailedTransition, Details, Expires, Provenance};
 pub use effect::{Deadline, Effect, EffectError, Effects};
-pub use elements::{ElementPage, Load};
+pub use elements::{ElementPage, LeaderLoad, Load, LoadStep};
 pub use failed_write::{FailedWrite, KeyWrites};
 pub use history::Transition;
 pub use lease::{LeaseInfo, LeaseQuery};

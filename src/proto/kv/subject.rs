@@ -33,9 +33,11 @@ pub enum Subject<'a, B> {
     Collection {
         /// The key.
         key: &'a B,
+        /// Another key, which it removes.
+        source: Option<&'a B>,
         /// When the key expires.
         ttl: Ttl,
-        /// Whether the elements are those of a hash whose fields have TTLs.
+        /// Whether the elements are the raw ones of a hash whose fields have TTLs.
         has_field_ttls: bool,
         /// The subkeys and values that it may store.
         elements: &'a [(B, B)],
@@ -56,7 +58,7 @@ impl<B> Op<B> {
         match self {
             Op::Open => Subject::Session { opens: true },
             Op::Close => Subject::Session { opens: false },
-            Op::Settle => Subject::Replies,
+            Op::Settle | Op::Release => Subject::Replies,
             // If a condition fails, the answer has the present value.
             Op::Put { key, value, if_absent, want_previous } => {
                 Subject::Key { key, value: Some(value), expected: None, returns_value: *if_absent || *want_previous }
@@ -73,8 +75,16 @@ impl<B> Op<B> {
             }
             Op::Load(load) => Subject::Collection {
                 key: &load.key,
+                source: None,
                 ttl: load.ttl,
                 has_field_ttls: load.kind == EXPIRING_HASH,
+                elements: &load.elements,
+            },
+            Op::LeaderLoad(load) => Subject::Collection {
+                key: &load.key,
+                source: load.source(),
+                ttl: load.ttl,
+                has_field_ttls: false,
                 elements: &load.elements,
             },
             Op::Txn(txn) => Subject::Txn(txn),
@@ -92,10 +102,10 @@ impl<B> Op<B> {
             Op::Del { .. } => "del",
             Op::Cas { .. } => "cas",
             Op::Txn(_) => "txn",
-            Op::Settle => "settle",
+            Op::Settle | Op::Release => "settle",
             Op::Program(_) => "program",
             Op::Effects(_) => "effects",
-            Op::Load(_) => "load",
+            Op::Load(_) | Op::LeaderLoad(_) => "load",
         }
     }
 

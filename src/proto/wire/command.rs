@@ -1,9 +1,10 @@
 //! Layout of commands: the same in a batch and, after the deadline, in a REQUEST.
 //!
 //! `id u128 | opened or valid_until u64 | number u64 | low u64 | op u8 | fields of the op`. The highest bit of the op says
-//! that the writer is a client of version 2, without a session. Decoding does not limit the sizes of keys and values.
-//! [`Request::check`](super::Request::check) refuses those that are too long with an error code, whereas a decoding error
-//! would close the client's connection.
+//! that the writer is a client of version 2, without a session. With the low mark 0, it is an idempotency key.
+//!
+//! Decoding does not limit the sizes of keys and values. [`Request::check`](super::Request::check) refuses those that are
+//! too long with an error code, whereas a decoding error would close the client's connection.
 
 use super::bytes::{ByteString, COUNT_MAX, DecodeError, Field, Reader, Writer};
 use super::effect::{put_effects, take_effects};
@@ -11,7 +12,7 @@ use super::elements::{load_bytes, put_load, take_load};
 use super::key_value::{put_key, put_value, take_key, take_value};
 use super::request::{WriteBody, WritePart};
 use super::txn::{put_txn, take_txn, txn_bytes};
-use super::{Request, RequestOp};
+use super::{Request, RequestOp, leader_load};
 use crate::kv::{self, Command, Expect, LeaseQuery, Moment, Op, Query, Range, RangeContent, SessionRef};
 use bytes::Bytes;
 use synod_paxos::{LogTime, Slot};
@@ -20,6 +21,12 @@ use synod_paxos::{LogTime, Slot};
 pub(super) const COMMAND_BYTES_MIN: usize = SESSION_BYTES + 1;
 /// Bytes of session, number and low mark.
 const SESSION_BYTES: usize = 16 + 8 + 8 + 8;
+
+/// The low mark that stands for [`kv::Writer::Keyed`].
+const KEYED_LOW: u64 = 0;
+/// The time limit that makes a settle an [`Op::Release`]. It has long passed, so every version only raises the client's low
+/// mark, and then refuses the command.
+const RELEASE_VALID_UNTIL: LogTime = LogTime(1);
 
 const OP_OPEN: u8 = 1;
 const OP_CLOSE: u8 = 2;
@@ -82,9 +89,10 @@ pub(super) fn encoded_bytes(op: &Op) -> usize {
         // The numbers are the sizes of the fixed fields: 1 for the flags or a tag, 2 for the length of a key, 4 for
         // that of a value, and 8 for a version.
         + match op {
-            Op::Open | Op::Close | Op::Settle => 0,
+            Op::Open | Op::Close | Op::Settle | Op::Release => 0,
             Op::Txn(txn) => txn_bytes(txn),
             Op::Load(load) => load_bytes(load),
+            Op::LeaderLoad(load) => load_bytes(&load.to_load()),
             Op::Program(program) => 4 + program.len(),
             Op::Effects(effects) => effects.encoded_bytes(),
             Op::Put { key, value, .. } => 1 + 2 + key.len() + 4 + value.len(),
@@ -138,6 +146,7 @@ fn take_after<'a, B: ByteString<'a>>(head: &Head, from: &mut Reader<'a>) -> Resu
         low: head.low,
         op: match byte {
             _ if byte == OP_OF_CLIENT | OP_EFFECTS => Op::Effects(take_effects(from)?),
+            _ if byte == OP_OF_CLIENT | OP_SETTLE => head.settle(),
             _ => take_op(byte, from)?,
         },
     })
@@ -174,22 +183,35 @@ impl Head {
         })
     }
 
+    /// The op of a settle with this head.
+    fn settle<B>(&self) -> Op<B> {
+        if self.word == RELEASE_VALID_UNTIL.0 { Op::Release } else { Op::Settle }
+    }
+
     /// The writer that this head names. The op byte says whether it is a session or a client without one.
     fn writer(&self, op: u8) -> kv::Writer {
         if op & OP_OF_CLIENT == 0 {
             return SessionRef { id: self.id, opened: Slot(self.word) }.into();
         }
-        kv::Writer::Client { id: self.id, valid_until: LogTime(self.word) }
+        let id = self.id;
+        let valid_until = LogTime(self.word);
+        if self.low == KEYED_LOW {
+            kv::Writer::Keyed { id, valid_until }
+        } else {
+            kv::Writer::Client { id, valid_until }
+        }
     }
 }
 
 #[inline]
 fn put_head(writer: kv::Writer, number: u64, low: u64, out: &mut Writer<'_>) {
     out.u128(writer.id());
-    match writer {
-        kv::Writer::Session(session) => session.opened.put(out),
-        kv::Writer::Client { valid_until, .. } => valid_until.put(out),
-    }
+    let (word, low) = match writer {
+        kv::Writer::Session(session) => (session.opened.0, low),
+        kv::Writer::Client { valid_until, .. } => (valid_until.0, low),
+        kv::Writer::Keyed { valid_until, .. } => (valid_until.0, KEYED_LOW),
+    };
+    out.u64(word);
     out.u64(number);
     out.u64(low);
 }
@@ -203,7 +225,11 @@ fn put_op(op: &Op, bit: u8, out: &mut Writer<'_>) {
     match op {
         Op::Open => out.u8(bit | OP_OPEN),
         Op::Close => out.u8(bit | OP_CLOSE),
-        Op::Settle => out.u8(bit | OP_SETTLE),
+        Op::Settle | Op::Release => out.u8(bit | OP_SETTLE),
+        Op::LeaderLoad(load) => {
+            out.u8(bit | OP_LOAD);
+            put_load(&load.to_load(), out);
+        }
         Op::Load(load) => {
             out.u8(bit | OP_LOAD);
             put_load(load, out);
@@ -339,6 +365,13 @@ fn take_flags(from: &mut Reader<'_>, known: u8) -> Result<u8, DecodeError> {
     }
 }
 
+impl Request {
+    /// The [`Op::Release`] of the replies of client `id` below `low`.
+    pub fn release(id: u128, low: u64) -> Request {
+        Request::write(kv::Writer::Client { id, valid_until: RELEASE_VALID_UNTIL }, low, Op::Release)
+    }
+}
+
 pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
     out.u32(request.deadline_ms);
     let writer = match request.op {
@@ -441,6 +474,8 @@ pub(super) fn take_request(from: &mut Reader<'_>, is_forwarded: bool) -> Result<
         _ if is_forwarded && byte == OP_OF_CLIENT | OP_PROGRAM => {
             RequestOp::Write(Op::Program(take_value(from, "program")?))
         }
+        _ if byte == OP_OF_CLIENT | OP_SETTLE => RequestOp::Write(head.settle()),
+        _ if byte == OP_OF_CLIENT | OP_LOAD && !is_forwarded => RequestOp::Write(leader_load::op_of(take_load(from)?)),
         _ => RequestOp::Write(take_op(byte, from)?),
     };
 

@@ -9,6 +9,7 @@
 //! * Bytes: [`bytes`](mod@bytes) (fields), [`frame`] (framing), [`body`] (entries), and the layouts of messages:
 //!   `agreement`, `author` and `subscribers` (between nodes), `command`, `txn` and `answer` (from and to clients), [`effect`] (of programs),
 //!   [`transfer`] (sending snapshots to a node that is behind).
+//! * Operations that have the bytes of another one: `leader_load`, `version_zero`, and the release in `command`.
 //! * Shared by the layouts: `limits` (sizes), `error` (why a frame is refused), `frame_type` (the type byte),
 //!   `code` and `cause` (why a request is refused) and `key_value` (keys and values). They import no layout, and the public modules
 //!   above re-export their items.
@@ -33,6 +34,7 @@ pub mod hello;
 pub mod init;
 mod key_value;
 mod large;
+mod leader_load;
 mod limits;
 pub mod members;
 pub mod message;
@@ -47,6 +49,7 @@ mod tagged;
 pub mod transfer;
 mod txn;
 pub mod version_8;
+mod version_zero;
 
 pub use bytes::DecodeError;
 pub use cause::RefusalCause;
@@ -61,6 +64,7 @@ pub use request::{Code, Outcome, Reply, Request, RequestOp, Served};
 pub use secret::Secret;
 pub use subscribers::{SubscriberCount, SubscriberReport, TableVersion};
 pub use transfer::Transfer;
+pub use version_zero::VersionZeroCas;
 
 #[cfg(test)]
 mod tests;

@@ -71,11 +71,13 @@ mod tests {
 
     #[test]
     fn an_idempotency_key_does_not_hide_a_large_value() {
-        let version = |low, bytes| {
+        let version = |writer, bytes| {
             let op = Op::Put { key: "k".into(), value: vec![0; bytes].into(), if_absent: false, want_previous: false };
-            Request { low, ..Request::write(Writer::Client { id: 1, valid_until: LogTime(1) }, 1, op) }.version()
+            Request::write(writer, 1, op).version()
         };
-        assert_eq!([1, 0].map(|low| version(low, SMALL_VALUE_BYTES_MAX)), [1, 3]);
-        assert_eq!([1, 0].map(|low| version(low, SMALL_VALUE_BYTES_MAX + 1)), [4, 4]);
+        let valid_until = LogTime(1);
+        let writers = [Writer::Client { id: 1, valid_until }, Writer::Keyed { id: 1, valid_until }];
+        assert_eq!(writers.map(|writer| version(writer, SMALL_VALUE_BYTES_MAX)), [1, 3]);
+        assert_eq!(writers.map(|writer| version(writer, SMALL_VALUE_BYTES_MAX + 1)), [4, 4]);
     }
 }

@@ -298,10 +298,10 @@ impl Request {
         Request { deadline_ms: 0, writer, number, low: number, op: RequestOp::Write(op) }
     }
 
-    /// Whether it is a keyed write ([`Command::is_keyed`](crate::kv::Command::is_keyed)). Only nodes send one.
+    /// Whether it is a write, or a part of one, under an idempotency key ([`Writer::Keyed`]).
     #[inline]
     pub fn is_keyed(&self) -> bool {
-        self.low == 0 && matches!(self.writer, Writer::Client { .. })
+        matches!(self.writer, Writer::Keyed { .. })
     }
 
     /// Checks the request by itself: sizes, and whether a write has the id and number that it needs. Clients check

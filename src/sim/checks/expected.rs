@@ -163,8 +163,8 @@ impl Expected {
 
         let answer = match op {
             Op::Open | Op::Close => unreachable!("{} changes no key", op.name()),
-            Op::Settle => Answer::Never,
-            Op::Program(_) => unreachable!("no entry has a program"),
+            Op::Settle | Op::Release => Answer::Never,
+            Op::Program(_) | Op::LeaderLoad(_) => unreachable!("no entry has a program"),
             Op::Load(load) => self.load(load),
             Op::Effects(effects) => self.effects(effects, later),
             Op::Txn(txn) => Answer::Txn(self.txn(txn)),

@@ -44,7 +44,7 @@ impl LateWrites {
         local: Time,
     ) -> Result<(), Violation> {
         let timeout = match (port, request.op.write()) {
-            (_, None | Some(Op::Settle | Op::Close)) => return Ok(()),
+            (_, None | Some(Op::Settle | Op::Release | Op::Close)) => return Ok(()),
             _ if request.op.read_only_txn().is_some() => return Ok(()),
             (Port::Redis, _) => self.redis_timeout + request.op.transfer_time(),
             (Port::Api, _) => self.request_timeout,
@@ -54,7 +54,7 @@ impl LateWrites {
         let limit = Duration::from_millis(match request.writer {
             // The limit of a write with an idempotency key is the time for which the key is kept. With a ticket,
             // the client chooses the limit.
-            Writer::Client { valid_until, .. } if !request.is_keyed() && request.number < FIRST_TICKET_NUMBER => {
+            Writer::Client { valid_until, .. } if request.number < FIRST_TICKET_NUMBER => {
                 valid_until.0.saturating_sub(machine.log_time(local).0)
             }
             _ => request.deadline_ms.into(),

@@ -47,7 +47,14 @@ pub(crate) fn name_of(op: &Op) -> Option<Bytes> {
             Some(Action::Get { key }) if !key.starts_with(lock::PREFIX.as_bytes()) => Some(key.clone()),
             _ => None,
         },
-        Op::Del { .. } | Op::Open | Op::Close | Op::Settle | Op::Program(_) | Op::Effects(_) => None,
+        Op::Del { .. }
+        | Op::Open
+        | Op::Close
+        | Op::Settle
+        | Op::Release
+        | Op::LeaderLoad(_)
+        | Op::Program(_)
+        | Op::Effects(_) => None,
     }
 }
 
@@ -60,7 +67,8 @@ impl Operations {
     /// Checks that a client never sends two different writes under one number (`number-names-one-write`). Two kinds are
     /// exempt: a keyed write has the number of its HTTP request, and a settle has the number of another write.
     pub(super) fn on_request(&mut self, request: &Request) -> CheckResult {
-        let is_numbered = |op: &&Op| request.number > 0 && !request.is_keyed() && **op != Op::Settle;
+        let is_numbered =
+            |op: &&Op| request.number > 0 && !request.is_keyed() && !matches!(op, Op::Settle | Op::Release);
         let Some(op) = request.op.write().filter(is_numbered) else {
             return Ok(());
         };

@@ -52,7 +52,7 @@ pub(super) fn check_runs_once(
     }
 
     let number = command.number;
-    match done.entry(name_of(sender(command.writer, command.is_keyed()), number)) {
+    match done.entry(name_of(sender(command.writer), number)) {
         Entry::Vacant(first) => {
             first.insert(now.clone());
             Ok(true)
@@ -69,9 +69,9 @@ pub(super) fn check_runs_once(
 }
 
 /// What all copies of a write have in common. Those of a keyed write differ in their time.
-fn sender(writer: Writer, is_keyed: bool) -> Writer {
+fn sender(writer: Writer) -> Writer {
     match writer {
-        Writer::Client { id, .. } if is_keyed => Writer::Client { id, valid_until: LogTime(0) },
+        Writer::Keyed { id, .. } => Writer::Keyed { id, valid_until: LogTime(0) },
         _ => writer,
     }
 }
@@ -112,7 +112,7 @@ impl Checks {
                 Some(ExpectedReply::Stale { read: request.op.clone(), at: now, at_least: *at_least })
             }
             RequestOp::Write(_) if request.number > 0 => {
-                let writer = sender(request.writer, request.is_keyed());
+                let writer = sender(request.writer);
                 Some(ExpectedReply::Write(writer, request.number))
             }
             _ => None,
@@ -219,8 +219,7 @@ impl Checks {
     /// Checks that a write which `node` reports as done is chosen in that slot, and has the result of its first run.
     fn check_write(&mut self, node: NodeId, writer: Writer, number: u64, done: &Done) -> CheckResult {
         let is_there = self.slot(done.slot).is_some_and(|disk| {
-            let is_this_write =
-                |command: &Command| sender(command.writer, command.is_keyed()) == writer && command.number == number;
+            let is_this_write = |command: &Command| sender(command.writer) == writer && command.number == number;
             disk.chosen.is_some() && disk.content.commands().iter().any(is_this_write)
         });
         if !is_there {

@@ -7,6 +7,6 @@ use synod_proto::kv::Writer;
 pub(super) fn name_of(writer: Writer, number: u64) -> (u128, u64, u64) {
     match writer {
         Writer::Session(session) => (session.id, session.opened.0, number),
-        Writer::Client { id, valid_until } => (id, valid_until.0, number),
+        Writer::Client { id, valid_until } | Writer::Keyed { id, valid_until } => (id, valid_until.0, number),
     }
 }

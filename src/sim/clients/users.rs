@@ -114,7 +114,7 @@ impl Permission {
             Permission::Nothing => names_nothing,
             Permission::Read => names_nothing || only_reads,
             Permission::WriteElsewhere => {
-                names_nothing || only_reads || matches!(op.write(), Some(Op::Open | Op::Settle))
+                names_nothing || only_reads || matches!(op.write(), Some(Op::Open | Op::Settle | Op::Release))
             }
             Permission::Write => true,
         }

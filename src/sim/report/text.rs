@@ -25,10 +25,11 @@ pub fn of_op(op: &Op) -> String {
     let text = of_value;
     match op {
         Op::Open | Op::Close => format!("{} session", op.name()),
-        Op::Settle => "settle".into(),
+        Op::Settle | Op::Release => "settle".into(),
         Op::Program(program) => of_program(program),
         Op::Effects(effects) => of_effects(effects),
         Op::Load(load) => format!("load {}", text(&load.key)),
+        Op::LeaderLoad(load) => format!("load {}", text(&load.key)),
         Op::Txn(txn) => {
             let conditions = txn.conditions.iter().map(|condition| {
                 let test = match &condition.test {

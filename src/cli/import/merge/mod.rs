@@ -1,7 +1,7 @@
 //! `import --merge`: adds saved elements to collections that are in use.
 //!
 //! Each part is compared with a page of the live collection, which shows the saved values that must be left out. The leader
-//! then adds the elements that are still missing ([`leader_load`]), so other clients neither lose a write nor delay the merge.
+//! then adds the elements that are still missing ([`LeaderLoad`]), so other clients neither lose a write nor delay the merge.
 //!
 //! If the leader refuses that, for a limit of Redis commands, the part is written on condition that the collection still
 //! has the version of the page, and is tried again otherwise. The merge gives up if clients change the collection without
@@ -25,7 +25,7 @@ use super::writer::Writer;
 use crate::cli::Global;
 use crate::cli::collection_writes::entry::Entry;
 use crate::cli::collection_writes::loads::EXPIRING_FIELDS_MAX;
-use crate::cli::collection_writes::requests::{LeaderAnswer, Requests, Stop, number, write};
+use crate::cli::collection_writes::requests::{LeaderAnswer, Requests, Stop, leader_load, number, write};
 use bytes::Bytes;
 use part::{Part, Saved};
 use std::num::NonZeroU64;
@@ -37,11 +37,11 @@ use synod_command::render::quote;
 use synod_proto::kv::elements::{ElementPage, Load, PagedField};
 use synod_proto::kv::txn::TTL_MS_MAX;
 use synod_proto::kv::typed::EXPIRING_HASH;
-use synod_proto::kv::{Answer, Ttl};
+use synod_proto::kv::{Answer, LeaderLoad, LoadStep, Ttl};
 use synod_proto::wire::{Code, RequestOp};
 use synod_redis::dump::{Content, visible_kind};
 use synod_redis::layout::Kind;
-use synod_redis::leader_load;
+use synod_redis::leader_load::with_ttl;
 
 /// The longest pause before a part is tried again, microseconds. It is random, so that it does not follow another client's rhythm.
 const RETRY_PAUSE_US_MAX: u64 = 10_000;
@@ -374,7 +374,9 @@ impl Merger {
         };
 
         if entry.has_field_ttls() || live.is_some_and(|live| live.page.kind == EXPIRING_HASH) {
-            return Ok(Some(self.add_fields(entry, Load { kind: leader_load::MERGE_HASH, ttl: saved.ttl, ..load })?));
+            return Ok(Some(
+                self.add_fields(entry, leader_load(LoadStep::MergeHash, Load { ttl: saved.ttl, ..load }))?,
+            ));
         }
 
         // Only a plain load can give a new key its TTL.
@@ -390,9 +392,11 @@ impl Merger {
         }
 
         let is_left = is_list(entry) && saved.list_end == ListEnd::Left;
-        let kind = if is_left { leader_load::PUSH_LEFT } else { load.kind };
+        let step = if is_left { LoadStep::PushLeft } else { LoadStep::Add(load.kind) };
         let ttl = if live.is_some() { saved.ttl } else { Ttl::Never };
-        if let LeaderAnswer::Replies(replies) = self.requests.ask_leader(Load { kind, ttl, ..load.clone() })? {
+        if let LeaderAnswer::Replies(replies) =
+            self.requests.ask_leader(leader_load(step, Load { ttl, ..load.clone() }))?
+        {
             // With a TTL, the last reply is that of setting it, and counts no elements.
             let counts = replies.iter().rev().skip(usize::from(ttl != Ttl::Never));
             if let Some(added) = counts.map(number).sum::<Option<u64>>() {
@@ -406,19 +410,19 @@ impl Merger {
     }
 
     /// Adds a part where the saved hash or the live one has TTLs. Returns the number of fields that the key has gained.
-    fn add_fields(&mut self, entry: &Entry, mut load: Load) -> Result<usize, MergeError> {
+    fn add_fields(&mut self, entry: &Entry, mut load: LeaderLoad) -> Result<usize, MergeError> {
         for (field, value) in &mut load.elements {
             let ttl = if let Content::ExpiringHash(hash) = &entry.content {
                 hash.ttl(field)
             } else {
                 Ttl::Never
             };
-            *value = leader_load::with_ttl(ttl, value);
+            *value = with_ttl(ttl, value);
         }
 
         let mut added = 0;
         for fields in std::mem::take(&mut load.elements).chunks(EXPIRING_FIELDS_MAX) {
-            match self.requests.ask_leader(Load { elements: fields.into(), ..load.clone() })?.of_fields() {
+            match self.requests.ask_leader(LeaderLoad { elements: fields.into(), ..load.clone() })?.of_fields() {
                 Ok(reply) => added += number(&reply).unwrap_or(0) as usize,
                 Err(End::NotDone(failure)) if failure.cause == Cause::Code(Code::Refused) => {
                     return Err(MergeError::Conflict(Conflict::Refused(failure.detail)));

@@ -97,7 +97,9 @@ fn command(of: &Command<&[u8]>) -> Value {
 fn writer(of: Writer) -> Map<String, Value> {
     as_object(match of {
         Writer::Session(of) => json!({ "session": session(of) }),
-        Writer::Client { id: of, valid_until } => json!({ "client": id(of), "valid_until_ms": valid_until.0 }),
+        Writer::Client { id: of, valid_until } | Writer::Keyed { id: of, valid_until } => {
+            json!({ "client": id(of), "valid_until_ms": valid_until.0 })
+        }
     })
 }
 
@@ -108,7 +110,7 @@ fn op<B: AsRef<[u8]>>(of: &Op<B>) -> Map<String, Value> {
     }
 
     match of {
-        Op::Open | Op::Close | Op::Settle => {}
+        Op::Open | Op::Close | Op::Settle | Op::Release | Op::LeaderLoad(_) => {}
         Op::Program(program) => put_bytes(&mut fields, "program", program.as_ref()),
         Op::Effects(effects) => {
             fields.insert("base".into(), effects.base.0.into());
@@ -328,6 +330,7 @@ fn query(name: &str, of: &Query) -> Map<String, Value> {
 
 pub(super) fn request(of: &Request) -> Value {
     let mut fields = match &of.op {
+        RequestOp::Write(Op::LeaderLoad(load)) => op(&Op::Load(load.to_load().into())),
         RequestOp::Write(of) => op(of),
         RequestOp::Query(of) => query("query", of),
         RequestOp::QueryStale { query: of, at_least } => {

@@ -14,8 +14,8 @@
 //! the limit one second after that deadline. A pause postpones the deadline, but the node gives up once the deadline is
 //! more than 13 s after the arrival (`a_write_is_not_repeated_once_its_deadline_is_past_its_latest_end`).
 //!
-//! The client id is a hash of the user and the idempotency key, the write's number is a 61-bit hash of the request, and
-//! the low mark is 0. If that record has a reply, a copy of the same request gets it, whatever its time limit, and a
+//! The client id is a hash of the user and the idempotency key, and the write's number is a 61-bit hash of the
+//! request. If that record has a reply, a copy of the same request gets it, whatever its time limit, and a
 //! different request is refused. If it has none, the usual rules for time limits apply.
 //!
 //! If the write runs at log time t, its record stays until t + 75 s. A request that arrives within 60 s of the first
@@ -50,11 +50,11 @@ impl ClientRecords {
     /// Whether `command` is a keyed write that can never run, because an earlier write has used its idempotency key,
     /// and that write's record will not expire before the deadline of `command`.
     pub(crate) fn is_key_used<B>(&self, command: &Command<B>) -> bool {
-        let Writer::Client { id, valid_until } = command.writer else {
+        let Writer::Keyed { id, valid_until } = command.writer else {
             return false;
         };
         let outlasts = |client: &Client| client.is_keyed() && valid_until.0 <= client.until.0.saturating_add(GRACE_MS);
-        command.is_keyed() && self.records.get(id).is_some_and(outlasts)
+        self.records.get(id).is_some_and(outlasts)
     }
 
     /// Decides whether a keyed write is new, a repeat, or refused.
@@ -118,11 +118,15 @@ mod tests {
 
     const REUSED: Applied = Applied::Refused(Refusal::NumberReused);
 
-    /// Applies a write of client 1 that may run for another second.
+    /// Applies a write of client 1 that may run for another second. Without a low mark, it has an idempotency key.
     fn apply(log: &mut ClientLog, number: u64, low: u64, op: Op) -> Applied {
         let id = 1;
         let valid_until = LogTime(log.now.0 + 1000);
-        let writer = Writer::Client { id, valid_until };
+        let writer = if low == 0 {
+            Writer::Keyed { id, valid_until }
+        } else {
+            Writer::Client { id, valid_until }
+        };
         log.entry(&[Command { writer, number, low, op }]).remove(0)
     }
 

@@ -122,7 +122,7 @@ impl ClientRecords {
     /// Prefetches the clients of `commands` in parallel. Changes nothing.
     pub(super) fn prefetch<B>(&self, commands: &[Command<B>]) {
         self.records.prefetch(commands.iter().filter_map(|command| match &command.writer {
-            Writer::Client { id, .. } => Some(id),
+            Writer::Client { id, .. } | Writer::Keyed { id, .. } => Some(id),
             Writer::Session(_) => None,
         }));
     }
@@ -141,7 +141,7 @@ impl ClientRecords {
             return self.admit_keyed(id, until, command.number, slot, now, rules);
         }
 
-        let is_full = self.bytes() >= REPLIES_BYTES_MAX && !matches!(command.op, Op::Settle);
+        let is_full = self.bytes() >= REPLIES_BYTES_MAX && !matches!(command.op, Op::Settle | Op::Release);
         let refusal = late(now, until).or(is_full.then_some(Refusal::Busy));
 
         // A new client gets a record only if its write may run.

@@ -286,7 +286,6 @@ pub(super) fn fingerprint<B: AsRef<[u8]>>(op: &Op<B>) -> NonZeroU32 {
     };
 
     match op {
-        Op::Open | Op::Close | Op::Txn(_) | Op::Settle | Op::Program(_) | Op::Effects(_) | Op::Load(_) => {}
         Op::Put { key, value, if_absent, want_previous } => {
             part(1 | u8::from(*if_absent) << 4 | u8::from(*want_previous) << 5, key.as_ref());
             part(0, value.as_ref());
@@ -300,6 +299,7 @@ pub(super) fn fingerprint<B: AsRef<[u8]>>(op: &Op<B>) -> NonZeroU32 {
             }
             part(0, value.as_ref());
         }
+        _ => {} // sessions have no other writes
     }
 
     NonZeroU32::new(hasher.finalize()).unwrap_or(NonZeroU32::MIN)

@@ -183,7 +183,7 @@ impl Sessions {
     pub(in crate::kv) fn prefetch<B>(&self, commands: &[Command<B>]) {
         self.records.prefetch(commands.iter().filter_map(|command| match &command.writer {
             Writer::Session(session) => Some(&session.id),
-            Writer::Client { .. } => None,
+            _ => None,
         }));
     }
 

@@ -46,9 +46,9 @@ impl State {
                 self.sessions.close(session);
                 Applied::Done(Done { slot: at.slot, revision: self.store.revision(), answer: Answer::Closed })
             }
-            (Op::Close, Writer::Client { .. }) => Applied::Refused(Refusal::SessionExpired),
+            (Op::Close, _) => Applied::Refused(Refusal::SessionExpired),
             (Op::Effects(effects), _) => self.run_effects(command, later, author, effects, at, clock),
-            (Op::Program(_), _) => unreachable!("no entry decodes to a program"),
+            (Op::Program(_) | Op::LeaderLoad(_), _) => unreachable!("no entry decodes to a program"),
             _ => return self.write(command, author, at, clock),
         };
         (effect, None)
@@ -195,7 +195,7 @@ impl<'a, B: AsRef<[u8]>> PendingChange<'a, B> {
     #[inline]
     fn decide(store: &Store, op: &'a Op<B>, clock: Clock) -> Result<(Answer, Self), Refusal> {
         match op {
-            Op::Settle => Ok((Answer::Never, PendingChange::One(Change::Nothing))),
+            Op::Settle | Op::Release => Ok((Answer::Never, PendingChange::One(Change::Nothing))),
             Op::Load(load) => Ok(match store.decide_load(load) {
                 written @ Answer::Written { .. } => (written, PendingChange::Load(load)),
                 other => (other, PendingChange::One(Change::Nothing)),
@@ -260,7 +260,9 @@ fn admit<'r, B: AsRef<[u8]>>(
 ) -> Result<Admitted<'r>, (Applied, Option<Refusal>)> {
     let admission = match command.writer {
         Writer::Session(session) => sessions.admit(session, command, at, clock.log_time, rules),
-        Writer::Client { id, valid_until } => clients.admit((id, valid_until), command, at.slot, clock.log_time, rules),
+        Writer::Client { id, valid_until } | Writer::Keyed { id, valid_until } => {
+            clients.admit((id, valid_until), command, at.slot, clock.log_time, rules)
+        }
     };
 
     match admission {

@@ -67,7 +67,7 @@ impl State {
     /// Whether applying `command` will keep no further reply: it is a repeat, or too late.
     pub(crate) fn keeps_no_reply_for(&self, command: &Command) -> bool {
         match command.writer {
-            Writer::Client { .. } if command.is_keyed() => self.clients().is_key_used(command),
+            Writer::Keyed { .. } => self.clients().is_key_used(command),
             Writer::Client { id, valid_until } => {
                 self.clients().is_decided(id, valid_until, command.number, self.log_time())
             }

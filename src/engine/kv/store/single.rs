@@ -56,7 +56,7 @@ impl Store {
                 }
                 current => (Answer::CasFailed { current: current.map(Stored::to_kept) }, Change::Nothing),
             },
-            Op::Open | Op::Close | Op::Settle | Op::Txn(_) | Op::Program(_) | Op::Effects(_) | Op::Load(_) => {
+            _ => {
                 unreachable!("{} is not a single change of the store", op.name())
             }
         })

@@ -20,8 +20,7 @@
 use super::capacity::DiskLimits;
 use super::quota::QuotaCheck;
 use super::reply_room::ReplyRoom;
-use crate::kv::{Action, Command, Held, Op, UnitMemory, WriteCost, Writer, lock};
-use crate::limits::RELEASE_VALID_UNTIL;
+use crate::kv::{Action, Command, Held, Op, UnitMemory, WriteCost, lock};
 use crate::machine::io::RESERVE_FOR_VOTES;
 use crate::machine::refusals::{not_done, refuse, refuse_for};
 use crate::program::{Allowance, Stop};
@@ -162,11 +161,10 @@ impl Admission<'_> {
     fn claim_to_last_space(&self, command: &Command, allowance: Allowance) -> Allowance {
         let state = self.quota.state;
         let sets_ttl = |action: &Action| matches!(action, Action::Expire { .. });
-        let is_release = matches!(command.writer, Writer::Client { valid_until: RELEASE_VALID_UNTIL, .. });
         match &command.op {
             Op::Program(_) => allowance,
             // A connection that closes sends a release, also if all of its writes were refused.
-            Op::Settle if is_release => Allowance::LogOnly,
+            Op::Release => Allowance::LogOnly,
             // A delete may need a session, and its client may have to ask what became of it.
             Op::Open | Op::Close | Op::Settle => Allowance::Removal,
             op if state.would_remove(op) || state.keeps_no_reply_for(command) => Allowance::Removal,

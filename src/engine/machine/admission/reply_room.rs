@@ -138,7 +138,7 @@ fn check_records(state: &State, command: &Command, records: u64) -> Result<(), O
     // Records of any kind count against the limit for idempotency keys.
     let share = KEYED_CLIENTS_MAX as u64 / 8 * if command.is_keyed() { 6 } else { 7 };
     if records >= share
-        && let Writer::Client { id, .. } = command.writer
+        && let Writer::Client { id, .. } | Writer::Keyed { id, .. } = command.writer
         && !state.clients().has_record(id)
         && !state.keeps_no_reply_for(command)
     {

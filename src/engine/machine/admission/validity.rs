@@ -36,7 +36,7 @@ pub(in crate::machine) fn check_valid_until(command: &Command, now: LogTime) -> 
     let behind_ms = now.0.saturating_sub(valid_until.0);
     let words = if ahead_ms > VALID_MS_REFUSED {
         format!("the write may run for another {ahead_ms} ms of log time, at most {VALID_MS_REFUSED}")
-    } else if behind_ms > GRACE_MS && command.op != Op::Settle {
+    } else if behind_ms > GRACE_MS && !matches!(command.op, Op::Settle | Op::Release) {
         format!("the write's time limit is {behind_ms} ms behind log time: read log time again")
     } else {
         return Ok(());

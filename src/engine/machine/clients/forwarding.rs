@@ -200,7 +200,7 @@ impl Clients {
 
         // Each attempt begins with an empty part, so this is the moment to check that the whole write fits into memory.
         if part.bytes.is_empty() {
-            let is_keyed_repeat = request.low == 0 && state.clients().keeps(request.writer.id(), request.number);
+            let is_keyed_repeat = request.is_keyed() && state.clients().keeps(request.writer.id(), request.number);
             memory::check_write(self.spare_memory, part.body.length.into(), 0)
                 .map_err(|refusal| memory::refusal_unless(is_keyed_repeat, refusal))?;
         }

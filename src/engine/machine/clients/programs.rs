@@ -194,7 +194,7 @@ impl Programs {
     ) -> Prepared {
         let state = next.state;
         let (stamp, unix_ms) = next.stamps;
-        let Writer::Client { id, valid_until } = command.writer else {
+        let (Writer::Client { id, valid_until } | Writer::Keyed { id, valid_until }) = command.writer else {
             return Prepared::Refuse(refuse(Code::BadRequest, "a session cannot run a program".into()));
         };
         let number = (id, command.number);

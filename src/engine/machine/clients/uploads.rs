@@ -36,8 +36,6 @@ struct Name {
     peer: NodeId,
     writer: Writer,
     number: u64,
-    /// Part of the name, because an ordinary write of any client could carry the same id and number as a keyed write.
-    is_keyed: bool,
     body: WriteBody,
 }
 
@@ -77,7 +75,7 @@ impl Uploads {
         head: &Request,
         part: &WritePart,
     ) -> Result<RequestOp, Outcome> {
-        let name = Name { peer, writer: head.writer, number: head.number, is_keyed: head.low == 0, body: part.body };
+        let name = Name { peer, writer: head.writer, number: head.number, body: part.body };
         let length = part.body.length as usize;
         let offset = part.offset as usize;
         let end = offset.saturating_add(part.bytes.len());

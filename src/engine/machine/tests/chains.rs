@@ -4,7 +4,6 @@ use super::cluster::{Cluster, NEWEST, others};
 use super::programs::{answer, hold_votes, program, reply, write};
 use crate::kv::testing::put_of;
 use crate::kv::{Action, Op, Ttl, Txn, Writer};
-use crate::limits::RELEASE_VALID_UNTIL;
 use crate::machine::{Input, Memory, Quota};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -235,7 +234,7 @@ fn releases_leave_the_last_space_to_deletes() {
     }
     cluster.run(SOON);
 
-    let release = cluster.write_until(leader, RELEASE_VALID_UNTIL, Op::Settle);
+    let release = cluster.submit(leader, None, Request::release(1, 1));
     let settle = cluster.write(leader, Op::Settle);
     cluster.run(SOON);
     assert_eq!([release, settle].map(|request| answer(&cluster, request).err()), [Some(Code::NoSpace), None]);
@@ -354,7 +353,7 @@ fn a_lack_of_memory_never_denies_that_a_keyed_write_has_run() {
     let (mut cluster, leader) = started();
     let [small, follower] = others(leader);
     let keyed =
-        |id, op| Request { low: 0, ..Request::write(Writer::Client { id, valid_until: LogTime(30_000) }, 1, op) };
+        |id, op| Request { low: 0, ..Request::write(Writer::Keyed { id, valid_until: LogTime(30_000) }, 1, op) };
     let put = keyed(901, put_of("k", vec![0; 6_000_000]));
     let append = keyed(902, Op::Txn(Box::new(Txn::of(Action::Append { key: "k".into(), suffix: "x".into() }))));
     let send = |cluster: &mut Cluster, node, request: &Request| {

@@ -78,7 +78,12 @@ fn small() -> Op {
 fn write(cluster: &Cluster, id: u128, numbers: Numbers, op: Op) -> Request {
     let Numbers { number, low } = numbers;
     let valid_until = LogTime(cluster.machine(ALL[0]).state().log_time().0 + 20_000);
-    Request { low, ..Request::write(Writer::Client { id, valid_until }, number, op) }
+    let writer = if low == KEYED.low {
+        Writer::Keyed { id, valid_until }
+    } else {
+        Writer::Client { id, valid_until }
+    };
+    Request { low, ..Request::write(writer, number, op) }
 }
 
 /// Sends these writes at once, and returns how many were done. The others must lack space for their replies.

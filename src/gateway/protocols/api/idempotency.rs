@@ -94,9 +94,9 @@ impl Idempotency {
         let valid_until = request.writer.valid_until().expect("run-writes-once: a keyed write has no session");
         match self {
             Idempotency::Key { id, number } => {
-                request.writer = Writer::Client { id, valid_until };
+                request.writer = Writer::Keyed { id, valid_until };
                 request.number = number;
-                request.low = 0;
+                request.low = 0; // the key's record has no earlier reply
             }
             Idempotency::Ticket(write) => {
                 request.writer = write.writer();

@@ -48,6 +48,23 @@ fn only_a_node_sends_a_program_and_only_an_entry_holds_effects() {
 }
 
 #[test]
+fn a_release_and_an_idempotency_key_keep_their_bytes() {
+    let bytes = |request| frame::encode_to_bytes(&Frame::Request(request), 1);
+    let valid_until = LogTime(1);
+    let settle = Request::write(Writer::Client { id: 7, valid_until }, 5, Op::Settle);
+    let del = Op::Del { key: "k".into(), want_previous: false };
+    let without_low = |writer| Request { low: 0, ..Request::write(writer, 5, del.clone()) };
+
+    for (meant, spelling) in [
+        (Request::release(7, 5), settle),
+        (without_low(Writer::Keyed { id: 7, valid_until }), without_low(Writer::Client { id: 7, valid_until })),
+    ] {
+        assert_eq!(bytes(meant.clone()), bytes(spelling));
+        assert!(survives(&Frame::Request(meant)));
+    }
+}
+
+#[test]
 fn replies_of_programs_and_pages_of_elements_decode_as_they_were_encoded() {
     let page = ElementPage {
         kind: 3,

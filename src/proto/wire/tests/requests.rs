@@ -106,11 +106,15 @@ pub(super) fn command() -> impl Strategy<Value = Command> {
 /// A command of version 2, of a client without a session.
 pub(super) fn command_of_client() -> impl Strategy<Value = Command> {
     let numbers = (count(), count(), count());
-    (any::<u128>(), numbers, op_of_client()).prop_map(|(id, (until, number, low), op)| Command {
-        writer: Writer::Client { id, valid_until: LogTime(until) },
-        number,
-        low,
-        op,
+    (any::<u128>(), numbers, op_of_client()).prop_map(|(id, (until, number, low), op)| {
+        let valid_until = LogTime(until);
+        let writer = if low == 0 {
+            Writer::Keyed { id, valid_until }
+        } else {
+            Writer::Client { id, valid_until }
+        };
+        let op = if op == Op::Settle && until == 1 { Op::Release } else { op };
+        Command { writer, number, low, op }
     })
 }
 

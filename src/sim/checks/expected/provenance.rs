@@ -59,7 +59,7 @@ impl Provenances {
     /// A node has admitted a request from this user.
     pub(in crate::checks) fn on_sent(&mut self, request: &Request, user: Option<String>) {
         if let Some(op) = request.op.write() {
-            let sender = Sender { user, only_settles: *op == Op::Settle };
+            let sender = Sender { user, only_settles: matches!(op, Op::Settle | Op::Release) };
             self.senders.entry((request.writer.id(), request.number)).or_default().insert(sender);
         }
     }
@@ -72,7 +72,9 @@ impl Provenances {
         }
         self.authors_checked += u64::from(self.author.is_some());
         let senders = self.senders.get(&(command.writer.id(), command.number));
-        let fits = |sender: &Sender| sender.user == self.author && (!sender.only_settles || command.op == Op::Settle);
+        let fits = |sender: &Sender| {
+            sender.user == self.author && (!sender.only_settles || matches!(command.op, Op::Settle | Op::Release))
+        };
         let is_right = senders.into_iter().flatten().any(fits);
         (!is_right).then(|| format!("its author is {:?}, its senders are {senders:?}", self.author))
     }

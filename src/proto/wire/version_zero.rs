@@ -1,4 +1,4 @@
-//! Version 0 means absent, also for binary clients that send it as it is.
+//! How the log spells a cas at version 0, which means absent, if a binary client sends it as it is.
 //!
 //! In the log, no key has version 0. So a cas of that version is proposed as a put if absent, and its answer *exists* goes
 //! back as *cas failed*. The log keeps the first of these, which released clients take for the success of a cas.
@@ -8,13 +8,14 @@
 //! copies with `number_reused`, which leaves their outcome unknown. A client's record still lasts through the grace of the
 //! original time, because records are kept until the end of a group of milliseconds.
 
+use super::{Code, Outcome, Request, RequestOp, Served};
+use crate::kv::{Answer, Op, Writer};
 use std::collections::BTreeMap;
-use synod_proto::kv::{Answer, Op, Writer};
-use synod_proto::wire::{Code, Outcome, Request, RequestOp, Served};
 
-/// The requests of one connection whose replies need attention, by their ids. All of them are in flight.
+/// Translates each cas at version 0 of one connection, and its reply. It holds the requests whose replies need attention,
+/// by their ids. All of them are in flight.
 #[derive(Debug, Default)]
-pub(super) struct VersionZero(BTreeMap<u64, Awaited>);
+pub struct VersionZeroCas(BTreeMap<u64, Awaited>);
 
 #[derive(Debug)]
 enum Awaited {
@@ -24,21 +25,24 @@ enum Awaited {
     Settle(Box<Request>),
 }
 
-impl VersionZero {
-    pub(super) fn on_request(&mut self, id: u64, request: &mut Request) {
+impl VersionZeroCas {
+    /// Rewrites a request into the form that is proposed.
+    #[inline]
+    pub fn on_request(&mut self, id: u64, request: &mut Request) {
         let (RequestOp::Write(op), Writer::Client { .. }) = (&mut request.op, request.writer) else {
             return;
         };
         if op.translate_version_zero() {
             mark(request);
             self.0.insert(id, Awaited::Cas);
-        } else if matches!(op, Op::Settle) {
+        } else if matches!(op, Op::Settle | Op::Release) {
             self.0.insert(id, Awaited::Settle(Box::new(request.clone())));
         }
     }
 
     /// Translates an outcome back. Returns a request if that must be run first, under the same id.
-    pub(super) fn on_reply(&mut self, id: u64, outcome: &mut Outcome) -> Option<Request> {
+    #[inline]
+    pub fn on_reply(&mut self, id: u64, outcome: &mut Outcome) -> Option<Request> {
         match (self.0.remove(&id)?, outcome) {
             (Awaited::Cas, Outcome::Done(Served::Done(done))) => {
                 if let Answer::Exists { current } = &done.answer {
