@@ -19,7 +19,7 @@ pub const TLS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for a dialled peer to answer HELLO, after which it is dialled again.
 pub(crate) const DIAL_HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection that lasted this long is redialled without backoff after it closes.
-pub(crate) const LINK_SETTLED: Duration = Duration::from_secs(1);
+pub(crate) const LINK_STABLE: Duration = Duration::from_secs(1);
 /// Longest time that a leader which is stopped keeps its Redis clients for the sake of its hand-over.
 pub const RESIGNATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two measurements of the free disk space.

@@ -199,7 +199,7 @@ impl Driver<'_> {
         let Context { client, shared, now, .. } = &mut self.context;
         // Most clients send their next request only after the reply. Serving them in between would cost a turn.
         if client.is_silent() && !client.has_input_ended && self.session.on_idle() {
-            client.buffers.settle(*now, 0);
+            client.buffers.end_read(*now, 0);
             client.is_paused = false;
         } else {
             // The next request has waited for the client's own earlier ones, so its time begins now.
@@ -348,7 +348,7 @@ impl Driver<'_> {
             return false;
         }
 
-        self.context.client.buffers.free_spent_input(); // `settle` does this too, but is not called for a paused client
+        self.context.client.buffers.free_spent_input(); // `end_read` does this too, but is not called for a paused client
         self.count_memory();
         let mut deadline = earliest(self.deadlines());
 

@@ -320,7 +320,7 @@ impl Gateway {
     pub fn process(&mut self, id: u64, node: &Node<'_>, now: Time) -> bool {
         // Fast path: a session that only waits for input needs no step.
         if let Some(Connection { client, session }) = self.table.get_mut(id)
-            && client.buffers.is_settled()
+            && client.buffers.is_idle()
             && !(client.is_paused || client.has_input_ended)
             && session.needs_input()
             && !session.must_pause(client, self.shared.budget.pressure())

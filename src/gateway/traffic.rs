@@ -160,7 +160,7 @@ impl Traffic {
             return;
         }
         let Some(source) = Source::of(client, user_name(&client.identity, users), client_name(session)) else { return };
-        self.settle(source, client, Tally { closed: 1, ..Tally::total(client) }, FOREVER);
+        self.add_to_source(source, client, Tally { closed: 1, ..Tally::total(client) }, FOREVER);
         client.requests = 0; // a lingering connection is not counted again
     }
 
@@ -180,13 +180,13 @@ impl Traffic {
         let Some(source) = Source::of(client, user_name(previous, users), None) else { return };
         let mut total = Tally::total(client);
         total.bytes_in = total.bytes_in.saturating_sub(new_bytes as u64);
-        self.settle(source, client, total, now);
+        self.add_to_source(source, client, total, now);
         client.traffic_marks = [total; 2];
         client.user_since = now;
     }
 
     /// Adds to a source what a connection has done until its counters reached `total`.
-    fn settle(&mut self, mut source: Source, client: &Client, total: Tally, until: Time) {
+    fn add_to_source(&mut self, mut source: Source, client: &Client, total: Tally, until: Time) {
         if self.closed.len() >= SOURCES_MAX && !self.closed.contains_key(&source) {
             source = Source { host: None, name: None, ..source };
         }

@@ -3,7 +3,7 @@
 //! A change counts once the files have stood still for a while, so that nobody takes a file that is half written, or a
 //! new certificate with the old key.
 
-use super::limits::{FILES_LOOKED_AT_EVERY, FILES_SETTLE_TIME};
+use super::limits::{FILES_LOOKED_AT_EVERY, FILES_UNCHANGED_TIME};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -57,7 +57,7 @@ impl FileWatch {
             self.seen = seen;
             self.seen_since = now;
         }
-        self.seen != self.taken && now.since(self.seen_since) >= FILES_SETTLE_TIME
+        self.seen != self.taken && now.since(self.seen_since) >= FILES_UNCHANGED_TIME
     }
 
     /// The files are read now, whether they can be used or not.

@@ -64,7 +64,7 @@ pub(crate) const HANDSHAKES_MAX: usize = 256;
 /// Time between two looks at files that may change while a node runs.
 pub(crate) const FILES_LOOKED_AT_EVERY: Duration = Duration::from_secs(2);
 /// A changed file is reloaded only after it has stayed unchanged for this time.
-pub(crate) const FILES_SETTLE_TIME: Duration = Duration::from_secs(2);
+pub(crate) const FILES_UNCHANGED_TIME: Duration = Duration::from_secs(2);
 /// A node complains of its certificate from this time before it expires.
 pub(crate) const CERTIFICATE_NOTE_AHEAD: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Time between two such log lines.

@@ -93,7 +93,7 @@ impl Digests {
             self.recent.pop_front();
         }
 
-        self.settle();
+        self.compare_waiting();
     }
 
     /// A peer reports its digest.
@@ -120,7 +120,7 @@ impl Digests {
     }
 
     /// Compares the waiting digests whose slots are applied by now.
-    fn settle(&mut self) {
+    fn compare_waiting(&mut self) {
         let last = self.last;
         if self.waiting.values().all(|(slot, _)| *slot > last) {
             return;

@@ -30,7 +30,7 @@ use synod_proto::wire::{Reply, Request};
 #[derive(Debug)]
 pub(crate) struct RedisSession {
     commands: CommandProcessor,
-    cluster: LocalClient,
+    local_client: LocalClient,
     /// When input last arrived, or a wait ended.
     active_at: Time,
     /// When the commands in progress arrived at this node.
@@ -58,7 +58,7 @@ impl RedisSession {
     pub(crate) fn new(profile: Profile, now: Time) -> RedisSession {
         RedisSession {
             commands: CommandProcessor::of(profile),
-            cluster: LocalClient::default(),
+            local_client: LocalClient::default(),
             active_at: now,
             arrived_at: now,
             waited: Duration::ZERO,
@@ -97,8 +97,9 @@ impl RedisSession {
             }
 
             self.half_time = context.now + timeout / 2;
-            self.cluster.set_cluster(front(context).cluster);
-            let next = self.cluster.begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
+            self.local_client.set_cluster(front(context).cluster);
+            let next =
+                self.local_client.begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
             ask = self.follow(context, next);
         }
     }
@@ -110,9 +111,9 @@ impl RedisSession {
             LocalStep::Wait => {}
             LocalStep::End(outcome) => {
                 self.reserved_bytes = None;
-                context.release(self.cluster.release(Occasion::Answered));
+                context.release(self.local_client.release(Occasion::Answered));
 
-                self.commands.set_outage(has_stalled(context) || self.cluster.has_lost_leader());
+                self.commands.set_outage(has_stalled(context) || self.local_client.has_lost_leader());
 
                 let is_abandoned = self.is_abandoned(context.client);
                 let ask = run(context, |_, _, inner| self.commands.on_outcome(outcome, inner));
@@ -178,14 +179,14 @@ impl RedisSession {
     /// closes early may have closed only its own direction, as `nc -N` does, and still expects the write to run.
     fn stop_if_given_up(&mut self, client: &Client) {
         if client.hung_up_after >= Some(self.default_end) {
-            self.cluster.stop_attempts();
+            self.local_client.stop_attempts();
         }
     }
 
     /// When a blocked command stops waiting for memory. None of its attempts is in doubt, so it can end at any time.
     /// At half time it begins a new operation, because an attempt with almost no time left would end as unknown.
     fn space_deadline(&self) -> Option<Time> {
-        if self.reserved_bytes.is_some() || !self.commands.is_blocked() || !self.cluster.is_busy() {
+        if self.reserved_bytes.is_some() || !self.commands.is_blocked() || !self.local_client.is_busy() {
             return None;
         }
         earliest([self.commands.end_of_wait(), Some(self.half_time)])
@@ -283,7 +284,7 @@ impl ProtocolSession for RedisSession {
 
     fn on_reply(&mut self, context: &mut Context<'_>, request: u64, reply: Reply) {
         self.stop_if_given_up(context.client);
-        let next = self.cluster.on_reply(context.clocks(), request, reply);
+        let next = self.local_client.on_reply(context.clocks(), request, reply);
         self.wake(context, |session, context| session.follow(context, next));
     }
 
@@ -305,7 +306,7 @@ impl ProtocolSession for RedisSession {
     }
 
     fn expects_reply_soon(&self, client: &Client) -> bool {
-        let has_next = self.cluster.is_busy() || client.is_paused && !client.buffers.input.is_empty();
+        let has_next = self.local_client.is_busy() || client.is_paused && !client.buffers.input.is_empty();
         has_next && self.commands.reads_keyspace() && !self.gets_pushes() && !self.has_unsent_job
     }
 
@@ -322,7 +323,7 @@ impl ProtocolSession for RedisSession {
     }
 
     fn deadline(&self) -> Option<Time> {
-        let of_command = self.cluster.deadline().or(self.commands.timeout());
+        let of_command = self.local_client.deadline().or(self.commands.timeout());
         earliest([of_command, self.space_deadline(), self.silence_deadline(), self.commands.dismissal_deadline()])
     }
 
@@ -350,18 +351,18 @@ impl ProtocolSession for RedisSession {
             // If this node has stalled, a write in doubt gets the lost time back, to find out whether it has run.
             let stall = context.stall().min(front(context).shared.timeout());
 
-            if !session.cluster.is_busy() {
+            if !session.local_client.is_busy() {
                 // No request is in flight, so the deadline is the timeout of a blocked command.
                 return run(context, |_, _, inner| session.commands.on_timeout(inner));
             }
 
-            session.cluster.set_cluster(front(context).cluster);
-            session.cluster.settle_late(context.clocks(), stall);
+            session.local_client.set_cluster(front(context).cluster);
+            session.local_client.settle_late(context.clocks(), stall);
 
             let next = if session.space_deadline().is_some_and(|deadline| deadline <= context.now) {
-                session.cluster.give_up()?
+                session.local_client.give_up()?
             } else {
-                session.cluster.on_deadline(context.clocks())
+                session.local_client.on_deadline(context.clocks())
             };
             session.follow(context, next)
         });
@@ -375,7 +376,7 @@ impl ProtocolSession for RedisSession {
             deliveries.on_close(context.client.id, context.now);
         }
         self.commands.close(&mut front(context).shared);
-        context.release(self.cluster.release(Occasion::ConnectionCloses));
+        context.release(self.local_client.release(Occasion::ConnectionCloses));
     }
 
     fn dismiss(&mut self) {
@@ -538,7 +539,7 @@ fn await_input(commands: &CommandProcessor, context: &mut Context<'_>) -> Step {
     } else {
         0
     };
-    buffers.settle(context.now, missing);
+    buffers.end_read(context.now, missing);
     Step::NeedsInput
 }
 

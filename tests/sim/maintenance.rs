@@ -84,7 +84,7 @@ fn automatic_hand_over_runs_each_job_once() {
         let mut sick = SickCluster::new(3, seed, Duration::ZERO);
         sick.scenario.set_redis_timeout(10 * SECOND);
         sick.scenario.set_redis_redeliver("jobs");
-        let nodes = sick.settle();
+        let nodes = sick.await_service();
         let cluster = &mut sick.scenario;
         let busy = Vec::from_iter(nodes.iter().map(|node| take_job(cluster, *node)));
         let producer = cluster.connect(nodes[1], Port::Redis);

@@ -50,7 +50,7 @@ fn full_link_deposes_no_leader() {
 /// A cluster in which the follower at place `far` is distant. Returns its nodes too, with the leader first.
 fn with_distant_follower(far: usize, latency: Duration) -> (SickCluster, Vec<NodeId>) {
     let mut cluster = SickCluster::new(3, 1, Duration::ZERO);
-    let nodes = cluster.settle();
+    let nodes = cluster.await_service();
     cluster.scenario.kill(nodes[far]); // a delay that begins within a connection is an illness
     cluster.sicken(nodes[far], Illness::Link(LinkIllness::Distant { latency, jitter: Duration::ZERO }));
     cluster.scenario.start(nodes[far]);
@@ -87,7 +87,7 @@ fn nearest_voter_succeeds_a_leader_that_has_stood_still() {
 fn lost_connections_depose_only_their_own_node() {
     for (seed, sick) in [(1, 0), (2, 0), (3, 1), (4, 2)] {
         let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
-        let nodes = cluster.settle();
+        let nodes = cluster.await_service();
         cluster.sicken(nodes[sick], Illness::Resets(150 * MILLISECOND));
         cluster.serve(&nodes[1..2], 6 * SECOND);
         assert_eq!(cluster.scenario.leader() == Some(nodes[0]), sick != 0, "seed {seed}");
@@ -107,7 +107,7 @@ fn command_line_replays_a_search() {
 fn overloaded_links_cause_few_ballots() {
     for seed in 0..2 {
         let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
-        let nodes = cluster.settle();
+        let nodes = cluster.await_service();
         for node in &nodes {
             cluster.sicken(*node, Illness::Link(LinkIllness::Thin(8_000)));
         }
@@ -129,7 +129,7 @@ fn distant_leader_stays() {
     let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
     let far = cluster.scenario.ids()[0];
     cluster.sicken(far, Illness::Link(LinkIllness::Distant { latency: 40 * MILLISECOND, jitter: 10 * MILLISECOND }));
-    let nodes = cluster.settle();
+    let nodes = cluster.await_service();
     cluster.elect(far);
     cluster.serve(&nodes, 30 * SECOND);
     assert_eq!(cluster.scenario.leader(), Some(far), "seed {seed}");
@@ -140,7 +140,7 @@ fn distant_leader_stays() {
 fn hand_over_harms_no_client() {
     for (seed, read_lease) in [(1, Duration::ZERO), (2, 500 * MILLISECOND)] {
         let mut cluster = SickCluster::new(3, seed, read_lease);
-        let nodes = cluster.settle();
+        let nodes = cluster.await_service();
         cluster.scenario.command(nodes[1], "lease grant 2s --id holder", SECOND);
         cluster.scenario.command(nodes[1], "put lock me --lease holder", SECOND);
         cluster.sicken(nodes[0], Illness::Starved(110 * MILLISECOND));
@@ -183,7 +183,7 @@ mod slow {
         const LINK_BYTES_PER_SECOND: usize = 125_000;
         for (seed, writers, value_bytes) in [(2, 60, 5_000), (3, 300, 1_000)] {
             let mut cluster = SickCluster::new(3, seed, Duration::ZERO);
-            let nodes = cluster.settle();
+            let nodes = cluster.await_service();
             let thin = Illness::Link(LinkIllness::Thin(LINK_BYTES_PER_SECOND as u64));
             for node in &nodes {
                 cluster.sicken(*node, thin);

@@ -10,7 +10,7 @@
 //! that relies on order, such as watermarks, stays on the sender's own connection.
 
 use super::ConnectionId;
-use crate::limits::{DIAL_BACKOFF_BASE, DIAL_BACKOFF_MAX, LINK_SETTLED};
+use crate::limits::{DIAL_BACKOFF_BASE, DIAL_BACKOFF_MAX, LINK_STABLE};
 use std::time::Duration;
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
@@ -36,7 +36,7 @@ pub struct Peer {
     dial_at: Option<Time>,
     /// Consecutive failures.
     failed_dials: u32,
-    /// Consecutive links that closed within `LINK_SETTLED`.
+    /// Consecutive links that closed within `LINK_STABLE`.
     short_links: u32,
     /// A connection with this peer has closed, and no handshake has succeeded since.
     has_closed: bool,
@@ -157,8 +157,8 @@ impl Peer {
     /// The dialled connection closed after its handshake. The next dial is due at once, unless links keep closing
     /// early.
     pub(super) fn outgoing_closed(&mut self, now: Time, rng: &mut fastrand::Rng) {
-        let is_settled = self.up_since.is_some_and(|since| now.since(since) >= LINK_SETTLED);
-        self.short_links = if is_settled { 0 } else { self.short_links.saturating_add(1) };
+        let is_stable = self.up_since.is_some_and(|since| now.since(since) >= LINK_STABLE);
+        self.short_links = if is_stable { 0 } else { self.short_links.saturating_add(1) };
         self.outgoing = None;
         self.up_since = None;
         self.has_closed = true;

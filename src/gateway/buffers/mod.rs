@@ -75,7 +75,7 @@ impl Buffers {
 
     /// Called when all complete requests were processed. `missing`: the rest of the next one, whose length was checked; 0
     /// if it is not known. Starts or ends the deadline of an unfinished request, and frees unused memory.
-    pub fn settle(&mut self, now: Time, missing: usize) {
+    pub fn end_read(&mut self, now: Time, missing: usize) {
         self.missing = missing;
         self.free_spent_input();
         if self.held_bytes() == 0 {
@@ -147,8 +147,8 @@ impl Buffers {
         self.suspended_since.is_some()
     }
 
-    /// Whether there is no input, and [`Buffers::settle`] has nothing to do.
-    pub(crate) fn is_settled(&self) -> bool {
+    /// Whether there is no input, and [`Buffers::end_read`] has nothing to do.
+    pub(crate) fn is_idle(&self) -> bool {
         self.input.is_empty() && !self.is_large() && self.missing == 0 && self.unfinished_since.is_none()
     }
 
@@ -207,7 +207,7 @@ mod tests {
         let take = |buffers: &mut Buffers, bytes: usize| {
             buffers.append(&vec![1; bytes]);
             drop(buffers.input.split_to(bytes).freeze());
-            buffers.settle(Time::ZERO, 0);
+            buffers.end_read(Time::ZERO, 0);
             buffers.input.capacity()
         };
         assert_eq!(take(&mut buffers, 100), 0);
@@ -226,7 +226,7 @@ mod tests {
         buffers.keep_input();
         buffers.append(&vec![1; 200_003]);
         let taken = buffers.input.split_to(200_000).freeze();
-        buffers.settle(Time::ZERO, 0);
+        buffers.end_read(Time::ZERO, 0);
         assert!(taken.is_unique());
         assert_eq!((&buffers.input[..], buffers.unused_bytes()), (&[1; 3][..], 0));
     }
@@ -236,7 +236,7 @@ mod tests {
         let mut buffers = Buffers::default();
         buffers.keep_input();
         buffers.append(&[1; 20]);
-        buffers.settle(Time::ZERO, 99_980);
+        buffers.end_read(Time::ZERO, 99_980);
         buffers.append(&vec![1; 99_970]);
         buffers.append(&[1; 10]);
         assert_eq!(buffers.input.capacity(), 100_000);
@@ -247,12 +247,12 @@ mod tests {
         let mut buffers = Buffers::default();
         let ms = Time::from_millis;
         buffers.append(b"abc");
-        buffers.settle(ms(5), 10);
-        buffers.settle(ms(9), 10);
+        buffers.end_read(ms(5), 10);
+        buffers.end_read(ms(9), 10);
         assert_eq!(buffers.frame_deadline(), Some(ms(5) + FRAME_TIMEOUT));
         for (at, bytes, since) in [(10, FRAME_PROGRESS_BYTES - 1, 5), (11, 1, 11), (12, 1, 11)] {
             buffers.append(&vec![0; bytes]);
-            buffers.settle(ms(at), 10);
+            buffers.end_read(ms(at), 10);
             assert_eq!(buffers.frame_deadline(), Some(ms(since) + FRAME_TIMEOUT));
         }
         buffers.discard_input();

@@ -242,7 +242,7 @@ impl BinarySession {
             // The header is incomplete, so the request cannot be refused by its id yet. Wait for more, but reserve no
             // memory for it.
             (Err(_), None) if !context.client.has_input_ended => {
-                buffers.settle(context.now, 0);
+                buffers.end_read(context.now, 0);
                 Step::NeedsInput
             }
             _ => await_rest(context),
@@ -343,7 +343,7 @@ fn await_rest(context: &mut Context<'_>) -> Step {
         client.buffers.discard_input();
     }
     let missing = frame::bytes_missing(&client.buffers.input);
-    client.buffers.settle(*now, missing);
+    client.buffers.end_read(*now, missing);
     Step::NeedsInput
 }
 

@@ -36,7 +36,7 @@ impl ProtocolSession for FirstLine {
             None if *has_input_ended => first_line::foreign(input),
             None => match first_line::foreign_beginning(input) {
                 None if input.len() <= bytes_max && node.machine.clients().check_long_request(input.len()).is_ok() => {
-                    buffers.settle(context.now, 0);
+                    buffers.end_read(context.now, 0);
                     return Step::NeedsInput;
                 }
                 foreign => foreign,

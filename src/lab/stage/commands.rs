@@ -181,7 +181,7 @@ impl Stage {
                 self.network.extend(MessageFilter::parse(which)?.take(&mut self.delayed));
             }
             ("repeat", which) => self.repeat(&MessageFilter::parse(which)?),
-            ("settle", []) => self.settle(),
+            ("settle", []) => self.deliver_until_quiet(),
             ("wait", [id]) if id.starts_with('n') => self.wait_for_deadline(&[self.running(id)?])?,
             ("wait", [span]) => {
                 self.journal_wait(OUTSIDE, span);
@@ -294,7 +294,7 @@ impl Stage {
             self.start(*id)?;
         }
         self.meet_all();
-        self.settle();
+        self.deliver_until_quiet();
         if let Some(machines) = options.iter().find_map(|option| option.strip_prefix("machines=")) {
             self.extend_lists(first_nodes(machines)?, &options)?;
         }
@@ -305,7 +305,7 @@ impl Stage {
             let lease = self.nodes[&leader].settings.read_lease;
             self.advance_time(&ids, lease, false);
             self.wait_for_role(leader, "leader", true)?;
-            self.settle();
+            self.deliver_until_quiet();
             self.advance_time(&[leader], Duration::from_millis(50), true);
         }
 
@@ -325,7 +325,7 @@ impl Stage {
                 self.add(settings(*id, all.clone(), options)?);
             }
             self.start_and_meet(*id)?;
-            self.settle();
+            self.deliver_until_quiet();
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use synod_engine::machine::Input;
 use synod_gateway::trace::words::Words;
 use synod_paxos::{Message, NodeId};
 
-/// Maximum rounds of delivery in one `settle`.
+/// Maximum rounds of delivery in one `deliver_until_quiet`.
 const ROUNDS_MAX: usize = 200;
 /// Maximum number of waiting messages.
 const WAITING_MAX: usize = 1_000;
@@ -137,7 +137,7 @@ impl Stage {
     }
 
     /// Delivers all messages until the network is empty.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn deliver_until_quiet(&mut self) {
         for _ in 0..ROUNDS_MAX {
             if self.network.is_empty() {
                 return;

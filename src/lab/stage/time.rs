@@ -22,7 +22,7 @@ impl Stage {
 
         while self.failure.is_none() {
             if delivers {
-                self.settle();
+                self.deliver_until_quiet();
             }
             let next = who.iter().filter_map(|id| due_in(self, id)).min();
             let Some((elapsed, id)) = next.filter(|(elapsed, _)| *elapsed <= span) else {
@@ -71,12 +71,12 @@ impl Stage {
         Ok(())
     }
 
-    /// Waits until the node has this role. `delivers`: the network settles after each deadline.
+    /// Waits until the node has this role. `delivers`: all messages are delivered after each deadline.
     pub(super) fn wait_for_role(&mut self, id: NodeId, role: &str, delivers: bool) -> StageResult {
         for _ in 0..DEADLINES_MAX {
             self.wait_for_deadline(&[id])?;
             if delivers {
-                self.settle();
+                self.deliver_until_quiet();
             }
             let node = &self.nodes[&id];
             if node.machine.as_ref().map(|machine| machine.status(node.now).role) == Some(role) {

@@ -103,7 +103,7 @@ impl Server {
                     self.on_frame(number, role, header, body, machine, now);
                 }
                 Ok(None) => {
-                    buffers.settle(now, bytes_missing(&buffers.input));
+                    buffers.end_read(now, bytes_missing(&buffers.input));
                     return true;
                 }
                 Err((code, detail)) => self.refuse_link(number, code, &detail, Some(machine), now),

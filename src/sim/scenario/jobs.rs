@@ -116,7 +116,7 @@ struct Run {
 /// Runs jobs on nodes with or without `--redis-redeliver`.
 ///
 /// # Errors
-/// A job was lost, ran too often or was never settled.
+/// A job was lost, ran too often or never ended.
 ///
 /// # Panics
 /// If any other invariant is violated.
@@ -137,14 +137,14 @@ pub fn run_jobs(seed: u64, trouble: Trouble, has_receipts: bool) -> Result<JobCo
     }
 
     run.repair();
-    let settled_by = run.now() + PATIENCE;
+    let drained_by = run.now() + PATIENCE;
     // An empty queue shows nothing while a pop is on its way to a worker, or can still be chosen.
     let mut busy_at = run.now();
     while run.now().since(busy_at) < QUIET {
-        if !run.is_settled(&clients) {
+        if !run.is_drained(&clients) {
             busy_at = run.now();
         }
-        if run.now() > settled_by {
+        if run.now() > drained_by {
             return Err(violation(format!("jobs or receipts are still stored after {PATIENCE:?}")));
         }
         run.step(&mut clients);
@@ -375,7 +375,7 @@ impl Run {
     }
 
     /// Whether all workers wait, and all nodes have applied the same log, which leaves no job and no receipt.
-    fn is_settled(&self, clients: &[Client]) -> bool {
+    fn is_drained(&self, clients: &[Client]) -> bool {
         let is_idle = |client: &Client| match client.state {
             State::RestsUntil(_) => client.kind == Kind::Producer,
             state => matches!(state, State::Fetches),

@@ -121,7 +121,7 @@ impl SickCluster {
     }
 
     /// Waits until all nodes serve. Returns them, with the leader first.
-    pub fn settle(&mut self) -> Vec<NodeId> {
+    pub fn await_service(&mut self) -> Vec<NodeId> {
         self.scenario.run_for(Duration::from_secs(1)); // an earlier write could keep the cluster at an old version
         self.scenario.served(Served::ByAll, SETUP_TIME_MAX).expect("a healthy cluster serves");
         self.scenario.run_for(Duration::from_secs(1));

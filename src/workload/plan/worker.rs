@@ -169,7 +169,7 @@ impl Worker {
     /// Ends a round: repeats the block, or continues after it.
     pub(super) fn end_round(&mut self, now: Time) -> Flow {
         // An `attempt` repeats while its last result is negative or not done. After an unknown outcome it stops.
-        let is_settled = match &self.result {
+        let is_final = match &self.result {
             Some(Ended::Done(reply)) => reply.no.is_none(),
             Some(Ended::NotDone { .. }) => false,
             Some(Ended::Unknown { .. }) | None => true,
@@ -184,7 +184,7 @@ impl Worker {
                 *left > 0
             }
             Loop::Until(end) => now < *end,
-            Loop::Attempt => !is_settled,
+            Loop::Attempt => !is_final,
             Loop::Arm => false,
         };
 

@@ -169,16 +169,16 @@ impl ClientRecords {
         let dropped = client.replies.raise_low(command.low);
         self.holdings.subtract(client.replies.owner(), bytes_before - client.replies.bytes());
 
-        // `settled` is the cached reply or a refusal. `None` means that the write runs, and its record must then last
+        // `decided` is the cached reply or a refusal. `None` means that the write runs, and its record must then last
         // until the write's time limit.
-        let settled = client.settled(command.number, until, refusal, rules);
-        if settled.is_none() && until > client.until {
+        let decided = client.decided(command.number, until, refusal, rules);
+        if decided.is_none() && until > client.until {
             move_group(&mut self.by_end, id, client.until, until);
             client.until = until;
         }
         *content = changed(*content, head_before, client.head_digest(id)).wrapping_sub(dropped);
 
-        match settled {
+        match decided {
             Some(Ok(done)) => Admission::Repeat(done),
             Some(Err(refusal)) => Admission::Refused(refusal),
             None => Admission::Run(Admitted {
@@ -335,7 +335,7 @@ fn late(now: LogTime, until: LogTime) -> Option<Refusal> {
 impl Client {
     /// The cached reply or the refusal for a write that must not run; `None`: it may run. `refusal` applies only if the
     /// write's number is new to this client.
-    fn settled(
+    fn decided(
         &self,
         number: u64,
         until: LogTime,

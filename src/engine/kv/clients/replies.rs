@@ -29,7 +29,7 @@ pub(crate) const ACTION_OVERHEAD_BYTES: usize = 64;
 struct Limits {
     kept_bytes: usize,
     /// The part of `kept_bytes` that only the lowest outstanding number may use. Otherwise the replies of later numbers
-    /// could fill the table for good: they are dropped only after the lowest is settled, and that one would never fit.
+    /// could fill the table for good: they are dropped only after the lowest has ended, and that one would never fit.
     lowest_reserve: usize,
 }
 
@@ -45,7 +45,7 @@ const _: () = assert!(SESSION_LIMITS.kept_bytes >= 2 * SESSION_LIMITS.lowest_res
 /// The numbers and cached replies of one client.
 #[derive(Clone, Debug)]
 pub(in crate::kv) struct Replies {
-    /// The client has settled all numbers below this one. They never run, and are no longer answered. Only rises.
+    /// The client awaits none of the numbers below this one. They never run, and are no longer answered. Only rises.
     low: u64,
     /// Cached replies, ascending by number.
     kept: VecDeque<Kept>,
@@ -100,7 +100,7 @@ impl Replies {
         self.owner = owner;
     }
 
-    /// The lowest number that the client has not settled.
+    /// The lowest number that the client still awaits.
     pub(in crate::kv) fn low(&self) -> u64 {
         self.low
     }

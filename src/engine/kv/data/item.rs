@@ -75,7 +75,7 @@ pub struct ClientHead {
     pub id: u128,
     /// The latest log time until which any of its writes could run.
     pub until: LogTime,
-    /// The client has settled all numbers below this one.
+    /// The client awaits none of the numbers below this one.
     pub low: u64,
     /// Number of cached replies. They follow.
     pub replies: usize,
@@ -92,7 +92,7 @@ pub struct SessionHead {
     pub last: Position,
     /// Log time of that command.
     pub last_time: LogTime,
-    /// The client has settled all numbers below this one.
+    /// The client awaits none of the numbers below this one.
     pub low: u64,
     /// Number of cached replies. They follow.
     pub replies: usize,

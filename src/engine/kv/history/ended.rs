@@ -9,7 +9,7 @@
 //!
 //! Not here: which changes end a collection (`store::update`), and reading one (`reads::collections`).
 
-use crate::kv::collection::tree::{Garbage, Tree, settle_allocator};
+use crate::kv::collection::tree::{Garbage, Tree, tidy_allocator};
 use crate::kv::data::expiry::Expiry;
 use crate::kv::data::stored::Stored;
 use crate::kv::digest;
@@ -162,7 +162,7 @@ impl EndedCollections {
         while self.has_unfreed() && self.start < until {
             self.free_oldest(garbage);
         }
-        settle_allocator();
+        tidy_allocator();
     }
 
     fn raise_floor(&mut self) {

@@ -152,7 +152,7 @@ impl Relays {
         if offset < asked { self.take(from, number) } else { None }
     }
 
-    /// Takes the relay that `from` answers; `None` if it is settled already or was never sent there.
+    /// Takes the relay that `from` answers; `None` if it has ended already or was never sent there.
     pub(super) fn take(&mut self, from: NodeId, number: u64) -> Option<Relay> {
         if self.in_flight.get(&number).is_none_or(|relay| relay.to != from) {
             return None;
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_settles_a_relay_once_and_only_from_the_node_it_was_sent_to() {
+    fn an_answer_ends_a_relay_once_and_only_from_the_node_it_was_sent_to() {
         let mut relays = Relays::new(Start { counter: 1, token: 80 }, 100);
         let id = RequestId { connection: 1, request: 9 };
         let leader = NodeId(2);

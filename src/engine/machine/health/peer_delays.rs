@@ -153,7 +153,7 @@ impl PeerDelays {
         peer.is_late(threshold) && 1 + prompt.count() >= self.quorum
     }
 
-    /// Nonces rise, so a PING that was dropped is settled by the next one that keeps the connection alive.
+    /// Nonces rise, so a PING that was dropped is answered by the next one that keeps the connection alive.
     pub(in crate::machine) fn on_pong(&mut self, now: Time, clock: ServiceClock, from: NodeId, nonce: u64) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let Some(ping) = peer.ping.take_if(|ping| ping.at.0 <= nonce) else { return };

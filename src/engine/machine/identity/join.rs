@@ -70,8 +70,8 @@ impl Identity {
     pub fn survey_demand(&self) -> Option<u64> {
         let join = self.join.as_ref()?;
         let has_peers = || self.dial_list().keys().all(|peer| self.links.connected().contains(peer));
-        let is_settled = self.founding.has_founded() && self.is_member() && has_peers();
-        (!is_settled || join.requested.is_some()).then_some(join.demand)
+        let has_joined = self.founding.has_founded() && self.is_member() && has_peers();
+        (!has_joined || join.requested.is_some()).then_some(join.demand)
     }
 
     /// Whether it is too early for a link with the sender of a HELLO: neither node is founded, and one of them waits for

@@ -19,7 +19,7 @@ use synod_proto::wire::members::{NewMember, PROBLEM_ELSEWHERE, PROBLEM_MOVED, sp
 
 /// How long a new configuration keeps its addresses, and how long a member that has moved must keep up before its new
 /// address is stored. So a completed change first shows the addresses that were requested.
-const SETTLE_TIME: Duration = Duration::from_secs(1);
+const STEADY_TIME: Duration = Duration::from_secs(1);
 
 /// The addresses that this node knows of now.
 #[derive(Clone, Copy, Debug)]
@@ -96,7 +96,7 @@ impl Addresses<'_> {
 
     /// Whether the address that was requested for `member` still stands, whatever it advertises.
     fn keeps_address(&self, member: &Member) -> bool {
-        let is_fresh = self.configurations.number() > 1 && self.now.since(self.switched_at) < SETTLE_TIME;
+        let is_fresh = self.configurations.number() > 1 && self.now.since(self.switched_at) < STEADY_TIME;
         is_fresh || self.configurations.pending().is_some() || member.is_changing() && member.target.is_some()
     }
 
@@ -126,10 +126,10 @@ impl Addresses<'_> {
     pub(super) fn update(&self, fitness: &Fitness<'_>) -> Option<Vec<Member>> {
         let next = match self.configurations.current() {
             Some(current) => {
-                let has_settled = |node| fitness.current_for(node, self.voters).is_ok_and(|span| span >= SETTLE_TIME);
+                let is_steady = |node| fitness.current_for(node, self.voters).is_ok_and(|span| span >= STEADY_TIME);
                 let next = relocate(&current.members, |member| {
                     let address = self.new_address(member)?;
-                    has_settled(member.node).then_some(address)
+                    is_steady(member.node).then_some(address)
                 });
                 (next != current.members).then_some(next)
             }

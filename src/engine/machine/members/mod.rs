@@ -114,7 +114,7 @@ impl Planner<'_> {
 
     /// The configuration with which a leader completes the change in progress or stores addresses, once the nodes are ready.
     pub(super) fn pursue_targets(&self) -> Option<Entry> {
-        if !self.is_settled() || self.state.version() < PROTOCOL_VERSION_MIN {
+        if !self.is_steady() || self.state.version() < PROTOCOL_VERSION_MIN {
             return None;
         }
         // If the window is full, the next report brings another try.
@@ -123,7 +123,7 @@ impl Planner<'_> {
 
     /// Whether no change is under way, and `node` has been ready and prompt for `span`.
     pub(super) fn may_lead_after(&self, node: NodeId, span: Duration) -> bool {
-        self.is_settled()
+        self.is_steady()
             && self.fitness().check_ready(node, self.consensus.replica.membership().voters(), span).is_ok()
             && self.evidence.delays.is_prompt_for(self.evidence.now, node, span)
     }
@@ -153,12 +153,12 @@ impl Planner<'_> {
     }
 
     /// Whether this node leads, knows the newest configuration, and has neither a switch nor a transfer under way.
-    fn is_settled(&self) -> bool {
+    fn is_steady(&self) -> bool {
         self.upgrade.is_sure_of_version() && self.state.configurations().pending().is_none() && !self.is_occupied
     }
 
-    fn check_settled(&self) -> Result<(), Outcome> {
-        if !self.is_settled() || self.upgrade.awaits_first_version() || self.state.version() < PROTOCOL_VERSION_MIN {
+    fn check_steady(&self) -> Result<(), Outcome> {
+        if !self.is_steady() || self.upgrade.awaits_first_version() || self.state.version() < PROTOCOL_VERSION_MIN {
             return Err(not_yet(""));
         }
         Ok(())
@@ -172,7 +172,7 @@ impl Planner<'_> {
         if request.op == MembersOp::List {
             return Err(self.outcome());
         }
-        self.check_settled()?;
+        self.check_steady()?;
 
         let (number, members) = self.addresses().newest_members();
         let planned = match &request.op {
@@ -253,7 +253,7 @@ impl Planner<'_> {
 
     /// Whether an operator may make `to` the leader. If it already leads, the error is a success.
     pub(super) fn check_transfer(&self, to: NodeId) -> Result<(), Outcome> {
-        self.check_settled()?;
+        self.check_steady()?;
         if to == self.consensus.node {
             return Err(self.outcome());
         }

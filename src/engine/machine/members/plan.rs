@@ -103,7 +103,7 @@ fn check(members: &[Member], add: &[NewMember]) -> Result<(), String> {
 /// Gives every member its target role.
 pub(super) fn finish(before: &[Member]) -> Vec<Member> {
     let members = before.iter();
-    members.filter_map(|member| Some(settled(member, member.target?))).collect()
+    members.filter_map(|member| Some(with_final_role(member, member.target?))).collect()
 }
 
 /// Keeps those members of `before` as leaving ones that `next` would drop, and that must drain first.
@@ -128,7 +128,7 @@ pub(super) fn is_leaving(members: &[Member], node: NodeId) -> bool {
 /// Removes the members that the change in progress has added, and resets the targets of the others.
 pub(super) fn cancel(before: &[Member]) -> Vec<Member> {
     let members = before.iter().filter(|member| !member.is_new);
-    members.map(|member| settled(member, member.role)).collect()
+    members.map(|member| with_final_role(member, member.role)).collect()
 }
 
 /// Sets the preferred leaders.
@@ -152,7 +152,7 @@ pub(super) fn check_voter(members: &[Member], node: NodeId) -> Result<(), String
     }
 }
 
-fn settled(member: &Member, role: MemberRole) -> Member {
+fn with_final_role(member: &Member, role: MemberRole) -> Member {
     Member {
         is_preferred: member.is_preferred && role == MemberRole::Voter,
         incarnation: member.incarnation,

@@ -90,7 +90,7 @@ struct ApiSession {
     is_surplus: bool,
     /// The host names of this node, from the first request on.
     hosts: Option<Hosts>,
-    cluster: LocalClient,
+    local_client: LocalClient,
     phase: Phase,
     /// How the response to the current request is sent.
     delivery: Delivery,
@@ -179,8 +179,8 @@ impl ProtocolSession for ApiSession {
             }
             _ => false,
         };
-        let next = match self.cluster.on_reply(context.clocks(), request, reply) {
-            LocalStep::Wait if is_final => self.cluster.accept_refusal(),
+        let next = match self.local_client.on_reply(context.clocks(), request, reply) {
+            LocalStep::Wait if is_final => self.local_client.accept_refusal(),
             next => next,
         };
         self.follow(context, next);
@@ -214,8 +214,8 @@ impl ProtocolSession for ApiSession {
         match &self.phase {
             Phase::Idle | Phase::Waiting(_) => Some(self.until),
             Phase::Receiving(_) => None, // the deadline of an unfinished request applies
-            Phase::Running(_) => self.cluster.deadline(),
-            Phase::Watching(_) if self.cluster.is_busy() => self.cluster.deadline(),
+            Phase::Running(_) => self.local_client.deadline(),
+            Phase::Watching(_) if self.local_client.is_busy() => self.local_client.deadline(),
             Phase::Watching(stream) => (!stream.has_begun()).then_some(self.until),
         }
     }
@@ -226,14 +226,14 @@ impl ProtocolSession for ApiSession {
 
         match &mut self.phase {
             Phase::Running(_) => {
-                self.cluster.set_cluster(ClusterView::of(node.machine, context.now));
-                let next = self.cluster.on_deadline(context.clocks());
+                self.local_client.set_cluster(ClusterView::of(node.machine, context.now));
+                let next = self.local_client.on_deadline(context.clocks());
                 self.follow(context, next);
             }
             Phase::Waiting(_) => self.wake(context, Ok(None)),
-            Phase::Watching(stream) if self.cluster.is_busy() => {
+            Phase::Watching(stream) if self.local_client.is_busy() => {
                 stream.delivery.cluster = self.delivery.cluster;
-                let next = self.cluster.on_deadline(context.clocks());
+                let next = self.local_client.on_deadline(context.clocks());
                 self.follow(context, next);
             }
             Phase::Watching(stream) => stream.end(context, ApiError::of_code(Code::Busy, String::new())),
@@ -251,7 +251,7 @@ impl ProtocolSession for ApiSession {
     }
 
     fn on_close(&mut self, context: &mut Context<'_>) {
-        context.release(self.cluster.release(Occasion::ShortConnectionCloses));
+        context.release(self.local_client.release(Occasion::ShortConnectionCloses));
     }
 
     fn limits(&self) -> Limits {
@@ -279,7 +279,7 @@ pub(super) fn open(
         is_on_debug_port,
         is_surplus,
         hosts: None,
-        cluster: LocalClient::default(),
+        local_client: LocalClient::default(),
         phase: Phase::Idle,
         delivery: Delivery::LAST,
         waited: Duration::ZERO,
@@ -458,7 +458,7 @@ impl ApiSession {
             self.delivery = Delivery::LAST;
             self.respond(context, ApiError::bad_request("the request is incomplete").into());
         }
-        context.client.buffers.settle(context.now, missing);
+        context.client.buffers.end_read(context.now, missing);
         Step::NeedsInput
     }
 
@@ -487,7 +487,7 @@ impl ApiSession {
         // The call may have dropped the name, as a request for a lock does.
         let name = facts.name;
 
-        self.cluster.set_cluster(cluster);
+        self.local_client.set_cluster(cluster);
         self.reply_bytes = match &progress {
             Ok(Progress::Ask(op)) => expected_bytes(op, Some(node.machine.state())),
             _ => 0,
@@ -539,9 +539,10 @@ impl ApiSession {
             Ok(timeout) => timeout,
             Err(refusal) => return self.on_outcome(context, refusal),
         };
-        let next = (self.cluster).begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
+        let next =
+            (self.local_client).begin(context.clocks(), Task::Request(op), timeout, || context.shared.random_id());
         if matches!(&self.phase, Phase::Running(running) if running.name.is_some()) {
-            self.cluster.mark_as_named(context.now + idempotency::PAUSED_TIMEOUT_MAX);
+            self.local_client.mark_as_named(context.now + idempotency::PAUSED_TIMEOUT_MAX);
         }
         self.follow(context, next);
     }
@@ -558,7 +559,7 @@ impl ApiSession {
                 self.admit(context, id, request);
             }
             (LocalStep::End(outcome), Phase::Running(_)) => {
-                context.release(self.cluster.release(Occasion::Answered));
+                context.release(self.local_client.release(Occasion::Answered));
                 self.on_outcome(context, outcome);
             }
             (LocalStep::Ask(id, request), Phase::Watching(_)) => self.admit(context, id, request),
@@ -627,7 +628,7 @@ impl ApiSession {
     fn read_values(&mut self, context: &mut Context<'_>) {
         if let Phase::Watching(stream) = &self.phase
             && context.client.state == State::Open
-            && !self.cluster.is_busy()
+            && !self.local_client.is_busy()
             && (!stream.has_begun() || context.client.unsent_bytes() <= CLIENT_OUTPUT_LOW_BYTES)
             && let Some(op) = stream.next_read()
         {

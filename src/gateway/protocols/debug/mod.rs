@@ -125,7 +125,7 @@ impl ProtocolSession for DebugSession {
                         context.note_drop(DropReason::Unavailable, "this node cannot take such a long line now");
                         context.finish(format!("ERR {} {detail}\n", code.name()));
                     }
-                    _ => buffers.settle(context.now, 0),
+                    _ => buffers.end_read(context.now, 0),
                 }
                 return Step::NeedsInput;
             }

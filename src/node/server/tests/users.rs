@@ -3,7 +3,7 @@
 use super::clients::say;
 use super::http::{page_headers, send};
 use super::*;
-use crate::limits::{FILES_LOOKED_AT_EVERY, FILES_SETTLE_TIME};
+use crate::limits::{FILES_LOOKED_AT_EVERY, FILES_UNCHANGED_TIME};
 use std::fs;
 use std::path::PathBuf;
 use synod_gateway::access::SecretHash;
@@ -44,7 +44,7 @@ impl Guarded {
     fn change(&self, rights: [&str; 3]) {
         fs::write(&self.path, users(rights)).unwrap();
         for _ in 0..2 {
-            self.node.move_clock(FILES_LOOKED_AT_EVERY.max(FILES_SETTLE_TIME));
+            self.node.move_clock(FILES_LOOKED_AT_EVERY.max(FILES_UNCHANGED_TIME));
             self.node.ask(|_| ());
         }
     }

@@ -28,7 +28,7 @@ fn entries_are_fetched_from_memory_or_disk() {
         assert_eq!(cluster.logged(3, "catches up from n1, slots=1..3"), 1);
         cluster.deliver(&[3, 1, 3]);
         assert_eq!(cluster.applied(3), in_first_answer);
-        cluster.settle();
+        cluster.deliver_until_quiet();
         cluster.restart(3);
         assert_eq!(cluster.applied(3), 3);
     }
@@ -170,7 +170,7 @@ fn lowered_cache_drops_entries() {
 fn answer_reveals_further_chosen_slots() {
     let mut cluster = n3_behind(config(3));
     cluster.inject(3, 1, Message::Fetch { from: Slot(1), to: Slot(1) });
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!(cluster.applied(3), 3);
 }
 

@@ -279,7 +279,7 @@ impl Cluster {
     }
 
     /// Delivers messages until none is left. No time passes.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn deliver_until_quiet(&mut self) {
         for _ in 0..2000 {
             if self.network.is_empty() {
                 return;
@@ -327,7 +327,7 @@ impl Cluster {
             for id in self.ids() {
                 self.tick(id);
             }
-            self.settle();
+            self.deliver_until_quiet();
         }
     }
 
@@ -357,7 +357,7 @@ impl Cluster {
     #[track_caller]
     pub(super) fn elect(&mut self, id: u16) {
         self.campaign(id);
-        self.settle();
+        self.deliver_until_quiet();
         assert!(self.leaders().contains(&id), "n{id} is not elected");
     }
 
@@ -368,9 +368,9 @@ impl Cluster {
     /// Proposes an entry, collects the votes, and sends the new watermark to the followers.
     pub(super) fn commit(&mut self, id: u16, body: &'static [u8]) {
         self.propose(id, entry(body));
-        self.settle();
+        self.deliver_until_quiet();
         self.step(id, Replica::begin_round);
-        self.settle();
+        self.deliver_until_quiet();
     }
 
     pub(super) fn propose_members(&mut self, id: u16, voters: &[u16], learners: &[u16]) {

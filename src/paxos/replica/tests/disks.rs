@@ -9,7 +9,7 @@ fn choose_without_leader(cluster: &mut Cluster) {
     cluster.propose(1, entry(b"a"));
     cluster.deliver(&[1, 3, 1]);
     cluster.skip(ms(1));
-    cluster.settle();
+    cluster.deliver_until_quiet();
 }
 
 /// Whether n1 counts as slow just before a sync that ends `lag_ms` after the votes of the others.
@@ -58,7 +58,7 @@ fn leader_subtracts_proposals_from_reported_space() {
         cluster.propose(1, entry(b"b"));
         assert!(has_exactly(&cluster[1], 1000 - 130));
         cluster.link_up(1, 2);
-        cluster.settle();
+        cluster.deliver_until_quiet();
         assert!(has_exactly(&cluster[1], 1000 - 130), "a repeated round does not subtract the entry twice");
         assert_eq!(cluster[1].peer_progress()[0].1.chosen_upto, Slot(1));
     }
@@ -160,7 +160,7 @@ fn hanging_leader_names_the_fastest_voter() {
     choose_without_leader(&mut cluster);
     cluster.skip(ms(1));
     cluster.inject(1, 3, accept(ballot(1, 1), 2, b"a"));
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!(cluster[1].slow_leader(cluster.now + ms(997)), None);
     let slow = SlowLeader { fastest: NodeId(3), lag: ms(1000), hangs: true };
     assert_eq!(cluster[1].slow_leader(cluster.now + ms(998)), Some(slow));

@@ -48,7 +48,7 @@ fn blocked_follower_deposes_no_leader() {
     }
     cluster.network.clear();
     cluster.tick(3);
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!((cluster[3].role(), cluster.timer(3, "campaign_lost")), (CANDIDATE, Some(ms(50))));
     cluster.run(ms(100));
     assert_eq!(cluster[3].leader(), Some(ballot(1, 1)));
@@ -128,7 +128,7 @@ fn restarted_acceptor_joins_its_own_campaign() {
     cluster.campaign(1);
     cluster.fail_acceptor(1);
     cluster.sync(1);
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!(cluster.leaders(), []);
     cluster.restart_acceptor(1);
     cluster.run_alone(1, ms(100));
@@ -173,7 +173,7 @@ fn refused_leader_moves_to_a_higher_ballot() {
     cluster.inject(3, 1, nack(ballot(1, 1)));
     cluster.deliver(&[1, 2, 1]);
     assert!(cluster[1].role().keeps_clients());
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!(cluster[1].role(), Role::Leader(ballot(6, 1)));
 }
 
@@ -210,7 +210,7 @@ fn announced_pause_delays_the_timeouts() {
     cluster.inject(3, 2, Message::Pause { ms: 5000 });
     assert_eq!(cluster[2].election().heard_at(), cluster.now, "n3 does not lead");
     cluster.step(1, |replica, now, out| replica.announce_pause(now, ms(1000), out));
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!(cluster.timer(1, "step_down"), Some(ms(1300)));
     assert!(cluster.timer(2, "leader_lost") >= Some(ms(1300)));
     cluster.skip(ms(200));

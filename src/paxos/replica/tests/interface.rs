@@ -44,7 +44,7 @@ fn writes_are_declined_at_the_end_of_the_window() {
     assert_eq!(is_begun, [true, true]);
     assert_eq!(begin_write(&mut cluster, 1, b"c"), Err(Declined::Busy));
     assert!(cluster.step(1, Replica::begin_read).is_ok(), "a full window stops no read");
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert!(begin_write(&mut cluster, 1, b"c").is_ok());
 }
 
@@ -71,7 +71,7 @@ fn read_waits_for_no_open_write() {
     cluster.propose(1, entry(b"a"));
     cluster.take("ACCEPT");
     let ticket = cluster.step(1, Replica::begin_read).unwrap();
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!((cluster.applied(1), cluster[1].judge(ticket)), (0, Verdict::Ready));
 }
 
@@ -79,14 +79,14 @@ fn read_waits_for_no_open_write() {
 fn read_waits_for_what_the_last_leader_has_acknowledged() {
     let mut cluster = Cluster::led(config(3));
     cluster.propose(1, entry(b"a"));
-    cluster.settle();
+    cluster.deliver_until_quiet();
     cluster.cut_off = vec![1];
     cluster.campaign(2);
     cluster.deliver(&[2, 3, 2]);
     cluster.take("ACCEPT");
 
     let ticket = cluster.step(2, Replica::begin_read).unwrap();
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!((cluster[2].confirmed_round(), cluster[2].judge(ticket)), (2, Verdict::Wait));
     cluster.run(ms(200));
     assert_eq!((cluster.applied(2), cluster[2].judge(ticket)), (1, Verdict::Ready));

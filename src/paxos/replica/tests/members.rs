@@ -11,18 +11,18 @@ fn small_window() -> Config {
 /// n1 changes the members, and tells all nodes that it can reach.
 fn change(cluster: &mut Cluster, voters: &[u16], learners: &[u16]) {
     cluster.propose_members(1, voters, learners);
-    cluster.settle();
+    cluster.deliver_until_quiet();
     for id in cluster.ids() {
         cluster.announce(1, id, true);
     }
-    cluster.settle();
+    cluster.deliver_until_quiet();
 }
 
 #[test]
 fn recovered_voter_helps_to_replace_a_dead_one() {
     let mut cluster = Cluster::led(small_window());
     cluster.lose_state(2, 0);
-    cluster.settle();
+    cluster.deliver_until_quiet();
     cluster.cut_off = vec![3];
     change(&mut cluster, &[1, 2, 4], &[]);
     assert_eq!(cluster.logged(4, "switches to configuration 2 from slot 4: voters n1 n2 n4"), 1);
@@ -52,7 +52,7 @@ fn learner_receives_entries_without_voting() {
     let mut cluster = Cluster::led(small_window());
     change(&mut cluster, &[1, 2], &[3]);
     cluster.propose(1, entry(b"a"));
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!((cluster.applied(3), cluster[3].is_voting()), (4, false));
     for peer in [2, 3, 4] {
         cluster.link_up(1, peer);
@@ -96,7 +96,7 @@ fn leader_confirms_no_read_after_the_last_slot() {
     assert!(!cluster[1].is_confirmed_by(NodeId(2), &confirmation));
     cluster.deliver(&[1, 2, 1]);
     cluster.take("PREPARE");
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!((cluster[2].leader(), cluster[2].confirmation()), (Some(ballot(1, 1)), None));
 }
 
@@ -129,10 +129,10 @@ fn switch_abandons_an_unsynced_recovery() {
     let proposal = cluster.take("ACCEPT");
     cluster.lose_state(3, 0);
     cluster.node(3).holds_syncs = true;
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!(cluster[3].recovered_in(), Some(1));
     cluster.network = proposal;
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!((cluster[3].recovered_in(), cluster[3].is_voting()), (Some(2), false));
     cluster.sync(3);
     assert_eq!((cluster[3].is_voting(), cluster.logged(3, "votes again")), (true, 1));
@@ -164,9 +164,9 @@ fn recovery_messages_belong_to_one_configuration() {
     assert_eq!(Vec::from_iter(delayed.iter().map(|packet| packet.message.config())), [Some(1); 2]);
     // After the switch, n2 has promised nothing in the new configuration.
     cluster.propose_members(1, &[2, 3], &[]);
-    cluster.settle();
+    cluster.deliver_until_quiet();
     cluster.lose_state(3, usize::MAX);
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!((cluster[3].recovered_in(), cluster[3].promised()), (Some(2), ballot(1, 1)));
 }
 

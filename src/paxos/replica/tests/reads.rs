@@ -20,7 +20,7 @@ fn deposed_leader_confirms_no_read() {
     cluster.elect(2);
     cluster.cut_off.clear();
     assert_eq!(cluster.step(1, Replica::begin_read_round), Some(2));
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!(cluster[1].confirmed_round(), 1);
 }
 
@@ -66,7 +66,7 @@ fn confirmation_must_complete_a_quorum() {
 fn read_position_carries_the_leaders_watermark() {
     let mut cluster = Cluster::led(config(3));
     cluster.propose(1, entry(b"a"));
-    cluster.settle();
+    cluster.deliver_until_quiet();
     let ask = ReadPositionId { start: 1, number: 1 };
     let answer = Message::ReadPositionAnswer { ask, ballot: ballot(1, 1), chosen_upto: Slot(1), log_time: None };
     for (from, applied) in [(3, 0), (1, 1)] {
@@ -101,7 +101,7 @@ fn lease_counts_from_the_start_of_its_round() {
     cluster.skip(ms(50));
     cluster.step(1, Replica::begin_round);
     cluster.skip(ms(30));
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!(lease_left(&mut cluster), Some(ms(150)));
     assert_eq!((cluster.logged(1, "holds a lease"), cluster.logged(1, "ran out")), (1, 0));
     for delay_ms in [150, 1] {
@@ -116,7 +116,7 @@ fn lease_blocks_rivals_until_it_expires() {
     let mut cluster = with_leases();
     cluster.cut_off = vec![1];
     cluster.campaign(2);
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!((cluster[2].promised(), cluster[3].promised()), (ballot(1, 1), ballot(1, 1)));
     assert_eq!(cluster.logged(3, "bound by the lease of n1"), 1);
     cluster.skip(LEASE);
@@ -129,7 +129,7 @@ fn lease_wait_begins_again_after_a_recovery() {
     let mut cluster = with_leases();
     cluster.lose_state(3, 0);
     cluster.skip(LEASE);
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert!(cluster[3].is_voting());
     cluster.inject(2, 3, prepare(ballot(2, 2)));
     assert_eq!(cluster[3].promised(), ballot(1, 1));
@@ -155,7 +155,7 @@ fn only_the_holder_releases_a_lease() {
     assert_eq!(cluster.network.iter().filter(|packet| packet.message.name() == "RELEASE").count(), 2);
     cluster.deliver(&[1, 3]);
     assert_eq!(cluster[3].grants().blocking(NodeId(2)), None);
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!(cluster.leaders(), [2]);
 }
 
@@ -165,7 +165,7 @@ fn round_from_before_a_suspend_renews_no_lease() {
     cluster[1].set_read_lease_length(ms(5000));
     cluster.step(1, Replica::begin_round);
     assert!(cluster.step(1, |replica, now, _| replica.tick_clock(now, Boottime(now.0) + ms(300))));
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!((cluster[1].confirmed_round(), cluster[1].lease_left()), (2, None));
 }
 

@@ -23,7 +23,7 @@ fn chosen_at_third_ballot(slot: u64) -> Cluster {
     cluster.campaign(3);
     cluster.deliver(&[3, 1, 3, 4, 3]);
     cluster.network.retain(|packet| packet.to > 3 && packet.message.slot() == Some(Slot(slot)));
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert!(cluster[3].learner().knows(Slot(slot)));
     cluster.inject(3, 4, chosen(slot, b"x"));
     cluster
@@ -38,7 +38,7 @@ fn chosen_entry_survives_restart_after_recovery() {
         let mut cluster = chosen_at_third_ballot(slot);
         cluster.cut_off = vec![2];
         cluster.lose_state(5, records_kept);
-        cluster.settle();
+        cluster.deliver_until_quiet();
         cluster.restart(5);
         cluster.cut_off = vec![3, 4];
         cluster.elect(5);
@@ -52,7 +52,7 @@ fn recovery_ends_only_with_space_for_chosen_entries() {
     cluster.lose_state(5, 0);
     cluster.inject(3, 5, chosen(2, b"x"));
     cluster[5].set_free_bytes(129); // a record takes 65 bytes, so only the copy of slot 1 fits
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!(cluster[5].recovery().unwrap().stage, Stage::Learning { upto: Slot(0) });
     cluster.step(5, |replica, _, _| replica.set_free_bytes(65));
     assert!(cluster[5].is_voting());
@@ -65,7 +65,7 @@ fn copied_votes_survive_every_restart() {
     cluster.propose(1, entry(b"b"));
     cluster.network.clear();
     cluster.lose_state(3, 0);
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!(cluster.logged(3, "promised=1.1 copied=1"), 1);
     let copy = Some(Write::Copied { slot: Slot(2), ballot: ballot(1, 1), entry: entry(b"b") });
     assert_eq!(cluster[3].record_of(Slot(2)), copy);
@@ -92,7 +92,7 @@ fn recovery_passes_all_stages_before_voting() {
     cluster.deliver(&[3, 2, 3]);
     assert_eq!(cluster[3].recovery().unwrap().stage, Stage::Learning { upto: Slot(1) });
     assert_eq!((cluster[3].recovered_in(), cluster[3].promised()), (None, ballot(1, 1)));
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!((cluster[3].recovered_in(), cluster[3].is_voting()), (Some(1), false));
     cluster.sync(3);
     assert!(cluster[3].is_voting());
@@ -137,7 +137,7 @@ fn recovering_node_is_no_witness() {
         let request = cluster.network[0].message.clone();
         cluster.inject(2, 4, request);
         assert_eq!(cluster.receivers("RECOVER_ANSWER"), [], "n4 is not a voter");
-        cluster.settle();
+        cluster.deliver_until_quiet();
         assert_eq!(cluster[3].is_voting(), !recover_from_the_whole);
     }
 }
@@ -158,7 +158,7 @@ fn recovery_waits_for_disk_space() {
     cluster.network.clear();
     cluster.lose_state(3, 0);
     cluster[3].set_free_bytes(64);
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert!(!cluster[3].is_voting());
     cluster[3].set_free_bytes(65);
     assert_eq!(cluster[3].left_bytes(), 65);

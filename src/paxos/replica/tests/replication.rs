@@ -114,11 +114,11 @@ fn consecutive_votes_share_one_message() {
         cluster.propose(1, entry(b"a"));
     }
     cluster.network.retain(|packet| packet.to == 2 && packet.message.slot() != Some(Slot(3)));
-    cluster.settle();
+    cluster.deliver_until_quiet();
     cluster.sync(2);
     let sent = Vec::from_iter(cluster.network.iter().map(|packet| packet.message.to_string()));
     assert_eq!(sent, ["ACCEPTED ballot=1.1 slots=1..2", "ACCEPTED ballot=1.1 slot=4"]);
-    cluster.settle();
+    cluster.deliver_until_quiet();
     assert_eq!(cluster.applied(1), 2);
 }
 
@@ -209,7 +209,7 @@ fn chosen_entry_brings_the_heartbeat_forward() {
             cluster[1].omit_early_heartbeats();
         }
         cluster.propose(1, entry(b"a"));
-        cluster.settle();
+        cluster.deliver_until_quiet();
         assert_eq!(cluster.timer(1, "heartbeat"), Some(ms(due_ms)));
         cluster.propose(1, entry(b"b"));
         assert_eq!(cluster.timer(1, "heartbeat"), Some(ms(50)), "the proposal carries the watermark");
@@ -227,7 +227,7 @@ fn told_at_once(pauses_ms: &[u64], are_batches_large: bool) -> Vec<bool> {
         if are_batches_large {
             cluster[1].note_large_batch();
         }
-        cluster.settle();
+        cluster.deliver_until_quiet();
         cluster.timer(1, "heartbeat") != Some(ms(1))
     };
     pauses_ms.iter().map(propose).collect()

@@ -29,8 +29,8 @@ const JAM_TIMEOUTS: u32 = 8;
 
 /// For how long the steady clients work before the illness begins.
 const HEALTHY_TIME: Duration = Duration::from_millis(2_500);
-/// The time that clients get to settle after an illness has begun or a leader has changed.
-const SETTLE_TIME: Duration = Duration::from_secs(1);
+/// The time that clients get to adapt after an illness has begun or a leader has changed.
+const ADAPT_TIME: Duration = Duration::from_secs(1);
 /// The further time in which nearly full links work off the backlog of a sick leader. Most seeds pass without it, so only
 /// their repetitions wait.
 const BACKLOG_TIME: Duration = Duration::from_secs(8);
@@ -212,7 +212,7 @@ impl Run<'_> {
             self.has_handed_over = matches!(illness, Illness::SlowDisk(_) | Illness::DiskHiccup(_))
                 || self.cluster.scenario.has_stepped_aside(node);
         } else {
-            self.serve_for(SETTLE_TIME);
+            self.serve_for(ADAPT_TIME);
         }
 
         if variant == Variant::AsDrawn && matches!(illness, Illness::DiskHiccup(_)) {
@@ -226,11 +226,11 @@ impl Run<'_> {
             |run: &Run<'_>| run.cluster.scenario.leader().is_some_and(|leader| run.shape.preferred.contains(&leader));
         if !self.shape.preferred.is_empty() && !is_led_as_preferred(self) {
             self.serve_until(is_led_as_preferred);
-            self.serve_for(SETTLE_TIME);
+            self.serve_for(ADAPT_TIME);
         }
     }
 
-    /// Serves until another node than `sick` has led for [`SETTLE_TIME`], or the time to react is over.
+    /// Serves until another node than `sick` has led for [`ADAPT_TIME`], or the time to react is over.
     fn await_successor(&mut self, sick: NodeId) {
         let deadline = self.now + REACTION_TIMEOUTS * self.shape.election_timeout;
         let successor = |run: &Run<'_>| run.cluster.scenario.leader().filter(|leader| *leader != sick);
@@ -238,7 +238,7 @@ impl Run<'_> {
         loop {
             self.serve_until(|run| run.now >= deadline || successor(run).is_some());
             let first = successor(self);
-            self.serve_for(SETTLE_TIME);
+            self.serve_for(ADAPT_TIME);
             if self.now >= deadline || successor(self) == first {
                 break;
             }

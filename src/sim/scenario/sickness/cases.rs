@@ -88,7 +88,7 @@ pub fn run(seed: u64) -> Result<Reached, Violation> {
     }
 
     let case = Case::of(seed);
-    let mut healthy = cluster.settle();
+    let mut healthy = cluster.await_service();
     rng.shuffle(&mut healthy[1..]);
     if !matches!(case, Case::Leader | Case::ReelectedLeader) {
         healthy.reverse();

@@ -36,7 +36,7 @@ pub struct Case {
 /// If an invariant is broken.
 pub fn catch_up(case: Case, seed: u64) {
     let mut cluster = scaled_cluster(case, seed);
-    let nodes = cluster.settle();
+    let nodes = cluster.await_service();
     let leader = nodes[0];
     let member = nodes[2];
     if case.is_replica {

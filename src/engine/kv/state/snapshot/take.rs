@@ -4,7 +4,7 @@ use super::cursor::SnapshotCursor;
 use crate::kv::clients::ClientRecords;
 use crate::kv::clients::session::Sessions;
 use crate::kv::clients::users::Users;
-use crate::kv::collection::tree::settle_allocator;
+use crate::kv::collection::tree::tidy_allocator;
 use crate::kv::data::content::content_of;
 use crate::kv::data::item::{ItemRef, Mismatch, Summary};
 use crate::kv::digest::{self, Digest};
@@ -92,7 +92,7 @@ impl State {
     pub fn discard(&mut self, items: usize) -> bool {
         self.end_snapshot();
         let has_more = self.sessions.discard(items) || self.clients.discard(items) || self.store.discard(items);
-        settle_allocator();
+        tidy_allocator();
         has_more
     }
 
