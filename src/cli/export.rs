@@ -35,7 +35,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 use synod_client::blocking::Client;
 use synod_client::{Cause, End};
-use synod_command::console::{Progress, counted, print_error, print_note, print_with};
+use synod_command::console::{ProgressLine, counted, print_error, print_note, print_with};
 use synod_command::render::{put_bytes, quote};
 use synod_command::text::escape;
 use synod_engine::kv::Expiry;
@@ -165,7 +165,7 @@ fn list(
     prefix: &[u8],
     at: Option<u64>,
     clock: Clock,
-    progress: &mut Progress,
+    progress: &mut ProgressLine,
 ) -> io::Result<Result<Export, End>> {
     let mut list = |content, render: &mut dyn FnMut(&Entry) -> Vec<u8>| {
         let mut spool = Spool::new(false);
@@ -223,7 +223,7 @@ fn fill_in_collections(
     listing: Export,
     wanted: Wanted,
     clock: Clock,
-    progress: &mut Progress,
+    progress: &mut ProgressLine,
 ) -> io::Result<Result<Export, Stop>> {
     let mut reader = Reader::new(client, wanted, clock);
     let mut failure = None;

@@ -10,7 +10,7 @@ use synod_client::blocking::Client;
 use synod_client::options::ENDPOINTS_DEFAULT;
 use synod_client::probe::{NoStatus, Survey};
 use synod_client::{Options, Security};
-use synod_command::console::Progress;
+use synod_command::console::ProgressLine;
 use synod_node::environment;
 use synod_proto::units::parse_positive_duration;
 
@@ -108,8 +108,8 @@ impl Global {
     }
 
     /// A progress line, which is shown only at a terminal and not beside JSON.
-    pub(super) fn progress(&self) -> Progress {
-        Progress::new(io::stderr().is_terminal() && self.output == Output::Text, PROGRESS_INTERVAL)
+    pub(super) fn progress(&self) -> ProgressLine {
+        ProgressLine::new(io::stderr().is_terminal() && self.output == Output::Text, PROGRESS_INTERVAL)
     }
 
     /// The variables that lead another `synod` to the same cluster.

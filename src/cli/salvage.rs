@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
-use synod_command::console::{Progress, counted, print_note};
+use synod_command::console::{ProgressLine, counted, print_note};
 use synod_command::text::escape;
 use synod_engine::archive::is_misdated;
 use synod_engine::kv::State;
@@ -111,7 +111,7 @@ fn from_directories(
     args: &SalvageArgs,
     target: Option<Target>,
     output: &mut BackupFile,
-    progress: &mut Progress,
+    progress: &mut ProgressLine,
 ) -> CliResult<Report> {
     let (mut salvaged, later_ms) = read(args, target, progress)?;
     // The replay has stopped before an entry that is dated after `--at`. If that date is even later than the last
@@ -138,7 +138,7 @@ fn from_archive(
     folder: &Path,
     target: Option<Target>,
     output: &mut BackupFile,
-    progress: &mut Progress,
+    progress: &mut ProgressLine,
 ) -> CliResult<Report> {
     let catalog = Catalog::read(folder)?;
     let mut findings = catalog.findings();
@@ -238,7 +238,7 @@ fn last_modified_ms(directories: &[PathBuf]) -> Option<u64> {
 fn read(
     args: &SalvageArgs,
     target: Option<Target>,
-    progress: &mut Progress,
+    progress: &mut ProgressLine,
 ) -> Result<(Salvaged, Option<u64>), SalvageError> {
     let directories: Vec<Disk> = args.data_dirs.iter().map(Disk::read_only).collect();
     let options = Options {
@@ -266,7 +266,7 @@ fn write(
     output: &mut BackupFile,
     summary: &Summary,
     reached: RestorePoint,
-    progress: &mut Progress,
+    progress: &mut ProgressLine,
     fill: impl FnOnce(File, &str) -> Result<(), Failure>,
 ) -> CliResult<Written> {
     progress.show_now(&format!("writing and verifying {}", counted(summary.keys, "key")));

@@ -6,7 +6,7 @@
 //!
 //! * [`signals`]: ending a command by the signal that interrupted it.
 //! * [`Notes`]: diagnostics that do not block their author.
-//! * [`Progress`]: a line that shows how far a long command is.
+//! * [`ProgressLine`]: a line that shows how far a long command is.
 //!
 //! Not here: the log of a node (`synod_node::logging`).
 
@@ -15,7 +15,7 @@ mod progress;
 pub mod signals;
 
 pub use notes::Notes;
-pub use progress::Progress;
+pub use progress::ProgressLine;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::fmt::Display;

@@ -49,7 +49,7 @@ pub enum RecoverError {
 
 /// What [`recover`] reports while it reads a directory.
 #[derive(Clone, Copy, Debug)]
-pub enum Progress<'a> {
+pub enum RecoveryEvent<'a> {
     /// A record of the log.
     Record(&'a Record),
     /// The log is lost, and a new one is begun. Everything that was reported before is void.
@@ -68,7 +68,7 @@ pub fn recover<F: Files>(
     files: F,
     options: &Options,
     settings: Settings,
-    watch: impl FnMut(Progress<'_>),
+    watch: impl FnMut(RecoveryEvent<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
     recover_within(files, options, settings, &mut || None, watch)
 }
@@ -82,7 +82,7 @@ pub fn recover_within<F: Files>(
     options: &Options,
     settings: Settings,
     meter: &mut Meter<'_>,
-    mut watch: impl FnMut(Progress<'_>),
+    mut watch: impl FnMut(RecoveryEvent<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
     let error = match recover_once(files.clone(), options, settings.clone(), &[], meter, &mut watch) {
         Err(RecoverError::Directory(error)) => unreadable::confirm_error(&files, error),
@@ -104,7 +104,7 @@ pub fn recover_within<F: Files>(
         "this node's promises are lost with its log, which is kept as *{DAMAGED_SUFFIX}: it votes again once \
          it has recovered them from its peers (docs/troubleshooting.md, \"Damage\")"
     );
-    watch(Progress::LogLost);
+    watch(RecoveryEvent::LogLost);
 
     recover_once(files, options, settings, &findings(error), meter, &mut watch)
 }
@@ -126,7 +126,7 @@ fn recover_once<F: Files>(
     settings: Settings,
     lost: &[DamageFinding],
     meter: &mut Meter<'_>,
-    watch: &mut dyn FnMut(Progress<'_>),
+    watch: &mut dyn FnMut(RecoveryEvent<'_>),
 ) -> Result<(Turn<F>, Identity), RecoverError> {
     let (mut storage, mut identity) = Storage::open(files, options).map_err(RecoverError::Directory)?;
     let settings = Settings {
@@ -153,7 +153,7 @@ fn recover_once<F: Files>(
 
     let mut applied = Ok(());
     let recovered = storage.recover_over(base, |record| {
-        watch(Progress::Record(&record));
+        watch(RecoveryEvent::Record(&record));
         if applied.is_ok() {
             applied = replay.take(record, meter);
         }

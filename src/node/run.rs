@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use synod_engine::env::Environment;
 use synod_engine::fatal::Fatal;
 use synod_engine::machine::{Machine, Settings};
-use synod_engine::recover::{self, Progress, RecoverError};
+use synod_engine::recover::{self, RecoverError, RecoveryEvent};
 use synod_engine::start_memory::MemoryShortage;
 use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::{Disk, OpenError, Options};
@@ -322,8 +322,8 @@ fn open_directory(disk: Disk, config: &Config, seed: u64) -> Result<Turn<Disk>, 
     let mut records: u64 = 0;
     let began = Instant::now();
     let opened = recover::recover_within(disk, &options, settings, &mut measure, |reading| match reading {
-        Progress::Record(_) => records += 1,
-        Progress::LogLost => records = 0,
+        RecoveryEvent::Record(_) => records += 1,
+        RecoveryEvent::LogLost => records = 0,
     });
     let (turn, identity) = opened.map_err(|why| match why {
         RecoverError::Directory(error) => match ownership::advice(&error, &config.data_dir) {

@@ -26,7 +26,7 @@ impl Ballot {
     pub const ZERO: Ballot = Ballot { round: 0, node: NodeId(0) };
 
     /// Below every ballot that a node can use in configuration `config`, and above all ballots of earlier ones.
-    pub fn floor(config: u64) -> Ballot {
+    pub fn below_config(config: u64) -> Ballot {
         Ballot { round: (config - 1) << ROUND_BITS, node: NodeId(0) }
     }
 
@@ -59,6 +59,6 @@ mod tests {
 
     #[test]
     fn last_configuration_ends_at_the_counter_limit() {
-        assert_eq!(Ballot::floor(CONFIG_MAX + 1).round, 1 << 62);
+        assert_eq!(Ballot::below_config(CONFIG_MAX + 1).round, 1 << 62);
     }
 }

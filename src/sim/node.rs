@@ -34,7 +34,7 @@ use sockets::address_of;
 use std::time::Duration;
 use syncs::DiskSpeed;
 use synod_engine::machine::{CachePrefix, Machine, Quota, Settings};
-use synod_engine::recover::{self, Progress};
+use synod_engine::recover::{self, RecoveryEvent};
 use synod_engine::storage::identity::IDENTITY_NAME;
 use synod_engine::storage::scrub::Pace;
 use synod_engine::storage::sim::{Op as DiskOp, SimDisk};
@@ -323,8 +323,8 @@ impl SimNode {
         let mut records = Vec::new();
         let mut has_lost_log = false;
         let opened = recover::recover(self.disk.clone(), &options, settings, |reading| match reading {
-            Progress::Record(record) => records.push(record.clone()),
-            Progress::LogLost => {
+            RecoveryEvent::Record(record) => records.push(record.clone()),
+            RecoveryEvent::LogLost => {
                 records.clear();
                 has_lost_log = true;
             }

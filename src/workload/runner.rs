@@ -20,7 +20,7 @@ use std::time::Duration;
 use synod_client::pool::{Completion, Pool};
 use synod_client::{ClientMachine, End, Options, Security};
 use synod_command::FaultCommand;
-use synod_command::console::{Progress, print_note};
+use synod_command::console::{ProgressLine, print_note};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::kv::KeyChanges;
@@ -126,7 +126,7 @@ struct Runner<'s, 'n> {
     nodes: Option<&'n mut (dyn NodeControl + 'n)>,
     /// The nodes that were killed as `leader` and are still down, the latest last.
     killed_leaders: Vec<NodeId>,
-    progress: Progress,
+    progress: ProgressLine,
     /// When the progress line was last updated, and how many operations were done then.
     last_progress: (Time, u64),
     /// The open operation of each worker.
@@ -176,7 +176,7 @@ pub fn run<'n>(
         fault_requests: FaultRequests::new(settings.security.clone()),
         nodes,
         killed_leaders: Vec::new(),
-        progress: Progress::new(settings.is_progress_shown, PROGRESS_INTERVAL),
+        progress: ProgressLine::new(settings.is_progress_shown, PROGRESS_INTERVAL),
         last_progress: (Time::ZERO, 0),
         open: Vec::new(),
         next_poll: Time::ZERO,

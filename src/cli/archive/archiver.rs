@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use synod_client::ClusterId;
-use synod_command::console::{Progress, print_note, report};
+use synod_command::console::{ProgressLine, print_note, report};
 use synod_command::text::escape;
 use synod_engine::archive::{Head, Link, has_recent_gap};
 use synod_paxos::Slot;
@@ -51,7 +51,7 @@ struct Archiver<'a> {
     /// The last warning of the current stall. `None`: there is no stall.
     warned_at: Option<Instant>,
     warned_of_clock_at: Option<Instant>,
-    progress: Progress,
+    progress: ProgressLine,
 }
 
 /// Why a node has not brought the archive up to date.

@@ -32,11 +32,11 @@ impl Backups {
     /// Begins the backup of the writer's folder, unless one is running or has just failed.
     pub(super) fn begin(&mut self, global: Global, writer: &Writer) -> io::Result<()> {
         if self.running.is_none() && now() >= self.not_before {
-            let floor = writer.end.slot;
+            let slot_min = writer.end.slot;
             let temporary = self.temporary.clone();
             let thread = thread::Builder::new()
                 .name("backup".into())
-                .spawn(move || backup::store(&global, floor, temporary, check_space))?;
+                .spawn(move || backup::store(&global, slot_min, temporary, check_space))?;
             self.running = Some((thread, writer.folder.join(BACKUP_NAME)));
         }
         Ok(())

@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
-use synod_command::console::{Progress, print, print_note};
+use synod_command::console::{ProgressLine, print, print_note};
 use synod_command::text::escape;
 use synod_engine::archive::UNFINISHED_NAME;
 use synod_engine::salvage::RestorePoint;
@@ -61,7 +61,7 @@ pub(super) fn run(global: &Global, root: &Path) -> CliResult {
 }
 
 /// Verifies the checksums of all files. A replay skips some, such as those between damage and the next backup.
-fn read_files(history: &History, findings: &mut Vec<Finding>, progress: &mut Progress) {
+fn read_files(history: &History, findings: &mut Vec<Finding>, progress: &mut ProgressLine) {
     for (index, backup) in history.backups.iter().enumerate() {
         progress.show_now(&format!("reading backup {} of {}", index + 1, history.backups.len()));
         findings.extend(backup.verify().err());
@@ -79,7 +79,7 @@ fn read_log(log: &LogFile) -> io::Result<()> {
 }
 
 /// Replays the log, and compares the state with each backup on the way.
-fn replay(history: &History, findings: &mut Vec<Finding>, progress: &mut Progress) -> Vec<[RestorePoint; 2]> {
+fn replay(history: &History, findings: &mut Vec<Finding>, progress: &mut ProgressLine) -> Vec<[RestorePoint; 2]> {
     let mut backups = history.backups.iter().peekable();
     let mut differing = Vec::new();
     let stretches = walk(history, None, findings, progress, &mut |replay, _| {

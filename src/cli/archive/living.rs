@@ -6,7 +6,7 @@ use super::replay::{Halt, Visitor, begin_loading, play};
 use crate::cli::{CliError, CliResult, Exit};
 use std::fs::File;
 use synod_client::ClusterId;
-use synod_command::console::Progress;
+use synod_command::console::ProgressLine;
 use synod_engine::archive::{Link, may_stop_too_early};
 use synod_engine::salvage::{Replay, Target};
 use synod_engine::storage::OpenError;
@@ -46,7 +46,7 @@ impl History {
     pub(in crate::cli) fn play_to_end(
         &self,
         replay: &mut Replay,
-        progress: &mut Progress,
+        progress: &mut ProgressLine,
         visit: Visitor<'_>,
     ) -> CliResult<Option<String>> {
         match play(self, replay, progress, visit) {

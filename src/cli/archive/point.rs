@@ -7,7 +7,7 @@ use super::replay::{Halt, load_before, play};
 use crate::cli::{CliError, CliResult, Exit};
 use std::ops::ControlFlow;
 use std::slice;
-use synod_command::console::Progress;
+use synod_command::console::ProgressLine;
 use synod_engine::archive::choose_history;
 use synod_engine::kv::State;
 use synod_engine::salvage::{Nearest, Replay, RestorePoint, Target};
@@ -28,7 +28,7 @@ pub(in crate::cli) fn restore(
     catalog: &Catalog,
     target: Option<Target>,
     findings: &mut Vec<Finding>,
-    progress: &mut Progress,
+    progress: &mut ProgressLine,
 ) -> CliResult<Restored> {
     let restored = restore_from(&catalog.histories, target, findings, progress)?;
     if target.is_none() && restored.state.summary().keys == 0 {
@@ -39,7 +39,7 @@ pub(in crate::cli) fn restore(
 
 /// Called if the newest cluster in the archive is empty. Fails if an earlier one has keys, and asks the user to choose:
 /// the empty one was probably initialized after those keys were lost.
-fn check_earlier_clusters(histories: &[History], progress: &mut Progress) -> CliResult<()> {
+fn check_earlier_clusters(histories: &[History], progress: &mut ProgressLine) -> CliResult<()> {
     let newest = histories.last().expect("a catalog has a history");
     let has_keys = |history: &&History| match restore_from(slice::from_ref(history), None, &mut Vec::new(), progress) {
         Ok(restored) => restored.state.summary().keys > 0,
@@ -64,7 +64,7 @@ fn restore_from(
     histories: &[History],
     target: Option<Target>,
     findings: &mut Vec<Finding>,
-    progress: &mut Progress,
+    progress: &mut ProgressLine,
 ) -> CliResult<Restored> {
     let index = choose(histories, target)?;
     let history = &histories[index];

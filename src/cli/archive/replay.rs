@@ -5,7 +5,7 @@
 use super::catalog::{Backup, Finding, History, Kind, LogFile};
 use std::fs::File;
 use std::ops::ControlFlow;
-use synod_command::console::Progress;
+use synod_command::console::ProgressLine;
 use synod_engine::archive::BACKUP_NAME;
 use synod_engine::kv::State;
 use synod_engine::salvage::{Replay, RestorePoint, SalvageError, Target};
@@ -14,7 +14,7 @@ use synod_engine::storage::{Disk, OpenError};
 use synod_paxos::Slot;
 
 /// Sees the state after each entry, and may end the replay.
-pub(in crate::cli) type Visitor<'a> = &'a mut dyn FnMut(&Replay, &mut Progress) -> ControlFlow<()>;
+pub(in crate::cli) type Visitor<'a> = &'a mut dyn FnMut(&Replay, &mut ProgressLine) -> ControlFlow<()>;
 
 /// Why a replay has ended before its target, and before the end of the log.
 pub(super) enum Halt {
@@ -30,7 +30,7 @@ pub(super) fn load_before<'a>(
     history: &'a History,
     target: Option<Target>,
     findings: &mut Vec<Finding>,
-    progress: &mut Progress,
+    progress: &mut ProgressLine,
 ) -> Option<(&'a Backup, State)> {
     let is_later = |point| target.is_some_and(|target| target.precedes(point));
     for (index, backup) in history.backups.iter().enumerate().rev() {
@@ -52,7 +52,7 @@ fn load_after<'a>(
     history: &'a History,
     reached: Option<Slot>,
     findings: &mut Vec<Finding>,
-    progress: &mut Progress,
+    progress: &mut ProgressLine,
 ) -> Option<(&'a Backup, State)> {
     let mut later = history.backups.iter().filter(|backup| Some(backup.slot()) > reached);
     later.find_map(|backup| Some((backup, load(backup, progress).map_err(|finding| finding.add_to(findings)).ok()?)))
@@ -63,7 +63,7 @@ pub(super) fn begin_loading(backup: &Backup) -> Result<Loading<File>, OpenError>
     Loading::begin(&folder, BACKUP_NAME, State::new())
 }
 
-fn load(backup: &Backup, progress: &mut Progress) -> Result<State, Finding> {
+fn load(backup: &Backup, progress: &mut ProgressLine) -> Result<State, Finding> {
     let mut loading = begin_loading(backup)?;
     loop {
         if let Some(state) = loading.step()? {
@@ -77,7 +77,7 @@ fn load(backup: &Backup, progress: &mut Progress) -> Result<State, Finding> {
 pub(super) fn play(
     history: &History,
     replay: &mut Replay,
-    progress: &mut Progress,
+    progress: &mut ProgressLine,
     visit: Visitor<'_>,
 ) -> Result<(), Halt> {
     let last = history.end().revision;
@@ -108,7 +108,7 @@ pub(super) fn play(
 }
 
 /// Applies the entries of one log file that the state does not have yet.
-fn play_file(log: &LogFile, replay: &mut Replay, progress: &mut Progress, visit: Visitor<'_>) -> Result<(), Halt> {
+fn play_file(log: &LogFile, replay: &mut Replay, progress: &mut ProgressLine, visit: Visitor<'_>) -> Result<(), Halt> {
     let damage =
         |error, replay: &Replay| Halt::Damage(Finding::of_file(&log.path, &error), RestorePoint::of(&replay.state));
     let mut reader = log.open().map_err(|error| damage(error, replay))?;
@@ -142,7 +142,7 @@ pub(in crate::cli) fn walk(
     history: &History,
     from: Option<Target>,
     findings: &mut Vec<Finding>,
-    progress: &mut Progress,
+    progress: &mut ProgressLine,
     visit: Visitor<'_>,
 ) -> Vec<[RestorePoint; 2]> {
     let mut first = from.and_then(|from| load_before(history, Some(from), findings, progress));

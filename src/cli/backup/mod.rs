@@ -82,7 +82,7 @@ struct Offer {
 #[derive(Clone, Copy)]
 struct Wanted {
     /// The lowest slot that an acceptable snapshot may have.
-    floor: Slot,
+    slot_min: Slot,
     /// If set, only a snapshot from this stranded node will do.
     stranded: Option<NodeId>,
 }
@@ -109,7 +109,7 @@ pub(super) fn execute(global: &Global, args: &BackupArgs) -> CliResult {
 
     let refuse = |words: String| Err(CliError::new(Exit::of(&end), words));
     let wanted = match (&end, end.failure().map(|failure| failure.cause)) {
-        (End::Done(Served::Done(done)), _) => Wanted { floor: done.slot, stranded: None },
+        (End::Done(Served::Done(done)), _) => Wanted { slot_min: done.slot, stranded: None },
         (_, Some(Cause::Code(Code::Forbidden))) => {
             return refuse(format!("a backup contains all keys, so it requires the admin right: {end}"));
         }
@@ -119,7 +119,7 @@ pub(super) fn execute(global: &Global, args: &BackupArgs) -> CliResult {
             let statuses = global.statuses(&global.endpoints, global.timeout).unwrap_or_default();
             let is_refused = statuses.iter().any(|status| status.as_ref().is_err_and(|why| why.refusal().is_some()));
             match last_copy(&statuses) {
-                Some(node) => Wanted { floor: Slot::ZERO, stranded: Some(node) },
+                Some(node) => Wanted { slot_min: Slot::ZERO, stranded: Some(node) },
                 // A node runs, and the fault is this client's TLS. The other endpoints may be defaults that nobody uses.
                 None if cause == Some(Cause::NoEndpoint) && is_refused => return refuse(end.to_string()),
                 None if cause == Some(Cause::NoEndpoint) => {
@@ -165,13 +165,13 @@ pub(super) fn execute(global: &Global, args: &BackupArgs) -> CliResult {
     Ok(Exit::Done)
 }
 
-/// Stores a backup of `floor` or a later slot at `path`, and prints nothing.
-pub(super) fn store(global: &Global, floor: Slot, path: PathBuf, check_space: SpaceCheck) -> io::Result<Written> {
+/// Stores a backup of `slot_min` or a later slot at `path`, and prints nothing.
+pub(super) fn store(global: &Global, slot_min: Slot, path: PathBuf, check_space: SpaceCheck) -> io::Result<Written> {
     let failed = |error: CliError| io::Error::other(error.to_string());
     let output = BackupFile::create(backup_file::Target::File(path), true).map_err(failed)?;
     let mut copy = PartialFile { check_space, ..PartialFile::new(output) };
 
-    let (offer, endpoint) = fetch_quietly(global, &mut copy, floor)?;
+    let (offer, endpoint) = fetch_quietly(global, &mut copy, slot_min)?;
     let written = copy.finish(offer).map_err(failed)?;
     let _ = send_receipt(global, &endpoint, offer.slot); // only a metric depends on it
     Ok(written)
@@ -191,8 +191,8 @@ pub(super) fn take_temporary(global: &Global) -> CliResult<std::fs::File> {
 }
 
 /// Like [`fetch`], with all reasons for a failure in one line.
-fn fetch_quietly(global: &Global, copy: &mut PartialFile, floor: Slot) -> io::Result<(Offer, String)> {
-    fetch(global, copy, Wanted { floor, stranded: None })?.map_err(|error| match error {
+fn fetch_quietly(global: &Global, copy: &mut PartialFile, slot_min: Slot) -> io::Result<(Offer, String)> {
+    fetch(global, copy, Wanted { slot_min, stranded: None })?.map_err(|error| match error {
         CopyError::Failed(failure) => io::Error::other(file_error(failure).to_string()),
         CopyError::Source(reasons) | CopyError::Unable(reasons) => {
             io::Error::other(reasons.trim_end().replace('\n', "; "))
@@ -253,7 +253,7 @@ fn fetch(global: &Global, copy: &mut PartialFile, wanted: Wanted) -> io::Result<
                 }
             };
 
-            match copy_from(global, &mut source, copy, wanted.floor) {
+            match copy_from(global, &mut source, copy, wanted.slot_min) {
                 Ok(offer) => return Ok(Ok((offer, address))),
                 Err(failed @ CopyError::Failed(_)) => return Ok(Err(failed)),
                 Err(CopyError::Source(why)) => reasons.insert(address, why),
@@ -315,8 +315,8 @@ enum CopyError {
 }
 
 /// Copies the missing part from one node.
-fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, floor: Slot) -> Result<Offer, CopyError> {
-    let mut offer = wait_for_offer(global, source, floor)?;
+fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, slot_min: Slot) -> Result<Offer, CopyError> {
+    let mut offer = wait_for_offer(global, source, slot_min)?;
     copy.accept_offer(offer)?;
 
     let mut asked = copy.length;
@@ -357,12 +357,12 @@ fn copy_from(global: &Global, source: &mut Source, copy: &mut PartialFile, floor
     Ok(offer)
 }
 
-/// Waits until the node has a snapshot of `floor` or a later slot, as long as the node makes progress.
-fn wait_for_offer(global: &Global, source: &mut Source, floor: Slot) -> Result<Offer, CopyError> {
-    let mut wait = SnapshotWait::new(floor, global.timeout);
+/// Waits until the node has a snapshot of `slot_min` or a later slot, as long as the node makes progress.
+fn wait_for_offer(global: &Global, source: &mut Source, slot_min: Slot) -> Result<Offer, CopyError> {
+    let mut wait = SnapshotWait::new(slot_min, global.timeout);
     let began = now();
     loop {
-        source.send(Transfer::Inquiry { slot: floor })?;
+        source.send(Transfer::Inquiry { slot: slot_min })?;
         if let Some(Transfer::Offer { slot, bytes, content }) = source.receive(ASK_AGAIN)? {
             return Ok(Offer { slot, bytes, content });
         }
@@ -382,7 +382,7 @@ fn wait_for_offer(global: &Global, source: &mut Source, floor: Slot) -> Result<O
 
 /// Decides from a node's statuses whether its snapshot is still worth waiting for.
 struct SnapshotWait {
-    floor: Slot,
+    slot_min: Slot,
     timeout: Duration,
     progress: [u64; 4],
     /// The most free space so far. It rises while the node removes files to make space.
@@ -393,9 +393,9 @@ struct SnapshotWait {
 }
 
 impl SnapshotWait {
-    fn new(floor: Slot, timeout: Duration) -> SnapshotWait {
+    fn new(slot_min: Slot, timeout: Duration) -> SnapshotWait {
         SnapshotWait {
-            floor,
+            slot_min,
             timeout,
             progress: [0; 4],
             free_bytes_max: 0,
@@ -406,9 +406,9 @@ impl SnapshotWait {
 
     /// Fails if the snapshot is no longer worth waiting for. `now`: the time since the wait began.
     fn check(&mut self, status: &StatusView, now: Duration) -> Result<(), CopyError> {
-        // Applying entries after `floor` does not count as progress. A node without space for a snapshot could keep
+        // Applying entries after `slot_min` does not count as progress. A node without space for a snapshot could keep
         // applying them forever.
-        let applied = status.applied.min(self.floor.0);
+        let applied = status.applied.min(self.slot_min.0);
         let [taking, written, newest] =
             [status.snapshot_taking, status.snapshot_written, status.snapshot_slot].map(Option::unwrap_or_default);
         let progress = [applied, taking, written, newest];
@@ -436,7 +436,7 @@ impl SnapshotWait {
         }
         Err(if status.diverged.is_some() {
             CopyError::Unable("its state differs from that of the other nodes".into())
-        } else if taking == 0 && applied == self.floor.0 {
+        } else if taking == 0 && applied == self.slot_min.0 {
             CopyError::Unable("it cannot take a snapshot (is its disk full?)".into())
         } else {
             CopyError::Source("it makes no progress towards a snapshot".into())

@@ -128,7 +128,7 @@ fn behind_a_load_balancer_each_node_is_judged_by_its_own_status() {
         }
     });
     let (_place, mut copy) = copy();
-    let fetched = fetch(&cli.global, &mut copy, Wanted { floor: Slot(7), stranded: None });
+    let fetched = fetch(&cli.global, &mut copy, Wanted { slot_min: Slot(7), stranded: None });
     assert!(matches!(fetched, Ok(Ok((Offer { content: 2, .. }, _)))));
 }
 

@@ -24,7 +24,7 @@ use std::num::NonZeroU64;
 use std::sync::LazyLock;
 use synod_client::probe::Survey;
 use synod_client::{Cause, End, Failure, Reason};
-use synod_command::console::Progress;
+use synod_command::console::ProgressLine;
 use synod_command::render::quote;
 use synod_engine::kv::Overheads;
 use synod_proto::kv::command::{KEY_BYTES_MAX, VALID_MS_MAX};
@@ -86,7 +86,7 @@ pub(in crate::cli) struct Replacer {
     /// The usage that the disks can hold; `None`: the nodes were not asked yet. A silent node makes asking slow.
     disk_capacity: Option<u64>,
     requests: Requests,
-    progress: Progress,
+    progress: ProgressLine,
     /// Whether the key of the current collection must be absent.
     is_if_absent: bool,
     /// For [`Replacer::write_whole`]: the version that the key must have; 0: only `is_if_absent` counts.

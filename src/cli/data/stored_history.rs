@@ -8,7 +8,7 @@ use crate::cli::{CliResult, Exit, Global, salvage};
 use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use synod_command::console::{Progress, counted, print_all, print_error, print_note};
+use synod_command::console::{ProgressLine, counted, print_all, print_error, print_note};
 use synod_engine::kv::State;
 use synod_engine::salvage::{
     AfterGap, Nearest, OnDamage, Options, Replay, RestorePoint, SalvageError, Span, Target, salvage_span,
@@ -183,7 +183,7 @@ impl<'a> Listing<'a> {
         }
     }
 
-    fn visit(&mut self, replay: &Replay, progress: &mut Progress) -> ControlFlow<()> {
+    fn visit(&mut self, replay: &Replay, progress: &mut ProgressLine) -> ControlFlow<()> {
         if self.output.is_ok() && self.is_wanted(RestorePoint::of(&replay.state)) {
             self.output = self.print_entry(replay, progress);
         }
@@ -195,7 +195,7 @@ impl<'a> Listing<'a> {
     }
 
     /// Prints the wanted changes of the entry that was applied last.
-    fn print_entry(&mut self, replay: &Replay, progress: &mut Progress) -> io::Result<()> {
+    fn print_entry(&mut self, replay: &Replay, progress: &mut ProgressLine) -> io::Result<()> {
         let point = RestorePoint::of(&replay.state);
         let Some(changes) = replay.last_changes(|key| self.range.contains(key)) else {
             progress.end();

@@ -18,7 +18,7 @@ use source::Source;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use summary::{Summary, remainder};
-use synod_command::console::{Progress, print};
+use synod_command::console::{ProgressLine, print};
 use synod_command::render::field;
 use synod_command::text::escape;
 use synod_gateway::views::sizes::{KeySize, SizesView, Sum};
@@ -63,7 +63,7 @@ pub(super) fn each_page(global: &Global, prefix: &[u8], visit: impl FnMut(SizesV
 }
 
 /// Measures all keys with the prefix, page by page, and returns the report as text or JSON.
-fn report(global: &Global, args: &DuArgs, progress: &mut Progress) -> CliResult<String> {
+fn report(global: &Global, args: &DuArgs, progress: &mut ProgressLine) -> CliResult<String> {
     let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();
     if prefix.len() > KEY_BYTES_MAX {
         return Err(CliError::usage(format!(

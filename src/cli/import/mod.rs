@@ -53,7 +53,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use synod_client::End;
-use synod_command::console::{Progress, counted, print_error, report, signals};
+use synod_command::console::{ProgressLine, counted, print_error, report, signals};
 use synod_command::render::quote;
 use synod_command::text;
 use synod_proto::kv::command::KEY_BYTES_MAX;
@@ -223,7 +223,7 @@ fn open(path: &Path) -> io::Result<File> {
 }
 
 /// Reads a whole file. Returns the number of entries that are to be written.
-fn check(file: File, args: &ImportArgs, progress: &mut Progress) -> Result<u64, String> {
+fn check(file: File, args: &ImportArgs, progress: &mut ProgressLine) -> Result<u64, String> {
     let mut input = Input::new(file, args.leniency())?;
     let mut entries = 0;
     while let Some((number, entry)) = input.next(1)? {

@@ -1,6 +1,6 @@
 //! A job whose limit is the time for which a lock or lease is certain to be held.
 
-use super::{Limit, Progress, Reach, SIGNALS};
+use super::{JobState, Limit, Reach, SIGNALS};
 use crate::cli::Exit;
 use rustix::process::Signal;
 use std::io;
@@ -99,7 +99,7 @@ impl Guarded {
     }
 }
 
-fn limit(held: &impl Guard, ttl: Duration, progress: &Progress, now: Duration) -> Limit {
+fn limit(held: &impl Guard, ttl: Duration, progress: &JobState, now: Duration) -> Limit {
     let Some(left) = held.must_end_within() else {
         let kill_at = now + held.time_left();
         let term_at = kill_at.saturating_sub(notice(ttl));

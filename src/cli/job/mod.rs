@@ -81,7 +81,7 @@ impl Limit {
 
 /// What has happened to a job so far.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct JobState {
     /// The first signal that was forwarded to it.
     pub(super) signal: Option<i32>,
     /// SIGINT or SIGTERM was forwarded to it, so it may exit with 0 before its work is done.
@@ -105,7 +105,7 @@ pub(super) fn run(
     stdin: impl AsFd,
     signals: &mut Catcher,
     reach: Reach,
-    mut limit: impl FnMut(&Progress) -> Limit,
+    mut limit: impl FnMut(&JobState) -> Limit,
 ) -> io::Result<ExitStatus> {
     let mut job =
         Job::new(command).map_err(|error| io::Error::other(format!("cannot start the supervisor: {error}")))?;
@@ -132,7 +132,7 @@ struct Job {
     channel: Channel,
     /// The command's process, or why there is none. `None`: not reported yet.
     command: Option<io::Result<Pid>>,
-    progress: Progress,
+    progress: JobState,
 }
 
 impl Job {
@@ -168,12 +168,12 @@ impl Job {
             supervisor,
             channel,
             command: None,
-            progress: Progress::default(),
+            progress: JobState::default(),
         })
     }
 
     /// Exchanges messages with the supervisor until it ends.
-    fn follow(&mut self, signals: &mut Catcher, reach: Reach, mut limit: impl FnMut(&Progress) -> Limit) {
+    fn follow(&mut self, signals: &mut Catcher, reach: Reach, mut limit: impl FnMut(&JobState) -> Limit) {
         let mut is_decided = false;
         loop {
             let was_started = self.command.is_some();

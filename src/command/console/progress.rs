@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 
 /// The line on standard error, which overwrites itself.
 #[derive(Debug)]
-pub struct Progress {
+pub struct ProgressLine {
     period: Duration,
     is_shown: bool,
     is_on_line: bool,
     last: Instant,
 }
 
-impl Progress {
+impl ProgressLine {
     /// `is_shown`: whether standard error is a terminal. `period`: the time between two updates.
-    pub fn new(is_shown: bool, period: Duration) -> Progress {
-        Progress { period, is_shown, is_on_line: false, last: now() }
+    pub fn new(is_shown: bool, period: Duration) -> ProgressLine {
+        ProgressLine { period, is_shown, is_on_line: false, last: now() }
     }
 
     /// Updates the line, at most once in each period.
@@ -42,7 +42,7 @@ impl Progress {
         }
     }
 
-    /// Prints a message in place of the line, whichever `Progress` has shown that.
+    /// Prints a message in place of the line, whichever `ProgressLine` has shown that.
     pub fn print_error(&self, words: &str) {
         self.eraser()();
         print_error(words);

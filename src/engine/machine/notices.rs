@@ -28,7 +28,7 @@ pub(super) struct Notices {
     waits_for: Vec<NodeId>,
     /// Why this node had no cluster, with `--join`.
     no_cluster: Option<String>,
-    recovery: Option<Progress>,
+    recovery: Option<RecoveryWait>,
     /// Since when an older leader keeps the cluster below the floor.
     below_floor_since: Option<Time>,
     is_below_floor_reported: bool,
@@ -36,7 +36,7 @@ pub(super) struct Notices {
 
 /// A recovery from lost durable state that needs peers.
 #[derive(Debug)]
-struct Progress {
+struct RecoveryWait {
     /// How many peers have helped.
     peers: usize,
     /// Since when.
@@ -134,7 +134,7 @@ impl Notices {
                 }
             }
             _ => {
-                self.recovery = Some(Progress { peers, since: now, is_reported: false });
+                self.recovery = Some(RecoveryWait { peers, since: now, is_reported: false });
             }
         }
     }

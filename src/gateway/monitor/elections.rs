@@ -21,7 +21,7 @@ pub(crate) struct Elections {
 impl Elections {
     pub(crate) fn on_turn(&mut self, promised: Ballot, now: Time) {
         let before = *self.promised.get_or_insert(promised);
-        if promised <= before || promised == Ballot::floor(promised.config()) {
+        if promised <= before || promised == Ballot::below_config(promised.config()) {
             return;
         }
         self.promised = Some(promised);
@@ -44,7 +44,7 @@ mod tests {
     fn change_of_members_is_no_election() {
         let mut elections = Elections::default();
         for (config, round, count) in [(1, 5, 0), (2, 0, 0), (2, 1, 0), (3, 1, 0), (3, 2, 1)] {
-            elections.on_turn(Ballot { round: Ballot::floor(config).round + round, ..Ballot::ZERO }, Time::ZERO);
+            elections.on_turn(Ballot { round: Ballot::below_config(config).round + round, ..Ballot::ZERO }, Time::ZERO);
             assert_eq!(elections.recent(Time::ZERO), count, "{config}:{round}");
         }
     }

@@ -5,7 +5,7 @@
 use super::clock::Clocks;
 use super::event::ProtocolEvent;
 use super::joined::{
-    Delivery, Link, Message, Micros, Node, Note, Progress, Request, SlotView, Stage, Step, Sync, Trace, UNKNOWN_ENTRY,
+    Delivery, Link, Message, Micros, Node, Note, Request, SlotState, SlotView, Stage, Step, Sync, Trace, UNKNOWN_ENTRY,
 };
 use super::messages::Messages;
 use super::report::{self, Report, SlotTimes, Times};
@@ -269,23 +269,23 @@ impl<'a> Joiner<'a> {
 
 /// Joins the `records` that nodes have of a slot. `applied`: the last slot that each node has applied.
 fn slot_view(slot: Slot, records: &[(NodeId, &SlotTimes)], applied: &[(NodeId, Slot)]) -> SlotView {
-    let mut nodes: BTreeMap<NodeId, Progress> =
+    let mut nodes: BTreeMap<NodeId, SlotState> =
         records.iter().filter_map(|(node, times)| Some((*node, progress(times)?))).collect();
     // A node has no times for what it applied before its restart, or received in a snapshot.
-    nodes.extend(applied.iter().filter(|(_, last)| slot <= *last).map(|(node, _)| (*node, Progress::Applied)));
+    nodes.extend(applied.iter().filter(|(_, last)| slot <= *last).map(|(node, _)| (*node, SlotState::Applied)));
 
     // Once the slot is chosen, a mere vote does not tell its entry: the vote may have lost.
-    let is_chosen = nodes.values().any(|progress| *progress >= Progress::Chosen);
+    let is_chosen = nodes.values().any(|progress| *progress >= SlotState::Chosen);
     let witness = records
         .iter()
         .map(|(_, times)| *times)
-        .filter(|times| times.entry != UNKNOWN_ENTRY && (!is_chosen || progress(times) >= Some(Progress::Chosen)))
+        .filter(|times| times.entry != UNKNOWN_ENTRY && (!is_chosen || progress(times) >= Some(SlotState::Chosen)))
         .max_by_key(|times| times.ballot);
 
     let ballot = records.iter().filter_map(|(_, times)| times.ballot).max();
     let older_votes = records
         .iter()
-        .filter(|(node, times)| nodes.get(node) == Some(&Progress::Accepted) && times.ballot < ballot)
+        .filter(|(node, times)| nodes.get(node) == Some(&SlotState::Accepted) && times.ballot < ballot)
         .filter_map(|(node, times)| Some((*node, times.ballot?)))
         .collect();
 
@@ -300,11 +300,11 @@ fn slot_view(slot: Slot, records: &[(NodeId, &SlotTimes)], applied: &[(NodeId, S
 }
 
 /// `None`: the node has received a proposal, and has not stored it. Its acceptor may have failed, or refused the ballot.
-fn progress(times: &SlotTimes) -> Option<Progress> {
+fn progress(times: &SlotTimes) -> Option<SlotState> {
     match times {
-        SlotTimes { applied_us: Some(_), .. } => Some(Progress::Applied),
-        SlotTimes { chosen_us: Some(_), .. } => Some(Progress::Chosen),
-        SlotTimes { synced_us: Some(_), .. } => Some(Progress::Accepted),
+        SlotTimes { applied_us: Some(_), .. } => Some(SlotState::Applied),
+        SlotTimes { chosen_us: Some(_), .. } => Some(SlotState::Chosen),
+        SlotTimes { synced_us: Some(_), .. } => Some(SlotState::Accepted),
         _ => None,
     }
 }

@@ -242,7 +242,7 @@ pub struct SlotView {
     pub ballot: Option<Ballot>,
     /// The progress of each node, by its id: `accepted`, `chosen` or `applied`.
     #[serde(serialize_with = "by_node")]
-    pub nodes: BTreeMap<NodeId, Progress>,
+    pub nodes: BTreeMap<NodeId, SlotState>,
     /// The ballots of those `accepted` votes that are below `ballot`, by node. Such a vote may be for another entry.
     #[serde(serialize_with = "ballots_by_node")]
     pub older_votes: BTreeMap<NodeId, Ballot>,
@@ -252,7 +252,7 @@ pub struct SlotView {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[expect(missing_docs, reason = "the names say it")]
-pub enum Progress {
+pub enum SlotState {
     Accepted,
     Chosen,
     Applied,
@@ -328,7 +328,7 @@ fn up_and_problem<S: Serializer>(problem: &Option<String>, serializer: S) -> Res
     pairs(&[("up", up), ("problem", problem)], serializer)
 }
 
-fn by_node<S: Serializer>(nodes: &BTreeMap<NodeId, Progress>, serializer: S) -> Result<S::Ok, S::Error> {
+fn by_node<S: Serializer>(nodes: &BTreeMap<NodeId, SlotState>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_map(nodes.iter().map(|(node, progress)| (node.0, progress)))
 }
 

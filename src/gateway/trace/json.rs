@@ -146,7 +146,7 @@ impl Form for Ballot {
         let (config, rest) = text.split_once(':').unwrap_or(("1", text));
         let config = config.parse().ok().filter(|config| (1..=CONFIG_MAX).contains(config))?;
         let (round, node) = rest.split_once('.')?;
-        let round = Ballot::floor(config).round.checked_add(round.parse().ok()?)?;
+        let round = Ballot::below_config(config).round.checked_add(round.parse().ok()?)?;
         let node = NodeId(node.parse().ok()?);
         Some(Ballot { round, node })
     }

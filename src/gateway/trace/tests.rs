@@ -1,7 +1,7 @@
 //! Joins the reports of a real cluster of three nodes.
 
 use super::event::{Event, ProtocolEvent};
-use super::joined::{Delivery, Message, Progress, Stage};
+use super::joined::{Delivery, Message, SlotState, Stage};
 use super::report::{Request, SlotTimes};
 use super::{Report, Trace};
 use serde_json::{Value, json};
@@ -167,7 +167,7 @@ fn a_restarted_node_has_the_slots_that_it_applied_before() {
     reports[1].status["applied"] = 2.into();
     let trace = Trace::join(&reports, NodeId(1));
     let states = trace.slots.iter().map(|view| view.nodes.get(&NodeId(2)).copied());
-    let applied = Some(Progress::Applied);
+    let applied = Some(SlotState::Applied);
     assert_eq!(states.take(3).collect::<Vec<_>>(), [applied, applied, None]);
 }
 
@@ -184,7 +184,7 @@ fn a_vote_does_not_tell_the_chosen_entry() {
     vote.applied_us = None;
 
     let view = &Trace::join(&reports, NodeId(1)).slots[1];
-    assert_eq!((&*view.entry, view.nodes[&NodeId(1)]), ("unknown", Progress::Accepted));
+    assert_eq!((&*view.entry, view.nodes[&NodeId(1)]), ("unknown", SlotState::Accepted));
     assert_ne!(Trace::join(&reports[..1], NodeId(1)).slots[1].entry, "unknown", "nobody knows it as chosen");
 }
 

@@ -14,7 +14,7 @@ use super::script::Script;
 use crate::stage::Stage;
 use crate::stage::journal::Journal;
 use crate::stage::records::{Fate, MessageRecord};
-use crate::stage::roles::{FIRST_SLOT, Progress, Roles};
+use crate::stage::roles::{FIRST_SLOT, ProposerPhase, Roles};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_paxos::Ballot;
@@ -145,12 +145,14 @@ impl Terms {
         let proposer = match &node.attempt {
             None if node.has_campaigned && node.is_up => vec!["gave up".into()],
             None => Vec::new(),
-            Some((_, Progress::Promises(_))) if !self.rules.promises => Vec::new(),
-            Some((ballot, Progress::Promises(count))) => vec![format!("ballot {ballot}"), counted(*count, "promise")],
-            Some((ballot, Progress::Votes(value, count))) => {
+            Some((_, ProposerPhase::Promises(_))) if !self.rules.promises => Vec::new(),
+            Some((ballot, ProposerPhase::Promises(count))) => {
+                vec![format!("ballot {ballot}"), counted(*count, "promise")]
+            }
+            Some((ballot, ProposerPhase::Votes(value, count))) => {
                 vec![self.proposal(value, ballot), counted(*count, "vote")]
             }
-            Some((ballot, Progress::Chosen(value))) => vec![self.proposal(value, ballot), "chosen".into()],
+            Some((ballot, ProposerPhase::Chosen(value))) => vec![self.proposal(value, ballot), "chosen".into()],
         };
 
         let vote = match node.votes.last() {

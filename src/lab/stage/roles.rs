@@ -13,7 +13,7 @@ pub(crate) struct Roles {
     pub(crate) is_up: bool,
     /// Whether the node has ever campaigned.
     pub(crate) has_campaigned: bool,
-    pub(crate) attempt: Option<(Ballot, Progress)>,
+    pub(crate) attempt: Option<(Ballot, ProposerPhase)>,
     /// The acceptor's promise, and its votes from the first to the last, as its disk has them.
     pub(crate) promised: Ballot,
     pub(crate) votes: Vec<(Ballot, String)>,
@@ -22,7 +22,7 @@ pub(crate) struct Roles {
 }
 
 /// How far a proposer has come.
-pub(crate) enum Progress {
+pub(crate) enum ProposerPhase {
     Promises(usize),
     Votes(String, usize),
     Chosen(String),
@@ -56,15 +56,15 @@ impl Stage {
     }
 }
 
-fn attempt(replica: &Replica) -> Option<(Ballot, Progress)> {
+fn attempt(replica: &Replica) -> Option<(Ballot, ProposerPhase)> {
     let Role::Leader(ballot) = replica.role() else {
-        return replica.promise_count().map(|(ballot, count)| (ballot, Progress::Promises(count)));
+        return replica.promise_count().map(|(ballot, count)| (ballot, ProposerPhase::Promises(count)));
     };
     let progress = match replica.open_entry(FIRST_SLOT).zip(replica.open_votes(FIRST_SLOT)) {
-        Some((entry, voters)) => Progress::Votes(value_of(entry), voters.len()),
+        Some((entry, voters)) => ProposerPhase::Votes(value_of(entry), voters.len()),
         None => match replica.learner().entry(FIRST_SLOT) {
-            Some(entry) => Progress::Chosen(value_of(entry)),
-            None => Progress::Promises(replica.membership().quorum()),
+            Some(entry) => ProposerPhase::Chosen(value_of(entry)),
+            None => ProposerPhase::Promises(replica.membership().quorum()),
         },
     };
     Some((ballot, progress))

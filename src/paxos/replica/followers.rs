@@ -53,7 +53,7 @@ pub struct PeerProgress {
     pub round: u64,
     /// The total bytes of entries that the follower has space for at this ballot, including those already proposed.
     capacity_bytes: u64,
-    /// The round of the [`Mark`] from which `capacity_bytes` was computed.
+    /// The round of the [`RoundBytes`] from which `capacity_bytes` was computed.
     marked_round: u64,
     /// Whether the follower has reported a stalled sync. If so, it would not campaign after a hand-over
     /// (`stalled-node-does-not-campaign`).
@@ -69,7 +69,7 @@ struct Proposed {
     /// The part of `bytes` that applying has added since the last mark. A follower may answer the next round before it applies.
     applied_bytes: u64,
     /// Oldest first.
-    marks: VecDeque<Mark>,
+    marks: VecDeque<RoundBytes>,
     /// The bound of `marks`; `None`: [`MARKS_MAX`].
     marks_max: Option<usize>,
 }
@@ -77,7 +77,7 @@ struct Proposed {
 /// The bytes that had been proposed when a round to all peers began. Connections preserve order, so the free space in
 /// an answer to that round, or to a later one, already accounts for these bytes.
 #[derive(Clone, Copy, Debug, Default)]
-struct Mark {
+struct RoundBytes {
     round: u64,
     bytes: u64,
 }
@@ -90,14 +90,14 @@ impl Proposed {
 
         // A follower may answer this round before it applies the newest entries, so the mark leaves out their bytes.
         let bytes = self.bytes - std::mem::take(&mut self.applied_bytes);
-        self.marks.push_back(Mark { round, bytes });
+        self.marks.push_back(RoundBytes { round, bytes });
     }
 
     /// The newest mark that was made at or before `round`. If that one has been dropped, the oldest mark stands in.
-    fn mark_of(&self, round: u64) -> Mark {
+    fn mark_of(&self, round: u64) -> RoundBytes {
         let first_later = self.marks.partition_point(|mark| mark.round <= round);
         if first_later == 0 && self.marks.len() < self.marks_max.unwrap_or(MARKS_MAX) {
-            return Mark::default(); // no mark was dropped, so the round began before the first one
+            return RoundBytes::default(); // no mark was dropped, so the round began before the first one
         }
         self.marks[first_later.saturating_sub(1)]
     }

@@ -63,7 +63,7 @@ impl Replica {
         self.named = next.member(self.config.node).and_then(|member| member.incarnation);
         self.incarnations.set_voters(membership.voters());
         self.config.membership = membership;
-        self.observe_ballot(Ballot::floor(next.number)); // this node's next ballot belongs to the new configuration
+        self.observe_ballot(Ballot::below_config(next.number)); // this node's next ballot belongs to the new configuration
 
         // Recoveries, comparisons of digests and read leases hold only among the old voters.
         self.recovery = None;

@@ -208,7 +208,7 @@ impl Elections {
         let followers = self.nodes.iter().filter(follows).count();
 
         // `above` holds the higher ballots that were prepared in the same configuration, and whether each was allowed.
-        let mut above = self.prepared.range((Excluded(ballot), Excluded(Ballot::floor(ballot.config() + 1))));
+        let mut above = self.prepared.range((Excluded(ballot), Excluded(Ballot::below_config(ballot.config() + 1))));
         let Some((highest, _)) = above.clone().next_back() else {
             return Ok(());
         };

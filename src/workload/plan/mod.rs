@@ -46,7 +46,7 @@ const NOT_DONE_PAUSE: Duration = Duration::from_millis(20);
 
 /// The progress of a group of clients.
 #[derive(Clone, Debug)]
-struct Progress {
+struct GroupState {
     first_worker: usize,
     begun: Option<Time>,
     alive: usize,
@@ -60,7 +60,7 @@ pub struct Plan {
     program: Rc<Program>,
     generators: Generators,
     workers: Vec<Worker>,
-    groups: Vec<Progress>,
+    groups: Vec<GroupState>,
     ready: VecDeque<usize>,
     timers: Timers,
     /// For each barrier, the workers that wait at it.
@@ -83,7 +83,7 @@ impl Plan {
         let mut groups = Vec::new();
         let mut clients = 0;
         for (number, group) in program.groups.iter().enumerate() {
-            groups.push(Progress { first_worker: workers.len(), begun: None, alive: group.workers(), issued: 0 });
+            groups.push(GroupState { first_worker: workers.len(), begun: None, alive: group.workers(), issued: 0 });
             for worker in 0..group.workers() {
                 let copy = worker / group.pipeline;
                 let rng = seeded(seed, workers.len() as u64);

@@ -15,7 +15,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 use synod_client::ClusterId;
-use synod_command::console::Progress;
+use synod_command::console::ProgressLine;
 use synod_engine::archive::is_misdated;
 use synod_engine::kv::{ReplacedCollection, ReplayedChange, State};
 use synod_engine::salvage::{Replay, RestorePoint, Target};
@@ -41,7 +41,7 @@ pub(super) struct Playback<'a> {
     /// The cluster to which they must belong; `None`: it has no id yet.
     pub(super) cluster: Option<ClusterId>,
     pub(super) memory: &'a Memory,
-    pub(super) progress: Progress,
+    pub(super) progress: ProgressLine,
 }
 
 /// What a replay leaves beside the plan.

@@ -4,7 +4,7 @@
 //! one keeps it in memory, and saves it only if it stops halfway. A write is marked as sent before it is sent, and the mark of
 //! a queue is synced first. So no later run can take a queue that workers have emptied for one that was never restored.
 //!
-//! The file has [`MAGIC`], the [`Journal::revision`], a record with the [`Head`], one [`Mark`] for each write, and a record for
+//! The file has [`MAGIC`], the [`Journal::revision`], a record with the [`Head`], one [`WriteState`] for each write, and a record for
 //! each write. A record is its length as a `u64`, its body, and the CRC-32 of that. Only the revision and the marks change.
 
 use super::records::{self, Head};
@@ -33,7 +33,7 @@ const RECORD_OVERHEAD_BYTES: u64 = 48;
 const LARGE_BYTES_MIN: u64 = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mark {
+pub(super) enum WriteState {
     Pending = 0,
     /// It may or may not have run.
     Sent = 1,
@@ -85,7 +85,7 @@ impl Journal {
             Storage::create_file().map_err(cannot_save)?
         };
 
-        let marks = vec![Mark::Pending as u8; writes.len()];
+        let marks = vec![WriteState::Pending as u8; writes.len()];
         let mut journal = Journal { head, revision, storage, length: 0, marks_offset: 0, marks, next: (0, 0) };
         match journal.fill(writes, memory) {
             Ok(()) => Ok(journal),
@@ -139,7 +139,7 @@ impl Journal {
         let (body, marks_offset) = storage.record_at(HEAD_OFFSET, length)?;
         let head = records::decode_head(&body).ok_or_else(damaged)?;
         let marks = storage.read_at(marks_offset, head.writes, length)?;
-        if marks.iter().any(|mark| *mark > Mark::Skipped as u8) {
+        if marks.iter().any(|mark| *mark > WriteState::Skipped as u8) {
             return Err(damaged());
         }
         let next = (0, marks_offset + head.writes);
@@ -155,13 +155,13 @@ impl Journal {
     }
 
     /// The number of writes with this mark.
-    pub(super) fn count(&self, mark: Mark) -> u64 {
+    pub(super) fn count(&self, mark: WriteState) -> u64 {
         self.marks.iter().filter(|other| **other == mark as u8).count() as u64
     }
 
     /// The number of writes that are done or skipped.
     pub(super) fn closed(&self) -> u64 {
-        self.count(Mark::Done) + self.count(Mark::Skipped)
+        self.count(WriteState::Done) + self.count(WriteState::Skipped)
     }
 
     pub(super) fn next_open(&mut self) -> io::Result<Option<Open>> {
@@ -170,16 +170,16 @@ impl Journal {
         {
             let (body, end) = self.storage.record_at(offset, self.length)?;
             self.next = (index + 1, end);
-            if mark < Mark::Done as u8 {
+            if mark < WriteState::Done as u8 {
                 let write = records::decode_write(&body).ok_or_else(damaged)?;
-                return Ok(Some(Open { index, was_sent: mark == Mark::Sent as u8, write }));
+                return Ok(Some(Open { index, was_sent: mark == WriteState::Sent as u8, write }));
             }
         }
         Ok(None)
     }
 
     /// Sets the marks of writes that lie close together, with one write of the file.
-    pub(super) fn mark(&mut self, marks: impl IntoIterator<Item = (u64, Mark)>) -> io::Result<()> {
+    pub(super) fn mark(&mut self, marks: impl IntoIterator<Item = (u64, WriteState)>) -> io::Result<()> {
         let mut changed = None;
         for (index, mark) in marks {
             let index = index as usize;

@@ -3,7 +3,7 @@
 //! A small collection takes one request, unless its key must have a certain version. Any other one is staged under a temporary
 //! key, and then moved.
 
-use super::journal::{Mark, Open};
+use super::journal::{Open, WriteState};
 use super::state::{Operation, is_same_content};
 use super::versions::{Versions, Wanted};
 use super::writer::{CHANGED, EarlierRun, Stop, Writer};
@@ -72,13 +72,13 @@ impl Writer<'_> {
     pub(super) fn write_collection_alone(&mut self, open: &Open) -> Result<(), Stop> {
         let may_repeat_jobs = self.may_repeat_jobs(open);
         if (open.was_sent || may_repeat_jobs) && self.has_old_content(entry_of(open))? {
-            return Ok(self.mark(slice::from_ref(open), Mark::Done)?);
+            return Ok(self.mark(slice::from_ref(open), WriteState::Done)?);
         }
         if may_repeat_jobs {
             return Ok(self.conflict(open, MAY_BE_RESTORED)?);
         }
 
-        self.mark(slice::from_ref(open), Mark::Sent)?;
+        self.mark(slice::from_ref(open), WriteState::Sent)?;
         self.journal.sync()?;
         let version = (!self.overwrites(&open.write)).then_some(open.write.version);
         let replacer = match &mut self.replacer {
@@ -102,7 +102,7 @@ impl Writer<'_> {
             Outcome::Moved(revision) => {
                 self.tally.written += 1;
                 self.tally.revisions.push(revision);
-                return Ok(self.mark(one, Mark::Done)?);
+                return Ok(self.mark(one, WriteState::Done)?);
             }
             Outcome::Written => return Ok(self.leave(open, "its TTL has ended meanwhile")?),
             Outcome::Exists | Outcome::Interrupted => None,

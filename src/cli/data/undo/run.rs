@@ -1,7 +1,7 @@
 //! Runs the writes of a journal, new or resumed. If they stop, it says what is done, and prints the command that finishes.
 
 use super::error::UndoError;
-use super::journal::{Journal, Mark};
+use super::journal::{Journal, WriteState};
 use super::records::Head;
 use super::report::{Summary, print_refusal};
 use super::room::Memory;
@@ -81,7 +81,7 @@ impl Run<'_> {
 
     fn write(self, mut journal: Journal, earlier_run: EarlierRun, mut summary: Summary) -> CliResult {
         let is_resumed = !matches!(earlier_run, EarlierRun::None);
-        let has_stranded_elements = journal.count(Mark::Skipped) > 0;
+        let has_stranded_elements = journal.count(WriteState::Skipped) > 0;
         let mut writer = Writer {
             global: self.global,
             client: self.client,
@@ -104,7 +104,7 @@ impl Run<'_> {
         summary.changed = written;
         summary.transactions = revisions.len();
         summary.revisions = revisions;
-        summary.skipped += journal.count(Mark::Skipped);
+        summary.skipped += journal.count(WriteState::Skipped);
         summary.conflicts = if self.choices.is_partial { 0 } else { conflicts };
 
         let Some(stop) = stop else {
@@ -116,7 +116,7 @@ impl Run<'_> {
             return Ok(summary.exit());
         };
 
-        if is_resumed || written > 0 || journal.count(Mark::Sent) > 0 {
+        if is_resumed || written > 0 || journal.count(WriteState::Sent) > 0 {
             self.print_rest(&mut journal, &stop, &mut summary);
         } else {
             journal.delete();

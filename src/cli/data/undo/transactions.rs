@@ -1,6 +1,6 @@
 //! Writes the strings and deletes of an undo, in transactions that require the planned version of each key.
 
-use super::journal::{Mark, Open};
+use super::journal::{Open, WriteState};
 use super::present::each_present;
 use super::state::Operation;
 use super::writer::{Batch, CHANGED, Stop, Writer};
@@ -70,7 +70,7 @@ impl Writer<'_> {
             self.tally.revisions.push(done.revision);
         }
 
-        self.mark(batch, Mark::Done)?;
+        self.mark(batch, WriteState::Done)?;
         for (open, answer) in batch.iter().zip(done.answers) {
             // A write fails alone if it is the only one.
             if let ActionAnswer::Failed(error) = answer {
@@ -118,7 +118,7 @@ impl Writer<'_> {
     }
 
     fn attempt(&mut self, batch: &[Open]) -> Result<Option<Refusal>, Stop> {
-        self.mark(batch, Mark::Sent)?;
+        self.mark(batch, WriteState::Sent)?;
         // Unlike `Client::txn`, a pipeline returns the answers if a write has failed without a rollback.
         let mut pipeline = Pipeline::new(self.client);
         let request = self.txn_request(batch);
@@ -159,7 +159,7 @@ impl Writer<'_> {
             if self.overwrites(&open.write) || entry.map_or(0, |entry| entry.value.version) == open.write.version {
                 rest.push(open);
             } else if has_old_state(&open, entry) {
-                self.mark(slice::from_ref(&open), Mark::Done)?;
+                self.mark(slice::from_ref(&open), WriteState::Done)?;
             } else {
                 self.conflict(&open, CHANGED)?;
             }

@@ -6,7 +6,7 @@
 //! Not here: what is special to transactions (`transactions`), and to collections (`loads`).
 
 use super::decisions::is_lock_key;
-use super::journal::{Journal, Mark, Open};
+use super::journal::{Journal, Open, WriteState};
 use super::report::step_line;
 use super::room::Memory;
 use super::write::{Phase, TxnSize, Write};
@@ -19,7 +19,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use synod_client::WriteId;
 use synod_client::blocking::{Client, Ended, Error, Pipeline};
-use synod_command::console::{Progress, report};
+use synod_command::console::{ProgressLine, report};
 use synod_proto::wire::RequestOp;
 
 pub(super) const CHANGED: &str = "it has changed meanwhile";
@@ -71,7 +71,7 @@ pub(super) struct Writer<'a> {
     pub(super) choices: Choices,
     pub(super) earlier_run: EarlierRun,
     pub(super) is_interrupted: &'a AtomicBool,
-    pub(super) progress: Progress,
+    pub(super) progress: ProgressLine,
     pub(super) tally: Tally,
     /// Whether a collection was skipped, or any key in an earlier run. `RENAME` may have moved its elements into any other.
     pub(super) has_stranded_elements: bool,
@@ -168,7 +168,7 @@ impl Writer<'_> {
                 alone.push(batch);
                 break;
             };
-            self.mark(&batch, Mark::Sent)?;
+            self.mark(&batch, WriteState::Sent)?;
             pipeline.submit(self.client, request, batch);
         }
         Ok(())
@@ -234,19 +234,21 @@ impl Writer<'_> {
         (self.journal.head.is_forced || self.choices.is_forced) && !is_lock_key(write.key())
     }
 
-    pub(super) fn mark(&mut self, batch: &[Open], mark: Mark) -> io::Result<()> {
+    pub(super) fn mark(&mut self, batch: &[Open], mark: WriteState) -> io::Result<()> {
         self.journal.mark(batch.iter().map(|open| (open.index, mark)))
     }
 
     /// Notes that this run's request for a batch has certainly not run.
     pub(super) fn unmark(&mut self, batch: &[Open]) -> io::Result<()> {
-        self.journal.mark(batch.iter().map(|open| (open.index, if open.was_sent { Mark::Sent } else { Mark::Pending })))
+        self.journal.mark(
+            batch.iter().map(|open| (open.index, if open.was_sent { WriteState::Sent } else { WriteState::Pending })),
+        )
     }
 
     /// Ends a write whose key would be gone without the mistake too.
     pub(super) fn leave(&mut self, open: &Open, why: &str) -> io::Result<()> {
         self.print("leave", open.write.key(), why);
-        self.journal.mark([(open.index, Mark::Done)])
+        self.journal.mark([(open.index, WriteState::Done)])
     }
 
     /// Reports a conflict. With `--partial`, that ends the write.
@@ -259,7 +261,7 @@ impl Writer<'_> {
 
         self.has_stranded_elements |= open.write.action().is_none();
         self.print("skip", open.write.key(), why);
-        self.journal.mark([(open.index, Mark::Skipped)])
+        self.journal.mark([(open.index, WriteState::Skipped)])
     }
 
     fn print(&mut self, action: &str, key: &[u8], words: &str) {

@@ -32,7 +32,7 @@ use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 use synod_client::{Cause, End};
-use synod_command::console::{Progress, counted};
+use synod_command::console::{ProgressLine, counted};
 use synod_command::render::quote;
 use synod_proto::kv::elements::{ElementPage, Load, PagedField};
 use synod_proto::kv::txn::TTL_MS_MAX;
@@ -146,7 +146,7 @@ impl From<Stop> for MergeError {
 pub(super) struct Merger {
     requests: Requests,
     advice: Advice,
-    progress: Progress,
+    progress: ProgressLine,
     timeout: Duration,
     list_end: Option<ListEnd>,
     /// Where an earlier run has stopped in a list.

@@ -28,7 +28,7 @@
 //! Not here: how the HTTP API derives the id and the number (`synod_gateway`).
 
 use super::records::Record;
-use super::replies::{Mark, Replies};
+use super::replies::{RepeatCheck, Replies};
 use super::session::{Admission, Admitted, changed};
 use super::{Client, ClientRecords, GRACE_MS, KEYED_CLIENTS_MAX, REPLIES_BYTES_MAX, late, move_group};
 use synod_paxos::ids::{LogTime, Slot};
@@ -38,7 +38,7 @@ use synod_proto::kv::command::{Command, Refusal, Writer};
 /// An idempotency key is remembered for this many milliseconds of log time, plus [`GRACE_MS`] like every record.
 const KEY_KEPT_MS: u64 = 60_000;
 /// Marks the reply of a keyed write. No other write has this time.
-const KEYED: Mark = Mark::ValidUntil(LogTime(0));
+const KEYED: RepeatCheck = RepeatCheck::ValidUntil(LogTime(0));
 
 impl Client {
     pub(super) fn is_keyed(&self) -> bool {

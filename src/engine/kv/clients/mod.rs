@@ -36,7 +36,7 @@ use crate::kv::data::content;
 use crate::kv::data::item::{ClientHead, ItemRef};
 use holdings::Holdings;
 use records::{Record, Records};
-use replies::{Mark, Replies, is_in_span};
+use replies::{RepeatCheck, Replies, is_in_span};
 use session::{Admission, Admitted, changed};
 use std::collections::BTreeSet;
 use synod_paxos::ids::{LogTime, Slot};
@@ -186,7 +186,7 @@ impl ClientRecords {
                 replies: &mut client.replies,
                 content,
                 holdings: &mut self.holdings,
-                mark: Mark::ValidUntil(until),
+                mark: RepeatCheck::ValidUntil(until),
             }),
         }
     }
@@ -292,7 +292,7 @@ impl ClientRecords {
 
     /// Loads a cached reply of client `id`. Returns false if the client cannot have it.
     pub(super) fn load_reply(&mut self, id: u128, number: u64, until: LogTime, done: Done) -> bool {
-        self.records.load_reply(id, number, Mark::ValidUntil(until), done, &mut self.holdings)
+        self.records.load_reply(id, number, RepeatCheck::ValidUntil(until), done, &mut self.holdings)
     }
 
     pub(super) fn load_owner(&mut self, id: u128, owner: UserNumber) {
@@ -345,7 +345,7 @@ impl Client {
         if rules.run_writes_once
             && let Some(kept) = self.replies.find(number)
         {
-            let is_same = kept.mark == Mark::ValidUntil(until);
+            let is_same = kept.mark == RepeatCheck::ValidUntil(until);
             return Some(if is_same { Ok(kept.done.clone()) } else { Err(Refusal::NumberReused) });
         }
         if number < self.replies.low() {

@@ -58,7 +58,7 @@ pub(in crate::kv) struct Replies {
 #[derive(Clone, Debug)]
 pub(in crate::kv) struct Kept {
     pub(in crate::kv) number: u64,
-    pub(in crate::kv) mark: Mark,
+    pub(in crate::kv) mark: RepeatCheck,
     pub(in crate::kv) done: Done,
     /// What it has added to the digest of the content.
     part: u64,
@@ -66,7 +66,7 @@ pub(in crate::kv) struct Kept {
 
 /// Distinguishes a repeat of a write from another write with the same number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::kv) enum Mark {
+pub(in crate::kv) enum RepeatCheck {
     /// Version 1: a checksum of the operation. `None`: the reply was loaded from a snapshot, which has no checksums.
     /// Nodes can therefore differ here, so the checksum may decide the reply to a client, but never the effect of an
     /// entry.
@@ -142,7 +142,7 @@ impl Replies {
             && let Some(kept) = self.find(number)
         {
             return match kept.mark {
-                Mark::Fingerprint(Some(first)) if first != fingerprint => Verdict::Reuse(kept.done.clone()),
+                RepeatCheck::Fingerprint(Some(first)) if first != fingerprint => Verdict::Reuse(kept.done.clone()),
                 _ => Verdict::Repeat(kept.done.clone()),
             };
         }
@@ -153,10 +153,10 @@ impl Replies {
     }
 
     /// Whether there is space for the reply of a new write.
-    pub(in crate::kv) fn has_space(&self, number: u64, mark: Mark, done: &Done) -> bool {
+    pub(in crate::kv) fn has_space(&self, number: u64, mark: RepeatCheck, done: &Done) -> bool {
         let limits = match mark {
-            Mark::Fingerprint(_) => SESSION_LIMITS,
-            Mark::ValidUntil(_) => CLIENT_LIMITS,
+            RepeatCheck::Fingerprint(_) => SESSION_LIMITS,
+            RepeatCheck::ValidUntil(_) => CLIENT_LIMITS,
         };
         let limit = if number == self.low {
             limits.kept_bytes
@@ -170,7 +170,13 @@ impl Replies {
     ///
     /// # Errors
     /// [`Refusal::Busy`] if there is no space.
-    pub(in crate::kv) fn keep(&mut self, number: u64, mark: Mark, done: &Done, part: u64) -> Result<usize, Refusal> {
+    pub(in crate::kv) fn keep(
+        &mut self,
+        number: u64,
+        mark: RepeatCheck,
+        done: &Done,
+        part: u64,
+    ) -> Result<usize, Refusal> {
         assert!(number >= self.low, "run-writes-once: number {number} runs, and all below {} are settled", self.low);
         if !self.has_space(number, mark, done) {
             return Err(Refusal::Busy);
@@ -215,7 +221,7 @@ impl Replies {
     }
 
     /// Loads a cached reply from a snapshot. Returns false if the client cannot have it.
-    pub(in crate::kv) fn load(&mut self, number: u64, mark: Mark, done: Done, part: u64) -> bool {
+    pub(in crate::kv) fn load(&mut self, number: u64, mark: RepeatCheck, done: Done, part: u64) -> bool {
         let is_ascending = self.kept.back().is_none_or(|last| last.number < number);
         let is_in_range = number >= self.low && is_in_span(self.low, number);
         if !is_ascending || !is_in_range {
@@ -248,12 +254,12 @@ impl Kept {
     }
 }
 
-impl Mark {
+impl RepeatCheck {
     /// The time in the mark of a write of version 2.
     pub(in crate::kv) fn valid_until(self) -> Option<LogTime> {
         match self {
-            Mark::Fingerprint(_) => None,
-            Mark::ValidUntil(time) => Some(time),
+            RepeatCheck::Fingerprint(_) => None,
+            RepeatCheck::ValidUntil(time) => Some(time),
         }
     }
 }

@@ -25,7 +25,7 @@ pub use synod_proto::kv::command::{IDLE_EXPIRY_MS, IN_FLIGHT_MAX};
 
 use super::holdings::Holdings;
 use super::records::{Record, Records, change_owner};
-use super::replies::{Mark, Replies, Verdict, fingerprint};
+use super::replies::{RepeatCheck, Replies, Verdict, fingerprint};
 use crate::kv::data::content;
 use crate::kv::data::item::{ItemRef, Position, SessionHead};
 use std::collections::BTreeMap;
@@ -71,7 +71,7 @@ pub struct Admitted<'a> {
     pub(in crate::kv) content: &'a mut u64,
     /// The sums of that table.
     pub(in crate::kv) holdings: &'a mut Holdings,
-    pub(in crate::kv) mark: Mark,
+    pub(in crate::kv) mark: RepeatCheck,
 }
 
 /// The decision about a write.
@@ -216,7 +216,7 @@ impl Sessions {
                 replies: &mut session.replies,
                 content,
                 holdings: &mut self.holdings,
-                mark: Mark::Fingerprint(Some(fingerprint)),
+                mark: RepeatCheck::Fingerprint(Some(fingerprint)),
             }),
             Verdict::Repeat(done) => Admission::Repeat(done),
             Verdict::Reuse(done) => Admission::Reuse(done),
@@ -302,7 +302,7 @@ impl Sessions {
 
     /// Loads a cached reply of session `id`. Returns false if the session cannot have it.
     pub(in crate::kv) fn load_reply(&mut self, id: u128, number: u64, done: Done) -> bool {
-        self.records.load_reply(id, number, Mark::Fingerprint(None), done, &mut self.holdings)
+        self.records.load_reply(id, number, RepeatCheck::Fingerprint(None), done, &mut self.holdings)
     }
 
     pub(in crate::kv) fn load_owner(&mut self, id: u128, owner: UserNumber) {

@@ -235,7 +235,7 @@ pub(in crate::kv) fn content_of(sum: u64, summary: &Summary) -> u64 {
         digest.word(timeline.unix_ms);
         digest.word(timeline.guarded_until.0);
         digest.word(timeline.is_restored.into());
-        digest.word(timeline.floor.0);
+        digest.word(timeline.base_min.0);
     }
 
     digest.value()

@@ -4,7 +4,7 @@
 //! * `restore-raises-revision`: The first stamped entry of a restored cluster raises the revision above all that earlier
 //!   clusters with the same data have reached.
 //! * `effects-need-their-base`: A program's *base* is the last slot that its leader had applied when it ran. Its
-//!   effects apply only if the base is at least the *floor*. The floor rises whenever an entry may have turned out
+//!   effects apply only if the base is at least the *minimum base*. The minimum base rises whenever an entry may have turned out
 //!   differently than the leader of the newest entry expected, so that programs that ran on a wrong prediction are
 //!   rejected.
 //!
@@ -35,7 +35,7 @@ pub struct Timeline {
     /// The state comes from a backup, and its revision is not raised yet.
     pub is_restored: bool,
     /// Effects apply only if their base is at least this slot (`effects-need-their-base`).
-    pub floor: Slot,
+    pub base_min: Slot,
 }
 
 impl Timeline {
@@ -55,7 +55,7 @@ impl Timeline {
     /// restore.
     pub(in crate::kv) fn advance(&mut self, slot: Slot, stamp: Stamp) -> bool {
         if stamp.ballot != self.ballot {
-            self.floor = Slot(slot.0 - 1); // its leader may have expected other entries before it
+            self.base_min = Slot(slot.0 - 1); // its leader may have expected other entries before it
         }
         self.ballot = stamp.ballot;
         if stamp.latest_unix_ms == 0 {
@@ -123,8 +123,8 @@ mod tests {
         let before = *state.timeline();
         apply_noop(&mut state, stamp(4, 9_000, UNIX_MS + 7_000), UNIX_MS);
         apply_noop(&mut state, LogTime(9_000).into(), 0);
-        let floor = Slot(4);
-        assert_eq!((state.log_time().0, *state.timeline()), (2_000, Timeline { floor, ..before }));
+        let base_min = Slot(4);
+        assert_eq!((state.log_time().0, *state.timeline()), (2_000, Timeline { base_min, ..before }));
     }
 
     #[test]

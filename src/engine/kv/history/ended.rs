@@ -4,7 +4,7 @@
 //! `ended-collections-fit-budget`: The kept collections are the newest that fit the budget together. One that exceeds the
 //! budget alone is not kept, and displaces nothing.
 //!
-//! The collections lie one after the other on an endless line of bytes, and those before a *floor* are dropped. So one
+//! The collections lie one after the other on an endless line of bytes, and those before a certain offset are dropped. So one
 //! large collection displaces any number of small ones at once, and their memory is freed in steps.
 //!
 //! Not here: which changes end a collection (`store::update`), and reading one (`reads::collections`).
@@ -36,7 +36,7 @@ pub struct EndedCollections {
     /// The offset of the first collection whose memory is not freed.
     start: u64,
     /// A collection that begins before this offset is dropped.
-    floor: u64,
+    kept_from: u64,
     /// The offset of the next collection.
     end: u64,
     budget_bytes: u64,
@@ -105,7 +105,7 @@ impl EndedCollections {
     /// The last revision that has ended a collection which `undo` cannot restore, because there is no space for it, or
     /// because it had a lease. At least the revision from which this state began.
     pub fn dropped_revision(&self) -> u64 {
-        let last_unfreed = self.by_offset.range(..self.floor).next_back();
+        let last_unfreed = self.by_offset.range(..self.kept_from).next_back();
         self.dropped_revision.max(last_unfreed.map_or(0, |(_, ended)| ended.revision))
     }
 
@@ -116,7 +116,7 @@ impl EndedCollections {
 
     /// Drops all collections, and begins after this revision.
     pub(in crate::kv) fn begin_after(&mut self, revision: u64) {
-        self.floor = self.end;
+        self.kept_from = self.end;
         self.dropped_revision = revision;
     }
 
@@ -145,14 +145,14 @@ impl EndedCollections {
     /// This version of `key`, if it has ended and is kept.
     pub(in crate::kv) fn get(&self, key: &[u8], version: u64) -> Option<&EndedCollection> {
         let digest = key_digest(key);
-        let candidates = self.by_version.range((version, digest, self.floor)..=(version, digest, u64::MAX));
+        let candidates = self.by_version.range((version, digest, self.kept_from)..=(version, digest, u64::MAX));
         candidates.map(|(_, _, offset)| &self.by_offset[offset]).find(|ended| ended.stored.key() == key)
     }
 
     /// Whether dropped collections wait for [`EndedCollections::free_step`].
     #[inline]
     pub(in crate::kv) fn has_unfreed(&self) -> bool {
-        self.start < self.floor
+        self.start < self.kept_from
     }
 
     /// Frees a few dropped collections, and as much more as writes have allocated since the last step of `garbage`.
@@ -166,7 +166,7 @@ impl EndedCollections {
     }
 
     fn raise_floor(&mut self) {
-        self.floor = self.floor.max(self.end.saturating_sub(self.budget_bytes));
+        self.kept_from = self.kept_from.max(self.end.saturating_sub(self.budget_bytes));
     }
 
     /// Frees the oldest collection if it is dropped.

@@ -14,7 +14,7 @@
 //!
 //! # Why the layers rest on the right collection
 //!
-//! Once slot s is applied, its layers are dropped. No program runs while an open one has a base below the floor, so all
+//! Once slot s is applied, its layers are dropped. No program runs while an open one has a base below the minimum base, so all
 //! effects of s applied, and the stored collection is what the later layers rest on. This argument needs leadership:
 //! the entry in s is the leader's own, because a leader steps down, and drops its overlay, when another one fills one
 //! of its open slots.

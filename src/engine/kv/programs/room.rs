@@ -114,7 +114,7 @@ pub(crate) struct EntryRoom<'a> {
 
 /// A program up to the end of its current unit.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::kv) struct Progress {
+pub(in crate::kv) struct ProgramSoFar {
     pub(super) effect_bytes: usize,
     pub(in crate::kv) reply_bytes: usize,
     /// What the program adds to the usage; 0 if the current unit adds nothing.
@@ -131,7 +131,7 @@ pub(in crate::kv) struct Progress {
     pub(super) yields_to_deletes: bool,
 }
 
-impl Progress {
+impl ProgramSoFar {
     /// The allowance that the current unit has by what it does, whatever its commands are.
     fn least_allowance(&self) -> Allowance {
         if !self.yields_to_deletes && self.data_bytes == 0 && (self.removes_data || !self.changes_keys) {
@@ -154,8 +154,8 @@ impl EntryRoom<'_> {
 
     /// Decides whether the current unit may end, that is, whether the leader has space for its effects and its reply.
     /// `Stop::Later` means that it must wait for an entry of its own, or for its turn to use a chain of entries.
-    pub(super) fn check(&self, progress: Progress, limits: &UnitLimits) -> Result<(), Stop> {
-        let Progress { effect_bytes, reply_bytes, data_bytes, .. } = progress;
+    pub(super) fn check(&self, progress: ProgramSoFar, limits: &UnitLimits) -> Result<(), Stop> {
+        let ProgramSoFar { effect_bytes, reply_bytes, data_bytes, .. } = progress;
         let is_logged = self.logs_reply(effect_bytes, reply_bytes, limits);
         let logged_bytes = if is_logged { reply_bytes } else { 0 };
         let needs_own_entry = progress.has_earlier_units && !fits(effect_bytes, reply_bytes, self.entry_bytes);

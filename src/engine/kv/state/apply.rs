@@ -74,11 +74,11 @@ impl State {
         }
     }
 
-    /// Applies an entry that has no effect. Later programs may have expected its changes, so the floor rises and
+    /// Applies an entry that has no effect. Later programs may have expected its changes, so the minimum base rises and
     /// rejects their effects (`effects-need-their-base`).
     fn apply_void(&mut self, slot: Slot) {
         self.advance_slot(slot);
-        self.timeline.floor = slot;
+        self.timeline.base_min = slot;
         self.digest.void();
     }
 
@@ -212,7 +212,7 @@ impl State {
             let writers = self.clients.content().wrapping_add(self.sessions.content());
             self.digest.word(self.store.content().wrapping_add(writers));
             self.digest.word(self.store.revision());
-            self.digest.word(self.timeline.floor.0.wrapping_add(self.timeline.guarded_until.0));
+            self.digest.word(self.timeline.base_min.0.wrapping_add(self.timeline.guarded_until.0));
         }
 
         if !takes_sums || matches!(effect, Applied::Refused(_)) {

@@ -161,7 +161,7 @@ mod tests {
         for log in logs {
             let state = after(&log);
             assert_eq!(state.keys(), 0, "{log:?}");
-            assert_eq!((state.timeline().floor, state.summary().slot), (Slot(5), Slot(5)), "{log:?}");
+            assert_eq!((state.timeline().base_min, state.summary().slot), (Slot(5), Slot(5)), "{log:?}");
         }
     }
 

@@ -70,7 +70,7 @@ impl State {
         }
 
         // With a stamp below log time, the program may have used a key that has expired since.
-        let is_expected = effects.base >= self.timeline.floor && clock.stamp == clock.log_time;
+        let is_expected = effects.base >= self.timeline.base_min && clock.stamp == clock.log_time;
         // The version counts here and below only for stored logs, which must replay to the same digest.
         let is_valid = self.has(Capability::Timeline) && (is_expected || !self.rules.effects_need_their_base);
         let answer = match effects.kept_reply() {
@@ -88,9 +88,9 @@ impl State {
                     Err((applied, _)) => applied,
                 };
                 // These effects are not applied, but later programs of the same leader have seen them. Raising the
-                // floor rejects the effects of those programs too.
+                // minimum base rejects the effects of those programs too.
                 if self.has(Capability::Timeline) && !effects.encoded.as_ref().is_empty() {
-                    self.timeline.floor = at.slot;
+                    self.timeline.base_min = at.slot;
                 }
                 return applied;
             }

@@ -25,15 +25,15 @@ type RunId = u32;
 
 /// A key after its first bytes as a number, which decides most comparisons in a few instructions.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Floor {
+struct LowerBound {
     head: u128,
     key: Key,
 }
 
-impl Ord for Floor {
-    /// A search passes several lower floors for each higher one, so that case is tested first.
+impl Ord for LowerBound {
+    /// A search passes several lower bounds for each higher one, so that case is tested first.
     #[inline]
-    fn cmp(&self, other: &Floor) -> Ordering {
+    fn cmp(&self, other: &LowerBound) -> Ordering {
         if self.head > other.head {
             Ordering::Greater
         } else if self.head < other.head {
@@ -44,8 +44,8 @@ impl Ord for Floor {
     }
 }
 
-impl PartialOrd for Floor {
-    fn partial_cmp(&self, other: &Floor) -> Option<Ordering> {
+impl PartialOrd for LowerBound {
+    fn partial_cmp(&self, other: &LowerBound) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
@@ -60,9 +60,9 @@ fn compare_whole(key: &Key, other: &Key) -> Ordering {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Order {
     /// The runs by a lower bound of their keys. The first bound is the empty key, and only that run may be empty.
-    by_floor: BTreeMap<Floor, RunId>,
+    by_lower_bound: BTreeMap<LowerBound, RunId>,
     runs: Vec<Run>,
-    /// The runs that are not in `by_floor`.
+    /// The runs that are not in `by_lower_bound`.
     unused: Vec<RunId>,
     by_place: Vec<RunId>,
 }
@@ -75,11 +75,11 @@ struct Run {
 }
 
 #[inline]
-fn floor(key: &[u8]) -> Floor {
+fn lower_bound(key: &[u8]) -> LowerBound {
     let mut first = [0; size_of::<u128>()];
     let len = key.len().min(first.len());
     first[..len].copy_from_slice(&key[..len]);
-    Floor { head: u128::from_be_bytes(first), key: key.into() }
+    LowerBound { head: u128::from_be_bytes(first), key: key.into() }
 }
 
 impl Order {
@@ -94,7 +94,7 @@ impl Order {
     /// Like [`Order::push`], for a key that is above all others, and so needs no search.
     pub(super) fn push_highest(&mut self, keys: &impl Keys) {
         let key = self.newest_key(keys);
-        let (_, &id) = self.by_floor.last_key_value().expect("there is a first run");
+        let (_, &id) = self.by_lower_bound.last_key_value().expect("there is a first run");
         let slots = &self.runs[id as usize].slots;
         assert!(slots.last().is_none_or(|last| keys.key_at(last.1) < key), "map-indexes-agree: a key is out of order");
         self.insert(id, slots.len(), key, keys);
@@ -130,7 +130,7 @@ impl Order {
     #[cold]
     fn split(&mut self, id: RunId, newest: usize, keys: &impl Keys) {
         // A snapshot adds at the end. Splitting there leaves full runs behind.
-        let is_appended = newest == RUN_KEYS - 1 && self.by_floor.values().next_back() == Some(&id);
+        let is_appended = newest == RUN_KEYS - 1 && self.by_lower_bound.values().next_back() == Some(&id);
         let at = if is_appended { newest } else { RUN_KEYS / 2 };
         let run = &mut self.runs[id as usize];
         let [below, above] = [at - 1, at].map(|at| keys.key_at(run.slots[at].1));
@@ -150,7 +150,7 @@ impl Order {
             self.by_place[*place as usize] = id;
         }
         self.runs[id as usize] = run;
-        self.by_floor.insert(floor(bound), id);
+        self.by_lower_bound.insert(lower_bound(bound), id);
     }
 
     /// Removes a place, and gives its number to the last one. `keys` must still have both keys.
@@ -186,15 +186,15 @@ impl Order {
         // The run in which a bound lies, and the index at which it divides the run.
         let cut = |bound: Bound<&[u8]>, is_end: bool| {
             let (Included(key) | Excluded(key)) = bound else { return None };
-            let (floor, &id) = self.run_of(key)?;
+            let (lower_bound, &id) = self.run_of(key)?;
             let is_after = matches!(bound, Included(_)) == is_end;
             let found = self.runs[id as usize].find(key, keys);
-            Some((floor, id, found.map_or_else(|at| at, |at| at + usize::from(is_after))))
+            Some((lower_bound, id, found.map_or_else(|at| at, |at| at + usize::from(is_after))))
         };
 
         let cuts = [cut(from, false), cut(to, true)];
-        let [first, last] = cuts.map(|cut| cut.map_or(Unbounded, |(floor, ..)| Included(floor)));
-        let slots = self.by_floor.range((first, last)).flat_map(move |(_, &id)| {
+        let [first, last] = cuts.map(|cut| cut.map_or(Unbounded, |(lower_bound, ..)| Included(lower_bound)));
+        let slots = self.by_lower_bound.range((first, last)).flat_map(move |(_, &id)| {
             let slots = &self.runs[id as usize].slots;
             let [start, end] = cuts.map(|cut| cut.and_then(|(_, run, at)| (run == id).then_some(at)));
             slots.get(start.unwrap_or(0)..end.unwrap_or(slots.len())).unwrap_or_default()
@@ -205,20 +205,20 @@ impl Order {
     /// Frees a part of an order that is no longer used. Returns whether anything is left.
     pub(super) fn discard(&mut self, keys: usize) -> bool {
         (0..keys.div_ceil(GROWTH_KEYS)).all(|_| {
-            self.by_floor.pop_first();
+            self.by_lower_bound.pop_first();
             self.runs.pop().is_some()
         })
     }
 
     #[cfg(test)]
     pub(super) fn run_count(&self) -> usize {
-        self.by_floor.len()
+        self.by_lower_bound.len()
     }
 
     /// The run in which `key` belongs; `None`: no key was ever added.
     #[inline]
-    fn run_of(&self, key: &[u8]) -> Option<(&Floor, &RunId)> {
-        self.by_floor.range(..=floor(key)).next_back()
+    fn run_of(&self, key: &[u8]) -> Option<(&LowerBound, &RunId)> {
+        self.by_lower_bound.range(..=lower_bound(key)).next_back()
     }
 
     /// The slots of a place's run, and its index in them. This reads no other key.
@@ -234,7 +234,7 @@ impl Order {
     /// Merges the small run in which `key` belongs with its neighbours, if they fit.
     #[cold]
     fn merge_around(&mut self, key: &[u8], keys: &impl Keys) {
-        if let Some((next, _)) = self.by_floor.range((Excluded(floor(key)), Unbounded)).next() {
+        if let Some((next, _)) = self.by_lower_bound.range((Excluded(lower_bound(key)), Unbounded)).next() {
             self.merge_with_previous(&next.key.clone(), keys);
         }
         self.merge_with_previous(key, keys);
@@ -242,8 +242,8 @@ impl Order {
 
     /// Appends the run in which `key` belongs to the one before it, if it is empty or both fit into one with space to spare.
     fn merge_with_previous(&mut self, key: &[u8], keys: &impl Keys) {
-        let mut runs = self.by_floor.range(..=floor(key)).rev();
-        let (Some((floor, &id)), Some((_, &previous))) = (runs.next(), runs.next()) else { return };
+        let mut runs = self.by_lower_bound.range(..=lower_bound(key)).rev();
+        let (Some((lower_bound, &id)), Some((_, &previous))) = (runs.next(), runs.next()) else { return };
         let [run, left] = self.runs.get_disjoint_mut([id as usize, previous as usize]).expect("they are two runs");
         if !run.slots.is_empty() && left.slots.len() + run.slots.len() > RUN_KEYS * 3 / 4 {
             return;
@@ -257,7 +257,7 @@ impl Order {
         left.fit_prefix(keys);
 
         self.unused.push(id);
-        self.by_floor.remove(&floor.clone());
+        self.by_lower_bound.remove(&lower_bound.clone());
     }
 }
 

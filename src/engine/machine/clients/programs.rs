@@ -14,7 +14,7 @@
 //!   meanwhile. So nothing undoes it after all its work, and no reply to them waits for its pause.
 //!
 //! A refused program is repeated with the same number, so it still runs once. The client's record is consulted before
-//! the floor, so a repeat gets the cached reply (`repeated_pop_returns_its_element`). Even a program that fails waits
+//! the minimum base, so a repeat gets the cached reply (`repeated_pop_returns_its_element`). Even a program that fails waits
 //! for its entry (`failure_on_an_open_write_is_not_reported`).
 //!
 //! `WATCH` records a revision. The leader runs the transaction only after it has applied that revision. It checks the
@@ -217,7 +217,7 @@ impl Programs {
         // The effects of the first open program are known not to apply (`effects-need-their-base`), so the overlay is
         // wrong. Wait until all open programs are applied (`programs-make-progress`).
         if let (Some(first), Some(last)) = (self.open.front(), self.open.back())
-            && first.base < state.timeline().floor
+            && first.base < state.timeline().base_min
         {
             return self.wait_for(last.slot);
         }

@@ -31,7 +31,7 @@ use crate::kv::{KeyChange, KeyChanges, Range, RangeContent, Recorded, State};
 use crate::memory_shares::Share;
 use contact::Contact;
 use listing::{Listed, Source, known_after};
-use progress::Progress;
+use progress::ReportSchedule;
 use ranges::Ranges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeInclusive};
@@ -75,7 +75,7 @@ pub(super) struct Watches {
     /// Watches that know more than this node, by the revision that they know.
     ahead: BTreeSet<(u64, RequestId)>,
     check_ahead_at: Time,
-    progress: Progress,
+    progress: ReportSchedule,
     contact: Contact,
     /// Memory of all watches.
     bytes: usize,
@@ -142,7 +142,7 @@ impl Watches {
             behind: BTreeSet::new(),
             ahead: BTreeSet::new(),
             check_ahead_at: Time::ZERO,
-            progress: Progress::default(),
+            progress: ReportSchedule::default(),
             contact: Contact::new(election_timeout),
             bytes: 0,
             page_bytes,
@@ -192,7 +192,7 @@ impl Watches {
         self.end(id);
         if self.watches.is_empty() {
             self.reported = state.revision();
-            self.progress = Progress::begin(now, self.reported);
+            self.progress = ReportSchedule::begin(now, self.reported);
         }
 
         self.bytes += bytes;

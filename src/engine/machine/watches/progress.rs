@@ -20,7 +20,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// The schedule of all progress reports.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct ReportSchedule {
     due: BTreeSet<(Time, RequestId)>,
     /// Reports that could not be sent. Early rounds leave them alone.
     postponed: BTreeSet<(Time, RequestId)>,
@@ -32,10 +32,10 @@ pub(super) struct Progress {
     needs_round: bool,
 }
 
-impl Progress {
+impl ReportSchedule {
     /// Starts over for the first watch of a node.
-    pub(super) fn begin(now: Time, revision: u64) -> Progress {
-        Progress { round_at: now, round_revision: revision, ..Progress::default() }
+    pub(super) fn begin(now: Time, revision: u64) -> ReportSchedule {
+        ReportSchedule { round_at: now, round_revision: revision, ..ReportSchedule::default() }
     }
 
     /// Schedules the next report to a watch, and returns its time.

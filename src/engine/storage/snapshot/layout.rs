@@ -92,7 +92,7 @@ impl Header {
                 out.u64(timeline.unix_ms);
                 timeline.guarded_until.put(out);
                 out.flag(timeline.is_restored);
-                timeline.floor.put(out);
+                timeline.base_min.put(out);
                 out.u64(self.taken_unix_ms);
             }
         })
@@ -150,7 +150,7 @@ impl Header {
                 unix_ms: from.count("unix time")?,
                 guarded_until: LogTime::take(&mut from, "guarded until")?,
                 is_restored: from.flag("restored")?,
-                floor: Slot::take(&mut from, "floor")?,
+                base_min: Slot::take(&mut from, "base_min")?,
             };
             taken_unix_ms = from.count("taken")?;
         }

@@ -26,13 +26,13 @@ pub(super) struct Ahead<Fs: Files> {
     segment_bytes: u32,
     /// Maximum number of bytes that one turn writes.
     pub(super) slice_bytes: u32,
-    progress: Progress<Fs::File>,
+    progress: Preparation<Fs::File>,
     /// Whether the warning about the full disk was logged. It is logged once.
     is_full_logged: bool,
 }
 
 #[derive(Debug)]
-enum Progress<F> {
+enum Preparation<F> {
     Idle,
     Creating(NewSegment<F>),
     /// The disk was full. The next attempt follows after this number of turns.
@@ -49,7 +49,7 @@ impl<Fs: Files> Ahead<Fs> {
             format: identity.format,
             segment_bytes,
             slice_bytes,
-            progress: Progress::Idle,
+            progress: Preparation::Idle,
             is_full_logged: false,
         }
     }
@@ -80,26 +80,26 @@ impl<Fs: Files> Ahead<Fs> {
     /// Bytes of the segment that is being created; at most its size.
     pub(super) fn written(&self) -> u64 {
         match &self.progress {
-            Progress::Creating(segment) => segment.written().into(),
-            Progress::Idle | Progress::NoSpace { .. } => 0,
+            Preparation::Creating(segment) => segment.written().into(),
+            Preparation::Idle | Preparation::NoSpace { .. } => 0,
         }
     }
 
     /// A turn has passed.
     pub(super) fn note_turn(&mut self) {
-        if let Progress::NoSpace { turns } = &mut self.progress {
+        if let Preparation::NoSpace { turns } = &mut self.progress {
             *turns = turns.saturating_sub(1);
         }
     }
 
     /// Whether the last attempt found a full disk, and the next one must wait.
     pub(super) fn is_paused(&self) -> bool {
-        matches!(self.progress, Progress::NoSpace { turns: 1.. })
+        matches!(self.progress, Preparation::NoSpace { turns: 1.. })
     }
 
     /// Whether the last attempt found a full disk.
     pub(super) fn is_refused(&self) -> bool {
-        matches!(self.progress, Progress::NoSpace { .. })
+        matches!(self.progress, Preparation::NoSpace { .. })
     }
 
     /// Writes at most `bytes_max` of segment `number`. Returns its size once it is ready, and `None` also if the disk
@@ -119,14 +119,14 @@ impl<Fs: Files> Ahead<Fs> {
                 if !std::mem::replace(&mut self.is_full_logged, true) {
                     log::warn!("no space for another log segment, {left} bytes are left in this one: {failure}");
                 }
-                if matches!(self.progress, Progress::Creating(_)) {
+                if matches!(self.progress, Preparation::Creating(_)) {
                     NewSegment::<Fs::File>::abandon(&self.files, number);
                 }
-                self.progress = Progress::NoSpace { turns };
+                self.progress = Preparation::NoSpace { turns };
                 Ok(None)
             }
             Err(failure) if failure.is_missing() => {
-                self.progress = Progress::Idle; // the next attempt begins again
+                self.progress = Preparation::Idle; // the next attempt begins again
                 Ok(None)
             }
             advanced => advanced,
@@ -134,7 +134,7 @@ impl<Fs: Files> Ahead<Fs> {
     }
 
     fn try_advance(&mut self, number: u32, bytes_max: u32, spares: &mut Spares) -> Result<Option<u32>, Failure> {
-        if !matches!(self.progress, Progress::Creating(_)) {
+        if !matches!(self.progress, Preparation::Creating(_)) {
             if !spares.is_any() && !self.disk_has_space()? {
                 let source = std::io::ErrorKind::StorageFull.into();
                 return Err(Failure::new("preallocate", self.files.path(&segment_name(number)), source));
@@ -144,10 +144,10 @@ impl<Fs: Files> Ahead<Fs> {
             let header =
                 SegmentHeader { format: self.format, segment: number, size: self.segment_bytes, log_id: self.log_id };
             let segment = NewSegment::begin(&self.files, header, spare)?;
-            self.progress = Progress::Creating(segment);
+            self.progress = Preparation::Creating(segment);
         }
 
-        let Progress::Creating(segment) = &mut self.progress else {
+        let Preparation::Creating(segment) = &mut self.progress else {
             return Ok(None);
         };
         if !segment.advance(&self.files, bytes_max)? {
@@ -155,7 +155,7 @@ impl<Fs: Files> Ahead<Fs> {
         }
 
         let size = segment.size();
-        self.progress = Progress::Idle;
+        self.progress = Preparation::Idle;
         self.is_full_logged = false;
         Ok(Some(size))
     }

@@ -62,7 +62,7 @@ fn met(node: u16) -> Record {
 }
 
 fn ballot_in(config: u64) -> Ballot {
-    Ballot { round: Ballot::floor(config).round + 1, node: NodeId(1) }
+    Ballot { round: Ballot::below_config(config).round + 1, node: NodeId(1) }
 }
 
 fn promise(config: u64) -> Record {

@@ -390,7 +390,7 @@ fn a_client_that_makes_a_backup_is_offered_a_snapshot_behind_its_slot_and_handed
     let disk = SimDisk::new(8);
     let (mut turn, mut env) = begin(&disk).unwrap();
     Writer::default().work(&mut turn, &mut env, 3).unwrap();
-    let floor = turn.machine().state().applied();
+    let slot_min = turn.machine().state().applied();
     env.lines.clear();
     let mut ask = |transfer| {
         env.requests.push(TurnInput::Transfer { from: Remote::Client(5), transfer });
@@ -403,19 +403,19 @@ fn a_client_that_makes_a_backup_is_offered_a_snapshot_behind_its_slot_and_handed
         told
     };
     let nothing: [String; 0] = [];
-    assert_eq!(ask(Transfer::Inquiry { slot: Slot(floor.0 + 1) }), nothing, "it has not applied that");
+    assert_eq!(ask(Transfer::Inquiry { slot: Slot(slot_min.0 + 1) }), nothing, "it has not applied that");
     assert!(snapshots(&disk).is_empty(), "and takes none for it");
-    assert_eq!(ask(Transfer::Inquiry { slot: floor }), nothing, "there is none yet, so one is taken");
-    let bytes = disk.contents(&snapshot_name(floor)).expect("it was taken").len();
-    let offer = format!("hand 5 SNAPSHOT_OFFER slot={floor} bytes={bytes}");
-    assert_eq!(ask(Transfer::Inquiry { slot: floor }), [offer.as_str()]);
+    assert_eq!(ask(Transfer::Inquiry { slot: slot_min }), nothing, "there is none yet, so one is taken");
+    let bytes = disk.contents(&snapshot_name(slot_min)).expect("it was taken").len();
+    let offer = format!("hand 5 SNAPSHOT_OFFER slot={slot_min} bytes={bytes}");
+    assert_eq!(ask(Transfer::Inquiry { slot: slot_min }), [offer.as_str()]);
     assert_eq!(
         ask(Transfer::Ask { slot: Slot(1), offset: 0, length: 100 }),
         [offer.as_str()],
         "of a snapshot that is not kept, a later one"
     );
-    let piece = format!("hand 5 SNAPSHOT_CHUNK slot={floor} offset=7 length=100");
-    assert_eq!(ask(Transfer::Ask { slot: floor, offset: 7, length: 100 }), [piece]);
+    let piece = format!("hand 5 SNAPSHOT_CHUNK slot={slot_min} offset=7 length=100");
+    assert_eq!(ask(Transfer::Ask { slot: slot_min, offset: 7, length: 100 }), [piece]);
 }
 
 #[test]

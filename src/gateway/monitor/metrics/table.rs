@@ -148,7 +148,7 @@ pub(super) const METRICS: &[Metric] = &[
     Scraped("synod_voters", |now| now.status.voters.len() as u64, "Voters in the current configuration."),
     Scraped("synod_learners", |now| now.status.learners.len() as u64,
         "Non-voting members in the current configuration, including read replicas."),
-    Scraped("synod_ballot_round", |now| now.status.ballot.round - Ballot::floor(now.status.ballot.config()).round,
+    Scraped("synod_ballot_round", |now| now.status.ballot.round - Ballot::below_config(now.status.ballot.config()).round,
         "Round of the ballot at which the node leads or follows. It restarts in each configuration."),
     Scraped("synod_chosen_slot", |now| now.status.chosen.0, "Last slot of the prefix that the node knows as chosen."),
     Scraped("synod_applied_slot", |now| now.status.applied.0, "Last slot that is applied to the store."),

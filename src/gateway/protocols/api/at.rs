@@ -1,7 +1,7 @@
 //! The parameters `at` and `after`, which take a revision or a time. A time costs one more read, which finds its revision.
 
 use super::arguments::Arguments;
-use super::call::{Freshness, Progress};
+use super::call::{CallStep, Freshness};
 use super::response::ApiError;
 use synod_proto::kv::{Done, Point, Query};
 
@@ -20,9 +20,9 @@ impl At {
     }
 
     /// The read that must come first, if the point is a time.
-    pub(super) fn lookup(self, freshness: Freshness) -> Option<Progress> {
+    pub(super) fn lookup(self, freshness: Freshness) -> Option<CallStep> {
         let Some(Point::Time(moment)) = self.0 else { return None };
-        Some(Progress::read(Query::RevisionAt(moment), freshness))
+        Some(CallStep::read(Query::RevisionAt(moment), freshness))
     }
 
     /// Takes the answer to [`At::lookup`]. Returns false if `done` answers another read.

@@ -19,10 +19,10 @@ pub(super) const WORK_TIME_MAX: Duration = Duration::from_secs(30);
 /// One request, from its arguments to its response. Under an idempotency key, at most one of its operations is a write.
 pub(super) trait Call: Debug + Send {
     /// The body has arrived.
-    fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError>;
+    fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError>;
 
     /// The last operation was carried out.
-    fn on_served(&mut self, served: Served, _now: Time) -> Result<Progress, ApiError> {
+    fn on_served(&mut self, served: Served, _now: Time) -> Result<CallStep, ApiError> {
         match served {
             Served::Done(done) | Served::StaleDone { done, .. } => self.on_done(done),
             Served::Compacted { after } => Err(ApiError::too_old(after)),
@@ -31,12 +31,12 @@ pub(super) trait Call: Debug + Send {
     }
 
     /// Continues a call that needs only the store's answer to its last operation.
-    fn on_done(&mut self, _: Done) -> Result<Progress, ApiError> {
+    fn on_done(&mut self, _: Done) -> Result<CallStep, ApiError> {
         Err(ApiError::unexpected())
     }
 
     /// The last operation certainly had no effect.
-    fn on_refused(&mut self, code: Code, detail: String) -> Result<Progress, ApiError> {
+    fn on_refused(&mut self, code: Code, detail: String) -> Result<CallStep, ApiError> {
         Err(ApiError::of_code(code, detail))
     }
 
@@ -45,8 +45,8 @@ pub(super) trait Call: Debug + Send {
         ApiError::of_code(code, String::new())
     }
 
-    /// A [`Progress::AwaitRemoval`] has ended. `None`: its time is up, or its watch may have missed the removal.
-    fn on_wake(&mut self, _removal: Option<&KeyChange>, _now: Time) -> Result<Progress, ApiError> {
+    /// A [`CallStep::AwaitRemoval`] has ended. `None`: its time is up, or its watch may have missed the removal.
+    fn on_wake(&mut self, _removal: Option<&KeyChange>, _now: Time) -> Result<CallStep, ApiError> {
         Err(ApiError::unexpected())
     }
 }
@@ -64,7 +64,7 @@ pub(super) struct Facts<'a, 'b> {
 
 /// The next step of a call.
 #[derive(Debug)]
-pub(super) enum Progress {
+pub(super) enum CallStep {
     Ask(RequestOp),
     Respond(Response),
     /// Nothing is to be done until the key is removed after this revision, or until this time.
@@ -95,16 +95,16 @@ impl Freshness {
     }
 }
 
-impl Progress {
-    pub(super) fn read(query: Query, freshness: Freshness) -> Progress {
-        Progress::Ask(match freshness {
+impl CallStep {
+    pub(super) fn read(query: Query, freshness: Freshness) -> CallStep {
+        CallStep::Ask(match freshness {
             Freshness::Linearizable => RequestOp::Query(query),
             Freshness::AtLeast(at_least) => RequestOp::QueryStale { query, at_least },
         })
     }
 
-    pub(super) fn txn(txn: Txn) -> Progress {
-        Progress::Ask(RequestOp::Write(Op::Txn(Box::new(txn))))
+    pub(super) fn txn(txn: Txn) -> CallStep {
+        CallStep::Ask(RequestOp::Write(Op::Txn(Box::new(txn))))
     }
 }
 

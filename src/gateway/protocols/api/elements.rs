@@ -6,7 +6,7 @@
 
 use super::arguments::Arguments;
 use super::at::At;
-use super::call::{Call, Facts, Freshness, Progress, page_of};
+use super::call::{Call, CallStep, Facts, Freshness, page_of};
 use super::json::Object;
 use super::list::limit_of;
 use super::response::{ApiError, Response};
@@ -45,11 +45,11 @@ pub(super) fn elements(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiEr
 }
 
 impl Call for Elements {
-    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         Ok(self.at.lookup(Freshness::Linearizable).unwrap_or_else(|| self.read_first()))
     }
 
-    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+    fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
         // If the client has asked for the elements at a time, the first read only finds the revision of that time.
         if self.at.receive(&done) {
             return Ok(self.read_first());
@@ -93,7 +93,7 @@ impl Call for Elements {
 
         let length = shown.end - shown.start;
         let next = self.start + elements.len() as u64;
-        Ok(Progress::Respond(Response::json(|object| {
+        Ok(CallStep::Respond(Response::json(|object| {
             object.value("type", kind.name());
             object.value("version", &page.version);
             object.value("length", &length);
@@ -107,14 +107,14 @@ impl Call for Elements {
 
 impl Elements {
     /// Reads the current elements, or else what the key was at the revision of `at`.
-    fn read_first(&mut self) -> Progress {
+    fn read_first(&mut self) -> CallStep {
         let Some(revision) = self.at.revision() else { return self.read(0, self.start) };
         let key = synod_proto::kv::Range::of_key(self.key.clone()).with_details();
-        Progress::read(Query::Range(key).at(revision), Freshness::Linearizable)
+        CallStep::read(Query::Range(key).at(revision), Freshness::Linearizable)
     }
 
     /// Continues with the version that the key had at the revision of `at`.
-    fn on_old_key(&mut self, done: Done) -> Result<Progress, ApiError> {
+    fn on_old_key(&mut self, done: Done) -> Result<CallStep, ApiError> {
         let entry = page_of(done.answer)?.entries.pop().ok_or_else(|| ApiError::not_found().at(done.revision))?;
         let (_, entry) = entry.split_details().ok_or_else(ApiError::unexpected)?;
         if let TypedValue::String(_) = entry.typed_value() {
@@ -134,9 +134,9 @@ impl Elements {
         }
     }
 
-    fn read(&mut self, version: u64, rank: u64) -> Progress {
+    fn read(&mut self, version: u64, rank: u64) -> CallStep {
         self.rank = rank;
-        Progress::Ask(RequestOp::Elements { key: self.key.clone(), version, rank })
+        CallStep::Ask(RequestOp::Elements { key: self.key.clone(), version, rank })
     }
 
     /// Narrows the binary search for the end of a stream's entries by what `page` shows. Returns the rank to read next,

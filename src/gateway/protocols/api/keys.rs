@@ -2,7 +2,7 @@
 
 use super::arguments::{Arguments, decimal};
 use super::at::At;
-use super::call::{Call, Facts, Freshness, Progress, action_of, page_of};
+use super::call::{Call, CallStep, Facts, Freshness, action_of, page_of};
 use super::json::Object;
 use super::response::{ApiError, Response};
 use super::txn::Expiry;
@@ -160,22 +160,22 @@ pub(super) fn get(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> 
 }
 
 impl Get {
-    fn read(&self) -> Progress {
+    fn read(&self) -> CallStep {
         let query = if self.is_raw {
             Query::Keys(vec![self.key.clone()])
         } else {
             Query::Range(Range::of_key(self.key.clone()).with_details())
         };
-        Progress::read(query.at(self.at.revision()), self.freshness)
+        CallStep::read(query.at(self.at.revision()), self.freshness)
     }
 }
 
 impl Call for Get {
-    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         Ok(self.at.lookup(self.freshness).unwrap_or_else(|| self.read()))
     }
 
-    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+    fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
         // If the client has asked for the value at a time, the first read only finds the revision of that time.
         if self.at.receive(&done) {
             return Ok(self.read());
@@ -198,7 +198,7 @@ impl Call for Get {
                 object.value("revision", &done.revision);
             })
         };
-        Ok(Progress::Respond(response.with_version(version)))
+        Ok(CallStep::Respond(response.with_version(version)))
     }
 }
 
@@ -259,7 +259,7 @@ fn write(arguments: &Arguments<'_>, expiry: Option<Expiry>) -> Result<Box<dyn Ca
 impl Write {
     /// Sends the write: as a plain put or delete where that is enough, and otherwise as a transaction. A write without
     /// an `expiry` is a DELETE.
-    fn send(&mut self) -> Progress {
+    fn send(&mut self) -> CallStep {
         let key = std::mem::take(&mut self.key);
         let conditions = std::mem::take(&mut self.conditions);
         let value = std::mem::take(&mut self.value);
@@ -275,24 +275,24 @@ impl Write {
                     Some(expiry) => expiry.put(key, value),
                     None => Action::Del { key },
                 };
-                return Progress::txn(Txn { conditions, ..Txn::of(action) });
+                return CallStep::txn(Txn { conditions, ..Txn::of(action) });
             }
         };
-        Progress::Ask(RequestOp::Write(op))
+        CallStep::Ask(RequestOp::Write(op))
     }
 }
 
 impl Call for Write {
-    fn begin(&mut self, value: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, value: Bytes, _: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         self.value = value;
         if self.choices.is_none() {
             return Ok(self.send());
         }
         let range = Range { content: RangeContent::Keys, ..Range::of_key(self.key.clone()) };
-        Ok(Progress::read(Query::Range(range), Freshness::Linearizable))
+        Ok(CallStep::read(Query::Range(range), Freshness::Linearizable))
     }
 
-    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+    fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
         // With several versions in `If-Match`, this is the answer to the read of the current version, and the write
         // follows.
         if let Some(choices) = self.choices.take() {
@@ -319,7 +319,7 @@ impl Call for Write {
             object.optional("version", version);
             object.value("revision", &revision);
         });
-        Ok(Progress::Respond(match version {
+        Ok(CallStep::Respond(match version {
             Some(version) => response.with_version(version),
             None => response,
         }))

@@ -1,7 +1,7 @@
 //! Leases: grant, keep-alive, revoke, and the two reads.
 
 use super::arguments::Arguments;
-use super::call::{Call, Facts, Freshness, Progress, action_of, page_of};
+use super::call::{Call, CallStep, Facts, Freshness, action_of, page_of};
 use super::idempotency::Idempotency;
 use super::json::{self, Object, bytes_field};
 use super::list::limit_of;
@@ -61,13 +61,13 @@ fn new_lease(body: &[u8], facts: &mut Facts<'_, '_>) -> Result<Action, ApiError>
 }
 
 impl Call for Change {
-    fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         let action = self.action.take().map_or_else(|| new_lease(&body, facts), Ok)?;
         self.action = Some(action.clone());
-        Ok(Progress::txn(Txn::of(action)))
+        Ok(CallStep::txn(Txn::of(action)))
     }
 
-    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+    fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
         let revision = done.revision;
         let (lease, name, number) = match (&self.action, action_of(done)?) {
             (Some(Action::Grant { lease, ttl_ms }), _) => (lease, "ttl_ms", *ttl_ms),
@@ -81,7 +81,7 @@ impl Call for Change {
             object.value(name, &number);
             object.value("revision", &revision);
         });
-        Ok(Progress::Respond(match self.action {
+        Ok(CallStep::Respond(match self.action {
             Some(Action::Grant { .. }) => response.created(),
             _ => response,
         }))
@@ -111,17 +111,17 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
 }
 
 impl Call for List {
-    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         let query = LeaseQuery::Range(self.0.clone());
-        Ok(Progress::read(query.into(), Freshness::Linearizable))
+        Ok(CallStep::read(query.into(), Freshness::Linearizable))
     }
 
-    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+    fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
         let mut page = page_of(done.answer)?;
         if page.entries.len() == self.0.limit as usize {
             page.next = page.entries.pop().map(|entry| entry.key);
         }
-        Ok(Progress::Respond(Response::json(|object| {
+        Ok(CallStep::Respond(Response::json(|object| {
             let leases = page.entries.iter().filter_map(LeaseInfo::of_entry);
             object.array("leases", leases, |object, lease| write_lease(object, &lease));
             write_end(object, page.next, done.revision);
@@ -143,12 +143,12 @@ pub(super) fn show(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
 }
 
 impl Call for Show {
-    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         let query = LeaseQuery::Range(Range::of_key(self.id.clone()));
-        Ok(Progress::read(query.into(), Freshness::Linearizable))
+        Ok(CallStep::read(query.into(), Freshness::Linearizable))
     }
 
-    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+    fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
         let page = page_of(done.answer)?;
         // The first read finds the lease, and a second one lists its keys.
         let Some((lease, revision)) = &self.found else {
@@ -159,10 +159,10 @@ impl Call for Show {
             let lease = self.id.clone();
             let start = self.start.clone();
             let query = LeaseQuery::Keys { lease, start };
-            return Ok(Progress::read(query.into(), Freshness::AtLeast(done.slot)));
+            return Ok(CallStep::read(query.into(), Freshness::AtLeast(done.slot)));
         };
 
-        Ok(Progress::Respond(Response::json(|object| {
+        Ok(CallStep::Respond(Response::json(|object| {
             write_lease(object, lease);
             object.array("keys", &page.entries, |object, entry| object.bytes("key", &entry.key));
             write_end(object, page.next, *revision);

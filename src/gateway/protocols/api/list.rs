@@ -8,7 +8,7 @@
 
 use super::arguments::Arguments;
 use super::at::At;
-use super::call::{Call, Facts, Freshness, Progress, page_of};
+use super::call::{Call, CallStep, Facts, Freshness, page_of};
 use super::keys::Item;
 use super::response::{ApiError, Response};
 use super::search::Search;
@@ -107,11 +107,11 @@ pub(super) fn list(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError>
 }
 
 impl Call for List {
-    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         Ok(self.at.lookup(self.freshness).unwrap_or_else(|| self.read()))
     }
 
-    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+    fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
         // If the client has asked for the keys at a time, the first read only finds the revision of that time.
         if self.at.receive(&done) {
             return Ok(self.read());
@@ -133,7 +133,7 @@ impl Call for List {
                 self.range.start = next;
                 Ok(self.read())
             }
-            next => Ok(Progress::Respond(self.response(next, revision))),
+            next => Ok(CallStep::Respond(self.response(next, revision))),
         }
     }
 }
@@ -148,7 +148,7 @@ impl List {
     }
 
     /// Starts the next read. It asks for one extra key, which shows whether and where the range continues.
-    fn read(&mut self) -> Progress {
+    fn read(&mut self) -> CallStep {
         self.reads += 1;
         let limit = if self.is_counting() {
             0
@@ -161,7 +161,7 @@ impl List {
         };
         self.range.limit = limit as u32;
 
-        Progress::read(Query::Range(self.range.clone()).at(self.at.revision()), self.freshness)
+        CallStep::read(Query::Range(self.range.clone()).at(self.at.revision()), self.freshness)
     }
 
     /// Adds what a read has returned. Returns where the range continues.

@@ -4,7 +4,7 @@
 //! requests: a repeat at any node finds the same place. Once the lease is revoked, no delayed request can take the lock.
 
 use super::arguments::Arguments;
-use super::call::{Call, Facts, Progress, WORK_TIME_MAX};
+use super::call::{Call, CallStep, Facts, WORK_TIME_MAX};
 use super::idempotency::hash;
 use super::json::{self, bytes_field};
 use super::response::{ApiError, Response};
@@ -98,7 +98,7 @@ pub(super) fn parse(key: &[u8], body: &[u8]) -> Result<Wanted, ApiError> {
 }
 
 impl Call for Acquire {
-    fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         self.wanted = parse(&self.key, &body)?;
         facts.name = None; // the lease identifies a retry, so no idempotency key is needed
         self.until = facts.context.now + self.wanted.wait;
@@ -107,10 +107,10 @@ impl Call for Acquire {
         let stored = stored.map(|(key, value)| (key, value.collection().is_none().then(|| value.created())));
         self.shortlist = Shortlist::of(&queue, self.claim_id(), stored);
         let actions = [Action::keep_alive(self.wanted.lease.clone()), Action::get(self.key.clone())];
-        Ok(Progress::txn(Txn::default().then(actions)))
+        Ok(CallStep::txn(Txn::default().then(actions)))
     }
 
-    fn on_served(&mut self, served: Served, now: Time) -> Result<Progress, ApiError> {
+    fn on_served(&mut self, served: Served, now: Time) -> Result<CallStep, ApiError> {
         let Served::Done(done) = &served else {
             return Err(ApiError::unexpected());
         };
@@ -138,7 +138,7 @@ impl Call for Acquire {
 
     /// A user who may not use the queue competes for the lock without queueing. Any other failure ends the request,
     /// because another node may do better.
-    fn on_refused(&mut self, code: Code, detail: String) -> Result<Progress, ApiError> {
+    fn on_refused(&mut self, code: Code, detail: String) -> Result<CallStep, ApiError> {
         let end = End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: String::new(), reason: None });
         if let Some(claim) = &mut self.claim
             && code == Code::Forbidden
@@ -154,7 +154,7 @@ impl Call for Acquire {
         ApiError::unknown(code, "the lease may have the lock; repeat the request, or revoke the lease")
     }
 
-    fn on_wake(&mut self, removal: Option<&KeyChange>, now: Time) -> Result<Progress, ApiError> {
+    fn on_wake(&mut self, removal: Option<&KeyChange>, now: Time) -> Result<CallStep, ApiError> {
         let claim = self.claim.as_mut().ok_or_else(ApiError::unexpected)?;
         match removal {
             Some(removal) => claim.on_change(removal),
@@ -171,7 +171,7 @@ impl Acquire {
 
     /// Handles the answers to the first transaction, which has renewed the lease and read the lock. Responds at once if
     /// this lease holds the lock already, and otherwise begins to claim it.
-    fn on_renewed(&mut self, answers: &[ActionAnswer], now: Time) -> Result<Progress, ApiError> {
+    fn on_renewed(&mut self, answers: &[ActionAnswer], now: Time) -> Result<CallStep, ApiError> {
         let [ActionAnswer::Number(ttl_ms), lock] = answers else {
             return Err(ApiError::unexpected());
         };
@@ -197,7 +197,7 @@ impl Acquire {
 
     /// Takes the next step of the claim: responds with the lock, sends a request, or waits for the removal of a key.
     /// When the client's time to wait is over, it responds without the lock.
-    fn next(&mut self, now: Time) -> Result<Progress, ApiError> {
+    fn next(&mut self, now: Time) -> Result<CallStep, ApiError> {
         let claim = self.claim.as_mut().ok_or_else(ApiError::unexpected)?;
         self.sent = now;
 
@@ -206,13 +206,13 @@ impl Acquire {
             Step::Run(_) if now > self.until + WORK_TIME_MAX => {
                 return Err(ApiError::of_code(Code::Busy, "the queue of the lock could not be read in time".into()));
             }
-            Step::Run(op) => Progress::Ask(op),
+            Step::Run(op) => CallStep::Ask(op),
             Step::Wait { .. } if now >= self.until => {
                 let leave = if self.wanted.leaves { claim.leave() } else { None };
                 self.is_leaving = leave.is_some();
-                leave.map_or_else(|| self.respond(None), Progress::Ask)
+                leave.map_or_else(|| self.respond(None), CallStep::Ask)
             }
-            Step::Wait { after, until } => Progress::AwaitRemoval {
+            Step::Wait { after, until } => CallStep::AwaitRemoval {
                 key: claim.watched().clone(),
                 after: after.unwrap_or(self.revision),
                 until: until.min(self.until),
@@ -221,8 +221,8 @@ impl Acquire {
     }
 
     /// `held`: the token, and the value of the lock's key.
-    fn respond(&self, held: Option<(u64, &Bytes)>) -> Progress {
-        Progress::Respond(Response::json(|object| {
+    fn respond(&self, held: Option<(u64, &Bytes)>) -> CallStep {
+        CallStep::Respond(Response::json(|object| {
             object.value("held", &held.is_some());
             if let Some((token, owner)) = held {
                 object.value("token", &token);

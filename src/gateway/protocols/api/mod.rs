@@ -60,7 +60,7 @@ use crate::reply_size::expected_bytes;
 use crate::session::{ProtocolSession, Step};
 use crate::shared::Shared;
 use bytes::{Buf, Bytes};
-use call::{Call, Facts, Progress};
+use call::{Call, CallStep, Facts};
 use idempotency::Idempotency;
 use request::Head;
 use response::{ApiError, Delivery, Response};
@@ -489,7 +489,7 @@ impl ApiSession {
 
         self.local_client.set_cluster(cluster);
         self.reply_bytes = match &progress {
-            Ok(Progress::Ask(op)) => expected_bytes(op, Some(node.machine.state())),
+            Ok(CallStep::Ask(op)) => expected_bytes(op, Some(node.machine.state())),
             _ => 0,
         };
 
@@ -498,37 +498,37 @@ impl ApiSession {
     }
 
     /// Does what a call asks for.
-    fn advance(&mut self, context: &mut Context<'_>, mut running: Running, progress: Result<Progress, ApiError>) {
+    fn advance(&mut self, context: &mut Context<'_>, mut running: Running, progress: Result<CallStep, ApiError>) {
         match progress {
-            Ok(Progress::Ask(op)) => {
+            Ok(CallStep::Ask(op)) => {
                 audit::deletion(context, &op);
                 running.is_write = op.has_effect();
                 let limit = running.name.map_or(Duration::MAX, |_| idempotency::TIMEOUT_MAX);
                 self.phase = Phase::Running(running);
                 self.run(context, op, limit);
             }
-            Ok(Progress::AwaitRemoval { key, after, until }) => {
+            Ok(CallStep::AwaitRemoval { key, after, until }) => {
                 self.phase = Phase::Waiting(running);
                 self.until = until;
                 self.waited = Duration::ZERO;
                 let range = Range { content: RangeContent::Keys, ..Range::of_key(key) };
                 context.admit(WAIT_ID, Request::without_session(RequestOp::Watch { range, after }), Cost::SMALL);
             }
-            Ok(Progress::Watch { range, after }) => {
+            Ok(CallStep::Watch { range, after }) => {
                 self.phase = Phase::Watching(Stream::new(range, after, self.delivery));
                 self.until = context.now + context.shared.config.request_timeout;
                 self.continue_stream(context);
             }
             // JSON escaping may have made the response larger than the memory that was reserved. Only a read is refused
             // for that, because a write must get its answer.
-            Ok(Progress::Respond(response))
+            Ok(CallStep::Respond(response))
                 if !running.is_write
                     && response.body_bytes() > SMALL_ANSWER_BYTES
                     && context.shared.budget.pressure() == Pressure::Full =>
             {
                 self.respond(context, ApiError::of_code(Code::Busy, String::new()).into());
             }
-            Ok(Progress::Respond(response)) => self.respond(context, response),
+            Ok(CallStep::Respond(response)) => self.respond(context, response),
             Err(error) => self.respond(context, error.into()),
         }
     }
@@ -607,8 +607,8 @@ impl ApiSession {
         self.resume(context, running, progress);
     }
 
-    fn resume(&mut self, context: &mut Context<'_>, running: Running, progress: Result<Progress, ApiError>) {
-        if let Ok(Progress::Ask(op)) = &progress {
+    fn resume(&mut self, context: &mut Context<'_>, running: Running, progress: Result<CallStep, ApiError>) {
+        if let Ok(CallStep::Ask(op)) = &progress {
             self.reply_bytes = expected_bytes(op, None);
         }
         self.advance(context, running, progress);

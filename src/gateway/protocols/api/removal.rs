@@ -1,7 +1,7 @@
 //! Deletes the keys with a prefix, in as many transactions as `synod del --prefix` takes.
 
 use super::arguments::Arguments;
-use super::call::{Call, Facts, Progress, WORK_TIME_MAX};
+use super::call::{Call, CallStep, Facts, WORK_TIME_MAX};
 use super::response::{ApiError, Response};
 use crate::access::Right;
 use bytes::Bytes;
@@ -34,17 +34,17 @@ pub(super) fn delete(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiErro
 }
 
 impl Call for DeletePrefix {
-    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         // Rights are prefixes, so this covers all keys. Otherwise a refusal could come after some were deleted.
         if let Err(denied) = facts.context.authorize(Right::Write(&self.prefix)) {
             facts.context.log_denial(&format!("HTTP: {denied}"));
             return Err(ApiError::of_code(Code::Forbidden, denied.reason));
         }
         self.until = facts.context.now + WORK_TIME_MAX;
-        self.removal.next_op().map(Progress::Ask).ok_or_else(ApiError::unexpected)
+        self.removal.next_op().map(CallStep::Ask).ok_or_else(ApiError::unexpected)
     }
 
-    fn on_served(&mut self, served: Served, now: Time) -> Result<Progress, ApiError> {
+    fn on_served(&mut self, served: Served, now: Time) -> Result<CallStep, ApiError> {
         let Served::Done(done) = &served else {
             return Err(ApiError::unexpected());
         };
@@ -53,15 +53,15 @@ impl Call for DeletePrefix {
 
         match self.removal.next_op() {
             Some(_) if now >= self.until => Err(self.on_unknown(Code::DeadlinePassed)),
-            Some(op) => Ok(Progress::Ask(op)),
-            None => Ok(Progress::Respond(Response::json(|object| {
+            Some(op) => Ok(CallStep::Ask(op)),
+            None => Ok(CallStep::Respond(Response::json(|object| {
                 object.value("count", &self.removal.removed());
                 object.value("revision", &revision);
             }))),
         }
     }
 
-    fn on_refused(&mut self, code: Code, detail: String) -> Result<Progress, ApiError> {
+    fn on_refused(&mut self, code: Code, detail: String) -> Result<CallStep, ApiError> {
         Err(if self.removal.removed() == 0 {
             ApiError::of_code(code, detail)
         } else {

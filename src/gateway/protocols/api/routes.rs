@@ -2,7 +2,7 @@
 
 use super::arguments::{Arguments, shown};
 use super::body::Body;
-use super::call::{Call, Facts, Progress};
+use super::call::{Call, CallStep, Facts};
 use super::idempotency::PartialName;
 use super::request::{self, Head};
 use super::response::{ApiError, Response};
@@ -194,11 +194,11 @@ enum About {
 }
 
 impl Call for About {
-    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         let shared = &facts.context.shared;
         let user = facts.context.user();
 
-        Ok(Progress::Respond(match self {
+        Ok(CallStep::Respond(match self {
             About::Api => Response::document(OPENAPI),
             About::Node => Response::json(|object| {
                 object.value("node", &shared.config.node.0);

@@ -1,7 +1,7 @@
 //! One page of the [sizes](crate::sizes) of folders and keys.
 
 use super::arguments::Arguments;
-use super::call::{Call, Facts, Progress};
+use super::call::{Call, CallStep, Facts};
 use super::response::{ApiError, Response};
 use crate::sizes::SizesQuery;
 use bytes::Bytes;
@@ -15,9 +15,9 @@ pub(super) fn sizes(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
 }
 
 impl Call for SizesQuery {
-    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, _: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         let page =
             self.answer(facts.context, facts.machine).map_err(|(code, detail)| ApiError::of_code(code, detail))?;
-        Ok(Progress::Respond(Response::document(format!("{page}\n"))))
+        Ok(CallStep::Respond(Response::document(format!("{page}\n"))))
     }
 }

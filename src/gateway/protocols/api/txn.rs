@@ -1,7 +1,7 @@
 //! Transactions in JSON.
 
 use super::arguments::Arguments;
-use super::call::{Call, Facts, Progress};
+use super::call::{Call, CallStep, Facts};
 use super::idempotency::Idempotency;
 use super::json::{self, Bounded, Object, bytes_field};
 use super::response::{ApiError, Response};
@@ -221,21 +221,21 @@ pub(super) fn txn(_: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError> {
 }
 
 impl Call for RunTxn {
-    fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, body: Bytes, facts: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         let txn = parse(&body)?;
         let has_several_actions = txn.then.len() > 1 || txn.otherwise.len() > 1;
         self.writes = has_several_actions.then(|| KeyWrites::of(&txn));
 
         if let Some(Idempotency::Ticket(write)) = facts.name {
             self.ticket = Some(Ticket::after(write, &facts.cluster));
-            return Ok(Progress::Ask(RequestOp::Write(cheapest_op(txn))));
+            return Ok(CallStep::Ask(RequestOp::Write(cheapest_op(txn))));
         }
         // A repeat under a plain key may reach a node of 0.6.0, which expects the cached answer of a transaction.
         self.ticket = facts.name.map(|_| Ticket::first(facts.context.shared.random_id(), &facts.cluster));
-        Ok(Progress::txn(txn))
+        Ok(CallStep::txn(txn))
     }
 
-    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+    fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
         let (held, answers): (bool, &[ActionAnswer]) = match &done.answer {
             Answer::Txn(answer) => (answer.held, &answer.answers),
             Answer::Written { .. } => (true, &[ActionAnswer::Done]),
@@ -252,7 +252,7 @@ impl Call for RunTxn {
                 object.value("revision", &done.revision);
             }),
         };
-        Ok(Progress::Respond(response.with_headers(self.ticket.map(Ticket::header).unwrap_or_default())))
+        Ok(CallStep::Respond(response.with_headers(self.ticket.map(Ticket::header).unwrap_or_default())))
     }
 }
 

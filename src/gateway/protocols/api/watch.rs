@@ -8,7 +8,7 @@
 
 use super::arguments::{Arguments, decimal};
 use super::at::At;
-use super::call::{Call, Facts, Freshness, Progress};
+use super::call::{Call, CallStep, Facts, Freshness};
 use super::json::Object;
 use super::keys::{Item, write_provenance};
 use super::response::{ApiError, Delivery, NO_EMBEDDING, Response};
@@ -69,9 +69,9 @@ pub(super) fn watch(arguments: &Arguments<'_>) -> Result<Box<dyn Call>, ApiError
 }
 
 impl Call for Start {
-    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<Progress, ApiError> {
+    fn begin(&mut self, _: Bytes, _: &mut Facts<'_, '_>) -> Result<CallStep, ApiError> {
         if self.is_initial {
-            return Ok(Progress::Watch { range: self.range.clone(), after: None });
+            return Ok(CallStep::Watch { range: self.range.clone(), after: None });
         }
         if let Some(lookup) = self.after.lookup(Freshness::Linearizable)
             && self.last_id.is_none()
@@ -80,17 +80,17 @@ impl Call for Start {
         }
 
         let range = Range { limit: 1, content: RangeContent::Count, ..self.range.clone() };
-        Ok(Progress::read(Query::Range(range), Freshness::Linearizable))
+        Ok(CallStep::read(Query::Range(range), Freshness::Linearizable))
     }
 
-    fn on_done(&mut self, done: Done) -> Result<Progress, ApiError> {
+    fn on_done(&mut self, done: Done) -> Result<CallStep, ApiError> {
         self.after.receive(&done);
         let after = self.last_id.or(self.after.revision()).unwrap_or(done.revision);
         if after > done.revision {
             return Err(ApiError::compacted("this cluster has not reached that revision").at(done.revision));
         }
         let range = self.range.clone();
-        Ok(Progress::Watch { range, after: Some(after) })
+        Ok(CallStep::Watch { range, after: Some(after) })
     }
 }
 

@@ -141,7 +141,7 @@ fn switch_abandons_an_unsynced_recovery() {
 #[test]
 fn ballot_of_a_later_configuration_stops_votes() {
     let mut cluster = Cluster::new(config(3));
-    cluster[1].recover(Write::Promised(Ballot::floor(2)));
+    cluster[1].recover(Write::Promised(Ballot::below_config(2)));
     assert!(!cluster[1].is_voting());
 }
 

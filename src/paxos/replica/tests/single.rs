@@ -222,7 +222,7 @@ fn messages_of_another_configuration_change_nothing() {
         chosen_upto: Slot::ZERO,
         entry: entry(b"a"),
     };
-    let later = ballot(Ballot::floor(2).round + 1, 1);
+    let later = ballot(Ballot::below_config(2).round + 1, 1);
     let prepare = Message::Prepare { ballot: later, attempt: 1, config: 2, from_slot: Slot(1) };
     for message in [prepare, accept(later)] {
         n2.on_message(MS(100), NodeId(1), message, &mut out);

@@ -7,7 +7,7 @@ use crate::kv::data::found::{Found, Value};
 use crate::kv::data::paged::{LARGE_STRING_BYTES_MIN, PAGE_BYTES, PagedString};
 use crate::kv::data::stored::Stored;
 use crate::kv::programs::interface::{Allowance, BYTES_PER_STEP, Element, Stop, StringRef, View, Visitor};
-use crate::kv::programs::room::Progress;
+use crate::kv::programs::room::ProgramSoFar;
 use crate::kv::programs::unit_keys::Relief;
 use crate::kv::store::databases;
 use crate::kv::store::draft::{self, Draft, Drafts, Located};
@@ -616,7 +616,7 @@ impl View for Run<'_> {
     fn reserve_reply(&mut self, bytes: usize) -> Result<(), Stop> {
         // A unit that was already stopped must fail with that error, not with a quota error, so its growth is ignored.
         let growth = if self.meter.stopped.is_none() { self.keys.growth() } else { 0 };
-        let progress = Progress {
+        let progress = ProgramSoFar {
             effect_bytes: self.effect_bytes(),
             reply_bytes: bytes,
             data_bytes: if growth > 0 { self.growth + growth } else { 0 },
