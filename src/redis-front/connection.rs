@@ -1,24 +1,31 @@
-//! Connections of the Redis and Sentinel ports. [`crate::session`] understands the commands, and a [`LocalClient`] runs
-//! the requests that they lead to, one at a time.
+//! Connections of the Redis port. [`crate::session`] understands the commands, and a [`LocalClient`] runs the requests that they
+//! lead to, one at a time.
+//!
+//! Not here: the Sentinel port (`sentinel`), and what both ports share (`step`).
 
-use crate::count_exchange::Exchange;
+mod answers;
+mod node_view;
+mod sentinel;
+mod step;
+
+pub(crate) use node_view::describe_clients;
+pub(crate) use sentinel::SentinelSession;
+
 use crate::deliveries::{PROMPT_POP, Receipt};
 use crate::limits::{REDIS_QUESTION_TIMEOUT_DIVISOR, REDIS_READER_PATIENCE};
 use crate::port::RedisFront;
-use crate::questions::{self, Question};
-use crate::sentinel::{Sentinel, Switch, View};
-use crate::session::{self, Ask, ClientInfo, CommandProcessor, Facts, ProcessorContext, Profile};
-use crate::subscribers::Position;
-use bytes::{Bytes, BytesMut};
-use std::any::Any;
+use crate::questions::Question;
+use crate::session::{Ask, CommandProcessor, Profile};
+use answers::complete;
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use step::{await_input, front, is_hoarding, prepare, refusal, run};
 use synod_gateway::Node;
-use synod_gateway::access::Users;
 use synod_gateway::config::REDIS_TIMEOUT;
 use synod_gateway::front::{
-    Answer, Client, Connection, Context, Cost, DropCause, DropReason, LocalClient, LocalStep, NoAnswer, Occasion,
-    Pressure, ProtocolSession, Purpose, Shared, Step, Table, Task, audit_flush,
+    Answer, Client, Context, Cost, DropCause, DropReason, LocalClient, LocalStep, Occasion, Pressure, ProtocolSession,
+    Purpose, Step, Task, audit_flush,
 };
 use synod_gateway::limits::{FRAME_TIMEOUT, SMALL_ANSWER_BYTES, TYPED_BYTES_MAX};
 use synod_paxos::NodeId;
@@ -49,10 +56,6 @@ pub(crate) struct RedisSession {
     /// Whether a job with a receipt is still in the output.
     has_unsent_job: bool,
 }
-
-/// A connection of the Sentinel port, which the node answers without the cluster.
-#[derive(Debug)]
-pub(crate) struct SentinelSession(pub(crate) Sentinel);
 
 impl RedisSession {
     pub(crate) fn new(profile: Profile, now: Time) -> RedisSession {
@@ -408,249 +411,9 @@ impl ProtocolSession for RedisSession {
     }
 }
 
-impl ProtocolSession for SentinelSession {
-    fn on_input(&mut self, context: &mut Context<'_>, node: &Node<'_>) -> Step {
-        if prepare(self.0.session(), context, node) {
-            run(context, |input, view, inner| self.0.receive(input, view, inner));
-            context.client.buffers.parsed_bytes = self.0.session().parsed_bytes();
-        }
-        await_input(self.0.session(), context)
-    }
-
-    fn must_pause(&self, client: &Client, pressure: Pressure) -> bool {
-        is_hoarding(client, pressure)
-    }
-
-    fn is_waiting(&self, _: &Client) -> bool {
-        false
-    }
-
-    fn refusal(&self, _: ErrorCode, detail: &str) -> Bytes {
-        refusal(detail)
-    }
-
-    fn on_notice(&mut self, context: &mut Context<'_>) {
-        let port = front(context);
-        if let Some(Switch { from, to }) = &port.switch {
-            let mut message = self.0.announce(&port.view.service, from, to);
-            context.write(&mut message);
-        }
-    }
-
-    fn dismiss(&mut self) {
-        self.0.dismiss();
-    }
-
-    fn drop_cause(&self) -> Option<DropCause> {
-        self.0.session().drop_cause()
-    }
-
-    fn has_quit(&self) -> bool {
-        self.0.session().has_ended()
-    }
-
-    fn reader_patience(&self) -> Option<Duration> {
-        Some(REDIS_READER_PATIENCE)
-    }
-}
-
-/// Collects the peers' answers to a question, and fills in for the peers that gave none. Subscriber counts come from
-/// this node's copy of the peer's table. A [`questions::silence`] marks each peer without whose answer the reply would
-/// be wrong.
-fn complete(
-    question: &Question,
-    answers: BTreeMap<NodeId, Answer>,
-    exchange: &Exchange,
-    node: &Node<'_>,
-) -> Vec<Bytes> {
-    let copies =
-        exchange.copies().filter(|(id, _)| question.counts_subscribers() && !matches!(answers.get(id), Some(Ok(_))));
-    let mut completed: Vec<Bytes> = copies.map(|(_, copy)| question.answer_from(copy)).collect();
-
-    let is_cut_off = |id: NodeId| node.host.peers().get(&id).is_some_and(|peer| !peer.is_up() && !peer.is_absent());
-    let is_voter = |id: NodeId| node.machine.replica().membership().contains(id);
-
-    // Whether the reply needs the answer of a peer that gave none. `reason` says why there is no answer.
-    let is_missed = |id: NodeId, reason: NoAnswer| match question {
-        // A silent read replica is left out like one without a connection, so that it cannot fail everybody's commands.
-        Question::SlowLog(_) if !is_voter(id) => false,
-        Question::Clients(question) if !is_voter(id) && !question.names(id.0) => false,
-        _ if matches!(reason, NoAnswer::TimedOut(_)) => true,
-        Question::Clients(question) => reason == NoAnswer::LinkLost || question.names(id.0) && is_cut_off(id),
-        _ => question.counts_subscribers() && exchange.is_partial(id),
-    };
-
-    completed.extend(answers.into_iter().filter_map(|(id, answer)| match answer {
-        Ok(answer) => Some(answer),
-        Err(reason) => is_missed(id, reason).then(|| questions::silence(id)),
-    }));
-    completed
-}
-
 /// After an outage, a refusal says LOADING instead of TRYAGAIN (`hiccup-ends-no-worker`). A stall of less than half the
 /// timeout does not count as one, because it has left the request most of its time.
 #[inline]
 fn has_stalled(context: &mut Context<'_>) -> bool {
     context.stall() >= front(context).shared.timeout() / 2
-}
-
-/// Redis clients write a whole pipeline before they read a reply, so unsent output pauses them only at the memory limit.
-fn is_hoarding(client: &Client, pressure: Pressure) -> bool {
-    pressure == Pressure::Full && client.unsent_bytes() > 0
-}
-
-fn refusal(detail: &str) -> Bytes {
-    format!("-ERR {detail}\r\n").into()
-}
-
-/// Returns whether there are commands to run, and the client may run any.
-fn prepare(commands: &CommandProcessor, context: &mut Context<'_>, node: &Node<'_>) -> bool {
-    // The channel is checked only with the first input, because a health check connects and closes without any.
-    let has_commands = !commands.needs_input() || !context.client.buffers.input.is_empty();
-    if has_commands && let Err(why) = context.check_redis_channel() {
-        context.note_drop(DropReason::Forbidden, "its connection lacks TLS or a certificate");
-        context.finish(format!("-NOAUTH {why}; for redis-cli: --tls, --cacert, --cert and --key\r\n"));
-        return false;
-    }
-
-    let front: &mut RedisFront = context.front.downcast();
-    // One look at the machine per poll is enough, because it takes no step while the connections of that poll are read.
-    if has_commands && front.observed_at.replace(context.now) != Some(context.now) {
-        front.observe(context.shared, node.machine, context.now);
-        if front.shared.deliveries.has_seen_jobs() {
-            front.shared.deliveries.find_hashes(node.machine.state());
-        }
-    }
-
-    front.facts.clients.0 = context.shared.redis_connections();
-    has_commands
-}
-
-#[inline]
-fn front<'a>(context: &'a mut Context<'_>) -> &'a mut RedisFront {
-    context.front.downcast()
-}
-
-fn await_input(commands: &CommandProcessor, context: &mut Context<'_>) -> Step {
-    let buffers = &mut context.client.buffers;
-    // A client with less input is read even near the memory limit, so it must not get the memory for all of its word yet.
-    let missing = if buffers.held_bytes() > TYPED_BYTES_MAX {
-        commands.missing(buffers.input.len())
-    } else {
-        0
-    };
-    buffers.end_read(context.now, missing);
-    Step::NeedsInput
-}
-
-/// Runs one step of the Redis protocol, and passes on its replies and denials.
-fn run<T>(context: &mut Context<'_>, step: impl FnOnce(&mut BytesMut, &View, &mut ProcessorContext<'_>) -> T) -> T {
-    let unix_us = context.unix_us();
-    let Context { now, client, shared, front: port, others, .. } = context;
-    let port: &mut RedisFront = port.downcast();
-
-    // The front lends its buffer for the step, so that encoding the replies needs no allocation.
-    let mut out = std::mem::take(&mut port.out);
-    let commands_before = port.shared.counts.commands;
-    let mut inner = ProcessorContext {
-        now: *now,
-        node: &NodeView {
-            now: *now,
-            unix_us,
-            gateway: shared,
-            facts: &port.facts,
-            position: port.position,
-            version: port.version,
-            own_answer_bytes: client.counted.answers,
-            others,
-        },
-        identity: &mut client.identity,
-        shared: &mut port.shared,
-        unsent_bytes: client.buffers.output.len(),
-        out: &mut out,
-        is_memory_full: shared.budget.is_full(),
-    };
-    let result = step(&mut client.buffers.input, &port.view, &mut inner);
-
-    client.requests += port.shared.counts.commands - commands_before;
-    client.identify_by_certificate(); // after RESET
-
-    let denial = port.shared.denial.take();
-    let refusals = std::mem::take(&mut port.shared.refusals);
-    if let Some(denial) = denial {
-        let had_user = port.shared.denied_a_user;
-        context.log_past_denial(&denial, had_user);
-    }
-    for refusal in refusals.into_iter().rev() {
-        context.log_refusal(refusal);
-    }
-
-    if !out.is_empty() {
-        context.write(&mut out);
-    }
-    front(context).out = out;
-    result
-}
-
-/// The node as a Redis connection sees it.
-struct NodeView<'a> {
-    now: Time,
-    unix_us: u64,
-    gateway: &'a Shared,
-    facts: &'a Facts,
-    position: Position,
-    version: u16,
-    own_answer_bytes: usize,
-    others: &'a Table,
-}
-
-impl session::Node for NodeView<'_> {
-    fn unix_us(&self) -> u64 {
-        self.unix_us
-    }
-
-    fn paused(&self) -> Duration {
-        self.gateway.service_clock.paused(self.now)
-    }
-
-    fn users(&self) -> Option<&Users> {
-        self.gateway.users.as_ref()
-    }
-
-    fn position(&self) -> Position {
-        self.position
-    }
-
-    fn version(&self) -> u16 {
-        self.version
-    }
-
-    fn spare_reply_bytes(&self) -> usize {
-        self.gateway.budget.spare_reply_bytes()
-    }
-
-    /// The memory that this client's own answers hold is available to it, too.
-    fn free_large_bytes(&self) -> usize {
-        self.gateway.budget.free_large_bytes() + self.own_answer_bytes
-    }
-
-    fn facts(&self) -> Facts {
-        self.facts.clone()
-    }
-
-    fn other_connections(&self) -> Vec<ClientInfo> {
-        describe_clients(self.others, self.users(), self.now)
-    }
-}
-
-/// The connections of the Redis and Sentinel ports, oldest first.
-pub(crate) fn describe_clients(clients: &Table, users: Option<&Users>, now: Time) -> Vec<ClientInfo> {
-    let describe = |Connection { client, session }: &Connection| {
-        let session: &dyn Any = &**session;
-        let of_redis = session.downcast_ref::<RedisSession>().map(|session| &session.commands);
-        let commands = of_redis.or_else(|| Some(session.downcast_ref::<SentinelSession>()?.0.session()))?;
-        let user = users.and_then(|users| users.user(&client.identity));
-        Some(commands.client_info(now, user.map_or("default", |user| &user.name), client.unsent_bytes()))
-    };
-    clients.sorted().into_iter().filter_map(describe).collect()
 }

@@ -1,94 +1,36 @@
 //! Which component gets each input, and in which order the components act after it.
 //!
-//! [`Machine::step`] hands each input to the components that it concerns. [`Machine::apply`] applies what is chosen; the loop
-//! calls it before the turn ends. The order of the calls in this file is the order of the directives.
+//! [`Machine::step`] hands each input to the components that it concerns. The order of the calls is the order of the directives.
+//!
+//! Not here: the start (`start`), the way of a request (`dispatch`), batches (`serving`), and applying (`chosen`).
 
-use super::admission::availability::Availability;
+mod chosen;
+mod dispatch;
+mod serving;
+mod start;
+
+use self::dispatch::Forwarded;
 use super::admission::memory::Memory;
-use super::applying::{Step, is_backed_up};
-use super::batcher::BatchTerms;
-use super::clients::{Caller, Requester, reply};
+use super::applying::is_backed_up;
+use super::clients::Requester;
 use super::consensus::Consensus;
-use super::identity::{Origin, Weakness};
+use super::identity::Weakness;
 use super::io::{Directive, Input};
 use super::leadership::Cause;
-use super::log_time::{Demand, Stamps};
+use super::log_time::Demand;
 use super::machine::Machine;
 use super::refusals::not_done;
 use super::resignation::Resignation;
 use super::shutdown::Shutdown;
-use super::{members, requests, upgrade};
-use crate::kv::State;
+use super::{members, requests};
 use crate::log_marks::LogMarks;
 use std::time::Duration;
-use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::{Boottime, Time};
-use synod_paxos::{EntryKind, Incarnation, Message, NodeId, Note, Role};
+use synod_paxos::{Message, NodeId, Note};
 use synod_proto::kv::Author;
-use synod_proto::wire::{Code, MembersOp, MembersRequest, Outcome, Record, Request, RequestOp, Served, version_8};
-
-/// A request that a peer has forwarded under its relay number. The fields are those of [`Input::Forward`].
-struct Forwarded {
-    from: NodeId,
-    relay: u64,
-    request: Request,
-    heartbeat: Option<HeartbeatId>,
-}
+use synod_proto::wire::{Code, Outcome, version_8};
 
 impl Machine {
-    // The start.
-
-    /// Starts from the state of a snapshot, before any record is recovered.
-    pub fn restore(&mut self, mut state: State) {
-        state.set_cache(self.state.cache().prefixes.clone());
-        self.consensus.restore(&state);
-        self.state = state;
-        self.fit_memory();
-    }
-
-    /// Recovers one record from the disk. Call it for all of them, in log order, before [`Machine::start`].
-    ///
-    /// # Errors
-    /// An entry that is chosen and cannot be applied: which, and why. The node must not start.
-    pub fn recover(&mut self, record: Record) -> Result<(), String> {
-        self.consensus.recover(record);
-        self.applier.replay(&mut self.state, &mut self.consensus, &mut self.clients.writes)
-    }
-
-    /// Takes a measurement of the memory between two recovered records.
-    pub(crate) fn fit_recovery(&mut self, memory: Memory) {
-        let cache_bytes = self.capacity.fit_start(memory, self.settings.cache_bytes, &mut self.state);
-        self.consensus.replica.set_cache_bytes(cache_bytes);
-    }
-
-    /// Sets the origin of the snapshot that the log continues. Called once, after the log is recovered.
-    ///
-    /// # Errors
-    /// The state is no part of the cluster whose roster is in the log. The node must not start.
-    pub fn begin_from(&mut self, origin: Origin) -> Result<(), String> {
-        let is_checked = self.settings.rules.match_data_to_cluster;
-        self.consensus.identity.begin_from(origin, is_checked)
-    }
-
-    /// Gives a directory without a roster another incarnation, before [`Machine::start`].
-    pub(crate) fn renew_incarnation(&mut self, incarnation: Incarnation) {
-        self.consensus.renew_incarnation(incarnation);
-    }
-
-    /// Takes the marks from the disk, and the `end` of the recovered log, before [`Machine::start`].
-    pub(crate) fn recover_log_marks(&mut self, marks: LogMarks, end: u64) {
-        self.consensus.identity.recover_log_marks(marks, end);
-    }
-
-    /// Begins to take part; call once, after the last record.
-    pub fn start(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        self.standing.started = now;
-        self.consensus.end_recovery(now, &self.state, directives);
-        self.follow_configuration(now, directives);
-        self.consensus.start(now, &self.state, directives);
-        self.after_step(now, directives);
-    }
-
     // Inputs.
 
     /// Applies one input and adds what must follow. Never blocks, never fails; same seed and inputs, same directives.
@@ -220,145 +162,6 @@ impl Machine {
         self.clients.split_long_replies(now, &mut directives[earlier..]);
     }
 
-    /// Handles a request that a peer forwards.
-    fn on_forward(&mut self, now: Time, forwarded: Forwarded, author: Author, directives: &mut Vec<Directive>) {
-        let Forwarded { from: node, relay, request, heartbeat } = forwarded;
-        self.leadership.complaints.on_forward(node, &request.op);
-        let requester = Requester::Peer { node, relay };
-        let Machine { consensus, state, clients, .. } = self;
-
-        consensus.on_frame(node, true, state, directives);
-        match requests::take_forwarded(now, node, request, heartbeat, state, consensus, clients) {
-            Ok(request) => self.on_request(now, requester, request, author, directives),
-            Err(outcome) => reply(requester, outcome, &consensus.agreement(), directives),
-        }
-    }
-
-    /// Hands a request, from a client or forwarded by a peer, to the component that serves it.
-    fn on_request(
-        &mut self,
-        now: Time,
-        requester: Requester,
-        mut request: Request,
-        author: Author,
-        directives: &mut Vec<Directive>,
-    ) {
-        let mut agreement = self.consensus.agreement();
-        let is_ending = self.is_ending();
-        let availability = Availability::of(&self.consensus, &self.state, is_ending);
-
-        // These requests skip the general check below: they need none, or have their own.
-        match request.op {
-            RequestOp::Nodes => {
-                return reply(requester, Outcome::Done(Served::Nodes(self.node_list(now))), &agreement, directives);
-            }
-            RequestOp::ReplyPart { offset } => {
-                return reply(requester, self.clients.reply_part(now, requester, offset), &agreement, directives);
-            }
-            RequestOp::Watch { .. } | RequestOp::Unwatch { .. } => {
-                let is_gapless = self.settings.rules.watch_without_gaps;
-                return requests::on_watch(
-                    now,
-                    requester,
-                    request,
-                    is_gapless,
-                    &availability,
-                    &mut self.watches,
-                    directives,
-                );
-            }
-            RequestOp::Init(_) => {
-                let Machine { init, state, consensus, .. } = self;
-                if let Some(outcome) = init.on_request(now, requester, request, is_ending, state, consensus) {
-                    reply(requester, outcome, &consensus.agreement(), directives);
-                }
-                return;
-            }
-            _ => {}
-        }
-
-        if let Err(refusal) = self.prepare_request(&mut request, &availability) {
-            return reply(requester, refusal, &agreement, directives);
-        }
-
-        match &request.op {
-            RequestOp::FinishUpgrade if agreement.role.keeps_clients() => {
-                self.finish_upgrade(now, requester, self.clients.deadline_of(now, &request), directives);
-            }
-            RequestOp::Members(asked) if members::is_answered_here(asked, &agreement) => {
-                self.on_members(now, requester, asked, self.clients.deadline_of(now, &request), directives);
-            }
-            op => {
-                let is_stale = op.is_stale_read();
-                agreement.heartbeat = self.consensus.time.last_heartbeat();
-                self.clients.on_request(now, Caller { requester, author }, request, &agreement, directives);
-                if is_stale {
-                    self.read_path().answer_stale(now, directives);
-                }
-            }
-        }
-    }
-
-    /// Checks that this node serves `request`, and turns a relative time in it into a date.
-    #[inline]
-    fn prepare_request(&self, request: &mut Request, availability: &Availability<'_>) -> Result<(), Outcome> {
-        requests::check(request, availability, self.upgrade_view())?;
-        requests::resolve_date(request, &self.state, &self.consensus)
-    }
-
-    /// Handles `synod finish-upgrade`. The requester gets its reply once the version of this build is in force.
-    fn finish_upgrade(&mut self, now: Time, requester: Requester, deadline: Time, directives: &mut Vec<Directive>) {
-        let begun = self.upgrade_view().requested_version().and_then(|version| {
-            if let Some(version) = version {
-                upgrade::propose(now, version, &self.state, &mut self.consensus, &mut self.clients.writes);
-            }
-            self.clients.await_change(now, EntryKind::Version, requester, deadline)
-        });
-        if let Err(outcome) = begun {
-            reply(requester, outcome, &self.consensus.agreement(), directives);
-        }
-    }
-
-    /// Handles a request about the members. The requester gets its reply at once, or when its entry is applied, or when
-    /// leadership is handed over.
-    fn on_members(
-        &mut self,
-        now: Time,
-        requester: Requester,
-        request: &MembersRequest,
-        deadline: Time,
-        directives: &mut Vec<Directive>,
-    ) {
-        if let Err(outcome) = self.begin_members(now, requester, request, deadline) {
-            reply(requester, outcome, &self.consensus.agreement(), directives);
-        }
-
-        let earlier = directives.len();
-        self.after_step(now, directives);
-        self.clients.split_long_replies(now, &mut directives[earlier..]);
-    }
-
-    /// Begins the transfer of leadership or the change of members. The error is the reply, if it is known at once.
-    fn begin_members(
-        &mut self,
-        now: Time,
-        requester: Requester,
-        request: &MembersRequest,
-        deadline: Time,
-    ) -> Result<(), Outcome> {
-        let planner = self.member_planner(now);
-        if let MembersOp::Leader(to) = request.op {
-            let cause = Cause::Request(requester, planner.outcome());
-            planner.check_transfer(to)?;
-            self.leadership.hand_over_to(now, to, cause);
-            return Ok(());
-        }
-
-        let entry = planner.decide_change(request)?;
-        members::propose(now, entry, &mut self.consensus, &mut self.clients.writes);
-        self.clients.await_change(now, EntryKind::Config, requester, deadline)
-    }
-
     /// Handles a Paxos message. Messages about read indexes and pauses go to `Clients` or the read path first.
     fn on_message(
         &mut self,
@@ -414,25 +217,6 @@ impl Machine {
         self.watches.fit_memory(limit);
     }
 
-    /// Continues from the state of a snapshot whose file is complete, durable and proven. Returns the replaced state,
-    /// to be freed.
-    pub fn install(&mut self, now: Time, state: State, directives: &mut Vec<Directive>) -> State {
-        let old = match self.snapshot_access().replace_state(now, state, directives) {
-            Ok(old) => old,
-            Err(unused) => return *unused,
-        };
-
-        self.fit_memory();
-        self.applier.on_replaced(&old);
-        self.follow_configuration(now, directives);
-
-        let earlier = directives.len();
-        self.after_step(now, directives);
-        self.clients.split_long_replies(now, &mut directives[earlier..]);
-        self.apply(now, directives); // entries after the snapshot that were chosen already
-        old
-    }
-
     /// Tells the machine that no record will become durable again, and why.
     pub(crate) fn strand(&mut self, now: Time, reason: String, directives: &mut Vec<Directive>) {
         self.consensus.strand(now, reason);
@@ -473,87 +257,6 @@ impl Machine {
         self.standing.on_turn(now, consensus, state);
         consensus.note_log(now, state, directives);
         self.limit_units();
-    }
-
-    /// The end of a turn's inputs: writes that arrived together are proposed together, and reads are confirmed
-    /// together.
-    fn on_gathered(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        let role = self.consensus.replica.role();
-        if let Role::Leader(_) = role {
-            self.serve(now, directives);
-        } else if !role.keeps_clients() {
-            self.read_path().request_index(now, directives);
-        }
-
-        self.clients.runner.pauses.announce_wanted(now, &mut self.consensus);
-        self.consensus.replica.on_gathered(&mut self.consensus.out);
-        self.applier.work.on_gathered();
-    }
-
-    /// A leader confirms waiting reads and proposes waiting writes, once it has applied what earlier leaders left.
-    fn serve(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        // The round begins first, so that votes for the batches count as answers to it.
-        self.read_path().begin_round(now);
-        if let Some(version) = self.upgrade_view().automatic_version() {
-            upgrade::propose(now, version, &self.state, &mut self.consensus, &mut self.clients.writes);
-        }
-
-        self.batcher.update_wait(now, &self.consensus.replica, &self.clients);
-
-        // One batch for each slot, as long as writes wait and the window has space.
-        loop {
-            if self.evictor().is_on() {
-                self.evict(now);
-            }
-            let Some(stamps) = self.batcher.next_stamps(&self.state, &self.consensus, &self.clients, &self.leadership)
-            else {
-                return;
-            };
-
-            let terms = self.batch_terms(stamps);
-            let Machine { consensus, state, clients, batcher, .. } = self;
-            let is_proposed = batcher.propose(now, terms, state, consensus, clients, directives);
-            if !is_proposed && !self.evictor().holds_writes() {
-                return;
-            }
-        }
-    }
-
-    /// Proposes the evictions that the quota or the disk calls for. They go before the writes, which could otherwise fill the window.
-    #[inline(never)]
-    fn evict(&mut self, now: Time) {
-        let Role::Leader(ballot) = self.consensus.replica.role() else { return };
-        let disk_level = self.disk.cache_level(&self.state, &self.consensus.replica);
-        self.clients.writes.evictor.refresh(ballot, &self.state, disk_level);
-
-        // A node that shuts down still serves the writes in its queue.
-        let is_ending = self.is_ending() && !self.evictor().holds_writes();
-        if Availability::of(&self.consensus, &self.state, is_ending).refusal().is_some() {
-            return;
-        }
-
-        while self.clients.writes.has_window(&self.consensus.agreement())
-            && let Some(stamps) = self.batcher.stamps(&self.state, &self.consensus, &self.clients, &self.leadership)
-        {
-            let terms = self.batch_terms(stamps);
-            if !self.batcher.evict(now, terms, &self.state, &mut self.consensus, &mut self.clients) {
-                return;
-            }
-        }
-    }
-
-    #[inline]
-    fn batch_terms(&mut self, stamps: Stamps) -> BatchTerms {
-        self.limit_units();
-        let limits = self.limits();
-        BatchTerms {
-            stamps,
-            quota: limits.quota_limit(),
-            reply_room: limits.reply_room(),
-            data_reserve: self.data_reserve(),
-            rebuilt_bytes_max: self.applier.work.batch_bytes(),
-            entry_bytes: self.capacity.entry_bytes(),
-        }
     }
 
     fn on_deadline(&mut self, now: Time, directives: &mut Vec<Directive>) {
@@ -619,68 +322,6 @@ impl Machine {
         progress.announces_trial = self.leadership.announces_trial(now);
 
         self.reports.send(now, &progress, &self.consensus.identity, directives);
-    }
-
-    /// Applies what is chosen, and replies to the clients that wait for it. This is not part of [`Machine::step`], so
-    /// that messages to other nodes can leave first.
-    pub fn apply(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        let earlier = directives.len();
-        if self.has_to_apply() && self.apply_or_halt(now, directives) {
-            self.after_step(now, directives);
-        }
-        self.clients.split_long_replies(now, &mut directives[earlier..]);
-    }
-
-    /// Applies chosen entries, as many as this turn allows. Returns `false` if one cannot be applied: the node stops
-    /// there.
-    fn apply_or_halt(&mut self, now: Time, directives: &mut Vec<Directive>) -> bool {
-        if !self.settings.rules.expire_by_log_time {
-            self.state.look_at_clock(now);
-        }
-
-        loop {
-            let Machine { applier, state, consensus, clients, capacity, .. } = self;
-            match applier.apply_next(now, capacity.entry_bytes(), state, consensus, clients, directives) {
-                Step::Applied => {}
-                Step::ChangedMembers(batch) => {
-                    batch.answer_all(&self.member_planner(now).outcome(), &self.consensus.agreement(), directives);
-                }
-                Step::Done => return !applier.is_halted(),
-            }
-            self.follow_configuration(now, directives);
-        }
-    }
-
-    fn follow_configuration(&mut self, now: Time, directives: &mut Vec<Directive>) {
-        if let Some(current) = self.consensus.follow_configuration(now, &self.state, directives) {
-            self.reports.keep_only(|node| current.member(node).is_some());
-            self.send_progress(now, directives);
-        }
-    }
-
-    /// Reports what was applied in this turn to the clients that watch it. `has_room`: whether a connection takes further
-    /// output.
-    pub fn report_changes(
-        &mut self,
-        now: Time,
-        has_room: &mut dyn FnMut(u64) -> bool,
-        directives: &mut Vec<Directive>,
-    ) {
-        let age = self.consensus.replica.age(now);
-        self.watches.prepare(&mut self.state);
-        self.watches.report(now, &self.state, age, has_room, directives);
-
-        // A leader's age does not cover the chosen slots that it has yet to apply, but a follower may have shown them.
-        if let Some(age) = age
-            && self.state.applied() >= self.consensus.replica.learner().chosen_upto()
-        {
-            self.watches.end_those_ahead(now, &self.state, age, directives);
-        }
-    }
-
-    /// See [`State::free_garbage`].
-    pub(crate) fn free_garbage(&mut self) -> bool {
-        self.state.free_garbage() | self.clients.free_garbage()
     }
 
     // After each step.

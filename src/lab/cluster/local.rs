@@ -1,11 +1,19 @@
 //! Runs nodes as child processes, each with its own data directory. A node ends when its launcher does.
 
+mod error;
+mod options;
+mod process;
+
+pub use error::ClusterError;
+pub use options::{API_ADDRESS, Options, REDIS_ADDRESS, SENTINEL_ADDRESS};
+
+use process::NodeProcess;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 use socket2::{Domain, Socket, Type};
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::io::{self};
 use std::iter;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::process::CommandExt;
@@ -17,7 +25,6 @@ use synod_client::probe::DEBUG_PORT_OFFSET;
 use synod_client::tls::Files;
 use synod_engine::storage::files::volatile_file_system;
 use synod_node::certs::{CertsError, Folder, Holder};
-use synod_paxos::NodeId;
 
 /// A node's Redis port is its client port plus this number.
 const REDIS_PORT_OFFSET: u16 = 200;
@@ -25,16 +32,8 @@ const REDIS_PORT_OFFSET: u16 = 200;
 const SENTINEL_PORT_OFFSET: u16 = 300;
 /// A node's HTTP API port is its client port plus this number. 400 is left to `--http-listen`.
 const API_PORT_OFFSET: u16 = 500;
-/// In a flag, this stands for the address of the Redis port.
-pub const REDIS_ADDRESS: &str = "{redis}";
-/// In a flag, this stands for the address of the Sentinel port.
-pub const SENTINEL_ADDRESS: &str = "{sentinel}";
-/// In a flag, this stands for the address of the HTTP API.
-pub const API_ADDRESS: &str = "{api}";
 /// Time for a clean end before a node is killed. A node needs at most one second.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-/// Longer log lines are split.
-const LINE_BYTES_MAX: usize = 16 * 1024;
 /// Default timeout for a command at a debug port.
 const DEBUG_TIMEOUT: Duration = Duration::from_millis(500);
 /// These variables describe one particular node, such as that of the container in which a test fixture runs.
@@ -48,103 +47,6 @@ const NODE_VARIABLES: [&str; 8] = [
     "SYNOD_REDIS_ADVERTISE",
     "SYNOD_STARTED_FILE",
 ];
-/// The flags of a node whose values are paths.
-const PATH_FLAGS: [&str; 7] =
-    ["--data-dir", "--users", "--tls-ca", "--tls-cert", "--tls-key", "--redis-password-file", "--started-file"];
-
-/// The settings of a local cluster.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Number of nodes, 1..=64.
-    pub nodes: u16,
-    /// Port of node 1. Node N has `base_port + N - 1`. Its debug port is 100 higher, its Redis port 200 higher, its
-    /// Sentinel port 300, and its HTTP API 500.
-    pub base_port: u16,
-    /// Parent of the nodes' data directories.
-    pub data_dir: PathBuf,
-    /// Path of the `synodd` binary.
-    pub synodd: PathBuf,
-    /// Additional flags of every node. `{id}` is replaced by the node's id, [`REDIS_ADDRESS`],
-    /// [`SENTINEL_ADDRESS`] and [`API_ADDRESS`] by addresses.
-    pub flags: Vec<String>,
-    /// Whether nodes accept encrypted connections only. The certificates are in `certs` of `data_dir`, where the first
-    /// start makes them.
-    pub is_tls: bool,
-}
-
-impl Options {
-    /// Gives each node a Redis port at [`LocalCluster::redis_address`], unless the flags already choose an address.
-    pub(crate) fn serve_redis(&mut self) {
-        self.add_default("--redis-listen", REDIS_ADDRESS);
-    }
-
-    /// Gives each node an HTTP API at [`LocalCluster::api_address`], unless the flags already choose an address.
-    pub(crate) fn serve_api(&mut self) {
-        self.add_default("--api-listen", API_ADDRESS);
-    }
-
-    fn add_default(&mut self, name: &str, value: &str) {
-        if !self.flags.iter().any(|flag| flag.starts_with(name)) {
-            self.flags.extend([name, value].map(String::from));
-        }
-    }
-}
-
-/// Why a local cluster does not start or has ended.
-#[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the names say it")]
-pub enum ClusterError {
-    /// The cluster required TLS at its last run, and this one has no `--tls`.
-    #[error(
-        "the cluster in {data_dir:?} ran with TLS: start it with --tls (`make run-cluster TLS=1`), or turn TLS and users \
-         off by running this once: {synod:?} cluster --nodes {nodes} --data-dir {data_dir:?} -- --tls-mode off"
-    )]
-    Secured {
-        /// This program.
-        synod: PathBuf,
-        /// The number of nodes.
-        nodes: u16,
-        /// The directory of the cluster.
-        data_dir: PathBuf,
-    },
-    /// A port that a node needs is in use.
-    #[error(
-        "port {port} ({purpose}) is taken on 127.0.0.1: stop what uses it, choose another --base-port, or use --temporary"
-    )]
-    PortTaken { port: u16, purpose: &'static str },
-    /// The node binary cannot be executed.
-    #[error("cannot run {}: {source}", program.display())]
-    CannotRun {
-        program: PathBuf,
-        r#source: io::Error, // `r#` keeps it out of `Error::source`: the message has it
-    },
-    /// A node ended unexpectedly.
-    #[error("node {id} ended during the start: {status}")]
-    Ended { id: u16, status: ExitStatus },
-    /// The certificates cannot be made or read.
-    #[error("{0}")]
-    Certificates(CertsError),
-    /// No leader was elected in time.
-    #[error("no leader was elected in time")]
-    NoLeader,
-    /// A node did not become ready in time.
-    #[error("node {id} did not become ready in time")]
-    NotReady { id: u16 },
-    /// The caller interrupted the wait.
-    #[error("interrupted")]
-    Interrupted,
-    #[error("{0}")]
-    Io(io::Error),
-}
-
-/// A node's process, running or ended.
-struct NodeProcess {
-    child: Option<Child>,
-    log: Option<ChildStderr>,
-    /// Log output that was not passed on yet, including that of the node's earlier process.
-    unread: Vec<u8>,
-}
-
 /// All nodes of a cluster on this machine. Dropping it kills the running ones.
 pub struct LocalCluster {
     options: Options,
@@ -423,71 +325,6 @@ impl LocalCluster {
         Ok(())
     }
 
-    /// The shell command that starts node `id` manually, with the same ports and files, from any directory.
-    pub(crate) fn command_line(&self, id: u16) -> String {
-        let program = self.options.synodd.display().to_string();
-        let mut flags = Vec::new();
-        for word in self.flags(id) {
-            match word.split_once('=') {
-                Some((flag, path)) if PATH_FLAGS.contains(&flag) => flags.extend([flag.into(), path.into()]),
-                _ => flags.push(word),
-            }
-        }
-
-        // Paths become absolute, so that the command works from any directory.
-        for index in 1..flags.len() {
-            if PATH_FLAGS.contains(&flags[index - 1].as_str())
-                && flags[index - 1..=index] != ["--users", "off"]
-                && let Ok(path) = std::path::absolute(&flags[index])
-            {
-                flags[index] = path.display().to_string();
-            }
-        }
-
-        let words = iter::once(program.as_str()).chain(flags.iter().map(String::as_str));
-        // Quoting fails only for a NUL byte, which no running program can have in its arguments.
-        shlex::try_join(words).unwrap_or_default()
-    }
-
-    /// These nodes in the format of `--cluster`.
-    pub fn members(&self, ids: &[u16]) -> String {
-        let members = ids.iter().map(|id| format!("{id}={}", self.address(*id)));
-        members.collect::<Vec<_>>().join(",")
-    }
-
-    /// The command line arguments of node `id`. Placeholders in the extra flags are replaced by its id and its
-    /// addresses.
-    fn flags(&self, id: u16) -> Vec<String> {
-        let mut flags = vec!["--id".into(), id.to_string()];
-        if self.uses_join {
-            flags.extend(["--join".into(), self.endpoints(), "--listen".into(), self.address(id).to_string()]);
-        } else {
-            flags.extend(["--cluster".into(), self.members(&self.listed)]);
-        }
-        flags.extend(["--data-dir".into(), self.data_dir(id).display().to_string()]);
-
-        if let Some(folder) = &self.certificates {
-            let Files { ca, own } = folder.files(&Holder::Node(NodeId(id)));
-            let (certificate, key) = own.unzip();
-            for (name, file) in [("--tls-ca", Some(ca)), ("--tls-cert", certificate), ("--tls-key", key)] {
-                flags.extend(file.into_iter().flat_map(|file| [name.into(), file.display().to_string()]));
-            }
-        }
-
-        let addresses = [
-            (REDIS_ADDRESS, self.redis_address(id).to_string()),
-            (SENTINEL_ADDRESS, self.sentinel_address(id).to_string()),
-            (API_ADDRESS, self.api_address(id).to_string()),
-        ];
-        let id = id.to_string();
-        let own = |flag: &String| {
-            let flag = flag.replace("{id}", &id);
-            addresses.iter().fold(flag, |flag, (name, address)| flag.replace(name, address))
-        };
-        flags.extend(self.options.flags.iter().map(own));
-        flags
-    }
-
     /// Kills node `id` with SIGKILL. Returns false if it is not running.
     pub fn kill_node(&mut self, id: u16) -> bool {
         let Some(mut child) = self.nodes.get_mut(&id).and_then(|node| node.child.take()) else {
@@ -667,37 +504,6 @@ impl Drop for LocalCluster {
     }
 }
 
-impl NodeProcess {
-    /// Reads the available log output, and passes on complete lines.
-    fn read_log(&mut self, mut line: impl FnMut(&str)) {
-        let Some(log) = &mut self.log else { return };
-        let mut buffer = [0; 8192];
-        loop {
-            match log.read(&mut buffer) {
-                Ok(0) => {
-                    self.log = None; // the node has ended, and its output is complete
-                    break;
-                }
-                Ok(count) => self.unread.extend_from_slice(&buffer[..count]),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => break,
-            }
-        }
-
-        while let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
-            let rest = self.unread.split_off(end + 1);
-            line(String::from_utf8_lossy(&self.unread[..end]).trim_end());
-            self.unread = rest;
-        }
-
-        // An unfinished line is passed on if it is too long, or if its end will never come.
-        if self.unread.len() > LINE_BYTES_MAX || (self.log.is_none() && !self.unread.is_empty()) {
-            line(&String::from_utf8_lossy(&self.unread));
-            self.unread.clear();
-        }
-    }
-}
-
 /// Fails unless a node could listen at this port. The probe itself does not listen: if another thread starts a process, that
 /// holds a copy of the socket for a moment, and a listening copy would keep the node from its port.
 pub(super) fn probe_port(port: u16) -> io::Result<Socket> {
@@ -710,17 +516,6 @@ pub(super) fn probe_port(port: u16) -> io::Result<Socket> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
-    use std::any::TypeId;
-
-    #[test]
-    fn path_flags_are_complete() {
-        let command = synod_node::flags::Arguments::command();
-        let paths = command.get_arguments().filter(|flag| flag.get_value_parser().type_id() == TypeId::of::<PathBuf>());
-        let mut names = Vec::from_iter(paths.map(|flag| format!("--{}", flag.get_long().unwrap())));
-        names.sort_by_key(|name| PATH_FLAGS.iter().position(|known| known == name));
-        assert_eq!(names, PATH_FLAGS);
-    }
 
     #[test]
     #[cfg(target_os = "linux")]
