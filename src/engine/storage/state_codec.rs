@@ -358,7 +358,7 @@ mod tests {
         let id = b"id".as_slice().into();
         let number = LeaseNumber(number);
         let deadline = LogTime(9_000);
-        let head = LeaseHead { number, ttl_ms: 5, deadline, has_grace: number.0 % 2 == 0 };
+        let head = LeaseHead { number, ttl_ms: 5, deadline, has_grace: number.0.is_multiple_of(2) };
         Item::Lease { id, head }
     }
 
