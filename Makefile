@@ -451,6 +451,7 @@ lint-rust:
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --workspace --test dist --test upgrade -- -D warnings
 	$(CARGO) clippy --locked -p synod --no-default-features --lib --examples -- -D warnings
+	$(CARGO) clippy --locked -p synod --no-default-features --features tls --lib -- -D warnings
 
 .PHONY: check-rustdoc
 check-rustdoc:

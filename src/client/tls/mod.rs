@@ -23,7 +23,6 @@ mod validity;
 mod verify;
 
 pub use credentials::{Credentials, Files, LoadError, is_key_of};
-#[cfg(feature = "tools")]
 pub use failure::{Failure, date};
 pub use session::{SESSION_BYTES, Session};
 pub use synod_proto::name::{Name, NameError, Who};
