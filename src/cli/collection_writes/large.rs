@@ -13,7 +13,7 @@
 
 use super::entry::{Entry, unix_ms};
 use super::loads::{Loads, has_large_element};
-use super::requests::{LeaderAnswer, Requests, Stop, number, refusal, write};
+use super::requests::{LeaderAnswer, Requests, Stop, number, over_quota, refusal, write};
 use super::space::{Fit, disk_capacity, is_cached};
 use super::usage::{load_usage, overheads_of, usage_max};
 use crate::cli::Global;
@@ -483,8 +483,7 @@ fn too_large(entry: &Entry, bytes: u64, quota: u64) -> Stop {
     let key = quote(&entry.key);
     let detail =
         format!("memory quota of {quota}: {key} needs {bytes}, which are not free; delete keys, or raise --quota");
-    let reason = Some(Reason::Refused(RefusalCause::OverQuota));
-    Stop::Request(End::NotDone(Failure { cause: Cause::Code(Code::NoSpace), tries: 1, detail, reason }))
+    Stop::Request(over_quota(detail))
 }
 
 fn lost(entry: &Entry) -> Stop {

@@ -13,7 +13,7 @@ use synod_client::{Cause, End, Failure};
 use synod_platform::boottime;
 use synod_proto::kv::typed::EXPIRING_HASH;
 use synod_proto::kv::{Answer, Done, LeaderLoad, Load, LoadStep, Op, Previous, Range, Versioned};
-use synod_proto::wire::{Code, RequestOp, Served};
+use synod_proto::wire::{Code, RefusalCause, RequestOp, Served};
 use synod_redis::program::Outcome;
 
 /// Bytes of a load with several elements.
@@ -196,7 +196,8 @@ impl LeaderAnswer {
         };
 
         Err(match error.split_once(' ') {
-            Some(("OOM" | "MISCONF", why)) => refusal(Code::NoSpace, why.trim_start_matches("nothing was done: ")),
+            Some(("OOM", why)) => over_quota(why.trim_start_matches("nothing was done: ")),
+            Some(("MISCONF", why)) => refusal(Code::NoSpace, why),
             Some(("WRONGTYPE", why)) => refusal(Code::WrongType, why),
             _ => refusal(Code::Refused, error),
         })
@@ -250,4 +251,27 @@ pub(in crate::cli) fn number(reply: &Bytes) -> Option<u64> {
 /// A failure that the import has found itself.
 pub(in crate::cli) fn refusal(code: Code, detail: impl Into<String>) -> End {
     End::NotDone(Failure { cause: Cause::Code(code), tries: 1, detail: detail.into(), reason: None })
+}
+
+/// A refusal like the one that a node sends if its quota is full.
+pub(in crate::cli) fn over_quota(detail: impl Into<String>) -> End {
+    let reason = Some(Reason::Refused(RefusalCause::OverQuota));
+    End::NotDone(Failure { cause: Cause::Code(Code::NoSpace), tries: 1, detail: detail.into(), reason })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_load_of_fields_tells_a_full_quota_from_a_full_disk() {
+        let reason = |error: &str| {
+            let end = LeaderAnswer::Refused(error.into()).of_fields().unwrap_err();
+            let failure = end.failure().unwrap();
+            assert_eq!(failure.cause, Cause::Code(Code::NoSpace));
+            failure.reason
+        };
+        assert_eq!(reason("OOM nothing was done: it is full"), Some(Reason::Refused(RefusalCause::OverQuota)));
+        assert_eq!(reason("MISCONF no space left on the disks, nothing was done"), None);
+    }
 }
