@@ -117,11 +117,15 @@ impl ReplyRoom {
         // A client that is blocked by its own replies gives up its writes with unknown outcomes. So report that cause only
         // if the reply would fit without them, and would not fit anyway once the open writes of others are applied.
         let is_own = fits_without(u64::MAX) && !fits_soon;
-        let cause = if is_own { RefusalCause::OwnReplies } else { RefusalCause::OtherReplies };
+        let (cause, holder) = if is_own {
+            (RefusalCause::OwnReplies, "this client")
+        } else {
+            (RefusalCause::OtherReplies, "clients")
+        };
         let [used, limit, bytes] = [used, limit, bytes].map(round_size);
         let words = format!(
-            "{used} of {limit} are in use {whose}, and this write may add {bytes}; they are freed when \
-             their clients move on or expire, and a higher --quota gives them more"
+            "too many replies are kept for {holder}: {used} of {limit} are in use {whose}, and this write may add \
+             {bytes}; they are freed when their clients move on or expire, and a higher --quota gives them more"
         );
         Err(refuse_for(cause, words))
     }
