@@ -16,7 +16,13 @@ fn apply(state: &mut State, user: &str, command: Command) {
 }
 
 fn write(id: u128, number: u64, low: u64) -> Command {
-    Command { writer: Writer::Client { id, valid_until: LogTime(1_000) }, number, low, op: put("k", "a") }
+    let valid_until = LogTime(1_000);
+    let writer = if low == 0 {
+        Writer::Keyed { id, valid_until }
+    } else {
+        Writer::Client { id, valid_until }
+    };
+    Command { writer, number, low, op: put("k", "a") }
 }
 
 fn held(replies: u64, records: u64) -> Held {
