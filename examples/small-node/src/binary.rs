@@ -43,7 +43,7 @@ fn command(op: Op) -> Option<(Command, bool)> {
             (Command::Put { key: key.into(), value: value.into(), condition }, want_previous)
         }
         Op::Del { key, want_previous } => (Command::Delete { key: key.into() }, want_previous),
-        Op::Settle => (Command::Cancel, true), // if the write has run, its own answer is repeated
+        Op::Settle | Op::Release => (Command::Cancel, true), // if the write has run, its own answer is repeated
         _ => return None,
     })
 }

@@ -188,7 +188,7 @@ fn add_store(view: &mut StatusView, status: &Status, machine: &Machine) {
     view.quota_bytes = Some(quota.lowest.0.bytes);
     view.quota_node = Some(quota.lowest.1.0);
     view.quota_lowered = quota.lowest.0.is_lowered;
-    view.quota_enforced = true; // `synod` of 0.13.0 reads it
+    view.quota_enforced = true; // `synod` of 0.14.0 reads it
     view.own_quota_bytes = Some(quota.own);
     view.snapshot_delays_writes = machine.state().has_snapshot_been_behind();
 
