@@ -166,14 +166,18 @@ func (t Txn) failedWrite(done *reply) *Error {
 		return newError(ErrUnknownOutcome, done.Error, done.Message)
 	}
 
-	// The failure of a single action has status 200.
+	// Only the failure of a single action has status 200. Anything else promises no rollback.
+	kind := ErrUnknownOutcome
+	if len(done.Answers) == 1 {
+		kind = ErrNotDone
+	}
 	branch, ops := "then", t.Then
 	if !done.Held {
 		branch, ops = "else", t.Else
 	}
 	for i, answer := range done.Answers[:min(len(ops), len(done.Answers))] {
 		if op := ops[i].json["op"]; answer.Answer == "failed" && op != "get" {
-			return newError(ErrNotDone, answer.Error, fmt.Sprintf("%s[%d] (%s) failed, and nothing was changed", branch, i, op))
+			return newError(kind, answer.Error, fmt.Sprintf("%s[%d] (%s) failed", branch, i, op))
 		}
 	}
 	return nil

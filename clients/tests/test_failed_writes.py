@@ -27,7 +27,9 @@ def test_nothing_changes(start, cluster, key, replies_to_lose):
         assert cluster.read(key) == {key: "11", f"{key}/paid": ""}
 
 
-def test_failure_with_status_200(start):
-    answers = [{"answer": "not_found"}, {"answer": "failed", "error": "not_a_number"}]
+@pytest.mark.parametrize(("others", "kind"), [([], "not_done"), ([{"answer": "done"}], "unknown")])
+def test_failure_with_status_200(start, others, kind):
+    answers = [*others, {"answer": "failed", "error": "not_a_number"}]
     with scripted(response({"held": True, "answers": answers, "revision": 1})) as (url, _):
-        assert_failed(start(url)("pay", "k"), "not_done")
+        reply = start(url)("pay", "k")
+    assert (reply["error"], reply["code"]) == (kind, "not_a_number")

@@ -367,7 +367,7 @@ function throwFailedWrite(body, result) {
     throw new Kind(result.error, `${result.message} (${result.error})`, { cause: result });
   }
 
-  // The failure of a single action has status 200.
+  // Only the failure of a single action has status 200. Anything else promises no rollback.
   const branch = result.held ? 'then' : 'else';
   /** @type {Json[]} */
   const answers = result.answers;
@@ -376,6 +376,6 @@ function throwFailedWrite(body, result) {
   if (index < 0) return;
 
   const { error } = answers[index];
-  const failure = `${branch}[${index}] (${opOf(index)}) failed`;
-  throw new NotDoneError(error, `${failure}, and nothing was changed (${error})`);
+  const Kind = answers.length === 1 ? NotDoneError : UnknownOutcomeError;
+  throw new Kind(error, `${branch}[${index}] (${opOf(index)}) failed (${error})`);
 }

@@ -8,8 +8,8 @@ use crate::write_id::WriteId;
 use std::time::Duration;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
-use synod_proto::kv::{Answer, Done};
-use synod_proto::wire::{Code, Outcome, RefusalCause, Reply, Served};
+use synod_proto::kv::{Answer, Done, KeyWrites, Op};
+use synod_proto::wire::{Code, Outcome, RefusalCause, Reply, RequestOp, Served};
 
 /// Attempts that may follow a leader hint without backoff.
 const HINTED_TRIES_MAX: u32 = 3;
@@ -21,6 +21,19 @@ struct Refusal {
     retry_after: Duration,
     /// Whether attempts can go to another endpoint, thanks to a leader hint.
     other_way: bool,
+}
+
+/// Whether one of several actions has failed to write, but the answer shows no rollback. A node of the last release
+/// accepts this client even if its cluster is below the floor, and callers must not be told that nothing has changed.
+fn lacks_rollback(op: &RequestOp, served: &Served) -> bool {
+    let (RequestOp::Write(Op::Txn(txn)), Served::Done(Done { answer: Answer::Txn(answer), .. })) = (op, served) else {
+        return false;
+    };
+
+    answer.answers.len() > 1
+        && answer.answers.iter().any(|action| action.own_error().is_some())
+        && answer.rollback().is_none()
+        && KeyWrites::of(txn).first_failed(answer.held, &answer.answers).is_some()
 }
 
 impl ClientMachine {
@@ -173,6 +186,9 @@ impl ClientMachine {
         let is_never = matches!(&served, Served::Done(done) if done.answer == Answer::Never);
         let end = if is_never && !operation.is_settle() {
             operation.never()
+        } else if lacks_rollback(&operation.op, &served) {
+            let detail = "a write has failed, and the cluster has not undone the others: run synod finish-upgrade";
+            End::Unknown(Failure::new(Cause::Code(Code::NotSupported), detail))
         } else {
             End::Done(served)
         };

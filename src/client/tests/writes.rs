@@ -41,6 +41,24 @@ fn a_write_is_named_by_its_client_number_and_time_limit() {
 }
 
 #[test]
+fn a_failed_write_without_a_rollback_has_an_unknown_outcome() {
+    use synod_proto::kv::{Action, ActionAnswer, ActionError, Txn, TxnAnswer};
+
+    let end_after = |second: Action, first_answer: ActionAnswer| {
+        let mut script = Script::after_a_write();
+        let txn = Txn::default().then([Action::del("a"), second]);
+        script.submit(2, RequestOp::Write(Op::Txn(Box::new(txn))));
+        let answers = vec![first_answer, ActionAnswer::Failed(ActionError::NotANumber)];
+        script.answer("a", done(9, Answer::Txn(TxnAnswer { held: true, answers })));
+        script.ends.pop().unwrap().1
+    };
+
+    assert!(matches!(end_after(Action::incr("b", 1), ActionAnswer::Done), End::Unknown(_)));
+    assert!(matches!(end_after(Action::incr("b", 1), ActionAnswer::Failed(ActionError::RolledBack)), End::Done(_)));
+    assert!(matches!(end_after(Action::get("b"), ActionAnswer::Done), End::Done(_)));
+}
+
+#[test]
 fn every_attempt_of_a_write_has_the_same_name() {
     let mut script = Script::after_a_write();
     script.put(2);

@@ -110,11 +110,12 @@ def raise_failed_write(body: Json, reply: Json) -> None:
         kind = NotDoneError if reply["outcome"] == "not_done" else UnknownOutcomeError
         raise kind(reply["error"], reply["message"])
 
-    # The failure of a single action has status 200.
+    # Only the failure of a single action has status 200. Anything else promises no rollback.
     branch = "then" if reply["held"] else "else"
     for index, (action, answer) in enumerate(zip(body.get(branch, ()), reply["answers"], strict=False)):
         if answer["answer"] == "failed" and action["op"] in KEY_WRITES:
-            raise NotDoneError(answer["error"], f"{branch}[{index}] ({action['op']}) failed, and nothing was changed")
+            kind = NotDoneError if len(reply["answers"]) == 1 else UnknownOutcomeError
+            raise kind(answer["error"], f"{branch}[{index}] ({action['op']}) failed")
 
 
 async def find(
