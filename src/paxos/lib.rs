@@ -162,9 +162,8 @@
 //! # Ok::<(), Declined>(())
 //! ```
 //!
-//! `examples/replicated_map.rs` in this package runs three nodes on a simulated network. `examples/small-node` in Synod's
-//! repository is a whole store with sockets and a disk, to copy from. `synod_proto::wire::embedding` has the bytes of
-//! messages, records and entries.
+//! `examples/small-node` in Synod's repository is a whole store with sockets and a disk, to copy from.
+//! `synod_proto::wire::embedding` has the bytes of messages, records and entries.
 //!
 //! # Rules for the caller
 //!
