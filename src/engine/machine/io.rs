@@ -99,7 +99,7 @@ pub enum Input {
         request: Request,
         /// The last heartbeat that the peer had received. `None`: this is a later part of a long write or reply.
         heartbeat: Option<HeartbeatId>,
-        /// The user of a write, or nobody.
+        /// The user who made the write, if any.
         author: Author,
     },
     /// The reply to a request that this node forwarded.
@@ -108,7 +108,7 @@ pub enum Input {
     Client {
         id: RequestId,
         request: Request,
-        /// The user of a write, or nobody.
+        /// The user who made the write, if any.
         author: Author,
     },
     /// The connection of a client that has watched something is closed.
@@ -189,7 +189,7 @@ pub enum Directive {
         request: Request,
         /// The last heartbeat that this node has received. `None`: this is a later part of a long write or reply.
         heartbeat: Option<HeartbeatId>,
-        /// The user of a write, or nobody.
+        /// The user who made the write, if any.
         author: Author,
     },
     /// Reply to a request that a peer forwarded.

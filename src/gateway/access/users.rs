@@ -83,7 +83,7 @@ pub struct UsersError {
 pub struct Denied {
     /// The words.
     pub reason: String,
-    /// Set if the node does not know the user, whom other nodes may know.
+    /// Set if the node does not know the user. Other nodes may.
     pub cause: Option<RefusalCause>,
 }
 

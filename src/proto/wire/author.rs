@@ -40,7 +40,7 @@ impl Author {
         }
     }
 
-    /// The principal of a FORWARD that names this author. It is empty for nobody.
+    /// The principal of a FORWARD that names this author. It is empty if there is no user.
     #[inline]
     pub fn to_principal(&self) -> Vec<u8> {
         let mut principal = Vec::new();

@@ -43,7 +43,7 @@ impl Costs {
         }
     }
 
-    /// The overheads by which the chosen `entry` is judged, if it follows `state`.
+    /// The overheads that count for the chosen `entry`, if it follows `state`.
     pub(super) fn take_overheads(&mut self, slot: Slot, entry: &Entry, state: &State) -> Overheads {
         self.overheads.remove(&(slot, entry.crc)).unwrap_or(state.overheads())
     }
