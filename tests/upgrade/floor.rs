@@ -3,7 +3,9 @@
 use crate::builds::{Build, Release};
 use crate::support::run::Run;
 use crate::support::{LONG_ELECTION_TIMEOUT, TestCluster, start_cluster_of};
-use crate::{NEWEST, TURN, assert_refused, finish_upgrade, restart, start, stop, succeed, text, verify, versions};
+use crate::{
+    NEWEST, TURN, assert_refused, finish_upgrade, launch, restart, start, stop, succeed, text, verify, versions,
+};
 use std::sync::PoisonError;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 
@@ -74,6 +76,10 @@ fn roll_out_from_below(founder: Release, from: Release) {
     let endpoints = cluster.endpoints();
     succeed(&release.synod(&endpoints, &["put", "early", "value"]));
 
+    // Such a cluster keeps the first write, which the client must not deny.
+    let half = cluster.synod(["txn", "--timeout=30s", "-"]).run_with("put half 1\nincr early\n");
+    assert!(half.code != Some(0) && half.stderr.contains("has not undone the others"), "{half:?}");
+
     // The steps of the guide before the first node.
     let doctor = present.synod(&endpoints, &["doctor"]);
     assert!(!doctor.status.success() && text(&doctor.stdout).contains("run `synod finish-upgrade`"), "{doctor:?}");
@@ -114,13 +120,6 @@ fn left_unfinished(founder: &Build, release: &Build) -> TestCluster {
     }
     cluster.wait_for_leader();
     cluster
-}
-
-/// Starts a node without waiting for it.
-fn launch(cluster: &mut TestCluster, id: u16, build: &Build) {
-    cluster.set_uses_join(false);
-    cluster.set_synodd(build.synodd.clone());
-    cluster.start_node(id).expect("it can be run");
 }
 
 fn endpoints_of(cluster: &TestCluster, ids: &[u16]) -> String {

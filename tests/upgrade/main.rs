@@ -90,7 +90,7 @@ fn upgrade(from: Release) {
     restart(&mut cluster, 1, &present);
     restart(&mut cluster, 3, &present);
     assert_eq!(versions(&cluster), [from.protocol; 3]);
-    assert_eq!(failed_transaction_leaves_a_key(&cluster), is_older);
+    assert_failed_transaction_changes_nothing(&cluster);
     assert_flush_empties_its_database(&cluster);
     check();
     restart(&mut cluster, 3, &release);
@@ -105,7 +105,7 @@ fn upgrade(from: Release) {
         start(&mut cluster, 2, &present);
     }
     succeed(&finish_upgrade(&mut cluster, &present));
-    assert!(!failed_transaction_leaves_a_key(&cluster));
+    assert_failed_transaction_changes_nothing(&cluster);
     assert_flush_empties_its_database(&cluster);
     check();
     for build in [&release, &present] {
@@ -192,20 +192,10 @@ fn assert_no_change_with_release(cluster: &TestCluster, from: Release, present: 
     assert!(versions(cluster).iter().all(|version| *version == from.protocol));
 }
 
-/// Runs a transaction whose second write fails. Its error must tell the truth about the first.
-fn failed_transaction_leaves_a_key(cluster: &TestCluster) -> bool {
+fn assert_failed_transaction_changes_nothing(cluster: &TestCluster) {
     let ran = cluster.synod(["txn", "--timeout=30s", "-"]).run_with("put half 1\nincr by-release\n");
-    let has_key = cluster.synod(["get", "--timeout=30s", "half"]).run().stdout == "1\n";
-    ran.shows(
-        1,
-        if has_key {
-            "the other actions have taken effect"
-        } else {
-            "the transaction changed nothing"
-        },
-    );
-    cluster.synod(["del", "--timeout=30s", "half"]).run();
-    has_key
+    ran.shows(1, "the transaction changed nothing");
+    assert_eq!(cluster.synod(["get", "--timeout=30s", "half"]).run().code, Some(1));
 }
 
 /// The database has more keys than one page, or one step of a removal.
@@ -296,6 +286,13 @@ fn stop(cluster: &mut TestCluster, id: u16) {
     assert!(cluster.signal(id, rustix::process::Signal::TERM));
     let status = cluster.wait_for_end(id);
     assert!(status.success(), "node {id} ended: {status}");
+}
+
+/// Starts a node without waiting for it.
+fn launch(cluster: &mut TestCluster, id: u16, build: &Build) {
+    cluster.set_uses_join(false);
+    cluster.set_synodd(build.synodd.clone());
+    cluster.start_node(id).expect("it can be run");
 }
 
 /// Starts a node, and waits until it votes and has caught up. With this build, all but node 2 switch to `--join`.

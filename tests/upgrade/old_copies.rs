@@ -3,7 +3,7 @@
 use crate::builds::{Build, Release};
 use crate::support::run::Run;
 use crate::support::{TestCluster, start_cluster_of};
-use crate::{TURN, assert_no_unknown_bytes, restart, start, stop, succeed, verify};
+use crate::{TURN, assert_no_unknown_bytes, launch, restart, start, stop, succeed, verify};
 use std::fs;
 use std::process::Command;
 use std::sync::PoisonError;
@@ -45,7 +45,7 @@ fn marks_outlast_a_rollback() {
     fs::remove_dir_all(&directory).expect("no process uses it");
     fs::rename(&image, &directory).expect("it is in the same directory");
     stop(&mut cluster, 1); // it has such a mark too
-    start(&mut cluster, 2, &present);
+    launch(&mut cluster, 2, &present);
 
     cluster.wait_for_line(&["must not vote: n3 remembers a longer log"]);
     start(&mut cluster, 1, &release);
