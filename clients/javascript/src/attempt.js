@@ -53,7 +53,7 @@ export async function attempt(target, message, patienceMs, deadline) {
       abort();
     }
   };
-  let timer = setTimeout(onTimeout, Math.min(patienceMs, deadline - sent));
+  let timer = setTimeout(onTimeout, Math.max(0, Math.min(patienceMs, deadline - sent)));
   const detach = onAbort(message.signal, abort);
   try {
     /** @type {http.IncomingMessage} */

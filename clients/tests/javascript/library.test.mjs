@@ -33,6 +33,16 @@ test('an aborted call leaves a silent node', async (t) => {
   assert.equal((await client.get('a')).value, 'blue');
 });
 
+test('a deadline that passes as an attempt begins makes no timer negative', async (t) => {
+  const url = await node(t);
+  let now = 0;
+  t.mock.method(performance, 'now', () => (now += 10));
+  const timers = t.mock.method(globalThis, 'setTimeout');
+  for (const timeoutMs of [15, 25, 35, 45, 55]) await new Client([url], { timeoutMs }).get('a').catch(() => {});
+  const delays = timers.mock.calls.map((call) => call.arguments[1]);
+  assert.equal(Math.min(...delays), 0); // Node.js prints a warning for less
+});
+
 test('an aborted call keeps a healthy node', async (t) => {
   t.mock.method(performance, 'now', () => 0);
   const stop = new AbortController();
