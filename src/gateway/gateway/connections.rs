@@ -174,7 +174,7 @@ impl Gateway {
         may_read == Some(true)
     }
 
-    /// How many bytes may be read from a socket in this turn. `None`: it waits for memory, until an [`Action::Read`].
+    /// How many bytes may be read from a socket in this turn. `None`: it waits for memory, until an `Action::Read`.
     pub fn read_allowance(&mut self, id: u64) -> Option<usize> {
         let Connection { client, session } = self.table.get_mut(id)?;
         let (now, _) = self.shared.clock;

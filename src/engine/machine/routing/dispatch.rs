@@ -12,7 +12,7 @@ use synod_paxos::{EntryKind, NodeId};
 use synod_proto::kv::Author;
 use synod_proto::wire::{MembersOp, MembersRequest, Outcome, Request, RequestOp, Served};
 
-/// A request that a peer has forwarded under its relay number. The fields are those of [`Input::Forward`].
+/// A request that a peer has forwarded under its relay number. The fields are those of `Input::Forward`.
 pub(super) struct Forwarded {
     pub(super) from: NodeId,
     pub(super) relay: u64,
