@@ -79,6 +79,10 @@ capabilities! {
     9 TaggedFields "tagged fields at the end of HELLO, PROGRESS and refusals",
     9 LeaseGrace "leases that outlast an outage",
     9 CountedTtls "a quota that counts TTLs and small collections in full",
+    9 ClusterConfig "users and settings that the cluster keeps",
+    9 ContinuedRevisions "writes that stay one write across several revisions",
+    9 PrefixDeletes "atomic deletes of a prefix",
+    9 StrictTransactions "transactions that change nothing if any action fails",
 }
 
 impl Capability {
