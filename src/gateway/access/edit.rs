@@ -4,13 +4,14 @@
 //! new user with that name.
 
 use super::users::{User, UserLine, user_of_line};
+use std::collections::BTreeSet;
 use synod_command::lexer;
 
 /// How a new file begins.
 const HEADING: &str = "\
 # Users of a Synod cluster. Each line: the name, the hash of the secret (or no-secret, for a user with a certificate),
-# and rights: read=PREFIX, write=PREFIX (which includes reading), read and write for all keys, admin for everything.
-# Nodes reload a changed file within 10 s.
+# and rights: own=PREFIX for its keys and locks, read=PREFIX, write=PREFIX, read and write for all keys, monitor, admin.
+# `synod user apply` puts such a file in force.
 ";
 
 /// The beginning of the comment that replaces the line of a removed user. The name follows.
@@ -32,6 +33,25 @@ pub fn without_user(text: &str, name: &str) -> Option<String> {
     (changed != text).then_some(changed)
 }
 
+/// The text without the line of this user, and without a comment in its place.
+pub(super) fn without_line(text: &str, name: &str) -> String {
+    text.split_inclusive('\n').filter(|line| !is_line_of(name, line)).collect()
+}
+
+/// The text with a comment about each of these removed users.
+pub(super) fn with_removals<'a>(text: &str, names: impl Iterator<Item = &'a str>) -> String {
+    let noted: BTreeSet<&str> = removed_names(text).collect();
+    let end = if text.is_empty() || text.ends_with('\n') { "" } else { "\n" };
+    let comments: String =
+        names.filter(|name| !noted.contains(name)).map(|name| format!("{REMOVED}{name}\n")).collect();
+    format!("{text}{end}{comments}")
+}
+
+/// The names that the comments of a text call removed.
+pub(super) fn removed_names(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().filter_map(removed_name)
+}
+
 /// Whether the text says that a user with this name was removed.
 pub fn was_removed(text: &str, name: &str) -> bool {
     text.lines().any(|line| is_removal_of(name, line))
@@ -49,9 +69,13 @@ pub fn with_line(text: &str, new: &UserLine) -> String {
     text.split_inclusive('\n').map(replace).collect()
 }
 
-/// An operator may have added a reason after the name.
 fn is_removal_of(name: &str, line: &str) -> bool {
-    line.trim_start().strip_prefix(REMOVED).and_then(|rest| rest.split_whitespace().next()) == Some(name)
+    removed_name(line) == Some(name)
+}
+
+/// An operator may have added a reason after the name.
+fn removed_name(line: &str) -> Option<&str> {
+    line.trim_start().strip_prefix(REMOVED)?.split_whitespace().next()
 }
 
 fn is_line_of(name: &str, line: &str) -> bool {

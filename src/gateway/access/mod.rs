@@ -2,6 +2,7 @@
 //!
 //! * [`right`]: what an operation needs, and what a user was granted.
 //! * [`users`]: the users file, and the judgement of an operation by it. [`edit`]: changes to its text.
+//! * [`user_table`]: the users that the cluster keeps, with their history, and every change to them.
 //! * [`password`]: the Redis password, which is not in that file.
 //!
 //! Invariants:
@@ -13,10 +14,13 @@
 //! (`synod_node::users_file`).
 
 pub mod edit;
+mod history;
 pub mod password;
 pub mod right;
+pub mod user_table;
 pub mod users;
 
 pub use password::Password;
 pub use right::{Grant, Right};
+pub use user_table::{Reuse, UserChange, UserTable, UserTableError};
 pub use users::{Denied, Identity, SecretHash, User, UserLine, Users, UsersError};

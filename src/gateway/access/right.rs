@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use std::fmt;
+use std::slice;
 use std::str::FromStr;
 use synod_command::render::quote;
-use synod_proto::kv::Range;
 use synod_proto::kv::query::{end_of_prefix, next_key};
+use synod_proto::kv::{Range, lock};
 
 /// Longest part of a key in a message, bytes.
 const SHOWN_BYTES: usize = 64;
@@ -31,13 +32,16 @@ pub enum Right<'a> {
     Monitor,
 }
 
-/// One entry in the rights of a user. The text is `read`, `read=PREFIX`, `write`, `write=PREFIX`, `monitor` or `admin`.
+/// One entry in the rights of a user. The text is `own=PREFIX`, `read`, `read=PREFIX`, `write`, `write=PREFIX`,
+/// `monitor` or `admin`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Grant {
     /// To read the keys that begin with a prefix.
     Read(Range),
     /// To read and write them.
     Write(Range),
+    /// To read and write the keys with a prefix, the locks whose names have it, and the queues of those, in this order.
+    Own(Box<[Range; 3]>),
     /// To do everything.
     Admin,
     /// To diagnose the cluster. It gives access to no key.
@@ -52,10 +56,53 @@ impl Grant {
             (Grant::Read(granted) | Grant::Write(granted), Right::Read(key)) => granted.contains(key),
             (Grant::Read(granted) | Grant::Write(granted), Right::ReadRange(range)) => covers(granted, range),
             (Grant::Write(granted), Right::Write(key)) => granted.contains(key),
-            (Grant::Write(_), Right::WriteSome) => true,
+            (Grant::Own(owned), Right::Read(key) | Right::Write(key)) => owned.iter().any(|keys| keys.contains(key)),
+            (Grant::Own(owned), Right::ReadRange(range)) => owned.iter().any(|keys| covers(keys, range)),
+            (Grant::Write(_) | Grant::Own(_), Right::WriteSome) => true,
             (Grant::Monitor, _) => matches!(needed, Right::Monitor),
             (Grant::Read(_), Right::Write(_) | Right::WriteSome) | (_, Right::Admin | Right::Monitor) => false,
         }
+    }
+
+    /// The keys that this entry names, all of which it lets a user read. `admin` names none.
+    pub fn readable(&self) -> &[Range] {
+        match self {
+            Grant::Read(keys) => slice::from_ref(keys),
+            _ => self.writable(),
+        }
+    }
+
+    /// The keys that this entry names and lets a user write. `admin` names none.
+    pub fn writable(&self) -> &[Range] {
+        match self {
+            Grant::Write(keys) => slice::from_ref(keys),
+            Grant::Own(owned) => &owned[..],
+            Grant::Read(_) | Grant::Admin | Grant::Monitor => &[],
+        }
+    }
+
+    /// What both entries permit.
+    pub(super) fn shared_with(&self, other: &Grant) -> Vec<Grant> {
+        match (self, other) {
+            (Grant::Admin, grant) | (grant, Grant::Admin) => return vec![grant.clone()],
+            (Grant::Monitor, Grant::Monitor) => return vec![Grant::Monitor],
+            _ => {}
+        }
+
+        let is_writable = !self.writable().is_empty() && !other.writable().is_empty();
+        let grant = if is_writable { Grant::Write } else { Grant::Read };
+        let mut shared = Vec::new();
+        for own in self.readable() {
+            // Two prefixes have keys in common only if one covers the other.
+            for others in other.readable() {
+                if covers(own, others) {
+                    shared.push(grant(others.clone()));
+                } else if covers(others, own) {
+                    shared.push(grant(own.clone()));
+                }
+            }
+        }
+        shared
     }
 
     /// A warning if the prefix looks like a pattern of a Redis ACL. It is valid all the same, since keys may have any bytes.
@@ -66,7 +113,7 @@ impl Grant {
 
         // Only a pattern that ends with its only * means the same as a prefix.
         let advice = match (prefix[..first].trim_start_matches('~'), &prefix[first..]) {
-            ("", "*") => format!("for all keys, use {verb} alone"),
+            ("", "*") => format!("for all keys, use {} alone", verb_for_all_keys(verb)),
             (meant, "*") => format!("you probably mean {}", shown(format!("{verb}={meant}").as_bytes())),
             _ => "give each prefix a right of its own".into(),
         };
@@ -77,6 +124,11 @@ impl Grant {
             shown(prefix.as_bytes())
         ))
     }
+}
+
+/// `own` needs a prefix, and `write` alone covers all locks too.
+fn verb_for_all_keys(verb: &str) -> &str {
+    if verb == "own" { "write" } else { verb }
 }
 
 /// Whether all keys of `range` are in `granted`.
@@ -91,18 +143,23 @@ impl FromStr for Grant {
     fn from_str(text: &str) -> Result<Grant, String> {
         let (verb, prefix) = match text.split_once('=') {
             None => (text, ""),
-            Some((verb, "")) => return Err(format!("{verb}= has no prefix; {verb} alone is for all keys")),
+            Some((verb, "")) => {
+                return Err(format!("{verb}= has no prefix; {} alone is for all keys", verb_for_all_keys(verb)));
+            }
             Some((verb, prefix)) => (verb, prefix),
         };
 
-        let keys = Range::of_prefix(Bytes::copy_from_slice(prefix.as_bytes()));
+        let keys_below = |parent: &str| Range::of_prefix(Bytes::from(format!("{parent}{prefix}")));
         match verb {
-            "read" => Ok(Grant::Read(keys)),
-            "write" => Ok(Grant::Write(keys)),
+            "read" => Ok(Grant::Read(keys_below(""))),
+            "write" => Ok(Grant::Write(keys_below(""))),
+            "own" if !prefix.is_empty() => {
+                Ok(Grant::Own(Box::new(["", lock::PREFIX, lock::QUEUE_PREFIX].map(keys_below))))
+            }
             "monitor" if prefix.is_empty() => Ok(Grant::Monitor),
             "admin" if prefix.is_empty() => Ok(Grant::Admin),
             _ => Err(format!(
-                "{} is not a right; rights are read=PREFIX, write=PREFIX, read, write, monitor and admin",
+                "{} is not a right; rights are read=PREFIX, write=PREFIX, own=PREFIX, read, write, monitor and admin",
                 quote(text.as_bytes())
             )),
         }
@@ -114,6 +171,7 @@ impl fmt::Display for Grant {
         let (verb, keys) = match self {
             Grant::Read(keys) => ("read", keys),
             Grant::Write(keys) => ("write", keys),
+            Grant::Own(owned) => ("own", &owned[0]),
             Grant::Monitor => return f.write_str("monitor"),
             Grant::Admin => return f.write_str("admin"),
         };
@@ -214,12 +272,27 @@ mod tests {
     }
 
     #[test]
+    fn owner_has_the_keys_and_locks_of_the_prefix() {
+        let may_write = |text, key: &str| grant(text).permits(Right::Write(key.as_bytes()));
+        for key in ["shop/cart", "lock/shop/job", "lock/shop/job/17", "lock-queue/shop/job/17"] {
+            assert!(may_write("own=shop/", key), "{key}");
+            assert!(grant("own=shop/").permits(Right::ReadRange(&Range::of_prefix(key))), "{key}");
+        }
+        for key in ["shop", "lock/job", "lock/shops", "lock-queue/job/17", "lease/17"] {
+            assert!(!may_write("own=shop/", key), "{key}");
+        }
+        assert!(!may_write("write=shop/", "lock/shop/job"));
+    }
+
+    #[test]
     fn a_right_is_read_and_shown_as_it_is_written() {
-        for text in ["read", "write", "admin", "monitor", "read=app/", "write=a=b c"] {
+        for text in ["read", "write", "admin", "monitor", "read=app/", "write=a=b c", "own=app/"] {
             assert_eq!(grant(text).to_string(), text);
         }
         for (text, part) in [
             ("read=", "read alone is for all keys"),
+            ("own=", "write alone is for all keys"),
+            ("own", "is not a right"),
             ("admin=app/", "is not a right"),
             ("READ", "is not a right"),
             ("all", "rights are read=PREFIX"),

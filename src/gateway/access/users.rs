@@ -105,6 +105,15 @@ impl Users {
         self.users.values()
     }
 
+    /// The line of the user with this name.
+    pub fn line(&self, name: &str) -> Option<&UserLine> {
+        self.users.get(name)
+    }
+
+    pub(super) fn has_secret(&self, secret: SecretHash) -> bool {
+        self.names.contains_key(&secret)
+    }
+
     /// The user with this identity.
     pub fn user(&self, identity: &Identity) -> Option<&User> {
         let name = match identity {
@@ -122,11 +131,10 @@ impl Users {
     /// What each user may write, for the rights that only the leader can check.
     pub(crate) fn writable_keys(&self) -> WritableKeys {
         let writable = |grant: &Grant| match grant {
-            Grant::Write(keys) => Some(keys.clone()),
-            Grant::Admin => Some(Range::default()),
-            Grant::Read(_) | Grant::Monitor => None,
+            Grant::Admin => vec![Range::default()],
+            _ => grant.writable().to_vec(),
         };
-        let of_user = |user: &User| (user.name.clone(), user.grants.iter().filter_map(writable).collect());
+        let of_user = |user: &User| (user.name.clone(), user.grants.iter().flat_map(writable).collect());
         WritableKeys(self.iter().map(of_user).collect())
     }
 
@@ -275,10 +283,18 @@ impl User {
 
     /// The first prefix that the user may write.
     pub(crate) fn writable_prefix(&self) -> Option<&[u8]> {
-        self.grants.iter().find_map(|grant| match grant {
-            Grant::Write(keys) => Some(&keys.start[..]),
-            Grant::Read(_) | Grant::Admin | Grant::Monitor => None,
-        })
+        self.grants.iter().flat_map(Grant::writable).map(|keys| &keys.start[..]).next()
+    }
+
+    /// Whether the user may do all that a grant permits.
+    pub(crate) fn has_all_of(&self, grant: &Grant) -> bool {
+        match grant {
+            Grant::Read(keys) => self.may(Right::ReadRange(keys)),
+            // The range of a prefix begins with the prefix, and whoever may write that key may write all below it.
+            Grant::Write(_) | Grant::Own(_) => grant.writable().iter().all(|keys| self.may(Right::Write(&keys.start))),
+            Grant::Admin => self.may(Right::Admin),
+            Grant::Monitor => self.may(Right::Monitor),
+        }
     }
 
     /// Whether the user has this right.

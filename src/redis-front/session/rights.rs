@@ -148,7 +148,9 @@ impl ProcessorContext<'_> {
                 Grant::Admin => return None,
                 Grant::Monitor => {}
                 Grant::Read(keys) => user.readable.push(keys.start.clone()),
-                Grant::Write(keys) => user.writable.push(keys.start.clone()),
+                Grant::Write(_) | Grant::Own(_) => {
+                    user.writable.extend(grant.writable().iter().map(|keys| keys.start.clone()));
+                }
             }
         }
         Some(user)

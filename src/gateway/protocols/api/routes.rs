@@ -207,11 +207,10 @@ impl Call for About {
                 object.value("user", &user.map(|user| &user.name));
                 // Without a user, the node has no users file, and the client may do everything.
                 let grants = user.map_or(&[Grant::Admin][..], |user| &user.grants);
-                let readable = grants.iter().filter_map(|grant| match grant {
-                    Grant::Read(keys) => Some((&keys.start[..], false)),
-                    Grant::Write(keys) => Some((&keys.start[..], true)),
-                    Grant::Admin => Some((&[][..], true)),
-                    Grant::Monitor => None,
+                let readable = grants.iter().flat_map(|grant| {
+                    let may_write = !grant.writable().is_empty();
+                    let everything = (*grant == Grant::Admin).then_some((&[][..], true));
+                    grant.readable().iter().map(move |keys| (&keys.start[..], may_write)).chain(everything)
                 });
                 object.array("readable", readable, |object, (prefix, may_write)| {
                     object.bytes("prefix", prefix);
