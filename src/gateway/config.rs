@@ -102,8 +102,10 @@ pub struct Config {
     pub http_hosts: Vec<String>,
     /// `None`: the node speaks no TLS.
     pub tls: Option<TlsConfig>,
-    /// `None`: authorization is off.
+    /// The users file. `None`: the node has none, which says nothing about the users in the cluster's table.
     pub users: Option<PathBuf>,
+    /// Whether that file gives only the first users, and is not compared with the table.
+    pub is_users_file_initial: bool,
     /// Whether `--tls-mode off` was given.
     pub is_tls_turned_off: bool,
     /// Whether `--users off` was given.
@@ -185,6 +187,7 @@ impl Config {
             http_hosts: Vec::new(),
             tls: None,
             users: None,
+            is_users_file_initial: false,
             is_tls_turned_off: false,
             are_users_turned_off: false,
             insecure: false,
@@ -215,7 +218,7 @@ impl Config {
         }
     }
 
-    /// What connections must present.
+    /// What connections must present by the flags alone. `Gateway::security` also follows the cluster's users.
     pub fn security(&self) -> Security {
         match self.tls.as_ref().map(|tls| tls.mode) {
             None => Security::Off,
@@ -234,7 +237,7 @@ impl Config {
         }
     }
 
-    /// Whether the node has users. They need TLS, so turning that off turns them off too.
+    /// Whether the node has a users file. Users need TLS, so turning that off turns them off too.
     pub fn users_protection(&self) -> Protection {
         if self.users.is_some() {
             Protection::On

@@ -4,7 +4,7 @@
 //! authorization, memory limit, load shedding, log and metrics.
 
 use crate::access::right::shown;
-use crate::access::{Denied, Right, User};
+use crate::access::{Access, Denied, Identity, Right, User};
 use crate::client::{Client, State};
 use crate::cluster::collector::{NoAnswer, Purpose};
 use crate::front::Front;
@@ -15,6 +15,7 @@ use crate::limits::ANSWER_HEAD_BYTES;
 use crate::local_client::Now;
 use crate::monitor::drops::DropReason;
 use crate::monitor::metrics::{Arrival, RequestKind};
+use crate::monitor::readiness::{Part, Readiness};
 use crate::monitor::status;
 use crate::monitor::unit_limits::Refusal;
 use crate::port::Port;
@@ -26,7 +27,7 @@ use crate::trace::report::micros;
 use bytes::Bytes;
 use std::time::Duration;
 use synod_engine::connections::Channel;
-use synod_engine::machine::{Input, QUEUE_WAIT_MAX, RequestId, busy_for};
+use synod_engine::machine::{Input, QUEUE_WAIT_MAX, RequestId, Status, busy_for};
 use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::kv::{Author, lock};
@@ -109,7 +110,7 @@ impl Context<'_> {
     #[inline]
     fn pass_on(&mut self, request_id: u64, request: Request) {
         let id = self.request_id(request_id);
-        let author = if let Some(users) = &self.shared.users
+        let author = if let Access::Users(users) = &self.shared.access
             && request.op.write().is_some()
             && let Some(user) = users.user(&self.client.identity)
         {
@@ -172,12 +173,8 @@ impl Context<'_> {
         if let Err(denied) = self.authorize_request(op) {
             self.shared.monitor.event_log.recorder.request(at, id, op);
             self.log_denial(&format!("{}: {denied}", op.name()));
-            let outcome = Outcome::NotDone {
-                code: Code::Forbidden,
-                retry_after_ms: 0,
-                cause: denied.cause,
-                detail: denied.reason,
-            };
+            let outcome =
+                Outcome::NotDone { code: denied.code, retry_after_ms: 0, cause: denied.cause, detail: denied.reason };
             self.answer(request_id, op, outcome);
             return false;
         }
@@ -224,11 +221,26 @@ impl Context<'_> {
 
     pub(crate) fn authorize_request(&self, op: &RequestOp) -> Result<(), Denied> {
         match op {
-            _ if self.shared.users.is_none() => Ok(()),
+            _ if self.shared.access.is_open() => Ok(()),
             // A client that has logged out must still be able to end its watches.
             RequestOp::Unwatch { .. } if self.client.has_watched => Ok(()),
-            _ => rights::of_request(op, &mut |needed| self.authorize(needed)).map_err(|denied| self.advise(op, denied)),
+            _ => rights::of_request(op, &mut |needed| self.authorize(needed))
+                .or_else(|denied| self.reconsider(op, denied)),
         }
+    }
+
+    /// Admits the few requests that need no user's right, and otherwise returns the denial.
+    #[cold]
+    fn reconsider(&self, op: &RequestOp, denied: Denied) -> Result<(), Denied> {
+        // No node is current before its cluster is founded.
+        let is_founder = matches!(
+            (&self.shared.access, &self.client.identity, op),
+            (Access::Unknown, Identity::Certificate(_), RequestOp::Init(_))
+        );
+        if is_founder {
+            return Ok(());
+        }
+        Err(if denied.is_final() { self.advise(op, denied) } else { denied })
     }
 
     /// Adds advice to the denial of a lock, or of a new lease. A lease's id is random unless the client has chosen a
@@ -243,7 +255,9 @@ impl Context<'_> {
         {
             let right = |prefix: &str| shown(&[b"write=", prefix.as_bytes(), name].concat());
             let [own, queue] = [lock::PREFIX, lock::QUEUE_PREFIX].map(right);
-            return Denied::new(format!("{denied}: this lock needs the rights {own} and {queue}"));
+            return Denied::new(format!(
+                "{denied}: this lock needs own= with a prefix of its name, or the rights {own} and {queue}"
+            ));
         }
 
         if rights::granted_lease(op).is_none() {
@@ -262,11 +276,11 @@ impl Context<'_> {
     /// Replaces a page of a lease's keys by a denial, if the user may not read all of them.
     #[cold]
     pub(crate) fn authorize_lease_keys(&self, outcome: &mut Outcome) {
-        if rights::of_lease_keys(outcome, &mut |needed| self.authorize(needed)).is_err() {
+        if let Err(Denied { code, .. }) = rights::of_lease_keys(outcome, &mut |needed| self.authorize(needed)) {
             // The usual denial would name the key.
             let name = self.user().map_or("this user", |user| &user.name);
             let detail = format!("{name} may not list the keys of this lease: it has a key that {name} may not read");
-            *outcome = Outcome::NotDone { code: Code::Forbidden, retry_after_ms: 0, detail, cause: None };
+            *outcome = Outcome::NotDone { code, retry_after_ms: 0, detail, cause: None };
         }
     }
 
@@ -277,23 +291,33 @@ impl Context<'_> {
 
     /// Checks that the client's user has a right.
     pub(crate) fn authorize(&self, needed: Right<'_>) -> Result<(), Denied> {
-        match &self.shared.users {
-            Some(users) if self.client.remote.is_some() => users.judge(&self.client.identity, needed),
-            _ => Ok(()),
+        if self.client.remote.is_none() {
+            return Ok(());
+        }
+        self.shared.access.judge(&self.client.identity, needed).map_err(|denied| self.qualify(denied))
+    }
+
+    /// Makes a denial transient unless it holds at every node (`only-current-node-forbids`).
+    #[cold]
+    fn qualify(&self, denied: Denied) -> Denied {
+        if self.shared.access.is_denial_final(&self.client.identity, self.shared.is_current(self.now)) {
+            denied
+        } else {
+            denied.into_transient()
         }
     }
 
     /// Checks that the client's connection is secured as `--tls-mode` demands.
     #[inline]
     pub(crate) fn check_channel(&self) -> Result<(), String> {
-        self.shared.config.security().check_client(&self.client.channel)
+        self.shared.security().check_client(&self.client.channel)
     }
 
     /// Checks `--tls-mode` for a command or page of the debug port, which answers probes on loopback without TLS. With users,
     /// a secret may be sent there in plaintext, and decides. Without users, only a certificate protects the data.
     pub(crate) fn check_debug_channel(&self) -> Result<(), String> {
         let is_relayed = self.client.remote.is_none();
-        if is_relayed || self.shared.users.is_some() {
+        if is_relayed || !self.shared.access.is_open() {
             return Ok(());
         }
         self.check_channel()
@@ -303,9 +327,16 @@ impl Context<'_> {
     #[inline]
     pub fn check_redis_channel(&self) -> Result<(), String> {
         match self.client.channel {
-            Channel::Plain if self.shared.config.redis_plaintext => Ok(()),
+            Channel::Plain if self.shared.config.redis_plaintext => self.check_plain_redis_channel(),
             _ => self.check_channel(),
         }
+    }
+
+    fn check_plain_redis_channel(&self) -> Result<(), String> {
+        if self.shared.access.is_open() {
+            return Err("--redis-plaintext admits nobody until `synod user add` has added a user".into());
+        }
+        Ok(())
     }
 
     /// Logs that the client lacks a right.
@@ -318,6 +349,10 @@ impl Context<'_> {
     /// The denials of users can name keys, so they must not appear among those failures, which every monitor sees.
     #[cold]
     pub fn log_past_denial(&mut self, denial: &str, had_user: bool) {
+        if matches!(self.shared.access, Access::Unknown) {
+            return; // the client has done nothing wrong
+        }
+
         let line = format!("{}: {denial}", self.client.address());
         self.shared.monitor.warn("forbidden", self.now, &line);
         if !had_user {
@@ -384,7 +419,8 @@ impl Context<'_> {
         let Shared { monitor, faults, .. } = &*self.shared;
         let usage = node.host.usage();
 
-        let mut view = status::view(node.machine, &monitor.storage, &node.host.security(), self.now, faults);
+        let mut view =
+            status::view(node.machine, &monitor.storage, &self.shared.security_status(node), self.now, faults);
         view.recent_elections = Some(monitor.metrics.elections.recent(self.now));
         view.cpu_us = Some(micros(usage.cpu_time));
         view.resident_bytes = usage.resident_bytes;
@@ -392,6 +428,7 @@ impl Context<'_> {
         view.redis_redeliver = self.shared.config.redis_redeliver.iter().map(ToString::to_string).collect();
         view.plain_ports = Port::plaintext(&self.shared.config);
         view.redis_password_problem = self.shared.password_problem();
+        view.lease_prefix = self.lease_prefix().map(|prefix| String::from_utf8_lossy(prefix).into_owned());
 
         let mut status = view.to_json();
         if let Some(redactor) = self.redactor() {
@@ -402,7 +439,21 @@ impl Context<'_> {
 
     /// The client's user. `None`: the node has no users, or none with the client's identity.
     pub(crate) fn user(&self) -> Option<&User> {
-        self.shared.users.as_ref()?.user(&self.client.identity)
+        self.shared.access.user(&self.client.identity)
+    }
+
+    /// Where the id of a new lease begins if the client names no prefix.
+    pub(crate) fn lease_prefix(&self) -> Option<&[u8]> {
+        self.user()?.lease_prefix()
+    }
+
+    /// The readiness of the node, which includes that it knows whom to admit.
+    pub(crate) fn readiness(&self, node: &Node<'_>, status: &Status) -> Readiness {
+        let mut readiness = Readiness::of(node.machine, status, self.now);
+        if readiness.has_joined.holds && matches!(self.shared.access, Access::Unknown) {
+            readiness.has_joined = Part { holds: false, reason: "it has not caught up since its start".into() };
+        }
+        readiness
     }
 
     /// The filter for this client's diagnostic output. `None`: the client may see everything.

@@ -1,6 +1,7 @@
 //! One step of one session, with the rules that are the same for every protocol: pauses, deadlines, memory accounting,
 //! and the end of a connection.
 
+use crate::access::Right;
 use crate::budget::{Held, Pressure};
 use crate::client::{Client, Limits, State};
 use crate::context::Context;
@@ -151,7 +152,7 @@ impl Driver<'_> {
     fn deliver_each(&mut self, machine: Option<&Machine>) {
         while !self.context.answered.is_empty() {
             let answer = self.context.answered.remove(0);
-            let is_denied = matches!(answer.outcome, Outcome::NotDone { code: Code::Forbidden, .. });
+            let is_denied = matches!(answer.outcome, Outcome::NotDone { code: Code::Forbidden | Code::NoQuorum, .. });
             let leader = match machine {
                 Some(machine) if !is_denied => machine.consensus().leader_hint(),
                 _ => None,
@@ -299,7 +300,7 @@ impl Driver<'_> {
     /// so the check is repeated.
     fn check_authentication(&mut self) {
         let Context { client, shared, now, .. } = &mut self.context;
-        let has_user = shared.users.as_ref().is_none_or(|users| users.user(&client.identity).is_some());
+        let has_user = shared.access.judge(&client.identity, Right::User).is_ok();
         if has_user || client.buffers.is_suspended() {
             client.authenticate_by = Some(*now + USER_TIMEOUT);
         } else {
@@ -387,10 +388,10 @@ impl Driver<'_> {
 
         let Context { client, shared, now, .. } = &mut self.context;
         if let Some(cause) = ended.drop_cause().or(client.drop_cause.take()) {
-            let backlog = traffic::backlog(client, &*ended, shared.users.as_ref());
+            let backlog = traffic::backlog(client, &*ended, &shared.access);
             shared.monitor.drop_client(backlog, cause, shared.is_ending, *now);
         }
-        shared.traffic.on_close(client, &*ended, shared.users.as_ref());
+        shared.traffic.on_close(client, &*ended, &shared.access);
 
         let connection = client.id;
         if std::mem::take(&mut client.has_watched) {

@@ -81,8 +81,6 @@ pub enum Event<'a> {
     Configured(&'a Config),
     /// A port listens on this address.
     Listening(Port, SocketAddr),
-    /// Another users file is in force.
-    UsersChanged,
     /// A connection to this port was refused at the limit.
     Refused(Port),
     /// A poll has ended, so the machine may have taken a turn since the sessions last looked at it.

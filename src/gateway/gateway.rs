@@ -1,13 +1,15 @@
 //! The interface of the gateway, for the event loop and the simulator: its setup and its shared state.
 //!
-//! Not here: single connections (`connections`), the turn (`turn`), the machine's output (`replies`), and `peer_commands`.
+//! Not here: single connections (`connections`), the turn (`turn`), the machine's output (`replies`), changes of
+//! the users (`users`), and `peer_commands`.
 
 mod connections;
 mod peer_commands;
 mod replies;
 mod turn;
+mod users;
 
-use crate::access::{Right, Users};
+use crate::access::LoadedFile;
 use crate::budget::Budget;
 use crate::buffers::Buffers;
 use crate::config::Config;
@@ -15,14 +17,14 @@ use crate::faults::Faults;
 use crate::front::{Event, Front};
 use crate::host::Node;
 use crate::monitor::Monitor;
-use crate::monitor::drops::DropReason;
 use crate::monitor::metrics::Gauges;
 use crate::monitor::quota_log::QuotaLog;
 use crate::port::Port;
 use crate::shared::Shared;
 use crate::table::{Connection, Table};
 use std::net::SocketAddr;
-use synod_engine::machine::{Input, Machine, RequestId};
+use synod_engine::machine::Input;
+use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
 
 /// The client sessions of one node. The [crate documentation](crate) shows how it is driven.
@@ -37,6 +39,7 @@ pub struct Gateway {
     /// The unsent bytes of all connections at the last moment in this turn at which a watch had to wait for space.
     watch_waits_at: Option<usize>,
     quota_log: QuotaLog,
+    rules: Rules,
 }
 
 /// A connection of the binary port that the owner of the sockets hands over.
@@ -51,17 +54,17 @@ pub struct Handover {
 }
 
 impl Gateway {
-    /// A gateway without connections. Time begins at [`Time::ZERO`], which is the Unix time `unix_us`. Without `users`,
-    /// authorization is off. `seed` is secret, and differs for every start: the ids of local clients come from it.
+    /// A gateway without connections. Time begins at [`Time::ZERO`], which is the Unix time `unix_us`. `file`: the
+    /// node's users file. `seed` is secret, and differs for every start: the ids of local clients come from it.
     pub fn new<F: Front>(
         config: Config,
-        users: Option<Users>,
+        file: Option<LoadedFile>,
         seed: [u8; 32],
         unix_us: u64,
         new_front: impl FnOnce(&mut Shared) -> F,
     ) -> Gateway {
-        let mut shared = Shared::new(config, users, seed, unix_us);
-        if let Some(users) = &shared.users {
+        let mut shared = Shared::new(config, file, seed, unix_us);
+        if let Some(users) = shared.sources.of_cluster() {
             shared.inputs.push(Input::WritableKeys(users.writable_keys()).into());
         }
 
@@ -71,6 +74,7 @@ impl Gateway {
             shared,
             watch_waits_at: None,
             quota_log: QuotaLog::default(),
+            rules: Rules::KEPT,
         }
     }
 
@@ -90,37 +94,6 @@ impl Gateway {
     pub fn listening(&mut self, port: Port, address: SocketAddr) {
         self.shared.is_debug_remote |= port == Port::Debug && !address.ip().is_loopback();
         self.front.on_event(Event::Listening(port, address));
-    }
-
-    /// Puts a users file in force, and ends what it no longer permits (`permit-by-present-file`): the connections of users
-    /// who were removed, and watches of keys that their users may not read any more.
-    pub fn set_users(&mut self, users: Users, machine: &Machine, now: Time) {
-        let users = users.with_password(self.shared.config.redis_password);
-
-        let is_denied = |Connection { client, session }: &&Connection| {
-            let before = self.shared.users.as_ref();
-            before.is_some_and(|before| users.have_lost(before, &client.identity))
-                || users.judge(&client.identity, session.standing_right()).is_err()
-        };
-        let closed = self.table.sorted().into_iter().filter(is_denied);
-        let closed: Vec<u64> = closed.map(|connection| connection.client.id).collect();
-
-        let watches = machine.watched().filter(|(id, range)| {
-            let client = self.table.client(id.connection);
-            client.is_some_and(|client| users.judge(&client.identity, Right::ReadRange(range)).is_err())
-        });
-        let watches: Vec<RequestId> = watches.map(|(id, _)| id).collect();
-
-        for id in closed {
-            self.drop_client(id, DropReason::Forbidden, "the new users file does not permit this connection", now);
-        }
-        if !watches.is_empty() {
-            self.shared.inputs.push(Input::ForbidWatches { watches }.into());
-        }
-
-        self.shared.inputs.push(Input::WritableKeys(users.writable_keys()).into());
-        self.shared.users = Some(users);
-        self.front.on_event(Event::UsersChanged);
     }
 
     /// Whether a client of this port waits for a reply.

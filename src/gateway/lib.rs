@@ -33,7 +33,7 @@
 //!
 //! # What the gateway guarantees
 //!
-//! * `one-admission`: every request of every protocol is authorized against the current users file, and counted.
+//! * `one-admission`: every request of every protocol is authorized against the current users, and counted.
 //! * All connections together hold at most `--buffer-bytes`, and every wait for a client has a deadline, except that an
 //!   authenticated client may stay idle, and a person may type and read slowly.
 //! * A paused client is served again as soon as the reason is gone.

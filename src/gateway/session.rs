@@ -1,6 +1,5 @@
 //! The interface that a client protocol implements.
 
-use crate::access::Right;
 use crate::budget::Pressure;
 use crate::client::{Client, Limits};
 use crate::cluster::collector::Answer;
@@ -129,11 +128,6 @@ pub trait ProtocolSession: Any + Debug + Send {
     /// Bytes of values and replies in the session itself.
     fn held_bytes(&self) -> usize {
         0
-    }
-
-    /// The right that the user must keep for what the session is doing now, apart from watches.
-    fn standing_right(&self) -> Right<'static> {
-        Right::Nothing
     }
 }
 

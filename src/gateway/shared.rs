@@ -1,7 +1,8 @@
 //! The state that all sessions of a node share.
 
+use crate::access::sources::{Decision, Sources, UsersStatus};
 use crate::access::users::sha256;
-use crate::access::{Password, Users};
+use crate::access::{Access, LoadedFile, Password};
 use crate::budget::Budget;
 use crate::cluster::Queries;
 use crate::common_headers::CommonHeaders;
@@ -12,12 +13,14 @@ use crate::host::{Action, Node};
 use crate::monitor::Monitor;
 use crate::monitor::event_log::Position;
 use crate::monitor::metrics::Gauges;
+use crate::monitor::status::SecurityStatus;
 use crate::port::Port;
 use crate::stalls::Stalls;
 use crate::timers::Timers;
 use crate::traffic::Traffic;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use synod_engine::connections::Security;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::ServiceClock;
 use synod_paxos::Health;
@@ -28,8 +31,13 @@ use synod_paxos::time::Time;
 pub struct Shared {
     /// The node's settings.
     pub config: Config,
-    /// `None`: authorization is off.
-    pub users: Option<Users>,
+    /// Whom the node admits.
+    pub access: Access,
+    /// What `access` and `users_status` follow from.
+    pub(crate) sources: Sources,
+    pub(crate) users_status: UsersStatus,
+    /// Until when the node's state counts as current. It is not kept up to date while `access` is open.
+    pub(crate) current_until: Time,
     /// The memory of all connections.
     pub budget: Budget,
     pub(crate) timers: Timers,
@@ -65,9 +73,14 @@ pub struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(config: Config, users: Option<Users>, seed: [u8; 32], unix_us: u64) -> Shared {
+    pub(crate) fn new(config: Config, file: Option<LoadedFile>, seed: [u8; 32], unix_us: u64) -> Shared {
+        let sources = Sources::new(file);
+        let Decision { access, status } = sources.decide(&config);
         Shared {
-            users: users.map(|users| users.with_password(config.redis_password)),
+            access,
+            sources,
+            users_status: status,
+            current_until: Time::ZERO,
             budget: Budget::new(config.buffer_bytes),
             timers: Timers::default(),
             stalls: Stalls::new(&config),
@@ -95,7 +108,33 @@ impl Shared {
     /// What an operator must know about the Redis password.
     pub(crate) fn password_problem(&self) -> Option<String> {
         let password = self.config.redis_password?;
-        Password::check_user(self.users.as_ref()?).err().or_else(|| password.weakness())
+        let users = match &self.access {
+            Access::Users(users) => Some(users),
+            Access::Open | Access::Unknown => None,
+        };
+        Password::check_user(users).err().or_else(|| password.weakness())
+    }
+
+    /// Whether the node has applied all but the latest changes of the users.
+    #[inline]
+    pub fn is_current(&self, now: Time) -> bool {
+        now < self.current_until
+    }
+
+    /// What connections must present. A node that does not know its users lets a client with a secret in, to tell it so.
+    #[inline]
+    pub(crate) fn security(&self) -> Security {
+        match self.config.security() {
+            Security::Require { .. } => Security::Require { takes_secrets: !self.access.is_open() },
+            weaker => weaker,
+        }
+    }
+
+    /// The state of TLS and of the users.
+    pub(crate) fn security_status(&self, node: &Node<'_>) -> SecurityStatus {
+        let of_host = node.host.security();
+        let users_problem = of_host.users_problem.or_else(|| self.users_status.problem.clone());
+        SecurityStatus { users_hash: self.users_status.hash, users_problem, ..of_host }
     }
 
     /// A new id, which cannot be guessed from earlier ones. Never 0.
@@ -161,7 +200,7 @@ impl Shared {
             expiring_keys: machine.state().expiring_keys(),
             leases: machine.state().leases(),
             expired_keys: machine.applier().expired_keys(machine.state()),
-            users_file: node.host.security().users_hash.unwrap_or(0),
+            users_file: self.users_status.hash.unwrap_or(0),
         }
     }
 }

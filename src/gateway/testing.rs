@@ -4,22 +4,26 @@
 
 #![allow(dead_code, reason = "each package uses a part")]
 
+use super::access::UserTable;
 use super::buffers::{Buffers, Flush};
-use super::config::{Config, Member};
+use super::config::{Config, Member, TlsConfig, TlsMode};
 use super::monitor::status::SecurityStatus;
 use super::{Action, Gateway, Handover, Held, Host, Node, Port, SocketCounts};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
+use synod_client::tls::Files;
 use synod_engine::connections::{Channel, Peer};
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Input, Machine, Memory, RequestId};
 use synod_paxos::time::Time;
 use synod_paxos::{NodeId, Slot};
+use synod_proto::cluster_config::{ClusterConfig, StoredConfig};
 use synod_proto::kv::{Answer, Done, Range, Versioned};
 use synod_proto::name::{Name, Who};
 use synod_proto::wire::frame::{self, FRAME_BYTES_MAX};
-use synod_proto::wire::{Frame, Hello, Outcome, Reply, Request, RequestOp, Served};
+use synod_proto::wire::{Frame, Hello, Outcome, Reply, Request, RequestOp, Secret, Served};
 
 pub(crate) struct Bench {
     pub(crate) gateway: Gateway,
@@ -48,6 +52,21 @@ impl Bench {
         let address = String::new();
         let mut config = Config::new(node, vec![Member { node, address }]);
         change(&mut config);
+        let mut bench = Bench::behind(users, config);
+        bench.gateway.set_current_until(Time(u64::MAX), bench.now);
+        bench
+    }
+
+    /// A node that requires TLS, has this users file, and has not been current since its start.
+    pub(crate) fn starting(users: Option<&str>) -> Bench {
+        let node = NodeId(1);
+        let mut config = Config::new(node, vec![Member { node, address: String::new() }]);
+        config.tls = Some(TlsConfig { files: Files { ca: "ca.crt".into(), own: None }, mode: TlsMode::Require });
+        config.api_listen = Some(String::new());
+        Bench::behind(users, config)
+    }
+
+    fn behind(users: Option<&str>, config: Config) -> Bench {
         Bench {
             machine: Machine::new(config.settings()),
             gateway: Gateway::new(config, users.map(|text| text.parse().unwrap()), [7; 32], 0, super::new_front),
@@ -80,19 +99,22 @@ impl Bench {
 
     /// Connects a client with the certificate of `user`.
     pub(crate) fn connect(&mut self, port: Port, user: &str) -> u64 {
-        self.last_id += 1;
-        let id = self.last_id;
-        let remote = ([127, 0, 0, 1], 9).into();
         let name = Some(Name { cluster: "test".into(), who: Who::User(user.into()) });
         if port == Port::Binary {
-            let buffers = Buffers::default();
-            let hello = Hello::of_client(String::new(), 0);
-            self.gateway.adopt(Handover { id, remote, buffers }, Channel::Tls(name), &hello, self.now);
-        } else {
-            self.gateway.open(id, remote, None, port, true, self.now).unwrap();
-            self.gateway.secured(id, name);
+            return self.connect_over(Channel::Tls(name), None);
         }
-        id
+        self.last_id += 1;
+        self.gateway.open(self.last_id, ([127, 0, 0, 1], 9).into(), None, port, true, self.now).unwrap();
+        self.gateway.secured(self.last_id, name);
+        self.last_id
+    }
+
+    /// Connects a client of the binary port.
+    pub(crate) fn connect_over(&mut self, channel: Channel, secret: Option<Secret>) -> u64 {
+        self.last_id += 1;
+        let connection = Handover { id: self.last_id, remote: ([127, 0, 0, 1], 9).into(), buffers: Buffers::default() };
+        self.gateway.adopt(connection, channel, &Hello::of_client(String::new(), 0).with_secret(secret), self.now);
+        self.last_id
     }
 
     pub(crate) fn send(&mut self, id: u64, bytes: &[u8]) {
@@ -133,8 +155,13 @@ impl Bench {
 
     /// Another node sends a command on connection 3.
     pub(crate) fn command(&mut self, question: u64, line: &str) {
+        self.command_under(Slot::ZERO, question, line);
+    }
+
+    /// The same for a command that the users of this slot have admitted.
+    pub(crate) fn command_under(&mut self, users_slot: Slot, question: u64, line: &str) {
         let node = &Node { machine: &self.machine, host: &self.host };
-        self.gateway.on_peer_command(3, question, line.as_bytes(), node, self.now);
+        self.gateway.on_peer_command(3, question, line.as_bytes(), users_slot, node, self.now);
     }
 
     pub(crate) fn serve(&mut self, id: u64) {
@@ -221,7 +248,14 @@ impl Bench {
     }
 
     pub(crate) fn set_users(&mut self, text: &str) {
-        self.gateway.set_users(text.parse().unwrap(), &self.machine, self.now);
+        self.gateway.set_users_file(text.parse().unwrap(), self.now);
+    }
+
+    /// The machine applies a table with these users.
+    pub(crate) fn set_table(&mut self, slot: Slot, users: &UserTable) {
+        let config =
+            ClusterConfig { users: users.text().into(), users_history: users.history(), ..ClusterConfig::default() };
+        self.gateway.on_cluster_config(Arc::new(StoredConfig { slot, users_slot: slot, config }), self.now);
     }
 
     pub(crate) fn is_open(&mut self, id: u64) -> bool {

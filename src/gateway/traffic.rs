@@ -6,7 +6,7 @@
 //! Many clients open a connection for each request. Closed connections are therefore summed by [`Source`].
 //! So is the traffic of a connection's earlier users, because an HTTP proxy shares its connections among them.
 
-use crate::access::{Identity, Users};
+use crate::access::{Access, Identity};
 use crate::client::{Client, State};
 use crate::port::Port;
 use crate::session::ProtocolSession;
@@ -108,14 +108,14 @@ impl Source {
 
 impl Row {
     /// The row of a connection, unless its session has ended.
-    pub(crate) fn of(client: &Client, session: &dyn ProtocolSession, users: Option<&Users>) -> Option<Row> {
+    pub(crate) fn of(client: &Client, session: &dyn ProtocolSession, access: &Access) -> Option<Row> {
         if client.state != State::Open {
             return None;
         }
 
         let tally = Tally::total(client).combine(client.traffic_marks[0], u64::saturating_sub);
         Some(Row {
-            source: Source::of(client, user_name(&client.identity, users), client_name(session))?,
+            source: Source::of(client, user_name(&client.identity, access), client_name(session))?,
             address: client.address(),
             connection: client.id,
             period: client.user_since..FOREVER,
@@ -155,11 +155,13 @@ impl Traffic {
     }
 
     /// Moves the counts of a connection whose session ends to its source.
-    pub(crate) fn on_close(&mut self, client: &mut Client, session: &dyn ProtocolSession, users: Option<&Users>) {
+    pub(crate) fn on_close(&mut self, client: &mut Client, session: &dyn ProtocolSession, access: &Access) {
         if !has_asked_for_data(client) {
             return;
         }
-        let Some(source) = Source::of(client, user_name(&client.identity, users), client_name(session)) else { return };
+        let Some(source) = Source::of(client, user_name(&client.identity, access), client_name(session)) else {
+            return;
+        };
         self.add_to_source(source, client, Tally { closed: 1, ..Tally::total(client) }, FOREVER);
         client.requests = 0; // a lingering connection is not counted again
     }
@@ -170,14 +172,14 @@ impl Traffic {
         &mut self,
         client: &mut Client,
         previous: &Identity,
-        users: Option<&Users>,
+        access: &Access,
         new_bytes: usize,
         now: Time,
     ) {
         if !has_asked_for_data(client) {
             return;
         }
-        let Some(source) = Source::of(client, user_name(previous, users), None) else { return };
+        let Some(source) = Source::of(client, user_name(previous, access), None) else { return };
         let mut total = Tally::total(client);
         total.bytes_in = total.bytes_in.saturating_sub(new_bytes as u64);
         self.add_to_source(source, client, total, now);
@@ -216,18 +218,18 @@ fn has_asked_for_data(client: &Client) -> bool {
 }
 
 /// Who a client is, and how much output waits for it.
-pub(crate) fn backlog(client: &Client, session: &dyn ProtocolSession, users: Option<&Users>) -> Backlog {
+pub(crate) fn backlog(client: &Client, session: &dyn ProtocolSession, access: &Access) -> Backlog {
     Backlog {
         address: client.address(),
-        user: user_name(&client.identity, users),
+        user: user_name(&client.identity, access),
         name: client_name(session),
         unread_bytes: client.unsent_bytes() as u64,
         dropped_ms_ago: None,
     }
 }
 
-fn user_name(identity: &Identity, users: Option<&Users>) -> Option<String> {
-    Some(users?.user(identity)?.name.clone())
+fn user_name(identity: &Identity, access: &Access) -> Option<String> {
+    Some(access.user(identity)?.name.clone())
 }
 
 fn client_name(session: &dyn ProtocolSession) -> Option<String> {

@@ -1,6 +1,7 @@
-//! A data directory remembers that its node required TLS, and that it had users.
+//! A data directory remembers that its node required TLS, and that it had a users file.
 //!
-//! Each of the two is an empty file, which a crash cannot leave half written and which older releases ignore.
+//! Each of the two is an empty file, which a crash cannot leave half written and which older releases ignore. Once the
+//! state has a table, that says whether there are users, and the second file is removed.
 //!
 //! Invariant:
 //! * `security-is-remembered`: A node starts without a protection that it had at its last start only if a flag turns that
@@ -14,6 +15,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use synod_engine::storage::{Disk, Failure, Files, OpenError};
 use synod_gateway::config::{Config, Protection};
+use synod_proto::cluster_config::StoredConfig;
 
 const TLS_NAME: &str = "NEEDS_TLS";
 const USERS_NAME: &str = "NEEDS_USERS";
@@ -33,6 +35,12 @@ pub enum LessSecure {
          certificate read and write all keys with --users off (SYNOD_USERS=off)"
     )]
     NoUsers(String),
+    /// The state has users.
+    #[error(
+        "the cluster of the node in {0} has users, so the node must require TLS: give --tls-cert, --tls-key and --tls-ca, \
+         without --tls-mode. To turn TLS off, first run `synod user remove --all` while this node is up"
+    )]
+    UsersWithoutTls(String),
 }
 
 /// Whether the node in this data directory required TLS at its last start.
@@ -64,6 +72,26 @@ pub(crate) fn check(disk: &Disk, config: &Config) -> Result<(), StartError> {
         return Err(StartError::LessSecure(LessSecure::NoUsers(disk.directory())));
     }
     Ok(())
+}
+
+/// Checks that a node whose state has users requires TLS. Whoever says HELLO as a node could do everything otherwise.
+pub(crate) fn check_table(disk: &Disk, config: &Config, table: Option<&StoredConfig>) -> Result<(), StartError> {
+    let has_users = table.is_some_and(|stored| !stored.config.users.is_empty());
+    if has_users && config.tls_protection() != Protection::On {
+        return Err(StartError::LessSecure(LessSecure::UsersWithoutTls(disk.directory())));
+    }
+    Ok(())
+}
+
+/// Lets the node start without a users file, because its state has a table. If a crash takes that table from the state,
+/// the node shows no data until it has caught up (`open-only-once-current`).
+pub(crate) fn forget_users_file(disk: &Disk) {
+    match disk.remove(USERS_NAME).and_then(|()| disk.sync_directory()) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            log::warn!("cannot remove {}, so the next start still needs --users: {error}", disk.path(USERS_NAME));
+        }
+        _ => {}
+    }
 }
 
 /// Records the protection of this start durably. The directory must be locked, and the node must not have served yet.

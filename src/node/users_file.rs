@@ -1,6 +1,8 @@
 //! The users file of a node: checked at startup, and reloaded when it changes.
 //!
-//! An invalid file prevents the node from starting. A running node keeps the users that it has, and reports the reason.
+//! An invalid file prevents the node from starting. A running node keeps the last valid one, and reports the reason.
+//!
+//! Not here: whether the file is in force, which it is only while the state has no table (`synod_gateway::access`).
 
 use super::file_watch::FileWatch;
 use std::fs::{self, File, Metadata};
@@ -8,24 +10,22 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use synod_command::text;
-use synod_gateway::access::Users;
-use synod_gateway::access::users::sha256;
+use synod_gateway::access::sources::short_hash;
+use synod_gateway::access::{LoadedFile, Users};
 use synod_paxos::time::Time;
 
 /// Largest users file.
 pub const FILE_BYTES_MAX: u64 = 16 << 20;
-/// Bytes of a file's SHA-256 by which nodes are compared: Prometheus represents numbers of this size exactly.
-const HASH_BYTES: usize = 6;
 /// The bits of a file's mode that let others than its owner write it.
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 
-/// The file that the users in force come from.
+/// The file of `--users`.
 #[derive(Debug)]
 pub struct UsersFile {
     path: PathBuf,
-    /// The beginning of the file's SHA-256, by which nodes can be compared.
+    /// The beginning of the last valid file's SHA-256.
     hash: u64,
-    /// Why the current file is not in force.
+    /// Why the file on disk is not valid.
     problem: Option<String>,
     watch: FileWatch,
 }
@@ -35,20 +35,15 @@ impl UsersFile {
     ///
     /// # Errors
     /// One line that names the file and what is wrong with it.
-    pub fn open(path: &Path, now: Time) -> Result<(UsersFile, Users), String> {
+    pub fn open(path: &Path, now: Time) -> Result<(UsersFile, LoadedFile), String> {
         let watch = FileWatch::new(vec![path.to_owned()], now);
-        let (users, hash) = parse(path, read(path)?)?;
-        warn_about_patterns(path, &users);
-        let file = UsersFile { path: path.to_owned(), hash, problem: None, watch };
-        Ok((file, users))
+        let loaded = load(path, read(path)?)?;
+        warn_about_patterns(path, &loaded.users);
+        let file = UsersFile { path: path.to_owned(), hash: loaded.hash, problem: None, watch };
+        Ok((file, loaded))
     }
 
-    /// The beginning of the SHA-256 of the file in force.
-    pub fn hash(&self) -> u64 {
-        self.hash
-    }
-
-    /// Why the current file is not in force.
+    /// Why the file on disk is not valid.
     pub fn problem(&self) -> Option<&str> {
         self.problem.as_deref()
     }
@@ -58,15 +53,15 @@ impl UsersFile {
         self.watch.due_at()
     }
 
-    /// Reloads the file if it has changed, or if `at_once` is set. Returns the users to put in force, if they differ.
-    pub(crate) fn take_again(&mut self, now: Time, at_once: bool) -> Option<Users> {
+    /// Reloads the file if it has changed, or if `at_once` is set. Returns it if it is valid and differs.
+    pub(crate) fn take_again(&mut self, now: Time, at_once: bool) -> Option<LoadedFile> {
         if !at_once && !self.watch.have_changed(now) {
             return None;
         }
 
         self.watch.take(now);
         let bytes = read(&self.path).inspect_err(|_| self.watch.retry());
-        match bytes.and_then(|bytes| parse(&self.path, bytes)) {
+        match bytes.and_then(|bytes| load(&self.path, bytes)) {
             Err(problem) => {
                 if at_once || self.problem.as_ref() != Some(&problem) {
                     log::error!("{problem}; the previous users stay in force");
@@ -74,19 +69,20 @@ impl UsersFile {
                 self.problem = Some(problem);
                 None
             }
-            Ok((users, hash)) => {
+            Ok(loaded) => {
                 let was_refused = self.problem.take().is_some();
-                let is_unchanged = std::mem::replace(&mut self.hash, hash) == hash;
+                let is_unchanged = self.hash == loaded.hash;
+                self.hash = loaded.hash;
                 if is_unchanged && !was_refused {
                     return None;
                 }
                 log::info!(
-                    "users file {}: {} in force",
+                    "users file {}: read {}",
                     self.path.display(),
-                    synod_proto::units::counted(users.iter().count() as u64, "user")
+                    synod_proto::units::counted(loaded.users.iter().count() as u64, "user")
                 );
-                warn_about_patterns(&self.path, &users);
-                Some(users)
+                warn_about_patterns(&self.path, &loaded.users);
+                Some(loaded)
             }
         }
     }
@@ -125,11 +121,15 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
 /// # Errors
 /// One line that names the file and what is wrong with it.
 pub fn parse(path: &Path, bytes: Vec<u8>) -> Result<(Users, u64), String> {
+    load(path, bytes).map(|loaded| (loaded.users, loaded.hash))
+}
+
+fn load(path: &Path, bytes: Vec<u8>) -> Result<LoadedFile, String> {
     let name = format!("users file {}", path.display());
-    let hash = sha256(&bytes)[..HASH_BYTES].iter().fold(0, |hash, byte| (hash << 8) | u64::from(*byte));
+    let hash = short_hash(&bytes);
     let text = text::decode(bytes).map_err(|error| format!("{name}: {error}"))?;
     let users = text.parse().map_err(|error| format!("{name}: {error}"))?;
-    Ok((users, hash))
+    Ok(LoadedFile { text, hash, users })
 }
 
 /// The bytes of a file that only its owner can write.
@@ -188,15 +188,15 @@ mod tests {
         };
         write("alice no-secret read\n");
         let (mut file, _) = UsersFile::open(&path, Time::ZERO).unwrap();
-        let hash = file.hash();
+        let hash = file.hash;
         write("alice no-secret raed\n");
         assert!(file.take_again(Time::ZERO, true).is_none());
         assert!(file.problem().unwrap().contains("line 1"), "{:?}", file.problem());
-        assert_eq!(file.hash(), hash);
+        assert_eq!(file.hash, hash);
         write("bob no-secret read\n");
-        let users = file.take_again(Time::ZERO, true).unwrap();
+        let users = file.take_again(Time::ZERO, true).unwrap().users;
         assert!(users.iter().map(|user| &user.name).eq(["bob"]));
-        assert!(file.problem().is_none() && file.hash() != hash);
+        assert!(file.problem().is_none() && file.hash != hash);
         assert!(file.take_again(Time::ZERO, true).is_none(), "the same users");
     }
 
@@ -214,7 +214,7 @@ mod tests {
                 now = now + FILES_LOOKED_AT_EVERY;
                 file.take_again(now, false)
             });
-            (taken.last().map(|users| users.iter().count()), file.problem().is_some())
+            (taken.last().map(|loaded| loaded.users.iter().count()), file.problem().is_some())
         };
         fs::write(&path, "alice no-secret\n").unwrap();
         chmod(0o664);

@@ -103,7 +103,6 @@ impl Front for RedisFront {
         match event {
             Event::Configured(config) => self.configure(config),
             Event::Listening(Port::Redis, address) => self.facts.port = address.port(),
-            Event::UsersChanged => self.shared.check_rights(),
             Event::Refused(Port::Redis) => self.shared.counts.rejected_connections += 1,
             Event::Polled => self.observed_at = None,
             Event::Noticed(connection) => self.shared.after_notice(connection),
@@ -168,7 +167,7 @@ impl Front for RedisFront {
     fn answer_peer(&mut self, gateway: &Shared, clients: &Table, line: &[u8], now: Time) -> Option<Bytes> {
         let question = Question::parse(line)?;
         self.shared.on_time(now);
-        Some(self.shared.answer_with(&question, || describe_clients(clients, gateway.users.as_ref(), now)))
+        Some(self.shared.answer_with(&question, || describe_clients(clients, &gateway.access, now)))
     }
 
     fn slow_log(&self) -> Vec<SlowEntry> {

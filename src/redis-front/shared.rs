@@ -102,8 +102,6 @@ pub(super) enum Signal {
     Unblock(Option<Error>),
     /// Its subscriptions and its tracking cannot go on, for this reason.
     EndSubscriptions(&'static str),
-    /// The rights for its subscriptions may have changed.
-    CheckRights,
     /// Another connection has redirected an invalidation of these keys here.
     Invalidate(Reply),
 }
@@ -195,11 +193,6 @@ impl Shared {
     pub(crate) fn after_notice(&mut self, connection: u64) {
         self.signals.remove(&connection);
         self.subscribers.take(connection);
-    }
-
-    /// Has all subscribers check their rights again.
-    pub(crate) fn check_rights(&mut self) {
-        self.signal_subscribers(&Signal::CheckRights);
     }
 
     /// Disconnects all subscribers, so that they subscribe at another node, and all clients that cache, so that they drop

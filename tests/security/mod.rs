@@ -4,5 +4,6 @@ mod certs;
 mod closed;
 mod monitor;
 mod password;
+mod table;
 mod tls;
 mod users;

@@ -4,6 +4,7 @@ use crate::support::ports::Ports;
 use crate::support::process::Process;
 use crate::support::redis::Redis;
 use crate::support::run::{Run, lines_of, synod};
+use crate::support::secured::apply_users;
 use crate::support::{self, PATIENCE, SMALL, SYNODD, TLS, TestCluster, exchange, http_get, start_cluster};
 use rustix::process::Signal;
 use std::fs;
@@ -57,13 +58,11 @@ fn password_has_the_rights_of_the_default_user() {
     assert_eq!(sentinel.call(&["AUTH", PASSWORD]), "+OK");
     assert_eq!(sentinel.ask("SENTINEL masters"), "*1");
 
-    write(directory.path(), "users", &[ADMIN, "default no-secret write\n"]);
-    cluster.signal(1, Signal::HUP);
-    cluster.wait_for("the connection has the new rights", |_| redis.ask("SET other 1") == "+OK");
+    apply_users(&mut cluster, write(directory.path(), "users", &[ADMIN, "default no-secret write\n"]));
+    assert_eq!(redis.ask("SET other 1"), "+OK", "the connection has the new rights");
 
-    write(directory.path(), "users", &[ADMIN]);
-    cluster.signal(1, Signal::HUP);
-    cluster.wait_for_status(1, |status| status["redis_password_problem"].to_string().contains("not in the users file"));
+    apply_users(&mut cluster, write(directory.path(), "users", &[ADMIN]));
+    cluster.wait_for_status(1, |status| status["redis_password_problem"].to_string().contains("does not exist"));
     assert!(Redis::connect(cluster.redis_address(1)).call(&["AUTH", PASSWORD]).starts_with("-WRONGPASS"));
 }
 
@@ -119,7 +118,7 @@ fn password_alone_still_requires_tls() {
 }
 
 #[test]
-fn password_settings_need_tls_and_users() {
+fn password_settings_need_tls() {
     let directory = support::directory();
     let ports = Ports::reserve();
     synod(["certs", "init", "--nodes", &ports.members(1)]).current_dir(&directory).run().ok();
@@ -131,11 +130,10 @@ fn password_settings_need_tls_and_users() {
         node
     };
     for (password, flags, cause) in [
-        (PASSWORD, tls, "a Redis password needs --users"),
-        ("", "--redis-plaintext", "--redis-plaintext needs --users"),
+        (PASSWORD, &*format!("{tls} --tls-mode=allow"), "a Redis password needs required TLS"),
+        ("", "--redis-plaintext", "--redis-plaintext needs required TLS"),
         (PASSWORD, "--users=users", "--users needs --tls-cert"),
         (PASSWORD, &format!("{tls} --users=users --tls-mode=allow"), "--users needs --tls-mode require"),
-        (PASSWORD, &format!("{tls} --users=users"), "synod user add default"),
         ("", "--redis-password=hunter", "unexpected argument"),
     ] {
         // A node that starts by mistake ends with its input.

@@ -2,8 +2,8 @@
 
 use crate::support::process::Process;
 use crate::support::run::{self, Run, lines_of};
-use crate::support::{PATIENCE, TLS, TestCluster, exchange, http_get, start_cluster};
-use rustix::process::Signal;
+use crate::support::secured::apply_users;
+use crate::support::{PATIENCE, TLS, exchange, http_get, start_cluster};
 use std::ffi::OsString;
 use std::fs;
 use std::io::{BufRead, BufReader, IoSlice, Read, Write};
@@ -90,9 +90,7 @@ fn users_do_what_they_may_and_a_removed_one_loses_its_watch_under_load() {
     let mut lines = BufReader::new(watching.0.stdout.take().expect("it is piped")).lines();
     assert!(lines.next().expect("a line").expect("text").contains("shop/1"));
     user(&file, &["remove", "guest"]);
-    for id in cluster.nodes.ids() {
-        assert!(cluster.nodes.signal(id, Signal::HUP));
-    }
+    apply_users(&mut cluster, &file);
     let mut written = 0;
     let ended = cluster.wait_until(PATIENCE, |_| {
         written += 1;
@@ -146,26 +144,20 @@ fn denials_at_every_port_are_logged() {
     }
 }
 
-fn check(cluster: &TestCluster, file: &Path, timeout: &str) -> Command {
-    let mut command = synod(&["user", "check", "--timeout", timeout]);
-    command.envs(cluster.variables()).env("SYNOD_USERS", file);
-    command
-}
-
 #[test]
 fn secret_rotates_under_one_name() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("users");
     user(&file, &["add", "--no-secret", "admin", "admin"]);
     let old = user(&file, &["add", "shop", "write=shop/"]);
-    let cluster = start_cluster(1, &[TLS, "--users", file.to_str().expect("text")]);
-    let change = |words: &[&str]| {
+    let mut cluster = start_cluster(1, &[TLS, "--users", file.to_str().expect("text")]);
+    let variables = cluster.variables();
+    let mut change = |words: &[&str]| {
         let printed = user(&file, words);
-        assert!(cluster.signal(1, Signal::HUP));
-        check(&cluster, &file, "40s").run().ok();
+        apply_users(&mut cluster, &file);
         printed
     };
-    let put = |secret: &str, key| synod_as(&cluster.variables(), secret, &["put", key, "1"]).run();
+    let put = |secret: &str, key| synod_as(&variables, secret, &["put", key, "1"]).run();
 
     let new = change(&["add-secret", "shop"]);
     change(&["set-rights", "shop", "write=cart/"]);
@@ -190,11 +182,7 @@ fn running_commands_follow_their_secret_file() {
         synod(&["user"]).args(words).arg("--users").arg(&file).stdout(output).run().ok();
     };
     print_secret(&["add", "shop", "write"]);
-    let cluster = start_cluster(1, &[TLS, "--users", file.to_str().expect("text")]);
-    let reload = || {
-        assert!(cluster.signal(1, Signal::HUP));
-        check(&cluster, &file, "40s").run().ok();
-    };
+    let mut cluster = start_cluster(1, &[TLS, "--users", file.to_str().expect("text")]);
 
     // Each command prints a line when it has begun. Both jobs then wait for a line of input.
     let commands: [&[&str]; 3] = [
@@ -213,7 +201,7 @@ fn running_commands_follow_their_secret_file() {
 
     print_secret(&["add-secret", "shop"]);
     user(&file, &["drop-secret", "shop"]);
-    reload();
+    apply_users(&mut cluster, &file);
 
     cluster.synod(["put", "color", "red"]).run().ok();
     assert!(changes.recv_timeout(PATIENCE).expect("the watch goes on").contains("red"));
@@ -306,10 +294,7 @@ fn lease_gives_no_right_to_its_keys() {
 
     // New rights count at once.
     user(&file, &["set-rights", "shop", "write=cart/", "write=staff/"]);
-    for id in cluster.nodes.ids() {
-        assert!(cluster.nodes.signal(id, Signal::HUP));
-    }
-    check(&cluster, &file, "40s").run().ok();
+    apply_users(&mut cluster, &file);
     as_shop(&["lease", "keys", &lease]).shows(0, "staff/bob");
     as_shop(&["lease", "revoke", &lease]).ok();
     assert_eq!(cluster.synod(["get", "staff/bob"]).run().code, Some(1));
@@ -319,7 +304,7 @@ fn lease_gives_no_right_to_its_keys() {
 fn refused_changes_leave_the_file() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("users");
-    let refuses = |words: &[&str], why| synod(&["user"]).args(words).env("SYNOD_USERS", &file).run().reports(2, why);
+    let refuses = |words: &[&str], why| synod(&["user"]).args(words).arg("--users").arg(&file).run().reports(2, why);
     user(&file, &["add", "shop", "read"]);
     let before = fs::read(&file).expect("it exists");
     refuses(&["drop-secret", "shop"], "no second secret");
@@ -335,59 +320,6 @@ fn refused_changes_leave_the_file() {
     refuses(&["add-secret", "shop"], "already has two");
     user(&file, &["drop-secret", "shop", "--newer"]);
     assert_eq!(fs::read(&file).expect("it exists"), before);
-}
-
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "make test-slow"]
-    fn check_waits_for_the_reload() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let file = directory.path().join("users");
-        user(&file, &["add", "--no-secret", "admin", "admin"]);
-        let cluster = start_cluster(1, &[TLS, "--users", file.to_str().expect("text")]);
-        user(&file, &["add", "guest", "read"]);
-        let waiting = cluster.synod(["user", "check", "--users"]).arg(&file).env("SYNOD_TIMEOUT", "1ms").start();
-        std::thread::sleep(std::time::Duration::from_secs(1));
-        assert!(cluster.signal(1, Signal::HUP));
-        run::Ran::end_of(waiting).ok();
-    }
-
-    #[test]
-    #[ignore = "make test-slow"]
-    fn check_names_each_member_without_the_file() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let [file, installed] = ["users", "installed"].map(|name| directory.path().join(name));
-        user(&file, &["add", "--no-secret", "admin", "admin"]);
-        user(&file, &["add", "guest", "read"]);
-        fs::copy(&file, &installed).expect("a copy");
-        let mut cluster = start_cluster(3, &[TLS, "--users", installed.to_str().expect("text")]);
-        let fails_with = |cluster: &mut TestCluster, parts: &[&str]| {
-            for id in 1..=3 {
-                cluster.signal(id, Signal::HUP);
-            }
-            cluster.wait_for(parts[0], |cluster| {
-                let ran = check(cluster, &file, "500ms").args(["--endpoints", &cluster.addresses()[0]]).run();
-                assert_ne!(ran.code, Some(0), "{ran:?}");
-                ran.code == Some(1) && parts.iter().all(|part| ran.stdout.contains(part))
-            });
-        };
-        synod(&["user", "remove", "guest", "--users"]).arg(&file).run().reports(0, "synod user check --users ");
-        fails_with(&mut cluster, &["node 1 has another file", "node 3 has another file"]);
-        fs::write(&installed, "admin\n").expect("written");
-        fails_with(&mut cluster, &["node 2 keeps its previous users", "line 1"]);
-
-        assert!(cluster.kill_node(3));
-        fs::copy(&file, &installed).expect("a copy");
-        fails_with(&mut cluster, &["node 3 does not answer", "before it starts", "node 1 has this", "node 2 has this"]);
-        cluster.start_node(3).expect("it starts");
-        let text = fs::read(&file).expect("it exists");
-        let shown = check(&cluster, Path::new("-"), "40s").arg("--output=json").run_with(text).ok().json();
-        assert!(shown["confirmed"] == true && shown["nodes"][2]["state"] == "same", "{shown}");
-
-        check(&start_cluster(1, &[]), &file, "40s").run().shows(1, "node 1 runs without --users");
-    }
 }
 
 #[test]

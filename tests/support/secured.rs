@@ -3,9 +3,12 @@
 use super::http::Request;
 use super::redis::Redis;
 use super::run::{Run, synod};
-use super::{TLS, TestCluster, start_cluster};
+use super::{PATIENCE, TLS, TestCluster, start_cluster};
 use std::collections::BTreeMap;
 use std::process::Command;
+use synod::client::{Options, Security};
+use synod::client::blocking::Client;
+use synod_gateway::access::{Reuse, UserTable, UserTableError};
 use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 
 /// A script that does enough work to enter the slow log, and then increments its key.
@@ -37,6 +40,10 @@ impl Secured {
         }
     }
 
+    pub fn secret(&self, user: &str) -> &str {
+        &self.secrets[user]
+    }
+
     pub fn synod(&self, user: &str, line: &str) -> Command {
         let mut command = self.cluster.synod(line.split(' '));
         command.env_remove("SYNOD_TLS_CERT").env_remove("SYNOD_TLS_KEY").env("SYNOD_SECRET", &self.secrets[user]);
@@ -52,4 +59,38 @@ impl Secured {
     pub fn request(&self, user: &str, line: &str) -> Request {
         Request::new(line).headers([format!("Authorization: Bearer {}", self.secrets[user])])
     }
+}
+
+/// Changes the cluster's users as the user `admin`, and waits until all running nodes have applied that.
+pub fn edit_users(cluster: &mut TestCluster, edit: impl FnOnce(&mut UserTable) -> Result<(), UserTableError>) {
+    let slot = edit_users_as(cluster, cluster.security().expect("the certificates can be read"), edit);
+    for id in cluster.ids() {
+        if cluster.is_running(id) {
+            cluster.wait_for_status(id, |status| status["config_slot"].as_u64() >= Some(slot));
+        }
+    }
+}
+
+/// Changes the cluster's users, and returns the slot of that change.
+pub fn edit_users_as(
+    cluster: &TestCluster,
+    security: Security,
+    edit: impl FnOnce(&mut UserTable) -> Result<(), UserTableError>,
+) -> u64 {
+    let options = Options { timeout: PATIENCE, ..Options::random().expect("randomness") };
+    let mut client = Client::connect_with(&cluster.addresses(), options, security).expect("a client");
+
+    let stored = client.cluster_config(false).expect("the cluster has a table");
+    let mut config = stored.config.clone();
+    let mut users = UserTable::new(&config.users, &config.users_history).expect("its users are valid");
+    edit(&mut users).expect("the change is valid");
+    config.users = users.text().into();
+    config.users_history = users.history();
+    client.replace_cluster_config(stored.slot, config, false).expect("the table is replaced").slot.0
+}
+
+/// Gives the cluster the users of this file.
+pub fn apply_users(cluster: &mut TestCluster, file: impl AsRef<std::path::Path>) {
+    let text = std::fs::read_to_string(file).expect("the file can be read");
+    edit_users(cluster, |users| users.apply(&text, Reuse::Refuse));
 }

@@ -12,16 +12,29 @@ use std::{io, thread};
 use synod_client::End;
 use synod_client::blocking::{Client, Error, Lease};
 use synod_client::lease::{Renewal, keep_alive};
+use synod_client::status::StatusView;
 use synod_command::console::{print_error, report};
 use synod_command::{Form, LeaseReply, Shape, lease_ttl};
 use synod_paxos::time::Time;
 use synod_platform::boottime;
 use synod_proto::units::format_duration;
+use synod_proto::wire::{RequestOp, Served};
 
 /// Longest sleep between two looks at the clock and at the flag that interrupts the client.
 const LOOK: Duration = Duration::from_millis(200);
 /// The shortest TTL of `lease run`. The job's supervisor hears of renewals only ten times a second.
 const RUN_TTL_MIN: Duration = Duration::from_secs(1);
+
+/// Where the id of a new lease begins without `--prefix`: below the prefix that the user owns, if there is one. A node
+/// that refuses to tell would also refuse the lease, and that refusal is the one to show.
+pub(super) fn default_prefix(global: &Global, client: &mut Client) -> CliResult<Option<String>> {
+    // Users need TLS.
+    if !global.security()?.is_tls() {
+        return Ok(None);
+    }
+    let End::Done(Served::Status(text)) = client.run(RequestOp::Status)? else { return Ok(None) };
+    Ok(serde_json::from_str(&text).ok().and_then(|status| StatusView::from_json(&status).lease_prefix))
+}
 
 /// Renews a lease until it is gone. Shows the first renewal, and the answer that ends them.
 ///

@@ -19,7 +19,8 @@ pub enum Security {
     Allow,
     /// Every connection uses TLS. A node shows its certificate.
     Require {
-        /// Clients may come without a certificate, because each shows a secret.
+        /// Clients may come without a user's certificate, because each request is authorized. Most of them show a secret,
+        /// and the certificate of a voter may change the users.
         takes_secrets: bool,
     },
 }
@@ -100,13 +101,14 @@ impl Security {
                 Err("clients need TLS here (--tls-mode require): give --tls-ca, and --tls-cert and --tls-key of a user"
                     .into())
             }
+            Channel::Tls(_) if takes_secrets => Ok(()),
             Channel::Tls(Some(name)) if matches!(name.who, Who::Node(_)) => {
                 Err(format!("a client needs the certificate of a user, and this is that of {}", name.who))
             }
-            Channel::Tls(None) if !takes_secrets => {
+            Channel::Tls(None) => {
                 Err("clients need the certificate of a user here: give --tls-cert and --tls-key".into())
             }
-            Channel::Tls(_) => Ok(()),
+            Channel::Tls(Some(_)) => Ok(()),
         }
     }
 }
@@ -140,6 +142,7 @@ mod tests {
             (require(false), Channel::Tls(None), false, false),
             (require(true), Channel::Tls(None), false, true),
             (require(true), user, false, true),
+            (require(true), node(2), false, true),
         ] {
             let found = (
                 security.check_node(NodeId(3), &channel).is_ok(),

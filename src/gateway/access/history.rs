@@ -25,21 +25,21 @@ pub(super) struct Fingerprint([u8; 8]);
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
     /// No current user has one of these names. None is ever forgotten, because its certificates would work again.
-    pub removed_names: BTreeSet<String>,
+    pub(super) removed_names: BTreeSet<String>,
     /// The oldest comes first.
-    pub dropped_secrets: Vec<Fingerprint>,
+    pub(super) dropped_secrets: Vec<Fingerprint>,
     /// The founding file and the applied ones. The oldest comes first.
-    pub files: Vec<Fingerprint>,
+    pub(super) files: Vec<Fingerprint>,
     /// The users of the file that was applied last, or of the founding one.
-    pub last_file: Option<Users>,
+    pub(super) last_file: Option<Users>,
 }
 
 impl Fingerprint {
-    pub fn of_secret(secret: SecretHash) -> Fingerprint {
+    pub(super) fn of_secret(secret: SecretHash) -> Fingerprint {
         Fingerprint::of_text(&secret.to_hex())
     }
 
-    pub fn of_users(users: &Users) -> Fingerprint {
+    pub(super) fn of_users(users: &Users) -> Fingerprint {
         Fingerprint::of_text(&users.lines().map(|line| format!("{line}\n")).collect::<String>())
     }
 
@@ -57,7 +57,7 @@ impl Fingerprint {
 
 impl History {
     /// Reads the text form. The error is the number of the first invalid line, from 1.
-    pub fn parse(text: &str) -> Result<History, usize> {
+    pub(super) fn parse(text: &str) -> Result<History, usize> {
         let mut history = History::default();
         let mut last_file = String::new();
         let mut first_of_last_file = None;
@@ -84,7 +84,7 @@ impl History {
     }
 
     /// Remembers the names and secrets that `before` has and `after` lacks.
-    pub fn note_losses(&mut self, before: &Users, after: &Users) {
+    pub(super) fn note_losses(&mut self, before: &Users, after: &Users) {
         let gone = before.iter().filter(|user| after.line(&user.name).is_none());
         self.removed_names.extend(gone.map(|user| user.name.clone()));
 
@@ -95,7 +95,7 @@ impl History {
     }
 
     /// Takes the names and secrets of these users off the lists, since they are in use again.
-    pub fn forget_losses_of(&mut self, users: &Users) {
+    pub(super) fn forget_losses_of(&mut self, users: &Users) {
         self.removed_names.retain(|name| users.line(name).is_none());
 
         let in_use: BTreeSet<_> = users.lines().flat_map(UserLine::secrets).map(Fingerprint::of_secret).collect();
@@ -103,7 +103,7 @@ impl History {
     }
 
     /// Remembers that a file with these users was applied.
-    pub fn note_file(&mut self, users: &Users) {
+    pub(super) fn note_file(&mut self, users: &Users) {
         let file = Fingerprint::of_users(users);
         if !self.files.contains(&file) {
             self.files.push(file);
@@ -111,7 +111,6 @@ impl History {
         if self.files.len() > FILES_MAX {
             self.files.remove(1); // nodes may keep the founding file for ever
         }
-        self.last_file = Some(users.clone());
     }
 }
 

@@ -46,12 +46,12 @@ impl Password {
     }
 
     /// Checks that the password has a user to sign in as.
-    pub fn check_user(users: &Users) -> Result<(), String> {
-        if users.iter().any(|user| user.name == DEFAULT_USER) {
+    pub fn check_user(users: Option<&Users>) -> Result<(), String> {
+        if users.is_some_and(|users| users.line(DEFAULT_USER).is_some()) {
             return Ok(());
         }
         Err(format!(
-            "the Redis password is for the user {DEFAULT_USER}, who is not in the users file: run `synod user add \
+            "the Redis password is for the user {DEFAULT_USER}, who does not exist: run `synod user add \
              {DEFAULT_USER} write monitor --no-secret`"
         ))
     }

@@ -140,13 +140,15 @@ impl UserTable {
 
     /// Makes the users those of a file with this text, and remembers the file.
     pub fn apply(&mut self, file: &str, reuse: Reuse) -> Result<(), UserTableError> {
-        self.replace(file.to_owned(), reuse)?;
-        let Some(users) = &self.users else { return Ok(()) };
-
-        let removed = edit::removed_names(file).filter(|name| users.line(name).is_none());
-        self.history.removed_names.extend(removed.map(str::to_owned));
-        self.history.note_file(users);
+        self.take_file(file, reuse)?;
+        self.history.last_file.clone_from(&self.users);
         Ok(())
+    }
+
+    /// Gives a restored cluster the users of this file. The last applied file stays the same, so that a deployment which
+    /// still has that one sees no reason to apply it again.
+    pub fn restore(&mut self, file: &str) -> Result<(), UserTableError> {
+        self.take_file(file, Reuse::Allow)
     }
 
     /// Whether the users are exactly those of this file. Comments and the order of lines do not count, here and below.
@@ -190,6 +192,16 @@ impl UserTable {
 
     fn lines(&self) -> impl Iterator<Item = &UserLine> {
         self.users.iter().flat_map(Users::lines)
+    }
+
+    fn take_file(&mut self, file: &str, reuse: Reuse) -> Result<(), UserTableError> {
+        self.replace(file.to_owned(), reuse)?;
+        let Some(users) = &self.users else { return Ok(()) };
+
+        let removed = edit::removed_names(file).filter(|name| users.line(name).is_none());
+        self.history.removed_names.extend(removed.map(str::to_owned));
+        self.history.note_file(users);
+        Ok(())
     }
 
     /// Puts a text with at least one user in force, and remembers the names and secrets that it lacks.

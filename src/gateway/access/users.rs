@@ -8,13 +8,13 @@ use super::password::{DEFAULT_USER, Password};
 use super::right::{Grant, Right};
 use ring::digest;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use synod_command::lexer::{self, Word};
 use synod_engine::machine::WritableKeys;
 use synod_proto::kv::Range;
-use synod_proto::wire::{RefusalCause, Secret};
+use synod_proto::wire::{Code, RefusalCause, Secret};
 
 /// Longest name of a user, bytes.
 const NAME_BYTES_MAX: usize = synod_proto::kv::author::USER_NAME_BYTES_MAX;
@@ -60,12 +60,14 @@ pub struct UserLine {
     pub new_secret: Option<SecretHash>,
 }
 
-/// All users of a cluster, at least one.
+/// All users of a cluster. A valid text has at least one.
 #[derive(Clone, Debug)]
 pub struct Users {
     users: BTreeMap<String, UserLine>,
     names: BTreeMap<SecretHash, String>,
     password: Option<Password>,
+    /// The cluster has these users, but this node refuses them. They are missing from `users`.
+    withheld: BTreeSet<String>,
 }
 
 /// Why a text is no users file.
@@ -85,16 +87,41 @@ pub struct Denied {
     pub reason: String,
     /// Set if the node does not know the user. Other nodes may.
     pub cause: Option<RefusalCause>,
+    /// `forbidden`, or `no_quorum` if the node may be out of date.
+    pub code: Code,
 }
 
 impl Denied {
     /// A refusal that every node would give.
     pub fn new(reason: String) -> Denied {
-        Denied { reason, cause: None }
+        Denied { reason, cause: None, code: Code::Forbidden }
+    }
+
+    /// The same denial at a node that may be out of date, as an error after which clients try again.
+    pub(crate) fn into_transient(self) -> Denied {
+        let reason =
+            format!("this node is not up to date, and the request may be permitted elsewhere: {}", self.reason);
+        Denied { reason, cause: None, code: Code::NoQuorum }
+    }
+
+    /// Whether a retry would fail too.
+    pub fn is_final(&self) -> bool {
+        self.code == Code::Forbidden
     }
 }
 
 impl Users {
+    /// Users among whom no identity is found.
+    pub(super) fn nobody() -> Users {
+        Users { users: BTreeMap::new(), names: BTreeMap::new(), password: None, withheld: BTreeSet::new() }
+    }
+
+    /// The same users without those that have these names, whose denial then says why.
+    pub(super) fn withholding(mut self, names: BTreeSet<String>) -> Users {
+        self.users.retain(|name, _| !names.contains(name));
+        Users { withheld: names, ..self }
+    }
+
     /// The users in their order.
     pub fn iter(&self) -> impl Iterator<Item = &User> {
         self.lines().map(|line| &line.user)
@@ -116,16 +143,19 @@ impl Users {
 
     /// The user with this identity.
     pub fn user(&self, identity: &Identity) -> Option<&User> {
-        let name = match identity {
-            Identity::Nobody => return None,
+        self.users.get(self.name_of(identity)?).map(|line| &line.user)
+    }
+
+    #[inline]
+    fn name_of<'a>(&'a self, identity: &'a Identity) -> Option<&'a str> {
+        match identity {
+            Identity::Nobody => None,
             Identity::Secret(hash) => match self.names.get(hash) {
-                Some(name) => name.as_str(),
-                None if self.is_password(*hash) => DEFAULT_USER,
-                None => return None,
+                Some(name) => Some(name),
+                None => self.is_password(*hash).then_some(DEFAULT_USER),
             },
-            Identity::Certificate(name) => name,
-        };
-        self.users.get(name).map(|line| &line.user)
+            Identity::Certificate(name) => Some(name),
+        }
     }
 
     /// What each user may write, for the rights that only the leader can check.
@@ -154,11 +184,6 @@ impl Users {
         self.password.is_some_and(|password| password.hash == hash)
     }
 
-    /// Whether the user with this identity was there before, and is gone.
-    pub(crate) fn have_lost(&self, before: &Users, identity: &Identity) -> bool {
-        before.user(identity).is_some() && self.user(identity).is_none()
-    }
-
     /// Whether an operation that needs this right may run.
     ///
     /// # Errors
@@ -171,22 +196,31 @@ impl Users {
         match self.user(identity) {
             Some(user) if user.may(needed) => Ok(()),
             Some(user) => Err(Denied::new(format!("{} may not {needed}", user.name))),
-            None => Err(match identity {
-                Identity::Nobody => {
-                    Denied::new("this needs a user: the client has shown no secret and no certificate".into())
-                }
-                Identity::Secret(_) => Denied {
-                    reason: "no user of this node has the client's secret".into(),
-                    cause: Some(RefusalCause::UnknownSecret),
-                },
-                Identity::Certificate(name) => Denied {
-                    reason: format!(
-                        "the client's certificate names {name:?}, who is not in the users file of this node"
-                    ),
-                    cause: Some(RefusalCause::UnknownCertificate),
-                },
-            }),
+            None => Err(self.deny_stranger(identity)),
         }
+    }
+
+    #[cold]
+    fn deny_stranger(&self, identity: &Identity) -> Denied {
+        let (reason, cause) = match identity {
+            Identity::Nobody => {
+                return Denied::new("this needs a user: the client has shown no secret and no certificate".into());
+            }
+            Identity::Secret(_) => ("no user of this node has the client's secret".into(), RefusalCause::UnknownSecret),
+            Identity::Certificate(name) => {
+                let reason = format!("the client's certificate names {name:?}, who is not a user of this node");
+                (reason, RefusalCause::UnknownCertificate)
+            }
+        };
+
+        let reason = match self.name_of(identity) {
+            Some(name) if self.withheld.contains(name) => format!(
+                "this node refuses {name}, because its users file takes a right or a secret from {name} and was not \
+                 applied: an admin must run `synod user apply`"
+            ),
+            _ => reason,
+        };
+        Denied { cause: Some(cause), ..Denied::new(reason) }
     }
 
     fn add(&mut self, line: UserLine) -> Result<(), String> {
@@ -208,7 +242,7 @@ impl FromStr for Users {
     type Err = UsersError;
 
     fn from_str(text: &str) -> Result<Users, UsersError> {
-        let mut users = Users { users: BTreeMap::new(), names: BTreeMap::new(), password: None };
+        let mut users = Users::nobody();
         for (line, text) in (1..).zip(text.lines()) {
             let user = user_of_line(text).and_then(|user| user.map_or(Ok(()), |user| users.add(user)));
             user.map_err(|what| UsersError { line, what })?;
@@ -284,6 +318,16 @@ impl User {
     /// The first prefix that the user may write.
     pub(crate) fn writable_prefix(&self) -> Option<&[u8]> {
         self.grants.iter().flat_map(Grant::writable).map(|keys| &keys.start[..]).next()
+    }
+
+    /// Where the id of a lease begins if the client names no prefix: below the first prefix that the user owns, unless
+    /// the user may write all keys.
+    pub(crate) fn lease_prefix(&self) -> Option<&[u8]> {
+        if self.may(Right::Write(b"")) {
+            return None;
+        }
+        let owned = self.grants.iter().find(|grant| matches!(grant, Grant::Own(_)))?;
+        owned.writable().first().map(|keys| &keys.start[..])
     }
 
     /// Whether the user may do all that a grant permits.
@@ -468,7 +512,7 @@ mod tests {
             (Identity::Secret(hash(1)), Right::Admin, "alice may not do this: it requires the admin right"),
             (Identity::Secret(hash(2)), Right::User, "no user of this node has the client's secret"),
             (Identity::Nobody, Right::User, "this needs a user"),
-            (Identity::Certificate("bob".into()), Right::User, "names \"bob\", who is not in the users file"),
+            (Identity::Certificate("bob".into()), Right::User, "names \"bob\", who is not a user"),
         ] {
             let denied = judge(identity, right).unwrap_err();
             assert!(denied.contains(words), "{denied}");

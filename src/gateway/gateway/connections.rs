@@ -81,7 +81,7 @@ impl Gateway {
     pub(super) fn add(&mut self, mut client: Client, port: Option<Port>, session: Box<dyn ProtocolSession>, now: Time) {
         let id = client.id;
         client.identify_by_certificate();
-        client.authenticate_by = self.shared.users.as_ref().and(port).map(|_| now + USER_TIMEOUT);
+        client.authenticate_by = (port.is_some() && !self.shared.access.is_open()).then(|| now + USER_TIMEOUT);
         self.table.insert(client, session);
         self.step(id, now, |driver| driver.enter(port));
     }
@@ -167,6 +167,7 @@ impl Gateway {
             return true;
         }
 
+        self.check_age(node.machine, now);
         let may_read = self.step(id, now, |driver| driver.process(node) && !driver.context.client.has_input_ended);
         self.run_own_commands(node, now);
         self.evict(id, now);

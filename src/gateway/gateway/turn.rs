@@ -52,6 +52,7 @@ impl Gateway {
         self.watch_waits_at = None;
         self.shared.service_clock = node.machine.clients().service_clock();
         self.shared.queries.commands_in_turn = 0;
+        self.check_age(node.machine, now);
 
         self.shared.monitor.metrics.elections.on_turn(node.machine.replica().promised(), now);
         self.quota_log.on_turn(node.machine, now);

@@ -24,9 +24,9 @@ pub struct SecurityStatus {
     pub problem: Option<String>,
     /// The TLS files on disk were refused, and older ones are in use.
     pub are_tls_files_refused: bool,
-    /// The first bytes of the SHA-256 of the users file in force. `None`: authorization is off.
+    /// The first bytes of the SHA-256 of the users in force. `None`: there are none. The gateway fills it in.
     pub users_hash: Option<u64>,
-    /// Why the users file on disk was refused, so that an older one is in force.
+    /// Why the users file on disk is not in force.
     pub users_problem: Option<String>,
     /// Connections with peers that do without TLS.
     pub plain_links: usize,

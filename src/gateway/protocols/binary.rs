@@ -187,7 +187,7 @@ impl ProtocolSession for BinarySession {
         match reply.outcome {
             // Treat a refusal as an ordinary reply, which counts towards the client's limits. Otherwise a client could
             // pile up refusals by sending forbidden watches.
-            Outcome::NotDone { code: Code::Forbidden, .. } => self.on_reply(context, request, reply),
+            Outcome::NotDone { code: Code::Forbidden | Code::NoQuorum, .. } => self.on_reply(context, request, reply),
             _ => send(context, request, &Frame::Reply(reply)),
         }
     }
@@ -260,7 +260,7 @@ impl BinarySession {
         // As with `auth`, a wrong secret is reported even to commands that need no user.
         if let (Identity::Secret(_), Err(denied)) = (&context.client.identity, context.authorize(Right::User)) {
             context.log_denial(&format!("debug session: {denied}"));
-            send(context, request_id, &reply(format!("ERR forbidden {denied}\n")));
+            send(context, request_id, &reply(format!("ERR {} {denied}\n", denied.code.name())));
             return Step::Taken;
         }
 

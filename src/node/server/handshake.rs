@@ -33,6 +33,7 @@ impl Server {
         let state = &mut side.state;
         let mut actions = Vec::new();
         let received = (hello.clone(), error_follows(&side.buffers.input));
+        self.connections.demand(self.gateway.security()); // the users may have changed since the last HELLO
         self.connections.set_clients(self.gateway.clients(Port::Binary));
         self.connections.on_hello(now, (number, state), received, machine.identity(), &mut actions);
 

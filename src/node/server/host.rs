@@ -143,7 +143,7 @@ impl Host for Sockets<'_> {
             expires: certificates.and_then(|certificates| certificates.credentials().expires()),
             problem: certificates.and_then(|certificates| certificates.problem(unix_time())),
             are_tls_files_refused: certificates.is_some_and(|certificates| certificates.are_refused()),
-            users_hash: self.users.map(UsersFile::hash),
+            users_hash: None,
             users_problem: self.users.and_then(UsersFile::problem).map(String::from),
             plain_links: self.count(|link| is_up(link) && link.connection.tls().is_none()),
             plain_clients: self.count(|link| link.is_adopted && link.connection.tls().is_none()),

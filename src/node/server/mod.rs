@@ -70,7 +70,6 @@ use std::time::{Duration, Instant};
 use synod_engine::connections::{ANYONE, Connections};
 use synod_engine::input::TurnInput;
 use synod_engine::machine::{Input, Machine};
-use synod_gateway::access::Password;
 use synod_gateway::config::Config;
 use synod_gateway::timers::Timers;
 use synod_gateway::{Action, Gateway, NotLoopback, Port};
@@ -147,7 +146,7 @@ pub struct Server {
     encoded: Option<(Frame, [Bytes; 2])>,
     /// The members that do not vote.
     learners: Vec<NodeId>,
-    /// `None`: authorization is off.
+    /// `None`: the node has no users file.
     users: Option<UsersFile>,
     /// SIGHUP asks for the users file to be read again.
     must_take_users: bool,
@@ -193,9 +192,6 @@ impl Server {
         let certificates = Certificates::open(config, Time::ZERO).map_err(ServerError::Certificates)?;
         let users = config.users.as_deref().map(|path| UsersFile::open(path, Time::ZERO));
         let (users_file, users) = users.transpose().map_err(ServerError::Users)?.unzip();
-        if let (Some(users), Some(_)) = (&users, config.redis_password) {
-            Password::check_user(users).map_err(ServerError::Users)?;
-        }
 
         let poll = Poll::new().map_err(ServerError::System)?;
         let waker = Arc::new(Waker::new(poll.registry(), HELPERS).map_err(ServerError::System)?);
@@ -358,7 +354,7 @@ impl Server {
         self.tls.begin_turn();
         self.rounds.begin_turn();
         self.pause();
-        self.reload_users(machine);
+        self.reload_users();
         self.follow_peers(machine);
 
         let wait = if self.gateway.has_news(machine) { Some(Duration::ZERO) } else { wait };
@@ -382,11 +378,11 @@ impl Server {
         Ok(())
     }
 
-    /// Puts a changed users file in force.
-    fn reload_users(&mut self, machine: &Machine) {
+    /// Passes a changed users file to the gateway.
+    fn reload_users(&mut self) {
         let at_once = std::mem::take(&mut self.must_take_users);
-        if let Some(users) = self.users.as_mut().and_then(|file| file.take_again(self.clock, at_once)) {
-            self.gateway.set_users(users, machine, self.clock);
+        if let Some(loaded) = self.users.as_mut().and_then(|file| file.take_again(self.clock, at_once)) {
+            self.gateway.set_users_file(loaded, self.clock);
         }
     }
 

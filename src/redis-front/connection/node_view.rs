@@ -5,7 +5,7 @@ use crate::session::{self, ClientInfo, Facts};
 use crate::subscribers::Position;
 use std::any::Any;
 use std::time::Duration;
-use synod_gateway::access::Users;
+use synod_gateway::access::Access;
 use synod_gateway::front::{Connection, Shared, Table};
 use synod_paxos::time::Time;
 
@@ -30,8 +30,12 @@ impl session::Node for NodeView<'_> {
         self.gateway.service_clock.paused(self.now)
     }
 
-    fn users(&self) -> Option<&Users> {
-        self.gateway.users.as_ref()
+    fn access(&self) -> &Access {
+        &self.gateway.access
+    }
+
+    fn is_current(&self) -> bool {
+        self.gateway.is_current(self.now)
     }
 
     fn position(&self) -> Position {
@@ -56,17 +60,17 @@ impl session::Node for NodeView<'_> {
     }
 
     fn other_connections(&self) -> Vec<ClientInfo> {
-        describe_clients(self.others, self.users(), self.now)
+        describe_clients(self.others, self.access(), self.now)
     }
 }
 
 /// The connections of the Redis and Sentinel ports, oldest first.
-pub(crate) fn describe_clients(clients: &Table, users: Option<&Users>, now: Time) -> Vec<ClientInfo> {
+pub(crate) fn describe_clients(clients: &Table, access: &Access, now: Time) -> Vec<ClientInfo> {
     let describe = |Connection { client, session }: &Connection| {
         let session: &dyn Any = &**session;
         let of_redis = session.downcast_ref::<RedisSession>().map(|session| &session.commands);
         let commands = of_redis.or_else(|| Some(session.downcast_ref::<SentinelSession>()?.0.session()))?;
-        let user = users.and_then(|users| users.user(&client.identity));
+        let user = access.user(&client.identity);
         Some(commands.client_info(now, user.map_or("default", |user| &user.name), client.unsent_bytes()))
     };
     clients.sorted().into_iter().filter_map(describe).collect()

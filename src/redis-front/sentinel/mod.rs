@@ -107,7 +107,7 @@ impl Sentinel {
             b"sentinel" | b"info" | b"role" | b"ping" | b"subscribe" | b"psubscribe" | b"unsubscribe" | b"punsubscribe"
         );
         if is_for_users && context.needs_login() {
-            let error = context.deny(&String::from_utf8_lossy(&name), "this needs a user");
+            let error = self.session.deny_stranger(&String::from_utf8_lossy(&name), context);
             return self.session.reply(&error.into(), context);
         }
 

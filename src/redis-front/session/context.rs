@@ -5,7 +5,7 @@ use crate::notifications::Flags;
 use crate::shared::Shared;
 use crate::subscribers::Position;
 use std::time::Duration;
-use synod_gateway::access::{Identity, Users};
+use synod_gateway::access::{Access, Identity};
 use synod_paxos::time::Time;
 
 /// The node of a session.
@@ -16,8 +16,12 @@ pub trait Node {
     fn paused(&self) -> Duration {
         Duration::ZERO
     }
-    /// The users of the node. `None`: everybody may do everything.
-    fn users(&self) -> Option<&Users>;
+    /// Whom the node admits.
+    fn access(&self) -> &Access;
+    /// Whether it has applied all but the latest changes of the users.
+    fn is_current(&self) -> bool {
+        true
+    }
     /// What the node has applied.
     fn position(&self) -> Position;
     /// The protocol version in force, as far as the node knows.

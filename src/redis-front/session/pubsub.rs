@@ -166,10 +166,10 @@ impl Pubsub {
         *self = Pubsub { burst_bytes: self.burst_bytes, ..Pubsub::new(self.connection) };
     }
 
-    /// Whether the user has lost the right for a subscription.
+    /// Whether the user lacks the right for a subscription.
     pub(super) fn is_denied(&self, context: &ProcessorContext<'_>) -> bool {
         let is_denied = |topic: &Topic| topic.channel().judge(|needed| context.judge(needed)).is_err();
-        context.node.users().is_some() && self.topics.iter().any(is_denied)
+        !context.node.access().is_open() && self.topics.iter().any(is_denied)
     }
 
     pub(super) fn begin_wait(&mut self, wait: Wait, context: &mut ProcessorContext<'_>) {

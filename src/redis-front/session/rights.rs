@@ -4,18 +4,21 @@
 //! grants, and check every access again.
 
 use super::context::ProcessorContext;
+use super::failure::Pipeline;
 use super::item::Item;
 use crate::channels::Channel;
 use crate::command::{Command, ConnectionCommand, Login, TransactionCommand};
 use crate::error::{self, Error};
 use crate::keyspace;
 use crate::questions::Question;
-use crate::run::{CommandRef, Route};
+use crate::run::{CommandRef, Failure, Route};
 use crate::slow_log::SlowLogCommand;
 use std::borrow::Cow;
 use synod_gateway::access::password::DEFAULT_USER;
-use synod_gateway::access::{Grant, Identity, Right};
+use synod_gateway::access::policy::NOT_CAUGHT_UP;
+use synod_gateway::access::{Access, Grant, Identity, Right};
 use synod_proto::kv::Range;
+use synod_proto::wire::Code;
 use synod_redis::database;
 use synod_redis::rights::User;
 
@@ -23,6 +26,7 @@ const NO_PASSWORD: Error = error::fixed(
     "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is \
      correct?",
 );
+const WRONG_PASSWORD: Error = error::fixed("WRONGPASS invalid username-password pair or user is disabled.");
 
 /// Checks the rights for a request that runs in the database `db`.
 pub(super) fn judge(item: &Item<'_>, db: u8, context: &ProcessorContext<'_>) -> Result<(), String> {
@@ -77,25 +81,25 @@ fn judge_data(command: &CommandRef<'_>, db: u8, context: &ProcessorContext<'_>) 
 impl ProcessorContext<'_> {
     /// Runs AUTH, or the login of HELLO. On a node without users, only the default user exists, and it needs no
     /// password.
-    pub(super) fn log_in(&mut self, login: &Login) -> Result<(), Error> {
-        if self.node.users().is_none() && !std::mem::replace(&mut self.shared.has_warned_of_password, true) {
+    pub(super) fn log_in(&mut self, login: &Login, pipeline: &mut Pipeline) -> Result<(), Error> {
+        let is_open = self.node.access().is_open();
+        if is_open && !std::mem::replace(&mut self.shared.has_warned_of_password, true) {
             log::warn!(
-                "a Redis client has sent a password, but this node checks none, because it has no --users: whoever can \
+                "a Redis client has sent a password, but this node checks none, because there are no users: whoever can \
                  connect may read and write all keys (docs/security.md, \"A Redis password without TLS\")"
             );
         }
 
-        match self.identity_of(login) {
-            Some(identity) => *self.identity = identity,
-            None if self.node.users().is_none() && login.user.is_none() => return Err(NO_PASSWORD),
-            None => {
-                if self.node.users().is_some() {
-                    self.note_denial("auth", "no user of this node has this name and secret");
-                }
-                return Err(Error::new("WRONGPASS invalid username-password pair or user is disabled."));
-            }
+        if let Some(identity) = self.identity_of(login) {
+            *self.identity = identity;
+            return Ok(());
         }
-        Ok(())
+        if is_open {
+            return Err(if login.user.is_none() { NO_PASSWORD } else { WRONG_PASSWORD });
+        }
+
+        self.note_denial("auth", "no user of this node has this name and secret");
+        Err(if self.node.is_current() { WRONG_PASSWORD } else { self.postpone(pipeline) })
     }
 
     /// Whether HELLO would accept a client that gives this login.
@@ -106,8 +110,13 @@ impl ProcessorContext<'_> {
     /// Who the client is after a login; `None`: the login is refused. The password is a user's secret or the node's Redis
     /// password, and the name must be that user's own or the default.
     fn identity_of(&self, login: &Login) -> Option<Identity> {
-        let Some(users) = self.node.users() else {
-            return login.user.as_ref().filter(|name| *name == DEFAULT_USER).map(|_| self.identity.clone());
+        let users = match self.node.access() {
+            Access::Users(users) => users,
+            Access::Unknown => return None,
+            Access::Open => {
+                let is_default = login.user.as_ref().is_some_and(|name| name == DEFAULT_USER);
+                return is_default.then(|| self.identity.clone());
+            }
         };
         let identity = users.identity_of_password(&login.password)?;
         let user = users.user(&identity)?;
@@ -116,8 +125,11 @@ impl ProcessorContext<'_> {
 
     /// Checks a right. Without users, everybody has all.
     pub(super) fn judge(&self, needed: Right<'_>) -> Result<(), String> {
-        let judged = self.node.users().map(|users| users.judge(self.identity, needed));
-        judged.unwrap_or(Ok(())).map_err(|denied| denied.reason)
+        match self.node.access() {
+            // A program would carry this lack of rights into the time when the node knows its users.
+            Access::Unknown => Err(NOT_CAUGHT_UP.into()),
+            access => access.judge(self.identity, needed).map_err(|denied| denied.reason),
+        }
     }
 
     pub(super) fn is_admin(&self) -> bool {
@@ -130,8 +142,7 @@ impl ProcessorContext<'_> {
 
     /// The name of the connection's user.
     pub(super) fn user(&self) -> &str {
-        let user = self.node.users().and_then(|users| users.user(self.identity));
-        user.map_or(DEFAULT_USER, |user| &user.name)
+        self.node.access().user(self.identity).map_or(DEFAULT_USER, |user| &user.name)
     }
 
     /// The name of the connection's user, unless that is an admin.
@@ -141,7 +152,12 @@ impl ProcessorContext<'_> {
 
     /// The rights that a program carries. `None`: all.
     pub(super) fn grants(&self) -> Option<User> {
-        let found = self.node.users()?.user(self.identity);
+        let access = self.node.access();
+        if access.is_open() {
+            return None;
+        }
+
+        let found = access.user(self.identity);
         let mut user = User { name: self.user().into(), ..User::default() };
         for grant in found.iter().flat_map(|user| &user.grants) {
             match grant {
@@ -157,13 +173,22 @@ impl ProcessorContext<'_> {
     }
 
     /// Notes for the log that a command was denied, and returns the error for the client.
-    pub(crate) fn deny(&mut self, command: &str, why: &str) -> Error {
+    pub(super) fn deny(&mut self, command: &str, why: &str, pipeline: &mut Pipeline) -> Error {
         self.note_denial(command, why);
-        if self.needs_login() {
-            Error::new("NOAUTH Authentication required.")
+        if !self.node.access().is_denial_final(self.identity, self.node.is_current()) {
+            self.postpone(pipeline)
+        } else if self.needs_login() {
+            // The login of this pipeline may have got a transient error.
+            pipeline.refusal().unwrap_or_else(|| Error::new("NOAUTH Authentication required."))
         } else {
             Error::new(format!("NOPERM {why}"))
         }
+    }
+
+    /// The transient error that replaces a denial at a node which may be out of date (`only-current-node-forbids`).
+    fn postpone(&self, pipeline: &mut Pipeline) -> Error {
+        let failure = Failure { code: Code::NoQuorum, cause: None, detail: String::new(), is_unknown: false };
+        pipeline.refusal().unwrap_or_else(|| pipeline.fail(&failure, self.now).0)
     }
 
     pub(super) fn note_denial(&mut self, command: &str, why: &str) {
@@ -175,7 +200,10 @@ impl ProcessorContext<'_> {
 
     /// Whether the client has yet to show that it is one of the node's users.
     pub(crate) fn needs_login(&self) -> bool {
-        let users = self.node.users();
-        users.is_some_and(|users| users.user(self.identity).is_none())
+        match self.node.access() {
+            Access::Open => false,
+            Access::Unknown => !matches!(self.identity, Identity::Certificate(_)),
+            Access::Users(users) => users.user(self.identity).is_none(),
+        }
     }
 }

@@ -459,7 +459,7 @@ fn a_user_gets_no_further_than_its_rights() {
     let file = format!("app {hash} write=app/ read=shared/\nother no-secret admin");
     let mut store = Store::new();
     let mut client = Client::new();
-    client.node.users = Some(file.parse().unwrap());
+    client.node.access = synod_gateway::access::Access::Users(file.parse().unwrap());
     let no_login = "-NOAUTH Authentication required.";
     let wrong = "-WRONGPASS invalid username-password pair or user is disabled.";
     let script = [

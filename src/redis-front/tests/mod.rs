@@ -8,9 +8,10 @@ mod rules;
 mod slow_readers;
 mod slow_subscribers;
 mod stalls;
+mod users;
 
 use crate::RedisFront;
-use synod_gateway::{Action, Gateway, Handover, Held, Host, Node, Port, SocketCounts, buffers, config, front, monitor};
+use synod_gateway::{Action, Gateway, Handover, Held, Host, Node, Port, SocketCounts, access, buffers, config, front, monitor};
 
 /// The front of a `Bench`.
 fn new_front(shared: &mut front::Shared) -> RedisFront {

@@ -128,15 +128,12 @@ fn subscription_without_memory_closes_the_connection() {
 }
 
 #[test]
-fn a_new_users_file_closes_the_connections_of_removed_users_and_of_followers_that_are_no_admins() {
-    let mut bench = Bench::new(Some(USERS));
-    let removed = PROTOCOLS.map(|port| bench.connect(port, "alice"));
-    let kept = PROTOCOLS.map(|port| bench.connect(port, "root"));
-    let follower = bench.connect(Port::Debug, "root");
-    bench.send(follower, b"tail -f\n");
-    bench.set_users("root no-secret read\n");
-    assert!(!removed.iter().chain([&follower]).any(|id| bench.is_open(*id)));
-    assert!(kept.iter().all(|id| bench.is_open(*id)));
+fn new_users_close_the_connections_that_have_lost_something() {
+    let mut bench = Bench::new(Some("gone no-secret read\nless no-secret own=a/\nmore no-secret read=a/\n"));
+    let [gone, less, more] = ["gone", "less", "more"].map(|user| PROTOCOLS.map(|port| bench.connect(port, user)));
+    bench.set_users("less no-secret write=a/\nmore no-secret own=a/\n");
+    assert!(!gone.iter().chain(&less).any(|id| bench.is_open(*id)));
+    assert!(more.iter().all(|id| bench.is_open(*id)));
 }
 
 #[test]

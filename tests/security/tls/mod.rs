@@ -4,6 +4,7 @@ mod reconnect;
 mod refusals;
 
 use crate::support::background::Background;
+use crate::support::secured::edit_users_as;
 use crate::support::{PATIENCE, TLS, TestCluster, now, prepare, start_cluster};
 use rustix::process::Signal;
 use std::fs;
@@ -14,6 +15,7 @@ use synod::client::{Options, Security};
 use synod::kv::Range;
 use synod::paxos::NodeId;
 use synod::tls::Files;
+use synod_gateway::access::Reuse;
 use synod_lab::cluster::local::LocalCluster;
 use synod_node::certs::{Folder, Holder};
 
@@ -67,13 +69,6 @@ impl Change {
         let files = files.map(|(flag, file)| format!("{flag}={node}/{file}"));
         let flags = files.iter().map(String::as_str).chain(flags.iter().copied());
         restart_all(&mut self.cluster, &flags.collect::<Vec<_>>());
-    }
-
-    /// Writes the users file, and returns its name.
-    fn set_users(&self, text: &str) -> String {
-        let file = self.directory.path().join("users");
-        fs::write(&file, text).expect("it can be written");
-        file.display().to_string()
     }
 
     /// All nodes read their files again.
@@ -164,18 +159,18 @@ fn a_cluster_under_load_is_closed_changes_its_ca_and_its_users_and_is_opened_wit
     stop(plain, &mut change.cluster);
 }
 
-/// Brings in users. One of them watches the writes, and is removed.
+/// Brings in users. One of them watches the writes, and is removed. Then users are turned off.
 fn remove_a_user_during_a_watch(change: &mut Change) {
     change.folder.add_user("guest", today()).expect("a certificate");
-    let file = change.set_users("admin no-secret admin\nguest no-secret read\n");
-    change.restart(&["--users", &file]);
+    let admin = change.security("admin");
+    let file = "admin no-secret admin\nguest no-secret read\n";
+    edit_users_as(&change.cluster, admin.clone(), |users| users.apply(file, Reuse::Refuse));
     let options = Options::random().expect("randomness");
     let guest = Client::connect_with(&change.cluster.addresses(), options, change.security("guest"));
     let mut watch = guest.expect("a client").watch(Range::default(), None).expect("it may");
     let mut next = || watch.next_within(PATIENCE);
     assert!(matches!(next(), Ok(Some(_))), "it sees the writes");
-    change.set_users("admin no-secret admin\n");
-    change.reload();
+    edit_users_as(&change.cluster, admin.clone(), |users| users.remove("guest"));
     let until = now() + PATIENCE;
     let end = loop {
         assert!(now() < until, "the watch goes on");
@@ -184,6 +179,12 @@ fn remove_a_user_during_a_watch(change: &mut Change) {
         }
     };
     assert!(end.contains("guest"), "{end}");
+
+    let slot = edit_users_as(&change.cluster, admin.clone(), |users| {
+        users.remove_all();
+        Ok(())
+    });
+    change.cluster.wait_for("users are off", |cluster| sum(cluster, &admin, "config_slot") == 3 * slot);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use super::Identity;
 use super::candidates::is_founder;
 use super::members::config_of;
 use synod_paxos::NodeId;
+use synod_proto::versions::Capability;
 use synod_proto::wire::hello::{FEATURE_TLS_REQUIRED, FEATURE_USERS, Hello, HelloKind, NodeHello};
 use synod_proto::wire::members::PROBLEM_LESS_SECURE;
 
@@ -22,9 +23,11 @@ pub(in crate::machine) enum Weakness {
 }
 
 impl Weakness {
-    /// What a node with the feature bits `weak` lacks beside one with `strong`. `--tls-mode allow` protects nothing.
-    fn of(weak: u64, strong: u64) -> Option<Weakness> {
-        match strong & !weak & (FEATURE_TLS_REQUIRED | FEATURE_USERS) {
+    /// What a node with the feature bits `weak` lacks beside one with `strong`, whose cluster has this protocol version.
+    /// `--tls-mode allow` protects nothing. A cluster that keeps its users needs no users file.
+    fn of(weak: u64, strong: u64, version: u16) -> Option<Weakness> {
+        let users = if Capability::ClusterConfig.is_in(version) { 0 } else { FEATURE_USERS };
+        match strong & !weak & (FEATURE_TLS_REQUIRED | users) {
             0 => None,
             FEATURE_USERS => Some(Weakness::NoUsers),
             _ => Some(Weakness::TlsOptional),
@@ -58,7 +61,11 @@ impl Identity {
     pub(super) fn own_weakness(&self, hello: &Hello, peer: &NodeHello) -> Option<Weakness> {
         let is_own_roster = || is_founder(&peer.roster, (self.info.node, self.info.incarnation));
         let is_new = peer.founded && !self.founding.has_founded() && !is_own_roster();
-        if is_new { Weakness::of(self.info.features, hello.features) } else { None }
+        if is_new {
+            Weakness::of(self.info.features, hello.features, peer.version)
+        } else {
+            None
+        }
     }
 
     /// The sender of a HELLO and what it lacks, if it is new to this node's cluster and less protected.
@@ -66,7 +73,7 @@ impl Identity {
         let HelloKind::Node(peer) = &hello.kind else {
             return None;
         };
-        let weakness = Weakness::of(hello.features, self.info.features)?;
+        let weakness = Weakness::of(hello.features, self.info.features, self.info.version)?;
         (self.founding.has_founded() && self.is_new(peer)).then_some((peer.node, weakness))
     }
 
@@ -84,7 +91,7 @@ impl Identity {
     pub(in crate::machine) fn weaker_peers(&self) -> impl Iterator<Item = (NodeId, String)> {
         let is_founder = |node| self.founding.roster().iter().any(|entry| entry.node == node);
         self.links.features().iter().filter_map(move |(node, features)| {
-            let weakness = Weakness::of(*features, self.info.features)?;
+            let weakness = Weakness::of(*features, self.info.features, self.info.version)?;
             if is_founder(*node) {
                 return None;
             }

@@ -210,9 +210,9 @@ pub(super) const METRICS: &[Metric] = &[
         "Memory of the replaced and deleted collections that the history keeps."),
     // Security.
     Both("users_file", "synod_users_file_hash", |_, now| now.users_file,
-        "Beginning of the SHA-256 of the users file in force; 0: none. It must be equal on all nodes."),
+        "Beginning of the SHA-256 of the users in force; 0: none."),
     Scraped("synod_users_file_refused", |now| now.security.users_problem.is_some().into(),
-        "1 while the users file on disk cannot be used, so that an older one is in force."),
+        "1 while the node's users file is invalid, or was not applied to the cluster."),
     Scraped("synod_tls_files_refused", |now| now.security.are_tls_files_refused.into(),
         "1 while the TLS files on disk cannot be used, so that older ones are in use."),
     Scraped("synod_certificate_expiry_timestamp_seconds", certificate_expiry,

@@ -54,10 +54,11 @@ fn new_lease(body: &[u8], facts: &mut Facts<'_, '_>) -> Result<Action, ApiError>
     let prefix = bytes_field("prefix", body.prefix, body.prefix_base64).map_err(ApiError::bad_request)?;
     // A repeat gets the first answer, which does not contain the id.
     let bits = facts.name.map_or_else(|| facts.context.shared.random_id() as u64, Idempotency::bits);
-    Ok(Action::Grant {
-        lease: [&prefix.unwrap_or_default(), format!("{bits:016x}").as_bytes()].concat().into(),
-        ttl_ms: body.ttl_ms,
-    })
+    let prefix = match prefix.as_deref() {
+        None | Some([]) => facts.context.lease_prefix().unwrap_or_default(),
+        Some(prefix) => prefix,
+    };
+    Ok(Action::Grant { lease: [prefix, format!("{bits:016x}").as_bytes()].concat().into(), ttl_ms: body.ttl_ms })
 }
 
 impl Call for Change {

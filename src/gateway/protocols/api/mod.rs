@@ -44,7 +44,8 @@ pub use ticket::FIRST_TICKET_NUMBER;
 use super::http::request::Hosts;
 use super::http::{HttpSession, known_hosts, user_header};
 use super::wrong_port::dismiss_redis_client;
-use crate::access::{Identity, Right};
+use crate::access::policy::NOT_CAUGHT_UP;
+use crate::access::{Access, Identity, Right};
 use crate::audit;
 use crate::budget::Pressure;
 use crate::client::{Client, Limits, State};
@@ -389,14 +390,14 @@ impl ApiSession {
         // Check that the channel is secure enough. The debug port is exempt if there are users, because on loopback it
         // takes a secret without TLS. Without users, only a certificate protects the data, so the check applies there
         // too.
-        if (!self.is_on_debug_port || context.shared.users.is_none())
+        if (!self.is_on_debug_port || context.shared.access.is_open())
             && let Err(why) = context.check_channel()
         {
             self.delivery.is_last = true;
             return Err(ApiError::needs_tls(&why));
         }
 
-        if context.shared.users.is_none() {
+        if context.shared.access.is_open() {
             return Ok(());
         }
 
@@ -404,12 +405,22 @@ impl ApiSession {
         let previous = std::mem::replace(&mut context.client.identity, identity.clone().unwrap_or_default());
         context.client.identify_by_certificate();
         if previous != context.client.identity {
-            let Shared { traffic, users, .. } = &mut *context.shared;
-            traffic.on_user_change(context.client, &previous, users.as_ref(), input_bytes, context.now);
+            let Shared { traffic, access, .. } = &mut *context.shared;
+            traffic.on_user_change(context.client, &previous, access, input_bytes, context.now);
+        }
+
+        // A node that does not know its users lets a certificate diagnose it, for which this API has no call.
+        if matches!(context.shared.access, Access::Unknown) {
+            return Err(ApiError::of_code(Code::NoQuorum, NOT_CAUGHT_UP.into()));
         }
 
         let denied = match (identity, context.authorize(Right::User)) {
             (Some(_), Ok(())) => return Ok(()),
+            (Some(_), Err(denied)) if !denied.is_final() => {
+                context.log_denial(&format!("HTTP: {denied}"));
+                self.delivery.is_last = true;
+                return Err(ApiError::of_code(denied.code, denied.reason));
+            }
             (None, _) => "the bearer token is not a secret that `synod user add` has made".into(),
             (Some(_), Err(_)) if context.client.identity == Identity::Nobody => {
                 "this needs a user: send the header Authorization: Bearer SECRET".into()
@@ -467,9 +478,7 @@ impl ApiSession {
         let Received { mut call, name, .. } = received;
         self.waited = context.client.waited(context.service_time());
 
-        let users = context.shared.users.as_ref();
-        let user = users.and_then(|users| users.user(&context.client.identity));
-        let user_name = user.map_or("", |user| &user.name);
+        let user_name = context.user().map_or("", |user| &user.name);
         let cluster = ClusterView::of(node.machine, context.now);
         let name = match name.map(|name| name.finish(user_name, &body, &cluster)).transpose() {
             Ok(name) => name,

@@ -69,10 +69,6 @@ impl Interpreter {
         self.data.is_busy() || self.is_tracing || self.relay.is_some()
     }
 
-    pub(super) fn follows_events(&self) -> bool {
-        self.follower.is_some()
-    }
-
     /// Whether output continues until the next line.
     pub(super) fn is_endless(&self) -> bool {
         self.follower.is_some() || self.watch.is_some()
@@ -137,7 +133,7 @@ impl Interpreter {
         let Err(denied) = context.authorize(needed) else {
             return true;
         };
-        reply::err(&mut self.out, Code::Forbidden.name(), &denied.reason);
+        reply::err(&mut self.out, denied.code.name(), &denied.reason);
         context.log_denial(&format!("debug port: {denied}"));
         false
     }
@@ -284,6 +280,9 @@ impl Interpreter {
 
     /// Begins a data command.
     fn begin(&mut self, context: &mut Context<'_>, node: &Node<'_>, mut command: DataCommand) {
+        if let Some(prefix) = context.lease_prefix() {
+            command.place_lease(prefix);
+        }
         command.name_lease(|| context.shared.random_id() as u64);
         let (task, form) = match task_of(command, node.machine.identity().cluster_id()) {
             Ok(task) => task,

@@ -215,8 +215,4 @@ impl ProtocolSession for DebugSession {
     fn reader_patience(&self) -> Option<Duration> {
         (!self.interpreter.is_endless()).then_some(Duration::ZERO)
     }
-
-    fn standing_right(&self) -> Right<'static> {
-        if self.interpreter.follows_events() { Right::Admin } else { Right::Nothing }
-    }
 }

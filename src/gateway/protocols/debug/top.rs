@@ -75,8 +75,8 @@ fn key_of(request: &Request) -> Option<&[u8]> {
 
 /// All open connections and the sums of the closed ones, in descending order of requests.
 fn connections(context: &Context<'_>) -> Vec<Row> {
-    let users = context.shared.users.as_ref();
-    let open = context.others.sorted().into_iter().filter_map(|other| Row::of(&other.client, &*other.session, users));
+    let access = &context.shared.access;
+    let open = context.others.sorted().into_iter().filter_map(|other| Row::of(&other.client, &*other.session, access));
     let mut rows = Vec::from_iter(open.chain(context.shared.traffic.closed_rows()));
     rows.sort_by_key(|row| Reverse(row.tally.requests));
     rows
@@ -178,9 +178,9 @@ fn slow_commands(context: &Context<'_>) -> Vec<SlowCommand> {
 }
 
 fn slow_readers(context: &Context<'_>) -> Vec<Backlog> {
-    let users = context.shared.users.as_ref();
+    let access = &context.shared.access;
     let open = context.others.sorted().into_iter().filter(|other| other.client.unsent_bytes() >= UNREAD_BYTES_MIN);
-    let mut rows = Vec::from_iter(open.map(|other| backlog(&other.client, &*other.session, users)));
+    let mut rows = Vec::from_iter(open.map(|other| backlog(&other.client, &*other.session, access)));
     rows.sort_by_key(|row| Reverse(row.unread_bytes));
     rows.truncate(ROWS);
 

@@ -6,7 +6,6 @@ use crate::config::{Config, DebugListen};
 use crate::context::Context;
 use crate::faults::millis;
 use crate::host::Node;
-use crate::monitor::readiness::Readiness;
 use crate::monitor::status::{self, ballot};
 use serde_json::{Map, Value, json};
 use std::path::Path;
@@ -33,7 +32,7 @@ pub(super) fn help() -> Value {
 /// The parts of readiness with reasons, and whether the node is ready.
 pub(super) fn ready(context: &Context<'_>, node: &Node<'_>) -> (Value, bool) {
     let status = node.machine.status(context.now);
-    let readiness = Readiness::of(node.machine, &status, context.now);
+    let readiness = context.readiness(node, &status);
     let is_ready = readiness.is_ready();
     let view = json!({
         "ready": is_ready,
@@ -231,7 +230,8 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         http_hosts,
         tls,
         users,
-        is_tls_turned_off: _,    // matters only at the start
+        is_tls_turned_off: _, // matters only at the start
+        is_users_file_initial: _,
         are_users_turned_off: _, // matters only at the start
         insecure,
         heartbeat,

@@ -20,7 +20,7 @@ use crate::host::Node;
 use crate::limits::{HTTP_TIMEOUT, PAGE_COMMAND_TIMEOUT, SMALL_READ_BYTES};
 use crate::monitor::drops::DropReason;
 use crate::monitor::metrics::{Observation, prometheus};
-use crate::monitor::readiness::{Readiness, missing_link};
+use crate::monitor::readiness::missing_link;
 use crate::page;
 use crate::port::Port;
 use crate::redactor::Redactor;
@@ -176,6 +176,7 @@ impl HttpSession {
         let denied = context.authorize(request.page.right(self.is_public)).err()?;
         context.log_denial(&format!("HTTP: {denied}"));
         Some(match context.user() {
+            _ if !denied.is_final() => Response::unavailable(&denied.reason),
             Some(_) => Response::forbidden(&denied.reason),
             None if context.client.identity == Identity::Nobody => {
                 Response::unauthorized("this needs a user: write Authorization: Bearer, and the secret")
@@ -205,10 +206,10 @@ impl HttpSession {
 /// The header by which the web UI notices a change of its user (`page-has-one-user`), with its line end. Its value is empty
 /// in a cluster without users. In one with users, an unknown client gets no header.
 pub(super) fn user_header(context: &Context<'_>) -> String {
-    match (context.user(), &context.shared.users) {
-        (Some(user), _) => format!("Synod-User: {}\r\n", user.name),
-        (None, None) => "Synod-User: \r\n".into(),
-        (None, Some(_)) => String::new(),
+    match context.user() {
+        Some(user) => format!("Synod-User: {}\r\n", user.name),
+        None if context.shared.access.is_open() => "Synod-User: \r\n".into(),
+        None => String::new(),
     }
 }
 
@@ -277,7 +278,7 @@ fn trace_form(context: &Context<'_>, node: &Node<'_>, redactor: Option<&Redactor
 fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
     let shared = &context.shared;
     let status = node.machine.status(context.now);
-    let readiness = Readiness::of(node.machine, &status, context.now);
+    let readiness = context.readiness(node, &status);
     if page == Page::Metrics {
         return Response::metrics(prometheus::render(&Observation {
             config: &shared.config,
@@ -285,7 +286,7 @@ fn observe(context: &Context<'_>, node: &Node<'_>, page: Page) -> Response {
             storage: &shared.monitor.storage,
             metrics: &shared.monitor.metrics,
             gauges: &shared.gauges(node, context.front),
-            security: &node.host.security(),
+            security: &shared.security_status(node),
             is_ready: readiness.is_ready(),
             started_unix_ms: shared.started_unix_ms,
             machine: node.machine,

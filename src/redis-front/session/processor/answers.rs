@@ -3,7 +3,7 @@
 use super::CommandProcessor;
 use crate::clients::ClientInfo;
 use crate::command::table::ENCODING_SETTINGS;
-use crate::command::{ConnectionCommand, TrackingCommand, catalog};
+use crate::command::{ConnectionCommand, Login, TrackingCommand, catalog};
 use crate::error::{self, Error};
 use crate::glob;
 use crate::questions::{self, Question};
@@ -16,6 +16,7 @@ use crate::session::pubsub::pong_message;
 use crate::session::{info, scripts};
 use bytes::Bytes;
 use synod_gateway::access::Identity;
+use synod_gateway::front::DropReason;
 use synod_paxos::time::Time;
 use synod_redis::subscribers::Kind;
 
@@ -47,14 +48,29 @@ impl CommandProcessor {
         reply
     }
 
+    /// Runs AUTH, or the login of HELLO. A change of the users looks only at a connection's present user, so nothing of
+    /// an earlier one may stay open that this one could not open.
+    fn log_in(&mut self, login: &Login, context: &mut ProcessorContext<'_>) -> Result<(), Error> {
+        let earlier = self.gets_pushes().then(|| context.user().to_owned());
+        context.log_in(login, &mut self.pipeline)?;
+        self.pipeline.note_login();
+
+        if earlier.is_some_and(|earlier| earlier != context.user())
+            && (self.pubsub.is_denied(context) || self.tracking.is_on() && !context.reads_all_keys())
+        {
+            let why = "it has signed in as a user who may not read what it follows";
+            self.end_subscriptions(DropReason::Forbidden, why, context.shared);
+        }
+        Ok(())
+    }
+
     /// Runs a connection command, and returns its reply. If the command needs answers from the peers, they have been
     /// fetched beforehand and are in `prepared`.
     fn try_answer(&mut self, command: ConnectionCommand, context: &mut ProcessorContext<'_>) -> Result<Reply, Error> {
         Ok(match command {
             ConnectionCommand::Hello { protocol, login, name } => {
                 if let Some(login) = &login {
-                    context.log_in(login)?;
-                    self.pipeline.note_login();
+                    self.log_in(login, context)?;
                 }
                 if context.needs_login() {
                     return Err(HELLO_NEEDS_LOGIN);
@@ -67,8 +83,7 @@ impl CommandProcessor {
                 self.profile.hello(self.protocol())
             }
             ConnectionCommand::Auth(login) => {
-                context.log_in(&login)?;
-                self.pipeline.note_login();
+                self.log_in(&login, context)?;
                 OK
             }
             ConnectionCommand::Ping { message } if self.expects_only_messages() => pong_message(message),

@@ -76,7 +76,7 @@ impl CommandProcessor {
     /// Returns the error with which a request is refused, if any. All reasons are here, in the order in which they are
     /// checked.
     #[inline]
-    fn refusal(&self, item: &Item<'_>, is_prepared: bool, context: &mut ProcessorContext<'_>) -> Option<Error> {
+    fn refusal(&mut self, item: &Item<'_>, is_prepared: bool, context: &mut ProcessorContext<'_>) -> Option<Error> {
         let (name, needs) = match item {
             Item::Refused(error) => return Some(error.clone()), // it is unknown or too large, or its arity is wrong
             Item::Broken(_) => return None,                     // `take` closes the connection
@@ -88,10 +88,10 @@ impl CommandProcessor {
             return Some(subscriber_refusal(name));
         }
         if needs != Needs::Nothing
-            && context.node.users().is_some()
+            && !context.node.access().is_open()
             && let Err(why) = rights::judge(item, self.transaction.db().unwrap_or(self.db), context)
         {
-            return Some(context.deny(name, &why));
+            return Some(context.deny(name, &why, &mut self.pipeline));
         }
 
         if context.shared.refuses_flush && matches!(name, "flushall" | "flushdb") {

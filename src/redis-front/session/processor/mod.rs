@@ -297,7 +297,6 @@ impl CommandProcessor {
             match signal {
                 Signal::Unblock(error) => self.blocking.unblock(error, self.is_asking(), &mut self.replies, context),
                 Signal::EndSubscriptions(why) => self.end_subscriptions(DropReason::Unavailable, why, context.shared),
-                Signal::CheckRights => self.check_subscriptions(context),
                 Signal::Invalidate(keys) => self.pubsub.push_invalidation(keys, &mut self.replies, context),
             }
         }
@@ -366,6 +365,11 @@ impl CommandProcessor {
         self.replies.reply(reply, context);
     }
 
+    /// The error for a command that needs a user, from a client without one.
+    pub(crate) fn deny_stranger(&mut self, command: &str, context: &mut ProcessorContext<'_>) -> Error {
+        context.deny(command, "this needs a user", &mut self.pipeline)
+    }
+
     /// Returns two errors: one for the commands whose request has failed, and one for the commands after them.
     fn fail(&mut self, failure: &Failure, now: Time) -> (Error, Error) {
         if failure.code == Code::Diverged {
@@ -396,19 +400,6 @@ impl CommandProcessor {
     fn invalidate(&mut self, context: &mut ProcessorContext<'_>) {
         if self.tracking.is_on() && (self.batch.is_empty() || self.blocking.is_write()) {
             self.pubsub.invalidate(&mut self.tracking, &mut self.replies, context);
-        }
-    }
-
-    /// Ends the connection if its user has lost the right for a subscription (`permit-by-present-file`).
-    fn check_subscriptions(&mut self, context: &mut ProcessorContext<'_>) {
-        if self.pubsub.is_denied(context) {
-            let why = "its user may not read these keys any more";
-            self.end_subscriptions(DropReason::Forbidden, why, context.shared);
-            // While a command is in progress, the client would take this error for that command's reply.
-            if !self.is_waiting() {
-                let error = Error::new(format!("ERR the subscription has ended: {why}"));
-                self.pubsub.push(&error.into(), self.protocol(), context);
-            }
         }
     }
 

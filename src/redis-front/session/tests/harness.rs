@@ -5,7 +5,7 @@ use crate::subscribers::Position;
 use bytes::BytesMut;
 use std::collections::VecDeque;
 use synod_engine::kv::testing::{ClientLog, not_done};
-use synod_gateway::access::{Identity, Users};
+use synod_gateway::access::{Access, Identity};
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
 use synod_proto::kv::{Answer, Done};
@@ -15,7 +15,7 @@ use synod_redis::Executor;
 
 #[derive(Default)]
 pub(super) struct TestNode {
-    pub(super) users: Option<Users>,
+    pub(super) access: Access,
     pub(super) other_clients: Vec<ClientInfo>,
     unix_ms: u64,
     position: Position,
@@ -31,8 +31,8 @@ impl Node for TestNode {
         self.unix_ms * 1000
     }
 
-    fn users(&self) -> Option<&Users> {
-        self.users.as_ref()
+    fn access(&self) -> &Access {
+        &self.access
     }
 
     fn position(&self) -> Position {

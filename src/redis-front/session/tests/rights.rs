@@ -9,7 +9,7 @@ const USERS: &str = "shop no-secret write=cart/ read=catalog/\nops no-secret adm
 
 fn client_of(identity: Identity) -> Client {
     let mut client = Client::new();
-    client.node.users = Some(USERS.parse().unwrap());
+    client.node.access = synod_gateway::access::Access::Users(USERS.parse().unwrap());
     client.identity = identity;
     client
 }

@@ -90,7 +90,7 @@ fn client_caching_holds_for_one_command_or_transaction() {
 fn a_broadcast_has_every_change_that_the_user_may_read() {
     let mut store = Store::new();
     let mut client = caching(&mut store, "BCAST PREFIX k PREFIX x");
-    client.node.users = Some("shop no-secret read=k".parse().unwrap());
+    client.node.access = synod_gateway::access::Access::Users("shop no-secret read=k".parse().unwrap());
     client.identity = Identity::Certificate("shop".into());
     for change in ["MSET a 1 k 1 x 1", "DEL k"] {
         assert_eq!(after(change, &mut client, &mut store), K);
