@@ -110,7 +110,7 @@ impl AnswerKind {
             Served::StaleDone { .. } | Served::ReplyPart { .. } | Served::NextPart { .. } => AnswerKind::Page,
             Served::Stale { found: Some(_), .. } => AnswerKind::Found,
             Served::Stale { found: None, .. } => AnswerKind::NotFound,
-            Served::Status(_) => AnswerKind::Status,
+            Served::Status(_) | Served::ClusterConfig(_) => AnswerKind::Status,
             Served::Nodes(_) | Served::Members(_) => AnswerKind::Nodes,
             Served::Changes(_) => AnswerKind::Changes,
             Served::Compacted { .. } => AnswerKind::Compacted,

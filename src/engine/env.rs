@@ -11,9 +11,11 @@ use crate::scrub::ScrubView;
 use crate::snapshots::SnapshotView;
 use crate::snapshots::transfer::FetchView;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{NodeId, Slot};
+use synod_proto::cluster_config::StoredConfig;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Record, Reply, Transfer};
 
@@ -84,6 +86,10 @@ pub trait Environment<File> {
 
     /// Closes the links with a peer, and sends the reason on those that the peer opened.
     fn refuse(&mut self, peer: NodeId, code: ErrorCode, detail: &str);
+
+    /// Puts the cluster's users and settings in force, and closes the connections that they no longer permit. The next
+    /// inputs have [`Input::UsersInForce`](crate::machine::Input::UsersInForce) after all requests that older users admitted.
+    fn follow_config(&mut self, stored: Arc<StoredConfig>);
 
     /// Writes queued output, as far as the sockets accept it.
     fn flush(&mut self);

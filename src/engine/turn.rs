@@ -523,9 +523,10 @@ impl<F: Files> Turn<F> {
                 Directive::SendProgress { to, progress } => env.send(to, 0, Frame::Progress(progress)),
                 Directive::SendFreeMemory { to, bytes, usage } => env.send(to, 0, Frame::FreeMemory { bytes, usage }),
                 Directive::SendPing { to, nonce } => env.send(to, 0, Frame::Ping { nonce }),
-                Directive::Forward { id, to, relay, request, heartbeat, author } => {
+                Directive::Forward { id, to, relay, request, heartbeat, author, users_slot } => {
                     env.forwarded(id, to, relay);
-                    env.send(to, relay, Frame::Forward { principal: author.to_principal(), request, heartbeat });
+                    let principal = author.to_principal();
+                    env.send(to, relay, Frame::Forward { principal, request, heartbeat, users_slot });
                 }
                 Directive::ForwardReply { to, relay, mut reply } => {
                     if matches!(reply.outcome, Outcome::NotDone { .. })
@@ -546,6 +547,7 @@ impl<F: Files> Turn<F> {
                 }
                 Directive::Reread { restart } => self.reads.push(self.records.last(), Read::Reread { restart }),
                 Directive::Refuse { peer, code, detail } => env.refuse(peer, code, &detail),
+                Directive::ClusterConfig(stored) => env.follow_config(stored),
                 Directive::Note(note) => env.event(now, Event::Note(note)),
                 Directive::Halt { reason } => return Err(Fatal::Halt(reason)),
                 Directive::Finished => self.finished = true,

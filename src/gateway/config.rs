@@ -8,15 +8,16 @@ pub use crate::queue_prefix::QueuePrefix;
 pub use synod_proto::wire::members::split_port;
 
 use crate::access::Password;
+use crate::founding_flags::FoundingFlags;
 use std::path::PathBuf;
 use std::time::Duration;
 use synod_client::tls::Files;
 use synod_command::AcceptorFailures;
 use synod_engine::connections::Security;
-use synod_engine::machine::CachePrefix;
 use synod_engine::machine::{Quota, Settings};
 use synod_engine::memory_shares::Share;
 use synod_paxos::NodeId;
+use synod_proto::cluster_config::ClusterSettings;
 use synod_proto::wire::hello::RedisAddresses;
 
 /// The default of `--redis-timeout`. Some clients send a command again after two seconds without an answer.
@@ -88,13 +89,6 @@ pub struct Config {
     /// The addresses at which clients reach the Redis port and the Sentinel port.
     pub redis_advertise: RedisAddresses,
     pub redis_timeout: Duration,
-    pub redis_bytes: usize,
-    pub redis_steps: u64,
-    pub redis_scripts: bool,
-    pub redis_flush: bool,
-    pub redis_redeliver: Vec<QueuePrefix>,
-    /// The value of notify-keyspace-events at the start. `None`: it is not set.
-    pub redis_keyspace_events: Option<String>,
     pub redis_plaintext: bool,
     /// `None`: Redis clients sign in only with secrets and certificates.
     pub redis_password: Option<Password>,
@@ -104,6 +98,8 @@ pub struct Config {
     pub tls: Option<TlsConfig>,
     /// `None`: authorization is off.
     pub users: Option<PathBuf>,
+    /// `--initial users`: that file is not compared with the cluster's table.
+    pub is_users_file_initial: bool,
     /// Whether `--tls-mode off` was given.
     pub is_tls_turned_off: bool,
     /// Whether `--users off` was given.
@@ -114,7 +110,6 @@ pub struct Config {
     /// Zero: no leases.
     pub read_lease: Duration,
     pub clock_rate_bound_ppm: u32,
-    pub count_downtime: bool,
     pub request_timeout: Duration,
     pub max_connections: usize,
     /// At most a quarter of `snapshot_bytes`.
@@ -129,7 +124,8 @@ pub struct Config {
     pub buffer_bytes: usize,
     pub cache_bytes: usize,
     pub history_bytes: usize,
-    pub evict: Vec<CachePrefix>,
+    /// The flags that become the cluster's settings.
+    pub founding: FoundingFlags,
     pub ignore_sighup: bool,
     pub started_file: Option<PathBuf>,
     pub allow_faults: bool,
@@ -174,17 +170,12 @@ impl Config {
             sentinel_listen: None,
             redis_advertise: RedisAddresses::default(),
             redis_timeout: REDIS_TIMEOUT,
-            redis_bytes: synod_engine::program::UNIT_BYTES,
-            redis_steps: synod_engine::program::UNIT_STEPS,
-            redis_scripts: true,
-            redis_flush: true,
-            redis_redeliver: Vec::new(),
-            redis_keyspace_events: None,
             redis_plaintext: false,
             redis_password: None,
             http_hosts: Vec::new(),
             tls: None,
             users: None,
+            is_users_file_initial: false,
             is_tls_turned_off: false,
             are_users_turned_off: false,
             insecure: false,
@@ -192,7 +183,6 @@ impl Config {
             election_timeout: Duration::from_millis(300),
             read_lease: Duration::ZERO,
             clock_rate_bound_ppm: 0,
-            count_downtime: true,
             request_timeout: Duration::from_secs(5),
             max_connections: 1000,
             segment_bytes: 64 << 20,
@@ -205,7 +195,10 @@ impl Config {
             buffer_bytes: 8 << 20,
             cache_bytes: 64 << 20,
             history_bytes: Share::History.bytes(None),
-            evict: Vec::new(),
+            founding: FoundingFlags {
+                values: ClusterSettings { redis_redeliver: Vec::new(), ..ClusterSettings::default() },
+                ..FoundingFlags::default()
+            },
             ignore_sighup: false,
             started_file: None,
             allow_faults: false,
@@ -266,16 +259,13 @@ impl Config {
             election_timeout: self.election_timeout,
             read_lease: self.read_lease,
             clock_rate_bound_ppm: self.clock_rate_bound_ppm,
-            count_downtime: self.count_downtime,
             request_timeout: self.request_timeout,
             queue_bytes: self.queue_bytes,
             cache_bytes: self.cache_bytes,
             disk_reserve: self.disk_reserve,
             quota: self.quota,
-            unit_steps: self.redis_steps,
-            unit_bytes: self.redis_bytes,
             history_bytes: self.history_bytes,
-            evict: self.evict.clone(),
+            founding: self.founding.values.clone(),
             progress_every: self.heartbeat,
             addresses: (self.members.iter()).map(|member| (member.node, member.address.clone())).collect(),
             fast_sync: self.fast_sync.unwrap_or(defaults.fast_sync),

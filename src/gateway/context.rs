@@ -389,7 +389,12 @@ impl Context<'_> {
         view.cpu_us = Some(micros(usage.cpu_time));
         view.resident_bytes = usage.resident_bytes;
         view.redis_refusal = monitor.metrics.limit_refusals.last(self.now);
-        view.redis_redeliver = self.shared.config.redis_redeliver.iter().map(ToString::to_string).collect();
+        view.redis_redeliver.clone_from(&self.shared.settings().redis_redeliver);
+        if let Some(stored) = &self.shared.cluster_config {
+            view.config_slot = Some(stored.slot.0);
+            view.changed_flags = self.shared.config.founding.changed(&stored.config);
+            view.removed_flags = self.shared.config.founding.removed(&stored.config);
+        }
         view.plain_ports = Port::plaintext(&self.shared.config);
         view.redis_password_problem = self.shared.password_problem();
 

@@ -27,6 +27,7 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 use synod_engine::machine::Machine;
 use synod_paxos::time::Time;
+use synod_proto::cluster_config::ClusterSettings;
 use synod_redis::slow_log::SlowEntry;
 
 /// The id of [`Front::own_session`].
@@ -77,8 +78,10 @@ pub trait Front: Any + Debug {
 /// What the gateway reports to its front.
 #[derive(Debug)]
 pub enum Event<'a> {
-    /// The settings have changed.
+    /// The node's own configuration has changed.
     Configured(&'a Config),
+    /// These settings of the cluster are in force.
+    Settings(&'a ClusterSettings),
     /// A port listens on this address.
     Listening(Port, SocketAddr),
     /// Another users file is in force.

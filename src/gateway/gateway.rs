@@ -22,8 +22,10 @@ use crate::port::Port;
 use crate::shared::Shared;
 use crate::table::{Connection, Table};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use synod_engine::machine::{Input, Machine, RequestId};
 use synod_paxos::time::Time;
+use synod_proto::cluster_config::StoredConfig;
 
 /// The client sessions of one node. The [crate documentation](crate) shows how it is driven.
 ///
@@ -84,6 +86,24 @@ impl Gateway {
     pub fn configure(&mut self, change: impl FnOnce(&mut Config)) {
         change(&mut self.shared.config);
         self.front.on_event(Event::Configured(&self.shared.config));
+        self.front.on_event(Event::Settings(self.shared.settings()));
+    }
+
+    /// Puts the cluster's users and settings in force.
+    pub fn on_cluster_config(&mut self, stored: Arc<StoredConfig>, _now: Time) {
+        if self.shared.cluster_config.is_none() {
+            let flags = &self.shared.config.founding;
+            for sentence in flags.changed(&stored.config) {
+                log::warn!("{sentence}");
+            }
+            for sentence in flags.removed(&stored.config) {
+                log::info!("{sentence}");
+            }
+        }
+
+        self.front.on_event(Event::Settings(&stored.config.settings));
+        self.shared.inputs.push(Input::UsersInForce { users_slot: stored.users_slot }.into());
+        self.shared.cluster_config = Some(stored);
     }
 
     /// Reports the address that a port listens on.

@@ -26,6 +26,7 @@ pub(crate) fn expected_bytes(op: &RequestOp, state: Option<&State>) -> usize {
             Subject::Program(_) | Subject::Effects(_) => 0,
         },
         RequestOp::Nodes | RequestOp::Init(_) => nodes::LIST_BYTES_MAX,
+        RequestOp::ClusterConfig(_) => synod_proto::cluster_config::CONFIG_BYTES_MAX,
         RequestOp::Members(_) => synod_proto::wire::members::VIEW_BYTES_MAX,
         RequestOp::Query(_) | RequestOp::QueryStale { .. } | RequestOp::Elements { .. } => 0,
         RequestOp::ReadProgram(_) | RequestOp::ReplyPart { .. } | RequestOp::WritePart(_) => 0,
@@ -54,6 +55,7 @@ pub(crate) fn answer_bytes(reply: &Reply) -> usize {
         Outcome::Done(Served::Stale { found, .. }) => found.as_ref().map_or(0, |found| found.value.len()),
         Outcome::Done(Served::Done(done) | Served::StaleDone { done, .. }) => done.answer.payload_bytes(),
         Outcome::Done(Served::Nodes(list)) => list.encoded_bytes(),
+        Outcome::Done(Served::ClusterConfig(stored)) => stored.config.encode().len(),
         Outcome::Done(Served::Members(view)) => view.encoded_bytes(),
         Outcome::Done(Served::Changes(changes)) => changes.changes.iter().map(KeyChange::memory_bytes).sum(),
         Outcome::Done(Served::Status(_) | Served::Compacted { .. } | Served::Unwatched)

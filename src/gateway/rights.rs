@@ -29,7 +29,9 @@ pub(crate) fn of_request<'a, E>(op: &'a RequestOp, check: &mut dyn FnMut(Right<'
         // A program carries its user's grants, and checks them at each access. No client's frame decodes to one.
         RequestOp::ReadProgram(_) | RequestOp::ReplyPart { offset: _ } | RequestOp::WritePart(_) => Ok(()),
         RequestOp::Members(_) if !op.has_effect() => Ok(()),
-        RequestOp::FinishUpgrade | RequestOp::Members(_) | RequestOp::Init(_) => check(Right::Admin),
+        RequestOp::FinishUpgrade | RequestOp::Members(_) | RequestOp::Init(_) | RequestOp::ClusterConfig(_) => {
+            check(Right::Admin)
+        }
     }
 }
 

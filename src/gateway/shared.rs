@@ -18,10 +18,12 @@ use crate::timers::Timers;
 use crate::traffic::Traffic;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::ServiceClock;
 use synod_paxos::Health;
 use synod_paxos::time::Time;
+use synod_proto::cluster_config::{ClusterSettings, StoredConfig};
 
 /// Everything in the gateway that belongs to no single connection.
 #[derive(Debug)]
@@ -30,6 +32,8 @@ pub struct Shared {
     pub config: Config,
     /// `None`: authorization is off.
     pub users: Option<Users>,
+    /// The cluster's users and settings. `None`: the state has no such table, so the flags apply.
+    pub(crate) cluster_config: Option<Arc<StoredConfig>>,
     /// The memory of all connections.
     pub budget: Budget,
     pub(crate) timers: Timers,
@@ -68,6 +72,7 @@ impl Shared {
     pub(crate) fn new(config: Config, users: Option<Users>, seed: [u8; 32], unix_us: u64) -> Shared {
         Shared {
             users: users.map(|users| users.with_password(config.redis_password)),
+            cluster_config: None,
             budget: Budget::new(config.buffer_bytes),
             timers: Timers::default(),
             stalls: Stalls::new(&config),
@@ -90,6 +95,11 @@ impl Shared {
             ids: 0,
             config,
         }
+    }
+
+    /// The cluster's settings in force.
+    pub fn settings(&self) -> &ClusterSettings {
+        self.cluster_config.as_ref().map_or(&self.config.founding.values, |stored| &stored.config.settings)
     }
 
     /// What an operator must know about the Redis password.

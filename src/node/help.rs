@@ -16,7 +16,7 @@ Example, a cluster of one node (`synod help init` explains how to initialize a l
 /// Each heading with its flags, in order. The first group that names a flag has it; `*` stands for the rest of a name. A flag
 /// that no group names is shown under clap's own heading, "Options".
 const GROUPS: [(&str, &str); 8] = [
-    ("Node and cluster", "id data-dir join cluster cluster-name listen advertise started-file"),
+    ("Node and cluster", "id data-dir join cluster cluster-name listen advertise started-file initial"),
     ("Redis", "redis-listen redis-* sentinel-*"),
     ("HTTP and the debug port", "api-* http-listen http-* debug-listen debug-*"),
     ("Security", "tls-* users insecure ignore-sighup"),

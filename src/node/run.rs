@@ -23,6 +23,7 @@ use synod_engine::turn::{Flow, Turn};
 use synod_gateway::Port;
 use synod_gateway::access::Password;
 use synod_gateway::config::{Config, TlsMode};
+use synod_gateway::settings;
 use synod_paxos::rules::Rules;
 use synod_paxos::{NodeId, Slot};
 use synod_proto::units::round_size;
@@ -55,6 +56,9 @@ pub enum StartError {
     /// A new directory would get a cluster name that is probably a mistake.
     #[error("{0}")]
     MistypedName(#[source] MistypedName),
+    /// A flag differs from the value with which the cluster has created its settings.
+    #[error("{0}")]
+    ChangedFlag(String),
     /// The sockets cannot be used.
     #[error("{0}")]
     Server(#[source] ServerError),
@@ -87,7 +91,7 @@ fn log_quota(machine: &Machine) {
     }
 }
 
-/// Shows what each value of `--evict` covers, before this node can lead.
+/// Shows what each value of `evict` covers, before this node can lead.
 fn log_cache(machine: &Machine) {
     let state = machine.state();
     for prefix in machine.evictor().prefixes() {
@@ -97,13 +101,13 @@ fn log_cache(machine: &Machine) {
         }
         let start = prefix.as_bytes();
         let keys = state.stored_from(start).take_while(|(key, _)| key.starts_with(start)).count();
-        log::info!("--evict {prefix} covers {keys} of {} keys, which may be deleted near the quota", state.keys());
+        log::info!("evict={prefix} covers {keys} of {} keys, which may be deleted near the quota", state.keys());
     }
 }
 
 /// Warns of a weak or probably mistyped Redis password, of a probably mistyped job queue, and of `--allow-faults`.
 fn warn_of_risky_flags(config: &Config) {
-    for queue in &config.redis_redeliver {
+    for queue in settings::queues(&config.founding.values) {
         if let Some(advice) = queue.mistake() {
             log::warn!(
                 "--redis-redeliver {queue} looks like a mistake, because it covers only the lists whose names begin with it: {advice}"
@@ -186,18 +190,23 @@ impl Node {
 
         let seed = getrandom::u64().map_err(StartError::Randomness)?;
         let mut turn = open_directory(disk.clone(), &config, seed)?;
+        if let Some(stored) = turn.machine().state().cluster_config()
+            && let changed @ [_, ..] = &config.founding.changed(&stored.config)[..]
+        {
+            return Err(StartError::ChangedFlag(changed.join("; ")));
+        }
         secured_directory::record(&disk, &config).map_err(StartError::Directory)?;
         turn.set_executor(server.executor());
         let mut thresholds = Thresholds::REAL;
         thresholds.unpaced_bytes = config.unpaced_bytes;
         turn.set_thresholds(thresholds);
 
-        log_cache(turn.machine());
         log_quota(turn.machine());
         log::info!("{}", describe_ports(&config, &server));
         warn_of_risky_flags(&config);
 
         turn.start(&mut server).map_err(StartError::Fatal)?;
+        log_cache(turn.machine());
         Ok(Node { turn, server, redis_password: config.redis_password })
     }
 
@@ -365,6 +374,7 @@ impl StartError {
         match self {
             StartError::LessSecure(_)
             | StartError::MistypedName(_)
+            | StartError::ChangedFlag(_)
             | StartError::Server(
                 ServerError::NotLoopback(_)
                 | ServerError::Parent(_)

@@ -22,6 +22,8 @@ pub enum EntryKind {
     Part,
     /// More time for leases after an outage.
     Grace,
+    /// The next users and settings of the cluster.
+    ClusterConfig,
 }
 
 /// One entry of the log. The leader that first proposes it encodes the body once, and the same bytes go to every peer
@@ -42,9 +44,11 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Whether it has no stamp: a new leader's barrier, the filler of a gap, a configuration or a grace.
+    /// Whether it has no stamp: a new leader's barrier, the filler of a gap, a configuration, a grace, or the cluster's
+    /// users and settings.
     pub fn is_unstamped(&self) -> bool {
-        matches!(self.kind, EntryKind::Noop | EntryKind::Config | EntryKind::Grace) && self.stamp == LogTime(0)
+        matches!(self.kind, EntryKind::Noop | EntryKind::Config | EntryKind::Grace | EntryKind::ClusterConfig)
+            && self.stamp == LogTime(0)
     }
 }
 
@@ -70,6 +74,7 @@ impl fmt::Display for Entry {
             EntryKind::Config => write!(f, "config({} B)", self.body.len()),
             EntryKind::Version => write!(f, "version"),
             EntryKind::Grace => write!(f, "grace"),
+            EntryKind::ClusterConfig => write!(f, "users-and-settings"),
             EntryKind::Part => write!(f, "part({} B crc={:08x})", self.body.len(), self.crc),
             EntryKind::Unknown(kind) => write!(f, "kind-{kind}({} B)", self.body.len()),
         }

@@ -53,13 +53,14 @@
 //! 3. `wire::hello`, `wire::body` and `wire::record`: the handshake, entries and log records.
 //! 4. [`versions`] says which version of the protocol has what. [`name`] is the identity in a certificate. [`units`]
 //!    parses and prints sizes and durations, such as `8MiB` and `50ms`. [`voter_code`] says why a node votes or not.
-//!    [`heap`] trims the spare capacity of finished buffers.
+//!    [`heap`] trims the spare capacity of finished buffers. [`cluster_config`] has the cluster's users and settings.
 //!
 //! Not here: what a command does to the store, and the layout of files (`synod-engine`); retries (`synod-client`); the
 //! Redis protocol (`synod-redis-front`).
 
 #![cfg_attr(not(test), warn(clippy::print_stdout, clippy::print_stderr))] // these macros panic if the reader is gone
 
+pub mod cluster_config;
 pub mod heap;
 pub mod kv;
 pub mod name;

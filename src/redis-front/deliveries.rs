@@ -296,6 +296,11 @@ impl Deliveries {
         self.sweep_at = now + SWEEP_BACKOFF;
     }
 
+    /// Whether there are job queues, or were since the start. Their receipts must still be confirmed or returned.
+    pub(crate) fn is_needed(&self) -> bool {
+        !self.queues.is_empty() || self.look_at.is_some()
+    }
+
     /// Does what is due in a turn of a node that has queues.
     pub(crate) fn on_turn(&mut self, gateway: &Shared, node: &Node<'_>, leaderless_for: Duration, now: Time) {
         // A node without a Redis port has no workers, and so needs no timer. It still returns the jobs of other nodes.

@@ -15,9 +15,10 @@ use synod_engine::machine::Machine;
 use synod_engine::program::{Clocks, Executor};
 use synod_gateway::config::Config;
 use synod_gateway::front::{Client, Counts, Event, Front, OWN_SESSION, ProtocolSession, Shared, Table};
-use synod_gateway::{Action, Node, Port};
+use synod_gateway::{Action, Node, Port, settings};
 use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
+use synod_proto::cluster_config::ClusterSettings;
 use synod_proto::wire::{Frame, SubscriberReport};
 use synod_redis::slow_log::SlowEntry;
 
@@ -26,11 +27,7 @@ impl RedisFront {
     pub fn new(gateway: &mut Shared, process: Option<fn() -> Process>) -> RedisFront {
         let mut front = RedisFront::default();
         front.configure(&gateway.config);
-        if let Some(flags) =
-            gateway.config.redis_keyspace_events.as_ref().and_then(|text| Flags::parse(text.as_bytes()))
-        {
-            front.shared.subscribers.set_flags(None, flags);
-        }
+        front.apply_settings(gateway.settings());
 
         front.facts.run_id = gateway.random_id();
         front.shared.process = process;
@@ -64,12 +61,24 @@ impl RedisFront {
 
     fn configure(&mut self, config: &Config) {
         self.shared.timeout = Some(config.redis_timeout);
-        self.shared.unit_bytes = Some(config.redis_bytes);
-        self.shared.refuses_scripts = !config.redis_scripts;
-        self.shared.refuses_flush = !config.redis_flush;
-        self.shared.deliveries.queues.clone_from(&config.redis_redeliver);
         self.shared.burst_bytes_max = config.buffer_bytes / 2;
         self.shared.requests.buffer_bytes = Some(config.buffer_bytes);
+    }
+
+    fn apply_settings(&mut self, settings: &ClusterSettings) {
+        let shared = &mut self.shared;
+        shared.unit_bytes = Some(settings.redis_bytes);
+        shared.refuses_scripts = !settings.redis_scripts;
+        shared.refuses_flush = !settings.redis_flush;
+        shared.trial_executor.apply_settings(settings);
+        shared.deliveries.queues = settings::queues(settings);
+
+        // A change of another setting must not take back what an admin has chosen with CONFIG SET.
+        if self.keyspace_events != settings.redis_keyspace_events {
+            self.keyspace_events.clone_from(&settings.redis_keyspace_events);
+            let flags = self.keyspace_events.as_ref().and_then(|letters| Flags::parse(letters.as_bytes()));
+            shared.subscribers.set_flags(None, flags);
+        }
     }
 
     /// Sends this node's claims to its peers. They go out as question number 0, which no open question has, so the
@@ -102,6 +111,7 @@ impl Front for RedisFront {
     fn on_event(&mut self, event: Event<'_>) {
         match event {
             Event::Configured(config) => self.configure(config),
+            Event::Settings(settings) => self.apply_settings(settings),
             Event::Listening(Port::Redis, address) => self.facts.port = address.port(),
             Event::UsersChanged => self.shared.check_rights(),
             Event::Refused(Port::Redis) => self.shared.counts.rejected_connections += 1,
@@ -130,7 +140,7 @@ impl Front for RedisFront {
         self.send_claims(gateway, node);
 
         let deliveries = &mut self.shared.deliveries;
-        if !deliveries.queues.is_empty() {
+        if deliveries.is_needed() {
             deliveries.on_turn(gateway, node, self.leaderless_for, now);
         }
         if self.sweeper.on_turn(node.machine, now) || !deliveries.writes.is_empty() {

@@ -73,8 +73,12 @@ impl fmt::Display for Flags {
 }
 
 impl Choices {
-    pub(super) fn set(&mut self, user: Option<String>, flags: Flags) {
-        self.by_user.insert(user, flags);
+    /// Sets or removes the value of a user, or that of the node.
+    pub(super) fn set(&mut self, user: Option<String>, flags: Option<Flags>) {
+        match flags {
+            Some(flags) => self.by_user.insert(user, flags),
+            None => self.by_user.remove(&user),
+        };
         self.distinct = self.by_user.values().copied().collect();
         self.distinct.sort_by_key(|flags| flags.0);
         self.distinct.dedup();

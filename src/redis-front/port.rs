@@ -56,6 +56,8 @@ pub struct RedisFront {
     pub(crate) view: View,
     /// What their subscribers must be told in this turn.
     pub(crate) switch: Option<Switch>,
+    /// The setting `redis-keyspace-events` that was last put in force.
+    pub(crate) keyspace_events: Option<String>,
     /// Whether a signal has begun a drain.
     pub(crate) is_stopping: bool,
     /// For how long this node had been without a leader at the last look.

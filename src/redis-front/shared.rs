@@ -41,7 +41,7 @@ pub struct Shared {
     /// The largest burst of messages that does not count towards a subscriber's limit, bytes.
     pub(crate) burst_bytes_max: usize,
     /// Runs the trials of blocked commands.
-    trial_executor: Executor,
+    pub(crate) trial_executor: Executor,
     /// What the connections have done.
     pub counts: Counts,
     /// The first denied command that has not been logged yet, with the reason. The owner takes it out.

@@ -106,8 +106,8 @@ impl Subscribers {
     }
 
     /// Sets notify-keyspace-events for a user, or with `None` for the node.
-    pub(super) fn set_flags(&mut self, user: Option<String>, flags: Flags) {
-        self.flags.set(user, flags);
+    pub(super) fn set_flags(&mut self, user: Option<String>, flags: impl Into<Option<Flags>>) {
+        self.flags.set(user, flags.into());
         self.exchange.totals.want_new_keys(self.flags.distinct.iter().any(|flags| flags.has(Event::NEW.class)));
     }
 

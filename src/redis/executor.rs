@@ -12,6 +12,7 @@ use bytes::Bytes;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 use synod_engine::program::{self, BYTES_PER_STEP, Clocks, Origin, View};
+use synod_proto::cluster_config::ClusterSettings;
 use synod_proto::kv::effect::PROGRAM_REPLY_BYTES_MAX;
 use synod_proto::kv::txn::ANSWER_BYTES_MAX;
 use synod_proto::wire::DecodeError;
@@ -42,6 +43,11 @@ impl program::Executor for Executor {
             fail(Error::new(format!("ERR the leader cannot read this request: {error}")), &mut self.reply);
         }
         self.reply.finish()
+    }
+
+    fn apply_settings(&mut self, settings: &ClusterSettings) {
+        self.options.refuses_scripts = !settings.redis_scripts;
+        self.options.refuses_flush = !settings.redis_flush;
     }
 
     /// Hashes the user, the commands and the keys of a program's first unit. The queue of slow units shares its time

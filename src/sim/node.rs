@@ -304,8 +304,9 @@ impl SimNode {
             ..self.settings.clone()
         };
         if self.has_newest_build() {
-            settings.evict.clone_from(&self.evict);
+            settings.founding.evict = self.evict.iter().map(ToString::to_string).collect();
         }
+        settings.founding.redis_redeliver = self.queues.iter().map(ToString::to_string).collect();
         // With `--join`, a node has no list of members in its settings.
         let joins = self.may_join && self.has_newest_build();
         if joins {
@@ -392,7 +393,8 @@ impl SimNode {
             process.turn.never_block();
         }
         process.turn.set_executor(process.env.executor());
-        process.env.gateway().configure(|config| config.redis_redeliver.clone_from(&self.queues));
+        let founding = process.turn.machine().settings().founding.clone();
+        process.env.gateway().configure(|config| config.founding.values = founding);
 
         let started = process.turn.start(&mut process.env);
         self.process = Some(process);

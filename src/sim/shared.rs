@@ -59,6 +59,8 @@ pub(super) fn counter_of(note: &Note) -> &'static str {
         Note::LostMemory { .. } => "knows that memory is lost",
         Note::CountedDowntime { .. } => "counts downtime",
         Note::Flushed { .. } => "applies a flush",
+        Note::UsersChanged { .. } => "applies new users",
+        Note::SettingsChanged { .. } => "applies new settings",
         Note::SlowPeer { .. } => "finds a peer slow",
         Note::SnapshotTaken { .. } => "takes a snapshot",
         Note::SnapshotPutOff { .. } => "puts a snapshot off",

@@ -183,6 +183,7 @@ fn open_of(op: &RequestOp) -> Option<Open> {
         | RequestOp::QueryStale { .. }
         | RequestOp::Status
         | RequestOp::FinishUpgrade
+        | RequestOp::ClusterConfig(_)
         | RequestOp::Members(_)
         | RequestOp::Nodes
         | RequestOp::Init(_)

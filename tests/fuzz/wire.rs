@@ -299,10 +299,15 @@ fn describe_entry(bytes: &[u8]) -> String {
         Err(error) => return format!("entry: {error}"),
     };
     match body::decode::<Bytes>(&entry) {
-        Ok((stamp, EntryContent::Version(version))) => {
-            let again = body::stamped_version(stamp, 0, version);
-            assert_eq!(body::decode::<Bytes>(&again), Ok((stamp, EntryContent::Version(version))));
+        Ok((stamp, EntryContent::Version(version, config))) => {
+            let again = body::stamped_version(stamp, 0, version, config.as_deref());
+            assert_eq!(body::decode::<Bytes>(&again), Ok((stamp, EntryContent::Version(version, config))));
             "a version".into()
+        }
+        Ok((stamp, EntryContent::ClusterConfig(next))) => {
+            let again = body::cluster_config(stamp.ballot, &next);
+            assert_eq!(body::content::<Bytes>(&again), Ok(EntryContent::ClusterConfig(next)));
+            "users and settings".into()
         }
         Ok((stamp, EntryContent::Config(next))) => {
             let again = body::config(stamp.ballot, &next);

@@ -205,7 +205,7 @@ fn only_voter_removes_members_that_die_while_they_leave() {
 fn scan_begins_again_if_its_cursor_is_too_far_to_search() {
     let mut cluster = Scenario::new(1, 1);
     cluster.use_real_limits();
-    cluster.change_settings(|settings| settings.unit_steps = 5_000);
+    cluster.change_settings(|settings| settings.founding.redis_steps = 5_000);
     cluster.run_for(SECOND);
     let node = NodeId(1);
     for first in (0..600).step_by(10) {

@@ -25,6 +25,7 @@ use synod_paxos::time::Time;
 use synod_proto::kv::{Expect, Versioned};
 use synod_proto::wire::{RequestOp, Served};
 
+mod cluster_config;
 mod keys;
 mod lease;
 mod lock;

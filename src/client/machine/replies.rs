@@ -167,7 +167,7 @@ impl ClientMachine {
     fn binds(&self, endpoint: usize, outcome: &Outcome) -> bool {
         let is_founded = self.links.cluster_of(endpoint) != 0;
         match outcome {
-            Outcome::Done(Served::Done(_)) => true,
+            Outcome::Done(Served::Done(_) | Served::ClusterConfig(_)) => true,
             Outcome::Done(Served::Changes(list)) => list.age_ms != u32::MAX || !list.changes.is_empty(),
             Outcome::Done(Served::Stale { .. } | Served::StaleDone { .. }) => is_founded,
             Outcome::Done(Served::Members(view)) => is_founded && view.leader.is_some(),

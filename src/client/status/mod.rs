@@ -263,8 +263,16 @@ pub struct StatusView {
     /// A warning if the Redis password is short, or the users file lacks its user. Only admins see the text. The
     /// monitor right shows that there is a problem.
     pub redis_password_problem: Option<String>,
-    /// The values of `--redis-redeliver`. Only for users who may read all keys.
+    /// The values of the setting `redis-redeliver`. Only for users who may read all keys.
     pub redis_redeliver: Vec<String>,
+    /// The slot of the last change of the cluster's users or settings that this node has applied. `null`: its state has
+    /// none yet, so its flags and its users file apply.
+    pub config_slot: Option<u64>,
+    /// A sentence for each flag that differs from the cluster's founding value. The node will not start again with it. Only
+    /// for admins.
+    pub changed_flags: Vec<String>,
+    /// A sentence for each setting that still has the value of a flag which this node no longer has. Only for admins.
+    pub removed_flags: Vec<String>,
     /// The last Redis command or script that was refused at a limit, with its user. Needs the monitor right, and the
     /// right to read all keys.
     pub redis_refusal: Option<String>,

@@ -92,6 +92,9 @@ pub fn json(served: &Served) -> Value {
         Served::Members(view) => {
             object.insert("config".into(), view.config.into());
         }
+        Served::ClusterConfig(stored) => {
+            object.insert("config_slot".into(), stored.slot.0.into());
+        }
         Served::Changes(changes) => {
             object.insert("revision".into(), changes.revision.into());
             object.insert("changes".into(), changes.changes.iter().map(change_json).collect());

@@ -74,6 +74,7 @@ pub fn lines(served: &Served) -> Vec<String> {
         Served::Status(text) => vec![text.clone()],
         Served::Nodes(list) => node_lines(list),
         Served::Members(view) => vec![format!("config {}", view.config)],
+        Served::ClusterConfig(stored) => vec![format!("users and settings of slot {}", stored.slot)],
         Served::Changes(changes) => changes.changes.iter().map(change_line).collect(),
         Served::Compacted { after } => vec![format!("after {after}")],
         Served::Unwatched | Served::ReplyPart { .. } | Served::NextPart { .. } => Vec::new(),

@@ -135,9 +135,9 @@ impl Role {
                 let from = Remote::Peer(from);
                 return Some(TurnInput::Transfer { from, transfer });
             }
-            (Role::From(from), Frame::Forward { principal, request, heartbeat }) => {
+            (Role::From(from), Frame::Forward { principal, request, heartbeat, users_slot }) => {
                 let author = Author::of_principal(&principal).unwrap_or(Author::NOBODY);
-                Input::Forward { from, relay, request, heartbeat, author }
+                Input::Forward { from, relay, request, heartbeat, author, users_slot }
             }
             (Role::From(from), Frame::ForwardReply(reply)) => Input::ForwardReply { from, relay, reply },
             _ => return None,

@@ -116,7 +116,7 @@ impl Digest {
     /// Adds a `Config` entry.
     pub(crate) fn configuration(&mut self, next: &Configuration, takes_effect: bool) {
         self.word(u64::MAX - 6);
-        self.word(of_configuration(next));
+        self.word(of_encoded(next));
         self.word(takes_effect.into());
     }
 
@@ -398,12 +398,16 @@ pub(super) fn of_element(subkey: &[u8], value: &[u8]) -> u64 {
     digest.value()
 }
 
-/// The part of a configuration.
-pub(crate) fn of_configuration(configuration: &Configuration) -> u64 {
+/// The part of something that is hashed as it is encoded, such as a configuration.
+pub(crate) fn of_encoded(value: &impl Field) -> u64 {
     let mut encoded = Vec::new();
-    configuration.put(&mut bytes::Writer::new(&mut encoded));
+    value.put(&mut bytes::Writer::new(&mut encoded));
+    of_bytes(&encoded)
+}
+
+pub(crate) fn of_bytes(bytes: &[u8]) -> u64 {
     let mut digest = Digest::default();
-    digest.bytes(&encoded);
+    digest.bytes(bytes);
     digest.value()
 }
 

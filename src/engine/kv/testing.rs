@@ -98,7 +98,7 @@ impl ClientLog {
 
     /// Applies the change to this version of the protocol.
     pub fn upgrade(&mut self, version: u16) {
-        self.apply::<Bytes>(&EntryContent::Version(version));
+        self.apply::<Bytes>(&EntryContent::Version(version, None));
     }
 
     /// Keeps no old values, and as few recent changes as the smallest node.

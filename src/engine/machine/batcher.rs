@@ -19,7 +19,7 @@ use crate::kv::State;
 use std::cell::Cell;
 use std::time::Duration;
 use synod_paxos::time::Time;
-use synod_paxos::{EntryKind, NodeId, Replica};
+use synod_paxos::{NodeId, Replica};
 use synod_proto::wire::QuotaLimit;
 
 /// Decides when a leader proposes its next batch, based on how long votes and syncs take.
@@ -111,8 +111,8 @@ impl Batcher {
         leadership: &Leadership,
     ) -> Option<Stamps> {
         // `changes-name-their-author`: a batch after the upgrade must have the format of the new version.
-        let is_upgrading = clients.writes.awaits(EntryKind::Version);
-        if is_upgrading || leadership.holds_writes() || !consensus.replica.has_window() {
+        // `writes-obey-their-table`: a batch after a new table must be admitted by that table.
+        if clients.writes.awaits_version_or_table() || leadership.holds_writes() || !consensus.replica.has_window() {
             return None;
         }
         if is_backed_up(state, &consensus.replica, self.backlog_bytes) {

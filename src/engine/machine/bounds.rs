@@ -36,7 +36,7 @@ pub(super) fn sizes(settings: &Settings, state: &State, consensus: &Consensus, c
 
     // A change of version or members may exceed the window by one batch, because under load the window may always be
     // full.
-    let awaits_change = clients.writes.awaits(EntryKind::Version) || clients.writes.awaits(EntryKind::Config);
+    let awaits_change = clients.writes.awaits_version_or_table() || clients.writes.awaits(EntryKind::Config);
     let batches = window.saturating_add(usize::from(awaits_change));
 
     let waiting = clients.waiting();

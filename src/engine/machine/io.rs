@@ -3,14 +3,14 @@
 use super::admission::memory::Memory;
 use super::admission::quota::Quota;
 use super::admission::revokes::WritableKeys;
-use super::eviction::CachePrefix;
+use super::founding_values::FoundingUsers;
 use super::survey::Survey;
 use crate::kv::query::PAGE_BYTES;
 use crate::kv::{HISTORY_BYTES, State};
 use crate::limits::OVERLAY_BYTES;
-use crate::program::{UNIT_BYTES, UNIT_STEPS};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 use synod_paxos::configuration::ALPHA;
 use synod_paxos::election::Timing;
@@ -19,6 +19,7 @@ use synod_paxos::replica::{BACKLOG_BYTES, Config, PART_BYTES};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Boottime;
 use synod_paxos::{self as paxos, Entry, Incarnation, LogTime, Membership, NodeId, Slot, Start};
+use synod_proto::cluster_config::{ClusterSettings, StoredConfig};
 use synod_proto::kv::Author;
 use synod_proto::units::round_size;
 use synod_proto::wire::hello::{Base, FEATURES, PROTOCOL_VERSION_MAX, RedisAddresses};
@@ -101,6 +102,8 @@ pub enum Input {
         heartbeat: Option<HeartbeatId>,
         /// The user who made the write, if any.
         author: Author,
+        /// The slot of the users that have admitted the request.
+        users_slot: Slot,
     },
     /// The reply to a request that this node forwarded.
     ForwardReply { from: NodeId, relay: u64, reply: Reply },
@@ -119,6 +122,10 @@ pub enum Input {
     ForbidWatches { watches: Vec<RequestId> },
     /// A users file was put in force. Without users, there is no such input.
     WritableKeys(WritableKeys),
+    /// The users of this slot have admitted all requests of clients that follow. It answers [`Directive::ClusterConfig`].
+    UsersInForce { users_slot: Slot },
+    /// This node has read its users file, from which it would create the cluster's table.
+    FoundingUsers(Box<FoundingUsers>),
     /// All inputs of this turn were stepped: close the batch, and begin a round of confirmation for waiting reads.
     Gathered,
     /// All records up to this one are durable. [`Directive::Append`] numbers them from 1 in each process.
@@ -191,6 +198,8 @@ pub enum Directive {
         heartbeat: Option<HeartbeatId>,
         /// The user who made the write, if any.
         author: Author,
+        /// The slot of the users that have admitted the request.
+        users_slot: Slot,
     },
     /// Reply to a request that a peer forwarded.
     ForwardReply { to: NodeId, relay: u64, reply: Reply },
@@ -223,6 +232,9 @@ pub enum Directive {
         /// For the log and the peer.
         detail: String,
     },
+    /// Put these users and settings in force. It comes at the start if the state has them, and after each change, before
+    /// anything that shows a later slot.
+    ClusterConfig(Arc<StoredConfig>),
     /// An event for the operator: one line in the log, and one entry in the list of recent events.
     Note(Note),
     /// The node met something that it cannot apply. The process reports the reason and ends with an error.
@@ -274,6 +286,10 @@ pub enum Note {
     CountedDowntime { span: Duration },
     /// A flush was applied. `user` is `None` if the cluster has no users.
     Flushed { db: u8, revision: u64, keys: u64, user: Option<String> },
+    /// The cluster has other users since this slot.
+    UsersChanged { slot: Slot },
+    /// The cluster has other settings since this slot.
+    SettingsChanged { slot: Slot },
     /// A snapshot is durable.
     SnapshotTaken { slot: Slot, bytes: u64, took: Duration },
     /// The log before the snapshot was removed.
@@ -353,8 +369,10 @@ pub struct Settings {
     pub read_lease: Duration,
     /// Bound on the error of any node's clock, millionths. Read leases allow for it.
     pub clock_rate_bound_ppm: u32,
-    /// Whether time without a leader counts towards TTLs, as far as a majority of the wall clocks shows it.
-    pub count_downtime: bool,
+    /// The cluster's settings while the state has no table, and the values with which this node would create it.
+    pub founding: ClusterSettings,
+    /// Whether [`Input::FoundingUsers`] will come. Until it has, this node creates no table.
+    pub has_users_file: bool,
     /// Deadline of a request that names none.
     pub request_timeout: Duration,
     /// [`ALPHA`]. Tests use less, but always the same on all nodes.
@@ -379,14 +397,8 @@ pub struct Settings {
     pub disk_reserve: u64,
     /// Memory limit for the replicated state.
     pub quota: Quota,
-    /// Maximum number of steps of one unit of a program.
-    pub unit_steps: u64,
-    /// Maximum size in bytes of one unit of a program, `--redis-bytes`.
-    pub unit_bytes: usize,
     /// Memory in bytes for replaced and deleted values, `--history-bytes`.
     pub history_bytes: usize,
-    /// The keys that the leader may evict, `--evict`.
-    pub evict: Vec<CachePrefix>,
     /// [`OVERLAY_BYTES`]. A simulation may give a smaller limit.
     pub overlay_bytes: usize,
     /// Maximum size in bytes of applied entries in memory, for peers that catch up.
@@ -483,14 +495,12 @@ impl Settings {
             backoff_max: Duration::from_millis(1000),
             read_lease: Duration::ZERO,
             clock_rate_bound_ppm: CLOCK_RATE_BOUND_PPM,
-            count_downtime: true,
+            founding: ClusterSettings::default(),
+            has_users_file: false,
             request_timeout: Duration::from_secs(5),
             progress_every: Duration::from_millis(50),
             quota: Quota::NONE,
-            unit_steps: UNIT_STEPS,
-            unit_bytes: UNIT_BYTES,
             history_bytes: HISTORY_BYTES,
-            evict: Vec::new(),
             overlay_bytes: OVERLAY_BYTES,
             alpha: ALPHA,
             promote_after: Duration::from_secs(3),
@@ -539,6 +549,8 @@ impl Note {
             | Note::HasNoCluster { .. }
             | Note::CountedDowntime { .. }
             | Note::Flushed { .. }
+            | Note::UsersChanged { .. }
+            | Note::SettingsChanged { .. }
             | Note::SnapshotTaken { .. }
             | Note::LogTruncated { .. }
             | Note::OffersSnapshot { .. }
@@ -590,6 +602,8 @@ impl fmt::Display for Note {
                 }
                 write!(f, "; to take it back: synod undo --flush={revision}")
             }
+            Note::UsersChanged { slot } => write!(f, "the cluster's users have changed, slot={slot}"),
+            Note::SettingsChanged { slot } => write!(f, "the cluster's settings have changed, slot={slot}"),
             Note::SnapshotTaken { slot, bytes, took } => {
                 write!(f, "snapshot taken, slot={slot} bytes={bytes} took={}ms", took.as_millis())
             }

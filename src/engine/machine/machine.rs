@@ -8,6 +8,7 @@ use super::applying::Applier;
 use super::batcher::Batcher;
 use super::bounds::Bounded;
 use super::clients::Clients;
+use super::cluster_config::ConfigInForce;
 use super::consensus::Consensus;
 use super::eviction::Evictor;
 use super::health::evidence::Evidence;
@@ -45,6 +46,7 @@ pub struct Machine {
     pub(super) settings: Settings,
     pub(super) consensus: Consensus,
     pub(super) state: State,
+    pub(super) config: ConfigInForce,
     pub(super) applier: Applier,
     pub(super) clients: Clients,
     pub(super) batcher: Batcher,
@@ -67,6 +69,7 @@ impl Machine {
         let mut machine = Machine {
             consensus: Consensus::new(&settings),
             state: settings.empty_state(),
+            config: ConfigInForce::default(),
             applier: Applier::new(settings.version),
             clients: Clients::new(&settings),
             batcher: Batcher::new(&settings),
@@ -107,9 +110,8 @@ impl Machine {
         self.capacity.reply_room_limit = settings.reply_room_bytes;
         self.capacity.set_entry_bytes(settings.entry_bytes);
         self.clients.fit_entries(self.capacity.entry_bytes(), settings.batch_bytes);
-        self.clients.set_unit_bytes(settings.unit_bytes);
-        self.clients.writes.evictor.set_prefixes(settings.evict.clone(), &mut self.state);
         self.applier.work.set_byte_scale(settings.byte_scale);
+        self.apply_settings(&settings.founding.clone());
         self.fit_memory();
     }
 
@@ -129,6 +131,8 @@ impl Machine {
     /// Sets what runs programs. Without it, this node refuses them, but still applies their effects.
     pub fn set_executor(&mut self, executor: Box<dyn Executor>) {
         self.clients.runner.set_executor(executor);
+        let settings = self.state.cluster_config().map_or(&self.settings.founding, |stored| &stored.config.settings);
+        self.clients.runner.apply_settings(settings);
     }
 
     /// See [`Replica::set_thresholds`].

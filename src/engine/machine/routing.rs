@@ -2,9 +2,11 @@
 //!
 //! [`Machine::step`] hands each input to the components that it concerns. The order of the calls is the order of the directives.
 //!
-//! Not here: the start (`start`), the way of a request (`dispatch`), batches (`serving`), and applying (`chosen`).
+//! Not here: the start (`start`), the way of a request (`dispatch`), batches (`serving`), applying (`chosen`), and
+//! the users and settings (`config`).
 
 mod chosen;
+mod config;
 mod dispatch;
 mod serving;
 mod start;
@@ -47,10 +49,11 @@ impl Machine {
                 if let Author::Name(name) = &author {
                     author = state.author(name); // the user's number, if it has one
                 }
-                return self.on_request(now, Requester::Client(id), request, author, directives);
+                let users_slot = self.config.gateway_users_slot();
+                return self.on_request(now, Requester::Client(id), request, author, users_slot, directives);
             }
-            Input::Forward { from, relay, request, heartbeat, author } => {
-                self.on_forward(now, Forwarded { from, relay, request, heartbeat }, author, directives);
+            Input::Forward { from, relay, request, heartbeat, author, users_slot } => {
+                self.on_forward(now, Forwarded { from, relay, request, heartbeat, users_slot }, author, directives);
             }
             Input::ForwardReply { from, relay, mut reply } => {
                 if matches!(reply.outcome, Outcome::NotDone { .. }) && consensus.identity.speaks_version_8_with(from) {
@@ -66,6 +69,7 @@ impl Machine {
                 // A peer sends its answers on the connection that it has dialled. If it has dialled a new one, the
                 // answers on the previous one may be lost.
                 if dialled {
+                    consensus.founding_values.on_report(from, None);
                     if consensus.agreement().leader == Some(from) {
                         self.delays.on_connection_lost(from);
                     }
@@ -95,6 +99,7 @@ impl Machine {
                 if let Some(mark) = progress.log_mark {
                     consensus.identity.on_log_mark(from, mark);
                 }
+                consensus.founding_values.on_report(from, progress.founding);
                 self.leadership.on_report(now, from, progress.announces_trial);
                 reports.on_progress(now, from, progress, consensus);
             }
@@ -151,6 +156,8 @@ impl Machine {
             // The rule is turned off, as in a lesson, so the watches wrongly continue.
             Input::ForbidWatches { .. } => return,
             Input::WritableKeys(keys) => return clients.writes.set_writable_keys(keys),
+            Input::UsersInForce { users_slot } => return self.config.on_gateway_users(users_slot),
+            Input::FoundingUsers(users) => return consensus.founding_values.set_users(*users),
             Input::Resign => self.resign(now, directives),
             Input::Shutdown => {
                 self.shutdown.get_or_insert(Shutdown::begin(now));
@@ -319,6 +326,9 @@ impl Machine {
         let leader = self.consensus.agreement().leader;
         let is_late = |peer: &NodeId| self.delays.complains_about(now, *peer, leader);
         progress.late = progress.connected.iter().copied().filter(is_late).collect();
+        if self.state.cluster_config().is_none() {
+            progress.founding = self.consensus.founding_values.hashes();
+        }
         progress.announces_trial = self.leadership.announces_trial(now);
 
         self.reports.send(now, &progress, &self.consensus.identity, directives);

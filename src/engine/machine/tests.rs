@@ -3,6 +3,7 @@
 mod backlogs;
 mod chains;
 mod cluster;
+mod cluster_config;
 mod complaints;
 mod ended;
 mod eviction;

@@ -90,7 +90,7 @@ pub(crate) fn content(slot: Slot, entry: &Entry, version_max: u16) -> Result<(St
     }
 
     match body::decode(entry) {
-        Ok((_, EntryContent::Version(version))) if version > version_max => Err(format!(
+        Ok((_, EntryContent::Version(version, _))) if version > version_max => Err(format!(
             "slot {slot}: the cluster has changed to protocol version {version}, and this build knows {version_max}; \
              a newer version is needed"
         )),

@@ -209,8 +209,11 @@ impl<'a> Upgrade<'a> {
     }
 
     fn obstacle_to(&self, version: u16) -> Option<String> {
-        if !self.settings.rules.upgrade_with_all || version <= self.state.version().max(self.floor()) {
+        if version <= self.state.version().max(self.floor()) {
             return None;
+        }
+        if !self.settings.rules.upgrade_with_all {
+            return self.obstacle_to_table(version, Vec::new());
         }
 
         let current = self.state.configurations().current();
@@ -223,7 +226,24 @@ impl<'a> Upgrade<'a> {
         let older = (!older.is_empty()).then(|| format!("older builds run on: {}", names(&older)));
         let absent = (!absent.is_empty()).then(|| format!("not connected: {}", names(&absent)));
         let obstacles: Vec<String> = older.into_iter().chain(advice).chain(absent).collect();
-        (!obstacles.is_empty()).then(|| obstacles.join("; "))
+        if !obstacles.is_empty() {
+            return Some(obstacles.join("; "));
+        }
+
+        let links = &self.consensus.identity.links;
+        let membership = self.consensus.replica.membership();
+        let members = membership.voters().iter().chain(membership.learners()).copied();
+        let peers = members.filter(|node| *node != self.consensus.node && links.version_of(*node).is_some());
+        self.obstacle_to_table(version, peers.map(|node| (node, !is_replica(node))).collect())
+    }
+
+    /// `table-is-founded-by-all`: what prevents the first table, if the entry for `version` carries it. `peers` are the
+    /// connected members, each with whether it is or becomes a voter.
+    fn obstacle_to_table(&self, version: u16, peers: Vec<(NodeId, bool)>) -> Option<String> {
+        if !brings_table(version, self.state) {
+            return None;
+        }
+        self.consensus.founding_values.obstacle(&peers)
     }
 
     /// Whether this node has proposed or accepted a change of the version, and does not know yet whether it is chosen.
@@ -235,12 +255,22 @@ impl<'a> Upgrade<'a> {
     }
 }
 
+/// Whether the entry for `version` carries the first table of users and settings.
+fn brings_table(version: u16, state: &State) -> bool {
+    Capability::ClusterConfig.is_in(version) && state.cluster_config().is_none()
+}
+
 /// A leader proposes `version`.
 pub(super) fn propose(now: Time, version: u16, state: &State, consensus: &mut Consensus, writes: &mut Writes) {
     let Some((stamp, unix_ms)) = consensus.time.next_stamps(state) else {
         return;
     };
-    let entry = body::stamped_version(stamp, unix_ms.unwrap_or(0), version);
+    let config = if brings_table(version, state) {
+        consensus.founding_values.config()
+    } else {
+        None
+    };
+    let entry = body::stamped_version(stamp, unix_ms.unwrap_or(0), version, config);
     if let Some(slot) = consensus.replica.propose(now, entry.clone(), &mut consensus.out) {
         consensus.time.on_write_proposed(now, slot, state);
         writes.on_change_proposed(slot, entry);

@@ -187,7 +187,11 @@ fn date_of(content: &EntryContent<&[u8]>) -> u64 {
     match content {
         EntryContent::Commands { unix_ms, .. } => unix_ms.unwrap_or(0),
         EntryContent::Authored { unix_ms, .. } => *unix_ms,
-        EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) | EntryContent::Grace(_) => 0,
+        EntryContent::Version(..)
+        | EntryContent::Config(_)
+        | EntryContent::Part(_)
+        | EntryContent::Grace(_)
+        | EntryContent::ClusterConfig(_) => 0,
     }
 }
 
@@ -201,6 +205,7 @@ fn implied_capability(stamp: Stamp, content: &EntryContent<&[u8]>) -> Capability
 
     match content {
         EntryContent::Grace(_) => Capability::LeaseGrace,
+        EntryContent::ClusterConfig(_) => Capability::ClusterConfig,
         EntryContent::Authored { .. } => Capability::Authors,
         EntryContent::Part(_) => Capability::Chains,
         _ if stamp.ballot != Ballot::ZERO => Capability::Timeline,

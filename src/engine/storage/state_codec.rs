@@ -15,6 +15,7 @@ use crate::kv::session::IN_FLIGHT_MAX;
 use crate::kv::txn::ANSWER_BYTES_MAX;
 use crate::kv::{Done, Expiry, LeaseNumber, Mark, SessionRef, UserNumber};
 use synod_paxos::{Configuration, LogTime, Slot};
+use synod_proto::cluster_config::StoredConfig;
 use synod_proto::wire::answer::{put_answer, put_versioned, take_answer, take_value_ref};
 use synod_proto::wire::bytes::{DecodeError, Field, Reader, Writer};
 
@@ -34,6 +35,7 @@ const KIND_LAST_CHANGE: u8 = 13;
 const KIND_MARK: u8 = 14;
 const KIND_FLUSH: u8 = 15;
 const KIND_LEASE_WITH_GRACE: u8 = 16;
+const KIND_CLUSTER_CONFIG: u8 = 17;
 
 /// Upper bound on the bytes of an item: an element, and its other fields.
 pub(crate) const ITEM_BYTES_MAX: usize = ELEMENT_BYTES_MAX + 128;
@@ -54,6 +56,10 @@ pub fn put_item(item: ItemRef<'_>, bytes: &mut Vec<u8>) -> usize {
         ItemRef::Configuration(configuration) => {
             out.u8(KIND_CONFIGURATION);
             configuration.put(&mut out);
+        }
+        ItemRef::ClusterConfig(stored) => {
+            out.u8(KIND_CLUSTER_CONFIG);
+            stored.put(&mut out);
         }
         ItemRef::User { number, name } => {
             out.u8(KIND_USER);
@@ -167,11 +173,16 @@ pub fn take_item(from: &mut Reader<'_>) -> Result<Item, DecodeError> {
 /// Any [`DecodeError`]; the bytes after it are unusable.
 pub(crate) fn with_next_item<T>(from: &mut Reader<'_>, give: impl FnOnce(ItemRef<'_>) -> T) -> Result<T, DecodeError> {
     let configuration: Configuration;
+    let stored: StoredConfig;
     let done: Done;
     Ok(give(match from.u8("item kind")? {
         KIND_CONFIGURATION => {
             configuration = Configuration::take(from, "configuration")?;
             ItemRef::Configuration(&configuration)
+        }
+        KIND_CLUSTER_CONFIG => {
+            stored = StoredConfig::take(from, "table")?;
+            ItemRef::ClusterConfig(&stored)
         }
         KIND_USER => ItemRef::User {
             number: UserNumber(from.u16("user number")?),

@@ -15,8 +15,10 @@ use crate::storage::sim::{Fault, Op as DiskOp, SimDisk, SimFile};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::io;
+use std::sync::Arc;
 use synod_paxos::time::Boottime;
 use synod_paxos::{Ballot, Entry, LogTime, Message, NodeId, Slot};
+use synod_proto::cluster_config::StoredConfig;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Outcome, Record, Reply, Request, RequestOp, Transfer, body};
 
@@ -120,6 +122,8 @@ impl Environment<SimFile> for RecordingEnvironment {
     fn refuse(&mut self, peer: NodeId, code: ErrorCode, _: &str) {
         self.lines.push(format!("refuse {peer} {code}"));
     }
+
+    fn follow_config(&mut self, _: Arc<StoredConfig>) {}
 
     fn flush(&mut self) {}
 

@@ -117,6 +117,7 @@ impl RequestKind {
             | RequestOp::ReadProgram(_) => Some(RequestKind::Read),
             RequestOp::Status
             | RequestOp::FinishUpgrade
+            | RequestOp::ClusterConfig(_)
             | RequestOp::Members(_)
             | RequestOp::Nodes
             | RequestOp::Init(_)

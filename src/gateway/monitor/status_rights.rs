@@ -20,6 +20,7 @@ const PUBLIC: &[&str] = &[
     "upgrade_obstacle", "upgrade_proposed", "quota_bytes", "quota_node", "quota_lowered", "quota_enforced",
     "own_quota_bytes", "memory_used_bytes", "memory_limit_bytes", "tls_mode", "tls_failures", "certificate_expires",
     "certificate_problem", "plain_links", "plain_clients", "plain_seen_ms", "plain_ports", "users", "flush_revisions",
+    "config_slot",
 ];
 /// Fields for users who may read all keys, and so could count them anyway.
 const SIZES: [&str; 9] = [

@@ -55,6 +55,7 @@ fn writes(entry: &Entry, shows_values: bool) -> Vec<String> {
         EntryKind::Config => "members",
         EntryKind::Version => "version",
         EntryKind::Part => "part of a large write",
+        EntryKind::ClusterConfig => "users and settings",
         EntryKind::Grace => "more time for leases",
         EntryKind::Unknown(_) => "unknown",
     };

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use synod_command::{DataCommand, FaultCommand};
 use synod_paxos::NodeId;
 use synod_paxos::Slot;
+use synod_proto::cluster_config::ConfigRequest;
 use synod_proto::kv::{self, Action, Condition, LeaderLoad, LeaseQuery, LoadStep, Op, Query, Txn};
 use synod_proto::kv::{Answer, Done, Entry, Expect, Range, Test, Ttl, Versioned};
 use synod_proto::wire::{Frame, Outcome, RequestOp, Served};
@@ -137,7 +138,10 @@ fn next_request(last: Option<&RequestOp>) -> Option<RequestOp> {
             MembersOp::Prefer(_) => members(MembersOp::Leader(NodeId(1))),
             MembersOp::Leader(_) => RequestOp::Init(Box::new(InitRequest { is_trial: true, founders: Vec::new() })),
         },
-        Some(RequestOp::Init(_)) => return None,
+        Some(RequestOp::Init(_)) => {
+            RequestOp::ClusterConfig(Box::new(ConfigRequest { as_voter: false, voter: None, replacement: None }))
+        }
+        Some(RequestOp::ClusterConfig(_)) => return None,
     })
 }
 
@@ -146,7 +150,7 @@ fn members(op: MembersOp) -> RequestOp {
 }
 
 fn is_for_admins(op: &RequestOp) -> bool {
-    matches!(op, RequestOp::FinishUpgrade | RequestOp::Init(_))
+    matches!(op, RequestOp::FinishUpgrade | RequestOp::Init(_) | RequestOp::ClusterConfig(_))
         || matches!(op, RequestOp::Members(request) if request.op != MembersOp::List)
 }
 

@@ -65,7 +65,7 @@ pub(super) fn set_options(settings: &mut Settings, options: &[&str]) -> Result<(
             ("version", version) => settings.version = number(version, 2..=PROTOCOL_VERSION_MAX.into())? as u16,
             ("name", name) => settings.cluster_name = name.into(),
             ("reports", "on") => settings.features |= FEATURE_PROGRESS,
-            ("count_downtime", "off") => settings.count_downtime = false,
+            ("count_downtime", "off") => settings.founding.count_downtime = false,
             ("window_slots", slots) => settings.window_slots = number(slots, 1..=1_024)?,
             (name @ ("quota" | "default_quota"), bytes) => {
                 settings.quota = Quota { bytes: number(bytes, 1..=1 << 40)?, is_explicit: name == "quota" };

@@ -20,14 +20,19 @@ fn operations(entry: &Entry) -> Option<Vec<Op>> {
         EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => {
             Some(commands.into_iter().map(|command| command.op).collect())
         }
-        EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) | EntryContent::Grace(_) => None,
+        EntryContent::Version(..)
+        | EntryContent::Config(_)
+        | EntryContent::Part(_)
+        | EntryContent::Grace(_)
+        | EntryContent::ClusterConfig(_) => None,
     }
 }
 
 /// An entry as a learner reads it: `x=1`, `no-op`.
 pub(super) fn value_of(entry: &Entry) -> String {
     match decoded(entry).1 {
-        EntryContent::Version(_) => "setup".into(),
+        EntryContent::Version(..) => "setup".into(),
+        EntryContent::ClusterConfig(_) => "users and settings".into(),
         EntryContent::Part(_) => "a part".into(),
         EntryContent::Grace(_) => "a grace".into(),
         EntryContent::Config(next) => format!("members {}", next.number),

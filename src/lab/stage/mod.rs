@@ -536,12 +536,13 @@ impl Stage {
                 Effect::SendProgress { to, progress } => {
                     self.send(id, to, "PROGRESS", Input::Progress { from: id, progress }.into(), first_line);
                 }
-                Effect::SendPing { .. } => {} // no PONG comes, so no peer stands out as slow
+                Effect::ClusterConfig(_) => {} // the stage has no gateway, and its clusters have no users
+                Effect::SendPing { .. } => {}  // no PONG comes, so no peer stands out as slow
                 Effect::SendFreeMemory { to, bytes, usage } => {
                     self.send(id, to, "FREE_MEMORY", Input::FreeMemory { from: id, bytes, usage }.into(), first_line);
                 }
-                Effect::Forward { to, relay, request, heartbeat, author, .. } => {
-                    let input = Input::Forward { from: id, relay, request, heartbeat, author };
+                Effect::Forward { to, relay, request, heartbeat, author, users_slot, .. } => {
+                    let input = Input::Forward { from: id, relay, request, heartbeat, author, users_slot };
                     self.send(id, to, "FORWARD", input.into(), first_line);
                 }
                 Effect::ForwardReply { to, relay, reply } => {

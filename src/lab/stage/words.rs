@@ -202,7 +202,7 @@ impl Stage {
         let (stamp, content) = decoded(entry);
         let has_ballot = stamp.ballot != Ballot::ZERO;
         let words = match content {
-            EntryContent::Version(_) | EntryContent::Grace(_) => entry.to_string(),
+            EntryContent::Version(..) | EntryContent::Grace(_) | EntryContent::ClusterConfig(_) => entry.to_string(),
             EntryContent::Config(next) => return format!("[{}]", next.announcement()),
             EntryContent::Part(part) => of_part(slot, &part),
             EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => {

@@ -4,13 +4,15 @@
 //! * `password-guards-every-port`: A node with a Redis password or a plaintext Redis port has users, and requires TLS on
 //!   its other ports. Otherwise a stranger could reach the data through one of them, as a client or as a node.
 
-use super::{Arguments, TlsChoice, UsageError, password};
+use super::{Arguments, Initial, TlsChoice, UsageError, password};
 use crate::memory::{self, BUFFER_BYTES_MIN, QUEUE_BYTES_MIN};
 use crate::{own_id, restart};
 use std::time::Duration;
 use synod_client::probe::DEBUG_PORT_OFFSET;
 use synod_client::tls::Files;
 use synod_gateway::config::{Config, DebugListen, Member, TlsConfig, TlsMode, split_port};
+use synod_gateway::founding_flags::FoundingFlags;
+use synod_gateway::settings::{self, SettingError};
 use synod_paxos::NodeId;
 use synod_platform as platform;
 use synod_proto::wire::hello::{ADDRESS_BYTES_MAX, LEASE_MS_MAX, RedisAddresses};
@@ -42,6 +44,7 @@ impl Arguments {
         }
         self.check_timers()?;
         self.check_sizes()?;
+        let founding = self.founding_flags().map_err(UsageError::Setting)?;
 
         let listen = address("--listen", self.listen.clone(), &own_address)?;
         let advertise = address("--advertise", self.advertise.clone(), &own_address)?;
@@ -105,17 +108,12 @@ impl Arguments {
             sentinel_listen,
             redis_advertise,
             redis_timeout: self.redis_timeout,
-            redis_bytes: self.redis_bytes,
-            redis_steps: self.redis_steps,
-            redis_scripts: self.redis_scripts == "on",
-            redis_flush: self.redis_flush == "on",
-            redis_redeliver: self.redis_redeliver.into_iter().flatten().collect(),
-            redis_keyspace_events: self.redis_keyspace_events,
             redis_plaintext: self.redis_plaintext,
             redis_password,
             http_hosts: self.http_host,
             tls,
             users,
+            is_users_file_initial: self.initial.contains(&Initial::Users),
             is_tls_turned_off: self.tls_mode == Some(TlsChoice::Off),
             are_users_turned_off,
             insecure: self.insecure,
@@ -123,7 +121,6 @@ impl Arguments {
             election_timeout: self.election_timeout,
             read_lease: self.read_lease.unwrap_or_default(),
             clock_rate_bound_ppm: self.clock_rate_bound,
-            count_downtime: self.count_downtime,
             request_timeout: self.request_timeout,
             max_connections: self.max_connections as usize,
             segment_bytes: self.segment_bytes.min(self.snapshot_bytes / SEGMENTS_IN_SNAPSHOT_BYTES),
@@ -136,7 +133,7 @@ impl Arguments {
             buffer_bytes: usize::try_from(sizes.buffer).unwrap_or(usize::MAX),
             cache_bytes: usize::try_from(sizes.cache).unwrap_or(usize::MAX),
             history_bytes: memory::history_bytes(self.history_bytes, memory_limit),
-            evict: self.evict,
+            founding,
             ignore_sighup: self.ignore_sighup,
             started_file: self.started_file,
             allow_faults: self.allow_faults,
@@ -144,6 +141,31 @@ impl Arguments {
             exit_with_parent: self.exit_with_parent,
             fast_sync: self.fast_sync,
         })
+    }
+
+    /// The flags that become the cluster's settings.
+    fn founding_flags(&self) -> Result<FoundingFlags, SettingError> {
+        let list = |values: &[String]| (!values.is_empty()).then(|| values.join(","));
+        let given = [
+            ("evict", list(&Vec::from_iter(self.evict.iter().map(ToString::to_string)))),
+            ("count-downtime", self.count_downtime.clone()),
+            ("redis-redeliver", list(&self.redis_redeliver)),
+            ("redis-flush", self.redis_flush.clone()),
+            ("redis-scripts", self.redis_scripts.clone()),
+            ("redis-steps", self.redis_steps.clone()),
+            ("redis-bytes", self.redis_bytes.clone()),
+            ("redis-keyspace-events", self.redis_keyspace_events.clone()),
+        ];
+
+        let are_initial = self.initial.contains(&Initial::Settings);
+        let mut flags = FoundingFlags { are_initial, ..FoundingFlags::default() };
+        for (name, value) in given {
+            if let Some(value) = value {
+                settings::set_flag(&mut flags.values, name, &value)?;
+                flags.given.push(name);
+            }
+        }
+        Ok(flags)
     }
 
     /// This node's id, and the default of its addresses.

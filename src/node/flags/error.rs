@@ -9,6 +9,9 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum UsageError {
+    /// The flags for one setting have too many values.
+    #[error("{0}")]
+    Setting(#[source] synod_gateway::settings::SettingError),
     /// `--id` selects no entry of `--cluster`.
     #[error("{0}")]
     Id(IdError),

@@ -27,11 +27,11 @@ use std::time::Duration;
 use synod_command::AcceptorFailures;
 use synod_engine::machine::CachePrefix;
 use synod_engine::machine::io::CLOCK_RATE_BOUND_PPM;
-use synod_engine::program::UNIT_STEPS;
 use synod_engine::version::VERSION;
 use synod_gateway::config::QueuePrefix;
+use synod_gateway::settings::{self, SettingError};
+use synod_proto::cluster_config::ClusterSettings;
 use synod_proto::units;
-use synod_redis_front::notifications;
 use synod_redis_front::session::TIMEOUT_MAX;
 
 /// The lowest `--redis-timeout`. With less, a write could time out during an ordinary sync, with an unknown outcome.
@@ -79,23 +79,25 @@ pub struct Arguments {
     pub redis_timeout: Duration,
 
     /// Size limit of one Redis command, transaction or script, from 4MiB to 1GiB: for its request, and for its changes with
-    /// its reply. A script may use four times as much memory. Keep it equal on all nodes
-    #[arg(long, env = "SYNOD_REDIS_BYTES", value_name = "SIZE", default_value = "64MiB", value_parser = redis_bytes)]
-    pub redis_bytes: usize,
+    /// its reply. A script may use four times as much memory. A first value for `synod settings` [default: 64MiB]
+    #[arg(long, env = "SYNOD_REDIS_BYTES", value_name = "SIZE", value_parser = setting("redis-bytes"))]
+    pub redis_bytes: Option<String>,
 
-    /// Whether Redis clients may run FLUSHALL and FLUSHDB, also in transactions and scripts. Keep it equal on all nodes
-    #[arg(long, env = "SYNOD_REDIS_FLUSH", value_name = "on|off", default_value = "on", value_parser = ["on", "off"], hide_possible_values = true)]
-    pub redis_flush: String,
+    /// Whether Redis clients may run FLUSHALL and FLUSHDB, also in transactions and scripts. A first value for
+    /// `synod settings` [default: on]
+    #[arg(long, env = "SYNOD_REDIS_FLUSH", value_name = "on|off", value_parser = setting("redis-flush"))]
+    pub redis_flush: Option<String>,
 
     /// Treat the lists with this prefix, or those of the Redis database db=N, as job queues: a job that a worker is fetching
     /// when its node fails returns to its queue, and may run twice. The default covers Celery, Sidekiq and RQ. `celery`
-    /// also covers Celery's named queues, and `none` covers no list. Can be repeated. Keep it equal on all voters
-    #[arg(long, env = "SYNOD_REDIS_REDELIVER", value_name = "PREFIX|db=N|none", value_delimiter = ',', default_value = "celery,queue:,rq:queue:", value_parser = queue_prefix)]
-    pub redis_redeliver: Vec<Option<QueuePrefix>>,
+    /// also covers Celery's named queues, and `none` covers no list. Can be repeated. A first value for `synod settings`
+    /// [default: celery,queue:,rq:queue:]
+    #[arg(long, env = "SYNOD_REDIS_REDELIVER", value_name = "PREFIX|db=N|none", value_delimiter = ',', value_parser = queue_prefix)]
+    pub redis_redeliver: Vec<String>,
 
     /// The keyspace events that Redis subscribers get until CONFIG SET chooses others, in the letters of Redis'
-    /// notify-keyspace-events, such as Ex for expiries. Keep it equal on all nodes [default: every change]
-    #[arg(long, env = "SYNOD_REDIS_KEYSPACE_EVENTS", value_name = "LETTERS", value_parser = keyspace_events)]
+    /// notify-keyspace-events, such as Ex for expiries. A first value for `synod settings` [default: every change]
+    #[arg(long, env = "SYNOD_REDIS_KEYSPACE_EVENTS", value_name = "LETTERS", value_parser = setting("redis-keyspace-events"))]
     pub redis_keyspace_events: Option<String>,
 
     /// Let Redis and Sentinel clients sign in without TLS. Anyone who can watch the network then sees their passwords and
@@ -114,10 +116,21 @@ pub struct Arguments {
     pub history_bytes: Option<u64>,
 
     /// Treat the keys with this prefix, or those of the Redis database db=N, as a cache: the leader deletes some of them
-    /// whenever three quarters of the quota are used, or its disk can hold no more. Can be repeated. Keep it equal on all nodes
-    /// [default: nothing is evicted]
+    /// whenever three quarters of the quota are used, or its disk can hold no more. Can be repeated. A first value for
+    /// `synod settings` [default: nothing is evicted]
     #[arg(long, env = "SYNOD_EVICT", value_name = "PREFIX|db=N", value_delimiter = ',')]
     pub evict: Vec<CachePrefix>,
+
+    /// Once the cluster keeps its own settings or users, do not compare them with this node's flags or users file. For
+    /// deployments that apply both with `synod settings apply` and `synod user apply`
+    #[arg(
+        long,
+        env = "SYNOD_INITIAL",
+        value_name = "settings|users",
+        value_delimiter = ',',
+        hide_possible_values = true
+    )]
+    pub initial: Vec<Initial>,
 
     /// A file to create once the node has opened its ports and its data directory, with or without a majority. The
     /// systemd unit waits for it, and the node never removes it
@@ -183,13 +196,13 @@ pub struct Arguments {
     pub sentinel_listen: Option<String>,
 
     /// Time limit of one Redis command, transaction or script: 10,000,000 steps allow one second. The node does nothing
-    /// else meanwhile. Keep it equal on all nodes
-    #[arg(long, env = "SYNOD_REDIS_STEPS", value_name = "STEPS", default_value_t = UNIT_STEPS, value_parser = clap::value_parser!(u64).range(100_000..=100_000_000_000))]
-    pub redis_steps: u64,
+    /// else meanwhile. A first value for `synod settings` [default: 10000000]
+    #[arg(long, env = "SYNOD_REDIS_STEPS", value_name = "STEPS", value_parser = setting("redis-steps"))]
+    pub redis_steps: Option<String>,
 
-    /// Whether this node runs Lua scripts, for its own Redis clients and, as the leader, for those of other nodes
-    #[arg(long, env = "SYNOD_REDIS_SCRIPTS", value_name = "on|off", default_value = "on", value_parser = ["on", "off"], hide_possible_values = true)]
-    pub redis_scripts: String,
+    /// Whether Redis clients may run Lua scripts and functions. A first value for `synod settings` [default: on]
+    #[arg(long, env = "SYNOD_REDIS_SCRIPTS", value_name = "on|off", value_parser = setting("redis-scripts"))]
+    pub redis_scripts: Option<String>,
 
     /// Extra host name to accept in HTTP requests; can be repeated. IP addresses, localhost and the hosts of --join,
     /// --cluster and --advertise are always accepted
@@ -244,9 +257,10 @@ pub struct Arguments {
     pub clock_rate_bound: u32,
 
     /// Count time without a leader towards TTLs, as measured by a majority of the wall clocks. Keep those within 0.4 s,
-    /// as NTP does, or set `false` on all nodes. With `false`, restarting all nodes extends every TTL by the downtime
-    #[arg(long, env = "SYNOD_COUNT_DOWNTIME", value_name = "BOOL", default_value_t = true, action = clap::ArgAction::Set)]
-    pub count_downtime: bool,
+    /// as NTP does, or set `false`. With `false`, restarting all nodes extends every TTL by the downtime. A first value for
+    /// `synod settings` [default: true]
+    #[arg(long, env = "SYNOD_COUNT_DOWNTIME", value_name = "BOOL", value_parser = setting("count-downtime"))]
+    pub count_downtime: Option<String>,
 
     /// Timeout for requests that do not specify one
     #[arg(long, env = "SYNOD_REQUEST_TIMEOUT", value_name = "DURATION", default_value = "5s", value_parser = units::parse_positive_duration)]
@@ -319,18 +333,27 @@ pub struct Arguments {
     pub fast_sync: Option<Duration>,
 }
 
-/// `None` covers no list.
-fn queue_prefix(text: &str) -> Result<Option<QueuePrefix>, &'static str> {
-    if text == "none" { Ok(None) } else { text.parse().map(Some) }
+/// What `--initial` names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Initial {
+    /// The flags that become settings.
+    Settings,
+    /// The users file.
+    Users,
 }
 
-fn keyspace_events(text: &str) -> Result<String, &'static str> {
-    notifications::Flags::parse(text.as_bytes()).map(|_| text.into()).ok_or("use only the letters Ag$lshzxeKEtmdn")
+/// Checks the value of a flag that becomes the setting `name`.
+fn setting(name: &'static str) -> impl Fn(&str) -> Result<String, String> + Clone {
+    move |text| match settings::set_flag(&mut ClusterSettings::default(), name, text) {
+        Ok(()) => Ok(text.into()),
+        Err(SettingError::Value { reason, .. }) => Err(reason),
+        Err(other) => Err(other.to_string()),
+    }
 }
 
-fn redis_bytes(text: &str) -> Result<usize, String> {
-    let bytes = units::parse_size_in_memory(text).map_err(|error| error.to_string())?;
-    (4 << 20..=1 << 30).contains(&bytes).then_some(bytes).ok_or("it must be 4MiB to 1GiB".into())
+fn queue_prefix(text: &str) -> Result<String, &'static str> {
+    text.parse::<QueuePrefix>()?;
+    Ok(text.into())
 }
 
 fn redis_timeout(text: &str) -> Result<Duration, String> {

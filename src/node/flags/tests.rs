@@ -153,7 +153,7 @@ fn the_size_limit_of_a_redis_unit_has_a_default_and_bounds() {
     let parse = |extra: &[&str]| {
         let words = ["synodd", "--data-dir", "d", "--id", "1", "--cluster", THREE];
         Arguments::try_parse_from(words.iter().chain(extra))
-            .map(|parsed| parsed.into_config().unwrap().redis_bytes)
+            .map(|parsed| parsed.into_config().unwrap().founding.values.redis_bytes)
             .ok()
     };
     assert_eq!(parse(&[]), Some(UNIT_BYTES));

@@ -9,6 +9,7 @@ use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use synod_engine::connections::Role;
 use synod_engine::env::{Environment, StorageStatus, Synced};
@@ -20,6 +21,7 @@ use synod_gateway::faults::Delivery;
 use synod_paxos::message::{Promise, RecoverAnswer};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{EntryKind, Message, NodeId, Slot};
+use synod_proto::cluster_config::StoredConfig;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Frame, Record, Reply, Transfer, frame};
 
@@ -147,6 +149,11 @@ impl Environment<File> for Server {
 
     fn report_storage(&mut self, status: StorageStatus) {
         self.gateway.monitor().storage = status;
+    }
+
+    fn follow_config(&mut self, stored: Arc<StoredConfig>) {
+        self.gateway.on_cluster_config(stored, self.clock);
+        self.carry_out_actions();
     }
 
     fn flush(&mut self) {

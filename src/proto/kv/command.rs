@@ -7,6 +7,7 @@ use super::effect::Effects;
 use super::elements::{ElementPage, LeaderLoad, Load};
 use super::query::Page;
 use super::txn::{Test, Txn, TxnAnswer};
+use crate::cluster_config::ClusterConfig;
 use crate::versions::Capability;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -101,8 +102,8 @@ pub enum EntryContent<B = Bytes> {
         /// The commands.
         commands: Vec<Command<B>>,
     },
-    /// The version of the protocol that is in force from here on.
-    Version(u16),
+    /// The version of the protocol that is in force from here on. Version 9 brings the first users and settings.
+    Version(u16, Option<Arc<ClusterConfig>>),
     /// The next configuration of members.
     Config(Arc<Configuration>),
     /// Version 4: a part of a batch that is too large for one entry.
@@ -118,6 +119,8 @@ pub enum EntryContent<B = Bytes> {
     },
     /// Version 9: more time for the leases that an outage would end.
     Grace(Grace),
+    /// Version 9: the next users and settings.
+    ClusterConfig(Arc<ClusterConfig>),
 }
 
 /// The end of an outage. Short leases that are about to end start their TTL again.
@@ -159,7 +162,11 @@ impl<B> EntryContent<B> {
     pub fn commands(&self) -> &[Command<B>] {
         match self {
             EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => commands,
-            EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) | EntryContent::Grace(_) => &[],
+            EntryContent::Version(..)
+            | EntryContent::Config(_)
+            | EntryContent::Part(_)
+            | EntryContent::Grace(_)
+            | EntryContent::ClusterConfig(_) => &[],
         }
     }
 
@@ -176,7 +183,11 @@ impl<B> EntryContent<B> {
         match self {
             EntryContent::Commands { unix_ms, .. } => *unix_ms,
             EntryContent::Authored { unix_ms, .. } => Some(*unix_ms),
-            EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) | EntryContent::Grace(_) => None,
+            EntryContent::Version(..)
+            | EntryContent::Config(_)
+            | EntryContent::Part(_)
+            | EntryContent::Grace(_)
+            | EntryContent::ClusterConfig(_) => None,
         }
     }
 }

@@ -37,6 +37,7 @@ const SERVED_UNWATCHED: u8 = 8;
 const SERVED_MEMBERS: u8 = 9;
 const SERVED_REPLY_PART: u8 = 10;
 const SERVED_NEXT_PART: u8 = 11;
+const SERVED_CLUSTER_CONFIG: u8 = 12;
 
 const ANSWER_OPENED: u8 = 1;
 const ANSWER_CLOSED: u8 = 2;
@@ -190,6 +191,10 @@ fn put_served(served: &Served, out: &mut Writer<'_>) {
             out.u8(SERVED_NEXT_PART);
             out.u32(*offset);
         }
+        Served::ClusterConfig(stored) => {
+            out.u8(SERVED_CLUSTER_CONFIG);
+            stored.put(out);
+        }
         Served::Members(view) => {
             out.u8(SERVED_MEMBERS);
             view.put(out);
@@ -217,6 +222,7 @@ fn take_served(from: &mut Reader<'_>) -> Result<Served, DecodeError> {
         SERVED_UNWATCHED => Served::Unwatched,
         SERVED_REPLY_PART => Served::ReplyPart { offset: from.u32("offset")?, part: take_value(from, "part")? },
         SERVED_NEXT_PART => Served::NextPart { offset: from.u32("offset")? },
+        SERVED_CLUSTER_CONFIG => Served::ClusterConfig(Arc::new(Field::take(from, "table")?)),
         SERVED_MEMBERS => Served::Members(Box::new(Field::take(from, "members")?)),
         byte => return Err(DecodeError::Unknown { field: "served", byte }),
     })

@@ -9,10 +9,11 @@
 //!
 //! The content follows, and depends on the kind:
 //! * A batch has `count u32 | commands`, and a no-op has nothing.
-//! * A change of the version in force has `version u16`.
+//! * A change of the version in force has `version u16`. The one that brings version 9 ends with the first table.
 //! * A configuration has its members (`configuration`). It is always of format 3.
 //! * A part of a chain has `first slot | last slot | bytes`. It is always of format 3.
 //! * A grace has `resumed u64 | due by u64`. It is always of format 3.
+//! * The cluster's users and settings have their table (`cluster_config`). They are always of format 3.
 //!
 //! All kinds, also future ones, begin with the same ten bytes, so a node can store, forward and order an entry of an
 //! unknown kind. It cannot apply one. The CRC-32 of a body is computed once, with the body, and is sent and stored
@@ -23,10 +24,12 @@
 
 use super::bytes::{ByteString, DecodeError, Field, Reader, Writer};
 use super::command;
+use crate::cluster_config::ClusterConfig;
 use crate::kv::{
     Author, Command, EntryContent, Grace, Part, Stamp, command::KEY_BYTES_MAX, command::SMALL_VALUE_BYTES_MAX,
     txn::SMALL_TXN_BYTES_MAX,
 };
+use crate::versions::Capability;
 use byteorder::{BigEndian, ByteOrder};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -63,6 +66,7 @@ const KIND_CONFIG: u8 = 3;
 const KIND_VERSION: u8 = 4;
 const KIND_PART: u8 = 5;
 const KIND_GRACE: u8 = 6;
+const KIND_CLUSTER_CONFIG: u8 = 7;
 /// The format of commands that are not Synod's.
 const FORMAT_FOREIGN: u8 = 0;
 /// The original format, from version 1 of the protocol.
@@ -207,18 +211,31 @@ pub fn stamped_noop(stamp: Stamp, unix_ms: u64) -> Entry {
 
 /// An entry that puts this version of the protocol in force.
 pub fn version(stamp: LogTime, version: u16) -> Entry {
-    stamped_version(stamp.into(), 0, version)
+    stamped_version(stamp.into(), 0, version, None)
 }
 
 /// The same in the format that `stamp` needs. Once version 3 is in force, an entry without a ballot is void.
-pub fn stamped_version(stamp: Stamp, unix_ms: u64, version: u16) -> Entry {
+/// `config` is the first table of users and settings.
+pub fn stamped_version(stamp: Stamp, unix_ms: u64, version: u16, config: Option<&ClusterConfig>) -> Entry {
     let mut body = Vec::with_capacity(BODY_HEAD_BYTES + ORIGIN_BYTES + 2);
     match stamp.ballot {
         Ballot::ZERO => put_head(&mut body, KIND_VERSION, FORMAT, stamp.time),
         _ => put_head_with_ballot(&mut body, KIND_VERSION, stamp, unix_ms),
     }
     Writer::new(&mut body).u16(version);
+    if let Some(config) = config {
+        config.put(&mut Writer::new(&mut body));
+    }
     seal(EntryKind::Version, stamp.time, body)
+}
+
+/// The entry by which the leader of `ballot` replaces the users and settings. It has no stamp.
+pub fn cluster_config(ballot: Ballot, next: &ClusterConfig) -> Entry {
+    let stamp = Stamp { ballot, ..Stamp::default() };
+    let mut body = Vec::new();
+    put_head_with_ballot(&mut body, KIND_CLUSTER_CONFIG, stamp, 0);
+    next.put(&mut Writer::new(&mut body));
+    seal(EntryKind::ClusterConfig, stamp.time, body)
 }
 
 /// The entry by which the leader of `ballot` proposes the next configuration. It has no stamp.
@@ -293,9 +310,11 @@ pub fn parse(body: Bytes, crc: u32) -> Result<Entry, DecodeError> {
 pub fn commands(entry: &Entry) -> Result<Vec<Command>, DecodeError> {
     match content(entry)? {
         EntryContent::Commands { commands, .. } | EntryContent::Authored { commands, .. } => Ok(commands),
-        EntryContent::Version(_) | EntryContent::Config(_) | EntryContent::Part(_) | EntryContent::Grace(_) => {
-            Ok(Vec::new())
-        }
+        EntryContent::Version(..)
+        | EntryContent::Config(_)
+        | EntryContent::Part(_)
+        | EntryContent::Grace(_)
+        | EntryContent::ClusterConfig(_) => Ok(Vec::new()),
     }
 }
 
@@ -350,7 +369,10 @@ pub fn decode<'a, B: ByteString<'a>>(entry: &'a Entry) -> Result<(Stamp, EntryCo
             EntryContent::Authored { unix_ms, commands, authors }
         }
         (EntryKind::Noop, FORMAT | FORMAT_WITH_BALLOT) => EntryContent::Commands { unix_ms, commands: Vec::new() },
-        (EntryKind::Version, FORMAT | FORMAT_WITH_BALLOT) => EntryContent::Version(reader.u16("version")?),
+        (EntryKind::Version, FORMAT | FORMAT_WITH_BALLOT) => take_version(&mut reader)?,
+        (EntryKind::ClusterConfig, FORMAT_WITH_BALLOT) => {
+            EntryContent::ClusterConfig(Arc::new(ClusterConfig::take(&mut reader, "table")?))
+        }
         (EntryKind::Config, FORMAT_WITH_BALLOT) => {
             EntryContent::Config(Arc::new(Configuration::take(&mut reader, "configuration")?))
         }
@@ -386,6 +408,14 @@ fn take_part<'a, B: ByteString<'a>>(reader: &mut Reader<'a>) -> Result<Part<B>, 
         return Err(DecodeError::OutOfRange { field: "last slot", value: last.0 });
     }
     Ok(Part { first, last, bytes: B::take(reader, reader.left(), "part")? })
+}
+
+fn take_version<B>(reader: &mut Reader<'_>) -> Result<EntryContent<B>, DecodeError> {
+    let version = reader.u16("version")?;
+    if !Capability::ClusterConfig.is_in(version) || reader.left() == 0 {
+        return Ok(EntryContent::Version(version, None));
+    }
+    Ok(EntryContent::Version(version, Some(Arc::new(ClusterConfig::take(reader, "table")?))))
 }
 
 fn take_grace(reader: &mut Reader<'_>) -> Result<Grace, DecodeError> {
@@ -445,6 +475,7 @@ fn take_head(reader: &mut Reader<'_>) -> Result<(EntryKind, u8, LogTime), Decode
         KIND_VERSION => EntryKind::Version,
         KIND_PART => EntryKind::Part,
         KIND_GRACE => EntryKind::Grace,
+        KIND_CLUSTER_CONFIG => EntryKind::ClusterConfig,
         other => EntryKind::Unknown(other),
     };
 

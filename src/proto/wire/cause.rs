@@ -19,16 +19,19 @@ pub enum RefusalCause {
     UnknownSecret = 5,
     /// The node's users file lacks the user of the client's certificate. Other nodes may have a newer file.
     UnknownCertificate = 6,
+    /// The cluster's users or settings have changed since the client read them.
+    ConfigChanged = 7,
 }
 
 impl RefusalCause {
-    pub(super) const ALL: [RefusalCause; 6] = [
+    pub(super) const ALL: [RefusalCause; 7] = [
         RefusalCause::OverQuota,
         RefusalCause::OwnReplies,
         RefusalCause::OtherReplies,
         RefusalCause::UpgradeUnfinished,
         RefusalCause::UnknownSecret,
         RefusalCause::UnknownCertificate,
+        RefusalCause::ConfigChanged,
     ];
 
     /// `None`: a later release has added that cause.
@@ -43,6 +46,7 @@ impl RefusalCause {
             RefusalCause::OwnReplies | RefusalCause::OtherReplies => Code::Busy,
             RefusalCause::UpgradeUnfinished => Code::NotSupported,
             RefusalCause::UnknownSecret | RefusalCause::UnknownCertificate => Code::Forbidden,
+            RefusalCause::ConfigChanged => Code::Refused,
         }
     }
 }

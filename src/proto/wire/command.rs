@@ -53,6 +53,7 @@ const OP_UNWATCH: u8 = 24;
 const OP_MEMBERS: u8 = 25;
 const OP_ELEMENTS: u8 = 26;
 const OP_INIT: u8 = 27;
+const OP_CLUSTER_CONFIG: u8 = 28;
 // Ops that only a node may forward, because a program carries the rights of its user.
 const OP_PROGRAM: u8 = 32;
 const OP_READ_PROGRAM: u8 = 33;
@@ -426,6 +427,10 @@ pub(super) fn put_request(request: &Request, out: &mut Writer<'_>) {
             out.u8(OP_MEMBERS);
             request.put(out);
         }
+        RequestOp::ClusterConfig(request) => {
+            out.u8(OP_CLUSTER_CONFIG);
+            request.put(out);
+        }
         RequestOp::Init(request) => {
             out.u8(OP_INIT);
             request.put(out);
@@ -459,6 +464,7 @@ pub(super) fn take_request(from: &mut Reader<'_>, is_forwarded: bool) -> Result<
         OP_FINISH_UPGRADE => RequestOp::FinishUpgrade,
         OP_NODES => RequestOp::Nodes,
         OP_MEMBERS => RequestOp::Members(Box::new(Field::take(from, "members op")?)),
+        OP_CLUSTER_CONFIG => RequestOp::ClusterConfig(Box::new(Field::take(from, "table")?)),
         OP_INIT => RequestOp::Init(Box::new(Field::take(from, "trial")?)),
         OP_WATCH => RequestOp::Watch { range: take_range(from)?, after: from.count("after")? },
         OP_UNWATCH => RequestOp::Unwatch { request_id: from.u64("request id")? },

@@ -19,7 +19,7 @@ use byteorder::{BigEndian, ByteOrder};
 use bytes::{Buf, Bytes, BytesMut};
 use std::sync::LazyLock;
 use synod_paxos::message::{AcceptedEntry, HeartbeatId};
-use synod_paxos::{Entry, Message};
+use synod_paxos::{Entry, Message, Slot};
 
 pub use super::error::FrameError;
 pub use super::frame_type::FrameType;
@@ -242,12 +242,15 @@ fn put_body(frame: &Frame, out: &mut Writer<'_>) {
             out.u64(*usage);
         }
         Frame::Transfer(transfer) => transfer::put_transfer(transfer, out),
-        Frame::Forward { principal, request, heartbeat } => {
+        Frame::Forward { principal, request, heartbeat, users_slot } => {
             out.length16(principal.len());
             out.slice(principal);
             command::put_request(request, out);
             if let Some(heartbeat) = heartbeat {
                 heartbeat.put(out);
+                if *users_slot != Slot::ZERO {
+                    users_slot.put(out);
+                }
             }
         }
         Frame::ForwardReply(reply) | Frame::Reply(reply) => answer::put_reply(reply, out),
@@ -290,6 +293,7 @@ fn take_body(frame_type: FrameType, from: &mut Reader<'_>) -> Result<Frame, Deco
                 principal: take_principal(from)?,
                 request: command::take_request(from, is_forwarded)?,
                 heartbeat: agreement::take_optional(from, |from| HeartbeatId::take(from, "heartbeat"))?,
+                users_slot: agreement::take_optional(from, take_users_slot)?.unwrap_or_default(),
             }
         }
         FrameType::ForwardReply => Frame::ForwardReply(answer::take_reply(from)?),
@@ -336,6 +340,15 @@ fn take_text(length: usize, max: usize, field: &'static str, from: &mut Reader<'
         return Err(DecodeError::OutOfRange { field, value: length as u64 });
     }
     from.bytes(length, field)
+}
+
+/// A sender leaves the slot 0 out, so that equal frames have equal bytes.
+fn take_users_slot(from: &mut Reader<'_>) -> Result<Slot, DecodeError> {
+    let field = "users slot";
+    match Slot::take(from, field)? {
+        Slot::ZERO => Err(DecodeError::OutOfRange { field, value: 0 }),
+        slot => Ok(slot),
+    }
 }
 
 fn take_principal(from: &mut Reader<'_>) -> Result<Vec<u8>, DecodeError> {
@@ -399,8 +412,8 @@ mod tests {
             let accept = Frame::Paxos(Message::Accept {
                 ballot: synod_paxos::Ballot::ZERO,
                 config: 2,
-                slot: synod_paxos::Slot(9),
-                chosen_upto: synod_paxos::Slot(7),
+                slot: Slot(9),
+                chosen_upto: Slot(7),
                 entry: crate::wire::body::parse(body.clone(), crc32fast::hash(&body)).unwrap(),
             });
             let pieces = encode_to_pieces(&accept, 5);

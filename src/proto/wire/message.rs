@@ -33,6 +33,9 @@ pub enum Frame {
         /// The last heartbeat that the forwarder has received, which bounds the age of this frame. `None` if one of the
         /// two nodes does not support the field.
         heartbeat: Option<paxos::message::HeartbeatId>,
+        /// The slot of the users that have admitted the request. It is 0 without a heartbeat, and while the cluster has
+        /// never kept users.
+        users_slot: paxos::Slot,
     },
     /// Between nodes: the reply to a FORWARD, with its relay number.
     ForwardReply(Reply),

@@ -36,7 +36,11 @@ impl RequestOp {
 
     #[inline]
     fn needs(&self) -> Capability {
-        let RequestOp::Write(op) = self else { return Capability::Basics };
+        let op = match self {
+            RequestOp::Write(op) => op,
+            RequestOp::ClusterConfig(_) => return Capability::ClusterConfig,
+            _ => return Capability::Basics,
+        };
         let size = if self.is_large() { Capability::LargeValues } else { Capability::Basics };
         size.max(of_write(op))
     }

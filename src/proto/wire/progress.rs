@@ -5,6 +5,7 @@
 use super::bytes::{DecodeError, Field, Reader, Writer};
 use super::hello::{LogMark, put_nodes, take_nodes};
 use super::tagged::{put_tagged, take_tagged};
+use crate::cluster_config::FoundingHashes;
 use synod_paxos::{Announcement, NodeId, Slot};
 
 const RECOVERING: u8 = 1;
@@ -18,6 +19,7 @@ const HAS_TAGS: u8 = 32;
 const TAG_LOWERED_QUOTA: u8 = 1;
 const TAG_LATE: u8 = 2;
 const TAG_TRIAL: u8 = 3;
+const TAG_FOUNDING: u8 = 4;
 
 /// The quota that a node applies. Smaller ones compare as less.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +70,8 @@ pub struct Progress {
     pub late: Vec<NodeId>,
     /// It has handed over to find out whether it is the slow node itself (`trials-are-rare`).
     pub announces_trial: bool,
+    /// The values with which it would create the table of users and settings. `None`: its state has that table.
+    pub founding: Option<FoundingHashes>,
     /// How far it has synced its log. `None`: it is recovering.
     pub log_mark: Option<LogMark>,
     /// Its configuration of members; `None`: it is still the founding roster.
@@ -121,6 +125,12 @@ fn put_tags(progress: &Progress, out: &mut Writer<'_>) {
     if progress.announces_trial {
         put_tagged(TAG_TRIAL, out, |_| {});
     }
+    if let Some(hashes) = progress.founding {
+        put_tagged(TAG_FOUNDING, out, |out| {
+            out.u64(hashes.settings);
+            out.u64(hashes.users);
+        });
+    }
 }
 
 fn take_tags(progress: &mut Progress, from: &mut Reader<'_>) -> Result<(), DecodeError> {
@@ -129,6 +139,10 @@ fn take_tags(progress: &mut Progress, from: &mut Reader<'_>) -> Result<(), Decod
             TAG_LOWERED_QUOTA => progress.quota.is_lowered = true,
             TAG_LATE => progress.late = take_nodes(value, "late count", "late")?,
             TAG_TRIAL => progress.announces_trial = true,
+            TAG_FOUNDING => {
+                let settings = value.u64("settings hash")?;
+                progress.founding = Some(FoundingHashes { settings, users: value.u64("users hash")? });
+            }
             _ => {}
         }
         Ok(())

@@ -5,6 +5,7 @@ use super::init::InitRequest;
 use super::members::{MembersRequest, MembersView};
 use super::nodes::NodeList;
 use super::txn::txn_bytes;
+use crate::cluster_config::{ConfigRequest, StoredConfig};
 use crate::kv::command::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::kv::effect::ELEMENT_BYTES_MAX;
 use crate::kv::effect::LARGE_PROGRAM_BYTES_MAX;
@@ -97,6 +98,8 @@ pub enum RequestOp {
     /// Version 4: a part of a long write, under the write's identity. The last part is answered like the write,
     /// and any other with [`Served::NextPart`]. Only nodes send one.
     WritePart(Box<WritePart>),
+    /// Version 9: reads the cluster's users and settings linearizably, or replaces them.
+    ClusterConfig(Box<ConfigRequest>),
 }
 
 /// Describes the *body* of a write that is forwarded in parts: its program, or else its op with all fields.
@@ -202,6 +205,8 @@ pub enum Served {
         /// The leader has the body up to here.
         offset: u32,
     },
+    /// Version 9: the users and settings after a [`RequestOp::ClusterConfig`].
+    ClusterConfig(Arc<StoredConfig>),
 }
 
 impl RequestOp {
@@ -224,6 +229,7 @@ impl RequestOp {
             RequestOp::ReadProgram(_) => "read_program",
             RequestOp::ReplyPart { .. } => "reply_part",
             RequestOp::WritePart(_) => "write_part",
+            RequestOp::ClusterConfig(_) => "cluster_config",
         }
     }
 
@@ -269,6 +275,7 @@ impl RequestOp {
         match self {
             RequestOp::Members(request) => request.op != super::MembersOp::List,
             RequestOp::Init(request) => !request.is_trial,
+            RequestOp::ClusterConfig(request) => request.replacement.is_some(),
             // Only the last part completes the write, and so makes it run.
             RequestOp::WritePart(part) => part.offset as usize + part.bytes.len() == part.body.length as usize,
             RequestOp::Write(_) | RequestOp::FinishUpgrade => true,
@@ -349,6 +356,11 @@ impl RequestOp {
             RequestOp::ReadProgram(program) => check_program(program),
             RequestOp::Members(request) => request.check().map_err(|detail| (Code::BadRequest, detail)),
             RequestOp::Init(request) => request.check().map_err(|detail| (Code::BadRequest, detail)),
+            RequestOp::ClusterConfig(request) => {
+                let Some(replacement) = &request.replacement else { return Ok(()) };
+                check_counter("slot", replacement.slot.0)?;
+                replacement.config.check().map_err(|detail| (Code::TooLarge, detail))
+            }
             RequestOp::Get { key } | RequestOp::Elements { key, .. } => check_key(key),
             RequestOp::GetStale { key, at_least } => {
                 check_key(key)?;

@@ -1,5 +1,6 @@
 //! Properties of all codecs: every value round-trips, and invalid bytes cause errors, never panics.
 
+mod cluster_config;
 mod members;
 mod programs;
 mod requests;
@@ -196,7 +197,12 @@ fn the_largest_legal_command_fits_every_message() {
     let previous = Versioned { value, created: 1, version: 1 };
     let frames = [
         Frame::Request(request.clone()),
-        Frame::Forward { principal: vec![0; frame::PRINCIPAL_BYTES_MAX], request, heartbeat: Some(Default::default()) },
+        Frame::Forward {
+            principal: vec![0; frame::PRINCIPAL_BYTES_MAX],
+            request,
+            heartbeat: Some(Default::default()),
+            users_slot: Slot(1),
+        },
         Frame::Reply(Reply {
             outcome: Outcome::Done(Served::Done(Done {
                 slot: Slot(1),

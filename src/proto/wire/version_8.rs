@@ -34,6 +34,7 @@ fn words(cause: RefusalCause) -> &'static str {
         RefusalCause::UpgradeUnfinished => "synod finish-upgrade",
         RefusalCause::UnknownSecret => "no user of this node has",
         RefusalCause::UnknownCertificate => "the client's certificate names",
+        RefusalCause::ConfigChanged => "the users or settings have changed",
     }
 }
 

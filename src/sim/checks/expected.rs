@@ -114,7 +114,7 @@ impl Expected {
         self.log_time = self.log_time.max(stamp.time);
         self.unix_ms = content.unix_ms().unwrap_or(0);
         self.provenances.begin(content);
-        if let EntryContent::Version(version) = content {
+        if let EntryContent::Version(version, _) = content {
             self.version = self.version.max(*version);
         }
 

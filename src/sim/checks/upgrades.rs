@@ -70,7 +70,7 @@ impl Checks {
         if entry.kind != EntryKind::Version {
             return Ok(());
         }
-        let Ok(EntryContent::Version(version)) = body::content::<bytes::Bytes>(entry) else {
+        let Ok(EntryContent::Version(version, _)) = body::content::<bytes::Bytes>(entry) else {
             return Ok(());
         };
         if version <= PROTOCOL_VERSION_MIN {

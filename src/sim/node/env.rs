@@ -24,6 +24,7 @@ use fastrand::Rng;
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 use synod_engine::connections::{Channel, DialFailure, Role};
 use synod_engine::env::{Environment, Synced};
@@ -35,6 +36,7 @@ use synod_engine::turn::Turn;
 use synod_gateway::{Gateway, Node, Port};
 use synod_paxos::time::{Boottime, Time};
 use synod_paxos::{Message, NodeId};
+use synod_proto::cluster_config::StoredConfig;
 use synod_proto::wire::message::ErrorCode;
 use synod_proto::wire::{Code, Frame, Outcome, Record, RefusalCause, Reply, Request, RequestOp, Served, Transfer};
 use synod_redis_front::RedisFront;
@@ -720,6 +722,11 @@ impl Environment<SimFile> for SimEnvironment {
     }
 
     fn sliced(&mut self, _: Duration) {}
+
+    fn follow_config(&mut self, stored: Arc<StoredConfig>) {
+        let now = self.now;
+        self.gateway().on_cluster_config(stored, now);
+    }
 
     fn event(&mut self, _: Time, what: Event) {
         match what {

@@ -134,6 +134,7 @@ pub(crate) fn of_served(served: &Served) -> String {
         }
         Served::Compacted { after } => format!("compacted, after={after}"),
         Served::Status(text) => text.clone(),
+        Served::ClusterConfig(stored) => format!("users and settings of slot {}", stored.slot),
         Served::Members(view) => {
             let members = view.members.iter().map(|member| match member.target {
                 Some(role) if role == member.role => format!("{} {}", member.node, role.name()),

@@ -217,6 +217,7 @@ fn a_request_is_refused_if_it_is_malformed_or_forwarded_or_the_node_shuts_down()
         relay: 1,
         request: request_for(&init),
         heartbeat: None,
+        users_slot: Default::default(),
         author: Author::NOBODY,
     };
     let outcome = node.step(forwarded).into_iter().find_map(|directive| match directive {

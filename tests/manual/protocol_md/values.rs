@@ -252,7 +252,11 @@ fn between_nodes() -> Vec<(&'static str, u64, Frame)> {
             Frame::Error { code: ErrorCode::WrongCluster, detail: "this node belongs to cluster \"synod\"".into() },
         ),
         ("roster", 0, Frame::Roster { founded: false, roster: roster() }),
-        ("forward", 77, Frame::Forward { heartbeat: None, principal: Vec::new(), request: forwarded }),
+        (
+            "forward",
+            77,
+            Frame::Forward { heartbeat: None, principal: Vec::new(), request: forwarded, users_slot: Slot::ZERO },
+        ),
         ("forward-reply", 77, Frame::ForwardReply(done(8, 13, written(Previous::NotAsked)))),
         (
             "progress-tagged",

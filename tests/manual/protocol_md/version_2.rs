@@ -183,7 +183,7 @@ pub(super) fn state_of_two_slots() -> State {
     let mut state = State::new();
     let write = EntryContent::Commands { unix_ms: Some(UNIX_MS), commands: vec![command(4, put_or_get())] };
     let mut applied = Vec::new();
-    state.apply_entry(Slot(1), LogTime(61_000), &EntryContent::<Bytes>::Version(2), &mut applied);
+    state.apply_entry(Slot(1), LogTime(61_000), &EntryContent::<Bytes>::Version(2, None), &mut applied);
     state.apply_entry(Slot(2), LogTime(61_001), &write, &mut applied);
     state
 }

@@ -20,6 +20,7 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
         EntryKind::Version => "version".to_owned(),
         EntryKind::Part => "part".to_owned(),
         EntryKind::Grace => "grace".to_owned(),
+        EntryKind::ClusterConfig => "users_and_settings".to_owned(),
         EntryKind::Unknown(byte) => format!("unknown {byte}"),
     };
 
@@ -48,7 +49,7 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
                 fields.insert("commands".into(), commands.into());
             }
         }
-        Ok((_, EntryContent::Version(version))) => {
+        Ok((_, EntryContent::Version(version, _))) => {
             fields.insert("protocol".into(), version.into());
         }
         Ok((stamp, EntryContent::Config(next))) => {
@@ -59,6 +60,9 @@ pub(in crate::cli::inspect) fn entry(of: &Entry) -> Value {
             fields.insert("created_at".into(), stamp.ballot.to_string().into());
             fields.insert("first_slot".into(), part.first.0.into());
             fields.insert("last_slot".into(), part.last.0.into());
+        }
+        Ok((stamp, EntryContent::ClusterConfig(_))) => {
+            fields.insert("created_at".into(), stamp.ballot.to_string().into());
         }
         Ok((stamp, EntryContent::Grace(grace))) => {
             fields.insert("created_at".into(), stamp.ballot.to_string().into());
@@ -339,6 +343,10 @@ pub(super) fn request(of: &Request) -> Value {
             fields
         }
         RequestOp::FinishUpgrade => as_object(json!({ "op": "finish_upgrade" })),
+        RequestOp::ClusterConfig(request) => {
+            let slot = request.replacement.as_ref().map(|replacement| replacement.slot.0);
+            as_object(json!({ "op": "cluster_config", "as_voter": request.as_voter, "replaces_slot": slot }))
+        }
         RequestOp::Init(request) => {
             let founders = request.founders.iter();
             let founders = Vec::from_iter(founders.map(|(entry, address)| format!("{}={address}", entry.node.0)));

@@ -77,6 +77,9 @@ pub(super) fn snapshot(header: &Header, format: u32) -> Value {
 pub(super) fn item(of: &Item) -> (&'static str, Value) {
     match of {
         Item::Configuration(of) => ("CONFIGURATION", configuration(of)),
+        Item::ClusterConfig(stored) => {
+            ("USERS_AND_SETTINGS", json!({ "slot": stored.slot.0, "users_slot": stored.users_slot.0 }))
+        }
         Item::User { number, name } => ("USER", json!({ "user_number": number.0, "user": name })),
         Item::Owner(number) => ("OWNER", json!({ "user_number": number.0 })),
         Item::LastChange { unix_ms } => ("LAST_CHANGE", json!({ "unix_ms": unix_ms })),

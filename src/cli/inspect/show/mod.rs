@@ -75,13 +75,16 @@ pub(super) fn frame(header: frame::Header, of: &Frame) -> Value {
             json!({ "base": report.base, "version": report.version, "counts": report.counts.len() })
         }
         Frame::Transfer(of) => transfer(of),
-        Frame::Forward { principal, request: of, heartbeat } => {
+        Frame::Forward { principal, request: of, heartbeat, users_slot } => {
             let mut fields = Map::new();
             put_bytes(&mut fields, "principal", principal);
             fields.insert("request".into(), request(of));
             if let Some(heartbeat) = heartbeat {
                 let named = json!({ "ballot": heartbeat.ballot.to_string(), "round": heartbeat.round });
                 fields.insert("heartbeat".into(), named);
+            }
+            if users_slot.0 > 0 {
+                fields.insert("users_slot".into(), users_slot.0.into());
             }
             Value::Object(fields)
         }

@@ -140,6 +140,7 @@ impl DataParts {
             ItemRef::User { number, name } => of_user(number, name),
             ItemRef::LastChange { unix_ms } => of_last_change(unix_ms),
             ItemRef::Flush(flush) => of_flush(flush),
+            ItemRef::ClusterConfig(stored) => crate::kv::digest::of_encoded(stored),
             ItemRef::Mark(mark) => {
                 self.mark = mark;
                 0

@@ -10,6 +10,7 @@ use crate::kv::collection::Collection;
 use std::sync::Arc;
 use synod_paxos::Configuration;
 use synod_paxos::ids::{LogTime, Slot};
+use synod_proto::cluster_config::StoredConfig;
 use synod_proto::kv::UserNumber;
 use synod_proto::kv::command::{Done, SessionRef, ValueRef, Versioned};
 
@@ -223,6 +224,8 @@ pub enum ItemRef<'a> {
     Mark(Mark),
     /// The last flush of a database. Its keys that follow are absent, unless their version is above its revision.
     Flush(Flush),
+    /// The cluster's users and settings.
+    ClusterConfig(&'a StoredConfig),
 }
 
 /// One item of a state that is loaded.
@@ -291,6 +294,8 @@ pub enum Item {
     Mark(Mark),
     /// See [`ItemRef::Flush`].
     Flush(Flush),
+    /// See [`ItemRef::ClusterConfig`].
+    ClusterConfig(Arc<StoredConfig>),
 }
 
 /// The digest of the content differs from the stated one.
@@ -308,6 +313,7 @@ impl Item {
     pub fn as_ref(&self) -> ItemRef<'_> {
         match self {
             Item::Configuration(configuration) => ItemRef::Configuration(configuration),
+            Item::ClusterConfig(stored) => ItemRef::ClusterConfig(stored),
             Item::Session(head) => ItemRef::Session(*head),
             Item::Client(head) => ItemRef::Client(*head),
             Item::User { number, name } => ItemRef::User { number: *number, name },
@@ -327,7 +333,7 @@ impl Item {
 }
 
 impl ItemRef<'_> {
-    /// Whether it is a user, a lease or a part of the map, which a restore keeps.
+    /// Whether it is the table, a user, a lease or a part of the map, which a restore keeps.
     pub fn is_data(self) -> bool {
         !matches!(
             self,
@@ -343,6 +349,7 @@ impl ItemRef<'_> {
     pub fn to_owned(self) -> Item {
         match self {
             ItemRef::Configuration(configuration) => Item::Configuration(Arc::new(configuration.clone())),
+            ItemRef::ClusterConfig(stored) => Item::ClusterConfig(Arc::new(stored.clone())),
             ItemRef::Session(head) => Item::Session(head),
             ItemRef::Client(head) => Item::Client(head),
             ItemRef::User { number, name } => Item::User { number, name: name.into() },

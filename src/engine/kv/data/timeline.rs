@@ -111,7 +111,7 @@ mod tests {
 
     fn of_version_3() -> ClientLog {
         let mut log = ClientLog::new();
-        let version = EntryContent::<Bytes>::Version(synod_proto::kv::TIMELINE_VERSION);
+        let version = EntryContent::<Bytes>::Version(synod_proto::kv::TIMELINE_VERSION, None);
         log.state.apply_entry(log.state.applied().next(), log.now, &version, &mut Vec::new());
         log
     }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use std::fmt;
 use std::ops::{Bound, ControlFlow};
 use synod_paxos::LogTime;
+use synod_proto::cluster_config::{ClusterSettings, REDIS_BYTES, REDIS_STEPS};
 use synod_proto::versions::Capability;
 
 pub use crate::kv::collection::tree::Element;
@@ -19,9 +20,9 @@ pub use crate::timer::{Clocks, TimeLimit, Timer};
 
 /// Default budget of a unit: about 100 ms, a third of the election timeout. A step is worth about 10 ns. In an announced
 /// pause, a unit gets ten times that time instead.
-pub const UNIT_STEPS: u64 = 10_000_000;
+pub const UNIT_STEPS: u64 = REDIS_STEPS;
 /// Default limit of a unit's changes, and of its request: `--redis-bytes`.
-pub const UNIT_BYTES: usize = 64 << 20;
+pub const UNIT_BYTES: usize = REDIS_BYTES;
 /// A script may always have a heap of this size, unless `--redis-bytes` is lower.
 pub(crate) const HEAP_BYTES: usize = 64 << 20;
 /// A script may take this long for each step of its budget. That is 250 ms by default, less than an election timeout.
@@ -38,6 +39,9 @@ pub trait Executor: fmt::Debug {
 
     /// The user and script of the first unit of `program`, which decide its place in the slow queue.
     fn origin(&self, program: &Bytes) -> Origin;
+
+    /// Takes the cluster's settings, which say which commands it refuses.
+    fn apply_settings(&mut self, _: &ClusterSettings) {}
 
     /// The clocks by which slow units are timed. Without them, steps stand for time.
     fn clocks(&self) -> Option<Clocks> {

@@ -7,9 +7,11 @@ use super::chain::Chain;
 use super::{EXPIRED_KEYS_MAX, PREFETCHED_COMMANDS, State};
 use crate::kv::data::item::Position;
 use crate::kv::data::timeline::revision_after_restore;
+use crate::kv::digest::of_encoded;
 use crate::kv::store::clock::Clock;
 use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::{Entry, EntryKind};
+use synod_proto::cluster_config::{ClusterConfig, StoredConfig};
 use synod_proto::kv::command::{Answer, Applied, Command, Done, EntryContent, Part, Stamp};
 use synod_proto::kv::{Author, UserNumber};
 use synod_proto::versions::Capability;
@@ -34,7 +36,7 @@ impl State {
     }
 
     /// As [`State::apply`], for an entry of any kind: a change of the version in force has one [`Applied`], too. A
-    /// configuration, a part, a grace and a void entry have none. [`State::complete_chain`] must see each entry first.
+    /// configuration, a table, a part, a grace and a void entry have none. [`State::complete_chain`] must see each entry first.
     ///
     /// # Panics
     /// As [`State::apply`].
@@ -59,7 +61,18 @@ impl State {
             EntryContent::Authored { unix_ms, commands, authors } => {
                 self.apply_at(slot, stamp, *unix_ms, commands, authors, applied);
             }
-            EntryContent::Version(version) => applied.push(self.apply_version(slot, stamp, *version)),
+            EntryContent::Version(version, first_config) => {
+                applied.push(self.apply_version(slot, stamp, *version));
+                if let Some(config) = first_config
+                    && self.cluster_config.is_none()
+                {
+                    self.store_cluster_config(slot, config);
+                }
+            }
+            EntryContent::ClusterConfig(config) => {
+                self.begin_entry(slot, stamp, 0);
+                self.store_cluster_config(slot, config);
+            }
             EntryContent::Config(next) => {
                 self.begin_entry(slot, stamp, 0);
                 let takes_effect = self.configurations.apply(slot, next);
@@ -72,6 +85,12 @@ impl State {
                 self.digest.word(self.store.content());
             }
         }
+    }
+
+    fn store_cluster_config(&mut self, slot: Slot, config: &ClusterConfig) {
+        let stored = StoredConfig::after(self.cluster_config.as_deref(), slot, config.clone());
+        self.digest.word(of_encoded(&stored));
+        self.set_cluster_config(stored.into());
     }
 
     /// Applies an entry that has no effect. Later programs may have expected its changes, so the minimum base rises and

@@ -128,7 +128,7 @@ mod tests {
     /// The state after these entries. Slots 1 and 2 have the version and the barrier of round 2.
     fn after(entries: &[&Entry]) -> State {
         let mut state = State::new();
-        state.apply_entry(Slot(1), LogTime(1), &EntryContent::<Bytes>::Version(4), &mut Vec::new());
+        state.apply_entry(Slot(1), LogTime(1), &EntryContent::<Bytes>::Version(4, None), &mut Vec::new());
         for &entry in [&barrier(2)].iter().chain(entries) {
             let entry = state.complete_chain(entry).unwrap().unwrap_or(entry.clone());
             let (stamp, content) = body::decode::<Bytes>(&entry).unwrap();

@@ -34,10 +34,12 @@ use crate::kv::store::{Store, Work};
 use bytes::Bytes;
 use chain::Chain;
 use snapshot::cursor::SnapshotCursor;
+use std::sync::Arc;
 use synod_paxos::Configurations;
 use synod_paxos::ids::{LogTime, Slot};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
+use synod_proto::cluster_config::StoredConfig;
 use synod_proto::kv::command::{Answer, Done, Grace};
 use synod_proto::versions::Capability;
 
@@ -60,6 +62,10 @@ pub struct State {
     log_time: LogTime,
     timeline: Timeline,
     configurations: Configurations,
+    /// `None` before version 9.
+    cluster_config: Option<Arc<StoredConfig>>,
+    /// The size of its item in a snapshot.
+    cluster_config_bytes: u64,
     digest: Digest,
     rules: Rules,
     /// Number of keys that expired since this process started.
@@ -101,6 +107,8 @@ impl State {
             log_time: LogTime(0),
             timeline: Timeline::default(),
             configurations: Configurations::default(),
+            cluster_config: None,
+            cluster_config_bytes: 0,
             digest: Digest::default(),
             rules,
             expired_keys: 0,
@@ -127,6 +135,23 @@ impl State {
     /// The current and the pending configuration.
     pub fn configurations(&self) -> &Configurations {
         &self.configurations
+    }
+
+    /// The cluster's users and settings. `None`: the flags and the users file of each node apply.
+    #[inline]
+    pub fn cluster_config(&self) -> Option<&Arc<StoredConfig>> {
+        self.cluster_config.as_ref()
+    }
+
+    fn set_cluster_config(&mut self, stored: Arc<StoredConfig>) {
+        // The item begins with its kind and two slots.
+        self.cluster_config_bytes = 1 + 2 * 8 + stored.config.encode().len() as u64;
+        self.cluster_config = Some(stored);
+    }
+
+    #[inline]
+    pub(super) fn cluster_config_bytes(&self) -> u64 {
+        self.cluster_config_bytes
     }
 
     /// Ballot and dates of the applied entries.

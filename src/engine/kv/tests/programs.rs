@@ -162,7 +162,7 @@ fn entry(state: &mut State, round: u64, time: u64, commands: Vec<Command>) -> Ve
 /// The digest after a write by one client.
 fn digest_after(version: u16, op: Op) -> u64 {
     let mut state = State::new();
-    state.apply_entry(Slot(1), LogTime(1), &EntryContent::<Bytes>::Version(version), &mut Vec::new());
+    state.apply_entry(Slot(1), LogTime(1), &EntryContent::<Bytes>::Version(version, None), &mut Vec::new());
     let writer = Writer::Client { id: 1, valid_until: LogTime(1_000) };
     assert_eq!(entry(&mut state, 1, 2, vec![]), []);
     assert_eq!(entry(&mut state, 1, 3, vec![Command { writer, number: 1, low: 1, op }]), [true]);

@@ -1,10 +1,11 @@
-//! Requests that end without being served: at their deadline, after a change of leader, or when the process ends.
+//! Requests that end without being served: at their deadline, after a change of leader or of the users, or when the process ends.
 
 use super::Clients;
 use super::relays::Relay;
 use super::reply::{Requester, reply};
 use crate::limits::SWEEP;
 use crate::machine::agreement::Agreement;
+use crate::machine::cluster_config;
 use crate::machine::io::Directive;
 use crate::machine::refusals::not_done;
 use synod_paxos::time::{Time, earliest};
@@ -108,6 +109,24 @@ impl Clients {
             reply(requester, not_done(code), agreement, directives);
         }
         self.reads.refuse_all(code, agreement, directives);
+    }
+
+    /// `admit-by-current-users`: the users have changed in `users_slot`, so all requests that wait here are refused. A
+    /// proposed write precedes that slot, and a forwarded request names its users to the leader.
+    pub(in crate::machine) fn on_new_users(
+        &mut self,
+        users_slot: Slot,
+        agreement: &Agreement<'_>,
+        directives: &mut Vec<Directive>,
+    ) {
+        self.relays.users_slot = users_slot;
+
+        let mut waiting = self.writes.take_queued();
+        waiting.extend(self.runner.slow.take_all());
+        waiting.extend(self.reads.take_all());
+        for requester in waiting {
+            reply(requester, cluster_config::outdated(), agreement, directives);
+        }
     }
 
     /// The process ends.

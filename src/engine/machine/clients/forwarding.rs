@@ -14,7 +14,7 @@ use crate::machine::io::Directive;
 use crate::machine::refusals::{not_done, refuse_for};
 use synod_paxos::message::{Confirmation, HeartbeatId};
 use synod_paxos::time::Time;
-use synod_paxos::{NodeId, Outbox};
+use synod_paxos::{NodeId, Outbox, Slot};
 use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 use synod_proto::wire::{Code, Outcome, RefusalCause, Reply, Request, RequestOp, Served};
 
@@ -69,7 +69,9 @@ impl Clients {
         let service_now = self.runner.service_time(now);
         self.forward_window.check(service_now, bytes, &self.relays)?;
         let (relay, request) = self.relays.add(id, to, service_now, deadline, request, &author);
-        directives.push(Directive::Forward { id, to, relay, request, heartbeat: Some(agreement.heartbeat), author });
+        let heartbeat = Some(agreement.heartbeat);
+        let users_slot = self.relays.users_slot;
+        directives.push(Directive::Forward { id, to, relay, request, heartbeat, author, users_slot });
         Ok(())
     }
 
@@ -93,7 +95,7 @@ impl Clients {
             }
 
             let next = self.relays.next_part(self.runner.service_time(now), from, relay, offset);
-            if let Some((id, request, author)) = next {
+            if let Some((id, request, author, users_slot)) = next {
                 directives.push(Directive::Forward {
                     id,
                     to: from,
@@ -101,6 +103,7 @@ impl Clients {
                     request,
                     heartbeat: Some(heartbeat),
                     author,
+                    users_slot,
                 });
             }
         } else if let Outcome::Done(Served::ReplyPart { offset, part }) = &reply.outcome
@@ -116,6 +119,7 @@ impl Clients {
                     request,
                     heartbeat: None,
                     author: Author::NOBODY,
+                    users_slot: Slot::ZERO,
                 });
             }
         } else {

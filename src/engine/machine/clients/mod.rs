@@ -135,11 +135,6 @@ impl Clients {
         self.runner.slow.is_full_taken = self.writes.queue().first_attempt().is_some_and(Attempt::is_full);
     }
 
-    /// Sets the size limit of a unit, `--redis-bytes`.
-    pub(super) fn set_unit_bytes(&mut self, bytes: usize) {
-        self.runner.limits.bytes = bytes;
-    }
-
     /// Adapts to a new size of entries: a write waits in the slow queue if it exceeds both an entry and a batch.
     pub(super) fn fit_entries(&mut self, entry_bytes: usize, batch_bytes: usize) {
         self.chain_bytes = entry_bytes.max(batch_bytes);
@@ -205,7 +200,7 @@ impl Clients {
         }
     }
 
-    /// Makes `requester` wait for the proposed change of version or members.
+    /// Makes `requester` wait for the proposed change of version, members or the table.
     pub(super) fn await_change(
         &mut self,
         now: Time,
@@ -262,7 +257,11 @@ impl Clients {
                 let what = Lookup::Query(Box::new(query));
                 self.reads.push_stale(read(requester, what, deadline), at_least);
             }
-            RequestOp::Get { .. } | RequestOp::Query(_) | RequestOp::Elements { .. } | RequestOp::ReadProgram(_) => {
+            RequestOp::Get { .. }
+            | RequestOp::Query(_)
+            | RequestOp::Elements { .. }
+            | RequestOp::ReadProgram(_)
+            | RequestOp::ClusterConfig(_) => {
                 self.push_read(requester, request, deadline);
             }
             _ if request.op.read_only_txn().is_some() => {

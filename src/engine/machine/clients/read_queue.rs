@@ -16,6 +16,7 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use synod_paxos::time::Time;
 use synod_paxos::{LogTime, Slot};
+use synod_proto::cluster_config::ConfigRequest;
 use synod_proto::wire::{Request, RequestOp};
 
 #[derive(Debug)]
@@ -37,6 +38,8 @@ pub(super) enum Lookup {
     /// A request with a transaction that only reads. The whole request is kept, with its client id and number, because
     /// it may have to be forwarded as a write.
     Txn(Box<Request>),
+    /// The cluster's users and settings.
+    ClusterConfig(Box<ConfigRequest>),
 }
 
 impl Lookup {
@@ -62,6 +65,7 @@ impl TryFrom<Request> for Lookup {
             RequestOp::Query(query) => Ok(Lookup::Query(query.into())),
             RequestOp::Elements { key, version, rank } => Ok(Lookup::Elements((key, version, rank).into())),
             RequestOp::ReadProgram(program) => Ok(Lookup::Program(program.into())),
+            RequestOp::ClusterConfig(asked) if asked.replacement.is_none() => Ok(Lookup::ClusterConfig(asked)),
             _ if request.op.read_only_txn().is_some() => Ok(Lookup::Txn(request.into())),
             _ => Err(request),
         }
@@ -79,6 +83,7 @@ impl From<Lookup> for Request {
             }
             Lookup::Program(program) => RequestOp::ReadProgram(*program),
             Lookup::Txn(request) => return *request,
+            Lookup::ClusterConfig(asked) => RequestOp::ClusterConfig(asked),
         })
     }
 }
@@ -215,7 +220,9 @@ impl ReadQueue {
         let ready = confirmed.chain(indexed.map(|waiting| &waiting.read));
         ready.map_while(|read| match &read.what {
             Lookup::Key(key) => Some(&**key),
-            Lookup::Query(_) | Lookup::Elements(_) | Lookup::Program(_) | Lookup::Txn(_) => None,
+            Lookup::Query(_) | Lookup::Elements(_) | Lookup::Program(_) | Lookup::Txn(_) | Lookup::ClusterConfig(_) => {
+                None
+            }
         })
     }
 

@@ -20,6 +20,7 @@ use crate::kv::query::{PAGE_BYTES, PAGE_KEYS_MAX};
 use crate::kv::{Access, Answer, Done, Filled, Page, Query, State, Terms};
 use crate::machine::admission::queues::check_reply_to_forwarded_read;
 use crate::machine::agreement::Agreement;
+use crate::machine::cluster_config;
 use crate::machine::io::{Directive, Settings};
 use crate::machine::refusals::{WRONG_TYPE, not_done, refuse};
 use bytes::Bytes;
@@ -254,6 +255,11 @@ impl Reads {
             if self.begin_old(&read, None, agreement, state, directives) {
                 continue;
             }
+            if let Lookup::ClusterConfig(asked) = &read.what {
+                let refusal = cluster_config::check_voter(asked.voter, state).err();
+                reply(read.requester, refusal.unwrap_or_else(|| cluster_config::read(state)), agreement, directives);
+                continue;
+            }
             match self.look_up(&read.what, state, clock, || clocks.1) {
                 Some(Ok(done)) => reply(read.requester, Outcome::Done(Served::Done(done)), agreement, directives),
                 Some(Err(refusal)) => reply(read.requester, refusal, agreement, directives),
@@ -405,6 +411,7 @@ impl Reads {
                 let done = answer.map(|answer| state.done(answer));
                 Some(done.map_err(|_| refuse(Code::WrongType, WRONG_TYPE.into())))
             }
+            Lookup::ClusterConfig(_) => unreachable!("the table is no answer of the store"),
             // Only the empty program comes here.
             Lookup::Program(_) => Some(Ok(state.done(Answer::Program(Bytes::new())))),
         }
@@ -447,7 +454,7 @@ impl Reads {
                 }),
                 Lookup::Query(query) => page_done(state, state.query_page(query, log_time, self.page_bytes))
                     .map(|done| Served::StaleDone { done, age_ms }),
-                Lookup::Elements(_) | Lookup::Program(_) | Lookup::Txn(_) => {
+                Lookup::Elements(_) | Lookup::Program(_) | Lookup::Txn(_) | Lookup::ClusterConfig(_) => {
                     unreachable!("no stale read asks for this")
                 }
             };
@@ -473,6 +480,13 @@ impl Reads {
         for read in self.queue.take_all() {
             reply(read.requester, not_done(code), agreement, directives);
         }
+    }
+
+    /// Takes the requesters of all reads.
+    pub(super) fn take_all(&mut self) -> Vec<Requester> {
+        let mut reads = self.queue.take_all();
+        reads.extend(self.queue.take_expired_stale(Time(u64::MAX)));
+        reads.into_iter().map(|read| read.requester).chain(self.old.take_expired(Time(u64::MAX))).collect()
     }
 
     /// Takes the reads whose deadline has passed, with their outcomes.

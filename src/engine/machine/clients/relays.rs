@@ -10,7 +10,7 @@ use crate::machine::refusals::not_done;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use synod_paxos::time::Time;
-use synod_paxos::{NodeId, Start};
+use synod_paxos::{NodeId, Slot, Start};
 use synod_proto::wire::request::{WriteBody, WritePart};
 use synod_proto::wire::{Code, Outcome, Reply, Request, RequestOp, Served};
 
@@ -43,6 +43,8 @@ struct Upload {
     asked: Option<u32>,
     /// Every part names it, because the leader takes it from whichever part starts the write.
     author: Author,
+    /// The slot of the users that have admitted the write, which may have changed before its last part is sent.
+    users_slot: Slot,
     /// `uncertain-write-is-decided`: the client's own deadline, after which no part is sent.
     deadline: Time,
 }
@@ -51,6 +53,8 @@ struct Upload {
 #[derive(Debug)]
 pub(super) struct Relays {
     pub(super) last: u64,
+    /// The slot of the state's users, which have admitted every request that this node takes or keeps.
+    pub(super) users_slot: Slot,
     bytes: usize,
     /// The bytes of all relays that were sent and answered.
     pub(super) answered_bytes: u64,
@@ -66,6 +70,7 @@ impl Relays {
     pub(super) fn new(start: Start, part_bytes: usize) -> Relays {
         Relays {
             last: start.token >> 1, // halved, so that the counter cannot overflow
+            users_slot: Slot::ZERO,
             bytes: 0,
             answered_bytes: 0,
             in_flight: BTreeMap::new(),
@@ -107,6 +112,7 @@ impl Relays {
                 bytes,
                 asked: None,
                 author: author.clone(),
+                users_slot: self.users_slot,
                 deadline,
             }));
         }
@@ -118,7 +124,7 @@ impl Relays {
         (self.last, Request { deadline_ms: ms_until(deadline, now), ..request })
     }
 
-    /// The part of a write that the leader asks for, with the client's request and user. `None`: there is no such part, it is too
+    /// The part of a write that the leader asks for, with the client's request, its user and the users' slot. `None`: there is no such part, it is too
     /// late, or it was sent. If the last part were sent twice, one copy could be refused while the other runs.
     pub(super) fn next_part(
         &mut self,
@@ -126,10 +132,10 @@ impl Relays {
         from: NodeId,
         number: u64,
         offset: u32,
-    ) -> Option<(RequestId, Request, Author)> {
+    ) -> Option<(RequestId, Request, Author, Slot)> {
         let relay = self.in_flight.get_mut(&number).filter(|relay| relay.to == from)?;
         let is_next = |upload: &&mut Upload| upload.asked < Some(offset) && offset <= upload.body.length;
-        let Upload { request, body, bytes, author, asked, deadline, .. } =
+        let Upload { request, body, bytes, author, users_slot, asked, deadline } =
             relay.upload.as_deref_mut().filter(is_next)?;
 
         *asked = Some(offset);
@@ -142,7 +148,8 @@ impl Relays {
         let bytes = bytes.slice(offset as usize..bytes.len().min(offset as usize + self.part_bytes));
         let op = RequestOp::WritePart(Box::new(WritePart { body: *body, offset, bytes }));
         relay.has_effect = op.has_effect();
-        Some((relay.id, Request { deadline_ms: ms_until(relay.deadline, now), op, ..*request }, author.clone()))
+        let request = Request { deadline_ms: ms_until(relay.deadline, now), op, ..*request };
+        Some((relay.id, request, author.clone(), *users_slot))
     }
 
     /// Takes the relay of a write if the leader asks for an earlier part than before: it has dropped the body. Going back

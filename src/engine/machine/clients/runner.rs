@@ -16,6 +16,7 @@ use bytes::Bytes;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use synod_paxos::LogTime;
 use synod_paxos::time::Time;
+use synod_proto::cluster_config::ClusterSettings;
 use synod_proto::wire::{Code, Outcome};
 
 /// Bytes of a program that are decoded in one step.
@@ -73,11 +74,11 @@ pub(super) enum End {
 
 impl Runner {
     pub(super) fn new(settings: &Settings) -> Runner {
-        let time_limits = TimeLimits::new(settings.unit_steps);
+        let time_limits = TimeLimits::new(settings.founding.redis_steps);
         Runner {
             executor: None,
             empty: None,
-            unit_steps: settings.unit_steps,
+            unit_steps: settings.founding.redis_steps,
             limits: UnitLimits::DEFAULT,
             unix_ms: 0,
             random: fastrand::Rng::with_seed(settings.seed),
@@ -93,6 +94,19 @@ impl Runner {
 
     pub(in crate::machine) fn set_executor(&mut self, executor: Box<dyn Executor>) {
         self.executor = Some(executor);
+    }
+
+    /// Takes the cluster's limits for units, and tells the executor which commands to refuse.
+    pub(in crate::machine) fn apply_settings(&mut self, settings: &ClusterSettings) {
+        self.limits.bytes = settings.redis_bytes;
+        if self.unit_steps != settings.redis_steps {
+            self.unit_steps = settings.redis_steps;
+            self.time_limits = TimeLimits::new(settings.redis_steps);
+            self.slow.set_pause_max(self.time_limits.pause_max());
+        }
+        if let Some(executor) = &mut self.executor {
+            executor.apply_settings(settings);
+        }
     }
 
     pub(super) fn on_turn(&mut self, now: Time, unix_ms: u64) {

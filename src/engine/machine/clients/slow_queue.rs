@@ -201,6 +201,10 @@ impl SlowQueue {
         }
     }
 
+    pub(super) fn set_pause_max(&mut self, pause_max: Duration) {
+        self.full.attempt_max = pause_max;
+    }
+
     pub(super) fn len(&self) -> usize {
         self.second.len() + self.full.len()
     }

@@ -213,6 +213,7 @@ pub(super) fn request_bytes(request: &Request) -> usize {
         RequestOp::Get { key } | RequestOp::GetStale { key, .. } | RequestOp::Elements { key, .. } => key.len(),
         RequestOp::ReadProgram(program) => program.len(),
         RequestOp::Query(query) | RequestOp::QueryStale { query, .. } => query_bytes(query),
+        RequestOp::ClusterConfig(_) => synod_proto::cluster_config::CONFIG_BYTES_MAX,
         RequestOp::Members(_) => synod_proto::wire::members::VIEW_BYTES_MAX,
         RequestOp::Status
         | RequestOp::FinishUpgrade

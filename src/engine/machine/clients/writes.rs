@@ -23,6 +23,7 @@ use crate::machine::admission::availability::not_yet;
 use crate::machine::admission::revokes::WritableKeys;
 use crate::machine::admission::{Admission, delays, places, refused};
 use crate::machine::agreement::Agreement;
+use crate::machine::cluster_config;
 use crate::machine::eviction::{Backlog, Evictor};
 use crate::machine::io::{Directive, Settings};
 use crate::machine::log_time::Stamps;
@@ -300,7 +301,13 @@ impl Writes {
         self.proposed.values().any(|batch| batch.entry.kind == kind)
     }
 
-    /// A change of version or members was proposed in `slot`.
+    /// Whether a change of version, or of users and settings, is proposed and not applied.
+    #[inline]
+    pub(in crate::machine) fn awaits_version_or_table(&self) -> bool {
+        self.proposed.values().any(|batch| matches!(batch.entry.kind, EntryKind::Version | EntryKind::ClusterConfig))
+    }
+
+    /// A change of version, members or the table was proposed in `slot`.
     pub(in crate::machine) fn on_change_proposed(&mut self, slot: Slot, entry: Entry) {
         self.proposed.insert(slot, ProposedBatch::new(entry, Vec::new(), WriteCost::default()));
     }
@@ -350,6 +357,9 @@ impl Writes {
         }
         if let (EntryKind::Version, Some(Applied::Done(done))) = (chosen.kind, applied.first()) {
             return batch.answer_all(&Outcome::Done(Served::Done(done.clone())), agreement, directives);
+        }
+        if chosen.kind == EntryKind::ClusterConfig {
+            return batch.answer_all(&cluster_config::read(state), agreement, directives);
         }
 
         assert_eq!(batch.waiters.len(), applied.len(), "done-after-apply: one outcome for each command of a batch");
@@ -412,6 +422,11 @@ impl Writes {
         for (_, batch) in std::mem::take(&mut self.proposed) {
             batch.give_up(agreement, directives);
         }
+        self.queue.take_all()
+    }
+
+    /// Takes the requesters of all queued writes.
+    pub(super) fn take_queued(&mut self) -> Vec<Requester> {
         self.queue.take_all()
     }
 

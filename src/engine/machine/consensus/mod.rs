@@ -12,6 +12,7 @@
 mod peers;
 mod queries;
 
+use super::founding_values::FoundingValues;
 use super::identity::{Identity, Records};
 use super::io::{Directive, Note, Settings};
 use super::log_time::Timekeeper;
@@ -28,6 +29,7 @@ pub struct Consensus {
     pub(super) replica: Replica,
     pub(super) identity: Identity,
     pub(super) time: Timekeeper,
+    pub(super) founding_values: FoundingValues,
     pub(super) out: Outbox,
     pub(super) node: NodeId,
     /// See [`Settings`].
@@ -52,6 +54,7 @@ impl Consensus {
         Consensus {
             identity: Identity::new(settings),
             time: Timekeeper::new(settings),
+            founding_values: FoundingValues::new(settings),
             replica: Replica::new(settings.replica_config(membership)),
             out: Outbox::default(),
             node: settings.node,

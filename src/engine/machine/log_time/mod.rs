@@ -155,7 +155,7 @@ impl Timekeeper {
             outage: Outage::new(settings.time_slack()),
             slack: settings.time_slack(),
             election_timeout: settings.election_timeout,
-            counts_downtime: settings.count_downtime,
+            counts_downtime: settings.founding.count_downtime,
             reserve_for_votes: settings.disk_reserve / RESERVE_FOR_VOTES,
             has_barriers: true,
         }
@@ -164,6 +164,10 @@ impl Timekeeper {
     /// From now on, a new leader proposes no barrier. For the playground.
     pub(super) fn omit_barriers(&mut self) {
         self.has_barriers = false;
+    }
+
+    pub(super) fn set_counts_downtime(&mut self, counts_downtime: bool) {
+        self.counts_downtime = counts_downtime;
     }
 
     // The clock.

@@ -5,12 +5,12 @@ use crate::machine::clients::{Caller, Requester, reply};
 use crate::machine::io::Directive;
 use crate::machine::leadership::Cause;
 use crate::machine::machine::Machine;
-use crate::machine::{members, requests, upgrade};
+use crate::machine::{cluster_config, members, requests, upgrade};
 use synod_paxos::message::HeartbeatId;
 use synod_paxos::time::Time;
-use synod_paxos::{EntryKind, NodeId};
+use synod_paxos::{EntryKind, NodeId, Slot};
 use synod_proto::kv::Author;
-use synod_proto::wire::{MembersOp, MembersRequest, Outcome, Request, RequestOp, Served};
+use synod_proto::wire::{MembersOp, MembersRequest, Outcome, Reply, Request, RequestOp, Served};
 
 /// A request that a peer has forwarded under its relay number. The fields are those of `Input::Forward`.
 pub(super) struct Forwarded {
@@ -18,6 +18,7 @@ pub(super) struct Forwarded {
     pub(super) relay: u64,
     pub(super) request: Request,
     pub(super) heartbeat: Option<HeartbeatId>,
+    pub(super) users_slot: Slot,
 }
 
 impl Machine {
@@ -29,25 +30,29 @@ impl Machine {
         author: Author,
         directives: &mut Vec<Directive>,
     ) {
-        let Forwarded { from: node, relay, request, heartbeat } = forwarded;
+        let Forwarded { from: node, relay, request, heartbeat, users_slot } = forwarded;
+        // This node's gateway tells the machine who may revoke which lease, so it must have the newest users too.
+        let users_slot = users_slot.min(self.config.gateway_users_slot());
         self.leadership.complaints.on_forward(node, &request.op);
         let requester = Requester::Peer { node, relay };
         let Machine { consensus, state, clients, .. } = self;
 
         consensus.on_frame(node, true, state, directives);
         match requests::take_forwarded(now, node, request, heartbeat, state, consensus, clients) {
-            Ok(request) => self.on_request(now, requester, request, author, directives),
+            Ok(request) => self.on_request(now, requester, request, author, users_slot, directives),
             Err(outcome) => reply(requester, outcome, &consensus.agreement(), directives),
         }
     }
 
-    /// Hands a request, from a client or forwarded by a peer, to the component that serves it.
+    /// Hands a request, from a client or forwarded by a peer, to the component that serves it. The users of
+    /// `users_slot` have admitted it.
     pub(super) fn on_request(
         &mut self,
         now: Time,
         requester: Requester,
         mut request: Request,
         author: Author,
+        users_slot: Slot,
         directives: &mut Vec<Directive>,
     ) {
         let mut agreement = self.consensus.agreement();
@@ -61,6 +66,13 @@ impl Machine {
             }
             RequestOp::ReplyPart { offset } => {
                 return reply(requester, self.clients.reply_part(now, requester, offset), &agreement, directives);
+            }
+            RequestOp::Watch { .. }
+                if let Requester::Client(id) = requester
+                    && self.config.outdates(users_slot) =>
+            {
+                let reply = Reply { outcome: cluster_config::outdated(), leader: agreement.leader_hint() };
+                return directives.push(Directive::WatchReply { id, reply });
             }
             RequestOp::Watch { .. } | RequestOp::Unwatch { .. } => {
                 let is_gapless = self.settings.rules.watch_without_gaps;
@@ -84,7 +96,7 @@ impl Machine {
             _ => {}
         }
 
-        if let Err(refusal) = self.prepare_request(&mut request, &availability) {
+        if let Err(refusal) = self.prepare_request(&mut request, users_slot, &availability) {
             return reply(requester, refusal, &agreement, directives);
         }
 
@@ -94,6 +106,15 @@ impl Machine {
             }
             RequestOp::Members(asked) if members::is_answered_here(asked, &agreement) => {
                 self.on_members(now, requester, asked, self.clients.deadline_of(now, &request), directives);
+            }
+            RequestOp::ClusterConfig(asked)
+                if let Some(replacement) = &asked.replacement
+                    && agreement.role.keeps_clients() =>
+            {
+                let deadline = self.clients.deadline_of(now, &request);
+                if let Err(outcome) = self.replace_config(now, requester, replacement, asked.voter, deadline) {
+                    reply(requester, outcome, &self.consensus.agreement(), directives);
+                }
             }
             op => {
                 let is_stale = op.is_stale_read();
@@ -108,8 +129,16 @@ impl Machine {
 
     /// Checks that this node serves `request`, and turns a relative time in it into a date.
     #[inline]
-    fn prepare_request(&self, request: &mut Request, availability: &Availability<'_>) -> Result<(), Outcome> {
+    fn prepare_request(
+        &self,
+        request: &mut Request,
+        users_slot: Slot,
+        availability: &Availability<'_>,
+    ) -> Result<(), Outcome> {
         requests::check(request, availability, self.upgrade_view())?;
+        if self.config.outdates(users_slot) {
+            return Err(cluster_config::outdated());
+        }
         requests::resolve_date(request, &self.state, &self.consensus)
     }
 

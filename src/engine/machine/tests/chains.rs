@@ -149,7 +149,7 @@ fn the_next_leader_has_a_large_reply_until_its_client_releases_it() {
 #[test]
 fn a_unit_past_a_limit_has_no_effect_and_its_error_names_the_way_out() {
     let (mut cluster, leader) = started();
-    cluster.machine_mut(leader).change_limits(|settings| settings.unit_bytes = 4 << 20);
+    cluster.machine_mut(leader).change_limits(|settings| settings.founding.redis_bytes = 4 << 20);
     for unit in ["spread k 42", "take k 420000"] {
         let refusal = write(&mut cluster, leader, unit);
         assert!(

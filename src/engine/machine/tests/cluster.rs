@@ -331,8 +331,8 @@ impl Cluster {
                 Directive::SendFreeMemory { to, bytes, usage } => {
                     self.send(from, to, Input::FreeMemory { from, bytes, usage });
                 }
-                Directive::Forward { to, relay, request, heartbeat, author, .. } => {
-                    self.send(from, to, Input::Forward { from, relay, request, heartbeat, author });
+                Directive::Forward { to, relay, request, heartbeat, author, users_slot, .. } => {
+                    self.send(from, to, Input::Forward { from, relay, request, heartbeat, author, users_slot });
                 }
                 Directive::ForwardReply { to, relay, reply } => {
                     assert!(reply.encode_if_long().is_none(), "the reply does not fit a frame");
@@ -344,6 +344,9 @@ impl Cluster {
                 Directive::ReadChosen { to, first, .. } => {
                     let entries = self.entries(from, first);
                     self.inputs.push_back((from, Input::ChosenRead { to, first, entries }));
+                }
+                Directive::ClusterConfig(stored) => {
+                    self.inputs.push_back((from, Input::UsersInForce { users_slot: stored.users_slot }));
                 }
                 Directive::Refuse { .. } | Directive::Halt { .. } => panic!("{from}: {directive:?}"),
                 Directive::Reread { .. } | Directive::WatchReply { .. } | Directive::Note(_) | Directive::Finished => {}

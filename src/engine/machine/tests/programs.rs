@@ -306,7 +306,7 @@ fn a_panic_fails_its_program_and_the_leader_stays() {
 #[test]
 fn a_large_reply_comes_from_memory_at_any_node_and_a_repeat_learns_that_it_ran() {
     let (mut cluster, leader) = started();
-    cluster.machine_mut(leader).change_limits(|settings| settings.unit_bytes = 2 << 20);
+    cluster.machine_mut(leader).change_limits(|settings| settings.founding.redis_bytes = 2 << 20);
     for at in [leader, others(leader)[0]] {
         let request = cluster.write(at, program("mark k 450000"));
         cluster.run(SOON);
@@ -326,7 +326,7 @@ fn a_large_reply_comes_from_memory_at_any_node_and_a_repeat_learns_that_it_ran()
 #[test]
 fn a_unit_that_removes_data_takes_effect_only_with_its_reply_in_the_log() {
     let (mut cluster, leader) = started();
-    cluster.machine_mut(leader).change_limits(|settings| settings.unit_bytes = 2 << 20);
+    cluster.machine_mut(leader).change_limits(|settings| settings.founding.redis_bytes = 2 << 20);
     assert_eq!(write(&mut cluster, leader, "append k a"), ";");
     let refusal = write(&mut cluster, leader, "take k 210000");
     assert!(refusal.contains("limit of 2097152 bytes (--redis-bytes)"), "{refusal}");
@@ -444,7 +444,11 @@ fn a_forwarded_read_only_program_whose_reply_fits_no_frame_is_refused() {
     for (relay, text) in [(1, "repeat k 300000"), (2, "repeat k 450000")] {
         let request = Request::without_session(RequestOp::ReadProgram(text.into()));
         let heartbeat = None;
-        cluster.send(from, leader, Input::Forward { from, relay, request, heartbeat, author: Author::NOBODY });
+        cluster.send(
+            from,
+            leader,
+            Input::Forward { from, relay, request, heartbeat, author: Author::NOBODY, users_slot: Default::default() },
+        );
         cluster.run(SOON);
     }
     assert_eq!(*replies.borrow(), [false, true]);

@@ -40,7 +40,7 @@ pub(in crate::storage) fn state(keys: u64, value_bytes: usize) -> State {
 pub(in crate::storage) fn state_of_version_2(keys: u64, value_bytes: usize) -> State {
     let mut state = state(keys, value_bytes);
     let mut applied = Vec::new();
-    let version = EntryContent::<Bytes>::Version(2);
+    let version = EntryContent::<Bytes>::Version(2, None);
     state.apply_entry(state.applied().next(), LogTime(6), &version, &mut applied);
     let key = || Bytes::from_static(b"lease");
     let txn = Txn {
@@ -68,7 +68,7 @@ pub(in crate::storage) fn state_of_version_2(keys: u64, value_bytes: usize) -> S
 /// The same state after a change to version 3, and after a stamped no-op of that version.
 pub(in crate::storage) fn state_of_version_3(keys: u64, value_bytes: usize) -> State {
     let mut state = state_of_version_2(keys, value_bytes);
-    let version = EntryContent::<Bytes>::Version(3);
+    let version = EntryContent::<Bytes>::Version(3, None);
     state.apply_entry(state.applied().next(), LogTime(8), &version, &mut Vec::new());
     let stamp =
         Stamp { time: LogTime(9), ballot: Ballot { round: 4, node: NodeId(2) }, latest_unix_ms: 1_700_000_000_009 };
@@ -81,7 +81,7 @@ pub(in crate::storage) fn state_of_version_3(keys: u64, value_bytes: usize) -> S
 pub(in crate::storage) fn state_of_version_4(keys: u64, value_bytes: usize) -> State {
     let mut state = state_of_version_3(keys, value_bytes);
     let stamp = Stamp { time: LogTime(10), ballot: state.timeline().ballot, latest_unix_ms: 0 };
-    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(4), &mut Vec::new());
+    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(4, None), &mut Vec::new());
     state
 }
 
@@ -89,7 +89,7 @@ pub(in crate::storage) fn state_of_version_4(keys: u64, value_bytes: usize) -> S
 pub(in crate::storage) fn state_of_version_5(keys: u64, value_bytes: usize) -> State {
     let mut state = state_of_version_4(keys, value_bytes);
     let stamp = Stamp { time: LogTime(11), ballot: state.timeline().ballot, latest_unix_ms: 0 };
-    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(5), &mut Vec::new());
+    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(5, None), &mut Vec::new());
     let writer = Writer::Client { id: 10, valid_until: LogTime(5_000) };
     let commands = vec![Command::<Bytes> { writer, number: 1, low: 1, op: put("marked", "v") }];
     let content =
@@ -102,7 +102,7 @@ pub(in crate::storage) fn state_of_version_5(keys: u64, value_bytes: usize) -> S
 pub(in crate::storage) fn state_of_version_6(keys: u64, value_bytes: usize) -> State {
     let mut state = state_of_version_5(keys, value_bytes);
     let stamp = Stamp { time: LogTime(12), ballot: state.timeline().ballot, latest_unix_ms: 0 };
-    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(6), &mut Vec::new());
+    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(6, None), &mut Vec::new());
     let key = b"hash";
     let mut encoded = EffectWriter::default();
     for effect in [
@@ -132,7 +132,7 @@ pub(in crate::storage) fn state_of_version_6(keys: u64, value_bytes: usize) -> S
 pub(in crate::storage) fn state_of_version_7(keys: u64, value_bytes: usize) -> State {
     let mut state = state_of_version_6(keys, value_bytes);
     let stamp = Stamp { time: LogTime(13), ballot: state.timeline().ballot, latest_unix_ms: 0 };
-    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(7), &mut Vec::new());
+    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(7, None), &mut Vec::new());
     let edit = Action::set_range("bitmap", (16 << 10) - 1, "x");
     let writer = Writer::Client { id: 12, valid_until: LogTime(5_000) };
     let commands = vec![Command { writer, number: 1, low: 1, op: Op::Txn(Box::new(Txn::of(edit))) }];
@@ -145,7 +145,7 @@ pub(in crate::storage) fn state_of_version_7(keys: u64, value_bytes: usize) -> S
 pub(in crate::storage) fn state_of_version_8(keys: u64, value_bytes: usize) -> State {
     let mut state = state_of_version_7(keys, value_bytes);
     let stamp = Stamp { time: LogTime(14), ballot: state.timeline().ballot, latest_unix_ms: 0 };
-    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(8), &mut Vec::new());
+    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(8, None), &mut Vec::new());
 
     for number in 1..=2 {
         let mut encoded = EffectWriter::default();
@@ -171,7 +171,7 @@ pub(in crate::storage) fn state_of_version_8(keys: u64, value_bytes: usize) -> S
 pub(in crate::storage) fn state_of_version_9(keys: u64, value_bytes: usize) -> State {
     let mut state = state_of_version_8(keys, value_bytes);
     let stamp = Stamp { time: state.log_time(), ballot: state.timeline().ballot, latest_unix_ms: 0 };
-    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(9), &mut Vec::new());
+    state.apply_entry(state.applied().next(), stamp, &EntryContent::<Bytes>::Version(9, None), &mut Vec::new());
     state
 }
 

@@ -328,7 +328,7 @@ fn a_fast_writer_is_not_refused_while_files_are_reused() {
 #[test]
 fn a_cache_stays_within_its_disk() {
     let mut node = Node::on_disk_of(49);
-    node.turn.machine.change_limits(|settings| settings.evict = vec!["key".parse().unwrap()]);
+    node.turn.machine.change_limits(|settings| settings.founding.evict = vec!["key".parse().unwrap()]);
     assert!((0..400).all(|_| node.put_new()));
     assert!(node.put("job".into()));
     // A third of what two segments and the reserve leave.

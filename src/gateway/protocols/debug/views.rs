@@ -16,6 +16,7 @@ use synod_engine::machine::{SlotView, Status, idle_sessions};
 use synod_engine::storage;
 use synod_paxos::Slot;
 use synod_paxos::time::Time;
+use synod_proto::cluster_config::ClusterSettings;
 use synod_proto::kv::Command;
 use synod_proto::units::format_duration;
 use synod_proto::wire::hello::{PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN};
@@ -220,12 +221,6 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         sentinel_listen,
         redis_advertise,
         redis_timeout,
-        redis_bytes,
-        redis_steps,
-        redis_scripts,
-        redis_flush,
-        redis_redeliver,
-        redis_keyspace_events,
         redis_plaintext,
         redis_password: _, // a secret
         http_hosts,
@@ -238,7 +233,6 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         election_timeout,
         read_lease,
         clock_rate_bound_ppm,
-        count_downtime,
         request_timeout,
         max_connections,
         segment_bytes,
@@ -250,7 +244,8 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         buffer_bytes,
         cache_bytes,
         history_bytes: _, // the machine has the limit in force
-        evict,
+        founding: _,      // the settings in force are shown instead
+        is_users_file_initial: _,
         ignore_sighup,
         started_file,
         allow_faults,
@@ -259,6 +254,17 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         unpaced_bytes: _,    // follows from the memory
         fast_sync: _,        // only for tests
     } = &context.shared.config;
+    let ClusterSettings {
+        evict,
+        limits: _, // the status has them, with their usage
+        count_downtime,
+        redis_redeliver,
+        redis_flush,
+        redis_scripts,
+        redis_steps,
+        redis_bytes,
+        redis_keyspace_events,
+    } = context.shared.settings();
 
     let members = Vec::from_iter(members.iter().map(|member| format!("{}={}", member.node.0, member.address)));
     let debug = match debug {
@@ -295,7 +301,7 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         "redis_scripts": redis_scripts,
         "redis_flush": redis_flush,
         "redis_keyspace_events": redis_keyspace_events,
-        "redis_redeliver": Vec::from_iter(redis_redeliver.iter().map(ToString::to_string)),
+        "redis_redeliver": redis_redeliver,
         "redis_plaintext": redis_plaintext,
         "redis_advertise": redis_listen.as_ref().map(|_| &redis_advertise.store),
         "sentinel_listen": sentinel_listen,

@@ -301,6 +301,7 @@ fn keys_of(op: &RequestOp) -> Option<(&[u8], usize)> {
         },
         RequestOp::Status
         | RequestOp::FinishUpgrade
+        | RequestOp::ClusterConfig(_)
         | RequestOp::Members(_)
         | RequestOp::Nodes
         | RequestOp::Init(_)

@@ -68,7 +68,7 @@ impl SlotRecord {
 
     pub(super) fn report(&self, node: NodeId) -> SlotTimes {
         let entry = match self.kind {
-            Some(EntryKind::Batch | EntryKind::Part | EntryKind::Grace) => "data",
+            Some(EntryKind::Batch | EntryKind::Part | EntryKind::Grace | EntryKind::ClusterConfig) => "data",
             Some(EntryKind::Noop) => "noop",
             Some(EntryKind::Config) => "config",
             Some(EntryKind::Version) => "version",

@@ -40,7 +40,10 @@ fn only_a_node_sends_a_program_and_only_an_entry_holds_effects() {
         assert_eq!(read(&frame::encode_to_bytes(&Frame::Request(request.clone()), 1)), None);
         let principal = Vec::new();
         let heartbeat = None;
-        assert_eq!(survives(&Frame::Forward { principal, request, heartbeat }), is_of_nodes);
+        assert_eq!(
+            survives(&Frame::Forward { principal, request, heartbeat, users_slot: Default::default() }),
+            is_of_nodes
+        );
     }
     let mut batch = Batch::new(LogTime(1), Some(1), 0);
     let pushed = [program, effects].map(|op| batch.try_push(&Command { writer, number: 1, low: 1, op }).is_ok());

@@ -156,10 +156,8 @@ fn position_answer() -> impl Strategy<Value = Message> {
 
 fn forward() -> impl Strategy<Value = Frame> {
     let heartbeat = option::of((ballot(), count()).prop_map(|(ballot, round)| HeartbeatId { ballot, round }));
-    (vec(any::<u8>(), 0..8), request(), heartbeat).prop_map(|(principal, request, heartbeat)| Frame::Forward {
-        principal,
-        request,
-        heartbeat,
+    (vec(any::<u8>(), 0..8), request(), heartbeat, 0..3u64).prop_map(|(principal, request, heartbeat, slot)| {
+        Frame::Forward { principal, request, users_slot: Slot(if heartbeat.is_some() { slot } else { 0 }), heartbeat }
     })
 }
 
@@ -346,9 +344,9 @@ fn transfer() -> impl Strategy<Value = Transfer> {
 fn progress() -> impl Strategy<Value = Progress> {
     let numbers = (count(), any::<u64>(), count(), any::<u64>(), any::<u32>());
     let connected = btree_set(1..=u16::MAX, 0..7);
-    let tagged = (any::<bool>(), btree_set(1..=u16::MAX, 0..2), any::<bool>());
+    let tagged = (any::<bool>(), btree_set(1..=u16::MAX, 0..2), any::<bool>(), option::of(any::<(u64, u64)>()));
     let parts = (numbers, any::<[bool; 4]>(), connected, option::of(log_mark()), announcement(), tagged);
-    parts.prop_map(|(numbers, health, connected, log_mark, config, (is_lowered, late, announces_trial))| {
+    parts.prop_map(|(numbers, health, connected, log_mark, config, (is_lowered, late, announces_trial, hashes))| {
         let (applied, free_bytes, clock_ms, quota_bytes, sync_median_us) = numbers;
         let [is_recovering, is_diverged, is_stopping, is_stalled] = health;
         Progress {
@@ -362,6 +360,7 @@ fn progress() -> impl Strategy<Value = Progress> {
             quota: crate::wire::QuotaLimit { bytes: quota_bytes, is_lowered },
             late: late.into_iter().map(NodeId).collect(),
             announces_trial,
+            founding: hashes.map(|(settings, users)| crate::cluster_config::FoundingHashes { settings, users }),
             sync_median_us,
             connected: connected.into_iter().map(NodeId).collect(),
             log_mark,

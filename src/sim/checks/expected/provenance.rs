@@ -41,7 +41,7 @@ struct Sender {
 impl Provenances {
     pub(super) fn begin<B>(&mut self, content: &EntryContent<B>) {
         self.entry_version = self.version;
-        if let EntryContent::Version(version) = content {
+        if let EntryContent::Version(version, _) = content {
             self.version = self.version.max(*version);
         }
 

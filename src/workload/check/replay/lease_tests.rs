@@ -237,7 +237,7 @@ impl Clients {
         // Every second store rolls transactions back.
         let version = if seed % 2 == 1 { WHOLE } else { 3 };
         clients.recorder.note_protocol(version);
-        clients.apply(&EntryContent::Version(version));
+        clients.apply(&EntryContent::Version(version, None));
         for _ in 0..25 {
             clients.write();
             clients.read();

@@ -49,7 +49,7 @@ struct Clients {
 fn empty_store(seed: u64) -> State {
     let mut state = State::new();
     if seed % 2 == 1 {
-        let upgrade = EntryContent::<Bytes>::Version(Capability::WholeTransactions.version());
+        let upgrade = EntryContent::<Bytes>::Version(Capability::WholeTransactions.version(), None);
         state.apply_entry(Slot(1), LogTime(1), &upgrade, &mut Vec::new());
     }
     state

@@ -12,7 +12,9 @@ use crate::kv::data::item::{Flush, ItemRef, Mismatch, Summary};
 use crate::kv::digest;
 use crate::kv::store::Store;
 use std::ops::Range;
+use std::sync::Arc;
 use synod_paxos::Configurations;
+use synod_proto::cluster_config::StoredConfig;
 use synod_proto::kv::UserNumber;
 
 /// A snapshot that is being read.
@@ -21,6 +23,8 @@ pub(in crate::kv) struct SnapshotCursor {
     summary: Summary,
     /// The first items of the snapshot; empty once they were read.
     configurations: Configurations,
+    /// `None` once it was read, or if there is none.
+    cluster_config: Option<Arc<StoredConfig>>,
     /// The time of the last change; 0 once it was read, or if there is none.
     last_change_ms: u64,
     /// The last flush of each database; empty once they were read.
@@ -38,12 +42,14 @@ impl SnapshotCursor {
     pub(in crate::kv) fn new(
         summary: Summary,
         configurations: Configurations,
+        cluster_config: Option<Arc<StoredConfig>>,
         store: &Store,
         users: usize,
     ) -> SnapshotCursor {
         SnapshotCursor {
             summary,
             configurations,
+            cluster_config,
             last_change_ms: store.calendar.last_change_ms(),
             flushes: store.flushes.records().collect(),
             users: 1..users as u16 + 1,
@@ -53,13 +59,17 @@ impl SnapshotCursor {
         }
     }
 
-    /// Passes the configurations, the time of the last change and the flushes to `give`, once. Returns whether it took
+    /// Passes the configurations, the table, the time of the last change and the flushes to `give`, once. Returns whether it took
     /// any bytes.
     pub(super) fn advance_head(&mut self, give: &mut dyn FnMut(ItemRef<'_>) -> usize) -> bool {
         let mut given = 0;
         for configuration in std::mem::take(&mut self.configurations).iter() {
-            self.sum = self.sum.wrapping_add(digest::of_configuration(configuration));
+            self.sum = self.sum.wrapping_add(digest::of_encoded(&**configuration));
             given += give(ItemRef::Configuration(configuration));
+        }
+        if let Some(stored) = self.cluster_config.take() {
+            self.sum = self.sum.wrapping_add(digest::of_encoded(&*stored));
+            given += give(ItemRef::ClusterConfig(&stored));
         }
         if let unix_ms @ 1.. = std::mem::take(&mut self.last_change_ms) {
             self.sum = self.sum.wrapping_add(content::of_last_change(unix_ms));

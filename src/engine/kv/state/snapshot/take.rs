@@ -33,8 +33,10 @@ impl State {
         };
 
         let parts = [self.store.content(), self.sessions.content(), self.clients.content(), self.users.content()];
-        let configurations = self.configurations.iter().map(|part| digest::of_configuration(part));
-        summary.content = content_of(configurations.chain(parts).fold(0, u64::wrapping_add), &summary);
+        let configurations = self.configurations.iter().map(|part| digest::of_encoded(&**part));
+        let cluster_config = self.cluster_config.as_deref().map(digest::of_encoded);
+        summary.content =
+            content_of(configurations.chain(cluster_config).chain(parts).fold(0, u64::wrapping_add), &summary);
         summary
     }
 
@@ -46,7 +48,10 @@ impl State {
         self.sessions.begin_capture(self.applied);
         self.clients.begin_capture(self.applied);
         self.store.begin_capture();
-        self.snapshot = Some(SnapshotCursor::new(summary, self.configurations.clone(), &self.store, self.users.len()));
+        let configurations = self.configurations.clone();
+        let cluster_config = self.cluster_config.clone();
+        self.snapshot =
+            Some(SnapshotCursor::new(summary, configurations, cluster_config, &self.store, self.users.len()));
         summary
     }
 
@@ -122,6 +127,8 @@ impl State {
             log_time: summary.log_time,
             timeline: summary.timeline,
             configurations,
+            cluster_config: None,
+            cluster_config_bytes: 0,
             digest: Digest::resume(summary.digest),
             rules,
             expired_keys: 0,
