@@ -20,11 +20,13 @@ use crate::timers::Timers;
 use crate::traffic::Traffic;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use synod_engine::connections::Security;
 use synod_engine::input::TurnInput;
 use synod_engine::machine::ServiceClock;
 use synod_paxos::Health;
 use synod_paxos::time::Time;
+use synod_proto::cluster_config::{ClusterSettings, StoredConfig};
 
 /// Everything in the gateway that belongs to no single connection.
 #[derive(Debug)]
@@ -38,6 +40,8 @@ pub struct Shared {
     pub(crate) users_status: UsersStatus,
     /// Until when the node's state counts as current. It is not kept up to date while `access` is open.
     pub(crate) current_until: Time,
+    /// The cluster's users and settings. `None`: the state has no such table, so the flags apply.
+    pub(crate) cluster_config: Option<Arc<StoredConfig>>,
     /// The memory of all connections.
     pub budget: Budget,
     pub(crate) timers: Timers,
@@ -81,6 +85,7 @@ impl Shared {
             sources,
             users_status: status,
             current_until: Time::ZERO,
+            cluster_config: None,
             budget: Budget::new(config.buffer_bytes),
             timers: Timers::default(),
             stalls: Stalls::new(&config),
@@ -103,6 +108,11 @@ impl Shared {
             ids: 0,
             config,
         }
+    }
+
+    /// The cluster's settings in force.
+    pub fn settings(&self) -> &ClusterSettings {
+        self.cluster_config.as_ref().map_or(&self.config.founding.values, |stored| &stored.config.settings)
     }
 
     /// What an operator must know about the Redis password.
