@@ -36,7 +36,7 @@ pub(crate) fn backup_stored(context: &mut Context<'_>, slot: Slot) {
 }
 
 /// The client's address, and its user if it has one.
-fn who(context: &Context<'_>) -> String {
+pub(crate) fn who(context: &Context<'_>) -> String {
     let address = context.client.address();
     match (context.user(), &context.client.identity) {
         (Some(user), _) => format!("user {} at {address}", user.name),

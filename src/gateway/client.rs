@@ -13,6 +13,7 @@ use crate::traffic::Tally;
 use std::net::SocketAddr;
 use std::time::Duration;
 use synod_engine::connections::Channel;
+use synod_paxos::NodeId;
 use synod_paxos::time::Time;
 use synod_proto::name::Who;
 
@@ -150,6 +151,14 @@ impl Client {
             && let Some(Who::User(user)) = self.channel.name().map(|name| &name.who)
         {
             self.identity = Identity::Certificate(user.clone());
+        }
+    }
+
+    /// The node whose certificate the client has shown.
+    pub(crate) fn node_of_certificate(&self) -> Option<NodeId> {
+        match self.channel.name()?.who {
+            Who::Node(node) => Some(node),
+            Who::User(_) => None,
         }
     }
 

@@ -25,11 +25,16 @@ pub(crate) fn name_voter(request: &mut ConfigRequest, context: &Context<'_>, nod
     request.voter = context.client.node_of_certificate().filter(|id| request.as_voter && voters.contains(*id));
 }
 
-/// The denial of a request that claims to come from a voter, and does not.
-pub(crate) fn deny_as_voter(context: &Context<'_>) -> Denied {
-    match context.client.node_of_certificate() {
-        Some(node) => context.qualify(Denied::new(format!("the certificate is that of {node}, which is no voter"))),
-        None => Denied::new("--as-voter needs the certificate of a voter in --tls-cert and --tls-key".into()),
+/// Checks that a request which claims to come from a voter does so.
+pub(crate) fn authorize_voter(request: &ConfigRequest, context: &Context<'_>) -> Result<(), Denied> {
+    match (request.voter, context.client.node_of_certificate()) {
+        (Some(_), _) => Ok(()),
+        (None, Some(node)) => {
+            Err(context.qualify(Denied::new(format!("the certificate is that of {node}, which is no voter"))))
+        }
+        (None, None) => {
+            Err(Denied::new("--as-voter needs the certificate of a voter in --tls-cert and --tls-key".into()))
+        }
     }
 }
 
@@ -66,10 +71,14 @@ fn check_users(next: &UserTable, request: &ConfigRequest, context: &Context<'_>)
     };
 
     if context.shared.config.tls_protection() != Protection::On {
-        return Err("users need TLS, which this node does not require: restart all nodes with --tls-cert, --tls-key and --tls-ca");
+        return Err(
+            "users need TLS, which this node does not require: restart all nodes with --tls-cert, --tls-key and --tls-ca",
+        );
     }
     if request.voter.is_none() && users.judge(&context.client.identity, Right::Admin).is_err() {
-        return Err("this change would take the admin right or the secret from its own sender: let another admin send it");
+        return Err(
+            "this change would take the admin right or the secret from its own sender: let another admin send it",
+        );
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use crate::access::right::shown;
 use crate::access::{Access, Denied, Identity, Right, User};
 use crate::client::{Client, State};
 use crate::cluster::collector::{NoAnswer, Purpose};
+use crate::config_requests;
 use crate::front::Front;
 use crate::host::{Action, Node};
 use crate::in_flight::RequestEffect;
@@ -224,6 +225,7 @@ impl Context<'_> {
             _ if self.shared.access.is_open() => Ok(()),
             // A client that has logged out must still be able to end its watches.
             RequestOp::Unwatch { .. } if self.client.has_watched => Ok(()),
+            RequestOp::ClusterConfig(request) if request.as_voter => config_requests::authorize_voter(request, self),
             _ => rights::of_request(op, &mut |needed| self.authorize(needed))
                 .or_else(|denied| self.reconsider(op, denied)),
         }
@@ -237,7 +239,11 @@ impl Context<'_> {
             (&self.shared.access, &self.client.identity, op),
             (Access::Unknown, Identity::Certificate(_), RequestOp::Init(_))
         );
-        if is_founder {
+        // A command that runs as a voter must find the members, and see whether they have applied its change.
+        let finds_members = self.client.node_of_certificate().is_some()
+            && (matches!(op, RequestOp::Status | RequestOp::Nodes)
+                || matches!(op, RequestOp::Members(_)) && !op.has_effect());
+        if is_founder || finds_members {
             return Ok(());
         }
         Err(if denied.is_final() { self.advise(op, denied) } else { denied })
@@ -299,7 +305,7 @@ impl Context<'_> {
 
     /// Makes a denial transient unless it holds at every node (`only-current-node-forbids`).
     #[cold]
-    fn qualify(&self, denied: Denied) -> Denied {
+    pub(crate) fn qualify(&self, denied: Denied) -> Denied {
         if self.shared.access.is_denial_final(&self.client.identity, self.shared.is_current(self.now)) {
             denied
         } else {
@@ -477,6 +483,7 @@ impl Context<'_> {
         purpose: Purpose,
         timeout: Duration,
     ) -> bool {
+        let users_slot = self.shared.sources.number();
         let Shared { queries, actions, config, .. } = &mut *self.shared;
         let Some(question) = queries.collector.begin(self.now, self.client.id, nodes.iter().copied(), purpose, timeout)
         else {
@@ -491,7 +498,7 @@ impl Context<'_> {
             }
             match node.host.peers().get(&id).map_or(Err("no such node"), |peer| peer.debug_link()) {
                 Ok(link) => {
-                    let frame = synod_proto::wire::Frame::Debug { line: line.clone() };
+                    let frame = synod_proto::wire::Frame::Debug { line: line.clone(), users_slot };
                     actions.push(Action::Send(link, question, Box::new(frame)));
                 }
                 Err(reason) => queries.collector.answer(question, id, Err(NoAnswer::Unreachable(reason))),

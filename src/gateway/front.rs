@@ -63,8 +63,16 @@ pub trait Front: Any + Debug {
     /// The next connection that must be closed now.
     fn take_killed(&mut self) -> Option<u64>;
 
-    /// The answer to a line that a peer has sent. `None`: it is a command of the debug port.
-    fn answer_peer(&mut self, shared: &Shared, clients: &Table, line: &[u8], now: Time) -> Option<Bytes>;
+    /// The answer to a line that a peer has sent. `None`: it is a command of the debug port. `is_outdated`: older users
+    /// than this node's have admitted it, so it must not act for a user.
+    fn answer_peer(
+        &mut self,
+        shared: &Shared,
+        clients: &Table,
+        line: &[u8],
+        is_outdated: bool,
+        now: Time,
+    ) -> Option<Bytes>;
 
     /// This front's totals for the metrics.
     fn counts(&self) -> &Counts;

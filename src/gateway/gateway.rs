@@ -24,7 +24,6 @@ use crate::shared::Shared;
 use crate::table::{Connection, Table};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use synod_engine::machine::Input;
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
 use synod_proto::cluster_config::StoredConfig;
@@ -66,9 +65,8 @@ impl Gateway {
         new_front: impl FnOnce(&mut Shared) -> F,
     ) -> Gateway {
         let mut shared = Shared::new(config, file, seed, unix_us);
-        if let Some(users) = shared.sources.of_cluster() {
-            shared.inputs.push(Input::WritableKeys(users.writable_keys()).into());
-        }
+        users::announce_file(&mut shared);
+        users::announce_rights(&mut shared);
 
         Gateway {
             table: Table::default(),
@@ -94,7 +92,7 @@ impl Gateway {
     }
 
     /// Puts the cluster's users and settings in force.
-    pub fn on_cluster_config(&mut self, stored: Arc<StoredConfig>, _now: Time) {
+    pub fn on_cluster_config(&mut self, stored: Arc<StoredConfig>, now: Time) {
         if self.shared.cluster_config.is_none() {
             let flags = &self.shared.config.founding;
             for sentence in flags.changed(&stored.config) {
@@ -106,7 +104,7 @@ impl Gateway {
         }
 
         self.front.on_event(Event::Settings(&stored.config.settings));
-        self.shared.inputs.push(Input::UsersInForce { users_slot: stored.users_slot }.into());
+        self.follow_table(&stored, now);
         self.shared.cluster_config = Some(stored);
     }
 

@@ -54,7 +54,7 @@
 //! | `driver`, `table`, `gateway` | one step of a session; all connections; the interface for the host |
 //! | `client`, `in_flight`, `shared`, `host`, `port` | the state of one client and of all; what the host provides |
 //! | `budget`, `reply_size`, [`buffers`], [`timers`], `stalls`, [`limits`] | memory and deadlines |
-//! | [`access`], `rights`, `redactor` | users; the rights that each request needs; what diagnostic output hides from a user |
+//! | [`access`], `rights`, `config_requests`, `redactor` | users; the rights that each request needs; who may change users and settings; what diagnostic output hides from a user |
 //! | [`front`], `local_client` | how `synod-redis-front` adds the Redis ports; retries |
 //! | [`monitor`], `cluster`, [`trace`], [`faults`] | metrics and status; questions to other nodes, and their joined answers; injected faults |
 //! | [`page`], `sizes`, `common_headers` | the web UI; the memory of folders and keys; the date of HTTP responses |
@@ -87,6 +87,7 @@ mod budget;
 mod client;
 mod cluster;
 mod common_headers;
+mod config_requests;
 mod context;
 mod driver;
 mod gateway;

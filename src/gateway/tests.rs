@@ -51,7 +51,7 @@ impl Front for Idle {
         None
     }
 
-    fn answer_peer(&mut self, _: &Shared, _: &Table, _: &[u8], _: Time) -> Option<Bytes> {
+    fn answer_peer(&mut self, _: &Shared, _: &Table, _: &[u8], _: bool, _: Time) -> Option<Bytes> {
         None
     }
 

@@ -254,13 +254,13 @@ mod tests {
         // Each step adds one request of each kind, and then lets time pass.
         for (now_s, start_s, requests) in [(4, 0, 1), (6, 0, 2), (11, 5, 1), (3600, 3595, 0), (3601, 3595, 1)] {
             open.requests += 1;
-            traffic.on_close(&mut client(2, 1), &Lingering, None);
+            traffic.on_close(&mut client(2, 1), &Lingering, &Access::Open);
             let now = Time::from_millis(now_s * 1000);
             while traffic.is_period_over(now) {
                 traffic.next_period([&mut open].into_iter(), now);
             }
             assert_eq!(traffic.window_start(), Time::from_millis(start_s * 1000));
-            for row in [Row::of(&open, &Lingering, None), traffic.closed_rows().next()] {
+            for row in [Row::of(&open, &Lingering, &Access::Open), traffic.closed_rows().next()] {
                 assert_eq!(row.map_or(0, |row| row.tally.requests), requests, "at {now_s} s");
             }
         }
@@ -269,19 +269,19 @@ mod tests {
     #[test]
     fn silent_connection_counts_only_while_open() {
         let mut silent = client(1, 0);
-        let row = Row::of(&silent, &Lingering, None).unwrap();
+        let row = Row::of(&silent, &Lingering, &Access::Open).unwrap();
         assert_eq!((row.open, row.tally), (1, Tally::default()));
         let mut traffic = Traffic::default();
-        traffic.on_close(&mut silent, &Lingering, None);
+        traffic.on_close(&mut silent, &Lingering, &Access::Open);
         silent.state = State::Lingering(FOREVER);
-        assert!(Row::of(&silent, &Lingering, None).is_none() && traffic.closed_rows().next().is_none());
+        assert!(Row::of(&silent, &Lingering, &Access::Open).is_none() && traffic.closed_rows().next().is_none());
     }
 
     #[test]
     fn sources_are_bounded() {
         let mut traffic = Traffic::default();
         for host in 0..3000 {
-            traffic.on_close(&mut client(host, 1), &Lingering, None);
+            traffic.on_close(&mut client(host, 1), &Lingering, &Access::Open);
         }
         assert_eq!(traffic.closed_rows().count(), SOURCES_MAX + 1);
         assert_eq!(traffic.closed_rows().map(|row| row.tally.requests).sum::<u64>(), 3000);

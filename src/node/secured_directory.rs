@@ -85,7 +85,8 @@ pub(crate) fn check_table(disk: &Disk, config: &Config, table: Option<&StoredCon
 
 /// Lets the node start without a users file, because its state has a table. If a crash takes that table from the state,
 /// the node shows no data until it has caught up (`open-only-once-current`).
-pub(crate) fn forget_users_file(disk: &Disk) {
+pub(crate) fn forget_users_file(data_dir: &Path) {
+    let disk = Disk::new(data_dir);
     match disk.remove(USERS_NAME).and_then(|()| disk.sync_directory()) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             log::warn!("cannot remove {}, so the next start still needs --users: {error}", disk.path(USERS_NAME));

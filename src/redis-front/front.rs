@@ -5,7 +5,7 @@ use super::connection::{RedisSession, SentinelSession, describe_clients};
 use super::count_exchange::{Link, Peers};
 use super::notifications::Flags;
 use super::port::RedisFront;
-use super::questions::Question;
+use super::questions::{self, Question};
 use super::sentinel::Sentinel;
 use super::session::Profile;
 use super::shared::Process;
@@ -16,8 +16,8 @@ use synod_engine::program::{Clocks, Executor};
 use synod_gateway::config::Config;
 use synod_gateway::front::{Client, Counts, Event, Front, OWN_SESSION, ProtocolSession, Shared, Table};
 use synod_gateway::{Action, Node, Port, settings};
-use synod_paxos::NodeId;
 use synod_paxos::time::{Time, earliest};
+use synod_paxos::{NodeId, Slot};
 use synod_proto::cluster_config::ClusterSettings;
 use synod_proto::wire::{Frame, SubscriberReport};
 use synod_redis::slow_log::SlowEntry;
@@ -87,7 +87,8 @@ impl RedisFront {
         let Some(claims) = self.shared.waiters.claims.take_list(gateway.config.node) else { return };
         let line = Bytes::from(Question::Claims(claims).line());
         for link in node.host.peers().values().filter_map(|peer| peer.debug_link().ok()) {
-            gateway.actions.push(Action::Send(link, 0, Box::new(Frame::Debug { line: line.clone() })));
+            let frame = Frame::Debug { line: line.clone(), users_slot: Slot::ZERO };
+            gateway.actions.push(Action::Send(link, 0, Box::new(frame)));
         }
     }
 }
@@ -174,8 +175,20 @@ impl Front for RedisFront {
         self.shared.killed.pop()
     }
 
-    fn answer_peer(&mut self, gateway: &Shared, clients: &Table, line: &[u8], now: Time) -> Option<Bytes> {
+    fn answer_peer(
+        &mut self,
+        gateway: &Shared,
+        clients: &Table,
+        line: &[u8],
+        is_outdated: bool,
+        now: Time,
+    ) -> Option<Bytes> {
         let question = Question::parse(line)?;
+        // Nodes exchange claims and scripts for themselves, whatever their clients may do.
+        if is_outdated && !matches!(question, Question::Claims(_) | Question::Script(_)) {
+            return Some(questions::silence(gateway.config.node));
+        }
+
         self.shared.on_time(now);
         Some(self.shared.answer_with(&question, || describe_clients(clients, &gateway.access, now)))
     }

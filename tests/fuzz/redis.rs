@@ -5,7 +5,7 @@ use super::store::Store;
 use bytes::BytesMut;
 use synod::time::Time;
 use synod_engine::kv::testing::UNIX_MS;
-use synod_gateway::access::{Identity, Users};
+use synod_gateway::access::{Access, Identity};
 use synod_redis_front::session::{Ask, CommandProcessor, Facts, Node, ProcessorContext, Shared};
 use synod_redis_front::subscribers::Position;
 
@@ -14,8 +14,8 @@ impl Node for Store {
         UNIX_MS * 1000
     }
 
-    fn users(&self) -> Option<&Users> {
-        None
+    fn access(&self) -> &Access {
+        &Access::Open
     }
 
     fn position(&self) -> Position {

@@ -158,7 +158,8 @@ fn owner_needs_no_other_right() {
     shop("lock job -- true").shows(NOT_DONE, "own=");
 
     let grant = secured.request("shop", "POST /v1/leases").headers(["Content-Type: application/json"]);
-    let response = grant.body(r#"{"ttl_ms": 10000}"#).send(connect(secured.cluster.debug_address(1))).expect("it answers");
+    let response =
+        grant.body(r#"{"ttl_ms": 10000}"#).send(connect(secured.cluster.debug_address(1))).expect("it answers");
     assert!(response.json()["id"].as_str().is_some_and(|id| id.starts_with("shop/")), "{}", response.text());
 }
 

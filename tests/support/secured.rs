@@ -6,8 +6,8 @@ use super::run::{Run, synod};
 use super::{PATIENCE, TLS, TestCluster, start_cluster};
 use std::collections::BTreeMap;
 use std::process::Command;
-use synod::client::{Options, Security};
 use synod::client::blocking::Client;
+use synod::client::{Options, Security};
 use synod_gateway::access::{Reuse, UserTable, UserTableError};
 use synod_lab::cluster::local::{API_ADDRESS, REDIS_ADDRESS};
 

@@ -6,8 +6,8 @@ use crate::client::Client;
 use crate::host::{Action, Node};
 use crate::protocols::{self, Requester};
 use bytes::Bytes;
-use synod_paxos::NodeId;
 use synod_paxos::time::Time;
+use synod_paxos::{NodeId, Slot};
 use synod_proto::wire::Frame;
 
 /// The first id for the sessions that run commands of other nodes. The ids of connections never get this high, and
@@ -15,12 +15,27 @@ use synod_proto::wire::Frame;
 const FIRST_COMMAND: u64 = 1 << 40;
 
 impl Gateway {
-    /// A peer asks this node to run a command, in a DEBUG frame with this request id.
-    pub fn on_peer_command(&mut self, connection: u64, request: u64, line: &[u8], node: &Node<'_>, now: Time) {
-        if let Some(text) = self.front.answer_peer(&self.shared, &self.table, line, now) {
+    /// A peer asks this node to run a command, in a DEBUG frame with this request id. The users of `users_slot` have
+    /// admitted it there, so it is refused if this node has newer ones (`admit-by-current-users`).
+    pub fn on_peer_command(
+        &mut self,
+        connection: u64,
+        request: u64,
+        line: &[u8],
+        users_slot: Slot,
+        node: &Node<'_>,
+        now: Time,
+    ) {
+        let is_outdated = users_slot < self.shared.sources.number();
+        let answer = match self.front.answer_peer(&self.shared, &self.table, line, is_outdated, now) {
+            None if is_outdated => Some("ERR busy the relaying node has yet to apply a change of the users\n".into()),
+            answer => answer,
+        };
+        if let Some(text) = answer {
             let frame = Frame::DebugReply { text };
             return self.shared.actions.push(Action::Send(connection, request, Box::new(frame)));
         }
+
         self.run_command(Requester::Peer { connection, request }, line, node, now);
         self.run_own_commands(node, now);
     }

@@ -9,19 +9,22 @@
 //! * `only-current-node-forbids`: At a node that may be out of date, a denial is a transient error. So a new user or
 //!   secret survives a node that has yet to apply it.
 //!
-//! Not here: which users are in force ([`access`](crate::access)), and who may change them (`cluster_config`).
+//! Not here: which users are in force ([`access`](crate::access)), and who may change them (`config_requests`).
 
 use super::Gateway;
 use crate::access::sources::Decision;
-use crate::access::{Access, LoadedFile};
+use crate::access::{Access, LoadedFile, UserTable};
 use crate::client::Client;
+use crate::front::OWN_SESSION;
 use crate::monitor::drops::DropReason;
 use crate::port::Port;
+use crate::shared::Shared;
 use std::time::Duration;
 use synod_engine::connections::Security;
-use synod_engine::machine::{Input, Machine};
+use synod_engine::machine::{FoundingUsers, Input, Machine};
 use synod_paxos::rules::Rules;
 use synod_paxos::time::Time;
+use synod_proto::cluster_config::StoredConfig;
 
 /// A node is current while its state is at most this old.
 const CURRENT_AGE_MAX: Duration = Duration::from_secs(1);
@@ -32,7 +35,21 @@ impl Gateway {
     /// Takes the node's changed users file.
     pub fn set_users_file(&mut self, file: LoadedFile, now: Time) {
         self.shared.sources.file = Some(file);
+        announce_file(&mut self.shared);
         self.follow_sources(now);
+    }
+
+    /// Takes the users of a table that the machine has applied, and tells the machine that they admit all further requests.
+    pub(super) fn follow_table(&mut self, stored: &StoredConfig, now: Time) {
+        let users_slot = stored.users_slot;
+        if users_slot != self.shared.sources.number() {
+            // The user of a relayed command is known only to its sender, and a retry would run under the new users.
+            self.close_clients(|_, client| client.remote.is_none() && client.id != OWN_SESSION, now);
+        }
+
+        self.shared.sources.set_table(users_slot, &stored.config.users, &stored.config.users_history);
+        self.follow_sources(now);
+        self.shared.inputs.push(Input::UsersInForce { users_slot }.into());
     }
 
     /// What connections must present now. It changes with the users.
@@ -74,7 +91,7 @@ impl Gateway {
     }
 
     /// Puts in force what follows from the file and the table.
-    pub(super) fn follow_sources(&mut self, now: Time) {
+    fn follow_sources(&mut self, now: Time) {
         let Decision { access, status } = self.shared.sources.decide(&self.shared.config);
         if status.problem != self.shared.users_status.problem {
             match &status.problem {
@@ -88,9 +105,7 @@ impl Gateway {
         if self.rules.permit_by_present_file {
             self.close_clients(|gateway, client| gateway.has_lost_access(client, &before), now);
         }
-        if let Some(users) = self.shared.sources.of_cluster() {
-            self.shared.inputs.push(Input::WritableKeys(users.writable_keys()).into());
-        }
+        announce_rights(&mut self.shared);
     }
 
     fn close_clients(&mut self, must_close: impl Fn(&Gateway, &Client) -> bool, now: Time) {
@@ -118,5 +133,21 @@ impl Gateway {
         // their handshake may be unfinished.
         let is_admitted = client.port == Some(Port::Binary) || before.user(&client.identity).is_some();
         is_admitted && self.shared.security().check_client(&client.channel).is_err()
+    }
+}
+
+/// Gives the machine this node's users file, from which it would create the cluster's table.
+pub(super) fn announce_file(shared: &mut Shared) {
+    // The text was parsed when it was loaded, so this cannot fail.
+    if let Some(Ok(first)) = shared.sources.file.as_ref().map(|file| UserTable::founded_by(&file.text)) {
+        let founding = FoundingUsers { users: first.text().to_owned(), history: first.history() };
+        shared.inputs.push(Input::FoundingUsers(Box::new(founding)).into());
+    }
+}
+
+/// Tells the machine what each user may write, for the rights that only a leader can check.
+pub(super) fn announce_rights(shared: &mut Shared) {
+    if let Some(users) = shared.sources.of_cluster() {
+        shared.inputs.push(Input::WritableKeys(users.writable_keys()).into());
     }
 }

@@ -7,6 +7,7 @@ use crate::access::{Identity, Right, SecretHash};
 use crate::audit;
 use crate::budget::Pressure;
 use crate::client::{Client, Limits};
+use crate::config_requests;
 use crate::context::{Context, Cost};
 use crate::host::Node;
 use crate::limits::{
@@ -113,7 +114,7 @@ impl ProtocolSession for BinarySession {
         match frame {
             Frame::Request(request) => return self.on_request(context, node, header.request_id, request),
             Frame::Ping { nonce } => send(context, 0, &Frame::Pong { nonce }),
-            Frame::Debug { line } => return self.open_debug_session(context, header.request_id, &line),
+            Frame::Debug { line, .. } => return self.open_debug_session(context, header.request_id, &line),
             // Only an admin may fetch a snapshot, because it contains all keys.
             Frame::Transfer(transfer) => match context.authorize(Right::Admin) {
                 Ok(()) => {
@@ -288,6 +289,13 @@ impl BinarySession {
             return Step::Taken;
         }
 
+        if matches!(request.op, RequestOp::ClusterConfig(_))
+            && let Err(refusal) = prepare_config_request(context, node, &mut request.op)
+        {
+            context.admit_local(id, &request.op, |_| refusal);
+            return Step::Taken;
+        }
+
         // Only the HTTP API may send requests with an idempotency key. Otherwise a client could plant the reply for the
         // key of another user. The message describes the bytes that the client has sent.
         if request.is_keyed() {
@@ -316,6 +324,20 @@ impl BinarySession {
         audit::deletion(context, &request.op);
         context.admit(id, request, cost);
         Step::Taken
+    }
+}
+
+/// Checks a request for the cluster's table. One that is forbidden passes, and is refused at its admission.
+#[cold]
+fn prepare_config_request(context: &mut Context<'_>, node: &Node<'_>, op: &mut RequestOp) -> Result<(), Outcome> {
+    if let RequestOp::ClusterConfig(request) = op {
+        config_requests::name_voter(request, context, node);
+    }
+    match &*op {
+        RequestOp::ClusterConfig(request) if context.authorize_request(op).is_ok() => {
+            config_requests::check_replacement(request, context)
+        }
+        _ => Ok(()),
     }
 }
 
@@ -360,7 +382,7 @@ mod tests {
     const USERS: &str = "alice no-secret read\nroot no-secret admin\n";
 
     fn debug(line: &'static str) -> Vec<u8> {
-        frame::encode_to_bytes(&Frame::Debug { line: line.into() }, 5).into()
+        frame::encode_to_bytes(&Frame::Debug { line: line.into(), users_slot: synod_paxos::Slot::ZERO }, 5).into()
     }
 
     fn debug_session(bench: &mut Bench, user: &str) -> u64 {

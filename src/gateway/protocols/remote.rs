@@ -117,6 +117,10 @@ impl ProtocolSession for RemoteCommand {
     }
 
     fn on_close(&mut self, context: &mut Context<'_>) {
+        if let Some(requester) = self.requester.take() {
+            let text = "ERR no_answer the users have changed while the command ran, and it may have had its effect\n";
+            answer(context.shared, requester, text.into());
+        }
         context.shared.queries.commands_running -= 1;
         self.interpreter.close(context);
     }

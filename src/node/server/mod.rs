@@ -148,6 +148,8 @@ pub struct Server {
     learners: Vec<NodeId>,
     /// `None`: the node has no users file.
     users: Option<UsersFile>,
+    /// Whether the state has the cluster's table of users and settings.
+    has_table: bool,
     /// SIGHUP asks for the users file to be read again.
     must_take_users: bool,
     /// When the shutdown began.
@@ -243,6 +245,7 @@ impl Server {
             encoded: None,
             learners: Vec::new(),
             users: users_file,
+            has_table: false,
             must_take_users: false,
             ending_since: None,
             drains_until: None,

@@ -176,9 +176,9 @@ impl Server {
             | Frame::Transfer(_)
             | Frame::Forward { .. }
             | Frame::ForwardReply(_) => self.on_peer_frame(number, role, header.request_id, frame, now),
-            Frame::Debug { line } => {
+            Frame::Debug { line, users_slot } => {
                 self.with_node(machine, |gateway, node| {
-                    gateway.on_peer_command(number, header.request_id, &line, node, now)
+                    gateway.on_peer_command(number, header.request_id, &line, users_slot, node, now)
                 });
             }
             Frame::Subscribers(report) => {

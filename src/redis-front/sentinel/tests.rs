@@ -2,18 +2,18 @@
 
 use super::*;
 use crate::session::{Facts, Node};
-use synod_gateway::access::{Identity, Users};
+use synod_gateway::access::{Access, Identity};
 use synod_proto::wire::hello::RedisAddresses;
 
-struct TestNode(Option<Users>);
+struct TestNode(Access);
 
 impl Node for TestNode {
     fn unix_us(&self) -> u64 {
         0
     }
 
-    fn users(&self) -> Option<&Users> {
-        self.0.as_ref()
+    fn access(&self) -> &Access {
+        &self.0
     }
 
     fn position(&self) -> crate::subscribers::Position {
@@ -49,7 +49,7 @@ fn talk_as(node: &TestNode, sentinel: &mut Sentinel, view: &View, lines: &str) -
 
 fn talk(view: &View, lines: &str) -> String {
     let mut sentinel = Sentinel::new(1, "127.0.0.1:9".into(), Time::ZERO);
-    talk_as(&TestNode(None), &mut sentinel, view, lines)
+    talk_as(&TestNode(Access::Open), &mut sentinel, view, lines)
 }
 
 /// The view of node 1, in which node 3 leads and node 2 is down.
@@ -196,7 +196,7 @@ fn other_questions_have_the_answers_of_a_sentinel() {
 
 #[test]
 fn subscribers_learn_of_another_address() {
-    let node = TestNode(None);
+    let node = TestNode(Access::Open);
     let view = view();
     let mut sentinel = Sentinel::new(1, "127.0.0.1:9".into(), Time::ZERO);
     let talk = |sentinel: &mut Sentinel, lines| talk_as(&node, sentinel, &view, lines);
@@ -240,7 +240,7 @@ fn subscriptions_have_a_bound() {
 
 #[test]
 fn with_users_only_they_are_answered() {
-    let node = TestNode(Some("alice no-secret read\n".parse().unwrap()));
+    let node = TestNode(Access::Users("alice no-secret read\n".parse().unwrap()));
     for line in ["SENTINEL MASTERS", "SUBSCRIBE +switch-master", "INFO", "ROLE", "PING"] {
         let mut sentinel = Sentinel::new(1, "127.0.0.1:9".into(), Time::ZERO);
         let reply = talk_as(&node, &mut sentinel, &view(), line);

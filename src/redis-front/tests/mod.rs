@@ -11,7 +11,9 @@ mod stalls;
 mod users;
 
 use crate::RedisFront;
-use synod_gateway::{Action, Gateway, Handover, Held, Host, Node, Port, SocketCounts, access, buffers, config, front, monitor};
+use synod_gateway::{
+    Action, Gateway, Handover, Held, Host, Node, Port, SocketCounts, access, buffers, config, front, monitor,
+};
 
 /// The front of a `Bench`.
 fn new_front(shared: &mut front::Shared) -> RedisFront {

@@ -225,7 +225,7 @@ pub(super) fn config(context: &Context<'_>, node: &Node<'_>) -> Value {
         http_hosts,
         tls,
         users,
-        is_tls_turned_off: _, // matters only at the start
+        is_tls_turned_off: _,    // matters only at the start
         are_users_turned_off: _, // matters only at the start
         insecure,
         heartbeat,

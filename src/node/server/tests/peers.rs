@@ -370,7 +370,7 @@ fn problems(trace: &str) -> Vec<Option<String>> {
 fn next_question(link: &mut Client) -> (u64, Bytes) {
     loop {
         match link.receive() {
-            Some((question, Frame::Debug { line })) => return (question, line),
+            Some((question, Frame::Debug { line, .. })) => return (question, line),
             Some((_, Frame::Ping { .. })) => {}
             other => panic!("{other:?} is no question"),
         }
@@ -424,7 +424,7 @@ fn a_peer_may_ask_for_a_few_commands_only() {
         ("", "ERR bad_request"),
     ] {
         let question = Bytes::from_static(line.as_bytes());
-        link.send(7, &Frame::Debug { line: question });
+        link.send(7, &Frame::Debug { line: question, users_slot: Slot::ZERO });
         let Some((7, Frame::DebugReply { text })) = link.receive() else { panic!("{line}: no reply") };
         let text = String::from_utf8(text.to_vec()).unwrap();
         assert!(text.contains(end), "{line}: {text}");
@@ -442,7 +442,7 @@ fn a_report_for_another_node_has_as_much_as_fits() {
     }
     let mut link = node.greet(node.hello_of(2));
     let line = Bytes::from_static(b"json report 4096");
-    link.send(7, &Frame::Debug { line });
+    link.send(7, &Frame::Debug { line, users_slot: Slot::ZERO });
     let Some((7, Frame::DebugReply { text })) = link.receive() else { panic!("no reply") };
     assert!(text.ends_with(b"}\nOK\n") && text.len() > 1 << 19, "{} bytes", text.len());
 }

@@ -195,16 +195,12 @@ fn a_changed_users_file_ends_what_it_no_longer_permits() {
     watch(&mut reader);
     watch(&mut admin);
 
-    // The reader loses the right to its keys, and the writer is gone.
+    // The file takes the right to its keys from the reader, and everything from the writer.
     guarded.change(["read=other/", "", "admin"]);
-    let ended = match reader.receive() {
-        Some((7, Frame::Reply(reply))) => refusal(reply).0,
-        other => panic!("{other:?}"),
-    };
-    assert_eq!(ended, Code::Forbidden);
-    assert_eq!(refusal(reader.ask(8, get(b"app/x"))).0, Code::Forbidden);
-    assert!(matches!(reader.ask(9, get(b"other/x")).outcome, Outcome::Done(_)), "the connection stays");
+    assert_eq!(reader.receive(), None, "closed");
     assert_eq!(writer.receive(), None, "closed");
+    let (_, why) = refusal(guarded.client(1).ask(8, get(b"other/x")));
+    assert!(why.contains("this node refuses reader"), "a file that was not applied grants nothing: {why}");
     let done = admin.ask(8, put(session, 1, b"app/x", b"1"));
     assert!(matches!(done.outcome, Outcome::Done(_)), "{done:?}");
     let change = admin.receive();
@@ -214,8 +210,9 @@ fn a_changed_users_file_ends_what_it_no_longer_permits() {
 #[test]
 fn a_metric_shows_a_refused_users_file() {
     let guarded = Guarded::start();
-    for (rights, value) in [("raed", 1), ("read", 0)] {
-        guarded.change([rights, "", "admin"]);
+    guarded.client(2).new_writer(); // the cluster has its table now
+    for (rights, value) in [("raed", 1), ("read=app/", 0), ("read", 1)] {
+        guarded.change([rights, "write=app/", "admin"]);
         let mut stream = TcpStream::connect(guarded.node.http).unwrap();
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
         let metrics = Client::new(stream).text();
