@@ -6,7 +6,6 @@
 //! The nodes end when their launcher does, even if it is killed: each one's standard input is a pipe from the launcher,
 //! and it ends when the pipe closes.
 
-mod admin;
 pub mod local;
 pub mod run;
 pub mod temporary;

@@ -1,13 +1,12 @@
 //! `synod cluster`: runs a cluster on this machine until Ctrl-C.
 
-use super::admin::UserFiles;
 use super::local::{ClusterError, LocalCluster, Options};
 use super::torture;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use std::io::{self, IsTerminal, Read};
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 use synod_command::console;
 use synod_node::environment;
@@ -52,7 +51,7 @@ pub struct ClusterArgs {
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 
-    /// Enable TLS and admit only the user `admin`; creates certificates and a users file in the data directory
+    /// Require TLS; creates certificates in the data directory, for the nodes and for the user `admin`
     #[arg(long)]
     pub tls: bool,
 
@@ -176,22 +175,18 @@ pub fn options(args: &ClusterArgs) -> Result<Options, ClusterError> {
     Ok(options)
 }
 
-/// With certificates, also gives the nodes a users file, unless the further flags decide that themselves.
-fn let_in_users_only(args: &ClusterArgs, options: &mut Options) -> io::Result<Option<UserFiles>> {
-    let decides = |flag: &String| flag.starts_with("--users") || flag.starts_with("--tls-mode");
-    if !args.tls || args.flags.iter().any(decides) {
-        return Ok(None);
-    }
-    let files = UserFiles::open(&options.data_dir)?;
-    options.flags.extend(["--users".into(), files.users.display().to_string()]);
-    Ok(Some(files))
-}
-
-fn start(args: &ClusterArgs, is_fixture: bool) -> Result<(LocalCluster, Option<UserFiles>), ClusterError> {
+fn start(args: &ClusterArgs, is_fixture: bool) -> Result<LocalCluster, ClusterError> {
     let mut options = options(args)?;
-    let users = let_in_users_only(args, &mut options).map_err(ClusterError::Io)?;
+
+    // A data directory of 0.14.0 has its users in this file, until its upgrade is finished.
+    let users = options.data_dir.join("users");
+    let decides = |flag: &String| flag.starts_with("--users") || flag.starts_with("--tls-mode");
+    if args.tls && users.exists() && !args.flags.iter().any(decides) {
+        options.flags.extend(["--users".into(), users.display().to_string()]);
+    }
+
     let start = if is_fixture { LocalCluster::start_fixture } else { LocalCluster::start };
-    Ok((start(options)?, users))
+    start(options)
 }
 
 /// Starts a cluster, and waits until all its nodes are ready. Also returns the leader.
@@ -199,7 +194,7 @@ pub fn start_ready(
     args: &ClusterArgs,
     is_interrupted: impl FnMut() -> bool,
 ) -> Result<(LocalCluster, u16), ClusterError> {
-    let (mut cluster, _) = start(args, true)?;
+    let mut cluster = start(args, true)?;
     cluster.set_temporary(args.temporary);
     let leader = wait_quietly(&mut cluster, true, is_interrupted)?;
     Ok((cluster, leader))
@@ -234,7 +229,7 @@ pub fn wait_quietly(
 /// Starts the cluster, prints its log until Ctrl-C, and stops it. Returns the exit code.
 fn run_until_interrupted(args: &ClusterArgs) -> Result<u8, ClusterError> {
     let mut interrupts = Interrupts::listen().map_err(ClusterError::Io)?;
-    let (mut cluster, users) = start(args, args.temporary)?;
+    let mut cluster = start(args, args.temporary)?;
     cluster.set_temporary(args.temporary);
     let is_quiet = args.temporary && !io::stdout().is_terminal();
     let mut log = LogPrinter { is_quiet, ..LogPrinter::default() };
@@ -243,7 +238,7 @@ fn run_until_interrupted(args: &ClusterArgs) -> Result<u8, ClusterError> {
     // the others to repair it.
     match wait_quietly(&mut cluster, args.temporary, || interrupts.count() > 0) {
         Ok(leader) => {
-            let text = welcome(&cluster, leader, users.as_ref(), args.temporary);
+            let text = welcome(&cluster, leader, args.temporary);
             console::print(text.as_bytes()).map_err(ClusterError::Io)?;
         }
         Err(ClusterError::Interrupted) => {}
@@ -313,7 +308,7 @@ fn torture(args: &ClusterArgs, duration: Duration) -> Result<u8, ClusterError> {
 }
 
 /// The text that greets the user: the addresses of the nodes, and commands to try.
-fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>, is_temporary: bool) -> String {
+fn welcome(cluster: &LocalCluster, leader: u16, is_temporary: bool) -> String {
     let node = |id: u16| {
         let role = if id == leader { "  leader" } else { "" };
         let address = cluster.address(id);
@@ -342,7 +337,8 @@ fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>, is_te
         Some(_) => format!(
             "  synod debug {leader} status
   redis-cli -p {redis} --tls --cacert \"$SYNOD_TLS_CA\" --cert \"$SYNOD_TLS_CERT\" --key \"$SYNOD_TLS_KEY\" get color
-  curl --cacert \"$SYNOD_TLS_CA\" --cert \"$SYNOD_TLS_CERT\" --key \"$SYNOD_TLS_KEY\" https://{api}/v1/keys/color\n"
+  curl --cacert \"$SYNOD_TLS_CA\" --cert \"$SYNOD_TLS_CERT\" --key \"$SYNOD_TLS_KEY\" https://{api}/v1/keys/color
+  synod user add shop own=shop/   # a user who is confined to that prefix; prints its secret\n"
         ),
     };
 
@@ -357,27 +353,9 @@ fn welcome(cluster: &LocalCluster, leader: u16, users: Option<&UserFiles>, is_te
         "\n{nodes}\nwatch the nodes agree: http://{page}/\n\ntry, in another terminal:
 {}{exports}{}  synod put color blue
   synod get color
-{examples}{}Ctrl-C stops the cluster; its data {data}.\n\n",
+{examples}Ctrl-C stops the cluster; its data {data}.\n\n",
         path_line(),
         cluster.exports(),
-        users.map(users_lines).unwrap_or_default(),
-    )
-}
-
-/// Who may use the cluster, and how to add a user.
-fn users_lines(files: &UserFiles) -> String {
-    let name = |file: &Path| {
-        let file = std::path::absolute(file).unwrap_or_else(|_| file.into());
-        // Quoting fails only for a NUL byte, which no path has.
-        shlex::try_quote(&file.to_string_lossy()).unwrap_or_default().into_owned()
-    };
-
-    format!(
-        "these commands run as the user admin, whose secret is in {}.
-to add a user who may write only what begins with shop/, within 10 s:
-  synod user add shop write=shop/ --users {}\n",
-        name(&files.secret),
-        name(&files.users),
     )
 }
 

@@ -11,8 +11,8 @@ use synod_node::certs::CertsError;
 pub enum ClusterError {
     /// The cluster required TLS at its last run, and this one has no `--tls`.
     #[error(
-        "the cluster in {data_dir:?} ran with TLS: start it with --tls (`make run-cluster TLS=1`), or turn TLS and users \
-         off by running this once: {synod:?} cluster --nodes {nodes} --data-dir {data_dir:?} -- --tls-mode off"
+        "the cluster in {data_dir:?} ran with TLS: start it with --tls (`make run-cluster TLS=1`), or turn TLS off. For that, \
+         remove any users with `synod user remove --all`, and then run this once: {synod:?} cluster --nodes {nodes} --data-dir {data_dir:?} -- --tls-mode off"
     )]
     Secured {
         /// This program.
