@@ -45,7 +45,6 @@ pub(super) fn execute(global: &Global) -> CliResult {
                 no_quorum(&answers),
                 upgrade(&answers),
                 tls(&answers),
-                users(&answers),
                 Eviction::of(answers.iter().flatten()).map(Eviction::lines),
                 quota(&answers),
                 Some(sick_lines.collect()),
@@ -193,6 +192,7 @@ pub(super) fn notes(status: &StatusView) -> Vec<String> {
     }
     notes.extend(status.certificate_problem.clone());
     notes.extend(status.users_problem.clone());
+    notes.extend(status.changed_flags.iter().cloned());
     notes
 }
 
@@ -240,17 +240,6 @@ pub(super) fn tls(answers: &[Answer]) -> Option<String> {
         "safe: no client or node has connected without TLS since the nodes started".into()
     };
     Some(format!("--tls-mode require is {words}\n"))
-}
-
-/// A line about nodes with different users files: a client can choose the most permissive node.
-pub(super) fn users(answers: &[Answer]) -> Option<String> {
-    let files = || answers.iter().flatten().filter_map(|status| Some((status.id, status.users.as_ref()?)));
-    let (_, first) = files().next()?;
-    if files().all(|(_, file)| file == first) {
-        return None;
-    }
-    let files: Vec<String> = files().map(|(id, file)| format!("n{id} {file}")).collect();
-    Some(format!("the nodes have different users files: {}\n", files.join(", ")))
 }
 
 /// An optional value or a list as a cell of the table.
@@ -371,17 +360,6 @@ id  address  role      leader  ballot  applied  lag  peers  note
             let fits = |line: &String| expected.is_some_and(|words| line.contains(words));
             assert_eq!(line.as_ref().map(fits), expected.map(|_| true), "{line:?}, not {expected:?}");
         }
-    }
-
-    #[test]
-    fn different_users_files_are_named() {
-        let status = |id: u16, users: &str| answer(json!({ "id": id, "users": users }));
-        let older = || answer(json!({ "id": 9 }));
-        assert_eq!(users(&[older(), Err(NoStatus::NoAnswer("silent".into()))]), None);
-        assert_eq!(users(&[status(1, "0a12"), status(2, "0a12"), older()]), None);
-        let line = users(&[status(1, "0a12"), status(2, "off")]);
-        let expected = "the nodes have different users files: n1 0a12, n2 off\n";
-        assert_eq!(line.as_deref(), Some(expected));
     }
 
     #[test]

@@ -28,26 +28,6 @@ fn a_full_cache_is_counted_without_an_alarm() {
 }
 
 #[test]
-fn a_wrong_prefix_is_reported_before_its_node_leads() {
-    let mut cluster = start_cluster(3, &FLAGS);
-    let follower = cluster.wait_for_leader() % 3 + 1;
-    cluster.kill_node(follower);
-    cluster.set_flags(
-        ["--evict=c", "--election-timeout=2s"]
-            .iter()
-            .chain(&crate::support::SMALL)
-            .map(|flag| flag.to_string())
-            .collect(),
-    );
-    cluster.start_node(follower).expect("it starts again");
-    cluster.wait_for_line(&["--evict c covers 0 of 0 keys"]);
-    cluster.wait_for_quorum(follower);
-    let wrong = format!("n{follower} evicts \"c\"");
-    cluster.synod(["status"]).run().shows(0, &wrong);
-    cluster.synod(["doctor"]).run().shows(1, &wrong);
-}
-
-#[test]
 fn a_mistaken_value_deletes_nothing() {
     let flags = ["--quota", "256KiB", "--redis-listen", REDIS_ADDRESS, "--evict", "db=1,2,db=0:3"];
     let mut cluster = start_cluster(1, &[&flags[..], &["--log-cache-bytes", "1MiB"]].concat());
@@ -58,5 +38,5 @@ fn a_mistaken_value_deletes_nothing() {
     assert_eq!(redis.call(&["SET", "report", &"x".repeat(200_000)]), "+OK");
     cluster.wait_for_status(1, |status| status["evicted_keys"] == 1);
     cluster.synod(["get", "2-session"]).run().shows(0, "alice");
-    cluster.synod(["doctor"]).run().shows(1, "--evict 2 looks like a mistake; n1 ignores it");
+    cluster.synod(["doctor"]).run().shows(1, "evict=2 looks like a mistake, and is ignored");
 }

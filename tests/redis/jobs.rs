@@ -229,7 +229,7 @@ fn reset_confirms_job() {
     drop(worker);
     assert!(cluster.signal(1, Signal::TERM) && cluster.wait_for_end(1).success());
 
-    restart(&mut cluster, 1, &["--redis-redeliver", "other"]);
+    restart(&mut cluster, 1, &[]);
     assert_eq!(Redis::connect(cluster.redis_address(1)).ask("EXISTS __popped__"), ":0");
 }
 
@@ -242,7 +242,7 @@ fn database_without_its_equals_sign_gets_a_warning() {
 
 #[test]
 fn workers_go_on_without_space_for_receipts() {
-    let (mut cluster, mut redis) = start(&[]);
+    let (mut cluster, mut redis) = start(&["--redis-redeliver", "db=0"]);
     assert_eq!(redis.call(&["RPUSH", "jobs", "a", "b", &"c".repeat(200_000)]), ":3");
     // With this reserve, the disk takes only writes that add nothing.
     let reserve = (2 * cluster.status(1).unwrap()["free_bytes"].as_u64().unwrap()).to_string();
@@ -340,15 +340,6 @@ fn only_jobs_of_queues_return() {
     assert_eq!(["LLEN jobs", "LLEN private", "HLEN __popped__"].map(|line| redis.ask(line)), [":1", ":0", ":4"]);
     let metrics = http_get(cluster.debug_address(1), "/metrics", "localhost").1;
     assert!(metrics.contains("\nsynod_redis_returned_jobs_total 1\n"), "{metrics}");
-}
-
-#[test]
-fn doctor_names_voters_whose_queues_differ() {
-    let mut cluster = start_cluster(3, &["--redis-redeliver", "celery,db=2"]);
-    restart(&mut cluster, 3, &["--redis-redeliver", "celery"]);
-    cluster.wait_for("doctor sees the difference", |cluster| {
-        cluster.synod(["doctor"]).run().stdout.contains(r#"n2 has "celery", "db=2"; n3 has "celery""#)
-    });
 }
 
 mod slow {

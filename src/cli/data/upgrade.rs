@@ -8,10 +8,17 @@ use crate::cli::diagnosis::STATUS_TIMEOUT;
 use synod_client::probe::{NodeStatus, Survey};
 use synod_client::status::StatusView;
 use synod_client::{Cause, End, Failure};
-use synod_command::console::print_error;
+use synod_command::console::{print_error, print_note};
 use synod_proto::kv::{Answer, Done};
+use synod_proto::versions::Capability;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 use synod_proto::wire::{Code, Served};
+
+/// What changes for the operator with the version that brings the table.
+const TABLE_NOTE: &str = "\
+The cluster now keeps its own users and settings, and has taken them from the nodes' users file and flags.
+Change them with `synod user` and `synod settings set`. An edited users file needs `synod user apply`.
+Removing --evict no longer ends eviction, and a node does not start if such a flag has another value.";
 
 /// The statuses of the members before the request.
 pub(super) struct Members(Vec<StatusView>);
@@ -27,10 +34,14 @@ impl Members {
     /// Turns a success into a refusal if a member knows a newer version than the one in the answer.
     pub(super) fn check(&self, end: End) -> End {
         let End::Done(Served::Done(Done { answer: Answer::Version(version), .. })) = end else { return end };
+        let before = self.0.iter().filter_map(|status| status.protocol_version).max();
+        let has_table = |version| Capability::ClusterConfig.is_in(version);
+        if has_table(version) && !before.is_some_and(has_table) {
+            print_note(TABLE_NOTE);
+        }
         let Some(obstacle) = self.obstacle_above(version) else { return end };
 
         // New nodes cannot serve below their oldest version, so this run has made their rollout possible.
-        let before = self.0.iter().filter_map(|status| status.protocol_version).max();
         if before.is_some_and(|before| before < PROTOCOL_VERSION_MIN) && version >= PROTOCOL_VERSION_MIN {
             print_error("upgrade the remaining nodes now, and then run `synod finish-upgrade` a second time");
             return end;

@@ -58,6 +58,8 @@ pub(super) struct State {
     /// The newest protocol version of its build.
     pub(super) version_max: Option<u16>,
     pub(super) requires_tls: bool,
+    /// Whether it takes users from a file, because its state has no table yet.
+    pub(super) needs_users_file: bool,
     pub(super) has_users: bool,
     pub(super) config: u64,
     pub(super) voters: Vec<NodeId>,
@@ -147,6 +149,7 @@ impl State {
             version: status.protocol_version,
             version_max: status.protocol_version_max,
             requires_tls: status.tls_mode.as_deref() == Some("require"),
+            needs_users_file: status.config_slot.is_none() && status.users.as_ref().is_some_and(|users| users != "off"),
             has_users: status.users.as_ref().is_some_and(|users| users != "off"),
             config: status.config.unwrap_or(0),
             voters: ids(status.voters.as_deref().unwrap_or_default()),

@@ -190,10 +190,10 @@ fn misnamed(nodes: &[Node], name: &str) -> Option<Diagnosis> {
     Some(Diagnosis::WrongName { node: state.id, name: name.into(), is_restored: state.holds != Holds::Nothing })
 }
 
-/// The diagnosis if `other` requires TLS or has users, and `state` does not (`new-node-is-as-secure`).
+/// The diagnosis if `other` requires TLS or a users file, and `state` does not (`new-node-is-as-secure`).
 fn less_secure(state: &State, other: &State) -> Option<Diagnosis> {
     let tls = (other.requires_tls && !state.requires_tls).then_some(Flag::TlsRequired);
-    let flag = tls.or((other.has_users && !state.has_users).then_some(Flag::Users))?;
+    let flag = tls.or((other.needs_users_file && !state.has_users).then_some(Flag::Users))?;
     Some(Diagnosis::WrongFlag { node: state.id, flag })
 }
 

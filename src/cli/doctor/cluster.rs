@@ -3,14 +3,14 @@
 //! Not here: a machine before its first start ([`super::machine`]), and what to do about symptoms (`diagnosis`).
 
 use super::{Finding, Level, space};
-use crate::cli::cache::{self, Eviction};
+use crate::cli::cache::Eviction;
 use crate::cli::observe::{Facts, Node, Observation};
 use crate::cli::quota::Usage;
 use crate::cli::sick_nodes::{self, SickNode};
 use crate::cli::{status, verify};
 use std::collections::{BTreeMap, BTreeSet};
 use synod_client::probe::NoStatus;
-use synod_client::status::{GuessedLink, StatusView, VoterCode};
+use synod_client::status::{GuessedLink, VoterCode};
 use synod_proto::units::round_size;
 use synod_proto::wire::hello::PROTOCOL_VERSION_MIN;
 
@@ -59,7 +59,7 @@ pub(super) fn examine(now: &Observation) -> Vec<Finding> {
     findings.extend(members.iter().filter_map(|node| space::small_disk(&node.status)));
     findings.extend(members.iter().filter_map(|node| space::full_replica(&node.status)));
     findings.extend(eviction(&facts));
-    findings.extend(queues(&members));
+    findings.extend(removed_flags(&members));
     findings.extend(differences(nodes, &facts));
 
     if let Some(problem) = &now.problem {
@@ -201,8 +201,15 @@ fn state(node: &Facts) -> Vec<Finding> {
         findings.push(Finding::change("certificate_problem", format!("certificate problem: {problem}"), advice));
     }
     if let Some(problem) = &status.users_problem {
-        let advice = "correct the file; the old one remains in effect until then";
+        let advice = if status.config_slot.is_some() {
+            "only `synod user apply` puts a users file in force; a node needs no --users"
+        } else {
+            "correct the file; the old one remains in effect until then"
+        };
         findings.push(Finding::change("users_problem", format!("users problem: {problem}"), advice));
+    }
+    for sentence in &status.changed_flags {
+        findings.push(Finding::change("changed_flag", sentence, "the node will not start again with that flag"));
     }
 
     if !status.plain_ports.is_empty() {
@@ -214,8 +221,7 @@ fn state(node: &Facts) -> Vec<Finding> {
     }
 
     if let Some(refusal) = status.redis_refusal.as_deref() {
-        let advice =
-            "if it keeps failing, split its work or raise the flag on all nodes; SLOWLOG GET lists slow commands";
+        let advice = "if it keeps failing, split its work or raise the limit with `synod settings set`; SLOWLOG GET lists slow commands";
         findings.push(Finding::hint("redis_limits", refusal, advice));
     }
 
@@ -330,36 +336,18 @@ fn small_quota(facts: &[&Facts]) -> Option<Finding> {
 
 fn eviction(facts: &[&Facts]) -> Option<Finding> {
     Some(match Eviction::of(facts.iter().map(|node| &node.status))? {
-        Eviction::Agreed(line) => Finding::fine("evict", line),
-        Eviction::Differs(line) => Finding::change("evict", line, cache::ADVICE),
+        Eviction::Cache(line) => Finding::fine("evict", line),
         Eviction::Mistake(line, advice) => Finding::change("evict", line, advice),
     })
 }
 
-/// Finds voters with different `--redis-redeliver` flags. Read replicas are left out, because one that runs beside the
-/// application does not need the flag.
-fn queues(members: &[&Facts]) -> Option<Finding> {
-    let voters = members.iter().map(|node| &node.status).filter(|status| !status.is_learner());
-    let describe = |status: &StatusView| {
-        let prefixes = BTreeSet::from_iter(status.redis_redeliver.iter().map(|prefix| format!("{prefix:?}")));
-        if prefixes.is_empty() {
-            "none".into()
-        } else {
-            Vec::from_iter(prefixes).join(", ")
-        }
-    };
-
-    if BTreeSet::<String>::from_iter(voters.clone().map(describe)).len() < 2 {
-        return None;
-    }
-
-    let each = Vec::from_iter(voters.map(|status| format!("n{} has {}", status.id, describe(status))));
-    let text = format!("the voters disagree on --redis-redeliver: {}", each.join("; "));
-    let advice = "restart them with the same flag: a node protects only the queues that its own flag names";
-    Some(Finding::change("redeliver", text, advice))
+/// Names each setting that has outlived its flag once, however many nodes report it.
+fn removed_flags(members: &[&Facts]) -> Vec<Finding> {
+    let sentences = BTreeSet::from_iter(members.iter().flat_map(|node| &node.status.removed_flags));
+    sentences.into_iter().map(|sentence| Finding::hint("removed_flag", sentence, "")).collect()
 }
 
-/// Finds differences in what should be equal on all nodes: the build, the protocol version, TLS and the users.
+/// Finds differences in what should be equal on all nodes: the build, the protocol version and TLS.
 fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
     let mut findings = Vec::from_iter(releases(facts));
 
@@ -375,15 +363,12 @@ fn differences(nodes: &[Node], facts: &[&Facts]) -> Vec<Finding> {
         findings.push(Finding::hint(
             "versions",
             line.trim_end(),
-            "finish the upgrade when all nodes run the new build",
+            "finish the upgrade when all nodes run the new build, with the same users file and the same flags for the settings \
+             that `synod help settings` lists",
         ));
     }
     if let Some(line) = status::tls(&answers) {
         findings.push(Finding::hint("tls", line.trim_end(), "require TLS as soon as it is safe"));
-    }
-    if let Some(line) = status::users(&answers) {
-        let advice = "give all nodes the same file: a client can choose the most permissive node";
-        findings.push(Finding::change("users", line.trim_end(), advice));
     }
     findings
 }
@@ -428,7 +413,7 @@ mod tests {
     use super::*;
     use serde_json::json;
     use std::time::Duration;
-    use synod_client::status::{Damage, PeerDelay};
+    use synod_client::status::{Damage, PeerDelay, StatusView};
 
     fn millis(count: u64) -> Duration {
         Duration::from_millis(count)
@@ -575,19 +560,19 @@ mod tests {
     }
 
     #[test]
-    fn only_voters_must_agree_on_their_queues() {
-        let with_third = |role: &str, prefixes: &[&str]| {
-            findings(|all| {
-                for node in all.iter_mut() {
-                    node.status.redis_redeliver = vec!["a".into(), "b".into()];
-                }
-                all[2].status.redis_redeliver = prefixes.iter().map(ToString::to_string).collect();
-                all[2].status.role = role.into();
-            })
-        };
-        assert_eq!(with_third("follower", &[]), [(Level::Change, "redeliver", None)]);
-        assert_eq!(with_third("follower", &["b", "a"]), []);
-        assert_eq!(with_third("learner", &[]), []);
+    fn changed_flag_is_named_for_its_node() {
+        let found = findings(|all| all[1].status.changed_flags = vec!["--evict db=1 has no effect".into()]);
+        assert_eq!(found, [(Level::Change, "changed_flag", Some(2))]);
+    }
+
+    #[test]
+    fn removed_flag_is_named_once() {
+        let found = findings(|all| {
+            for node in all {
+                node.status.removed_flags = vec!["evict=db=1 still applies".into()];
+            }
+        });
+        assert_eq!(found, [(Level::Hint, "removed_flag", None)]);
     }
 
     #[test]

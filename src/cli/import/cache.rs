@@ -11,7 +11,7 @@ use synod_command::render::quote;
 use synod_engine::machine::CachePrefix;
 
 pub(super) struct Cache {
-    /// Asks a node for its `--evict`, on a thread, so that no write waits for that. `None`: it has ended.
+    /// Asks a node for the setting `evict`, on a thread, so that no write waits for that. `None`: it has ended.
     question: Option<JoinHandle<Vec<CachePrefix>>>,
     /// The keys that were written before it ended, which takes at most one timeout.
     uncounted: Vec<Bytes>,
@@ -41,7 +41,7 @@ impl Cache {
         for (prefix, keys) in self.prefixes.iter().filter(|(_, keys)| *keys > 0) {
             print_error(&format!(
                 "warning: {} went into the cache {}, where keys are evicted when the quota fills up, also during an import; \
-                 if you need them all, restart the nodes without that --evict and import again",
+                 if you need them all, take it out of `evict` with `synod settings set`, and import again",
                 counted(*keys, "key"),
                 quote(prefix.to_string().as_bytes())
             ));

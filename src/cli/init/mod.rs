@@ -7,7 +7,7 @@
 mod plan;
 mod record;
 
-use super::{CliError, CliResult, Exit, Global, Output};
+use super::{CliError, CliResult, Exit, Global, Output, status};
 use clap::Args;
 use plan::{Cluster, Named, Step, Terms};
 use record::Record;
@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use synod_client::blocking::Client;
 use synod_client::probe::Stream;
 use synod_client::source::Source;
+use synod_client::status::StatusView;
 use synod_client::{ClusterId, Security};
 use synod_command::console::{counted, print_note, report};
 use synod_node::cluster_list::ClusterList;
@@ -33,6 +34,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(25);
+/// How long the command waits for a new cluster to switch to the newest protocol version.
+const TABLE_WAIT: Duration = Duration::from_secs(3);
 /// The command says what it waits for after this time.
 const QUIET: Duration = Duration::from_secs(2);
 
@@ -242,7 +245,26 @@ impl Init<'_> {
         while self.authorised == Some(cluster.id) && !sources.iter_mut().all(has_addresses) && !self.left().is_zero() {
             std::thread::sleep(PAUSE);
         }
+        if self.authorised == Some(cluster.id) {
+            self.await_table(&cluster.addresses);
+        }
         Ok((cluster, keys))
+    }
+
+    /// Waits briefly for the newest protocol version, without which `synod user` and `synod settings` fail. It needs nodes
+    /// that agree on their flags and users.
+    #[expect(clippy::disallowed_methods, reason = "a tool's own deadline")]
+    fn await_table(&self, addresses: &[String]) {
+        let began = Instant::now();
+        loop {
+            let answers = self.global.statuses(addresses, self.step_timeout()).unwrap_or_default();
+            let answers = Vec::from_iter(answers.into_iter().map(|answer| Ok(StatusView::from_json(&answer?))));
+            let Some(line) = status::upgrade(&answers) else { return };
+            if began.elapsed() >= TABLE_WAIT || self.left().is_zero() {
+                return print_note(format_args!("warning: {}", line.trim_end()));
+            }
+            std::thread::sleep(PAUSE);
+        }
     }
 
     /// A founder that has restarted before the first configuration was chosen may not know where the others are.

@@ -141,7 +141,7 @@ fn check_new(seen: &[Seen<'_>], terms: Terms) -> CliResult<()> {
             slot => format!("{} holds a backup of slot {slot} (digest {:016x})", named.node, own.base.digest),
         };
         let states = Vec::from_iter(seen.iter().map(holds)).join(", ");
-        return Err(CliError::not_done(format!("{states}: restore the same backup on all nodes")));
+        return Err(CliError::not_done(format!("{states}: restore the same backup on all nodes, with the same flags")));
     }
 
     if terms.needs_backup && seen[0].2.base.slot.0 == 0 {

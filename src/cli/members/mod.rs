@@ -44,7 +44,7 @@ enum Action {
     /// Add nodes, or change either the address or the role of a member; new nodes do not vote until they have caught up
     ///
     /// Once all new voters have kept up with the log for 3 s, the leader makes the whole change in one step. A new node
-    /// that lacks the cluster's TLS flags or --users gets no data, and the change is undone. If you start such a node
+    /// that lacks the cluster's TLS flags gets no data, and the change is undone. If you start such a node
     /// as a read replica more than 3 s after adding it, it stays in the list, with a note.
     Add {
         /// Add read replicas, which serve clients but never vote or lead, or make voters into replicas
